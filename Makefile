@@ -3,8 +3,8 @@ SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
 
-# Expanded on first use, because rust.sh installs Rust if it is missing.
-HOST     = $(eval HOST := $$(or $$(shell tests/tools/rust.sh),$$(error Rust could not be installed)))$(HOST)
+# Expanded on first use, because rust.sh checks the machine and installs Rust if it is missing.
+HOST     = $(eval HOST := $$(or $$(shell tests/tools/rust.sh $(MACHINE_CHECK)),$$(error cannot build on this machine; see above)))$(HOST)
 export PATH := $(or $(CARGO_HOME),$(HOME)/.cargo)/bin:$(PATH)
 CARGO_TARGET_DIR ?= target
 
@@ -16,6 +16,11 @@ BUILD    = --profile $(profile) --target $(HOST)
 BIN      = $(abspath $(CARGO_TARGET_DIR))/$(HOST)/$(patsubst dev,debug,$(profile))
 # There are no examples. The flag makes Cargo resolve features as for `cargo test`, so the two share one build.
 PROGRAMS = cargo build $(BUILD) --bins $(if $(filter dev,$(profile)),--examples)
+# Only the facade differs from the build of `make test`, because the features of dependencies stay the same.
+DEMO_BINS = --no-default-features --features server,operator,ctl --bin kvorum --bin kvorum-operator --bin kvorumctl
+# $(call run-tests,PROFILE) takes a profile of .config/nextest.toml.
+run-tests = tests/kit/run.sh $(1) --cargo-profile $(profile) --target $(HOST)
+LONG_TESTS = $(call run-tests,long)
 # The architectures of `make dist`, `make images` and `make push`. The default is this machine's.
 ARCHS   ?=
 target-amd64 := x86_64-unknown-linux-gnu
@@ -41,13 +46,13 @@ KUBE_PARTS    := kube-backups kube-mistakes kube-nodes kube-outages kube-platfor
 EXPLORE_PARTS := explore-small explore-three explore-five explore-five-full explore-nodes \
                  explore-loss-small explore-loss-automatic explore-loss-confirm explore-loss-five
 LONG_PARTS    := upgrade differential conformance examples docs availability faults memory crash migration tenants backups stores \
-                 switch convert dist arm64 kubeadm fleet simulation patroni subchart $(KUBE_PARTS) $(EXPLORE_PARTS)
+                 switch convert dist arm64 kubeadm fleet simulation patroni subchart timings $(KUBE_PARTS) $(EXPLORE_PARTS)
 comma         := ,
 UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
 
 SHARD ?= 0/200
 # The releases that the upgrade tests start from. `make test-kube SCENARIOS=upgrade` takes the last one.
-FROM  ?= 0.1 0.2 0.3
+FROM  ?= 0.1 0.2 0.3 0.4
 
 # REPOSITORY=owner/name on GitHub sets the three addresses of a release.
 ifdef REPOSITORY
@@ -60,7 +65,7 @@ endif
 DIST    := $(CARGO_TARGET_DIR)/dist
 RESULTS := $(CARGO_TARGET_DIR)/release-check
 
-.PHONY: help build demo test test-long test-differential simulate explore mutants verify fix generate images bench figures \
+.PHONY: help build demo test test-unit test-slow timings test-long test-differential simulate explore mutants verify fix generate images bench figures \
         clients release-check publish advisories long-parts test-install \
         dist push fleet workloads bulk large-store test-kube-external docs \
         conformance fuzz kube-up kube-down kube-programs test-kube tools $(addprefix long-,$(LONG_PARTS))
@@ -74,19 +79,29 @@ help: ## list the targets
 build: ## build the programs (release profile)
 	$(PROGRAMS)
 
+clients: MACHINE_CHECK = --clients
 clients: ## build only kvorumctl and the kubectl plugin, which also compile for macOS
 	cargo build $(BUILD) --locked --no-default-features --features ctl,plugin --bin kvorumctl --bin kubectl-kvorum
 	$(BIN)/kvorumctl version
 	$(BIN)/kubectl-kvorum --version
 
 demo: ## run the operator and a three-member cluster on this machine
-	$(PROGRAMS)
+	$(subst --bins,$(DEMO_BINS),$(PROGRAMS))
 	$(BIN)/kvorum-operator local -f manifests/samples/three-members.yaml --server-binary $(BIN)/kvorum
 
-# The integration tests mostly wait for real clusters, so a small machine runs more of them than it has cores.
-test: tools ## run the unit and integration tests
-	tests/tools/install.sh helm
-	RUST_TEST_THREADS=$${RUST_TEST_THREADS:-$$(($$(nproc) > 4 ? $$(nproc) : 4))} cargo test $(BUILD)
+# Cargo runs these itself, so nothing is installed. It skips the model checks and the one test that needs a tool.
+test-unit: ## run the unit tests, which need no tools
+	cargo test $(BUILD) --lib -- --skip explore:: --skip tests::compare::
+
+test: tools ## run all but the slowest tests, or those of both tiers that match TESTS="name ..."; JOBS=n
+	$(call run-tests,quick) $(if $(TESTS),--ignore-default-filter $(foreach test,$(TESTS),'$(test)'))
+	$(if $(TESTS),,cargo test $(BUILD) --doc)
+
+test-slow: tools ## run the tests that `make test` leaves out; CI runs both
+	$(call run-tests,quick) --ignore-default-filter --filterset 'not default()'
+
+timings: tools ## benchmark elections, failovers and stops against their limits, on an idle machine; SERVER=path
+	KVORUM_TIMED=1 $(if $(SERVER),KVORUM_TEST_SERVER=$(abspath $(SERVER)) )JOBS=1 $(call run-tests,timings) --test it
 
 test-long: ## run the long tests, or one part with PART=name (kube-* and subchart need root)
 	$(if $(UNKNOWN_PARTS),$(error unknown PART '$(UNKNOWN_PARTS)': use one of $(LONG_PARTS)))
@@ -98,11 +113,13 @@ long-parts:
 
 long-upgrade: tools
 	for release in $(FROM); do tests/tools/install.sh kvorum-$$release || exit; done
-	cargo test $(BUILD) --test upgrade -- $(addprefix from_,$(subst .,_,$(FROM)))
+	$(LONG_TESTS) --test upgrade -- $(addprefix from_,$(subst .,_,$(FROM)))
 
 long-differential: test-differential
 
 long-conformance: conformance
+
+long-timings: timings
 
 long-examples:
 	$(if $(SERVER),,$(PROGRAMS))
@@ -114,21 +131,21 @@ long-docs: docs
 
 long-availability:
 	tests/tools/install.sh faults
-	cargo test $(BUILD) --test faults -- availability::
+	$(LONG_TESTS) --test faults -- availability::
 
 long-faults:
 	tests/tools/install.sh faults
-	cargo test $(BUILD) --test faults -- --skip availability:: --skip memory:: --skip disk_full::
+	$(LONG_TESTS) --test faults -- --skip availability:: --skip memory:: --skip disk_full::
 
 long-crash:
-	KVORUM_CRASH_POINTS=all cargo test $(BUILD) --lib engine::tests
+	KVORUM_CRASH_POINTS=all $(LONG_TESTS) --lib engine::tests
 
 long-simulation:
 	tests/simulation/mutations.sh $(abspath $(CARGO_TARGET_DIR))/mutations $(BUILD)
 
 long-migration: tools
 	tests/tools/install.sh kube
-	cargo test $(BUILD) --test it -- --ignored migration:: undo_apiserver::
+	$(LONG_TESTS) --test it -- --ignored migration:: undo_apiserver::
 
 long-switch: build
 	tests/tools/install.sh switch
@@ -136,15 +153,15 @@ long-switch: build
 
 long-tenants: tools
 	tests/tools/install.sh kube
-	cargo test $(BUILD) --test it -- --ignored connection_secrets::
+	$(LONG_TESTS) --test it -- --ignored connection_secrets::
 
 long-backups: tools
-	KVORUM_SEED=new KVORUM_BACKUP_SCHEDULES=60 cargo test $(BUILD) --test ctl -- backup::model
+	KVORUM_SEED=new KVORUM_BACKUP_SCHEDULES=60 $(LONG_TESTS) --test ctl -- backup::model
 
 # One test at a time, because newer SeaweedFS builds also listen on a fixed port.
 long-stores:
 	tests/tools/install.sh stores
-	cargo test $(BUILD) --test ctl -- --ignored --test-threads 1 backup::
+	$(LONG_TESTS) --test ctl --test-threads 1 -- --ignored backup::
 
 long-dist: tools
 	tests/tools/install.sh dist
@@ -171,7 +188,7 @@ long-kubeadm:
 
 long-convert:
 	tests/tools/install.sh convert
-	cargo test $(BUILD) --test it -- --ignored snapshot::convert::
+	$(LONG_TESTS) --test it -- --ignored snapshot::convert::
 
 long-fleet:
 	tests/tools/install.sh fleet
@@ -188,7 +205,7 @@ long-subchart:
 
 long-memory: build
 	tests/tools/install.sh faults
-	KVORUM_TEST_PROGRAMS=$(dir $(BIN))release cargo test $(BUILD) --test faults -- memory:: disk_full::
+	KVORUM_TEST_PROGRAMS=$(dir $(BIN))release $(LONG_TESTS) --test faults -- memory:: disk_full::
 
 long-kube-upgrade:
 	@for release in $(FROM); do $(MAKE) test-kube SCENARIOS=upgrade FROM=$$release || exit; done
@@ -200,7 +217,7 @@ $(addprefix long-,$(EXPLORE_PARTS)): long-explore-%:
 	@$(MAKE) explore FILTER=$(subst -,_,$*)::
 
 test-differential: tools ## compare Kvorum with etcd 3.7.3 on random requests from a new seed
-	KVORUM_SEED=new KVORUM_DIFFERENTIAL_SECONDS=300 cargo test $(BUILD) --test differential
+	KVORUM_SEED=new KVORUM_DIFFERENTIAL_SECONDS=300 $(LONG_TESTS) --test differential
 
 conformance: ## run etcd's and Kubernetes' test suites, or some with TESTS="name ..."; SERVER=path, JOBS=n
 	tests/tools/install.sh conformance
@@ -231,6 +248,7 @@ verify: ## check formatting, lints, doc comments, licenses and dependencies
 	tests/tidy/go.sh
 	tests/tidy/examples.sh
 	tests/tidy/dependencies.sh
+	$(TOOLS)/cargo-machete --with-metadata --skip-target-dir
 	$(TOOLS)/cargo-deny --workspace --log-level error check licenses bans sources
 	cargo clippy --all-targets --locked -- -D warnings
 # --all-targets omits the tests with `test = false`. Only those are compiled here.
@@ -368,5 +386,5 @@ fleet: build ## benchmark one operator with up to 1,000 clusters and update docs
 	KVORUM_FLEET_SIZES="$(or $(SIZES),1 1000)" KVORUM_FIGURES=docs/benchmarks.md \
 	  KVORUM_TEST_PROGRAMS=$(dir $(BIN))release cargo test $(BUILD) --test fleet
 
-tools: ## install the etcd programs that the tests compare Kvorum with
-	tests/tools/install.sh etcd
+tools: ## install the programs that `make test` uses, such as etcd
+	$(if $(HOST),tests/tools/install.sh test)

@@ -6,7 +6,7 @@ metadata:
   annotations:
     helm.sh/resource-policy: keep
   labels:
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
   name: kvorumclusters.kvorum.dev
 spec:
   group: kvorum.dev
@@ -1391,9 +1391,9 @@ spec:
                 description: Makes the API server reject deletion of this cluster. Requires the admission policy from the operator chart. Defaults to false. Changing it does not restart Pods.
                 type: boolean
               featureLevel:
-                description: 'Highest feature level the cluster may enable: 0 is Kvorum 0.1, 1 is 0.2, 2 is 0.3, and 3 is 0.4. If unset, the level rises as soon as all members support it. Set it to the current level before an upgrade to keep rollback possible. A raised level cannot be lowered. Changing it triggers a rolling update.'
+                description: 'Highest feature level the cluster may enable: 0 is Kvorum 0.1, 1 is 0.2, 2 is 0.3, 3 is 0.4, and 4 is 0.5. If unset, the level rises as soon as all members support it. Set it to the current level before an upgrade to keep rollback possible. A raised level cannot be lowered. Changing it triggers a rolling update.'
                 format: int32
-                maximum: 3.0
+                maximum: 4.0
                 minimum: 0.0
                 nullable: true
                 type: integer
@@ -5872,7 +5872,7 @@ spec:
                 nullable: true
                 type: string
               featureLevel:
-                description: Feature level of the cluster. Level 1 needs Kvorum 0.2 or later, level 2 needs 0.3, and level 3 needs 0.4.
+                description: Feature level of the cluster. Level 1 needs Kvorum 0.2 or later, 2 needs 0.3, 3 needs 0.4, and 4 needs 0.5.
                 format: int32
                 maximum: 2147483647.0
                 minimum: -2147483648.0

@@ -19,7 +19,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 automountServiceAccountToken: true
 
 ---
@@ -28,7 +28,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   labels:
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
   name: kvorumbackups.kvorum.dev
 spec:
   group: kvorum.dev
@@ -1244,14 +1244,13 @@ spec:
     storage: true
     subresources:
       status: {}
-
 ---
 # Source: kvorum-operator/templates/crds.yaml
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   labels:
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
   name: kvorumbackupschedules.kvorum.dev
 spec:
   group: kvorum.dev
@@ -2885,14 +2884,13 @@ spec:
     storage: true
     subresources:
       status: {}
-
 ---
 # Source: kvorum-operator/templates/crds.yaml
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   labels:
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
   name: kvorumclusters.kvorum.dev
 spec:
   group: kvorum.dev
@@ -4558,12 +4556,12 @@ spec:
                 type: boolean
               featureLevel:
                 description: 'Highest feature level the cluster may enable: 0 is Kvorum
-                  0.1, 1 is 0.2, 2 is 0.3, and 3 is 0.4. If unset, the level rises
-                  as soon as all members support it. Set it to the current level before
-                  an upgrade to keep rollback possible. A raised level cannot be lowered.
-                  Changing it triggers a rolling update.'
+                  0.1, 1 is 0.2, 2 is 0.3, 3 is 0.4, and 4 is 0.5. If unset, the level
+                  rises as soon as all members support it. Set it to the current level
+                  before an upgrade to keep rollback possible. A raised level cannot
+                  be lowered. Changing it triggers a rolling update.'
                 format: int32
-                maximum: 3
+                maximum: 4
                 minimum: 0
                 nullable: true
                 type: integer
@@ -9535,7 +9533,7 @@ spec:
                 type: string
               featureLevel:
                 description: Feature level of the cluster. Level 1 needs Kvorum 0.2
-                  or later, level 2 needs 0.3, and level 3 needs 0.4.
+                  or later, 2 needs 0.3, 3 needs 0.4, and 4 needs 0.5.
                 format: int32
                 maximum: 2147483647
                 minimum: -2147483648
@@ -11243,7 +11241,6 @@ spec:
         specReplicasPath: .spec.replicas
         statusReplicasPath: .status.replicas
       status: {}
-
 ---
 # Source: kvorum-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -11255,7 +11252,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 rules:
   - apiGroups: [kvorum.dev]
     resources: [kvorumclusters]
@@ -11305,7 +11302,6 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
-
 ---
 # Source: kvorum-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -11317,7 +11313,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -11331,7 +11327,6 @@ rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get]
-
 ---
 # Source: kvorum-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -11343,7 +11338,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -11358,7 +11353,6 @@ rules:
       - kvorumbackupschedules
       - kvorumbackupschedules/status
     verbs: [get, list, watch]
-
 ---
 # Source: kvorum-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -11370,7 +11364,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -11389,7 +11383,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -11398,7 +11392,6 @@ subjects:
   - kind: ServiceAccount
     name: kvorum-operator
     namespace: "kvorum-system"
-
 ---
 # Source: kvorum-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -11410,7 +11403,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -11419,7 +11412,6 @@ subjects:
   - kind: ServiceAccount
     name: kvorum-operator
     namespace: "kvorum-system"
-
 ---
 # Source: kvorum-operator/templates/rbac.yaml
 # Leader election in the operator's namespace.
@@ -11433,12 +11425,11 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get, create, patch]
-
 ---
 # Source: kvorum-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -11451,7 +11442,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -11460,7 +11451,6 @@ subjects:
   - kind: ServiceAccount
     name: kvorum-operator
     namespace: "kvorum-system"
-
 ---
 # Source: kvorum-operator/templates/service.yaml
 apiVersion: v1
@@ -11473,7 +11463,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   selector:
     app.kubernetes.io/name: kvorum-operator
@@ -11495,7 +11485,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   replicas: 1
   selector:
@@ -11509,7 +11499,7 @@ spec:
         app.kubernetes.io/instance: kvorum-operator
         app.kubernetes.io/name: kvorum-operator
         app.kubernetes.io/part-of: kvorum
-        app.kubernetes.io/version: 0.4.0
+        app.kubernetes.io/version: 0.5.0
         # The NetworkPolicies of clusters admit this label.
         kvorum.dev/operator: "true"
     spec:
@@ -11524,13 +11514,13 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: kvorum-operator:0.4.0
+          image: kvorum-operator:0.5.0
           imagePullPolicy: IfNotPresent
           args:
             - run
           env:
             - name: KVORUM_SERVER_IMAGE
-              value: kvorum:0.4.0
+              value: kvorum:0.5.0
             - name: KVORUM_IMAGE_PULL_POLICY
               value: IfNotPresent
             - name: KVORUM_WATCH_NAMESPACES
@@ -11591,7 +11581,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -11605,7 +11595,6 @@ spec:
       messageExpression: "oldObject.kind + ' ' + oldObject.metadata.name + ' has spec.deletionProtection: true: set it to false to delete it'"
       message: "spec.deletionProtection is true: set it to false to delete this resource"
       reason: Forbidden
-
 ---
 # Source: kvorum-operator/templates/admission.yaml
 # A schedule without spec.deletionProtection inherits it from its cluster. Otherwise a refused `helm uninstall` would
@@ -11619,7 +11608,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   failurePolicy: Fail
   paramKind:
@@ -11640,7 +11629,6 @@ spec:
         ', which has spec.deletionProtection: true: set that field to false on either resource to delete the schedule'
       message: "the cluster has spec.deletionProtection: true: set that field to false on either resource to delete the schedule"
       reason: Forbidden
-
 ---
 # Source: kvorum-operator/templates/admission.yaml
 # In YAML, a key whose lines were deleted is null, and Kubernetes treats null as a removal. A server-side apply stores the
@@ -11654,7 +11642,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -11686,7 +11674,6 @@ spec:
           variables.applied[0] == variables.applied[1] || !variables.applied[0].contains('"encryption":null'))
       message: "spec.store.encryption has no value, which would turn it off: restore its fields, or remove the key"
       reason: Invalid
-
 ---
 # Source: kvorum-operator/templates/admission.yaml
 # Warns about an even cluster size without rejecting it.
@@ -11699,7 +11686,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -11712,7 +11699,6 @@ spec:
     - expression: "object.spec.replicas % 2 == 1 || (oldObject != null && oldObject.spec.replicas == object.spec.replicas)"
       messageExpression: "'spec.replicas is ' + string(object.spec.replicas) + ': an even size adds no fault tolerance; use an odd number'"
       message: "spec.replicas is even: an even size adds no fault tolerance; use an odd number"
-
 ---
 # Source: kvorum-operator/templates/crds.yaml
 # On install, Helm 4 overwrites existing CRDs with those of the chart kvorum-etcd. Older CRDs would remove fields
@@ -11743,7 +11729,6 @@ spec:
   validations:
     - expression: "variables.releases[0] <= variables.releases[1]"
       messageExpression: "'the installed CRDs are from Kvorum ' + variables.versions[0] + ', and this chart has those of ' + variables.versions[1] + ': add --skip-crds'"
-
 ---
 # Source: kvorum-operator/templates/admission.yaml
 apiVersion: admissionregistration.k8s.io/v1
@@ -11755,11 +11740,10 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   policyName: kvorum-operator-deletion-protection
   validationActions: [Deny]
-
 ---
 # Source: kvorum-operator/templates/admission.yaml
 apiVersion: admissionregistration.k8s.io/v1
@@ -11771,7 +11755,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   policyName: kvorum-operator-schedule-protection
   validationActions: [Deny]
@@ -11779,7 +11763,6 @@ spec:
   paramRef:
     selector: {}
     parameterNotFoundAction: Allow
-
 ---
 # Source: kvorum-operator/templates/admission.yaml
 apiVersion: admissionregistration.k8s.io/v1
@@ -11791,11 +11774,10 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   policyName: kvorum-operator-null-sections
   validationActions: [Deny]
-
 ---
 # Source: kvorum-operator/templates/admission.yaml
 apiVersion: admissionregistration.k8s.io/v1
@@ -11807,7 +11789,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   policyName: kvorum-operator-even-size
   validationActions: [Warn]

@@ -1,4 +1,4 @@
-# The steps of .ci/run, for each push and pull request.
+# Runs .ci/run for each push and pull request.
 name: CI
 
 on:
@@ -13,9 +13,6 @@ concurrency:
   group: ci-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
-env:
-  CARGO_INCREMENTAL: "0"
-
 jobs:
   test:
     runs-on: ubuntu-24.04
@@ -25,7 +22,19 @@ jobs:
         with:
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
-      - run: sudo --preserve-env env "PATH=$PATH" make test
-      - run: sudo --preserve-env env "PATH=$PATH" make verify
-      - run: sudo --preserve-env env "PATH=$PATH" make test-install
-      - run: sudo --preserve-env env "PATH=$PATH" make test-kube SCENARIOS=ci
+      # install.sh rebuilds only the tools that have changed, and Cargo only the dependencies.
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/kvorum-tools
+          key: tools-${{ runner.arch }}-${{ hashFiles('tests/tools/**') }}
+          restore-keys: tools-${{ runner.arch }}-
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cache/kvorum-ci
+            ~/.cargo/registry
+          key: cargo-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml', '.cargo/config.toml') }}
+          restore-keys: cargo-${{ runner.arch }}-
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
+      # The caches are saved without root.
+      - run: sudo chown -R "$USER" ~/.cache ~/.cargo

@@ -1,11 +1,11 @@
 //! `auth`, `user`, `role`, and the flags for credentials and TLS.
 
+use kvorum_testkit::address::Address;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::server_test;
+use kvorum_testkit::tools;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
-use crate::common::address::Address;
-use crate::common::bench::{Turn, story};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::tools;
 use crate::story::{LIMIT, compare_on, compare_tools};
 use crate::tool::Tool;
 use crate::{in_all_formats, run};
@@ -90,7 +90,7 @@ fn authentication_matches_etcdctl() {
 
 #[test]
 fn tls_flags_match_etcdctl() {
-    story(Turn::Shared, LIMIT, async |bench| {
+    server_test(LIMIT, async |ctx| {
         let address = Address::claim();
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -100,7 +100,7 @@ fn tls_flags_match_etcdctl() {
         let cert = CertificateParams::new([address.ip().to_string()]).unwrap().signed_by(&key, &ca).unwrap();
         let [ca, cert, key] =
             [("ca", ca.pem()), ("cert", cert.pem()), ("key", key.serialize_pem())].map(|(name, pem)| {
-                let path = bench.folder().join(name);
+                let path = ctx.dir().join(name);
                 std::fs::write(&path, pem).unwrap();
                 path.display().to_string()
             });
@@ -113,9 +113,10 @@ fn tls_flags_match_etcdctl() {
             format!("--key-file={key}"),
             "--client-cert-auth".to_owned(),
         ];
-        let mut cluster = Cluster::prepare_at(bench, Plan { flags, ..Plan::default() }, &[address]);
+        let mut cluster =
+            Cluster::prepare_at(ctx, ClusterConfig { flags, ..ClusterConfig::default() }, &[address]);
         cluster.members[0].start();
-        let (ours, identity) = (Tool::ours(bench.folder()), format!("--cert={cert} --key={key}"));
+        let (ours, identity) = (Tool::ours(ctx.dir()), format!("--cert={cert} --key={key}"));
         ours.wait_for(&format!("put a 1 --cacert={ca} {identity}"), &endpoint, "OK\n").await;
 
         let untrusted = run(&format!("get a {identity} --command-timeout=2s"));

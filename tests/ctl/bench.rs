@@ -5,13 +5,12 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
+use kvorum_testkit::context::server_test;
+use kvorum_testkit::programs::program;
+use kvorum_testkit::tools::etcd;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
-
-use crate::common::bench::{Turn, story};
-use crate::common::programs::program;
-use crate::common::tools::etcd;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -37,12 +36,12 @@ fn files_in(directory: &Path) -> Vec<String> {
 
 #[test]
 fn the_wrapper_runs_the_comparison_and_updates_a_page() {
-    story(Turn::Shared, LIMIT, async |bench| {
-        let page = bench.folder().join("page.txt");
+    server_test(LIMIT, async |ctx| {
+        let page = ctx.dir().join("page.txt");
         fs::write(&page, "intro\n<!-- generated: server -->\nold\n<!-- end of generated: server -->\nrest\n")
             .unwrap();
         let line = "bench versus-etcd --rows put-1 --rounds 1 --seconds 8 --scale 0.001 --out page.txt";
-        let mut command = command(program("kvorumctl"), line, bench.folder());
+        let mut command = command(program("kvorumctl"), line, ctx.dir());
         let (code, _, log) =
             outcome(command.args(["--kvorum", program("kvorum"), "--etcd"]).arg(etcd().path)).await;
         assert_eq!(code, Some(0), "{log}");
@@ -56,14 +55,14 @@ fn the_wrapper_runs_the_comparison_and_updates_a_page() {
         {
             assert!(text.contains(expected), "{expected} is missing from {text}");
         }
-        assert_eq!(files_in(bench.folder()), ["page.txt"]);
+        assert_eq!(files_in(ctx.dir()), ["page.txt"]);
     });
 }
 
 #[test]
 fn the_bulk_benchmark_counts_the_bytes_between_members() {
-    story(Turn::Shared, LIMIT, async |bench| {
-        let mut command = command(program("kvorum-bench"), "bulk --rows create --mb 2", bench.folder());
+    server_test(LIMIT, async |ctx| {
+        let mut command = command(program("kvorum-bench"), "bulk --rows create --mb 2", ctx.dir());
         let (code, page, log) =
             outcome(command.args(["--kvorum", program("kvorum"), "--etcd"]).arg(etcd().path)).await;
         assert_eq!(code, Some(0), "{log}");
@@ -71,15 +70,15 @@ fn the_bulk_benchmark_counts_the_bytes_between_members() {
         let megabytes: Vec<f64> = cells.split(" | ").take(2).map(|cell| cell.parse().unwrap()).collect();
         // Two followers each get 1 MB of Pods, which etcd does not compress.
         assert!(megabytes[0] > 0.1 && megabytes[1] > 1.9, "{page}");
-        assert_eq!(files_in(bench.folder()), [""; 0]);
+        assert_eq!(files_in(ctx.dir()), [""; 0]);
     });
 }
 
 #[test]
 fn a_signal_to_the_wrapper_ends_the_benchmark_and_deletes_its_data() {
-    story(Turn::Shared, LIMIT, async |bench| {
+    server_test(LIMIT, async |ctx| {
         let line = "bench versus-etcd --kvorum-only --rows keys-get --seconds 3600 --scale 0.01 --kvorum";
-        let mut command = command(program("kvorumctl"), line, bench.folder());
+        let mut command = command(program("kvorumctl"), line, ctx.dir());
         let mut child =
             command.arg(program("kvorum")).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let mut log = BufReader::new(child.stderr.take().unwrap()).lines();
@@ -89,14 +88,14 @@ fn a_signal_to_the_wrapper_ends_the_benchmark_and_deletes_its_data() {
         let page = String::from_utf8_lossy(&output.stdout);
         assert_eq!(output.status.code(), Some(1), "{page}");
         assert!(page.contains("| initial load, 1000 clients | kvorum |"), "{page}");
-        assert_eq!(files_in(bench.folder()), [""; 0]);
+        assert_eq!(files_in(ctx.dir()), [""; 0]);
     });
 }
 
 #[test]
 fn the_wrapper_looks_beside_itself_and_then_on_the_path() {
-    story(Turn::Shared, LIMIT, async |bench| {
-        let directory = bench.folder();
+    server_test(LIMIT, async |ctx| {
+        let directory = ctx.dir();
         // A child writes the programs. If this process did, a concurrent fork could keep them open for writing.
         let install = async |from: &Path, to: &str| {
             let status = Command::new("install").arg("-D").arg(from).arg(directory.join(to)).status().await;
@@ -125,9 +124,9 @@ fn the_wrapper_looks_beside_itself_and_then_on_the_path() {
 
 #[test]
 fn the_wrapper_and_the_benchmark_have_the_same_flags() {
-    story(Turn::Shared, LIMIT, async |bench| {
+    server_test(LIMIT, async |ctx| {
         let flags = async |program: &str, line: &str| {
-            let (_, help, _) = outcome(&mut command(program, line, bench.folder())).await;
+            let (_, help, _) = outcome(&mut command(program, line, ctx.dir())).await;
             let names = help.split([' ', '[', '\n']).filter(|word| word.starts_with("--"));
             let mut names: Vec<_> = names.map(str::to_owned).collect();
             names.sort();
@@ -147,7 +146,7 @@ fn the_wrapper_and_the_benchmark_have_the_same_flags() {
 
 #[test]
 fn bad_input_is_named_before_a_cluster_starts() {
-    story(Turn::Shared, LIMIT, async |bench| {
+    server_test(LIMIT, async |ctx| {
         for (line, expected_code, expected) in [
             ("versus-etcd --rounds -1", 128, "--rounds is -1; must be at least 1"),
             ("versus-etcd --seconds 1", 128, "--seconds 1 is too short for 6 rounds"),
@@ -160,7 +159,7 @@ fn bad_input_is_named_before_a_cluster_starts() {
             ("bulk --rows create,busy", 1, "possible values: create, maintenance, delay"),
             ("large-store --gb 0", 128, "--gb (KVORUM_STORE_GB) is \"0\"; use a number from"),
         ] {
-            let mut command = command(program("kvorum-bench"), line, bench.folder());
+            let mut command = command(program("kvorum-bench"), line, ctx.dir());
             let (code, _, error) = outcome(command.env("KVORUM_WORKLOAD_SCALE", "half")).await;
             assert!(code == Some(expected_code) && error.contains(expected), "{line}: {code:?}: {error}");
         }

@@ -1,11 +1,11 @@
 //! The last line of an error names its cause, except under the name `etcdctl`.
 
-use crate::common::address::Address;
-use crate::common::bench::{Turn, our_story};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::PATIENCE;
-use crate::common::tools;
-use crate::common::wait::{holds, until};
+use kvorum_testkit::address::Address;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::tools;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
+
 use crate::story::LIMIT;
 use crate::tool::{Tool, assert_contains};
 
@@ -13,10 +13,11 @@ const GET: &str = "get a --command-timeout=500ms";
 
 #[test]
 fn a_wrong_port_or_scheme_is_named() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let (ctl, closed, secure) = (Tool::kvorumctl(), Address::claim(), Address::claim());
         for server in [tools::server(), tools::etcd()] {
-            let mut cluster = Cluster::prepare(bench, Plan { server, members: 1, ..Plan::default() });
+            let mut cluster =
+                Cluster::prepare(ctx, ClusterConfig { server, members: 1, ..ClusterConfig::default() });
             let member = &mut cluster.members[0];
             let urls = format!("{},{}", member.client_url, secure.client_url().replace("http:", "https:"));
             member.flags.extend(["--auto-tls".to_owned(), format!("--listen-client-urls={urls}")]);
@@ -39,23 +40,23 @@ fn a_wrong_port_or_scheme_is_named() {
             member.kill();
             member.wipe();
         }
-        let error = Tool::ours(bench.folder()).error(GET, &closed.client_url(), 1).await;
+        let error = Tool::ours(ctx.dir()).error(GET, &closed.client_url(), 1).await;
         assert_eq!(error, "Error: context deadline exceeded");
     });
 }
 
 #[test]
 fn a_lost_quorum_names_the_members_that_are_down() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::default()).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
         cluster.members[1..].iter_mut().for_each(|member| member.kill());
         let [left, second, third] = &cluster.members[..] else { unreachable!() };
-        until("the leader to be lost", PATIENCE, async || {
+        until("the leader to be lost", WAIT_TIMEOUT, async || {
             left.state().await.and_then(|state| holds(state.position.leader.is_empty(), state))
         })
         .await;
         let down = [second, third].map(|member| format!("{} at {}", member.name, member.peer_url));
-        let backup = format!("backup save --store=file://{}/store", bench.folder().display());
+        let backup = format!("backup save --store=file://{}/store", ctx.dir().display());
         for line in ["get a", "put a b", "endpoint health", "member list", &backup] {
             let line = format!("{line} --command-timeout=500ms");
             let error = Tool::kvorumctl().error(&line, &left.client_url, 1).await;

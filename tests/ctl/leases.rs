@@ -1,7 +1,8 @@
 //! `lease`, `lock` and `elect`.
 
-use crate::common::bench::{Turn, story};
-use crate::common::tools;
+use kvorum_testkit::context::server_test;
+use kvorum_testkit::tools;
+
 use crate::server::Place;
 use crate::story::{LIMIT, compare_on};
 use crate::tool::Tool;
@@ -43,10 +44,10 @@ fn leases_and_locks_match_etcdctl() {
 
 #[test]
 fn locks_and_elections_are_shared_with_etcdctl_across_a_restart() {
-    story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = Place::new(1).begin(bench, &tools::server()).await;
+    server_test(LIMIT, async |ctx| {
+        let mut cluster = Place::new(1).begin(ctx, &tools::server()).await;
         let at = &cluster.endpoints()[0];
-        let (etcdctl, ours) = (Tool::etcdctl(), Tool::ours(bench.folder()));
+        let (etcdctl, ours) = (Tool::etcdctl(), Tool::ours(ctx.dir()));
         let wait_for_keys = async |count: usize| {
             ours.wait_for("get q --prefix --count-only -w fields", at, &format!(": {count}\n")).await;
         };

@@ -7,10 +7,6 @@
 //! tools, in both orders, to the same server as well. Standard output, standard error and exit code must be
 //! equal; times, terms, and identities of members that are added, differ by nature and are masked.
 
-#[path = "../common/mod.rs"]
-#[expect(dead_code, reason = "other test binaries pause members and judge histories")]
-mod common;
-
 mod auth;
 mod backup;
 mod bench;
@@ -26,8 +22,9 @@ mod usage;
 
 use std::time::Duration;
 
-use common::bench::{Turn, story};
-use common::cluster::{Cluster, Plan};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::server_test;
+
 use story::{Step, tell, tell_alone};
 use tool::Tool;
 
@@ -394,8 +391,8 @@ fn lines_that_cannot_be_understood_are_refused_alike() {
 /// The system takes connections for a process that hangs: that is no reason to wait for it when there are others.
 #[test]
 fn a_member_that_hangs_is_passed_over() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::steady()).await;
+    server_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
         let leader = cluster.leadership().await.leader;
         let hanging = (leader + 1) % 3;
         cluster.members[hanging].pause();
@@ -408,7 +405,7 @@ fn a_member_that_hangs_is_passed_over() {
             run("get a --stream"),
             run("watch a --rev 1").until("PUT"),
         ];
-        for tool in [Tool::etcdctl(), Tool::ours(bench.folder())] {
+        for tool in [Tool::etcdctl(), Tool::ours(ctx.dir())] {
             for step in &steps {
                 let step = &step.clone().env("ETCDCTL_COMMAND_TIMEOUT", "30s");
                 let ran = tool.run(step, Some(&endpoints.join(","))).await;

@@ -4,13 +4,12 @@ use std::os::unix::fs::PermissionsExt;
 
 use kvorum::client::{Client, Timeouts};
 use kvorum::proto::etcdserverpb as pb;
+use kvorum_testkit::address::Address;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::server_test;
+use kvorum_testkit::tools;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
-use crate::common::address::Address;
-use crate::common::bench::{Turn, story};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::PATIENCE;
-use crate::common::tools;
-use crate::common::wait::{holds, until};
 use crate::server::Place;
 use crate::story::{LIMIT, compare_on, compare_tools};
 use crate::tool::Tool;
@@ -18,11 +17,11 @@ use crate::{in_all_formats, run};
 
 #[test]
 fn snapshots_match_etcdctl_and_etcdutl() {
-    story(Turn::Shared, LIMIT, async |bench| {
-        let ours = Tool::ours(bench.folder());
-        let file = bench.folder().join("backup.db").display().to_string();
+    server_test(LIMIT, async |ctx| {
+        let ours = Tool::ours(ctx.dir());
+        let file = ctx.dir().join("backup.db").display().to_string();
         for server in [tools::etcd(), tools::server()] {
-            let source = Place::new(1).begin(bench, &server).await;
+            let source = Place::new(1).begin(ctx, &server).await;
             let at = &source.endpoints()[0];
             for line in ["put a 1", "put a 2", "put b 1", "del b", "compaction 3 --physical", "put c 3"] {
                 ours.output(line, at).await;
@@ -46,14 +45,14 @@ fn snapshots_match_etcdctl_and_etcdutl() {
                 run(&format!("hashkv {copy} --rev=100")).any_error_text(),
                 run(&format!("snapshot status {file}.missing")),
                 run(&format!("snapshot restore {file} --bump-revision=1")).any_error_text(),
-                run(&format!("snapshot restore {file} --data-dir={}", bench.folder().display()))
-                    .any_error_text(),
+                run(&format!("snapshot restore {file} --data-dir={}", ctx.dir().display())).any_error_text(),
             ]);
             steps.extend([run("hashkv").any_error_text(), run("snapshot status"), run("snapshot restore")]);
             compare_tools(&Tool::etcdutl(), &ours, at, &steps).await;
             drop(source);
 
-            let mut restored = Cluster::prepare(bench, Plan { members: 1, ..Plan::default() });
+            let mut restored =
+                Cluster::prepare(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() });
             let member = &restored.members[0];
             let (name, url, directory) = (&member.name, &member.peer_url, member.data_dir.display());
             let restore = format!(
@@ -71,15 +70,15 @@ fn snapshots_match_etcdctl_and_etcdutl() {
 
 #[test]
 fn interrupted_save_leaves_no_file() {
-    story(Turn::Shared, LIMIT, async |bench| {
+    server_test(LIMIT, async |ctx| {
         let address = Address::claim();
         let silent = std::net::TcpListener::bind((address.ip(), 0)).unwrap();
         let at = silent.local_addr().unwrap().to_string();
-        let directory = tempfile::tempdir_in(bench.folder()).unwrap();
+        let directory = tempfile::tempdir_in(ctx.dir()).unwrap();
         let files = || directory.path().read_dir().unwrap().count();
         let line = format!("snapshot save {}/backup.db --command-timeout=1m", directory.path().display());
-        let save = Tool::ours(bench.folder()).spawn(&line, &at);
-        until("the temporary file", PATIENCE, async || holds(files() == 1, files())).await;
+        let save = Tool::ours(ctx.dir()).spawn(&line, &at);
+        until("the temporary file", WAIT_TIMEOUT, async || holds(files() == 1, files())).await;
         save.interrupt().expect_exit(5, "Error: context canceled").await;
         assert_eq!(files(), 0);
     });
@@ -87,13 +86,13 @@ fn interrupted_save_leaves_no_file() {
 
 #[test]
 fn mirror_matches_etcdctl_across_a_restart() {
-    story(Turn::Shared, LIMIT, async |bench| {
-        let mut source = Place::new(1).begin(bench, &tools::server()).await;
-        let destination = Place::new(1).begin(bench, &tools::etcd()).await;
+    server_test(LIMIT, async |ctx| {
+        let mut source = Place::new(1).begin(ctx, &tools::server()).await;
+        let destination = Place::new(1).begin(ctx, &tools::etcd()).await;
         let (from, to) = (&source.endpoints()[0], &destination.endpoints()[0]);
-        let (etcdctl, ours) = (Tool::etcdctl(), Tool::ours(bench.folder()));
+        let (etcdctl, ours) = (Tool::etcdctl(), Tool::ours(ctx.dir()));
         // One more key than fits on a page.
-        let client = Client::connect([from], Timeouts { call: PATIENCE, ..Timeouts::default() }).unwrap();
+        let client = Client::connect([from], Timeouts { call: WAIT_TIMEOUT, ..Timeouts::default() }).unwrap();
         futures::future::join_all((0..=1000).map(async |index| {
             let (key, value) = (format!("app/{index:04}").into(), index.to_string().into());
             client.put(&pb::PutRequest { key, value, ..Default::default() }).await.unwrap();
@@ -142,9 +141,9 @@ fn check_and_downgrade_match_etcdctl() {
 
 #[test]
 fn interrupted_check_deletes_its_keys() {
-    story(Turn::Shared, LIMIT, async |bench| {
-        let cluster = Place::new(1).begin(bench, &tools::server()).await;
-        let (at, ours) = (&cluster.endpoints()[0], Tool::ours(bench.folder()));
+    server_test(LIMIT, async |ctx| {
+        let cluster = Place::new(1).begin(ctx, &tools::server()).await;
+        let (at, ours) = (&cluster.endpoints()[0], Tool::ours(ctx.dir()));
         let check = ours.spawn("check perf", at);
         ours.wait_for("get / --prefix --limit=1", at, "\n").await;
         check.interrupt().expect_exit(1, "Error: context canceled").await;

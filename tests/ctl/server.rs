@@ -2,14 +2,12 @@
 
 use kvorum::client::Consistency;
 use kvorum::proto::etcdserverpb::LeaseGrantRequest;
-
-use crate::common::address::Address;
-use crate::common::bench::Bench;
-use crate::common::call::answer;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::PATIENCE;
-use crate::common::tools::Server;
-use crate::common::wait::{holds, until};
+use kvorum_testkit::address::Address;
+use kvorum_testkit::call::retry;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::TestContext;
+use kvorum_testkit::tools::Server;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
 /// What a cluster needs to begin again.
 pub(super) struct Place(Vec<Address>);
@@ -20,19 +18,19 @@ impl Place {
     }
 
     /// Starts all members without data and waits until nothing of their own is left to be written.
-    pub(super) async fn begin(&self, bench: &Bench, server: &Server) -> Asked {
+    pub(super) async fn begin(&self, ctx: &TestContext, server: &Server) -> Asked {
         // Lines tell of the leader, so nobody else may come to lead between them. One alone keeps its place.
-        let timing = if self.0.len() > 1 { Plan::steady() } else { Plan::default() };
-        let plan = Plan {
+        let timing = if self.0.len() > 1 { ClusterConfig::steady() } else { ClusterConfig::default() };
+        let plan = ClusterConfig {
             server: server.clone(),
             members: self.0.len(),
             // Nobody pulls the plug.
             flags: vec!["--unsafe-no-fsync".to_owned(), "--bcrypt-cost=4".to_owned()],
             ..timing
         };
-        let mut cluster = Cluster::prepare_at(bench, plan, &self.0);
+        let mut cluster = Cluster::prepare_at(ctx, plan, &self.0);
         cluster.start().await;
-        until("the members to be under their final names and version", PATIENCE, async || {
+        until("the members to be under their final names and version", WAIT_TIMEOUT, async || {
             for member in &cluster.members {
                 is_settled(&cluster, member).await?;
             }
@@ -43,7 +41,7 @@ impl Place {
     }
 }
 
-async fn is_settled(cluster: &Cluster, member: &crate::common::member::Member) -> Result<(), String> {
+async fn is_settled(cluster: &Cluster, member: &kvorum_testkit::member::Member) -> Result<(), String> {
     let client = member.client();
     let version = client.http_get("/version").await.map_err(|error| error.to_string())?.text();
     holds(version.contains("\"etcdcluster\":\"3.7.0\""), &version)?;
@@ -73,7 +71,7 @@ impl Asked {
 
     /// Waits until the first member has exactly this many watchers.
     pub(super) async fn wait_for_watchers(&self, count: usize) {
-        until("the watchers", PATIENCE, async || {
+        until("the watchers", WAIT_TIMEOUT, async || {
             let page =
                 self.0.members[0].client().http_get("/metrics").await.map_err(|error| error.to_string())?;
             let page = String::from_utf8_lossy(&page.body);
@@ -90,7 +88,7 @@ impl Asked {
     /// The members' identities in the order of the member list.
     pub(super) async fn member_ids(&self) -> Vec<u64> {
         let client = self.0.client();
-        let list = answer(async || client.members(Consistency::Serializable).await).await;
+        let list = retry(async || client.members(Consistency::Serializable).await).await;
         list.expect("a list is answered").members.iter().map(|member| member.id).collect()
     }
 

@@ -1,14 +1,13 @@
 //! `kvorumctl status` on healthy and failing clusters.
 
 use kvorum::feature::FeatureLevel;
+use kvorum_testkit::address::Address;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::tools;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use serde_json::{Value, json};
 
-use crate::common::address::Address;
-use crate::common::bench::{Turn, our_story};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::PATIENCE;
-use crate::common::tools;
-use crate::common::wait::{holds, until};
 use crate::run;
 use crate::story::LIMIT;
 use crate::tool::{Tool, assert_contains};
@@ -21,7 +20,7 @@ async fn status(
     is_reached: impl Fn(&Value) -> bool,
 ) -> (Value, String) {
     let ctl = Tool::kvorumctl();
-    until("the status", PATIENCE, async || {
+    until("the status", WAIT_TIMEOUT, async || {
         let ran = ctl.run(&run(&format!("status -w json {flags}")), Some(endpoint)).await;
         let summary: Value = serde_json::from_slice(&ran.out).unwrap_or_else(|_| panic!("{ran:?}"));
         holds(is_reached(&summary), &summary)?;
@@ -39,17 +38,18 @@ fn is(phase: &str) -> impl Fn(&Value) -> bool {
 
 #[test]
 fn status_follows_a_cluster_into_an_outage() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         for server in [tools::server(), tools::etcd()] {
-            let is_ours = server.is_ours;
-            let mut cluster = Cluster::form(bench, Plan { server, ..Plan::default() }).await;
+            let is_kvorum = server.is_kvorum;
+            let mut cluster =
+                Cluster::start_new(ctx, ClusterConfig { server, ..ClusterConfig::default() }).await;
             let endpoint = &cluster.members[0].client_url.clone();
             let names = Vec::from_iter(cluster.members.iter().map(|member| member.name.clone()));
-            if is_ours {
+            if is_kvorum {
                 cluster.members[0].wait_for_level(FeatureLevel::LATEST).await;
             }
             let (summary, screen) = status(endpoint, "", 0, is("Running")).await;
-            assert_eq!(summary["featureLevel"], json!(is_ours.then_some(FeatureLevel::LATEST.0)));
+            assert_eq!(summary["featureLevel"], json!(is_kvorum.then_some(FeatureLevel::LATEST.0)));
             assert_eq!(summary["members"][2]["name"], names[2]);
             let facts =
                 ["3/3 members ready", "quota", "Alarms none", "TLS off", "Auth off", "No action needed."];
@@ -71,11 +71,11 @@ fn status_follows_a_cluster_into_an_outage() {
             );
             let action = format!("Start 1 of: {}, {}.", names[1], names[2]);
             assert_contains(&screen, &["no leader", &action]);
-            assert_eq!(summary["authEnabled"], json!(is_ours.then_some(false)));
+            assert_eq!(summary["authEnabled"], json!(is_kvorum.then_some(false)));
 
             cluster.members[0].kill();
             assert_contains(&status(endpoint, "", 1, is("Unreachable")).await.1, &["refuses connections"]);
-            if is_ours {
+            if is_kvorum {
                 // A member that restarts without a quorum serves no member list.
                 cluster.members[0].start();
                 let has_members = |summary: &Value| summary["members"].as_array().unwrap().len() == 3;
@@ -90,9 +90,10 @@ fn status_follows_a_cluster_into_an_outage() {
 
 #[test]
 fn status_does_not_count_a_voter_that_has_no_data() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let flags = vec!["--strict-reconfig-check=false".to_owned()];
-        let mut cluster = Cluster::form(bench, Plan { members: 2, flags, ..Plan::default() }).await;
+        let mut cluster =
+            Cluster::start_new(ctx, ClusterConfig { members: 2, flags, ..ClusterConfig::default() }).await;
         let (endpoint, address) = (&cluster.members[0].client_url.clone(), Address::claim());
         Tool::kvorumctl()
             .output(&format!("member add new --peer-urls=http://{}:2380", address.ip()), endpoint)
@@ -108,9 +109,10 @@ fn status_does_not_count_a_voter_that_has_no_data() {
 
 #[test]
 fn status_fails_while_the_quota_blocks_writes() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let flags = vec!["--quota-backend-bytes=100000".to_owned()];
-        let cluster = Cluster::form(bench, Plan { members: 1, flags, ..Plan::default() }).await;
+        let cluster =
+            Cluster::start_new(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() }).await;
         let member = &cluster.members[0];
         let put = run("put a").stdin(&"x".repeat(200_000));
         assert_contains(
@@ -125,9 +127,9 @@ fn status_fails_while_the_quota_blocks_writes() {
 
 #[test]
 fn status_needs_neither_credentials_nor_a_login() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let flags = vec!["--bcrypt-cost=4".to_owned()];
-        let mut cluster = Cluster::form(bench, Plan { flags, ..Plan::default() }).await;
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig { flags, ..ClusterConfig::default() }).await;
         let (ctl, endpoint) = (Tool::kvorumctl(), &cluster.members[0].client_url.clone());
         for line in ["user add root:secret", "auth enable"] {
             ctl.output(line, endpoint).await;

@@ -5,10 +5,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::kvorum_test;
 use serde_json::Value;
 
-use crate::common::bench::{Turn, our_story};
-use crate::common::cluster::{Cluster, Plan};
 use crate::run;
 use crate::story::LIMIT;
 use crate::tool::{Tool, assert_contains};
@@ -34,12 +34,13 @@ async fn hash_of(endpoint: &str) -> Value {
 
 #[test]
 fn a_killed_member_gives_a_snapshot_with_its_checkpoint_and_its_log() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (wal, file) = (bench.folder().join("wal"), bench.folder().join("out.db"));
+    kvorum_test(LIMIT, async |ctx| {
+        let (wal, file) = (ctx.dir().join("wal"), ctx.dir().join("out.db"));
         let (ctl, wal_flag) = (Tool::kvorumctl(), format!("--wal-dir={}", wal.display()));
         let flags = ["--snapshot-count=20", "--snapshot-catchup-entries=2", "--bcrypt-cost=4", &wal_flag];
-        let plan = Plan { members: 1, flags: flags.map(str::to_owned).into(), ..Plan::default() };
-        let mut member = Cluster::form(bench, plan).await.members.remove(0);
+        let plan =
+            ClusterConfig { members: 1, flags: flags.map(str::to_owned).into(), ..ClusterConfig::default() };
+        let mut member = Cluster::start_new(ctx, plan).await.members.remove(0);
         let (endpoint, root) = (&member.client_url.clone(), member.data_dir.clone());
         for number in 0..30 {
             ctl.output(&format!("put key{} {}", number % 7, "v".repeat(number * 500 + 1)), endpoint).await;
@@ -66,7 +67,7 @@ fn a_killed_member_gives_a_snapshot_with_its_checkpoint_and_its_log() {
         for command in ["snapshot status", "hashkv"] {
             let of_directory = offline(&ctl, &format!("{command} {} {wal_flag}", root.display()), 0).await.0;
             // etcdutl's hashkv writes to the file.
-            let copy = bench.folder().join("copy.db");
+            let copy = ctx.dir().join("copy.db");
             fs::copy(&file, &copy).unwrap();
             assert_eq!(
                 of_directory,
@@ -98,8 +99,8 @@ fn a_killed_member_gives_a_snapshot_with_its_checkpoint_and_its_log() {
 
 #[test]
 fn an_uncommitted_write_is_reported_and_damage_is_refused() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::steady()).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
         let (ctl, leader) = (Tool::kvorumctl(), cluster.leadership().await.leader);
         let endpoint = &cluster.members[leader].client_url.clone();
         for key in ["first-committed-key", "b", "c"] {
@@ -125,13 +126,13 @@ fn an_uncommitted_write_is_reported_and_damage_is_refused() {
         let at = find(&bytes).unwrap();
         bytes[at] ^= 1;
         fs::write(path, bytes).unwrap();
-        let file = bench.folder().join("out.db");
+        let file = ctx.dir().join("out.db");
         let (_, error) =
             offline(&ctl, &format!("snapshot save {} --data-dir={root}", file.display()), 5).await;
         assert!(error.contains("recover inspect") && !file.exists(), "{error}");
         let (table, error) = offline(&ctl, &format!("recover inspect {root}"), 1).await;
         assert!(table.contains("CHECKSUM") && error.contains("is not intact"), "{table}{error}");
-        let (_, error) = offline(&ctl, &format!("snapshot status {}", bench.folder().display()), 1).await;
+        let (_, error) = offline(&ctl, &format!("snapshot status {}", ctx.dir().display()), 1).await;
         assert_contains(&error, &["not a member's data directory"]);
     });
 }

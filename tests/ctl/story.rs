@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use kvorum::proto::etcdserverpb as pb;
+use kvorum_testkit::address::Address;
+use kvorum_testkit::context::{TestContext, server_test};
+use kvorum_testkit::tools::{self, Server};
 use prost::Message;
 use prost::encoding::decode_varint;
 
 use super::server::{Asked, Place};
 use super::tool::{Run, Tool};
-use crate::common::address::Address;
-use crate::common::bench::{Bench, Turn, story};
-use crate::common::tools::{self, Server};
 
 /// A story runs a tool some hundred times at each of six clusters.
 pub(super) const LIMIT: Duration = Duration::from_secs(900);
@@ -139,10 +139,10 @@ impl Step {
 /// What etcdctl says of etcd is the yardstick for ours at etcd, and for both at our servers; what the older
 /// etcdctl says of our servers is held against what it says of etcd.
 pub(super) fn tell(size: usize, steps: &[Step]) {
-    story(Turn::Shared, LIMIT, async |bench| {
+    server_test(LIMIT, async |ctx| {
         let (etcd, kvorum) = (tools::etcd(), tools::server());
-        let (etcdctl, older, ours) = (Tool::etcdctl(), Tool::etcdctl_3_5(), Tool::ours(bench.folder()));
-        let mut telling = Telling { bench, place: Place::new(size), steps, differences: Vec::new() };
+        let (etcdctl, older, ours) = (Tool::etcdctl(), Tool::etcdctl_3_5(), Tool::ours(ctx.dir()));
+        let mut telling = Telling { ctx, place: Place::new(size), steps, differences: Vec::new() };
         let yardstick = telling.by(&etcdctl, Some(&ours), &etcd).await;
         let second = telling.by(&ours, Some(&etcdctl), &etcd).await;
         telling.hold("each by itself, of etcd", &yardstick, &second);
@@ -159,12 +159,12 @@ pub(super) fn tell(size: usize, steps: &[Step]) {
 
 /// Compares etcdctl on a one-member etcd with kvorumctl on each of `servers`.
 pub(super) fn compare_on(servers: &[Server], steps: &[Step]) {
-    story(Turn::Shared, LIMIT, async |bench| {
-        let mut telling = Telling { bench, place: Place::new(1), steps, differences: Vec::new() };
+    server_test(LIMIT, async |ctx| {
+        let mut telling = Telling { ctx, place: Place::new(1), steps, differences: Vec::new() };
         let expected = telling.by(&Tool::etcdctl(), None, &tools::etcd()).await;
         for server in servers {
-            let actual = telling.by(&Tool::ours(bench.folder()), None, server).await;
-            telling.hold(if server.is_ours { "on Kvorum" } else { "on etcd" }, &expected, &actual);
+            let actual = telling.by(&Tool::ours(ctx.dir()), None, server).await;
+            telling.hold(if server.is_kvorum { "on Kvorum" } else { "on etcd" }, &expected, &actual);
         }
         finish(&telling.differences);
     });
@@ -172,9 +172,9 @@ pub(super) fn compare_on(servers: &[Server], steps: &[Step]) {
 
 /// Compares the tools on an address where no server listens.
 pub(super) fn tell_alone(steps: &[Step]) {
-    story(Turn::Shared, LIMIT, async |bench| {
+    server_test(LIMIT, async |ctx| {
         let address = Address::claim();
-        compare_tools(&Tool::etcdctl(), &Tool::ours(bench.folder()), &address.client_url(), steps).await;
+        compare_tools(&Tool::etcdctl(), &Tool::ours(ctx.dir()), &address.client_url(), steps).await;
     });
 }
 
@@ -191,7 +191,7 @@ pub(super) async fn compare_tools(reference: &Tool, ours: &Tool, endpoints: &str
 
 /// One story, told again and again at the same place.
 struct Telling<'a> {
-    bench: &'a Bench,
+    ctx: &'a TestContext,
     place: Place,
     steps: &'a [Step],
     differences: Vec<String>,
@@ -200,7 +200,7 @@ struct Telling<'a> {
 impl Telling<'_> {
     /// What `teller` hears at members of `server`; lines that only read are told by `other`, too.
     async fn by(&mut self, teller: &Tool, other: Option<&Tool>, server: &Server) -> Vec<Run> {
-        let mut cluster = self.place.begin(self.bench, server).await;
+        let mut cluster = self.place.begin(self.ctx, server).await;
         let endpoints = cluster.endpoints().join(",");
         let founders = cluster.member_ids().await;
         let mut added = 0;

@@ -4,18 +4,18 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use kvorum_testkit::programs::program;
+use kvorum_testkit::tools::tool;
+use kvorum_testkit::wait::{holds, until};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
 
 use super::story::Step;
-use crate::common::programs::program;
-use crate::common::tools::tool;
-use crate::common::wait::{holds, until};
 
 /// No line takes longer; the tools themselves give up after five seconds.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A real etcdctl, or ours under its name.
 #[derive(Clone, Debug)]
@@ -76,7 +76,7 @@ impl Tool {
     }
 
     pub(super) async fn run(&self, step: &Step, endpoints: Option<&str>) -> Run {
-        let run = timeout(PATIENCE, heard(self.command(step, endpoints), step)).await;
+        let run = timeout(WAIT_TIMEOUT, heard(self.command(step, endpoints), step)).await;
         run.unwrap_or_else(|_| panic!("{}: {} does not end", self.name, step.shown()))
     }
 
@@ -89,7 +89,7 @@ impl Tool {
 
     /// Repeats a line until its output ends with `expected`.
     pub(super) async fn wait_for(&self, line: &str, endpoints: &str, expected: &str) {
-        until(&format!("{line:?} to print {expected:?}"), PATIENCE, async || {
+        until(&format!("{line:?} to print {expected:?}"), WAIT_TIMEOUT, async || {
             let run = self.run(&Step::line(line), Some(endpoints)).await;
             holds(run.out.ends_with(expected.as_bytes()), (String::from_utf8_lossy(&run.out), &run.err))
         })
@@ -129,7 +129,7 @@ pub(super) struct Background {
 impl Background {
     /// Returns the next line of output, or `None` at its end.
     pub(super) async fn line(&mut self) -> Option<String> {
-        timeout(PATIENCE, self.lines.next_line()).await.expect("the tool prints a line").unwrap()
+        timeout(WAIT_TIMEOUT, self.lines.next_line()).await.expect("the tool prints a line").unwrap()
     }
 
     /// Reads a key and its value in the simple format.

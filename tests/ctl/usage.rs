@@ -2,21 +2,21 @@
 
 use std::process::Stdio;
 
+use kvorum_testkit::address::Address;
+use kvorum_testkit::call::members;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{kvorum_test, server_test};
+use kvorum_testkit::programs::program;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
-use crate::common::address::Address;
-use crate::common::bench::{Turn, our_story, story};
-use crate::common::call::members;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::programs::program;
 use crate::run;
 use crate::story::LIMIT;
 use crate::tool::{Tool, assert_contains};
 
 #[test]
 fn a_wrong_or_missing_verb_of_our_groups_fails_under_both_names() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (address, store) = (Address::claim(), format!("file://{}", bench.folder().display()));
+    kvorum_test(LIMIT, async |ctx| {
+        let (address, store) = (Address::claim(), format!("file://{}", ctx.dir().display()));
         let wrong = [
             "backup create",
             "backup drills",
@@ -27,7 +27,7 @@ fn a_wrong_or_missing_verb_of_our_groups_fails_under_both_names() {
             "discovery start",
             "bench puts",
         ];
-        for tool in [Tool::kvorumctl(), Tool::ours(bench.folder())] {
+        for tool in [Tool::kvorumctl(), Tool::ours(ctx.dir())] {
             for line in wrong {
                 let (group, verb) = line.split_once(' ').unwrap();
                 for (line, expected) in [(line, verb), (group, "needs a command")] {
@@ -43,17 +43,17 @@ fn a_wrong_or_missing_verb_of_our_groups_fails_under_both_names() {
 
 #[test]
 fn a_wrong_verb_of_a_shared_group_succeeds_only_under_the_name_etcdctl() {
-    story(Turn::Shared, LIMIT, async |bench| {
+    server_test(LIMIT, async |ctx| {
         let address = Address::claim();
         let (endpoint, ctl) = (&address.client_url(), Tool::kvorumctl());
         for line in ["member rm 1f", "snapshot create x", "user nosuch"] {
-            for tool in [Tool::etcdctl(), Tool::ours(bench.folder())] {
+            for tool in [Tool::etcdctl(), Tool::ours(ctx.dir())] {
                 assert_contains(&tool.output(line, endpoint).await.to_lowercase(), &["usage"]);
             }
             assert_contains(&ctl.error(line, endpoint, 1).await, &["unknown command"]);
         }
         assert_eq!(ctl.run(&run("member").arg(""), Some(endpoint)).await.code, Some(1));
-        for tool in [Tool::etcdctl(), Tool::ours(bench.folder())] {
+        for tool in [Tool::etcdctl(), Tool::ours(ctx.dir())] {
             tool.error("--version", endpoint, 1).await;
         }
         assert_eq!(ctl.output("--version", endpoint).await, ctl.output("version", endpoint).await);
@@ -62,8 +62,8 @@ fn a_wrong_verb_of_a_shared_group_succeeds_only_under_the_name_etcdctl() {
 
 #[test]
 fn a_name_selects_a_member() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::steady()).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
         let (ctl, leader) = (Tool::kvorumctl(), cluster.leadership().await.leader);
         let endpoint = &cluster.members[leader].client_url.clone();
         let (next, last) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -72,7 +72,7 @@ fn a_name_selects_a_member() {
 
         let (name, id) = (&cluster.members[last].name, cluster.members[last].id().await);
         assert_contains(&ctl.error("member remove nobody", endpoint, 128).await, &["\"nobody\"", name]);
-        Tool::ours(bench.folder()).error(&format!("member remove {name}"), endpoint, 128).await;
+        Tool::ours(ctx.dir()).error(&format!("member remove {name}"), endpoint, 128).await;
         // Strict reconfiguration refuses it until the members have been connected for a while.
         ctl.wait_for(&format!("member remove {name}"), endpoint, "\n").await;
         let left = members(cluster.members[next].client()).await;
@@ -82,8 +82,8 @@ fn a_name_selects_a_member() {
 
 #[test]
 fn q_ends_top_and_restores_the_terminal() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let cluster = Cluster::form(bench, Plan { members: 1, ..Plan::default() }).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let cluster = Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).await;
         let line = r#"stty -g; "$CTL" --endpoints="$URL" top --interval=100ms; echo "exit $?"; stty -g"#;
         // `script` runs the line on a pseudo-terminal.
         let mut script = tokio::process::Command::new("script");

@@ -5,6 +5,11 @@ use std::time::Duration;
 use anyhow::Context;
 use kvorum::client::{Consistency, Role};
 use kvorum::proto::etcdserverpb as pb;
+use kvorum_testkit::call::add_member;
+use kvorum_testkit::cluster::ClusterConfig;
+use kvorum_testkit::context::TestContext;
+use kvorum_testkit::tools::Server;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use pb::cluster_client::ClusterClient;
 use pb::kv_client::KvClient;
 use pb::maintenance_client::MaintenanceClient;
@@ -12,13 +17,6 @@ use pb::watch_client::WatchClient;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::answers::Names;
-use crate::common;
-use crate::common::bench::Bench;
-use crate::common::call::add_member;
-use crate::common::cluster::Plan;
-use crate::common::member::PATIENCE;
-use crate::common::tools::Server;
-use crate::common::wait::{holds, until};
 
 /// Answers of 100,000 keys come in one message.
 const MESSAGE_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -44,16 +42,17 @@ pub(crate) struct Cluster {
     pub(crate) members: Vec<Member>,
     pub(crate) id: u64,
     founders: usize,
-    processes: common::cluster::Cluster,
+    processes: kvorum_testkit::cluster::Cluster,
 }
 
 impl Cluster {
     /// Starts a cluster and waits until every member of it serves and has told its name, which costs log
     /// entries but no revision.
-    pub(crate) async fn start(bench: &Bench, server: Server, size: usize) -> anyhow::Result<Cluster> {
+    pub(crate) async fn start(ctx: &TestContext, server: Server, size: usize) -> anyhow::Result<Cluster> {
         let flags = vec!["--watch-progress-notify-interval=200ms".to_owned(), "--bcrypt-cost=4".to_owned()];
-        let plan = Plan { server, members: size, flags, election: ELECTION, ..Plan::steady() };
-        let processes = common::cluster::Cluster::form(bench, plan).await;
+        let plan =
+            ClusterConfig { server, members: size, flags, election: ELECTION, ..ClusterConfig::steady() };
+        let processes = kvorum_testkit::cluster::Cluster::start_new(ctx, plan).await;
         let mut cluster = Cluster { members: Vec::new(), id: 0, founders: size, processes };
         for at in 0..size {
             cluster.meet(at).await?;
@@ -66,7 +65,7 @@ impl Cluster {
     /// Adds a learner, starts it, and waits until it answers from its own copy.
     pub(crate) async fn start_learner(&mut self) -> anyhow::Result<()> {
         let at = self.members.len();
-        let peer_url = self.processes.place_joining().peer_url.clone();
+        let peer_url = self.processes.prepare_joining().peer_url.clone();
         self.add(&peer_url, Role::Learner).await;
         self.processes.members[at].start();
         self.all_have_told_their_names().await;
@@ -77,7 +76,7 @@ impl Cluster {
             let answer = answer.map_err(|error| error.to_string())?;
             Ok::<_, String>(answer.header.unwrap_or_default().revision)
         };
-        until("the learner to have caught up", PATIENCE, async || {
+        until("the learner to have caught up", WAIT_TIMEOUT, async || {
             let [has, needs] = [revision(at).await?, revision(0).await?];
             holds(has == needs, format!("{has} of {needs}"))
         })
@@ -93,7 +92,7 @@ impl Cluster {
     /// Waits until a member knows that it votes; the others know before it does.
     pub(crate) async fn votes(&self, at: usize) {
         let (client, id) = (self.processes.members[at].client(), self.members[at].id);
-        until(&format!("{}: member {at} to vote", self.name()), PATIENCE, async || {
+        until(&format!("{}: member {at} to vote", self.name()), WAIT_TIMEOUT, async || {
             let list = client.members(Consistency::Serializable).await.map_err(|error| error.to_string())?;
             holds(list.members.iter().any(|member| member.id == id && !member.is_learner), &list)
         })
@@ -117,7 +116,7 @@ impl Cluster {
 
     async fn all_have_told_their_names(&self) {
         let client = self.processes.members[0].client();
-        until("all members to have told their names", PATIENCE, async || {
+        until("all members to have told their names", WAIT_TIMEOUT, async || {
             let list = client.members(Consistency::Linearizable).await.map_err(|error| error.to_string())?;
             holds(list.members.iter().all(|member| !member.name.is_empty()), &list)
         })
@@ -127,7 +126,7 @@ impl Cluster {
     /// etcd moves its storage to the cluster's version some seconds after that is decided.
     async fn all_store_as_their_version_does(&self) {
         for process in &self.processes.members {
-            until(&format!("{} to store as its version does", process.name), PATIENCE, async || {
+            until(&format!("{} to store as its version does", process.name), WAIT_TIMEOUT, async || {
                 let status = process.status().await.map_err(|error| error.to_string())?;
                 let minor = status.version.rsplit_once('.').map(|(minor, _)| format!("{minor}.0"));
                 holds(minor.as_ref() == Some(&status.storage_version), &status)
@@ -145,7 +144,7 @@ impl Cluster {
     }
 
     pub(crate) fn name(&self) -> &'static str {
-        if self.processes.plan.server.is_ours { "kvorum" } else { "etcd" }
+        if self.processes.config.server.is_kvorum { "kvorum" } else { "etcd" }
     }
 
     /// Every name under which this cluster's answers differ from another's for no reason: ours and theirs.
@@ -168,7 +167,7 @@ impl Cluster {
 
     /// Waits until the first member knows that this one leads.
     pub(crate) async fn is_led_by(&self, expected: usize) {
-        until(&format!("{}: member {expected} to lead", self.name()), PATIENCE, async || {
+        until(&format!("{}: member {expected} to lead", self.name()), WAIT_TIMEOUT, async || {
             let leader = self.leader().await.map_err(|error| error.to_string())?;
             holds(leader == expected, format!("member {leader} leads"))
         })

@@ -6,10 +6,6 @@
 //! `KVORUM_SEED=new` a new one; `KVORUM_DIFFERENTIAL_SECONDS` sets how long each test goes on (default 25);
 //! `KVORUM_TEST_SERVER` names another server to put in our place: real etcd tests the comparison itself.
 
-#[path = "../common/mod.rs"]
-#[expect(dead_code, reason = "other test binaries pause members and judge histories")]
-mod common;
-
 mod answers;
 mod cluster;
 mod generate;
@@ -18,21 +14,18 @@ mod services;
 mod stories;
 mod watches;
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
+
+use kvorum_testkit::context::{TestContext, seed_or, server_test};
+use kvorum_testkit::tools;
 
 use cluster::Cluster;
-use common::bench::{Bench, Turn, story};
-use common::tools;
 
 /// What a test takes beside its random requests.
 const BESIDE: Duration = Duration::from_secs(90);
 
-fn seed() -> u64 {
-    match std::env::var("KVORUM_SEED").as_deref() {
-        Ok("new") => SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock is past 1970").as_secs(),
-        Ok(seed) => seed.parse().expect("KVORUM_SEED is a number or \"new\""),
-        Err(_) => 1_795_380_235,
-    }
+fn seed(ctx: &TestContext) -> u64 {
+    ctx.use_seed(seed_or(1_795_380_235))
 }
 
 fn duration() -> Duration {
@@ -41,45 +34,42 @@ fn duration() -> Duration {
 }
 
 /// Ours and etcd, each of `size` members.
-async fn pair(bench: &Bench, size: usize) -> anyhow::Result<[Cluster; 2]> {
-    let (ours, etcd) = tokio::join!(
-        Cluster::start(bench, tools::server(), size),
-        Cluster::start(bench, tools::etcd(), size)
-    );
+async fn pair(ctx: &TestContext, size: usize) -> anyhow::Result<[Cluster; 2]> {
+    let (ours, etcd) =
+        tokio::join!(Cluster::start(ctx, tools::server(), size), Cluster::start(ctx, tools::etcd(), size));
     Ok([ours?, etcd?])
 }
 
-/// One test, on a bench of its own.
-fn tell(test: impl AsyncFnOnce(&Bench) -> anyhow::Result<()>) {
-    story(Turn::Shared, duration() + BESIDE, async |bench| {
-        test(bench).await.unwrap_or_else(|error| panic!("{error:?}"));
+fn tell(test: impl AsyncFnOnce(&TestContext) -> anyhow::Result<()>) {
+    server_test(duration() + BESIDE, async |ctx| {
+        test(ctx).await.unwrap_or_else(|error| panic!("{error:?}"));
     });
 }
 
 #[test]
 fn random_requests_to_a_single_member() {
-    tell(async |bench| rounds::run(pair(bench, 1).await?, seed(), duration()).await);
+    tell(async |ctx| rounds::run(pair(ctx, 1).await?, seed(ctx), duration()).await);
 }
 
 #[test]
 fn random_requests_to_three_members() {
-    tell(async |bench| rounds::run(pair(bench, 3).await?, seed(), duration()).await);
+    tell(async |ctx| rounds::run(pair(ctx, 3).await?, seed(ctx), duration()).await);
 }
 
 #[test]
 fn leases_auth_locks_and_gateway() {
-    tell(async |bench| {
-        bench.note(&services::run(pair(bench, 1).await?, seed(), duration() / 2).await?);
+    tell(async |ctx| {
+        ctx.note(&services::run(pair(ctx, 1).await?, seed(ctx), duration() / 2).await?);
         Ok(())
     });
 }
 
 #[test]
 fn told_stories_of_a_single_member() {
-    tell(async |bench| stories::single(pair(bench, 1).await?).await);
+    tell(async |ctx| stories::single(pair(ctx, 1).await?).await);
 }
 
 #[test]
 fn told_stories_of_three_members() {
-    tell(async |bench| stories::three(pair(bench, 3).await?).await);
+    tell(async |ctx| stories::three(pair(ctx, 3).await?).await);
 }

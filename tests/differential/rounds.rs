@@ -15,7 +15,7 @@ use crate::watches::Watches;
 
 const REQUESTS_PER_ROUND: usize = 30;
 /// More than the fifteen seconds that either server gives a request.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longer descriptions of past calls are cut.
 const LINE_MAX: usize = 1500;
 const WATCHERS_MAX: usize = 12;
@@ -110,9 +110,11 @@ impl Sides {
         let send = |cluster: &Cluster| {
             let (call, member) = (call.clone(), cluster.members[member].clients());
             async move {
-                let answer = tokio::time::timeout(PATIENCE, call.send(&member)).await;
-                answer
-                    .unwrap_or_else(|_| Answer { text: format!("nothing within {PATIENCE:?}"), revision: 0 })
+                let answer = tokio::time::timeout(WAIT_TIMEOUT, call.send(&member)).await;
+                answer.unwrap_or_else(|_| Answer {
+                    text: format!("nothing within {WAIT_TIMEOUT:?}"),
+                    revision: 0,
+                })
             }
         };
         let (ours, etcds) = tokio::join!(send(ours), send(etcd));

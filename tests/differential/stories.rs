@@ -5,12 +5,11 @@ use std::future::Future;
 use anyhow::{Context, bail};
 use kvorum::client::Role;
 use kvorum::proto::etcdserverpb as pb;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, until};
 use pb::request_op::Request;
 
 use crate::answers::{self, Answer};
 use crate::cluster::{Clients, Cluster, ELECTION, Member};
-use crate::common::member::PATIENCE;
-use crate::common::wait::until;
 use crate::rounds::range_stream;
 
 /// A member gives its leader up within two election timeouts, and its streams after three more.
@@ -469,7 +468,7 @@ async fn a_running_learner(pair: &mut Pair) -> anyhow::Result<()> {
     let learners = [pair.clusters[0].members[1].id, pair.clusters[1].members[1].id];
     // The leader may have yet to hear how far it is.
     each(pair, "promote a learner in step", learners, |member, id| async move {
-        until("the learner to be in step", PATIENCE, async || {
+        until("the learner to be in step", WAIT_TIMEOUT, async || {
             let answer = answers::of(member.cluster().member_promote(pb::MemberPromoteRequest { id }).await);
             if answer.text.contains("in sync with leader") { Err(answer.text) } else { Ok(answer) }
         })

@@ -15,7 +15,7 @@ use crate::cluster::Member;
 /// The key of the first watcher of a stream; nobody writes it.
 const FIRST: &str = "~first";
 /// Far more than any answer takes; only a wrong server needs it.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Watches {
     requests: mpsc::Sender<pb::WatchRequest>,
@@ -69,9 +69,9 @@ impl Watches {
         create: pb::WatchCreateRequest,
     ) -> anyhow::Result<pb::WatchResponse> {
         self.send(RequestUnion::CreateRequest(create)).await?;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         while Instant::now() < deadline {
-            match self.next(PATIENCE).await? {
+            match self.next(WAIT_TIMEOUT).await? {
                 Some(response) if response.created => {
                     if !response.canceled {
                         self.live.push(response.watch_id);
@@ -83,26 +83,26 @@ impl Watches {
                 None => break,
             }
         }
-        bail!("the watcher is not created within {PATIENCE:?}")
+        bail!("the watcher is not created within {WAIT_TIMEOUT:?}")
     }
 
     pub(crate) async fn cancel(&mut self, id: i64) -> anyhow::Result<()> {
         let cancel = pb::WatchCancelRequest { watch_id: id };
         self.send(RequestUnion::CancelRequest(cancel)).await?;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         while Instant::now() < deadline && self.live.contains(&id) {
-            let Some(response) = self.next(PATIENCE).await? else { break };
+            let Some(response) = self.next(WAIT_TIMEOUT).await? else { break };
             self.note(response).await?;
         }
         if self.live.contains(&id) {
-            bail!("watcher {id} is not canceled within {PATIENCE:?}");
+            bail!("watcher {id} is not canceled within {WAIT_TIMEOUT:?}");
         }
         Ok(())
     }
 
     /// Waits until every watcher has been told of everything up to `revision`.
     pub(crate) async fn all_told(&mut self, revision: i64) -> anyhow::Result<()> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         while Instant::now() < deadline && !self.live.is_empty() {
             self.send(RequestUnion::ProgressRequest(pb::WatchProgressRequest {})).await?;
             while let Some(response) = self.next(Duration::from_millis(60)).await? {
@@ -117,20 +117,20 @@ impl Watches {
         if self.live.is_empty() {
             return Ok(());
         }
-        bail!("no progress of all watchers {:?} at {revision} within {PATIENCE:?}", self.live)
+        bail!("no progress of all watchers {:?} at {revision} within {WAIT_TIMEOUT:?}", self.live)
     }
 
     /// Waits until watcher `id` has been told of `revision`.
     pub(crate) async fn told_of(&mut self, id: i64, revision: i64) -> anyhow::Result<()> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         while Instant::now() < deadline {
             if self.last_revision.get(&id).is_some_and(|last| *last >= revision) {
                 return Ok(());
             }
-            let Some(response) = self.next(PATIENCE).await? else { break };
+            let Some(response) = self.next(WAIT_TIMEOUT).await? else { break };
             self.note(response).await?;
         }
-        bail!("watcher {id} is not told of revision {revision} within {PATIENCE:?}")
+        bail!("watcher {id} is not told of revision {revision} within {WAIT_TIMEOUT:?}")
     }
 
     async fn note(&mut self, response: pb::WatchResponse) -> anyhow::Result<()> {

@@ -7,27 +7,27 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use kvorum_testkit::address::Address;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{TestContext, server_test};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::network::LinkFault;
+use kvorum_testkit::process::{Process, read_log};
+use kvorum_testkit::tools::tool;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use rustix::process::Signal;
 use serde::Deserialize;
 use tokio::time::sleep;
 
-use crate::common::address::Address;
-use crate::common::bench::{Bench, Turn, story};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::{Member, PATIENCE};
-use crate::common::process::{Process, read_log};
-use crate::common::tools::tool;
-use crate::common::wait::{holds, until};
 use crate::disk::{HUNG, SlowDisk};
-use crate::network::LinkFault;
 use crate::testbed::{Testbed, launch};
 
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// Runs a case, then checks that every member recovers and that the history is correct.
-fn run(plan: Plan, case: impl AsyncFnOnce(&mut Testbed<'_>)) {
-    story(Turn::Shared, LIMIT, async |bench| {
-        let mut testbed = Testbed::new(bench, plan).await;
+fn run(plan: ClusterConfig, case: impl AsyncFnOnce(&mut Testbed<'_>)) {
+    server_test(LIMIT, async |ctx| {
+        let mut testbed = Testbed::new(ctx, plan).await;
         testbed.expect_write_on_every_member().await;
         testbed.sort_leader_first().await;
         case(&mut testbed).await;
@@ -39,17 +39,17 @@ fn run(plan: Plan, case: impl AsyncFnOnce(&mut Testbed<'_>)) {
 macro_rules! delay_cases {
     ($($case:ident),*) => {$(
         mod $case {
-            use super::{Plan, run};
+            use super::{ClusterConfig, run};
 
             #[test]
             fn default_timing() {
-                run(Plan::default(), super::$case);
+                run(ClusterConfig::default(), super::$case);
             }
 
             #[test]
             fn doubled_timing() {
-                let plan = Plan::default();
-                run(Plan { heartbeat: 2 * plan.heartbeat, election: 2 * plan.election, ..plan }, super::$case);
+                let plan = ClusterConfig::default();
+                run(ClusterConfig { heartbeat: 2 * plan.heartbeat, election: 2 * plan.election, ..plan }, super::$case);
             }
         }
     )*};
@@ -86,7 +86,7 @@ async fn assert_failover(testbed: &mut Testbed<'_>) {
 async fn slow_disk_election(testbed: &mut Testbed<'_>) {
     let followers = testbed.cluster.members[1..].iter();
     let disks =
-        join_all(followers.map(|member| SlowDisk::attach(testbed.bench, member, max_delay(testbed)))).await;
+        join_all(followers.map(|member| SlowDisk::attach(testbed.ctx, member, max_delay(testbed)))).await;
     assert_serving(testbed, &[0, 1, 2]).await;
     join_all(disks.iter().map(SlowDisk::wait_for_sync)).await;
     assert_failover(testbed).await;
@@ -116,7 +116,7 @@ async fn slow_leader_links(testbed: &mut Testbed<'_>) {
 
 /// The leader has no quorum, but still reaches member 2, whose vote members 3 and 4 need.
 fn partial_partition(fault: LinkFault) {
-    run(Plan { members: 5, ..Plan::default() }, async |testbed| {
+    run(ClusterConfig { members: 5, ..ClusterConfig::default() }, async |testbed| {
         testbed.kill(1).await;
         assert_leader_unchanged(testbed).await;
         testbed.inject_both_ways(0, 3, fault);
@@ -139,9 +139,8 @@ fn partial_partition_with_rejected_connections() {
 
 #[test]
 fn rolled_back_follower_catches_up() {
-    run(Plan::default(), async |testbed| {
-        let (data, backup) =
-            (testbed.cluster.members[1].data_dir.clone(), testbed.bench.folder().join("backup"));
+    run(ClusterConfig::default(), async |testbed| {
+        let (data, backup) = (testbed.cluster.members[1].data_dir.clone(), testbed.ctx.dir().join("backup"));
         testbed.kill(1).await;
         assert!(Command::new("cp").arg("-a").args([&data, &backup]).status().expect("run cp").success());
         testbed.start(1).await;
@@ -163,7 +162,7 @@ fn rolled_back_follower_catches_up() {
 async fn assert_idle(member: &Member) {
     const SECONDS: u64 = 3;
     let cpu_ticks = || -> u64 {
-        let stat = read_log(&member.running().folder().join("stat"));
+        let stat = read_log(&member.process().proc_dir().join("stat"));
         let (_, fields) = stat.rsplit_once(')').expect("the process exists");
         // utime and stime in proc_pid_stat(5).
         fields.split_whitespace().skip(11).take(2).map(|ticks| ticks.parse::<u64>().expect("a number")).sum()
@@ -176,8 +175,8 @@ async fn assert_idle(member: &Member) {
 
 #[test]
 fn hung_sync_on_a_follower_fails_no_request_on_the_others() {
-    run(Plan::default(), async |testbed| {
-        let disk = SlowDisk::attach(testbed.bench, &testbed.cluster.members[1], HUNG).await;
+    run(ClusterConfig::default(), async |testbed| {
+        let disk = SlowDisk::attach(testbed.ctx, &testbed.cluster.members[1], HUNG).await;
         for _ in 0..40 {
             assert_serving(testbed, &[0, 2]).await;
             sleep(testbed.election_timeout() / 4).await;
@@ -190,10 +189,10 @@ fn hung_sync_on_a_follower_fails_no_request_on_the_others() {
 
 #[test]
 fn hung_sync_on_the_leader_transfers_leadership() {
-    run(Plan::default(), async |testbed| {
+    run(ClusterConfig::default(), async |testbed| {
         let (before, election) = (testbed.cluster.leadership().await, testbed.election_timeout());
         let started = Instant::now();
-        let disk = SlowDisk::attach(testbed.bench, &testbed.cluster.members[0], HUNG).await;
+        let disk = SlowDisk::attach(testbed.ctx, &testbed.cluster.members[0], HUNG).await;
         let transfer = async {
             disk.wait_for_sync().await;
             until("a new leader", 8 * election, async || {
@@ -205,7 +204,7 @@ fn hung_sync_on_the_leader_transfers_leadership() {
             started.elapsed()
         };
         let (elapsed, ()) = tokio::join!(transfer, testbed.expect_writes_for(&[1, 2], 10 * election));
-        testbed.bench.note(&format!("new leader after {elapsed:.1?}"));
+        testbed.ctx.note(&format!("new leader after {elapsed:.1?}"));
         assert!(elapsed >= 5 * election, "the leader stepped down after only {elapsed:?}");
         assert_serving(testbed, &[1, 2]).await;
     });
@@ -213,7 +212,7 @@ fn hung_sync_on_the_leader_transfers_leadership() {
 
 fn return_at_new_address(update_member_list: bool) {
     let address = Address::claim();
-    run(Plan::default(), async |testbed| {
+    run(ClusterConfig::default(), async |testbed| {
         let id = testbed.cluster.members[1].id().await;
         testbed.kill(1).await;
         if update_member_list {
@@ -245,18 +244,18 @@ fn member_returns_at_a_new_peer_address_without_member_update() {
 
 #[test]
 fn unready_member_fails_no_write() {
-    story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::default()).await;
+    server_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
         let follower = (cluster.leadership().await.leader + 1) % 3;
         let member = &mut cluster.members[follower];
         member.stop().await;
         member.wipe();
         member.start();
         // The operator needs this endpoint even if the member serves no gRPC.
-        until("/kvorum/state to respond", PATIENCE, async || member.state().await).await;
-        let writers = GoWriters::start(bench, &cluster, 1).await;
+        until("/kvorum/state to respond", WAIT_TIMEOUT, async || member.state().await).await;
+        let writers = GoWriters::start(ctx, &cluster, 1).await;
         sleep(Duration::from_secs(8)).await;
-        writers.assert_no_errors(bench).await;
+        writers.assert_no_errors(ctx).await;
         let health = cluster.members[follower].client().ready().await.expect("the member serves HTTP");
         assert!(!health.healthy, "the member with the empty data directory is ready");
     });
@@ -264,9 +263,9 @@ fn unready_member_fails_no_write() {
 
 /// Restarts a member three times under load. An `offset` of 0 selects the current leader.
 fn graceful_stop(offset: usize) {
-    story(Turn::Alone, LIMIT, async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::default()).await;
-        let writers = GoWriters::start(bench, &cluster, 16).await;
+    server_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
+        let writers = GoWriters::start(ctx, &cluster, 16).await;
         for _ in 0..3 {
             // gRPC reconnects to the restarted member after a backoff.
             sleep(Duration::from_secs(3)).await;
@@ -274,7 +273,7 @@ fn graceful_stop(offset: usize) {
             cluster.members[index].stop().await;
             cluster.start().await;
         }
-        writers.assert_no_errors(bench).await;
+        writers.assert_no_errors(ctx).await;
     });
 }
 
@@ -295,12 +294,12 @@ struct GoWriters {
 }
 
 impl GoWriters {
-    async fn start(bench: &Bench, cluster: &Cluster, count: usize) -> GoWriters {
+    async fn start(ctx: &TestContext, cluster: &Cluster, count: usize) -> GoWriters {
         let mut arguments = vec![format!("-concurrency={count}")];
         arguments.extend(cluster.members.iter().map(|member| member.client_url.clone()));
-        let launch = launch(bench, tool("clientv3-writer"), arguments);
+        let launch = launch(ctx, tool("clientv3-writer"), arguments);
         let process = Process::start(&launch);
-        until("the writers to start", PATIENCE, async || {
+        until("the writers to start", WAIT_TIMEOUT, async || {
             let output = read_log(&launch.log);
             holds(output.starts_with("started"), output)
         })
@@ -308,18 +307,18 @@ impl GoWriters {
         GoWriters { process, log: launch.log }
     }
 
-    async fn assert_no_errors(mut self, bench: &Bench) {
+    async fn assert_no_errors(mut self, ctx: &TestContext) {
         #[derive(Debug, Deserialize)]
         struct Report {
             succeeded: u64,
             errors: BTreeMap<String, u64>,
         }
         self.process.signal(Signal::TERM);
-        assert!(self.process.end(PATIENCE).await.success(), "clientv3-writer failed");
+        assert!(self.process.wait_for_exit(WAIT_TIMEOUT).await.success(), "clientv3-writer failed");
         let output = read_log(&self.log);
         let report: Report =
             serde_json::from_str(output.lines().last().unwrap_or_default()).expect("a JSON report");
         assert!(report.succeeded > 0 && report.errors.is_empty(), "{report:?}");
-        bench.note(&format!("{} writes succeeded", report.succeeded));
+        ctx.note(&format!("{} writes succeeded", report.succeeded));
     }
 }

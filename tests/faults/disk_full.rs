@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use kvorum::feature::FeatureLevel;
+use kvorum_testkit::call::range;
+use kvorum_testkit::cluster::Cluster;
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::process::Process;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::call::range;
-use crate::common::cluster::Cluster;
-use crate::common::member::{Member, PATIENCE};
-use crate::common::process::Process;
-use crate::common::wait::{holds, until};
 use crate::space::{
     alarms, compact, defragment, delete, disarm, metric, plan, put, put_request, range_request,
 };
@@ -30,14 +30,14 @@ struct Volume {
 
 impl Volume {
     /// Starts the cluster with the data directory of member 0 on a volume of 64 MiB.
-    async fn start(bench: &Bench, cluster: &mut Cluster) -> Volume {
+    async fn start(ctx: &TestContext, cluster: &mut Cluster) -> Volume {
         let script = "mkdir volume && mount -t tmpfs -o size=64m tmpfs volume && mkdir -m 700 volume/data && exec sleep 600";
         let user = (!rustix::process::geteuid().is_root()).then_some("--map-root-user");
         let arguments = user.into_iter().chain(["--mount", "sh", "-c", script]).map(String::from).collect();
-        let namespace = Process::start(&launch(bench, "unshare".into(), arguments));
-        let (path, member) = (namespace.folder().join("cwd/volume"), &mut cluster.members[0]);
+        let namespace = Process::start(&launch(ctx, "unshare".into(), arguments));
+        let (path, member) = (namespace.proc_dir().join("cwd/volume"), &mut cluster.members[0]);
         member.data_dir = path.join("data");
-        until("the tmpfs to be mounted", PATIENCE, async || holds(member.data_dir.exists(), &path)).await;
+        until("the tmpfs to be mounted", WAIT_TIMEOUT, async || holds(member.data_dir.exists(), &path)).await;
         member.flags.push(format!("--data-dir={}", member.data_dir.display()));
         cluster.start().await;
         Volume { path, _namespace: namespace }
@@ -55,7 +55,7 @@ impl Volume {
     }
 
     async fn wait_for_ballast(&self) {
-        until("the ballast file", PATIENCE, async || holds(self.has_ballast(), "missing")).await;
+        until("the ballast file", WAIT_TIMEOUT, async || holds(self.has_ballast(), "missing")).await;
     }
 
     fn segment_bytes(&self) -> i64 {
@@ -74,7 +74,7 @@ async fn load(member: &Member, keys: usize) {
 /// Asserts that only this member raises NOSPACE, and that it refuses puts but serves its first keys.
 async fn expect_alarm(member: &Member) {
     let (id, client) = (member.id().await, member.client());
-    until("the NOSPACE alarm", PATIENCE, async || {
+    until("the NOSPACE alarm", WAIT_TIMEOUT, async || {
         let raised: Vec<_> = alarms(client).await.iter().map(|alarm| alarm.member_id).collect();
         holds(raised == [id.0], raised)
     })
@@ -98,10 +98,10 @@ async fn recover(member: &Member) {
     assert_eq!(range(client, &range_request(10, 11)).await.kvs[0].value, put_request(10, VALUE_BYTES).value);
 }
 
-async fn fill_a_follower(bench: &Bench, flags: &[&str]) -> (Volume, Cluster) {
-    let mut cluster = Cluster::prepare(bench, plan(3, flags));
-    let volume = Volume::start(bench, &mut cluster).await;
-    cluster.hand_over_to(1).await;
+async fn fill_a_follower(ctx: &TestContext, flags: &[&str]) -> (Volume, Cluster) {
+    let mut cluster = Cluster::prepare(ctx, plan(3, flags));
+    let volume = Volume::start(ctx, &mut cluster).await;
+    cluster.move_leader_to(1).await;
     let client = cluster.members[1].client();
     // The writers ignore the alarm, and offer twice the size of the volume.
     let writers = (0..4).map(async |writer| {
@@ -114,7 +114,7 @@ async fn fill_a_follower(bench: &Bench, flags: &[&str]) -> (Volume, Cluster) {
     });
     join_all(writers).await;
     let stored = client.status().await.unwrap().db_size_in_use;
-    bench.note(&format!("NOSPACE at {} MiB of data on 64 MiB", stored >> 20));
+    ctx.note(&format!("NOSPACE at {} MiB of data on 64 MiB", stored >> 20));
     assert!(stored > 16 << 20, "the operator's quota for this volume does not fit");
     expect_alarm(&cluster.members[0]).await;
     cluster.members[0].kill();
@@ -127,8 +127,8 @@ async fn fill_a_follower(bench: &Bench, flags: &[&str]) -> (Volume, Cluster) {
 
 #[test]
 fn a_follower_raises_the_alarm_restarts_and_recovers() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (volume, cluster) = fill_a_follower(bench, &[]).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (volume, cluster) = fill_a_follower(ctx, &[]).await;
         let (client, log) = (cluster.members[0].client(), cluster.members[0].log_text());
         assert!(!log.contains("deleted the ballast"), "the reserve was too small");
         assert!(log.contains("finished defragmenting directory"));
@@ -144,8 +144,8 @@ fn a_follower_raises_the_alarm_restarts_and_recovers() {
 
 #[test]
 fn feature_level_0_keeps_space_for_a_full_checkpoint() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (volume, _cluster) = fill_a_follower(bench, &["--kvorum-max-feature-level=0"]).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (volume, _cluster) = fill_a_follower(ctx, &["--kvorum-max-feature-level=0"]).await;
         assert!(!volume.has_ballast() && volume.segment_bytes() == 0);
     });
 }
@@ -153,9 +153,9 @@ fn feature_level_0_keeps_space_for_a_full_checkpoint() {
 #[test]
 fn the_ballast_rescues_a_member_whose_volume_is_filled_by_another_file() {
     for is_running in [true, false] {
-        our_story(Turn::Shared, LIMIT, async |bench| {
-            let mut cluster = Cluster::prepare(bench, plan(1, &[]));
-            let volume = Volume::start(bench, &mut cluster).await;
+        kvorum_test(LIMIT, async |ctx| {
+            let mut cluster = Cluster::prepare(ctx, plan(1, &[]));
+            let volume = Volume::start(ctx, &mut cluster).await;
             volume.wait_for_ballast().await;
             load(&cluster.members[0], 400).await;
             if !is_running {
@@ -176,14 +176,16 @@ fn the_ballast_rescues_a_member_whose_volume_is_filled_by_another_file() {
 
 #[test]
 fn a_migration_without_space_raises_the_alarm_and_completes_later() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let mut cluster =
-            Cluster::prepare(bench, plan(1, &["--kvorum-max-feature-level=0", "--snapshot-count=230"]));
-        let volume = Volume::start(bench, &mut cluster).await;
+            Cluster::prepare(ctx, plan(1, &["--kvorum-max-feature-level=0", "--snapshot-count=230"]));
+        let volume = Volume::start(ctx, &mut cluster).await;
         let member = &mut cluster.members[0];
         load(member, 240).await;
-        until("a checkpoint", PATIENCE, async || holds(member.log_text().contains("saved snapshot"), "none"))
-            .await;
+        until("a checkpoint", WAIT_TIMEOUT, async || {
+            holds(member.log_text().contains("saved snapshot"), "none")
+        })
+        .await;
         member.stop().await;
         volume.fill(9 << 20);
         member.flags.retain(|flag| !flag.contains("feature-level"));
@@ -197,7 +199,7 @@ fn a_migration_without_space_raises_the_alarm_and_completes_later() {
 }
 
 async fn wait_for_stepped_aside(member: &Member, is_expected: bool) {
-    until("the member to step aside or return", PATIENCE, async || {
+    until("the member to step aside or return", WAIT_TIMEOUT, async || {
         let state = member.state().await?;
         holds(state.stepped_aside == is_expected, state)
     })
@@ -206,14 +208,14 @@ async fn wait_for_stepped_aside(member: &Member, is_expected: bool) {
 
 #[test]
 fn a_leader_whose_volume_another_program_fills_steps_aside_and_returns() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = Cluster::prepare(bench, plan(3, &[]));
-        let volume = Volume::start(bench, &mut cluster).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::prepare(ctx, plan(3, &[]));
+        let volume = Volume::start(ctx, &mut cluster).await;
         volume.wait_for_ballast().await;
-        let before = cluster.hand_over_to(0).await;
+        let before = cluster.move_leader_to(0).await;
         volume.fill(0);
         wait_for_stepped_aside(&cluster.members[0], true).await;
-        let leader = cluster.next_leader(before, PATIENCE).await.leader;
+        let leader = cluster.next_leader(before, WAIT_TIMEOUT).await.leader;
         // This is far more than the ballast and the WAL's spare files hold.
         load(&cluster.members[leader], 300).await;
         assert_eq!(alarms(cluster.members[leader].client()).await, []);
@@ -232,16 +234,16 @@ fn a_leader_whose_volume_another_program_fills_steps_aside_and_returns() {
 
 #[test]
 fn the_alarm_of_a_full_volume_clears_itself() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = Cluster::prepare(bench, plan(1, &[]));
-        let volume = Volume::start(bench, &mut cluster).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::prepare(ctx, plan(1, &[]));
+        let volume = Volume::start(ctx, &mut cluster).await;
         let member = &cluster.members[0];
         volume.wait_for_ballast().await;
         load(member, 20).await;
         volume.fill(0);
         expect_alarm(member).await;
         fs::remove_file(volume.path.join("foreign")).unwrap();
-        until("the alarm to end", PATIENCE, async || {
+        until("the alarm to end", WAIT_TIMEOUT, async || {
             holds(alarms(member.client()).await.is_empty(), "raised")
         })
         .await;

@@ -4,17 +4,11 @@
 //! `make test-long PART=memory` runs [`memory`] and [`disk_full`], which exhaust cgroups and volumes.
 //! `make test-long PART=faults` runs [`seeded`], which combines faults at random, and the tests of its checkers.
 
-#[path = "../common/mod.rs"]
-#[expect(dead_code, reason = "shared with the other test binaries")]
-mod common;
-
 mod availability;
 mod disk;
 mod disk_full;
-mod history;
 mod leases;
 mod memory;
-mod network;
 mod schedule;
 mod seeded;
 mod space;

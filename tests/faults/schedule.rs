@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use kvorum_testkit::network::LinkFault;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 
 use crate::disk::HUNG;
-use crate::network::LinkFault;
 
 const STEPS: u64 = 5;
 

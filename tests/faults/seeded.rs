@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use kvorum::client::{Client, Role};
+use kvorum_testkit::call::{add_member, promote_member, remove_member};
+use kvorum_testkit::cluster::ClusterConfig;
+use kvorum_testkit::context::server_test;
 use tokio::time::sleep;
 
-use crate::common::bench::{Turn, story};
-use crate::common::call::{add_member, promote_member, remove_member};
-use crate::common::cluster::Plan;
 use crate::disk::SlowDisk;
 use crate::leases::LeaseWorkload;
 use crate::schedule::{Fault, Schedule, Step, healthy_majority};
@@ -52,8 +52,8 @@ impl Workload {
 }
 
 fn run(seed: u64, mut workload: Workload) {
-    story(Turn::Shared, Duration::from_secs(30), async |bench| {
-        let mut plan = Plan::default();
+    server_test(Duration::from_secs(30), async |ctx| {
+        let mut plan = ClusterConfig::default();
         let schedule = Schedule::generate(seed, plan.election);
         plan.members = schedule.members;
         // The strict check would postpone every membership change until the cluster is healthy again.
@@ -61,14 +61,14 @@ fn run(seed: u64, mut workload: Workload) {
         if schedule.frequent_snapshots {
             plan.flags.extend(["--snapshot-count=40".into(), "--snapshot-catchup-entries=5".into()]);
         }
-        let mut testbed = Testbed::new(bench, plan).await;
+        let mut testbed = Testbed::new(ctx, plan).await;
         for index in testbed.all() {
             workload.start_clients(&mut testbed, index, seed);
         }
         for step in schedule.steps {
             testbed.sort_leader_first().await;
             let names: Vec<_> = testbed.cluster.members.iter().map(|member| &member.name).collect();
-            bench.note(&format!("{:.3} {names:?} {step:?}", jiff::Timestamp::now()));
+            ctx.note(&format!("{:.3} {names:?} {step:?}", jiff::Timestamp::now()));
             match step {
                 Step::Inject { faults, duration } => inject(&mut testbed, &faults, duration).await,
                 Step::Replace { member, kill_in_promotion, kill_in_removal } => {
@@ -92,7 +92,7 @@ async fn inject(testbed: &mut Testbed<'_>, faults: &[Fault], duration: Duration)
             Fault::Kill(index) => testbed.kill(index).await,
             Fault::Pause(index) => testbed.cluster.members[index].pause(),
             Fault::SlowDisk(index, delay) => {
-                disks.push(SlowDisk::attach(testbed.bench, &testbed.cluster.members[index], delay).await);
+                disks.push(SlowDisk::attach(testbed.ctx, &testbed.cluster.members[index], delay).await);
             }
             Fault::Link(from, to, fault) => testbed.inject_one_way(from, to, fault),
         }
@@ -119,7 +119,7 @@ async fn add_voter(
     kill_after: Option<Duration>,
 ) {
     let (client, index) = (admin_client(testbed), testbed.cluster.members.len());
-    let id = add_member(&client, &testbed.cluster.place_joining().peer_url, Role::Learner).await;
+    let id = add_member(&client, &testbed.cluster.prepare_joining().peer_url, Role::Learner).await;
     testbed.start(index).await;
     workload.start_clients(testbed, index, seed);
     testbed.cluster.members[index].ready().await;

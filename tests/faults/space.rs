@@ -5,20 +5,24 @@ use std::time::Duration;
 
 use kvorum::client::{Client, Error};
 use kvorum::proto::etcdserverpb as pb;
+use kvorum_testkit::call::{range, retry};
+use kvorum_testkit::cluster::ClusterConfig;
+use kvorum_testkit::programs::program;
+use kvorum_testkit::tools::Server;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-
-use crate::common::call::{answer, range};
-use crate::common::cluster::Plan;
-use crate::common::programs::program;
-use crate::common::tools::Server;
 
 /// The time for a call that reads or writes all data.
 pub(crate) const BULK_TIMEOUT: Duration = Duration::from_secs(1200);
 
-pub(crate) fn plan(members: usize, flags: &[&str]) -> Plan {
-    let server = Server { path: program("kvorum").into(), is_ours: true };
-    Plan { server, members, flags: flags.iter().map(ToString::to_string).collect(), ..Plan::default() }
+pub(crate) fn plan(members: usize, flags: &[&str]) -> ClusterConfig {
+    let server = Server { path: program("kvorum").into(), is_kvorum: true };
+    ClusterConfig {
+        server,
+        members,
+        flags: flags.iter().map(ToString::to_string).collect(),
+        ..ClusterConfig::default()
+    }
 }
 
 /// The value is incompressible, so that it fills a disk, and at most 1 MiB long.
@@ -42,13 +46,13 @@ pub(crate) fn range_request(from: usize, to: usize) -> pb::RangeRequest {
 
 pub(crate) async fn put(client: &Client, number: usize, value_bytes: usize) -> Result<(), Error> {
     let request = put_request(number, value_bytes);
-    answer(async || client.put(&request).await).await.map(drop)
+    retry(async || client.put(&request).await).await.map(drop)
 }
 
 pub(crate) async fn delete(client: &Client, from: usize, to: usize) -> Result<(), Error> {
     let pb::RangeRequest { key, range_end, .. } = range_request(from, to);
     let request = pb::DeleteRangeRequest { key, range_end, prev_kv: false };
-    answer(async || client.delete_range(&request).await).await.map(drop)
+    retry(async || client.delete_range(&request).await).await.map(drop)
 }
 
 pub(crate) async fn compact(client: &Client) {
@@ -63,12 +67,12 @@ pub(crate) async fn defragment(client: &Client) {
 }
 
 pub(crate) async fn alarms(client: &Client) -> Vec<pb::AlarmMember> {
-    answer(async || client.alarms().await).await.expect("list the alarms").alarms
+    retry(async || client.alarms().await).await.expect("list the alarms").alarms
 }
 
 pub(crate) async fn disarm(client: &Client) {
     for alarm in alarms(client).await {
-        answer(async || client.disarm(&alarm).await).await.expect("disarm");
+        retry(async || client.disarm(&alarm).await).await.expect("disarm");
     }
 }
 

@@ -9,21 +9,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::{join_all, select_ok};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::TestContext;
+use kvorum_testkit::history::{Event, FIRST_REVISION, Outcome, check, check_watch};
+use kvorum_testkit::load::{PREFIX, events};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::network::{LinkFault, Network};
+use kvorum_testkit::process::Launch;
+use kvorum_testkit::proxy::Proxy;
+use kvorum_testkit::wait::{holds, until};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use tokio_util::task::AbortOnDropHandle;
 
-use crate::common::bench::Bench;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::history::Event;
-use crate::common::load::{PREFIX, events};
-use crate::common::member::Member;
-use crate::common::process::Launch;
-use crate::common::wait::{holds, until};
-use crate::history::{FIRST_REVISION, check_linearizable, check_watch, resolve_writes};
-use crate::network::{LinkFault, Network};
 use crate::workload::{Recorder, RecordingClient, record_watch};
 
 /// Writes must resume within this many election timeouts.
@@ -32,10 +31,10 @@ const RECOVERY_TIMEOUTS: u32 = 10;
 const BACKEND_PORT: u16 = 12380;
 
 pub(crate) struct Testbed<'a> {
-    pub(crate) bench: &'a Bench,
+    pub(crate) ctx: &'a TestContext,
     pub(crate) cluster: Cluster,
     pub(crate) network: Network,
-    proxies: HashMap<String, AbortOnDropHandle<()>>,
+    proxies: HashMap<String, Proxy>,
     /// Removed members keep their addresses, so that their clients never reach another test's cluster.
     retired: Vec<Member>,
     recorder: Arc<Recorder>,
@@ -46,14 +45,14 @@ pub(crate) struct Testbed<'a> {
 
 impl<'a> Testbed<'a> {
     /// Bootstraps a cluster and waits until every member is ready.
-    pub(crate) async fn new(bench: &'a Bench, plan: Plan) -> Testbed<'a> {
+    pub(crate) async fn new(ctx: &'a TestContext, plan: ClusterConfig) -> Testbed<'a> {
         let mut testbed = Testbed {
-            bench,
-            cluster: Cluster::prepare(bench, plan),
+            ctx,
+            cluster: Cluster::prepare(ctx, plan),
             network: Network::default(),
             proxies: HashMap::new(),
             retired: Vec::new(),
-            recorder: Recorder::new(),
+            recorder: Arc::default(),
             clients: JoinSet::new(),
             watchers: JoinSet::new(),
             watched: BTreeMap::new(),
@@ -72,7 +71,7 @@ impl<'a> Testbed<'a> {
     }
 
     pub(crate) fn election_timeout(&self) -> Duration {
-        self.cluster.plan.election
+        self.cluster.config.election
     }
 
     /// Reorders the members so that the leader has index 0.
@@ -91,7 +90,7 @@ impl<'a> Testbed<'a> {
         member.flags.push(format!("--listen-peer-urls=http://{backend}"));
         let listener = TcpListener::bind(advertised).await.expect("bind the advertised peer address");
         member.start();
-        let proxy = self.network.proxy(member.name.clone(), member.running().folder(), listener, backend);
+        let proxy = self.network.proxy(member.name.clone(), member.process().proc_dir(), listener, backend);
         self.proxies.insert(member.name.clone(), proxy);
         self.watched.entry(member.name.clone()).or_insert_with(|| {
             let (sender, receiver) = watch::channel(Vec::new());
@@ -105,8 +104,7 @@ impl<'a> Testbed<'a> {
         let member = &mut self.cluster.members[index];
         member.kill();
         if let Some(proxy) = self.proxies.remove(&member.name) {
-            proxy.abort();
-            assert!(proxy.await.is_err_and(|error| error.is_cancelled()), "the proxy failed");
+            proxy.close().await;
         }
     }
 
@@ -151,7 +149,8 @@ impl<'a> Testbed<'a> {
         });
         let limit = RECOVERY_TIMEOUTS * self.election_timeout();
         let error = match timeout(limit, select_ok(attempts)).await {
-            Ok(Ok((response, _))) => return response.revision,
+            Ok(Ok((Outcome::Written(revision), _))) => return revision,
+            Ok(Ok((other, _))) => format!("{other:?}"),
             Ok(Err(error)) => error.to_string(),
             Err(error) => error.to_string(),
         };
@@ -167,7 +166,7 @@ impl<'a> Testbed<'a> {
             self.expect_write(members).await;
             longest = longest.max(started.elapsed());
             if started >= end {
-                return self.bench.note(&format!("longest wait for a write: {} ms", longest.as_millis()));
+                return self.ctx.note(&format!("longest wait for a write: {} ms", longest.as_millis()));
             }
             sleep(self.election_timeout() / 4).await;
         }
@@ -206,11 +205,13 @@ impl<'a> Testbed<'a> {
         let log =
             events(&self.cluster.client(), PREFIX, FIRST_REVISION, |event| event.revision >= last).await;
         self.verify_watches(&log, last).await;
-        let recorded = self.recorder.operations().clone();
-        let operations = resolve_writes(recorded, &log).unwrap_or_else(|error| panic!("{error}"));
-        check_linearizable(self.bench, &operations).await.unwrap_or_else(|error| panic!("{error}"));
+        let summary = check(&self.recorder.operations(), &log).unwrap_or_else(|error| panic!("{error}"));
         self.cluster.assert_equal_stores().await;
-        self.bench.note(&format!("verified {} operations and {} events", operations.len(), log.len()));
+        self.ctx.note(&format!(
+            "verified {} operations and {} events",
+            summary.written + summary.reads,
+            log.len()
+        ));
     }
 
     /// Only the watch on a removed member may end before revision `last`.
@@ -231,7 +232,7 @@ impl<'a> Testbed<'a> {
 }
 
 /// Describes a helper process whose output is shown if the test fails.
-pub(crate) fn launch(bench: &Bench, program: PathBuf, arguments: Vec<String>) -> Launch {
-    let log = bench.log_file(&program.file_name().expect("a program name").to_string_lossy());
-    Launch { program, arguments, environment: Vec::new(), folder: bench.folder().to_owned(), log }
+pub(crate) fn launch(ctx: &TestContext, program: PathBuf, arguments: Vec<String>) -> Launch {
+    let log = ctx.log_file(&program.file_name().expect("a program name").to_string_lossy());
+    Launch { program, arguments, environment: Vec::new(), dir: ctx.dir().to_owned(), log }
 }

@@ -6,42 +6,27 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use kvorum::client::{Client, Error};
-use kvorum::proto::etcdserverpb as pb;
+use kvorum_testkit::history::{Event, FIRST_REVISION, Operation, Outcome, Request};
+use kvorum_testkit::load::{PREFIX, send, text, watch_request};
+use kvorum_testkit::member::Member;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::sleep;
-
-use crate::common::history::Event;
-use crate::common::load::{PREFIX, put_request, text, watch_request};
-use crate::common::member::Member;
-use crate::history::{FIRST_REVISION, Operation, Request, Response};
 
 const KEYS: u32 = 3;
 /// The pause between calls, which keeps the CPU load from causing elections.
 const PAUSE: Range<Duration> = Duration::from_millis(10)..Duration::from_millis(200);
 
 /// The operations of all clients.
+#[derive(Default)]
 pub(crate) struct Recorder {
-    started: Instant,
     next_value: AtomicU64,
     operations: Mutex<Vec<Operation>>,
 }
 
 impl Recorder {
-    pub(crate) fn new() -> Arc<Recorder> {
-        Arc::new(Recorder {
-            started: Instant::now(),
-            next_value: AtomicU64::new(0),
-            operations: Mutex::default(),
-        })
-    }
-
     pub(crate) fn operations(&self) -> MutexGuard<'_, Vec<Operation>> {
         self.operations.lock().expect("no client has panicked")
-    }
-
-    fn now(&self) -> i64 {
-        self.started.elapsed().as_micros() as i64
     }
 
     fn unique_value(&self) -> String {
@@ -50,7 +35,6 @@ impl Recorder {
 }
 
 pub(crate) struct RecordingClient {
-    member: String,
     client: Client,
     recorder: Arc<Recorder>,
 }
@@ -58,19 +42,22 @@ pub(crate) struct RecordingClient {
 impl RecordingClient {
     pub(crate) fn new(recorder: &Arc<Recorder>, member: &Member, timeout: Duration) -> RecordingClient {
         let client = member.client().clone().with_call_timeout(timeout);
-        RecordingClient { member: member.name.clone(), client, recorder: recorder.clone() }
+        RecordingClient { client, recorder: recorder.clone() }
     }
 
-    pub(crate) async fn get(&self, key: u32) -> Result<Response, Error> {
+    pub(crate) async fn get(&self, key: u32) -> Result<Outcome, Error> {
         self.call(Request::Get { key: format!("{PREFIX}{key}") }).await
     }
 
-    pub(crate) async fn put(&self, key: u32) -> Result<Response, Error> {
+    pub(crate) async fn put(&self, key: u32) -> Result<Outcome, Error> {
         self.call(Request::Put { key: format!("{PREFIX}{key}"), value: self.recorder.unique_value() }).await
     }
 
-    async fn read_modify_write(&self, key: u32) -> Result<Response, Error> {
-        let mod_revision = self.get(key).await?.mod_revision;
+    async fn read_modify_write(&self, key: u32) -> Result<Outcome, Error> {
+        let mod_revision = match self.get(key).await? {
+            Outcome::Read(_, Some((_, mod_revision))) => mod_revision,
+            _ => 0,
+        };
         let (key, value) = (format!("{PREFIX}{key}"), self.recorder.unique_value());
         self.call(Request::CompareAndSwap { key, value, mod_revision }).await
     }
@@ -91,51 +78,22 @@ impl RecordingClient {
     }
 
     /// Records the request before sending it, because a canceled write can still take effect.
-    async fn call(&self, request: Request) -> Result<Response, Error> {
+    async fn call(&self, request: Request) -> Result<Outcome, Error> {
         let index = {
-            let (member, start) = (self.member.clone(), self.recorder.now());
-            let mut operations = self.recorder.operations();
+            let (start, mut operations) = (Instant::now(), self.recorder.operations());
             operations.push(Operation {
-                member,
                 start,
                 end: start,
                 request: request.clone(),
-                response: None,
+                outcome: Outcome::Unknown,
             });
             operations.len() - 1
         };
-        let response = send(&self.client, request).await?;
+        let outcome = send(&self.client, &request).await?;
         let operation = &mut self.recorder.operations()[index];
-        (operation.end, operation.response) = (self.recorder.now(), Some(response.clone()));
-        Ok(response)
+        (operation.end, operation.outcome) = (Instant::now(), outcome.clone());
+        Ok(outcome)
     }
-}
-
-async fn send(client: &Client, request: Request) -> Result<Response, Error> {
-    let revision = |header: Option<pb::ResponseHeader>| header.unwrap_or_default().revision;
-    Ok(match request {
-        Request::Get { key } => {
-            let range = client.range(&pb::RangeRequest { key: key.into(), ..Default::default() }).await?;
-            let (value, mod_revision) =
-                range.kvs.first().map(|kv| (text(&kv.value), kv.mod_revision)).unwrap_or_default();
-            Response { revision: revision(range.header), written: false, value, mod_revision }
-        }
-        Request::Put { key, value } => {
-            Response::written_at(revision(client.put(&put_request(&key, &value)).await?.header))
-        }
-        Request::CompareAndSwap { key, value, mod_revision } => {
-            let put = pb::request_op::Request::RequestPut(put_request(&key, &value));
-            let compare = vec![pb::Compare {
-                key: key.into(),
-                target: pb::compare::CompareTarget::Mod.into(),
-                target_union: Some(pb::compare::TargetUnion::ModRevision(mod_revision)),
-                ..Default::default()
-            }];
-            let success = vec![pb::RequestOp { request: Some(put) }];
-            let txn = client.txn(&pb::TxnRequest { compare, success, failure: Vec::new() }).await?;
-            Response { revision: revision(txn.header), written: txn.succeeded, ..Response::default() }
-        }
-    })
 }
 
 /// Watches all keys until the task is aborted. If the stream breaks, resumes after the last event.

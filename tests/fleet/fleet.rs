@@ -13,15 +13,15 @@ use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, ResourceExt};
 use kvorum::api::{ConditionStatus, ConditionType, KvorumCluster};
+use kvorum_testkit::audit::AuditLog;
+use kvorum_testkit::report::median_and_worst;
 use rustix::process::Signal;
 use serde_json::{Value, from_value, json};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::audit::AuditLog;
 use crate::nodes::Nodes;
 use crate::operator::{Operator, signal};
-use crate::report::median_and_worst;
 use crate::table::{Restart, Steady};
 
 pub(crate) const NAMESPACE: &str = "fleet";

@@ -11,15 +11,9 @@
 //! | `KVORUM_FIGURES` | Page whose fleet section is replaced |
 //! | `KVORUM_TEST_KEEP` | Keeps the logs and data |
 
-#[path = "../kube/audit.rs"]
-mod audit;
 mod fleet;
 mod nodes;
 mod operator;
-#[path = "../common/programs.rs"]
-mod programs;
-#[path = "../common/report.rs"]
-mod report;
 mod table;
 
 use std::io::Write as _;
@@ -28,9 +22,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use kvorum_testkit::programs::program;
 
 use crate::fleet::Fleet;
-use crate::programs::program;
 use crate::table::Column;
 
 /// The name and spec of each kind of cluster.
@@ -70,7 +64,7 @@ fn main() -> Result<()> {
     for column in &columns {
         ensure!(column.steady.unexpected.is_empty(), "requests while steady: {:?}", column.steady.unexpected);
     }
-    report::publish("fleet", &text)
+    kvorum_testkit::report::publish("fleet", &text, kvorum_bench::replace_section)
 }
 
 /// Runs this program again beside a new API server.

@@ -36,7 +36,7 @@ write_until() {
 }
 
 start_archiver() {
-  "kvorumctl-$release" backup archive --schedule nightly --flush-interval 200ms &
+  "kvorumctl-$release" backup archive --schedule nightly --flush-interval 200ms "$@" &
   archiver=$!
   sleep 5
 }
@@ -83,4 +83,21 @@ for life in lost:20 small:4 large:8; do
   sleep 3
 done
 
-tar --sort=name --owner=0 --group=0 --numeric-owner -czf "$archive" single recreated time-*
+contents=(single recreated time-*)
+
+# From 0.4 on: an encrypted backup and archive, with a private key that protects nothing else.
+if [[ $release != 0.[23] ]]; then
+  export ETCDCTL_STORE=file://$work/encrypted
+  age-keygen -o golden.key
+  openssl rand -hex 32 >digest.key
+  encrypt=(--encrypt-to "$(age-keygen -y golden.key)" --digest-key-file digest.key)
+  recreate sealed
+  write_until 3
+  ctl backup save --name manual "${encrypt[@]}"
+  start_archiver "${encrypt[@]}"
+  write_until 6
+  stop_archiver
+  contents+=(encrypted golden.key digest.key)
+fi
+
+tar --sort=name --owner=0 --group=0 --numeric-owner -czf "$archive" "${contents[@]}"

@@ -19,15 +19,14 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioExecutor;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::TestContext;
+use kvorum_testkit::load::text;
+use kvorum_testkit::member::Member;
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor};
 use serde_json::{Value, json};
 use tokio::process::Command;
-
-use crate::common::bench::Bench;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::load::text;
-use crate::common::member::Member;
 
 const LIMIT: Duration = Duration::from_secs(180);
 const PASSWORD: &str = "correct-horse";
@@ -169,13 +168,13 @@ async fn enable_auth_as(admin: &Caller) -> Callers {
     Callers { app: anonymous.log_in("app").await, root: anonymous.log_in("root").await, anonymous }
 }
 
-fn plan(members: usize, flags: &[&str]) -> Plan {
+fn plan(members: usize, flags: &[&str]) -> ClusterConfig {
     let flags = ["--bcrypt-cost=4"].iter().chain(flags).map(ToString::to_string).collect();
-    Plan { members, flags, ..Plan::default() }
+    ClusterConfig { members, flags, ..ClusterConfig::default() }
 }
 
-async fn start_with_auth(bench: &Bench, flags: &[&str]) -> (Member, Callers) {
-    let member = Cluster::form(bench, plan(1, flags)).await.members.remove(0);
+async fn start_with_auth(ctx: &TestContext, flags: &[&str]) -> (Member, Callers) {
+    let member = Cluster::start_new(ctx, plan(1, flags)).await.members.remove(0);
     let callers = enable_auth(&member.client_url).await;
     (member, callers)
 }
@@ -189,10 +188,10 @@ async fn restart(member: &mut Member, flags: &[&str]) {
 }
 
 /// Runs a script in the test's directory, and returns its output.
-async fn shell(bench: &Bench, script: &str) -> String {
+async fn shell(ctx: &TestContext, script: &str) -> String {
     let output = Command::new("sh")
         .args(["-ec", script])
-        .current_dir(bench.folder())
+        .current_dir(ctx.dir())
         .kill_on_drop(true)
         .output()
         .await

@@ -7,41 +7,42 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kvorum::api::{ConditionReason, ConditionType, KvorumClusterStatus};
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::local::{LocalCluster, pid_of, voters};
+use kvorum_testkit::process::{is_alive, kill};
+use kvorum_testkit::programs::program;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::programs::program;
-use crate::common::wait::{holds, until};
 use crate::discovery::Service;
 use crate::discovery_v3;
-use crate::local::{Local, SETTLES_WITHIN, chance, kill, lives, pid_of, voters};
 use crate::srv::Dns;
 
 const LIMIT: Duration = Duration::from_secs(180);
 
 /// The cluster of three serves, grows, and has all that was written to it after a restart of all.
-async fn lives_on(bench: &Bench, mut local: Local, bootstrap: &str) {
+async fn lives_on(ctx: &TestContext, mut local: LocalCluster, bootstrap: &str) {
     let load = local.load();
-    load.progress(50, SETTLES_WITHIN).await;
-    let grown = local.settle(&format!("{{replicas: 4, bootstrap: {bootstrap}}}"), 4).await;
+    load.wait_for_writes(50, WAIT_TIMEOUT).await;
+    let grown = local.apply(&format!("{{replicas: 4, bootstrap: {bootstrap}}}"), 4).await;
     assert_eq!(voters(&grown), ["db-0", "db-1", "db-2", "db-3"]);
     assert_eq!(grown.founding, None);
     local.stop().await;
     local.start();
-    local.end(bench, load).await;
+    local.verify_and_stop(ctx, load).await;
 }
 
 /// A cluster of three whose operators die one after another while it forms.
-async fn born_to_mortals(bench: &Bench, bootstrap: &str) -> Local {
-    let mut local = Local::new(bench);
+async fn born_to_mortals(ctx: &TestContext, bootstrap: &str) -> LocalCluster {
+    let mut local = LocalCluster::new(ctx);
     local.write(&format!("{{replicas: 3, bootstrap: {bootstrap}}}"));
     local.start();
-    local.kill_operators(&mut chance(bench)).await;
+    local.kill_operator_repeatedly(&mut ctx.rng()).await;
     local.ready().await;
     local
 }
 
-pub(crate) async fn says(local: &Local, reason: ConditionReason, words: &str) -> KvorumClusterStatus {
-    until(&format!("{reason:?} with {words:?}"), SETTLES_WITHIN, async || {
+pub(crate) async fn says(local: &LocalCluster, reason: ConditionReason, words: &str) -> KvorumClusterStatus {
+    until(&format!("{reason:?} with {words:?}"), WAIT_TIMEOUT, async || {
         let status = local.status()?;
         let degraded = status.conditions.iter().find(|held| held.kind == ConditionType::Degraded);
         let degraded = degraded.ok_or("no conditions")?;
@@ -53,24 +54,24 @@ pub(crate) async fn says(local: &Local, reason: ConditionReason, words: &str) ->
 
 #[test]
 fn by_a_discovery_service_of_the_operators_own() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         const WAY: &str = "{discovery: {service: {}}}";
-        let local = born_to_mortals(bench, WAY).await;
-        let service = pid_of(&local.folder.join("discovery"));
-        until("the service to be gone", SETTLES_WITHIN, async || holds(!lives(service), service)).await;
-        lives_on(bench, local, WAY).await;
+        let local = born_to_mortals(ctx, WAY).await;
+        let service = pid_of(&local.dir.join("discovery"));
+        until("the service to be gone", WAIT_TIMEOUT, async || holds(!is_alive(service), service)).await;
+        lives_on(ctx, local, WAY).await;
     });
 }
 
 /// A server that does not begin as that member until `go` is there.
-fn held_back(bench: &Bench, member: &str) -> (PathBuf, PathBuf) {
-    let (bin, go) = (bench.folder().join("bin"), bench.folder().join("go"));
+fn held_back(ctx: &TestContext, member: &str) -> (PathBuf, PathBuf) {
+    let (bin, go) = (ctx.dir().join("bin"), ctx.dir().join("go"));
     fs::create_dir_all(&bin).expect("a folder");
     symlink(program("kvorumctl"), bin.join("kvorumctl")).expect("a link");
     let script = format!(
         "#!/bin/sh\ncase \"$*\" in *--name={member}\\ *) while [ ! -e {} ]; do sleep 0.1; done;; esac\nexec {} \"$@\"\n",
         go.display(),
-        bench.server.path.display()
+        ctx.server.path.display()
     );
     let server = bin.join("kvorum");
     fs::write(&server, script).expect("a script");
@@ -80,20 +81,20 @@ fn held_back(bench: &Bench, member: &str) -> (PathBuf, PathBuf) {
 
 #[test]
 fn a_disk_that_is_lost_on_the_way_makes_all_begin_again_with_a_new_token() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (server, go) = held_back(bench, "db-2");
-        let mut local = Local::new(bench);
+    kvorum_test(LIMIT, async |ctx| {
+        let (server, go) = held_back(ctx, "db-2");
+        let mut local = LocalCluster::new(ctx);
         if let Some(path) = local.launch.arguments.last_mut() {
             *path = server.display().to_string();
         }
         local.write("{replicas: 3, bootstrap: {discovery: {service: {}}}}");
         local.start();
-        let client = until("db-0 to be begun", SETTLES_WITHIN, async || {
+        let client = until("db-0 to be begun", WAIT_TIMEOUT, async || {
             let begun = local.processes().contains_key("db-0");
-            holds(begun, local.told()).map(|()| local.client(&[0]))
+            holds(begun, local.log_text()).map(|()| local.client(&[0]))
         })
         .await;
-        until("db-0 to wait for db-2", SETTLES_WITHIN, async || {
+        until("db-0 to wait for db-2", WAIT_TIMEOUT, async || {
             let state = client.state().await.map_err(|error| error.to_string())?;
             holds(state.reason.contains("2 of 3 members are registered"), &state.reason)
         })
@@ -103,33 +104,33 @@ fn a_disk_that_is_lost_on_the_way_makes_all_begin_again_with_a_new_token() {
         let first = local.status().expect("a status").founding.expect("it is under way");
         assert_eq!((first.attempt, first.leave.len()), (1, 0));
         let member = local.member(0);
-        local.at_once(|| {
-            fs::rename(member.join("data"), bench.folder().join("lost")).expect("the disk is lost");
+        local.while_operator_paused(|| {
+            fs::rename(member.join("data"), ctx.dir().join("lost")).expect("the disk is lost");
             kill(pid_of(&member));
         });
-        until("a second attempt", SETTLES_WITHIN, async || {
+        until("a second attempt", WAIT_TIMEOUT, async || {
             let founding = local.status()?.founding.ok_or("none")?;
             holds(founding.attempt == 2 && founding.by != first.by, &founding)
         })
         .await;
         fs::write(&go, "").expect("a file");
         local.ready().await;
-        assert!(local.told().contains("db-0 lost its volume during bootstrap"), "{}", local.told());
-        local.end(bench, load).await;
+        assert!(local.log_text().contains("db-0 lost its volume during bootstrap"), "{}", local.log_text());
+        local.verify_and_stop(ctx, load).await;
     });
 }
 
 #[test]
 fn by_a_token_of_a_discovery_service_and_what_is_said_when_it_is_no_good() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut service = Service::place(bench);
+    kvorum_test(LIMIT, async |ctx| {
+        let mut service = Service::place(ctx);
         service.start().await;
         let url = service.new_token(3).await;
         let way = format!("{{discovery: {{url: \"{url}\"}}}}");
-        let local = Local::born(bench, &format!("{{replicas: 3, bootstrap: {way}}}")).await;
+        let local = LocalCluster::start_ready(ctx, &format!("{{replicas: 3, bootstrap: {way}}}")).await;
 
         // The same token, once more.
-        let mut second = Local::named(bench, "second");
+        let mut second = LocalCluster::named(ctx, "second");
         second.write(&format!("{{replicas: 3, bootstrap: {way}}}"));
         second.start();
         let status = says(&second, ConditionReason::DiscoveryTokenUsed, "cluster is full").await;
@@ -138,14 +139,14 @@ fn by_a_token_of_a_discovery_service_and_what_is_said_when_it_is_no_good() {
 
         // No member is begun with a token that cannot serve.
         let five = service.new_token(5).await;
-        let mut wrong = Local::named(bench, "wrong");
+        let mut wrong = LocalCluster::named(ctx, "wrong");
         wrong.write(&format!("{{replicas: 3, bootstrap: {{discovery: {{url: \"{five}\"}}}}}}"));
         wrong.start();
         says(&wrong, ConditionReason::DiscoverySizeWrong, "is for 5 members, spec.replicas is 3").await;
         assert!(wrong.processes().is_empty());
         wrong.stop().await;
 
-        let mut unknown = Local::named(bench, "unknown");
+        let mut unknown = LocalCluster::named(ctx, "unknown");
         let made_up = format!("{}/v2/keys/discovery/made-up", service.url());
         unknown.write(&format!("{{replicas: 1, bootstrap: {{discovery: {{url: \"{made_up}\"}}}}}}"));
         unknown.start();
@@ -156,7 +157,7 @@ fn by_a_token_of_a_discovery_service_and_what_is_said_when_it_is_no_good() {
         unknown.ready().await;
         unknown.stop().await;
 
-        let mut away = Local::named(bench, "away");
+        let mut away = LocalCluster::named(ctx, "away");
         let args = "pod: {extraArgs: [--kvorum-discovery-timeout=2s]}";
         away.write(&format!(
             "{{replicas: 1, {args}, bootstrap: {{discovery: {{url: \"http://127.0.0.1:9/token\"}}}}}}"
@@ -165,26 +166,26 @@ fn by_a_token_of_a_discovery_service_and_what_is_said_when_it_is_no_good() {
         says(&away, ConditionReason::DiscoveryAway, "too many retries").await;
         away.stop().await;
         service.kill();
-        lives_on(bench, local, &way).await;
+        lives_on(ctx, local, &way).await;
     });
 }
 
 #[test]
 fn by_a_token_in_the_keys_of_another_cluster() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let place = crate::common::address::Address::claim();
-        let registry = discovery_v3::registry(bench, &bench.server, "registry", &place).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let place = kvorum_testkit::address::Address::claim();
+        let registry = discovery_v3::registry(ctx, &ctx.server, "registry", &place).await;
         discovery_v3::set_size(&registry, "db", "3").await;
         let endpoint = &registry.client_url;
         let way = format!("{{discovery: {{etcd: {{endpoints: [\"{endpoint}\"], token: db}}}}}}");
-        let local = Local::born(bench, &format!("{{replicas: 3, bootstrap: {way}}}")).await;
-        lives_on(bench, local, &way).await;
+        let local = LocalCluster::start_ready(ctx, &format!("{{replicas: 3, bootstrap: {way}}}")).await;
+        lives_on(ctx, local, &way).await;
     });
 }
 
 #[test]
 fn by_the_records_of_a_domain() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let dns = Dns::start().await;
         // The members find the records within the time after which they give up without them.
         let spec = |replicas: usize| {
@@ -194,12 +195,12 @@ fn by_the_records_of_a_domain() {
                 dns.at
             )
         };
-        let mut local = Local::new(bench);
+        let mut local = LocalCluster::new(ctx);
         local.write(&spec(3));
         local.start();
         says(&local, ConditionReason::RecordsIncomplete, "expected 3").await;
         // Members are known by other URLs than those that the platform gives them.
-        let ports = until("the ports", SETTLES_WITHIN, async || {
+        let ports = until("the ports", WAIT_TIMEOUT, async || {
             local.json("cluster.json").and_then(|held| held["basePort"].as_u64()).ok_or("none".to_owned())
         })
         .await;
@@ -211,30 +212,29 @@ fn by_the_records_of_a_domain() {
         let formed = local.ready().await;
         assert_eq!(voters(&formed), ["db-0", "db-1", "db-2"]);
         let load = local.load();
-        let grown = local.settle(&spec(4), 4).await;
+        let grown = local.apply(&spec(4), 4).await;
         assert_eq!(voters(&grown), ["db-0", "db-1", "db-2", "db-3"]);
-        local.end(bench, load).await;
+        local.verify_and_stop(ctx, load).await;
     });
 }
 
 #[test]
 fn by_the_operators_own_records() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         const WAY: &str = "{srv: {own: {}}}";
-        let local = born_to_mortals(bench, WAY).await;
-        lives_on(bench, local, WAY).await;
+        let local = born_to_mortals(ctx, WAY).await;
+        lives_on(ctx, local, WAY).await;
     });
 }
 
 #[test]
 fn a_single_disk_that_is_wiped_founds_nothing_by_itself() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (mut local, load) = Local::at_work(bench, "{replicas: 1}").await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (mut local, load) = LocalCluster::start_with_load(ctx, "{replicas: 1}").await;
         let formed = local.ready().await;
         let member = local.member(0);
-        local.at_once(|| {
-            fs::rename(member.join("data"), bench.folder().join("data of db-0"))
-                .expect("the data are taken away");
+        local.while_operator_paused(|| {
+            fs::rename(member.join("data"), ctx.dir().join("data of db-0")).expect("the data are taken away");
             kill(pid_of(&member));
         });
         let lost = says(&local, ConditionReason::DataLost, "refusing to bootstrap an empty cluster").await;
@@ -244,9 +244,9 @@ fn a_single_disk_that_is_wiped_founds_nothing_by_itself() {
         if member.join("data").exists() {
             fs::remove_dir_all(member.join("data")).expect("the empty one goes");
         }
-        fs::rename(bench.folder().join("data of db-0"), member.join("data")).expect("the data are back");
+        fs::rename(ctx.dir().join("data of db-0"), member.join("data")).expect("the data are back");
         local.start();
         assert_eq!(local.ready().await.cluster_id, formed.cluster_id);
-        local.end(bench, load).await;
+        local.verify_and_stop(ctx, load).await;
     });
 }

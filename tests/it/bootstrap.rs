@@ -4,15 +4,15 @@ use std::time::{Duration, Instant};
 
 use kvorum::client::{Consistency, Role};
 use kvorum::reason::ReasonCode;
+use kvorum_testkit::address::{Address, Port};
+use kvorum_testkit::call::{add_member, members, promote_member, range};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{TestContext, kvorum_test, server_test};
+use kvorum_testkit::load::put;
+use kvorum_testkit::member::Member;
+use kvorum_testkit::tools::{self, Server};
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
-use crate::common::address::{Address, Port};
-use crate::common::bench::{Bench, Turn, our_story, story};
-use crate::common::call::{add_member, members, promote_member, range};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::load::put;
-use crate::common::member::{Member, PATIENCE};
-use crate::common::tools::{self, Server};
-use crate::common::wait::{holds, until};
 use crate::discovery::says;
 
 /// What a cluster calls itself: its ID, and name and ID of each member in the order of the list.
@@ -20,10 +20,11 @@ pub(crate) type Identities = (u64, Vec<(String, u64)>);
 
 #[test]
 fn a_member_alone_leads_first_in_the_second_term_and_in_the_next_after_each_start() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
+    server_test(Duration::from_secs(60), async |ctx| {
         // A vote that the disk holds up for a whole election timeout is followed by another.
         let election = Duration::from_secs(5);
-        let mut cluster = Cluster::form(bench, Plan { members: 1, election, ..Plan::steady() }).await;
+        let mut cluster =
+            Cluster::start_new(ctx, ClusterConfig { members: 1, election, ..ClusterConfig::steady() }).await;
         for term in [2, 3] {
             cluster.start().await;
             let status = cluster.members[0].status().await.expect("it answers");
@@ -36,22 +37,21 @@ fn a_member_alone_leads_first_in_the_second_term_and_in_the_next_after_each_star
 
 #[test]
 fn three_new_members_elect_at_once_and_lead_in_the_second_term() {
-    story(Turn::Alone, Duration::from_secs(60), async |bench| {
+    server_test(Duration::from_secs(60), async |ctx| {
         // A vote is waited for for a quarter of it, and costs the voter a sync.
-        let plan = Plan { election: Duration::from_secs(20), ..Plan::steady() };
+        let plan = ClusterConfig { election: Duration::from_secs(20), ..ClusterConfig::steady() };
         let begun = Instant::now();
-        let mut cluster = Cluster::form(bench, plan).await;
-        bench.note(&format!("formed after {:?}", begun.elapsed()));
+        let mut cluster = Cluster::start_new(ctx, plan).await;
+        ctx.measure("the bootstrap", begun.elapsed(), cluster.config.election);
         // Who is ready has told the others where clients find it.
         let list = members(cluster.members[2].client()).await;
         assert!(list.iter().all(|member| !member.client_ur_ls.is_empty()), "{list:?}");
         assert_eq!(cluster.leadership().await.term, 2);
-        assert!(!tools::server().is_ours || begun.elapsed() < cluster.plan.election, "a timer elected");
     });
 }
 
 /// The lines that users of etcd know, as they stand in its clustering guide.
-fn founding_lines(bench: &Bench, server: &Server, addresses: &[Address], ports: &[Port]) -> Vec<Member> {
+fn founding_lines(ctx: &TestContext, server: &Server, addresses: &[Address], ports: &[Port]) -> Vec<Member> {
     let initial: Vec<String> = addresses
         .iter()
         .enumerate()
@@ -67,14 +67,14 @@ fn founding_lines(bench: &Bench, server: &Server, addresses: &[Address], ports: 
         );
         line.split_whitespace().map(str::to_owned).collect()
     };
-    let ground = bench.ground();
+    let cluster_dir = ctx.cluster_dir();
     (0..addresses.len())
-        .map(|at| Member::new(&ground, server, &format!("infra{at}"), &addresses[at], line(at)))
+        .map(|at| Member::new(&cluster_dir, server, &format!("infra{at}"), &addresses[at], line(at)))
         .collect()
 }
 
 pub(crate) async fn identities(member: &Member) -> Identities {
-    until("all members to have told their names", PATIENCE, async || {
+    until("all members to have told their names", WAIT_TIMEOUT, async || {
         let list =
             member.client().members(Consistency::Linearizable).await.map_err(|error| error.to_string())?;
         let named =
@@ -87,8 +87,13 @@ pub(crate) async fn identities(member: &Member) -> Identities {
 }
 
 /// Founds a cluster by those lines, asks it who it is, and ends it.
-async fn found_and_ask(bench: &Bench, server: &Server, addresses: &[Address], ports: &[Port]) -> Identities {
-    let mut members = founding_lines(bench, server, addresses, ports);
+async fn found_and_ask(
+    ctx: &TestContext,
+    server: &Server,
+    addresses: &[Address],
+    ports: &[Port],
+) -> Identities {
+    let mut members = founding_lines(ctx, server, addresses, ports);
     members.iter_mut().for_each(Member::start);
     for member in &mut members {
         member.ready().await;
@@ -102,19 +107,19 @@ async fn found_and_ask(bench: &Bench, server: &Server, addresses: &[Address], po
 
 #[test]
 fn the_lines_of_the_guide_found_a_cluster_with_the_ids_that_etcd_gives() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
+    server_test(Duration::from_secs(60), async |ctx| {
         let addresses: Vec<Address> = (0..3).map(|_| Address::claim()).collect();
         let ports: Vec<Port> = (0..3).map(|_| Port::claim()).collect();
-        let theirs = found_and_ask(bench, &tools::etcd(), &addresses, &ports).await;
-        let ours = found_and_ask(bench, &bench.server, &addresses, &ports).await;
+        let theirs = found_and_ask(ctx, &tools::etcd(), &addresses, &ports).await;
+        let ours = found_and_ask(ctx, &ctx.server, &addresses, &ports).await;
         assert_eq!(ours, theirs);
     });
 }
 
 #[test]
 fn bootstrap_flags_are_ignored_once_there_are_data() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::default()).await;
+    server_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
         let before = identities(&cluster.members[0]).await;
         cluster.put("kept", "yes").await;
         for member in &mut cluster.members {
@@ -137,12 +142,12 @@ fn bootstrap_flags_are_ignored_once_there_are_data() {
 
 #[test]
 fn a_learner_joins_catches_up_and_is_promoted() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::default()).await;
+    server_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
         for number in 0..50 {
             cluster.put(&format!("key/{number}"), "value").await;
         }
-        let peer_url = cluster.place_joining().peer_url.clone();
+        let peer_url = cluster.prepare_joining().peer_url.clone();
         let existing = cluster.members[0].client().clone();
         let learner = add_member(&existing, &peer_url, Role::Learner).await;
         cluster.members[3].start();
@@ -153,7 +158,7 @@ fn a_learner_joins_catches_up_and_is_promoted() {
         cluster.leadership().await;
         cluster.assert_equal_stores().await;
         // The others know before it does.
-        let list = until("the new voter to know that it is one", PATIENCE, async || {
+        let list = until("the new voter to know that it is one", WAIT_TIMEOUT, async || {
             let client = cluster.members[3].client();
             client.members(Consistency::Linearizable).await.map_err(|error| error.to_string())
         })
@@ -164,10 +169,11 @@ fn a_learner_joins_catches_up_and_is_promoted() {
 
 #[test]
 fn a_voter_joins_an_existing_cluster_and_survives_restarts() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan { members: 1, ..Plan::default() }).await;
+    server_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster =
+            Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).await;
         cluster.put("before", "1").await;
-        let peer_url = cluster.place_joining().peer_url.clone();
+        let peer_url = cluster.prepare_joining().peer_url.clone();
         add_member(cluster.members[0].client(), &peer_url, Role::Voter).await;
         cluster.start().await;
         cluster.put("after", "2").await;
@@ -182,13 +188,13 @@ fn a_voter_joins_an_existing_cluster_and_survives_restarts() {
 /// Its flags name those who belonged to the cluster when they were written.
 #[test]
 fn who_was_added_joins_although_another_has_left_since() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::steady()).await;
+    server_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
         let leader = cluster.leadership().await.leader;
         let client = cluster.members[leader].client().clone();
         let leaves = (leader + 1) % 3;
         let gone = cluster.members[leaves].id().await;
-        let peer_url = cluster.place_joining().peer_url.clone();
+        let peer_url = cluster.prepare_joining().peer_url.clone();
         add_member(&client, &peer_url, Role::Voter).await;
         client.remove_member(gone, None).await.expect("two of three are left");
         cluster.members.remove(leaves).kill();
@@ -200,11 +206,12 @@ fn who_was_added_joins_although_another_has_left_since() {
 
 #[test]
 fn who_was_never_added_does_not_join() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan { members: 1, ..Plan::default() }).await;
-        let stranger = cluster.place_joining();
+    server_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster =
+            Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).await;
+        let stranger = cluster.prepare_joining();
         stranger.start();
-        let status = stranger.end().await;
+        let status = stranger.wait_for_exit().await;
         assert_eq!(status.code(), Some(1), "{status:?}");
         assert!(stranger.log_text().contains("member count is unequal"), "it does not say why");
         // The cluster is untouched.
@@ -214,8 +221,9 @@ fn who_was_never_added_does_not_join() {
 
 #[test]
 fn a_disk_that_this_release_does_not_understand_is_refused() {
-    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan { members: 1, ..Plan::default() }).await;
+    kvorum_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster =
+            Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).await;
         cluster.put("key", "kept").await;
         let member = &mut cluster.members[0];
         member.stop().await;

@@ -3,12 +3,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::common::bench::{Turn, our_story, story};
-use crate::common::call::range;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::edit::snap_files;
-use crate::common::member::PATIENCE;
-use crate::common::wait::{holds, until};
+use kvorum_testkit::call::range;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{kvorum_test, server_test};
+use kvorum_testkit::edit::snap_files;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
 /// Checkpoint files in a member's data folder.
 fn checkpoints(data_dir: &Path) -> usize {
@@ -25,12 +24,12 @@ async fn put_many(cluster: &Cluster, count: usize) {
 
 #[test]
 fn a_checkpoint_is_made_after_snapshot_count_entries() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let one = || Plan { members: 1, ..Plan::default() };
+    server_test(Duration::from_secs(60), async |ctx| {
+        let one = || ClusterConfig { members: 1, ..ClusterConfig::default() };
         let mut by_flag =
-            Cluster::prepare(bench, Plan { flags: vec!["--snapshot-count=100".into()], ..one() });
+            Cluster::prepare(ctx, ClusterConfig { flags: vec!["--snapshot-count=100".into()], ..one() });
         by_flag.start().await;
-        let mut by_variable = Cluster::prepare(bench, one());
+        let mut by_variable = Cluster::prepare(ctx, one());
         let member = &mut by_variable.members[0];
         member.environment = vec![("ETCD_SNAPSHOT_COUNT".to_owned(), "100".to_owned())];
         by_variable.start().await;
@@ -39,7 +38,7 @@ fn a_checkpoint_is_made_after_snapshot_count_entries() {
             put_many(cluster, 50).await;
             assert_eq!(checkpoints(data_dir), 0, "too early");
             put_many(cluster, 60).await;
-            until("a checkpoint", PATIENCE, async || {
+            until("a checkpoint", WAIT_TIMEOUT, async || {
                 holds(checkpoints(data_dir) > 0, "there is none in the folder")
             })
             .await;
@@ -49,15 +48,16 @@ fn a_checkpoint_is_made_after_snapshot_count_entries() {
 
 #[test]
 fn checkpoints_stay_small_and_follow_snapshot_count_as_the_data_grows() {
-    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
+    kvorum_test(Duration::from_secs(60), async |ctx| {
         let flags = vec!["--snapshot-count=10".into(), "--max-snapshots=0".into()];
-        let cluster = Cluster::form(bench, Plan { members: 1, flags, ..Plan::default() }).await;
+        let cluster =
+            Cluster::start_new(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() }).await;
         let data_dir = &cluster.members[0].data_dir;
         for round in 1..=6 {
             for _ in 0..15 {
                 cluster.put("key", &"v".repeat(100_000)).await;
             }
-            until("a checkpoint", PATIENCE, async || holds(checkpoints(data_dir) >= round, round)).await;
+            until("a checkpoint", WAIT_TIMEOUT, async || holds(checkpoints(data_dir) >= round, round)).await;
         }
         for file in snap_files(data_dir, "checkpoint") {
             assert!(file.metadata().unwrap().len() < 10_000, "{file:?}");
@@ -67,16 +67,16 @@ fn checkpoints_stay_small_and_follow_snapshot_count_as_the_data_grows() {
 
 #[test]
 fn a_member_that_lags_behind_the_log_catches_up_by_snapshot() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
+    server_test(Duration::from_secs(60), async |ctx| {
         let flags = vec!["--snapshot-count=50".to_owned(), catch_up_entries(10)];
-        let mut cluster = Cluster::form(bench, Plan { flags, ..Plan::default() }).await;
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig { flags, ..ClusterConfig::default() }).await;
         put_many(&cluster, 10).await;
         let away = (cluster.leadership().await.leader + 1) % 3;
         cluster.members[away].kill();
         put_many(&cluster, 400).await;
         cluster.start().await;
         cluster.assert_equal_stores().await;
-        if bench.server.is_ours {
+        if ctx.server.is_kvorum {
             assert!(cluster.members[away].log_text().contains("receiving snapshot"));
         }
         // The installed snapshot must survive a restart.
@@ -95,9 +95,9 @@ fn catch_up_entries(count: usize) -> String {
 
 #[test]
 fn everything_comes_back_from_checkpoint_and_log() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
+    server_test(Duration::from_secs(60), async |ctx| {
         let flags = vec!["--snapshot-count=50".to_owned()];
-        let mut cluster = Cluster::form(bench, Plan { flags, ..Plan::default() }).await;
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig { flags, ..ClusterConfig::default() }).await;
         put_many(&cluster, 175).await;
         let everything = crate::prefix_request("many/");
         let before = range(&cluster.client(), &everything).await;

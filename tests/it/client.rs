@@ -5,9 +5,8 @@ use std::time::Duration;
 use kvorum::client::{Client, Error, Timeouts, User};
 use kvorum::proto::{etcdserverpb as pb, v3electionpb, v3lockpb};
 use kvorum::types::LeaseId;
-
-use crate::common::bench::{Turn, our_story};
-use crate::common::cluster::{Cluster, Plan};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::kvorum_test;
 
 async fn enable_auth(client: &Client) -> User {
     let root = || "root".to_owned();
@@ -22,8 +21,8 @@ async fn enable_auth(client: &Client) -> User {
 
 #[test]
 fn a_keep_alive_survives_a_frozen_member_and_a_revoked_token() {
-    our_story(Turn::Shared, Duration::from_secs(120), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::steady()).await;
+    kvorum_test(Duration::from_secs(120), async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
         let leader = cluster.leadership().await.leader;
         let follower = (leader + 1) % 3;
         let endpoints =

@@ -2,30 +2,30 @@
 
 use std::time::Duration;
 
-use crate::common::bench::{Bench, Turn, story};
-use crate::common::member::PATIENCE;
-use crate::common::process::{Launch, run};
-use crate::common::tools::{self, Server};
+use kvorum_testkit::context::{TestContext, server_test};
+use kvorum_testkit::process::{Launch, run};
+use kvorum_testkit::tools::{self, Server};
+use kvorum_testkit::wait::WAIT_TIMEOUT;
 
 async fn call(
-    bench: &Bench,
+    ctx: &TestContext,
     server: &Server,
     flags: &[&str],
     environment: &[(&str, &str)],
 ) -> (Option<i32>, String) {
     let own = |pair: &(&str, &str)| (pair.0.to_owned(), pair.1.to_owned());
     // etcd leaves a data folder behind where it starts.
-    let log = bench.log_file("call");
+    let log = ctx.log_file("call");
     let folder = log.with_extension("folder");
     std::fs::create_dir(&folder).expect("the folder is new");
     let launch = Launch {
         program: server.path.clone(),
         arguments: flags.iter().map(|flag| (*flag).to_owned()).collect(),
         environment: environment.iter().map(own).collect(),
-        folder,
+        dir: folder,
         log,
     };
-    run(&launch, PATIENCE).await
+    run(&launch, WAIT_TIMEOUT).await
 }
 
 /// One wrong call: flags, variables, the exit code, and what must be said.
@@ -81,11 +81,11 @@ const REFUSALS: &[Refusal] = &[
 
 #[test]
 fn wrong_calls_are_refused_with_the_words_and_exit_codes_of_etcd() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
+    server_test(Duration::from_secs(60), async |ctx| {
         let mut wrong = Vec::new();
         for (flags, environment, code, words) in REFUSALS {
-            for server in [&tools::etcd(), &bench.server] {
-                let (ended, said) = call(bench, server, flags, environment).await;
+            for server in [&tools::etcd(), &ctx.server] {
+                let (ended, said) = call(ctx, server, flags, environment).await;
                 if ended != Some(*code) || !said.contains(words) {
                     let who = server.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
                     wrong.push(format!(
@@ -100,11 +100,11 @@ fn wrong_calls_are_refused_with_the_words_and_exit_codes_of_etcd() {
 
 #[test]
 fn version_is_told_in_the_four_lines_that_scripts_read() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
+    server_test(Duration::from_secs(60), async |ctx| {
         for flag in ["--version", "-version"] {
-            let (code, theirs) = call(bench, &tools::etcd(), &[flag], &[]).await;
+            let (code, theirs) = call(ctx, &tools::etcd(), &[flag], &[]).await;
             assert_eq!(code, Some(0));
-            let (code, ours) = call(bench, &bench.server, &[flag], &[]).await;
+            let (code, ours) = call(ctx, &ctx.server, &[flag], &[]).await;
             assert_eq!(code, Some(0), "{ours}");
             assert_eq!(ours.lines().next(), Some("etcd Version: 3.7.3"));
             assert_eq!(ours.lines().next(), theirs.lines().next());
@@ -121,8 +121,8 @@ fn version_is_told_in_the_four_lines_that_scripts_read() {
 
 #[test]
 fn help_is_no_failure() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let (code, said) = call(bench, &bench.server, &["--help"], &[]).await;
+    server_test(Duration::from_secs(60), async |ctx| {
+        let (code, said) = call(ctx, &ctx.server, &["--help"], &[]).await;
         assert_eq!(code, Some(0), "{said}");
         for flag in ["--initial-cluster-state", "--heartbeat-interval", "--snapshot-count"] {
             assert!(said.contains(flag), "{flag} is not explained:\n{said}");

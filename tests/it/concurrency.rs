@@ -12,21 +12,21 @@ use kvorum::proto::v3electionpb::{
 use kvorum::proto::v3lockpb::lock_client::LockClient;
 use kvorum::proto::v3lockpb::{LockRequest, UnlockRequest};
 use kvorum::proto::{authpb, etcdserverpb as pb};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{TestContext, kvorum_test, server_test};
+use kvorum_testkit::load::{put, text};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use tokio::task::JoinHandle;
 use tonic::{Code, Status, Streaming};
 
-use crate::common::bench::{Bench, Turn, our_story, story};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::load::{put, text};
-use crate::common::member::{Member, PATIENCE};
-use crate::common::wait::{holds, until};
 use crate::prefix_request;
 
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// Starts a cluster that has the leases 1 to 4. Lease N has a TTL of N thousand seconds.
-async fn start(bench: &Bench, members: usize) -> Cluster {
-    let cluster = Cluster::form(bench, Plan { members, ..Plan::default() }).await;
+async fn start(ctx: &TestContext, members: usize) -> Cluster {
+    let cluster = Cluster::start_new(ctx, ClusterConfig { members, ..ClusterConfig::default() }).await;
     for id in 1..=4 {
         cluster.members[0].client().call(&pb::LeaseGrantRequest { id, ttl: id * 1000 }).await.unwrap();
     }
@@ -57,12 +57,12 @@ where
     let keys = async || client.range(&prefix_request("job/")).await.unwrap().kvs;
     let (before, waiter) = (keys().await, client.clone().with_call_timeout(LIMIT));
     let call = tokio::spawn(async move { waiter.call(&request).await });
-    until("the waiter's key", PATIENCE, async || holds(keys().await != before, &before)).await;
+    until("the waiter's key", WAIT_TIMEOUT, async || holds(keys().await != before, &before)).await;
     call
 }
 
 async fn wait_for_contenders(client: &Client, expected: &[i64]) {
-    until("the contenders", PATIENCE, async || {
+    until("the contenders", WAIT_TIMEOUT, async || {
         let range = client.range(&prefix_request("job/")).await.map_err(|error| error.to_string())?;
         let leases: Vec<_> = range.kvs.iter().map(|kv| kv.lease).collect();
         holds(leases == expected, leases)
@@ -98,8 +98,8 @@ async fn keep_alive(
 
 #[test]
 fn a_lock_passes_in_order_and_skips_cancelled_waiters() {
-    story(Turn::Shared, LIMIT, async |bench| {
-        let cluster = start(bench, 1).await;
+    server_test(LIMIT, async |ctx| {
+        let cluster = start(ctx, 1).await;
         let client = cluster.members[0].client();
         for _ in 0..2 {
             assert_eq!(client.call(&lock(1)).await.unwrap().key, "job/1");
@@ -131,8 +131,8 @@ fn a_lock_passes_in_order_and_skips_cancelled_waiters() {
 
 #[test]
 fn an_observer_follows_proclamations_and_new_leaders() {
-    story(Turn::Shared, LIMIT, async |bench| {
-        let cluster = start(bench, 1).await;
+    server_test(LIMIT, async |ctx| {
+        let cluster = start(ctx, 1).await;
         let client = cluster.members[0].client();
         assert_fails(client.call(&leader()).await, "election: no leader");
         assert_fails(client.call(&ResignRequest::default()).await, "field must be provided");
@@ -163,8 +163,8 @@ fn an_observer_follows_proclamations_and_new_leaders() {
 
 #[test]
 fn a_wait_ends_with_its_lease_but_survives_a_compaction_and_a_retry() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let cluster = start(bench, 1).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let cluster = start(ctx, 1).await;
         let client = cluster.members[0].client();
         client.call(&lock(1)).await.unwrap();
         let (locker, candidate) = (enqueue(client, lock(2)).await, enqueue(client, campaign(3, "")).await);
@@ -188,8 +188,8 @@ fn a_wait_ends_with_its_lease_but_survives_a_compaction_and_a_retry() {
 
 #[test]
 fn locks_and_elections_use_the_callers_permissions() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let cluster = start(bench, 1).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let cluster = start(ctx, 1).await;
         let client = cluster.members[0].client();
         for name in ["root", "worker", "guest"] {
             let user =
@@ -232,8 +232,8 @@ fn locks_and_elections_use_the_callers_permissions() {
 
 #[test]
 fn keep_alives_stay_in_order_and_streams_end_on_shutdown_or_leader_loss() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = start(bench, 2).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = start(ctx, 2).await;
         let ids = || (1..=5).cycle().take(5000);
         let mut idle = Vec::new();
         for member in &cluster.members {

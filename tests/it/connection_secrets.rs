@@ -11,15 +11,15 @@ use kvorum::api::ConditionStatus::{False, True};
 use kvorum::api::ConditionType::{Ready, TLSReady};
 use kvorum::client::{Client, Consistency, Names, Timeouts};
 use kvorum::proto::{authpb, etcdserverpb as pb};
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::load::put_request;
+use kvorum_testkit::local::{LocalCluster, STEADY};
+use kvorum_testkit::process::Process;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use kvorum_tls::{Bundle, Connector, Usage};
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair};
 use serde_json::{Value, json};
 
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::load::put_request;
-use crate::common::process::Process;
-use crate::common::wait::{holds, until};
-use crate::local::{Local, SETTLES_WITHIN, STEADY};
 use crate::migration::apiserver::ApiServer;
 
 const LIMIT: Duration = Duration::from_secs(300);
@@ -32,9 +32,9 @@ const ADMIN: &str = "{name: admin, roles: [root], authentication: Certificate}";
 type Secret = BTreeMap<String, String>;
 
 /// Reads one version of a Secret, which the operator may replace at any time. It is empty if it does not exist.
-fn secret(local: &Local, name: &str) -> Secret {
+fn secret(local: &LocalCluster, name: &str) -> Secret {
     let read = || {
-        let directory = local.folder.join("secrets").join(name).canonicalize().ok()?;
+        let directory = local.dir.join("secrets").join(name).canonicalize().ok()?;
         let files = fs::read_dir(&directory).ok()?.map(|entry| {
             let entry = entry.ok()?;
             Some((entry.file_name().into_string().ok()?, fs::read_to_string(entry.path()).ok()?))
@@ -46,7 +46,7 @@ fn secret(local: &Local, name: &str) -> Secret {
 
 fn connect(bundle: &Bundle, urls: &str) -> Client {
     let connector = Connector::from_bundle(bundle, "localhost".to_owned()).unwrap();
-    let timeouts = Timeouts { dial: SETTLES_WITHIN, call: SETTLES_WITHIN };
+    let timeouts = Timeouts { dial: WAIT_TIMEOUT, call: WAIT_TIMEOUT };
     Client::connect_to_peer(Names::default(), connector, urls.split(','), timeouts).unwrap()
 }
 
@@ -83,8 +83,8 @@ async fn add_tenant(admin: &Client, name: &str) {
     admin.call(&pb::AuthUserGrantRoleRequest { user: name.into(), role: name.into() }).await.unwrap();
 }
 
-async fn wait_for_new_signer(local: &Local, old: &Secret) -> Secret {
-    until("the new tenant CA to be published", SETTLES_WITHIN, async || {
+async fn wait_for_new_signer(local: &LocalCluster, old: &Secret) -> Secret {
+    until("the new tenant CA to be published", WAIT_TIMEOUT, async || {
         let datastore = secret(local, "datastore");
         holds(datastore["ca.key"] != old["ca.key"], "the old one").map(|()| datastore)
     })
@@ -92,11 +92,11 @@ async fn wait_for_new_signer(local: &Local, old: &Secret) -> Secret {
 }
 
 /// Logs in through the JSON gateway with only the files of the Secret `patroni`.
-async fn gateway_login(local: &Local) -> Result<String, String> {
+async fn gateway_login(local: &LocalCluster) -> Result<String, String> {
     let patroni = secret(local, "patroni");
     let login = json!({"name": patroni["username"], "password": patroni["password"]}).to_string();
     let output = tokio::process::Command::new("curl")
-        .current_dir(local.folder.join("secrets/patroni"))
+        .current_dir(local.dir.join("secrets/patroni"))
         .args([
             "-sS",
             "--noproxy",
@@ -120,7 +120,7 @@ async fn gateway_login(local: &Local) -> Result<String, String> {
 
 #[test]
 fn connection_secrets_follow_passwords_and_ca_rotations() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let spec = |tls: &str, secrets: &str| {
             format!(
                 "{{replicas: 1, tls: {{{tls}}}, auth: {{users: [{ADMIN}, {{name: app}}]}}, \
@@ -128,7 +128,7 @@ fn connection_secrets_follow_passwords_and_ca_rotations() {
             )
         };
         let both = format!("{DATASTORE}, {{name: patroni, user: app, gateway: true}}");
-        let mut local = Local::born(bench, &spec("", &both)).await;
+        let mut local = LocalCluster::start_ready(ctx, &spec("", &both)).await;
         let (old, password) = (secret(&local, "datastore"), gateway_login(&local).await.unwrap());
         add_tenant(&admin(&old), "a").await;
         let write =
@@ -147,25 +147,25 @@ fn connection_secrets_follow_passwords_and_ca_rotations() {
         let now = jiff::Timestamp::now().as_second();
         assert!(tenant.with_ca(&secret(&local, "patroni")["ca.crt"]).verify(&[Usage::Server], now).is_err());
 
-        fs::remove_file(local.folder.join("secrets/db-user-app")).unwrap();
+        fs::remove_file(local.dir.join("secrets/db-user-app")).unwrap();
         local.write(&spec("caGeneration: 1", &both));
         let renewed = sign(&wait_for_new_signer(&local, &old).await, "a", &[]);
         for bundle in [&tenant, &renewed] {
             write(bundle, "/a/key").await.unwrap();
         }
-        local.settle(&spec("caGeneration: 1, rotationGraceSeconds: 0", &both), 1).await;
-        local.condition_becomes(TLSReady, True, CertificatesValid).await;
+        local.apply(&spec("caGeneration: 1, rotationGraceSeconds: 0", &both), 1).await;
+        local.wait_for_condition(TLSReady, True, CertificatesValid).await;
         write(&renewed, "/a/key").await.unwrap();
-        until("the old tenant CA to be rejected", SETTLES_WITHIN, async || {
+        until("the old tenant CA to be rejected", WAIT_TIMEOUT, async || {
             holds(write(&tenant.with_ca(&renewed.ca), "/a/key").await.is_err(), "it is accepted")
         })
         .await;
-        assert_ne!(until("a login", SETTLES_WITHIN, async || gateway_login(&local).await).await, password);
+        assert_ne!(until("a login", WAIT_TIMEOUT, async || gateway_login(&local).await).await, password);
 
         let ca = secret(&local, "db-ca");
         local.write(&spec("caGeneration: 1, rotationGraceSeconds: 0", "{name: db-ca}"));
-        local.condition_becomes(Ready, False, ConnectionSecretFailed).await;
-        until("the tenant CA to be retired", SETTLES_WITHIN, async || {
+        local.wait_for_condition(Ready, False, ConnectionSecretFailed).await;
+        until("the tenant CA to be retired", WAIT_TIMEOUT, async || {
             holds(write(&renewed, "/a/key").await.is_err(), "it is accepted")
         })
         .await;
@@ -186,10 +186,10 @@ struct Tenant<'a> {
 }
 
 impl<'a> Tenant<'a> {
-    fn new(bench: &'a Bench, name: &'static str) -> Self {
-        let folder = bench.folder().join(name);
+    fn new(ctx: &'a TestContext, name: &'static str) -> Self {
+        let folder = ctx.dir().join(name);
         fs::create_dir(&folder).unwrap();
-        Tenant { name, api: ApiServer::in_folder(bench, &folder), folder, written: Vec::new() }
+        Tenant { name, api: ApiServer::in_folder(ctx, &folder), folder, written: Vec::new() }
     }
 
     async fn start(&self, datastore: &Secret) -> Process {
@@ -238,15 +238,15 @@ async fn while_writing<T>(tenants: &mut [Tenant<'_>], change: impl Future<Output
 #[test]
 #[ignore = "needs kube-apiserver; run make test-long PART=tenants"]
 fn two_api_servers_share_a_cluster_through_a_ca_rotation() {
-    our_story(Turn::Shared, 3 * LIMIT, async |bench| {
+    kvorum_test(3 * LIMIT, async |ctx| {
         let spec = |tls: &str| {
             format!(
                 "{{{STEADY}, tls: {{{tls}}}, auth: {{users: [{ADMIN}]}}, connectionSecrets: [{DATASTORE}]}}"
             )
         };
-        let mut local = Local::born(bench, &spec("")).await;
+        let mut local = LocalCluster::start_ready(ctx, &spec("")).await;
         let old = secret(&local, "datastore");
-        let (mut tenants, mut processes) = (["a", "b"].map(|name| Tenant::new(bench, name)), Vec::new());
+        let (mut tenants, mut processes) = (["a", "b"].map(|name| Tenant::new(ctx, name)), Vec::new());
         for tenant in &tenants {
             add_tenant(&admin(&old), tenant.name).await;
             processes.push(tenant.start(&old).await);
@@ -263,8 +263,8 @@ fn two_api_servers_share_a_cluster_through_a_ca_rotation() {
         }
         let finished = spec("caGeneration: 1, rotationGraceSeconds: 0");
         while_writing(&mut tenants, async {
-            local.settle(&finished, 3).await;
-            local.condition_becomes(TLSReady, True, CertificatesValid).await;
+            local.apply(&finished, 3).await;
+            local.wait_for_condition(TLSReady, True, CertificatesValid).await;
         })
         .await;
         let retired = connect(&sign(&old, "a", &[]).with_ca(&new["ca.crt"]), &new["endpoints"]);
@@ -272,15 +272,15 @@ fn two_api_servers_share_a_cluster_through_a_ca_rotation() {
 
         // A rolling update closes every connection, so the API servers must complete new handshakes.
         let before = local.processes();
-        local.settle(&finished.replacen('{', "{snapshotCount: 5000, ", 1), 3).await;
+        local.apply(&finished.replacen('{', "{snapshotCount: 5000, ", 1), 3).await;
         assert!(local.processes().iter().all(|(name, process)| before[name] != *process));
         for tenant in &mut tenants {
-            until("a write over a new connection", 2 * SETTLES_WITHIN, async || tenant.write().await).await;
+            until("a write over a new connection", 2 * WAIT_TIMEOUT, async || tenant.write().await).await;
             let listed = tenant.api.kubectl("get namespaces -o name").await.unwrap();
             assert!(tenant.written.iter().all(|name| listed.contains(name)), "{listed}");
             let other = if tenant.name == "a" { "namespace/b-" } else { "namespace/a-" };
             assert!(!listed.contains(other), "{listed}");
-            bench.note(&format!("tenant {} kept {} writes", tenant.name, tenant.written.len()));
+            ctx.note(&format!("tenant {} kept {} writes", tenant.name, tenant.written.len()));
         }
         drop(processes);
         local.stop().await;

@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use kvorum::client::{Agreement, MemberState, ServerState};
 use kvorum::reason::ReasonCode;
-
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::call::answer;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::edit;
-use crate::common::load::{Load, put, put_request};
-use crate::common::member::{Member, PATIENCE};
-use crate::common::wait::{holds, until};
+use kvorum_testkit::call::retry;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::edit;
+use kvorum_testkit::load::{Load, put, put_request};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
 const STORY: Duration = Duration::from_secs(90);
 
@@ -27,15 +26,15 @@ fn flags(checks: &str) -> Vec<String> {
 }
 
 /// Forms a cluster of which this many members, by place, are stopped and have other data than the rest.
-async fn diverged(bench: &Bench, flags: Vec<String>, different: &[usize]) -> Cluster {
-    let mut cluster = Cluster::form(bench, Plan { flags, ..Plan::default() }).await;
+async fn diverged(ctx: &TestContext, flags: Vec<String>, different: &[usize]) -> Cluster {
+    let mut cluster = Cluster::start_new(ctx, ClusterConfig { flags, ..ClusterConfig::default() }).await;
     cluster.put("canary", WRITTEN).await;
     for number in 0..40 {
         cluster.put(&format!("later/{number}"), "value").await;
     }
     for at in different {
         let member = &mut cluster.members[*at];
-        until("the canary to be in a checkpoint", PATIENCE, async || {
+        until("the canary to be in a checkpoint", WAIT_TIMEOUT, async || {
             edit::segment_with(&member.data_dir, WRITTEN).ok_or_else(|| "it is not".to_owned())
         })
         .await;
@@ -49,7 +48,7 @@ async fn diverged(bench: &Bench, flags: Vec<String>, different: &[usize]) -> Clu
 
 /// Until the member has stepped out; all it says then.
 async fn is_out(member: &Member) -> MemberState {
-    until(&format!("{} to step out", member.name), PATIENCE, async || {
+    until(&format!("{} to step out", member.name), WAIT_TIMEOUT, async || {
         let said = member.state().await?;
         holds(said.state == ServerState::Safe, &said)?;
         assert_eq!(said.reason_code, Some(ReasonCode::DataCorrupt));
@@ -60,13 +59,13 @@ async fn is_out(member: &Member) -> MemberState {
 
 #[test]
 fn a_member_whose_data_differ_steps_out_for_ever_and_the_others_serve() {
-    our_story(Turn::Shared, STORY, async |bench| {
-        let mut cluster = diverged(bench, flags("--kvorum-corruption-check-time=1s"), &[1]).await;
+    kvorum_test(STORY, async |ctx| {
+        let mut cluster = diverged(ctx, flags("--kvorum-corruption-check-time=1s"), &[1]).await;
         let rest: Vec<String> = [0, 2].map(|at: usize| cluster.members[at].client_url.clone()).into();
-        let load = Load::over(&rest, 3);
+        let load = Load::with_endpoints(&rest, 3);
         cluster.members[1].start();
         let said = is_out(&cluster.members[1]).await;
-        bench.note(&said.reason);
+        ctx.note(&said.reason);
         assert!(
             said.reason.starts_with("this member's data differs from the majority's: at revision "),
             "{said:?}"
@@ -84,32 +83,32 @@ fn a_member_whose_data_differ_steps_out_for_ever_and_the_others_serve() {
             cluster.members[1].start();
             assert_eq!(is_out(&cluster.members[1]).await.reason, said.reason);
         }
-        load.progress(50, PATIENCE).await;
+        load.wait_for_writes(50, WAIT_TIMEOUT).await;
         let client = cluster.members[0].client().clone();
-        let leader = until("somebody to lead", PATIENCE, async || {
+        let leader = until("somebody to lead", WAIT_TIMEOUT, async || {
             let status = client.status().await.map_err(|error| error.to_string())?;
             holds(status.leader != 0, &status).map(|()| status.leader)
         })
         .await;
         let members = [cluster.members[0].id().await.0, cluster.members[2].id().await.0];
         assert!(members.contains(&leader), "{leader:x} leads");
-        let judged = load.judge_by(&client).await;
-        bench.note(&format!("{judged:?}"));
+        let judged = load.verify_with(&client).await;
+        ctx.note(&format!("{judged:?}"));
     });
 }
 
 #[test]
 fn a_leader_whose_data_differ_hands_over_and_steps_out() {
-    our_story(Turn::Shared, STORY, async |bench| {
+    kvorum_test(STORY, async |ctx| {
         // Nobody looks before it leads.
-        let mut cluster = diverged(bench, flags("--kvorum-corruption-check-time=0s"), &[1]).await;
+        let mut cluster = diverged(ctx, flags("--kvorum-corruption-check-time=0s"), &[1]).await;
         let rest: Vec<String> = [0, 2].map(|at: usize| cluster.members[at].client_url.clone()).into();
-        let load = Load::over(&rest, 3);
+        let load = Load::with_endpoints(&rest, 3);
         cluster.members[1].flags.retain(|flag| !flag.starts_with("--kvorum-corruption"));
         cluster.members[1].flags.push("--kvorum-corruption-check-time=1s".to_owned());
         cluster.start().await;
         let id = cluster.members[1].id().await;
-        until("it to lead, and to step out", PATIENCE, async || {
+        until("it to lead, and to step out", WAIT_TIMEOUT, async || {
             let said = cluster.members[1].state().await?;
             if said.state == ServerState::Safe {
                 return Ok(());
@@ -121,20 +120,20 @@ fn a_leader_whose_data_differ_hands_over_and_steps_out() {
             Err(format!("{said:?}, {answers:?}"))
         })
         .await;
-        load.progress(50, PATIENCE).await;
-        load.judge_by(&cluster.members[0].client().clone()).await;
+        load.wait_for_writes(50, WAIT_TIMEOUT).await;
+        load.verify_with(&cluster.members[0].client().clone()).await;
     });
 }
 
 /// Two against one that is away, or one against one: nobody can tell who is right, so everybody stays.
 #[test]
 fn without_a_majority_nobody_steps_out_and_the_leader_says_who_differs() {
-    our_story(Turn::Shared, STORY, async |bench| {
-        let mut cluster = diverged(bench, flags("--kvorum-corruption-check-time=1s"), &[1]).await;
+    kvorum_test(STORY, async |ctx| {
+        let mut cluster = diverged(ctx, flags("--kvorum-corruption-check-time=1s"), &[1]).await;
         cluster.members[2].kill();
         cluster.members[1].start();
         cluster.members[1].ready().await;
-        let found = until("the leader to tell", PATIENCE, async || {
+        let found = until("the leader to tell", WAIT_TIMEOUT, async || {
             let mut told = Vec::new();
             for at in [0, 1] {
                 told.push(cluster.members[at].state().await?.compared);
@@ -144,7 +143,7 @@ fn without_a_majority_nobody_steps_out_and_the_leader_says_who_differs() {
             differs.ok_or_else(|| format!("{told:?}"))
         })
         .await;
-        bench.note(&found.detail);
+        ctx.note(&found.detail);
         let silent = format!("{} did not respond", cluster.members[2].name);
         assert!(found.detail.contains(&silent), "{found:?}");
         for at in [0, 1] {
@@ -160,18 +159,18 @@ fn without_a_majority_nobody_steps_out_and_the_leader_says_who_differs() {
 
 #[test]
 fn etcds_own_checks_raise_the_alarm_for_whoever_differs_and_nobody_serves_its_keys() {
-    our_story(Turn::Shared, STORY, async |bench| {
+    kvorum_test(STORY, async |ctx| {
         let mut flags = flags("--corrupt-check-time=1s");
         flags.push("--feature-gates=CompactHashCheck=true".to_owned());
-        let mut cluster = diverged(bench, flags, &[1]).await;
+        let mut cluster = diverged(ctx, flags, &[1]).await;
         cluster.members[1].start();
-        let accused = until("it to say who it is", PATIENCE, async || {
+        let accused = until("it to say who it is", WAIT_TIMEOUT, async || {
             cluster.members[1].status().await.map_err(|error| error.to_string())
         })
         .await;
         let accused = accused.header.unwrap_or_default().member_id;
         let client = cluster.members[0].client().clone();
-        let alarms = until("the alarm", PATIENCE, async || {
+        let alarms = until("the alarm", WAIT_TIMEOUT, async || {
             let alarms = client.alarms().await.map_err(|error| error.to_string())?.alarms;
             holds(!alarms.is_empty(), "there is none")?;
             Ok(alarms)
@@ -179,7 +178,7 @@ fn etcds_own_checks_raise_the_alarm_for_whoever_differs_and_nobody_serves_its_ke
         .await;
         let named: Vec<_> = alarms.iter().map(|alarm| (alarm.member_id, alarm.alarm)).collect();
         assert_eq!(named, [(accused, 2)]);
-        let refused = answer(async || client.put(&put_request("after", "1")).await).await;
+        let refused = retry(async || client.put(&put_request("after", "1")).await).await;
         let refused = refused.expect_err("the alarm is on");
         assert_eq!(refused.text(), Some("etcdserver: corrupt cluster"));
         let ready = client.http_get("/readyz/data_corruption").await.expect("it answers probes").text();
@@ -189,10 +188,10 @@ fn etcds_own_checks_raise_the_alarm_for_whoever_differs_and_nobody_serves_its_ke
 
 #[test]
 fn a_member_whose_data_differ_does_not_start_when_it_looks_first() {
-    our_story(Turn::Shared, STORY, async |bench| {
-        let mut cluster = diverged(bench, flags("--feature-gates=InitialCorruptCheck=true"), &[1]).await;
+    kvorum_test(STORY, async |ctx| {
+        let mut cluster = diverged(ctx, flags("--feature-gates=InitialCorruptCheck=true"), &[1]).await;
         cluster.members[1].start();
-        let status = cluster.members[1].end().await;
+        let status = cluster.members[1].wait_for_exit().await;
         assert!(!status.success(), "{status}");
         let log = cluster.members[1].log_text();
         assert!(log.contains("found data inconsistency with peers"), "{log}");

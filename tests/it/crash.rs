@@ -3,14 +3,11 @@
 use std::time::{Duration, Instant};
 
 use kvorum::client::Client;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{kvorum_test, server_test};
+use kvorum_testkit::load::Load;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, until};
 use tokio_util::sync::CancellationToken;
-
-use crate::common::bench::{Turn, our_story, story};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::load::Load;
-use crate::common::member::PATIENCE;
-use crate::common::tools::server;
-use crate::common::wait::until;
 
 /// The client notices and asks again, two rounds of messages with a sync each, all on two processors
 /// that the load also uses.
@@ -18,53 +15,53 @@ const SLACK: Duration = Duration::from_millis(500);
 
 #[test]
 fn killing_each_member_and_then_all_loses_nothing() {
-    story(Turn::Shared, Duration::from_secs(90), async |bench| {
+    server_test(Duration::from_secs(90), async |ctx| {
         let flags = vec!["--snapshot-count=300".to_owned()];
-        let mut cluster = Cluster::form(bench, Plan { flags, ..Plan::default() }).await;
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig { flags, ..ClusterConfig::default() }).await;
         let load = Load::start(&cluster, 4);
-        load.progress(50, PATIENCE).await;
+        load.wait_for_writes(50, WAIT_TIMEOUT).await;
         for at in 0..3 {
             cluster.members[at].kill();
-            load.progress(50, PATIENCE).await;
+            load.wait_for_writes(50, WAIT_TIMEOUT).await;
             cluster.start().await;
-            load.progress(50, PATIENCE).await;
+            load.wait_for_writes(50, WAIT_TIMEOUT).await;
         }
         for _ in 0..2 {
             cluster.members.iter_mut().for_each(|member| member.kill());
             cluster.start().await;
-            load.progress(50, PATIENCE).await;
+            load.wait_for_writes(50, WAIT_TIMEOUT).await;
         }
-        let judged = load.judge(&mut cluster).await;
-        bench.note(&format!("{judged:?}"));
+        let judged = load.verify(&mut cluster).await;
+        ctx.note(&format!("{judged:?}"));
     });
 }
 
 #[test]
 fn killing_the_leader_again_and_again_loses_nothing_and_another_leads_soon() {
-    story(Turn::Alone, Duration::from_secs(90), async |bench| {
+    server_test(Duration::from_secs(90), async |ctx| {
         // Several times what a machine that stalls may add, which the next leader itself does not need.
-        let plan = Plan {
+        let plan = ClusterConfig {
             heartbeat: Duration::from_millis(300),
             election: Duration::from_secs(3),
-            ..Plan::default()
+            ..ClusterConfig::default()
         };
-        let mut cluster = Cluster::form(bench, plan).await;
+        let mut cluster = Cluster::start_new(ctx, plan).await;
         let load = Load::start(&cluster, 4);
         let mut took = Vec::new();
         for _ in 0..5 {
-            load.progress(30, PATIENCE).await;
+            load.wait_for_writes(30, WAIT_TIMEOUT).await;
             let before = cluster.leadership().await;
             let begun = Instant::now();
             cluster.members[before.leader].kill();
-            cluster.next_leader(before, PATIENCE).await;
+            cluster.next_leader(before, WAIT_TIMEOUT).await;
             took.push(begun.elapsed());
-            load.progress(1, PATIENCE).await;
+            load.wait_for_writes(1, WAIT_TIMEOUT).await;
             cluster.start().await;
         }
-        let judged = load.judge(&mut cluster).await;
-        bench.note(&format!("{judged:?}; kill to next leader: {took:?}"));
-        let latest = 2 * cluster.plan.election + SLACK;
-        assert!(took.iter().all(|time| *time <= latest), "later than {latest:?}: {took:?}");
+        let judged = load.verify(&mut cluster).await;
+        ctx.note(&format!("{judged:?}; kill to next leader: {took:?}"));
+        let latest = 2 * cluster.config.election + SLACK;
+        ctx.measure("the slowest failover", took.into_iter().max().unwrap(), latest);
     });
 }
 
@@ -82,9 +79,9 @@ async fn longest_silence(client: Client, end: CancellationToken) -> Duration {
 
 #[test]
 fn readers_at_followers_wait_no_longer_than_for_the_next_leader() {
-    story(Turn::Alone, Duration::from_secs(90), async |bench| {
+    server_test(Duration::from_secs(90), async |ctx| {
         // So long that a wait for the leader that died would show.
-        let mut cluster = Cluster::form(bench, Plan::steady()).await;
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
         cluster.put("read", "by all").await;
         let before = cluster.leadership().await;
         let end = CancellationToken::new();
@@ -100,11 +97,11 @@ fn readers_at_followers_wait_no_longer_than_for_the_next_leader() {
         }
         let begun = Instant::now();
         cluster.members[before.leader].kill();
-        let after = cluster.next_leader(before, PATIENCE).await;
+        let after = cluster.next_leader(before, WAIT_TIMEOUT).await;
         let failover = begun.elapsed();
         for member in &mut cluster.members {
             if member.is_running() {
-                until("a read", PATIENCE, async || {
+                until("a read", WAIT_TIMEOUT, async || {
                     let read = member.client().range(&crate::range_request("read")).await;
                     read.map_err(|error| error.to_string())
                 })
@@ -116,30 +113,28 @@ fn readers_at_followers_wait_no_longer_than_for_the_next_leader() {
         for reader in readers {
             silences.push(reader.await.expect("a reader ends"));
         }
-        bench.note(&format!("failover {failover:?} to {}, silences {silences:?}", after.leader));
-        if server().is_ours {
-            let latest = failover + cluster.plan.election / 2;
-            assert!(silences.iter().all(|silence| *silence < latest), "{failover:?}: {silences:?}");
-        }
+        ctx.note(&format!("failover {failover:?} to {}, silences {silences:?}", after.leader));
+        let limit = failover + cluster.config.election / 2;
+        ctx.measure("the longest wait of a reader", silences.into_iter().max().unwrap(), limit);
     });
 }
 
 #[test]
 fn a_member_that_is_gone_is_told_of_once_and_met_soon_when_it_returns() {
-    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::default()).await;
+    kvorum_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
         let leader = cluster.leadership().await.leader;
         let gone = (leader + 1) % 3;
         let id = cluster.members[gone].id().await;
         let load = Load::start(&cluster, 4);
-        load.progress(20, PATIENCE).await;
+        load.wait_for_writes(20, WAIT_TIMEOUT).await;
         let lines = |log: &str| log.lines().count();
         let before = lines(&cluster.members[leader].log_text());
         cluster.members[gone].kill();
-        load.progress(500, PATIENCE).await;
+        load.wait_for_writes(500, WAIT_TIMEOUT).await;
         cluster.start().await;
         let about = format!("\"peer\":\"{id}\"");
-        let told = until("the leader to tell that the member is back", PATIENCE, async || {
+        let told = until("the leader to tell that the member is back", WAIT_TIMEOUT, async || {
             let log = cluster.members[leader].log_text();
             let told = log.lines().skip(before).filter(|line| line.contains(&about));
             let told = told.map(str::to_owned).collect::<Vec<_>>();
@@ -153,25 +148,25 @@ fn a_member_that_is_gone_is_told_of_once_and_met_soon_when_it_returns() {
         assert!(told[0].contains("lost connection to peer"), "{told:#?}");
         assert_eq!(told.len(), 2, "one line when it goes and one when it returns: {told:#?}");
         cluster.assert_equal_stores().await;
-        load.judge(&mut cluster).await;
+        load.verify(&mut cluster).await;
     });
 }
 
 #[test]
 fn a_paused_leader_that_wakes_up_tells_nobody_what_is_over() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let plan = Plan { election: Duration::from_millis(500), ..Plan::default() };
-        let mut cluster = Cluster::form(bench, plan).await;
+    server_test(Duration::from_secs(60), async |ctx| {
+        let plan = ClusterConfig { election: Duration::from_millis(500), ..ClusterConfig::default() };
+        let mut cluster = Cluster::start_new(ctx, plan).await;
         let load = Load::start(&cluster, 4);
         for _ in 0..3 {
-            load.progress(30, PATIENCE).await;
+            load.wait_for_writes(30, WAIT_TIMEOUT).await;
             let before = cluster.leadership().await;
             cluster.members[before.leader].pause();
-            cluster.next_leader(before, PATIENCE).await;
+            cluster.next_leader(before, WAIT_TIMEOUT).await;
             cluster.members[before.leader].resume();
         }
-        load.progress(30, PATIENCE).await;
-        let judged = load.judge(&mut cluster).await;
-        bench.note(&format!("{judged:?}"));
+        load.wait_for_writes(30, WAIT_TIMEOUT).await;
+        let judged = load.verify(&mut cluster).await;
+        ctx.note(&format!("{judged:?}"));
     });
 }

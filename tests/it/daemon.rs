@@ -10,9 +10,9 @@ mod system;
 
 use std::time::Duration;
 
-use crate::common::bench::Bench;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::Member;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::TestContext;
+use kvorum_testkit::member::Member;
 
 const LIMIT: Duration = Duration::from_secs(40);
 
@@ -20,9 +20,9 @@ const LIMIT: Duration = Duration::from_secs(40);
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 /// Prepares the only member of a new cluster.
-fn single(bench: &Bench, flags: &[&str]) -> Member {
+fn single(ctx: &TestContext, flags: &[&str]) -> Member {
     let flags = flags.iter().map(ToString::to_string).collect();
-    Cluster::prepare(bench, Plan { members: 1, flags, ..Plan::default() }).members.remove(0)
+    Cluster::prepare(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() }).members.remove(0)
 }
 
 /// Makes the member start through `command`, which must exec its remaining arguments.

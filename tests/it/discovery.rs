@@ -4,24 +4,24 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use kvorum_testkit::address::{Address, Port};
+use kvorum_testkit::context::{TestContext, kvorum_test, server_test};
+use kvorum_testkit::load::put;
+use kvorum_testkit::member::Member;
+use kvorum_testkit::process::{Launch, Process};
+use kvorum_testkit::programs::program;
+use kvorum_testkit::tools::{self, Server};
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use kvorum::reason::ReasonCode;
 
 use crate::bootstrap::{Identities, identities};
-use crate::common::address::{Address, Port};
-use crate::common::bench::{Bench, Turn, our_story, story};
-use crate::common::load::put;
-use crate::common::member::{Member, PATIENCE};
-use crate::common::process::{Launch, Process};
-use crate::common::programs::program;
-use crate::common::tools::{self, Server};
-use crate::common::wait::{holds, until};
 
 /// The last etcd that speaks v2 discovery and serves the v2 API.
 fn etcd_3_5() -> Server {
-    Server { path: tools::tool("etcd-3.5"), is_ours: false }
+    Server { path: tools::tool("etcd-3.5"), is_kvorum: false }
 }
 
 /// A discovery service as a process of its own.
@@ -33,7 +33,7 @@ pub(crate) struct Service {
 
 impl Service {
     /// Ours.
-    pub(crate) fn place(bench: &Bench) -> Service {
+    pub(crate) fn place(ctx: &TestContext) -> Service {
         let port = Port::claim();
         let arguments = vec![
             "discovery".to_owned(),
@@ -41,13 +41,13 @@ impl Service {
             format!("--listen=127.0.0.1:{}", port.number),
             format!("--data-dir=registry.{}", port.number),
         ];
-        Service::of(bench, program("kvorumctl").into(), arguments, port)
+        Service::of(ctx, program("kvorumctl").into(), arguments, port)
     }
 
-    fn of(bench: &Bench, program: PathBuf, arguments: Vec<String>, port: Port) -> Service {
-        let (folder, log) = (bench.folder().to_owned(), bench.log_file("service"));
+    fn of(ctx: &TestContext, program: PathBuf, arguments: Vec<String>, port: Port) -> Service {
+        let (folder, log) = (ctx.dir().to_owned(), ctx.log_file("service"));
         Service {
-            launch: Launch { program, arguments, environment: Vec::new(), folder, log },
+            launch: Launch { program, arguments, environment: Vec::new(), dir: folder, log },
             process: None,
             port,
         }
@@ -56,8 +56,10 @@ impl Service {
     /// Starts it; it answers when this returns.
     pub(crate) async fn start(&mut self) {
         self.process = Some(Process::start(&self.launch));
-        until("the service to answer", PATIENCE, async || self.call("GET", "/health", "").await.map(drop))
-            .await;
+        until("the service to answer", WAIT_TIMEOUT, async || {
+            self.call("GET", "/health", "").await.map(drop)
+        })
+        .await;
     }
 
     pub(crate) fn kill(&mut self) {
@@ -66,7 +68,7 @@ impl Service {
 
     /// All that was registered; while it does not run.
     fn forget(&self) {
-        let state = self.launch.folder.join(format!("registry.{}", self.port.number));
+        let state = self.launch.dir.join(format!("registry.{}", self.port.number));
         std::fs::remove_dir_all(state).expect("the service keeps its state there");
     }
 
@@ -103,7 +105,7 @@ pub(crate) async fn call(at: &str, method: &str, path: &str, form: &str) -> Resu
         stream.read_to_string(&mut answer).await?;
         Ok::<_, std::io::Error>(answer)
     };
-    let answer = tokio::time::timeout(PATIENCE, exchange).await.map_err(|_| "no answer".to_owned())?;
+    let answer = tokio::time::timeout(WAIT_TIMEOUT, exchange).await.map_err(|_| "no answer".to_owned())?;
     let answer = answer.map_err(|error| error.to_string())?;
     let (head, body) = answer.split_once("\r\n\r\n").ok_or("no HTTP")?;
     let code = head.split(' ').nth(1).and_then(|code| code.parse().ok()).ok_or("no HTTP code")?;
@@ -112,18 +114,18 @@ pub(crate) async fn call(at: &str, method: &str, path: &str, form: &str) -> Resu
 
 /// Members that know nothing of each other but `url`, each at the address of its number.
 fn strangers(
-    bench: &Bench,
+    ctx: &TestContext,
     server: &Server,
     addresses: &[Address],
     numbers: std::ops::Range<usize>,
     url: &str,
 ) -> Vec<Member> {
-    let ground = bench.ground();
+    let cluster_dir = ctx.cluster_dir();
     let stranger = |at: usize| {
         let (name, address) = (format!("infra{at}"), &addresses[at]);
-        let mut flags = Member::place(&name, address);
+        let mut flags = Member::url_flags(&name, address);
         flags.push(format!("--discovery={url}"));
-        Member::new(&ground, server, &name, address, flags)
+        Member::new(&cluster_dir, server, &name, address, flags)
     };
     numbers.map(stranger).collect()
 }
@@ -151,18 +153,18 @@ async fn found_one_by_one(members: &mut [Member]) -> Identities {
 
 #[test]
 fn real_etcd_and_ours_are_born_from_our_service_with_the_same_identities() {
-    story(Turn::Shared, Duration::from_secs(120), async |bench| {
+    server_test(Duration::from_secs(120), async |ctx| {
         let addresses = addresses(3);
-        let mut service = Service::place(bench);
+        let mut service = Service::place(ctx);
         let mut born = Vec::new();
-        for server in [etcd_3_5(), bench.server.clone()] {
+        for server in [etcd_3_5(), ctx.server.clone()] {
             service.start().await;
             // A token of one's own, as etcd's guide makes it.
             let size = "/v2/keys/discovery/6c007a14875d53d9bf0ef5a6fc0257c817f0fb83/_config/size";
             let (code, body) = service.call("PUT", size, "value=3").await.expect("it answers");
             assert_eq!(code, 201, "{body}");
             let url = format!("{}{}", service.url(), size.trim_end_matches("/_config/size"));
-            let mut members = strangers(bench, &server, &addresses, 0..3, &url);
+            let mut members = strangers(ctx, &server, &addresses, 0..3, &url);
             born.push(found_one_by_one(&mut members).await);
             for member in &mut members {
                 member.kill();
@@ -178,12 +180,12 @@ fn real_etcd_and_ours_are_born_from_our_service_with_the_same_identities() {
 /// As at the public service, whose `/new` people know.
 #[test]
 fn real_etcd_is_born_by_a_token_that_our_service_made() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
+    server_test(Duration::from_secs(60), async |ctx| {
         let addresses = addresses(3);
-        let mut service = Service::place(bench);
+        let mut service = Service::place(ctx);
         service.start().await;
         let url = service.new_token(3).await;
-        let mut members = strangers(bench, &etcd_3_5(), &addresses, 0..3, &url);
+        let mut members = strangers(ctx, &etcd_3_5(), &addresses, 0..3, &url);
         members.iter_mut().for_each(Member::start);
         serve(&mut members).await;
     });
@@ -191,17 +193,17 @@ fn real_etcd_is_born_by_a_token_that_our_service_made() {
 
 #[test]
 fn the_service_and_a_registered_member_may_crash_before_all_have_come() {
-    our_story(Turn::Shared, Duration::from_secs(90), async |bench| {
+    kvorum_test(Duration::from_secs(90), async |ctx| {
         let addresses = addresses(3);
-        let mut service = Service::place(bench);
+        let mut service = Service::place(ctx);
         service.start().await;
         let url = service.new_token(3).await;
-        let mut members = strangers(bench, &bench.server, &addresses, 0..3, &url);
+        let mut members = strangers(ctx, &ctx.server, &addresses, 0..3, &url);
         members[0].start();
         members[1].start();
         for member in &members[..2] {
             let reason = says(member, "starting", "2 of 3 members are registered").await;
-            bench.note(&reason);
+            ctx.note(&reason);
         }
         // Whoever asks for a cluster of this size twice gets it: the disk knows that it is registered.
         members[0].kill();
@@ -224,12 +226,12 @@ fn the_service_and_a_registered_member_may_crash_before_all_have_come() {
 /// Who has read the whole roster needs the service no more; who has not finds all others there all the same.
 #[test]
 fn a_service_that_forgets_everybody_is_told_again_by_those_who_know_each_other() {
-    our_story(Turn::Shared, Duration::from_secs(90), async |bench| {
+    kvorum_test(Duration::from_secs(90), async |ctx| {
         let addresses = addresses(3);
-        let mut service = Service::place(bench);
+        let mut service = Service::place(ctx);
         service.start().await;
         let url = service.new_token(3).await;
-        let mut members = strangers(bench, &bench.server, &addresses, 0..3, &url);
+        let mut members = strangers(ctx, &ctx.server, &addresses, 0..3, &url);
         for at in [0, 1] {
             members[at].start();
             says(&members[at], "starting", &format!("{} of 3 members are registered", at + 1)).await;
@@ -252,7 +254,7 @@ fn a_service_that_forgets_everybody_is_told_again_by_those_who_know_each_other()
 
 /// Until a member says that it is in this state for a reason with these words; the reason.
 pub(crate) async fn says(member: &Member, state: &str, words: &str) -> String {
-    until(&format!("{} to be {state} and to say {words:?}", member.name), PATIENCE, async || {
+    until(&format!("{} to be {state} and to say {words:?}", member.name), WAIT_TIMEOUT, async || {
         let said = member.state().await?;
         holds(said.state.as_str() == state && said.reason.contains(words), &said)?;
         Ok(said.reason)
@@ -262,17 +264,17 @@ pub(crate) async fn says(member: &Member, state: &str, words: &str) -> String {
 
 #[test]
 fn the_public_services_own_program_serves_our_members() {
-    our_story(Turn::Shared, Duration::from_secs(90), async |bench| {
-        let program = tools::place("discovery.etcd.io");
+    kvorum_test(Duration::from_secs(90), async |ctx| {
+        let program = tools::tool_path("discovery.etcd.io");
         if !program.exists() {
-            bench.note("skipped: discovery.etcd.io is not installed; `make tools` gets it where apt has etcd-discovery");
+            ctx.note("skipped: discovery.etcd.io is not installed; `make tools` gets it where apt has etcd-discovery");
             return;
         }
         // It keeps its tokens in an etcd with the v2 API.
         let store = Address::claim();
-        let mut flags = Member::place("store", &store);
+        let mut flags = Member::url_flags("store", &store);
         flags.extend(["--enable-v2".to_owned(), format!("--initial-cluster=store={}", store.peer_url())]);
-        let mut etcd = Member::new(&bench.ground(), &etcd_3_5(), "store", &store, flags);
+        let mut etcd = Member::new(&ctx.cluster_dir(), &etcd_3_5(), "store", &store, flags);
         etcd.start();
         etcd.ready().await;
         let port = Port::claim();
@@ -282,12 +284,12 @@ fn the_public_services_own_program_serves_our_members() {
             store.client_url(),
             number = port.number
         );
-        std::fs::write(bench.folder().join("etcd-discovery.conf"), settings).expect("settings are written");
-        let mut service = Service::of(bench, program, Vec::new(), port);
+        std::fs::write(ctx.dir().join("etcd-discovery.conf"), settings).expect("settings are written");
+        let mut service = Service::of(ctx, program, Vec::new(), port);
         service.start().await;
         let url = service.new_token(3).await;
         let addresses = addresses(3);
-        let mut members = strangers(bench, &bench.server, &addresses, 0..3, &url);
+        let mut members = strangers(ctx, &ctx.server, &addresses, 0..3, &url);
         found_one_by_one(&mut members).await;
         // The keys of any etcd with the v2 API will do as well.
         for member in &mut members {
@@ -311,7 +313,7 @@ fn the_public_services_own_program_serves_our_members() {
 /// What a member that gives up says before it ends, and that it exits as etcd does.
 pub(crate) async fn gives_up(member: &mut Member, words: &str) {
     member.start();
-    let status = member.end().await;
+    let status = member.wait_for_exit().await;
     assert_eq!(status.code(), Some(1), "{}: {status:?}", member.name);
     assert!(
         member.log_text().contains(words),
@@ -323,12 +325,12 @@ pub(crate) async fn gives_up(member: &mut Member, words: &str) {
 
 #[test]
 fn what_no_waiting_mends_is_final_and_said_once() {
-    our_story(Turn::Shared, Duration::from_secs(120), async |bench| {
-        let mut service = Service::place(bench);
+    kvorum_test(Duration::from_secs(120), async |ctx| {
+        let mut service = Service::place(ctx);
         service.start().await;
         let url = service.new_token(1).await;
         let addresses = addresses(6);
-        let mut members = strangers(bench, &bench.server, &addresses, 0..2, &url);
+        let mut members = strangers(ctx, &ctx.server, &addresses, 0..2, &url);
         found_one_by_one(&mut members[..1]).await;
         // The token is used up.
         gives_up(&mut members[1], "failed to join discovery cluster (discovery: cluster is full)").await;
@@ -342,7 +344,7 @@ fn what_no_waiting_mends_is_final_and_said_once() {
         let reason = says(&members[1], "refused", "discovery: cluster is full").await;
         let state = members[1].state().await.expect("the member responds");
         assert_eq!(state.reason_code, Some(ReasonCode::DiscoveryTokenUsed));
-        bench.note(&reason);
+        ctx.note(&reason);
         let health = members[1].client().health().await.expect("it answers");
         assert!(!health.healthy && health.reason.contains("discovery: cluster is full"), "{health:?}");
         let alive = members[1].client().http_get("/livez").await.expect("it answers");
@@ -361,35 +363,35 @@ fn what_no_waiting_mends_is_final_and_said_once() {
                 service.call("PUT", &key, &format!("value={size}")).await.expect("it answers");
             }
             let url = format!("{unused}/{token}");
-            let mut member = strangers(bench, &bench.server, &addresses, number..number + 1, &url);
+            let mut member = strangers(ctx, &ctx.server, &addresses, number..number + 1, &url);
             gives_up(&mut member[0], words).await;
         }
         let url = service.new_token(2).await;
-        let mut with_one_name = strangers(bench, &bench.server, &addresses, 4..6, &url);
+        let mut with_one_name = strangers(ctx, &ctx.server, &addresses, 4..6, &url);
         with_one_name[1].flags.retain(|flag| !flag.starts_with("--name"));
         with_one_name[1].flags.extend(["--name=infra4".to_owned(), "--data-dir=infra5.etcd".to_owned()]);
         with_one_name[0].start();
         says(&with_one_name[0], "starting", ": 1 of ").await;
         gives_up(&mut with_one_name[1], "(discovery: found duplicate name)").await;
-        assert_eq!(with_one_name[0].end().await.code(), Some(1));
+        assert_eq!(with_one_name[0].wait_for_exit().await.code(), Some(1));
     });
 }
 
 #[test]
 fn a_service_that_is_away_is_tried_again_and_given_up_in_time() {
-    our_story(Turn::Shared, Duration::from_secs(90), async |bench| {
-        let mut service = Service::place(bench);
+    kvorum_test(Duration::from_secs(90), async |ctx| {
+        let mut service = Service::place(ctx);
         service.start().await;
         let url = service.new_token(1).await;
         service.kill();
         let addresses = addresses(3);
-        let mut members = strangers(bench, &bench.server, &addresses, 0..1, &url);
+        let mut members = strangers(ctx, &ctx.server, &addresses, 0..1, &url);
         members[0].start();
-        bench.note(&says(&members[0], "starting", "is unreachable").await);
+        ctx.note(&says(&members[0], "starting", "is unreachable").await);
         service.start().await;
         serve(&mut members).await;
 
-        let mut late = strangers(bench, &bench.server, &addresses, 1..2, "http://127.0.0.1:9/token");
+        let mut late = strangers(ctx, &ctx.server, &addresses, 1..2, "http://127.0.0.1:9/token");
         late[0].flags.push("--kvorum-discovery-timeout=2s".to_owned());
         gives_up(&mut late[0], "(discovery: too many retries)").await;
         assert!(
@@ -397,21 +399,21 @@ fn a_service_that_is_away_is_tried_again_and_given_up_in_time() {
             "no progress in the log"
         );
         let something_else = format!("{}/token", members[0].client_url);
-        let mut lost = strangers(bench, &bench.server, &addresses, 2..3, &something_else);
+        let mut lost = strangers(ctx, &ctx.server, &addresses, 2..3, &something_else);
         gives_up(&mut lost[0], "(discovery: bad discovery endpoint)").await;
     });
 }
 
 #[test]
 fn the_service_is_reached_through_a_proxy() {
-    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut service = Service::place(bench);
+    kvorum_test(Duration::from_secs(60), async |ctx| {
+        let mut service = Service::place(ctx);
         service.start().await;
         let token = service.new_token(1).await;
         let token = token.rsplit('/').next().expect("a URL").to_owned();
         // Only the proxy knows where that is; our service answers what is asked of a proxy as well.
         let (addresses, url) = (addresses(1), format!("http://away.invalid/{token}"));
-        let mut members = strangers(bench, &bench.server, &addresses, 0..1, &url);
+        let mut members = strangers(ctx, &ctx.server, &addresses, 0..1, &url);
         members[0].flags.push(format!("--discovery-proxy={}", service.url()));
         found_one_by_one(&mut members).await;
     });
@@ -419,13 +421,13 @@ fn the_service_is_reached_through_a_proxy() {
 
 #[test]
 fn discovery_goes_with_no_other_way_to_a_cluster() {
-    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
+    kvorum_test(Duration::from_secs(60), async |ctx| {
         let url = "http://127.0.0.1:9/token";
         let addresses = addresses(2);
-        let mut members = strangers(bench, &bench.server, &addresses, 0..1, url);
+        let mut members = strangers(ctx, &ctx.server, &addresses, 0..1, url);
         members[0].flags.push("--initial-cluster=infra0=http://127.0.0.1:2380".to_owned());
         gives_up(&mut members[0], "multiple discovery or bootstrap flags are set").await;
-        let mut joins = strangers(bench, &bench.server, &addresses, 1..2, url);
+        let mut joins = strangers(ctx, &ctx.server, &addresses, 1..2, url);
         joins[0].flags.push("--initial-cluster-state=existing".to_owned());
         gives_up(&mut joins[0], "discovery URL should not be set when joining existing initial cluster")
             .await;

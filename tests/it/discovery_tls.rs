@@ -5,6 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum::api::ConditionReason;
+use kvorum_testkit::address::Address;
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::local::LocalCluster;
+use kvorum_testkit::member::Member;
+use kvorum_testkit::process::{Launch, run};
+use kvorum_testkit::tools::{self, Server};
+use kvorum_testkit::wait::WAIT_TIMEOUT;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -14,14 +21,8 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::births::says as tells;
 use crate::certificates::{Authority, Papers};
-use crate::common::address::Address;
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::member::{Member, PATIENCE};
-use crate::common::process::{Launch, run};
-use crate::common::tools::{self, Server};
 use crate::discovery::{Service, gives_up, says};
 use crate::discovery_v3::{found, set_size};
-use crate::local::Local;
 
 /// Where the etcd speaks TLS, beside the port for plain text that the tests look after it by.
 const TLS_PORT: u16 = 2378;
@@ -40,12 +41,12 @@ struct Guarded {
 
 impl Guarded {
     /// Sizes can be set until it is guarded.
-    async fn place(bench: &Bench, sizes: &[(&str, &str)]) -> Guarded {
+    async fn place(ctx: &TestContext, sizes: &[(&str, &str)]) -> Guarded {
         let address = Address::claim();
-        let ca = Authority::new(bench.folder(), "ca");
+        let ca = Authority::new(ctx.dir(), "ca");
         let server = ca.sign(&[&address.ip().to_string()]);
         let url = format!("https://{}:{TLS_PORT}", address.ip());
-        let mut flags = Member::place("guarded", &address);
+        let mut flags = Member::url_flags("guarded", &address);
         flags.retain(|flag| !flag.contains("client-urls"));
         flags.extend([
             format!("--initial-cluster=guarded={}", address.peer_url()),
@@ -57,7 +58,7 @@ impl Guarded {
             "--client-cert-auth".to_owned(),
             format!("--auth-token-ttl={}", TOKEN_LIVES.as_secs()),
         ]);
-        let mut etcd = Member::new(&bench.ground(), &tools::etcd(), "guarded", &address, flags);
+        let mut etcd = Member::new(&ctx.cluster_dir(), &tools::etcd(), "guarded", &address, flags);
         etcd.start();
         etcd.ready().await;
         for (token, size) in sizes {
@@ -68,7 +69,7 @@ impl Guarded {
     }
 
     /// From now on only users are let in: `members` with the password `secret`, to the keys of `token` alone.
-    async fn let_in_users_only(&self, bench: &Bench, token: &str) {
+    async fn let_in_users_only(&self, ctx: &TestContext, token: &str) {
         for line in [
             "user add root:root",
             "user grant-role root root",
@@ -84,10 +85,10 @@ impl Guarded {
                 program: tools::tool("etcdctl"),
                 arguments,
                 environment: Vec::new(),
-                folder: bench.folder().to_owned(),
-                log: bench.log_file("etcdctl"),
+                dir: ctx.dir().to_owned(),
+                log: ctx.log_file("etcdctl"),
             };
-            let (code, said) = run(&launch, PATIENCE).await;
+            let (code, said) = run(&launch, WAIT_TIMEOUT).await;
             assert_eq!(code, Some(0), "{line}: {said}");
         }
     }
@@ -106,29 +107,29 @@ impl Guarded {
 }
 
 /// So many members that know `flags` alone.
-fn strangers(bench: &Bench, server: &Server, count: usize, flags: &[String]) -> Vec<Member> {
-    let ground = bench.ground();
+fn strangers(ctx: &TestContext, server: &Server, count: usize, flags: &[String]) -> Vec<Member> {
+    let cluster_dir = ctx.cluster_dir();
     let stranger = |at: usize| {
         let (name, address) = (format!("infra{at}"), Address::claim());
-        let flags = Member::place(&name, &address).into_iter().chain(flags.iter().cloned()).collect();
-        Member::new(&ground, server, &name, &address, flags)
+        let flags = Member::url_flags(&name, &address).into_iter().chain(flags.iter().cloned()).collect();
+        Member::new(&cluster_dir, server, &name, &address, flags)
     };
     (0..count).map(stranger).collect()
 }
 
 #[test]
 fn an_etcd_that_asks_for_certificates_and_a_user_lets_in_real_etcd_and_ours() {
-    our_story(Turn::Shared, Duration::from_secs(90), async |bench| {
-        let guarded = Guarded::place(bench, &[("token/theirs", "2"), ("token/ours", "2")]).await;
-        guarded.let_in_users_only(bench, "token").await;
+    kvorum_test(Duration::from_secs(90), async |ctx| {
+        let guarded = Guarded::place(ctx, &[("token/theirs", "2"), ("token/ours", "2")]).await;
+        guarded.let_in_users_only(ctx, "token").await;
         let flags = |token: &str| {
             let mut flags = guarded.flags();
             flags.push(format!("--discovery-token=token/{token}"));
             flags
         };
-        found(&mut strangers(bench, &tools::etcd(), 2, &flags("theirs"))).await;
+        found(&mut strangers(ctx, &tools::etcd(), 2, &flags("theirs"))).await;
 
-        let mut members = strangers(bench, &bench.server, 2, &flags("ours"));
+        let mut members = strangers(ctx, &ctx.server, 2, &flags("ours"));
         members[0].start();
         says(&members[0], "starting", "1 of 2 members are registered").await;
         // Its user's token is forgotten meanwhile, and it asks for another.
@@ -142,10 +143,10 @@ fn an_etcd_that_asks_for_certificates_and_a_user_lets_in_real_etcd_and_ours() {
 
 #[test]
 fn an_etcd_with_a_certificate_of_its_own_making_is_taken_by_who_takes_any() {
-    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
+    kvorum_test(Duration::from_secs(60), async |ctx| {
         let address = Address::claim();
         let url = format!("https://{}:{TLS_PORT}", address.ip());
-        let mut flags = Member::place("registry", &address);
+        let mut flags = Member::url_flags("registry", &address);
         flags.retain(|flag| !flag.contains("client-urls"));
         flags.extend([
             format!("--initial-cluster=registry={}", address.peer_url()),
@@ -153,7 +154,7 @@ fn an_etcd_with_a_certificate_of_its_own_making_is_taken_by_who_takes_any() {
             format!("--advertise-client-urls={url}"),
             "--auto-tls".to_owned(),
         ]);
-        let mut etcd = Member::new(&bench.ground(), &tools::etcd(), "registry", &address, flags);
+        let mut etcd = Member::new(&ctx.cluster_dir(), &tools::etcd(), "registry", &address, flags);
         etcd.start();
         etcd.ready().await;
         set_size(&etcd, "token", "1").await;
@@ -162,16 +163,16 @@ fn an_etcd_with_a_certificate_of_its_own_making_is_taken_by_who_takes_any() {
             "--discovery-token=token".to_owned(),
             "--discovery-insecure-skip-tls-verify".to_owned(),
         ];
-        found(&mut strangers(bench, &bench.server, 1, &flags)).await;
+        found(&mut strangers(ctx, &ctx.server, 1, &flags)).await;
     });
 }
 
 #[test]
 fn whoever_is_not_let_in_or_trusts_nobody_there_says_why() {
-    our_story(Turn::Shared, Duration::from_secs(120), async |bench| {
-        let guarded = Guarded::place(bench, &[("token", "1"), ("others", "1")]).await;
-        guarded.let_in_users_only(bench, "token").await;
-        let stranger = Authority::new(bench.folder(), "stranger");
+    kvorum_test(Duration::from_secs(120), async |ctx| {
+        let guarded = Guarded::place(ctx, &[("token", "1"), ("others", "1")]).await;
+        guarded.let_in_users_only(ctx, "token").await;
+        let stranger = Authority::new(ctx.dir(), "stranger");
         let speaks_plain = guarded.etcd.client_url.replace("http:", "https:");
         let behind = guarded.etcd.client_url.trim_start_matches("http://").to_owned();
         let ca_itself = speak_tls_for(behind, &guarded.ca.papers()).await;
@@ -215,10 +216,10 @@ fn whoever_is_not_let_in_or_trusts_nobody_there_says_why() {
                 |flag: &String| without.iter().any(|name| flag.starts_with(&format!("--discovery-{name}=")));
             flags.retain(|flag| !is_left_out(flag));
             flags.extend(with.iter().cloned());
-            let mut member = strangers(bench, &bench.server, 1, &flags).remove(0);
+            let mut member = strangers(ctx, &ctx.server, 1, &flags).remove(0);
             gives_up(&mut member, words).await;
             let last = member.log_text().lines().last().unwrap_or_default().to_owned();
-            bench.note(&last);
+            ctx.note(&last);
         }
     });
 }
@@ -289,24 +290,24 @@ fn trusting(ca: &std::path::Path) -> [(String, String); 2] {
 
 #[test]
 fn a_v2_service_is_reached_by_tls_straight_and_through_a_proxy() {
-    our_story(Turn::Shared, Duration::from_secs(90), async |bench| {
-        let mut service = Service::place(bench);
+    kvorum_test(Duration::from_secs(90), async |ctx| {
+        let mut service = Service::place(ctx);
         service.start().await;
-        let ca = Authority::new(bench.folder(), "ca");
+        let ca = Authority::new(ctx.dir(), "ca");
         let at = speak_tls_for(service.authority(), &ca.sign(&["127.0.0.1", "discovery.test"])).await;
         let proxy = lead("discovery.test:443", at.clone()).await;
         for (place, proxy) in [(at.as_str(), None), ("discovery.test", Some(proxy.as_str()))] {
             let token = service.new_token(2).await.rsplit('/').next().expect("a URL").to_owned();
             let mut flags = vec![format!("--discovery=https://{place}/{token}")];
             flags.extend(proxy.map(|proxy| format!("--discovery-proxy=http://{proxy}")));
-            let mut members = strangers(bench, &bench.server, 2, &flags);
+            let mut members = strangers(ctx, &ctx.server, 2, &flags);
             members.iter_mut().for_each(|member| member.environment.extend(trusting(&ca.file)));
             found(&mut members).await;
         }
 
         // Final, or bounded where somebody may mend the service.
-        let nowhere = bench.folder().join("nowhere.pem");
-        let stranger = Authority::new(bench.folder(), "stranger").file;
+        let nowhere = ctx.dir().join("nowhere.pem");
+        let stranger = Authority::new(ctx.dir(), "stranger").file;
         let lost = Some(format!("--discovery-proxy=http://{proxy}"));
         for (trusted, proxy, words) in [
             (&nowhere, None, "set SSL_CERT_FILE to a PEM file that contains the server's CA"),
@@ -316,24 +317,24 @@ fn a_v2_service_is_reached_by_tls_straight_and_through_a_proxy() {
             let url = format!("--discovery=https://{at}/token");
             let flags: Vec<_> =
                 [url, "--kvorum-discovery-timeout=2s".to_owned()].into_iter().chain(proxy).collect();
-            let mut member = strangers(bench, &bench.server, 1, &flags).remove(0);
+            let mut member = strangers(ctx, &ctx.server, 1, &flags).remove(0);
             member.environment.extend(trusting(trusted));
             gives_up(&mut member, words).await;
-            bench.note(member.log_text().lines().last().unwrap_or_default());
+            ctx.note(member.log_text().lines().last().unwrap_or_default());
         }
     });
 }
 
 #[test]
 fn the_operator_looks_at_a_token_by_tls_and_so_do_its_members() {
-    our_story(Turn::Shared, Duration::from_secs(120), async |bench| {
-        let mut service = Service::place(bench);
+    kvorum_test(Duration::from_secs(120), async |ctx| {
+        let mut service = Service::place(ctx);
         service.start().await;
-        let ca = Authority::new(bench.folder(), "ca");
+        let ca = Authority::new(ctx.dir(), "ca");
         let at = speak_tls_for(service.authority(), &ca.sign(&["127.0.0.1"])).await;
         for (name, size) in [("wrong", 5), ("db", 1)] {
             let token = service.new_token(size).await.rsplit('/').next().expect("a URL").to_owned();
-            let mut local = Local::named(bench, name);
+            let mut local = LocalCluster::named(ctx, name);
             local.launch.environment.extend(trusting(&ca.file));
             local.write(&format!(
                 "{{replicas: 1, bootstrap: {{discovery: {{url: \"https://{at}/{token}\"}}}}}}"

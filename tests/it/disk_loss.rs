@@ -6,14 +6,14 @@ use std::process::Command;
 use std::time::Duration;
 
 use kvorum::api::{ConditionReason, ConditionStatus, ConditionType, RecoveryVerdict};
+use kvorum_testkit::call::range;
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::edit;
+use kvorum_testkit::load::put;
+use kvorum_testkit::local::{LocalCluster, STEADY, ordinal};
+use kvorum_testkit::process::{is_alive, kill, signal};
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use rustix::process::Signal;
-
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::call::range;
-use crate::common::edit;
-use crate::common::load::put;
-use crate::common::wait::{holds, until};
-use crate::local::{Local, SETTLES_WITHIN, STEADY, kill, lives, ordinal, signal};
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -42,7 +42,7 @@ fn spec(treat_as_lost: &str) -> String {
     format!("{{{STEADY}, recovery: {{detectionWindowSeconds: 8, treatAsLost: [{treat_as_lost}]}}}}")
 }
 
-fn data(local: &Local, member: u32) -> PathBuf {
+fn data(local: &LocalCluster, member: u32) -> PathBuf {
     local.member(member).join("data")
 }
 
@@ -50,25 +50,25 @@ fn copy(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("cp runs").success());
 }
 
-async fn write_keys(local: &Local, prefix: &str) {
+async fn write_keys(local: &LocalCluster, prefix: &str) {
     let client = local.client(&[SURVIVOR]);
     for number in 1..=KEYS {
         put(&client, &format!("key/{prefix}-{number}"), "value").await;
     }
     let last = format!("key/{prefix}-{KEYS}");
-    until("the keys to be in every WAL", SETTLES_WITHIN, async || {
+    until("the keys to be in every WAL", WAIT_TIMEOUT, async || {
         holds((0..3).all(|member| edit::is_in_log(&data(local, member), &last)), &last)
     })
     .await;
 }
 
 /// Starts a cluster, writes to it, and inflicts `loss` on `members` at the same moment.
-async fn lose(bench: &Bench, loss: Loss, members: &[u32], leader: u32) -> Local {
-    let local = Local::born(bench, &spec("")).await;
-    local.hand_over_to(leader).await;
+async fn lose(ctx: &TestContext, loss: Loss, members: &[u32], leader: u32) -> LocalCluster {
+    let local = LocalCluster::start_ready(ctx, &spec("")).await;
+    local.move_leader_to(leader).await;
     let processes = local.processes();
     let pid = |member: u32| processes[&format!("db-{member}")];
-    let backup = |member: u32| bench.folder().join(format!("backup-{member}"));
+    let backup = |member: u32| ctx.dir().join(format!("backup-{member}"));
     write_keys(&local, "early").await;
     for &member in members {
         signal(pid(member), Signal::STOP);
@@ -82,7 +82,7 @@ async fn lose(bench: &Bench, loss: Loss, members: &[u32], leader: u32) -> Local 
     members.iter().for_each(|&member| signal(pid(member), Signal::STOP));
     members.iter().for_each(|&member| kill(pid(member)));
     for &member in members {
-        until("the member to exit", SETTLES_WITHIN, async || holds(!lives(pid(member)), member)).await;
+        until("the member to exit", WAIT_TIMEOUT, async || holds(!is_alive(pid(member)), member)).await;
         let data = data(&local, member);
         match loss {
             Loss::Deleted => fs::remove_dir_all(local.member(member)).expect("the volume is deleted"),
@@ -102,20 +102,20 @@ async fn lose(bench: &Bench, loss: Loss, members: &[u32], leader: u32) -> Local 
 }
 
 /// Checks that the cluster becomes ready with `voters`, and that each accepts writes and has every key.
-async fn assert_repaired(mut local: Local, voters: &[&str]) {
-    local.voters_become_within(2 * SETTLES_WITHIN, voters).await;
+async fn assert_repaired(mut local: LocalCluster, voters: &[&str]) {
+    local.wait_for_voters_within(2 * WAIT_TIMEOUT, voters).await;
     for voter in voters {
         let client = local.client(&[ordinal(voter)]);
         put(&client, "repaired", voter).await;
         assert_eq!(range(&client, &crate::prefix_request("key/")).await.kvs.len(), 2 * KEYS, "{voter}");
     }
-    local.voters_become(voters).await;
+    local.wait_for_voters(voters).await;
     local.stop().await;
 }
 
-async fn confirm_recovery(local: Local, spec: &str) {
+async fn confirm_recovery(local: LocalCluster, spec: &str) {
     local
-        .condition_becomes(
+        .wait_for_condition(
             ConditionType::Recovery,
             ConditionStatus::True,
             ConditionReason::AwaitingConfirmation,
@@ -123,27 +123,26 @@ async fn confirm_recovery(local: Local, spec: &str) {
         .await;
     let plan = local.status().expect("a status").recovery.and_then(|recovery| recovery.plan).expect("a plan");
     assert_eq!((ordinal(&plan.source), plan.verdict), (SURVIVOR, RecoveryVerdict::LossPossible));
-    local.waits_for(&format!("kvorum.dev/confirm-recovery={}", plan.id)).await;
-    local.write_asking(spec, "confirm-recovery", &plan.id);
+    local.wait_until_blocked_on(&format!("kvorum.dev/confirm-recovery={}", plan.id)).await;
+    local.write_with_annotation(spec, "confirm-recovery", &plan.id);
     assert_repaired(local, &["db-2", "db-3", "db-4"]).await;
 }
 
 fn assert_minority_is_replaced(loss: Loss) {
-    our_story(Turn::Shared, TIMEOUT, async |bench| {
-        assert_repaired(lose(bench, loss, &[0], SURVIVOR).await, &["db-1", "db-2", "db-3"]).await;
+    kvorum_test(TIMEOUT, async |ctx| {
+        assert_repaired(lose(ctx, loss, &[0], SURVIVOR).await, &["db-1", "db-2", "db-3"]).await;
     });
 }
 
 fn assert_majority_is_recovered(loss: Loss) {
-    our_story(Turn::Shared, TIMEOUT, async |bench| {
-        confirm_recovery(lose(bench, loss, &[0, 1], 0).await, &spec("")).await;
+    kvorum_test(TIMEOUT, async |ctx| {
+        confirm_recovery(lose(ctx, loss, &[0, 1], 0).await, &spec("")).await;
     });
 }
 
 fn assert_rollback_catches_up(members: &[u32], leader: u32) {
-    our_story(Turn::Shared, TIMEOUT, async |bench| {
-        assert_repaired(lose(bench, Loss::RolledBack, members, leader).await, &["db-0", "db-1", "db-2"])
-            .await;
+    kvorum_test(TIMEOUT, async |ctx| {
+        assert_repaired(lose(ctx, Loss::RolledBack, members, leader).await, &["db-0", "db-1", "db-2"]).await;
     });
 }
 
@@ -195,27 +194,27 @@ fn a_rolled_back_majority_catches_up_from_the_surviving_leader() {
 /// The rolled-back members form a quorum that never saw the late keys, so the survivor's data has diverged.
 #[test]
 fn a_rolled_back_majority_that_elects_a_leader_replaces_the_survivor() {
-    our_story(Turn::Shared, TIMEOUT, async |bench| {
-        let mut local = lose(bench, Loss::RolledBack, &[0, 1], 0).await;
+    kvorum_test(TIMEOUT, async |ctx| {
+        let mut local = lose(ctx, Loss::RolledBack, &[0, 1], 0).await;
         let survivor = local.processes()["db-2"];
         signal(survivor, Signal::STOP);
         put(&local.client(&[0, 1]), "key/diverged", "value").await;
         signal(survivor, Signal::CONT);
-        local.voters_become_within(2 * SETTLES_WITHIN, &["db-0", "db-1", "db-3"]).await;
+        local.wait_for_voters_within(2 * WAIT_TIMEOUT, &["db-0", "db-1", "db-3"]).await;
         assert_eq!(range(&local.client(&[3]), &crate::prefix_request("key/")).await.kvs.len(), KEYS + 1);
         let replaced = local.status().expect("a status").replaced;
         assert!(replaced[0].because.contains("conflicts with committed entry"), "{replaced:?}");
-        local.keeps_disks(&[SURVIVOR]).await;
+        local.wait_for_quarantine(&[SURVIVOR]).await;
         local.stop().await;
     });
 }
 
 #[test]
 fn a_majority_that_cannot_report_its_loss_is_recovered_as_the_status_advises() {
-    our_story(Turn::Shared, TIMEOUT, async |bench| {
-        let local = lose(bench, Loss::Unreadable, &[0, 1], 0).await;
-        local.waits_for("identity.json").await;
-        local.waits_for("spec.recovery.treatAsLost").await;
+    kvorum_test(TIMEOUT, async |ctx| {
+        let local = lose(ctx, Loss::Unreadable, &[0, 1], 0).await;
+        local.wait_until_blocked_on("identity.json").await;
+        local.wait_until_blocked_on("spec.recovery.treatAsLost").await;
         let spec = spec("db-0, db-1");
         local.write(&spec);
         confirm_recovery(local, &spec).await;

@@ -3,29 +3,33 @@
 use std::time::Duration;
 
 use kvorum::client::{Client, ServerState};
-
-use crate::common::bench::{Turn, our_story};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::load::text;
-use crate::common::member::{Member, PATIENCE};
-use crate::common::wait::{holds, until};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::load::text;
+use kvorum_testkit::member::Member;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
 /// Until a member says that it is in one of `states`, waiting for the member at `missing`; all it says.
 async fn says(member: &Member, states: &[&str], missing: &str) -> String {
-    until(&format!("{} to be one of {states:?} and to name {missing}", member.name), PATIENCE, async || {
-        let state = member.state().await?;
-        let said = format!("{}: {}", state.state.as_str(), state.reason);
-        let is_missing = state.waiting_for.iter().any(|one| one.peer_urls.iter().any(|url| url == missing));
-        holds(states.contains(&state.state.as_str()) && is_missing && !state.reason.is_empty(), &said)?;
-        Ok(said)
-    })
+    until(
+        &format!("{} to be one of {states:?} and to name {missing}", member.name),
+        WAIT_TIMEOUT,
+        async || {
+            let state = member.state().await?;
+            let said = format!("{}: {}", state.state.as_str(), state.reason);
+            let is_missing =
+                state.waiting_for.iter().any(|one| one.peer_urls.iter().any(|url| url == missing));
+            holds(states.contains(&state.state.as_str()) && is_missing && !state.reason.is_empty(), &said)?;
+            Ok(said)
+        },
+    )
     .await
 }
 
 #[test]
 fn wiped_members_found_no_second_cluster_beside_the_one_that_holds_the_data() {
-    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::default()).await;
+    kvorum_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
         cluster.put("precious", "data").await;
         cluster.assert_equal_stores().await;
         for member in &mut cluster.members {
@@ -39,7 +43,7 @@ fn wiped_members_found_no_second_cluster_beside_the_one_that_holds_the_data() {
         let absent = cluster.members[2].peer_url.clone();
         for at in [0, 1] {
             let member = &cluster.members[at];
-            bench.note(&format!(
+            ctx.note(&format!(
                 "{} alone: {}",
                 member.name,
                 says(member, &["starting", "safe"], &absent).await
@@ -50,13 +54,13 @@ fn wiped_members_found_no_second_cluster_beside_the_one_that_holds_the_data() {
         // The third comes back with the data, which can still be saved.
         cluster.members[2].start();
         let survivor = cluster.members[2].client().clone();
-        until("a snapshot of the third", PATIENCE, async || holds_key(&survivor, "precious").await).await;
+        until("a snapshot of the third", WAIT_TIMEOUT, async || holds_key(&survivor, "precious").await).await;
 
         // All three say what is missing.
         for (at, state, missing) in [(0, "safe", 2), (1, "safe", 2), (2, "voter", 0), (2, "voter", 1)] {
             let missing = cluster.members[missing].peer_url.clone();
             let said = says(&cluster.members[at], &[state], &missing).await;
-            bench.note(&format!("{} beside the others: {said}", cluster.members[at].name));
+            ctx.note(&format!("{} beside the others: {said}", cluster.members[at].name));
         }
         nothing_forms(&mut cluster, &[0, 1, 2], cluster_elections(3)).await;
         holds_key(&survivor, "precious").await.unwrap();
@@ -75,7 +79,7 @@ async fn holds_key(client: &Client, key: &str) -> Result<(), String> {
 
 /// The time in which that many elections would have taken place.
 fn cluster_elections(count: u32) -> Duration {
-    2 * Plan::default().election * count
+    2 * ClusterConfig::default().election * count
 }
 
 /// No member of these gets a leader or takes a write during `time`, and none ends.
@@ -97,34 +101,34 @@ async fn nothing_forms(cluster: &mut Cluster, members: &[usize], time: Duration)
 
 #[test]
 fn a_wiped_member_does_not_come_back_under_its_old_identity() {
-    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::default()).await;
+    kvorum_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
         cluster.put("key", "1").await;
         cluster.members[1].kill();
         cluster.members[1].wipe();
         cluster.members[1].start();
-        let reason = until("the wiped member to say why it does not serve", PATIENCE, async || {
+        let reason = until("the wiped member to say why it does not serve", WAIT_TIMEOUT, async || {
             let state = cluster.members[1].state().await?;
             holds(state.state == ServerState::Safe, &state)?;
             Ok(state.reason)
         })
         .await;
-        bench.note(&reason);
+        ctx.note(&reason);
         // The others go on.
-        let others = cluster.members[0].client().put(&crate::common::load::put_request("key", "2")).await;
+        let others = cluster.members[0].client().put(&kvorum_testkit::load::put_request("key", "2")).await;
         others.expect("two of three serve");
     });
 }
 
 #[test]
 fn founding_waits_for_every_member_and_says_for_whom() {
-    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::prepare(bench, Plan::default());
+    kvorum_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::prepare(ctx, ClusterConfig::default());
         cluster.members[0].start();
         cluster.members[1].start();
         let absent = cluster.members[2].peer_url.clone();
         for at in [0, 1] {
-            bench.note(&says(&cluster.members[at], &["starting"], &absent).await);
+            ctx.note(&says(&cluster.members[at], &["starting"], &absent).await);
         }
         nothing_forms(&mut cluster, &[0, 1], cluster_elections(1)).await;
         cluster.start().await;
@@ -134,8 +138,8 @@ fn founding_waits_for_every_member_and_says_for_whom() {
 
 #[test]
 fn a_disk_that_dies_before_the_formation_is_replaced_by_an_empty_one() {
-    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::prepare(bench, Plan::default());
+    kvorum_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::prepare(ctx, ClusterConfig::default());
         cluster.members[0].start();
         cluster.members[1].start();
         let absent = cluster.members[2].peer_url.clone();
@@ -156,11 +160,12 @@ fn a_disk_that_dies_before_the_formation_is_replaced_by_an_empty_one() {
 
 #[test]
 fn a_single_member_founds_only_on_the_disk_that_was_given_leave() {
-    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
+    kvorum_test(Duration::from_secs(60), async |ctx| {
         let flags = vec!["--kvorum-await-founding-grant".to_owned()];
-        let mut cluster = Cluster::prepare(bench, Plan { members: 1, flags, ..Plan::default() });
+        let mut cluster =
+            Cluster::prepare(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() });
         let holds_for_leave = async |member: &Member| {
-            until("the member to wait for leave", PATIENCE, async || {
+            until("the member to wait for leave", WAIT_TIMEOUT, async || {
                 let state = member.state().await?;
                 holds(
                     state.state == ServerState::Hold

@@ -7,17 +7,17 @@ use std::time::Duration;
 use kvorum::client::ServerState;
 use kvorum::proto::etcdserverpb as pb;
 use kvorum::reason::ReasonCode;
+use kvorum_testkit::call::range;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::edit;
+use kvorum_testkit::load::{put, put_request, watch_request};
+use kvorum_testkit::local::LocalCluster;
+use kvorum_testkit::member::Member;
+use kvorum_testkit::tools::tool;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::call::range;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::edit;
-use crate::common::load::{put, put_request, watch_request};
-use crate::common::member::{Member, PATIENCE};
-use crate::common::tools::tool;
-use crate::common::wait::{holds, until};
 use crate::corruption::ALL_BY_LOG;
-use crate::local::{Local, SETTLES_WITHIN};
 use crate::range_request;
 
 const LIMIT: Duration = Duration::from_secs(180);
@@ -36,9 +36,10 @@ async fn compact(member: &Member, revision: i64) {
 }
 
 /// Returns a running member whose canary has a flipped bit, in a segment with garbage, and the canary's revision.
-async fn damaged_member(bench: &Bench) -> (Cluster, i64) {
+async fn damaged_member(ctx: &TestContext) -> (Cluster, i64) {
     let flags = ["--snapshot-count=1", "--snapshot-catchup-entries=1", NO_REPAIR].map(String::from).into();
-    let cluster = Cluster::form(bench, Plan { members: 1, flags, ..Plan::default() }).await;
+    let cluster =
+        Cluster::start_new(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() }).await;
     let member = &cluster.members[0];
     let write_until_saved = async |value: &str| {
         let revision = cluster.put("canary", value).await;
@@ -46,7 +47,7 @@ async fn damaged_member(bench: &Bench) -> (Cluster, i64) {
             cluster.put("filler", "").await;
             edit::segment_with(&member.data_dir, value).ok_or_else(|| "not yet".to_owned())
         };
-        (until("a checkpoint", PATIENCE, saved).await, revision)
+        (until("a checkpoint", WAIT_TIMEOUT, saved).await, revision)
     };
     write_until_saved("garbage").await;
     let (segment, revision) = write_until_saved(CANARY).await;
@@ -56,10 +57,10 @@ async fn damaged_member(bench: &Bench) -> (Cluster, i64) {
 }
 
 async fn assert_stops_and_stays_out(member: &mut Member, case: &str) {
-    assert!(!member.end().await.success(), "{case}");
+    assert!(!member.wait_for_exit().await.success(), "{case}");
     assert!(member.log_text().contains(".segment: checksum mismatch"), "{case}");
     member.start();
-    let report = until(case, PATIENCE, async || {
+    let report = until(case, WAIT_TIMEOUT, async || {
         let report = member.state().await?;
         holds(report.state == ServerState::Safe, &report).map(|()| report)
     })
@@ -70,9 +71,9 @@ async fn assert_stops_and_stays_out(member: &mut Member, case: &str) {
 
 #[test]
 fn every_request_that_reads_a_corrupt_value_stops_the_member() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         for case in ["range", "stream", "prev_kv", "ignore_value", "hash", "defragment", "save"] {
-            let (mut cluster, _) = damaged_member(bench).await;
+            let (mut cluster, _) = damaged_member(ctx).await;
             let member = &mut cluster.members[0];
             let (client, write) = (member.client(), put_request("canary", ""));
             let succeeded = match case {
@@ -95,8 +96,8 @@ fn every_request_that_reads_a_corrupt_value_stops_the_member() {
 
 #[test]
 fn a_compaction_reads_no_value_and_hides_no_damage() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (mut cluster, revision) = damaged_member(bench).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (mut cluster, revision) = damaged_member(ctx).await;
         let member = &mut cluster.members[0];
         assert!(etcdctl(member, &format!("compact --physical {}", revision + 1)).status.success());
         assert!(member.client().hash_kv(Default::default()).await.is_err());
@@ -106,9 +107,9 @@ fn a_compaction_reads_no_value_and_hides_no_damage() {
 
 #[test]
 fn a_watch_gets_no_event_with_a_corrupt_value() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         for prev_kv in [false, true] {
-            let (mut cluster, mut from) = damaged_member(bench).await;
+            let (mut cluster, mut from) = damaged_member(ctx).await;
             if prev_kv {
                 from = cluster.put("canary", "next").await;
             }
@@ -126,11 +127,11 @@ fn a_watch_gets_no_event_with_a_corrupt_value() {
 
 #[test]
 fn a_leader_sends_no_snapshot_with_a_corrupt_value() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (mut cluster, _) = damaged_member(bench).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (mut cluster, _) = damaged_member(ctx).await;
         let client = cluster.client();
-        let joiner = cluster.place_joining();
-        crate::common::call::add_member(&client, &joiner.peer_url, kvorum::client::Role::Learner).await;
+        let joiner = cluster.prepare_joining();
+        kvorum_testkit::call::add_member(&client, &joiner.peer_url, kvorum::client::Role::Learner).await;
         joiner.start();
         assert_stops_and_stays_out(&mut cluster.members[0], "snapshot transfer").await;
         assert!(edit::snap_files(&cluster.members[1].data_dir, "checkpoint").is_empty());
@@ -139,19 +140,19 @@ fn a_leader_sends_no_snapshot_with_a_corrupt_value() {
 
 #[test]
 fn the_operator_replaces_a_member_with_a_corrupt_value() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let spec =
             format!("{{replicas: 3, snapshotCount: 5, featureLevel: 2, pod: {{extraArgs: [{ALL_BY_LOG}]}}}}");
-        let mut local = Local::born(bench, &spec).await;
+        let mut local = LocalCluster::start_ready(ctx, &spec).await;
         let client = local.client(&[1]);
         put(&client, "canary", CANARY).await;
         let saved = async || {
             put(&client, "filler", "").await;
             edit::segment_with(&local.member(1).join("data"), CANARY).ok_or_else(|| "not yet".to_owned())
         };
-        edit::flip(&until("a checkpoint", SETTLES_WITHIN, saved).await, CANARY);
+        edit::flip(&until("a checkpoint", WAIT_TIMEOUT, saved).await, CANARY);
         client.range(&pb::RangeRequest { serializable: true, ..range_request("canary") }).await.unwrap_err();
-        local.voters_become(&["db-0", "db-2", "db-3"]).await;
+        local.wait_for_voters(&["db-0", "db-2", "db-3"]).await;
         assert_eq!(range(&local.client(&[3]), &range_request("canary")).await.kvs[0].value, CANARY);
         local.stop().await;
     });
@@ -160,9 +161,10 @@ fn the_operator_replaces_a_member_with_a_corrupt_value() {
 #[test]
 fn defragment_shrinks_the_files_and_db_size_reports_their_plain_size() {
     const VALUE_BYTES: usize = 50_000;
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let flags = vec!["--snapshot-count=5".to_owned()];
-        let mut cluster = Cluster::form(bench, Plan { members: 1, flags, ..Plan::default() }).await;
+        let mut cluster =
+            Cluster::start_new(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() }).await;
         let mut revision = cluster.put("kept", &"k".repeat(VALUE_BYTES)).await;
         for _ in 0..40 {
             revision = cluster.put("overwritten", &"o".repeat(VALUE_BYTES)).await;

@@ -5,17 +5,18 @@ use std::time::Duration;
 
 use kvorum::api::{ConditionReason, ConditionStatus, ConditionType};
 use kvorum::proto::etcdserverpb as pb;
+use kvorum_testkit::address::Address;
+use kvorum_testkit::call::range;
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::edit;
+use kvorum_testkit::load::{put, text};
+use kvorum_testkit::local::{LocalCluster, is_ready, is_true, pid_of, voters};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::process::kill;
+use kvorum_testkit::tools::tool;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
-use crate::common::address::Address;
-use crate::common::bench::{Turn, our_story};
-use crate::common::call::range;
-use crate::common::edit;
-use crate::common::load::{put, text};
-use crate::common::member::Member;
-use crate::common::tools::tool;
-use crate::common::wait::{holds, until};
 use crate::corruption::{ALL_BY_LOG, READ, WRITTEN};
-use crate::local::{Local, SETTLES_WITHIN, is_ready, is_true, kill, pid_of, voters};
 
 /// What etcd's own tool answers; people in need have no other.
 fn etcdctl(endpoints: &str, arguments: &[&str]) -> Result<String, String> {
@@ -38,13 +39,13 @@ fn listed(endpoints: &str, called: &str) -> Result<Option<String>, String> {
 /// removes is made up for.
 #[test]
 fn a_member_that_somebody_adds_by_hand_is_left_alone() {
-    our_story(Turn::Shared, Duration::from_secs(300), async |bench| {
-        let (local, load) = Local::at_work(bench, "{replicas: 3, membership: Open}").await;
+    kvorum_test(Duration::from_secs(300), async |ctx| {
+        let (local, load) = LocalCluster::start_with_load(ctx, "{replicas: 3, membership: Open}").await;
 
         let address = Address::claim();
         let peer_url = address.peer_url();
         let all = [0, 1, 2].map(|ordinal| local.client_url(ordinal)).join(",");
-        let told = until("the servers to take another member", SETTLES_WITHIN, async || {
+        let told = until("the servers to take another member", WAIT_TIMEOUT, async || {
             let added = etcdctl(&all, &["member", "add", "stranger", &format!("--peer-urls={peer_url}")]);
             // One that was added without an answer is added anew: only the answer tells how to start it.
             if added.is_err()
@@ -56,15 +57,15 @@ fn a_member_that_somebody_adds_by_hand_is_left_alone() {
         })
         .await;
         let cluster = told.lines().find_map(|line| line.strip_prefix("ETCD_INITIAL_CLUSTER="));
-        let mut flags = Member::place("stranger", &address);
+        let mut flags = Member::url_flags("stranger", &address);
         flags.push(format!("--initial-cluster={}", cluster.expect("it tells the list").trim_matches('"')));
         flags.push("--initial-cluster-state=existing".to_owned());
-        let mut stranger = Member::new(&bench.ground(), &bench.server, "stranger", &address, flags);
+        let mut stranger = Member::new(&ctx.cluster_dir(), &ctx.server, "stranger", &address, flags);
         stranger.start();
         stranger.ready().await;
 
         local.write("{replicas: 5, membership: Open}");
-        until("the drift to be told", SETTLES_WITHIN, async || {
+        until("the drift to be told", WAIT_TIMEOUT, async || {
             let status = local.status()?;
             let counted = status.replicas == 4 && status.ready_members.as_deref() == Some("3/5");
             holds(
@@ -75,41 +76,41 @@ fn a_member_that_somebody_adds_by_hand_is_left_alone() {
         .await;
         // Down it still counts, and nobody takes it off the list.
         stranger.kill();
-        let available = until("three of four to serve", SETTLES_WITHIN, async || {
+        let available = until("three of four to serve", WAIT_TIMEOUT, async || {
             let status = local.status()?;
             let held = status.conditions.iter().find(|held| held.kind == ConditionType::Available);
             holds(held.is_some_and(|held| held.message == "3 of 4 voters are healthy"), &status.conditions)
         });
         available.await;
-        load.progress(20, SETTLES_WITHIN).await;
+        load.wait_for_writes(20, WAIT_TIMEOUT).await;
         assert_eq!(voters(&local.status().expect("a status")), ["db-0", "db-1", "db-2"]);
-        assert!(!local.told().contains("add db-3"), "{}", local.told());
+        assert!(!local.log_text().contains("add db-3"), "{}", local.log_text());
 
-        until("the stranger to be removed", SETTLES_WITHIN, async || match listed(&all, &peer_url)? {
+        until("the stranger to be removed", WAIT_TIMEOUT, async || match listed(&all, &peer_url)? {
             Some(id) => Err(format!("{:?}", etcdctl(&all, &["member", "remove", &id]))),
             None => Ok(()),
         })
         .await;
-        local.voters_become(&["db-0", "db-1", "db-2", "db-3", "db-4"]).await;
+        local.wait_for_voters(&["db-0", "db-1", "db-2", "db-3", "db-4"]).await;
         assert!(!is_true(&local.status().expect("a status"), ConditionType::MembershipDrift));
 
-        until("db-4 to be removed", SETTLES_WITHIN, async || match listed(&all, " db-4,")? {
+        until("db-4 to be removed", WAIT_TIMEOUT, async || match listed(&all, " db-4,")? {
             Some(id) => Err(format!("{:?}", etcdctl(&all, &["member", "remove", &id]))),
             None => Ok(()),
         })
         .await;
-        local.voters_become(&["db-0", "db-1", "db-2", "db-3", "db-5"]).await;
+        local.wait_for_voters(&["db-0", "db-1", "db-2", "db-3", "db-5"]).await;
         assert!(!local.processes().contains_key("db-4"), "it runs on");
-        local.end(bench, load).await;
+        local.verify_and_stop(ctx, load).await;
     });
 }
 
 /// Its volume was cloned, or bound to the wrong claim: two that vote as one member could both become leaders.
 #[test]
 fn a_member_on_the_disk_of_another_takes_no_part_and_is_replaced() {
-    our_story(Turn::Shared, Duration::from_secs(180), async |bench| {
-        let (local, load) = Local::at_work(bench, "{replicas: 3}").await;
-        local.at_once(|| {
+    kvorum_test(Duration::from_secs(180), async |ctx| {
+        let (local, load) = LocalCluster::start_with_load(ctx, "{replicas: 3}").await;
+        local.while_operator_paused(|| {
             let [wrong, right] = [1, 2].map(|ordinal| local.member(ordinal));
             kill(pid_of(&wrong));
             kill(pid_of(&right));
@@ -118,18 +119,22 @@ fn a_member_on_the_disk_of_another_takes_no_part_and_is_replaced() {
             let copied = copy.arg("-a").args([right.join("data"), wrong.join("data")]).status();
             assert!(copied.expect("cp runs").success());
         });
-        local.voters_become(&["db-0", "db-2", "db-3"]).await;
-        assert!(local.told().contains("the data directory belongs to db-2, not to db-1"), "{}", local.told());
-        local.end(bench, load).await;
+        local.wait_for_voters(&["db-0", "db-2", "db-3"]).await;
+        assert!(
+            local.log_text().contains("the data directory belongs to db-2, not to db-1"),
+            "{}",
+            local.log_text()
+        );
+        local.verify_and_stop(ctx, load).await;
     });
 }
 
 /// No checksum tells that something is wrong with its disk; the other members' data do.
 #[test]
 fn a_member_whose_data_differ_is_replaced_and_its_disk_kept() {
-    our_story(Turn::Shared, Duration::from_secs(180), async |bench| {
-        let mut local = Local::born(
-            bench,
+    kvorum_test(Duration::from_secs(180), async |ctx| {
+        let mut local = LocalCluster::start_ready(
+            ctx,
             &format!(
                 "{{replicas: 3, snapshotCount: 20, corruptionCheck: {{intervalSeconds: 2}}, \
              pod: {{extraArgs: [{ALL_BY_LOG}]}}}}"
@@ -138,12 +143,12 @@ fn a_member_whose_data_differ_is_replaced_and_its_disk_kept() {
         .await;
         put(&local.client(&[0]), "canary", WRITTEN).await;
         let load = local.load();
-        load.progress(60, SETTLES_WITHIN).await;
+        load.wait_for_writes(60, WAIT_TIMEOUT).await;
 
         // Nobody looks while the disk of one is changed.
         local.kill_operator();
-        let folder = local.folder.join("members/db-1");
-        let segment = until("the canary to be in a checkpoint", SETTLES_WITHIN, async || {
+        let folder = local.dir.join("members/db-1");
+        let segment = until("the canary to be in a checkpoint", WAIT_TIMEOUT, async || {
             let found = edit::segment_with(&folder.join("data"), WRITTEN);
             found.ok_or_else(|| "it is not".to_owned())
         })
@@ -152,7 +157,7 @@ fn a_member_whose_data_differ_is_replaced_and_its_disk_kept() {
         let newest = edit::segment_with(&folder.join("data"), WRITTEN);
         edit::change_value(&newest.unwrap_or(segment), WRITTEN, READ);
         local.start();
-        until("somebody to say what is wrong", SETTLES_WITHIN, async || {
+        until("somebody to say what is wrong", WAIT_TIMEOUT, async || {
             let status = local.status()?;
             let held = status.conditions.iter().find(|held| held.kind == ConditionType::DataDiffers);
             let told = held.filter(|held| held.status == ConditionStatus::True);
@@ -162,29 +167,29 @@ fn a_member_whose_data_differ_is_replaced_and_its_disk_kept() {
             holds(told || is_over, &status.conditions)
         })
         .await;
-        local.voters_become(&["db-0", "db-2", "db-3"]).await;
-        load.progress(20, SETTLES_WITHIN).await;
-        let told = local.told();
+        local.wait_for_voters(&["db-0", "db-2", "db-3"]).await;
+        load.wait_for_writes(20, WAIT_TIMEOUT).await;
+        let told = local.log_text();
         assert!(told.contains("data differs from the majority's"), "{told}");
         assert!(folder.join("data").exists(), "its disk is gone");
         for ordinal in [0, 2, 3] {
             let read = range(&local.client(&[ordinal]), &crate::range_request("canary")).await.kvs;
             assert_eq!(text(&read[0].value), WRITTEN, "db-{ordinal}");
         }
-        until("nobody's data to differ", SETTLES_WITHIN, async || {
+        until("nobody's data to differ", WAIT_TIMEOUT, async || {
             let conditions = local.status()?.conditions;
             let held = conditions.iter().find(|held| held.kind == ConditionType::DataDiffers);
             holds(held.is_some_and(|held| held.status == ConditionStatus::False), &conditions)
         })
         .await;
-        local.end(bench, load).await;
+        local.verify_and_stop(ctx, load).await;
     });
 }
 
 #[test]
 fn the_corrupt_alarm_is_reported_until_it_is_disarmed() {
-    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut local = Local::born(bench, "{replicas: 1}").await;
+    kvorum_test(Duration::from_secs(60), async |ctx| {
+        let mut local = LocalCluster::start_ready(ctx, "{replicas: 1}").await;
         let url = local.client_url(0);
         let mut client = pb::maintenance_client::MaintenanceClient::connect(url.clone()).await.unwrap();
         let alarm = pb::AlarmRequest {
@@ -194,7 +199,7 @@ fn the_corrupt_alarm_is_reported_until_it_is_disarmed() {
         };
         client.alarm(alarm).await.unwrap();
         local
-            .condition_becomes(ConditionType::Degraded, ConditionStatus::True, ConditionReason::CorruptAlarm)
+            .wait_for_condition(ConditionType::Degraded, ConditionStatus::True, ConditionReason::CorruptAlarm)
             .await;
         assert!(!is_ready(&local.status().unwrap()));
 

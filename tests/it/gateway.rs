@@ -4,26 +4,26 @@ use std::time::Duration;
 
 use futures::{SinkExt, StreamExt};
 use http::Method;
+use kvorum_testkit::address::Address;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::gateway::{Gateway, WebSocket, base64, lines};
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::certificates::Authority;
-use crate::common::address::Address;
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::gateway::{Gateway, WebSocket, base64, lines};
-use crate::common::member::PATIENCE;
-use crate::common::wait::{holds, until};
 
 const LIMIT: Duration = Duration::from_secs(20);
 const KEY: &str = r#"{"key":"YQ=="}"#;
 const WATCH: &str = r#"{"create_request":{"key":"YQ=="}}"#;
 
-async fn start(bench: &Bench, flags: &[&str]) -> (Cluster, Gateway) {
+async fn start(ctx: &TestContext, flags: &[&str]) -> (Cluster, Gateway) {
     let flags = flags.iter().map(|flag| flag.to_string()).collect();
-    let cluster = Cluster::form(bench, Plan { members: 1, flags, ..Plan::default() }).await;
+    let cluster =
+        Cluster::start_new(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() }).await;
     let gateway = Gateway::new(&cluster.members[0].client_url);
     (cluster, gateway)
 }
@@ -85,8 +85,8 @@ impl Chunked {
 
 #[test]
 fn streams_run_in_both_directions_until_shutdown() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (mut cluster, gateway) = start(bench, &[]).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (mut cluster, gateway) = start(ctx, &[]).await;
         let member = &mut cluster.members[0];
         post(&gateway, "/v3/lease/grant", r#"{"ID":1,"TTL":600}"#, 200).await;
         let mut renewals = Chunked::open(&member.client_url, "/v3/lease/keepalive", r#"{"ID":1}{"I"#).await;
@@ -118,17 +118,17 @@ fn streams_run_in_both_directions_until_shutdown() {
                 && snapshot.lines().all(|line| parse(line)["result"]["blob"].is_string())
         );
 
-        member.ask_to_stop();
+        member.send_sigterm();
         assert_eq!(watch.receive().await["error"]["code"], 14);
         while !receive(&mut socket).await.is_close() {}
-        member.end().await;
+        member.wait_for_exit().await;
     });
 }
 
 #[test]
 fn size_and_depth_are_limited() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (_cluster, gateway) = start(bench, &[]).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (_cluster, gateway) = start(ctx, &[]).await;
         for (kibibytes, status, text) in [
             (1500, 200, "revision"),
             (1600, 400, "etcdserver: request is too large"),
@@ -153,8 +153,8 @@ fn size_and_depth_are_limited() {
 
 #[test]
 fn a_disconnect_cancels_the_call_and_frees_its_slot() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (cluster, gateway) = start(bench, &["--max-concurrent-streams=2"]).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (cluster, gateway) = start(ctx, &["--max-concurrent-streams=2"]).await;
         let mut watch = Chunked::open(&cluster.members[0].client_url, "/v3/watch", WATCH).await;
         watch.send("").await;
         let mut socket = gateway.websocket("/v3/watch").await;
@@ -164,7 +164,7 @@ fn a_disconnect_cancels_the_call_and_frees_its_slot() {
 
         // The waiting lock and the range need both slots.
         let wait_for_keys = async |count: &str| {
-            until("the lock keys", PATIENCE, async || {
+            until("the lock keys", WAIT_TIMEOUT, async || {
                 let range = post(&gateway, "/v3/kv/range", r#"{"key":"AA==","range_end":"AA=="}"#, 200).await;
                 holds(parse(&range)["count"] == count, range)
             })
@@ -185,8 +185,8 @@ fn a_disconnect_cancels_the_call_and_frees_its_slot() {
 
 #[test]
 fn flags_restrict_or_disable_the_gateway() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = Cluster::prepare(bench, Plan { members: 1, ..Plan::default() });
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::prepare(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() });
         let member = &mut cluster.members[0];
         let (gateway, uri) =
             (Gateway::new(&member.client_url), member.client_url.parse::<http::Uri>().unwrap());
@@ -203,7 +203,7 @@ fn flags_restrict_or_disable_the_gateway() {
             let foreign = gateway.with_header("host", "b.test").with_header("content-type", content_type);
             post(&foreign, "/v3/kv/range", KEY, 421).await;
         }
-        let (_cluster, disabled) = start(bench, &["--enable-grpc-gateway=false"]).await;
+        let (_cluster, disabled) = start(ctx, &["--enable-grpc-gateway=false"]).await;
         for path in ["/v3/kv/range", "/v3/watch"] {
             assert_eq!(post(&disabled, path, KEY, 404).await, "404 page not found\n");
         }
@@ -212,13 +212,13 @@ fn flags_restrict_or_disable_the_gateway() {
 
 #[test]
 fn callers_authenticate_with_tokens_but_not_certificates() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (authority, address) = (Authority::new(bench.folder(), "ca"), Address::claim());
+    kvorum_test(LIMIT, async |ctx| {
+        let (authority, address) = (Authority::new(ctx.dir(), "ca"), Address::claim());
         let https = address.client_url().replace("http:", "https:");
         let identity = authority.sign(&[https.parse::<http::Uri>().unwrap().host().unwrap()]);
         let [ca, certificate, key] =
             [&authority.file, &identity.certificate, &identity.key].map(|path| path.to_str().unwrap());
-        let mut cluster = Cluster::prepare(bench, Plan { members: 1, ..Plan::default() });
+        let mut cluster = Cluster::prepare(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() });
         let member = &mut cluster.members[0];
         let (gateway, urls) = (Gateway::new(&member.client_url), format!("{},{https}", member.client_url));
         member.flags.extend(

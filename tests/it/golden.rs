@@ -9,32 +9,32 @@ use kvorum::client::{Client, ServerState};
 use kvorum::feature::FeatureLevel;
 use kvorum::reason::ReasonCode;
 use kvorum::storage::wal::{Entry, Options, Record, Wal};
+use kvorum_testkit::address::Address;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::edit;
+use kvorum_testkit::member::{Member, TIMEOUTS};
+use kvorum_testkit::process::{Launch, Process};
+use kvorum_testkit::programs::program;
+use kvorum_testkit::tools::tool;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use serde_json::Value;
-
-use crate::common::address::Address;
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::edit;
-use crate::common::member::{Member, PATIENCE, TIMEOUTS};
-use crate::common::process::{Launch, Process};
-use crate::common::programs::program;
-use crate::common::tools::tool;
-use crate::common::wait::{holds, until};
 
 const LIMIT: Duration = Duration::from_secs(60);
 const SEGMENT: &str = "member/wal/0000000000000001.log";
 
-fn unpack(bench: &Bench, release: &str) -> PathBuf {
-    let directory = bench.ground().folder;
+fn unpack(ctx: &TestContext, release: &str) -> PathBuf {
+    let directory = ctx.cluster_dir().path;
     let archive = format!("{}/tests/golden/{release}.tar.gz", env!("CARGO_MANIFEST_DIR"));
     assert!(Command::new("tar").args(["-xzf", &archive]).current_dir(&directory).status().unwrap().success());
     directory
 }
 
 /// Returns a stopped member on the golden data, and the directory with the responses that the release gave.
-fn golden_member(bench: &Bench, release: &str) -> (Member, PathBuf) {
-    let golden = unpack(bench, release);
-    let member = Cluster::prepare(bench, Plan { members: 1, ..Plan::default() }).members.remove(0);
+fn golden_member(ctx: &TestContext, release: &str) -> (Member, PathBuf) {
+    let golden = unpack(ctx, release);
+    let member =
+        Cluster::prepare(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).members.remove(0);
     fs::rename(golden.join("data"), &member.data_dir).unwrap();
     (member, golden)
 }
@@ -64,18 +64,18 @@ fn assert_has_golden_data(member: &Member, golden: &Path) {
 
 #[test]
 fn data_of_0_1_opens_and_is_marked_only_when_the_level_is_raised() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (mut member, golden) = golden_member(bench, "0.1");
+    kvorum_test(LIMIT, async |ctx| {
+        let (mut member, golden) = golden_member(ctx, "0.1");
         // The last round shows that the flag does not lower the level.
         for (allowed, level, readable_since) in
-            [(0, 0, "0.1"), (1, 1, "0.2"), (2, 2, "0.3"), (3, 3, "0.4"), (0, 3, "0.4")]
+            [(0, 0, "0.1"), (1, 1, "0.2"), (2, 2, "0.3"), (3, 3, "0.4"), (4, 4, "0.5"), (0, 4, "0.5")]
         {
             member.environment = vec![("KVORUM_MAX_FEATURE_LEVEL".into(), allowed.to_string())];
             member.start();
             member.ready().await;
             assert_has_golden_data(&member, &golden);
             member.wait_for_level(FeatureLevel(level)).await;
-            until("the values to be where the level keeps them", PATIENCE, async || {
+            until("the values to be where the level keeps them", WAIT_TIMEOUT, async || {
                 let is_migrated = edit::checkpoint_with(&member.data_dir, "checkpoint/text").is_none();
                 let count = edit::snap_files(&member.data_dir, "checkpoint").len();
                 holds(is_migrated == (level > 0) && count == 1, (is_migrated, count))
@@ -99,9 +99,14 @@ fn data_of_0_3_opens_with_its_compressed_values() {
     assert_opens_with_leases_and_users("0.3");
 }
 
+#[test]
+fn data_of_0_4_opens_with_its_compressed_log_entries() {
+    assert_opens_with_leases_and_users("0.4");
+}
+
 fn assert_opens_with_leases_and_users(release: &str) {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (mut member, golden) = golden_member(bench, release);
+    kvorum_test(LIMIT, async |ctx| {
+        let (mut member, golden) = golden_member(ctx, release);
         assert!(edit::segment_with(&member.data_dir, "checkpoint/leased").is_some());
         assert!(edit::segment_with(&member.data_dir, "wal/leased").is_none());
         member.start();
@@ -125,18 +130,18 @@ fn assert_opens_with_leases_and_users(release: &str) {
 
 #[test]
 fn etcd_exits_on_our_data_directory_and_destroys_nothing() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (mut member, golden) = golden_member(bench, "0.1");
+    kvorum_test(LIMIT, async |ctx| {
+        let (mut member, golden) = golden_member(ctx, "0.1");
         member.start();
         member.ready().await;
         member.stop().await;
         for etcd in ["etcd", "etcd-3.5"] {
             member.program = tool(etcd);
             member.start();
-            assert!(!member.end().await.success(), "{etcd}");
+            assert!(!member.wait_for_exit().await.success(), "{etcd}");
         }
         assert_eq!(member.log_text().matches("both member and proxy directories exist").count(), 2);
-        member.program = bench.server.path.clone();
+        member.program = ctx.server.path.clone();
         member.start();
         member.ready().await;
         assert_has_golden_data(&member, &golden);
@@ -145,8 +150,8 @@ fn etcd_exits_on_our_data_directory_and_destroys_nothing() {
 
 #[test]
 fn a_new_cluster_has_the_latest_level_when_it_is_ready() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        for member in Cluster::form(bench, Plan::steady()).await.members {
+    kvorum_test(LIMIT, async |ctx| {
+        for member in Cluster::start_new(ctx, ClusterConfig::steady()).await.members {
             let state = member.state().await.unwrap();
             assert_eq!(state.feature_level, Some(FeatureLevel::LATEST));
             assert_eq!(state.history.unwrap().since_revision, 1);
@@ -156,19 +161,19 @@ fn a_new_cluster_has_the_latest_level_when_it_is_ready() {
 
 #[test]
 fn a_discovery_registry_of_0_1_opens() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (golden, address) = (unpack(bench, "0.1"), Address::claim());
+    kvorum_test(LIMIT, async |ctx| {
+        let (golden, address) = (unpack(ctx, "0.1"), Address::claim());
         let listen = address.client_url().replace("http://", "--listen=");
         let _registry = Process::start(&Launch {
             program: program("kvorumctl").into(),
             arguments: ["discovery", "serve", "--data-dir=registry", &listen].map(String::from).into(),
             environment: Vec::new(),
-            folder: golden.clone(),
-            log: bench.log_file("registry"),
+            dir: golden.clone(),
+            log: ctx.log_file("registry"),
         });
         let client = Client::connect([address.client_url()], TIMEOUTS).unwrap();
         let get = async || client.http_get("/golden").await.map_err(|error| error.to_string());
-        let response = until("the registry", PATIENCE, get).await;
+        let response = until("the registry", WAIT_TIMEOUT, get).await;
         assert_eq!(
             serde_json::from_slice::<Value>(&response.body).unwrap(),
             read_json(&golden.join("token.json"))
@@ -218,7 +223,7 @@ fn append_entry(data: &Path, payload: &'static [u8]) {
 
 async fn start_and_expect(member: &mut Member, state: ServerState, code: ReasonCode, case: &str) {
     member.start();
-    let report = until(case, PATIENCE, async || {
+    let report = until(case, WAIT_TIMEOUT, async || {
         let report = member.state().await?;
         holds(report.state != ServerState::Starting, &report).map(|()| report)
     })
@@ -244,9 +249,9 @@ fn newer_data_is_reported_as_newer_and_is_not_dropped() {
         ("checkpoint body version", |data| edit::change(&checkpoint(data), "KVORUMCP\x01", "KVORUMCP\x09")),
         ("checkpoint field", |data| edit::change(&checkpoint(data), "\"version\"", "\"unknown\"")),
     ];
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         for (case, make_newer) in cases {
-            let (mut member, _) = golden_member(bench, "0.1");
+            let (mut member, _) = golden_member(ctx, "0.1");
             make_newer(&member.data_dir);
             let flags = member.flags.clone();
             // Each start finds the newer data again, so the one before it dropped nothing.
@@ -261,9 +266,9 @@ fn newer_data_is_reported_as_newer_and_is_not_dropped() {
 
 #[test]
 fn a_flipped_version_bit_is_corruption() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         for file in [checkpoint, |data: &Path| data.join(SEGMENT)] {
-            let (mut member, _) = golden_member(bench, "0.1");
+            let (mut member, _) = golden_member(ctx, "0.1");
             rewrite(&file(&member.data_dir), |bytes| bytes[7] ^= 2);
             start_and_expect(&mut member, ServerState::Safe, ReasonCode::DataCorrupt, "a flipped bit").await;
         }

@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use kvorum::client::Role;
-
-use crate::common::bench::{Turn, our_story};
-use crate::common::call::add_member;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::Member;
+use kvorum_testkit::call::add_member;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::member::Member;
 
 #[test]
 fn the_history_id_lasts_as_long_as_the_data() {
-    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
+    kvorum_test(Duration::from_secs(60), async |ctx| {
         let flags = vec!["--snapshot-count=5".into(), "--snapshot-catchup-entries=1".into()];
-        let mut cluster = Cluster::form(bench, Plan { members: 1, flags, ..Plan::default() }).await;
+        let mut cluster =
+            Cluster::start_new(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() }).await;
         let first = cluster.members[0].state().await.unwrap();
         let history = first.history.unwrap();
         assert!(history.id.len() == 16 && u64::from_str_radix(&history.id, 16).unwrap() != 0, "{history:?}");
@@ -30,7 +30,7 @@ fn the_history_id_lasts_as_long_as_the_data() {
             cluster.put("key", "value").await;
         }
         let client = cluster.client();
-        add_member(&client, &cluster.place_joining().peer_url, Role::Voter).await;
+        add_member(&client, &cluster.prepare_joining().peer_url, Role::Voter).await;
         cluster.start().await;
         assert!(cluster.members[1].log_text().contains("receiving snapshot"));
         cluster.members.iter_mut().for_each(Member::kill);

@@ -3,20 +3,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kvorum_testkit::call::range;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{TestContext, kvorum_test, server_test};
+use kvorum_testkit::tools;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use serde_json::Value;
-
-use crate::common::bench::{Bench, Turn, our_story, story};
-use crate::common::call::range;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::PATIENCE;
-use crate::common::tools;
-use crate::common::wait::{holds, until};
 
 #[test]
 fn probes_version_and_metrics_answer_as_etcd_answers() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let one = Plan { members: 1, ..Plan::default() };
-        let cluster = Cluster::form(bench, one).await;
+    server_test(Duration::from_secs(60), async |ctx| {
+        let one = ClusterConfig { members: 1, ..ClusterConfig::default() };
+        let cluster = Cluster::start_new(ctx, one).await;
         cluster.put("key", "value").await;
         let client = cluster.members[0].client();
         let get =
@@ -39,7 +37,7 @@ fn probes_version_and_metrics_answer_as_etcd_answers() {
         let verbose = get("/readyz?verbose").await.text();
         assert!(verbose.contains("[+]linearizable_read ok"), "{verbose}");
 
-        until("the cluster version to be decided", PATIENCE, async || {
+        until("the cluster version to be decided", WAIT_TIMEOUT, async || {
             let version: Value =
                 serde_json::from_slice(&get("/version").await.body).expect("/version is JSON");
             assert_eq!(version["etcdserver"], "3.7.3");
@@ -78,15 +76,16 @@ pub(crate) const COMPACTED: &str = "etcdserver: mvcc: required revision has been
 #[test]
 fn periodic_compaction_keeps_the_history_short() {
     // The other mode compacts every five minutes; its story is told to a clock of its own in the server.
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
+    server_test(Duration::from_secs(60), async |ctx| {
         let flags =
             vec!["--auto-compaction-mode=periodic".to_owned(), "--auto-compaction-retention=1s".to_owned()];
-        let cluster = Cluster::form(bench, Plan { members: 1, flags, ..Plan::default() }).await;
+        let cluster =
+            Cluster::start_new(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() }).await;
         let first = cluster.put("key", "1").await;
         cluster.put("key", "2").await;
         let old =
             kvorum::proto::etcdserverpb::RangeRequest { revision: first, ..crate::range_request("key") };
-        until("the first revision to be compacted", PATIENCE, async || {
+        until("the first revision to be compacted", WAIT_TIMEOUT, async || {
             // Compaction goes by what was current a while ago, so writes must go on.
             cluster.put("key", "more").await;
             match cluster.members[0].client().range(&old).await {
@@ -127,9 +126,9 @@ const WITHOUT: &[&str] = &[
 /// Dashboards and alerts that were made for etcd find what they ask for.
 #[test]
 fn metrics_have_the_names_and_types_of_etcds() {
-    our_story(Turn::Shared, Duration::from_secs(120), async |bench| {
-        let ours = families(bench, Plan::default()).await;
-        let etcds = families(bench, Plan { server: tools::etcd(), ..Plan::default() }).await;
+    kvorum_test(Duration::from_secs(120), async |ctx| {
+        let ours = families(ctx, ClusterConfig::default()).await;
+        let etcds = families(ctx, ClusterConfig { server: tools::etcd(), ..ClusterConfig::default() }).await;
         let is_left_out = |name: &str| {
             WITHOUT
                 .iter()
@@ -147,8 +146,8 @@ fn metrics_have_the_names_and_types_of_etcds() {
 }
 
 /// Name and type of each family that a leader shows after some work.
-async fn families(bench: &Bench, plan: Plan) -> BTreeMap<String, String> {
-    let mut cluster = Cluster::form(bench, plan).await;
+async fn families(ctx: &TestContext, plan: ClusterConfig) -> BTreeMap<String, String> {
+    let mut cluster = Cluster::start_new(ctx, plan).await;
     cluster.put("key", "value").await;
     let leader = cluster.leadership().await.leader;
     let leader = &cluster.members[leader];
@@ -162,8 +161,8 @@ async fn families(bench: &Bench, plan: Plan) -> BTreeMap<String, String> {
 fn requests_of_shell_scripts_are_served() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let cluster = Cluster::form(bench, Plan { members: 1, ..Plan::default() }).await;
+    kvorum_test(Duration::from_secs(60), async |ctx| {
+        let cluster = Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).await;
         // Like nc, this closes its sending side after the request.
         let send = async |path: &str, headers: &str| {
             let address = cluster.members[0].client_url.trim_start_matches("http://");

@@ -1,19 +1,19 @@
 //! Leadership stays where it is under load, and moves when it is asked to.
 
+use std::os::unix::process::ExitStatusExt;
 use std::time::{Duration, Instant};
 
 use kvorum::client::{Code, Error, Timeouts};
 use kvorum::proto::etcdserverpb as pb;
 use kvorum::types::MemberId;
-
-use crate::common::bench::{Bench, Turn, story};
-use crate::common::call::answer;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::load::{Load, put_request};
-use crate::common::member::PATIENCE;
-use crate::common::stalls::Stalls;
-use crate::common::tools::server;
-use crate::common::wait::{holds, until};
+use kvorum_testkit::call::retry;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{TestContext, server_test};
+use kvorum_testkit::load::{Load, put_request};
+use kvorum_testkit::stalls::StallMonitor;
+use kvorum_testkit::tools::server;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
+use rustix::process::Signal;
 
 const KEYS: usize = 100_000;
 
@@ -29,19 +29,19 @@ async fn fill(cluster: &Cluster) {
         };
         let txn =
             pb::TxnRequest { success: (first..first + TOGETHER).map(put).collect(), ..Default::default() };
-        answer(async || client.txn(&txn).await).await.expect("a txn is answered");
+        retry(async || client.txn(&txn).await).await.expect("a txn is answered");
     }
 }
 
 /// Has the leader of a cluster with all keys work until it keeps its place meanwhile.
 async fn never_costs_the_leader_its_place(
-    bench: &Bench,
+    ctx: &TestContext,
     cluster: &mut Cluster,
     mut work: impl AsyncFnMut(&Cluster, usize) -> Result<(), Error>,
 ) {
     loop {
         fill(cluster).await;
-        let stalls = Stalls::watch();
+        let stalls = StallMonitor::start();
         let before = cluster.leadership().await;
         let worked = work(cluster, before.leader).await;
         let after = cluster.leadership().await;
@@ -51,36 +51,36 @@ async fn never_costs_the_leader_its_place(
         }
         // Only a machine that stood still for about as long as followers wait excuses it, and proves nothing.
         let seen = format!("{before:?}, then {after:?}; {worked:?}; the machine stalled for {stalled:?}");
-        assert!(stalled > cluster.plan.election / 2, "{seen}");
-        bench.note(&seen);
+        assert!(stalled > cluster.config.election / 2, "{seen}");
+        ctx.note(&seen);
     }
 }
 
 #[test]
 fn a_list_of_all_keys_again_and_again_never_costs_the_leader_its_place() {
-    story(Turn::Alone, Duration::from_secs(90), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::default()).await;
-        let work = async |cluster: &Cluster, leader| list_all_the_while(bench, cluster, leader).await;
-        never_costs_the_leader_its_place(bench, &mut cluster, work).await;
+    server_test(Duration::from_secs(90), async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
+        let work = async |cluster: &Cluster, leader| list_all_the_while(ctx, cluster, leader).await;
+        never_costs_the_leader_its_place(ctx, &mut cluster, work).await;
     });
 }
 
 #[test]
 fn one_long_write_never_costs_the_leader_its_place() {
-    story(Turn::Alone, Duration::from_secs(120), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::default()).await;
+    server_test(Duration::from_secs(120), async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
         let work = async |cluster: &Cluster, leader| {
-            list_in_one_write(bench, cluster, leader).await?;
-            delete_half_at_once(bench, cluster, leader).await
+            list_in_one_write(ctx, cluster, leader).await?;
+            delete_half_at_once(ctx, cluster, leader).await
         };
-        never_costs_the_leader_its_place(bench, &mut cluster, work).await;
+        never_costs_the_leader_its_place(ctx, &mut cluster, work).await;
         cluster.assert_equal_stores().await;
     });
 }
 
 /// One write that lists all keys so many times that it takes longer than followers wait for their leader. Only the
 /// member that answers lists them: the followers have nothing to do but wait.
-async fn list_in_one_write(bench: &Bench, cluster: &Cluster, leader: usize) -> Result<(), Error> {
+async fn list_in_one_write(ctx: &TestContext, cluster: &Cluster, leader: usize) -> Result<(), Error> {
     /// As many as a transaction may have, but for the put.
     const LISTS_MAX: usize = 127;
     let client = cluster.members[leader].client().clone().with_call_timeout(Duration::from_secs(30));
@@ -93,14 +93,14 @@ async fn list_in_one_write(bench: &Bench, cluster: &Cluster, leader: usize) -> R
         let begun = Instant::now();
         let answer = client.txn(&pb::TxnRequest { success, ..Default::default() }).await?;
         let took = begun.elapsed();
-        bench.note(&format!("{lists} lists of {KEYS} keys in one write: {took:?}"));
+        ctx.note(&format!("{lists} lists of {KEYS} keys in one write: {took:?}"));
         for response in &answer.responses[..lists] {
             let Some(pb::response_op::Response::ResponseRange(list)) = &response.response else {
                 panic!("{response:?}")
             };
             assert_eq!(list.count, KEYS as i64);
         }
-        if took > 2 * cluster.plan.election || lists == LISTS_MAX {
+        if took > 2 * cluster.config.election || lists == LISTS_MAX {
             return Ok(());
         }
         lists = LISTS_MAX.min(2 * lists);
@@ -108,7 +108,7 @@ async fn list_in_one_write(bench: &Bench, cluster: &Cluster, leader: usize) -> R
 }
 
 /// Deletes half of the keys in one write, while a reader beside it sees all of them or that half gone.
-async fn delete_half_at_once(bench: &Bench, cluster: &Cluster, leader: usize) -> Result<(), Error> {
+async fn delete_half_at_once(ctx: &TestContext, cluster: &Cluster, leader: usize) -> Result<(), Error> {
     const HALF: usize = KEYS / 2;
     let client = cluster.members[leader].client().clone().with_call_timeout(Duration::from_secs(30));
     let all = crate::prefix_request("list/");
@@ -133,12 +133,12 @@ async fn delete_half_at_once(bench: &Bench, cluster: &Cluster, leader: usize) ->
     let took = begun.elapsed();
     assert_eq!(deleted, HALF as i64);
     let longest = counting.await.expect("whole writes are seen")?;
-    bench.note(&format!("{HALF} keys deleted at once: {took:?}; reads beside it took {longest:?} at most"));
+    ctx.note(&format!("{HALF} keys deleted at once: {took:?}; reads beside it took {longest:?} at most"));
     Ok(())
 }
 
 /// Four clients list all keys at the leader for some seconds, and one writes; an error when one had no answer.
-async fn list_all_the_while(bench: &Bench, cluster: &Cluster, leader: usize) -> Result<(), Error> {
+async fn list_all_the_while(ctx: &TestContext, cluster: &Cluster, leader: usize) -> Result<(), Error> {
     const FOR: Duration = Duration::from_secs(8);
     let end = Instant::now() + FOR;
     let lists = (0..4).map(|_| {
@@ -166,7 +166,7 @@ async fn list_all_the_while(bench: &Bench, cluster: &Cluster, leader: usize) -> 
     }
     puts.sort();
     let (median, worst) = (puts[puts.len() / 2], puts[puts.len() - 1]);
-    bench.note(&format!(
+    ctx.note(&format!(
         "{listed} lists of {KEYS} keys; {} puts, median {median:?}, worst {worst:?}",
         puts.len()
     ));
@@ -175,27 +175,26 @@ async fn list_all_the_while(bench: &Bench, cluster: &Cluster, leader: usize) -> 
 
 #[test]
 fn sigterm_hands_leadership_over() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::steady()).await;
+    server_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
         let before = cluster.leadership().await;
         let other = cluster.members[(before.leader + 1) % 3].client().clone();
         let begun = Instant::now();
-        cluster.members[before.leader].ask_to_stop();
+        cluster.members[before.leader].send_sigterm();
         let put =
             tokio::spawn(async move { (other.put(&put_request("during", "it")).await, begun.elapsed()) });
-        let after = cluster.next_leader(before, PATIENCE).await;
+        let after = cluster.next_leader(before, WAIT_TIMEOUT).await;
         let handed_over = begun.elapsed();
-        cluster.members[before.leader].end().await;
+        cluster.members[before.leader].wait_for_exit().await;
         let (put, put_took) = put.await.expect("the put ends");
-        bench.note(&format!("handed over after {handed_over:?}; put during it: {put_took:?}"));
         assert_eq!(after.term, before.term + 1);
         // By itself nobody campaigns before that.
-        let silence = cluster.plan.election - cluster.plan.heartbeat;
-        assert!(handed_over < silence, "{handed_over:?}");
+        let silence = cluster.config.election - cluster.config.heartbeat;
+        ctx.measure("a handover", handed_over, silence);
         // etcd drops proposals while leadership moves.
-        if server().is_ours {
+        if server().is_kvorum {
             put.expect("a put during the hand-over succeeds");
-            assert!(put_took < silence, "{put_took:?}");
+            ctx.measure("a put during a handover", put_took, silence);
         }
         cluster.put("after", "it").await;
     });
@@ -203,46 +202,42 @@ fn sigterm_hands_leadership_over() {
 
 #[test]
 fn a_leader_whose_peers_are_gone_stops_at_once() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::steady()).await;
+    server_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
         let leader = cluster.leadership().await.leader;
         for at in (0..3).filter(|at| *at != leader) {
             cluster.members[at].kill();
         }
         let begun = Instant::now();
-        cluster.members[leader].stop().await;
-        let stopped = begun.elapsed();
-        bench.note(&format!("stopped after {stopped:?}"));
-        // For so long it waits for one that is to lead, where somebody is left.
-        assert!(!server().is_ours || stopped < cluster.plan.election, "{stopped:?}");
+        assert_eq!(cluster.members[leader].stop().await.signal(), Some(Signal::TERM.as_raw()));
+        // A leader with peers waits for up to an election timeout for its successor.
+        ctx.measure("the stop of a leader without peers", begun.elapsed(), cluster.config.election);
     });
 }
 
 #[test]
 fn members_that_are_all_stopped_together_end_at_once() {
-    story(Turn::Shared, Duration::from_secs(90), async |bench| {
+    server_test(Duration::from_secs(90), async |ctx| {
         // Long beside what a machine that stalls may add; each start waits for it, too.
-        let plan = Plan { election: Duration::from_secs(5), ..Plan::steady() };
-        let mut cluster = Cluster::form(bench, plan).await;
+        let plan = ClusterConfig { election: Duration::from_secs(5), ..ClusterConfig::steady() };
+        let mut cluster = Cluster::start_new(ctx, plan).await;
         for _ in 0..3 {
             cluster.start().await;
             cluster.leadership().await;
             let begun = Instant::now();
-            cluster.members.iter().for_each(|member| member.ask_to_stop());
+            cluster.members.iter().for_each(|member| member.send_sigterm());
             for member in &mut cluster.members {
-                member.end().await;
+                assert_eq!(member.wait_for_exit().await.signal(), Some(Signal::TERM.as_raw()));
             }
-            let stopped = begun.elapsed();
-            bench.note(&format!("all stopped after {stopped:?}"));
-            assert!(!server().is_ours || stopped < cluster.plan.election, "{stopped:?}");
+            ctx.measure("the stop of all members", begun.elapsed(), cluster.config.election);
         }
     });
 }
 
 #[test]
 fn leadership_moves_where_it_is_asked_to_go() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::steady()).await;
+    server_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
         let load = Load::start(&cluster, 2);
         let before = cluster.leadership().await;
         let target = (before.leader + 1) % 3;
@@ -258,28 +253,28 @@ fn leadership_moves_where_it_is_asked_to_go() {
 
         let begun = Instant::now();
         leader.move_leader(target_id).await.expect("leadership moves");
-        bench.note(&format!("moved after {:?}", begun.elapsed()));
+        ctx.note(&format!("moved after {:?}", begun.elapsed()));
         let after = cluster.leadership().await;
         assert_eq!((after.leader, after.term), (target, before.term + 1));
         // To where it is already: nothing happens.
         cluster.members[target].client().move_leader(target_id).await.expect("it is there");
         assert_eq!(cluster.leadership().await, after);
-        load.progress(20, PATIENCE).await;
-        load.judge(&mut cluster).await;
+        load.wait_for_writes(20, WAIT_TIMEOUT).await;
+        load.verify(&mut cluster).await;
     });
 }
 
 #[test]
 fn without_a_quorum_nothing_is_acknowledged_and_reads_that_need_it_fail() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let plan = Plan { election: Duration::from_millis(500), ..Plan::default() };
-        let mut cluster = Cluster::form(bench, plan).await;
+    server_test(Duration::from_secs(60), async |ctx| {
+        let plan = ClusterConfig { election: Duration::from_millis(500), ..ClusterConfig::default() };
+        let mut cluster = Cluster::start_new(ctx, plan).await;
         cluster.put("before", "1").await;
         cluster.assert_equal_stores().await;
         cluster.members[1].kill();
         cluster.members[2].kill();
         let alone = cluster.members[0].client().clone();
-        until("the last one to miss its leader", PATIENCE, async || {
+        until("the last one to miss its leader", WAIT_TIMEOUT, async || {
             let status = alone.status().await.map_err(|error| error.to_string())?;
             holds(status.leader == 0 && status.errors.contains(&"etcdserver: no leader".to_owned()), &status)
         })
@@ -293,7 +288,7 @@ fn without_a_quorum_nothing_is_acknowledged_and_reads_that_need_it_fail() {
         assert_eq!(alone.range(&serializable).await.expect("it needs nobody").kvs.len(), 1);
         cluster.start().await;
         let timeouts = Timeouts::default();
-        bench.note(&format!("calls time out after {:?}", timeouts.call));
+        ctx.note(&format!("calls time out after {:?}", timeouts.call));
         cluster.put("after", "2").await;
         cluster.assert_equal_stores().await;
     });

@@ -6,14 +6,14 @@ use std::time::Duration;
 use kvorum::api::{
     ConditionReason, ConditionStatus, ConditionType, KvorumClusterStatus, OperationKind, Phase,
 };
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::local::{LocalCluster, STEADY, condition, is_ready, is_true};
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
 use crate::births::says;
-use crate::common::bench::{Turn, our_story};
-use crate::common::wait::{holds, until};
-use crate::local::{Local, SETTLES_WITHIN, STEADY, condition, is_ready, is_true};
 
-async fn phase_becomes(local: &Local, phase: Phase) -> KvorumClusterStatus {
-    until(&format!("phase {phase:?}"), SETTLES_WITHIN, async || {
+async fn phase_becomes(local: &LocalCluster, phase: Phase) -> KvorumClusterStatus {
+    until(&format!("phase {phase:?}"), WAIT_TIMEOUT, async || {
         let status = local.status()?;
         holds(status.phase == Some(phase), (&status.phase, &status.operation)).map(|()| status)
     })
@@ -23,9 +23,10 @@ async fn phase_becomes(local: &Local, phase: Phase) -> KvorumClusterStatus {
 /// Writes go on until no member is there to take them; whatever was acknowledged is back afterwards.
 #[test]
 fn a_cluster_hibernates_and_wakes_with_its_data() {
-    our_story(Turn::Shared, Duration::from_secs(300), async |bench| {
+    kvorum_test(Duration::from_secs(300), async |ctx| {
         // Who leads at first is to lead when it goes to sleep.
-        let (mut local, load) = Local::at_work(bench, &format!("{{replicas: 3, {STEADY}}}")).await;
+        let (mut local, load) =
+            LocalCluster::start_with_load(ctx, &format!("{{replicas: 3, {STEADY}}}")).await;
         let before = local.ready().await;
 
         local.write(&format!("{{replicas: 3, {STEADY}, hibernate: true}}"));
@@ -36,16 +37,16 @@ fn a_cluster_hibernates_and_wakes_with_its_data() {
         assert_eq!(condition(&asleep, ConditionType::Available), hibernated);
         assert_eq!(condition(&asleep, ConditionType::QuorumLost).0, ConditionStatus::False);
         let leader = before.leader.expect("a leader");
-        let told = local.told();
+        let told = local.log_text();
         let stops: Vec<_> = told.lines().filter(|line| line.contains("and keep the volumes")).collect();
         assert!(stops.len() == 2 && stops[1].contains(&format!("stop {leader} and")), "{stops:?}");
 
         // The operator is started anew meanwhile, and wakes nobody.
         local.stop().await;
-        let told_before = local.told().len();
+        let told_before = local.log_text().len();
         local.start();
-        until("the operator to look again", SETTLES_WITHIN, async || {
-            holds(local.told()[told_before..].contains("Hibernated"), local.told())
+        until("the operator to look again", WAIT_TIMEOUT, async || {
+            holds(local.log_text()[told_before..].contains("Hibernated"), local.log_text())
         })
         .await;
         assert_eq!(local.processes().len(), 0, "a member runs");
@@ -53,16 +54,16 @@ fn a_cluster_hibernates_and_wakes_with_its_data() {
         local.write(&format!("{{replicas: 3, {STEADY}}}"));
         let awake = local.ready().await;
         assert_eq!((awake.cluster_id, awake.replicas), (before.cluster_id, 3));
-        local.end(bench, load).await;
+        local.verify_and_stop(ctx, load).await;
     });
 }
 
 /// Settings that no server takes break one member and no other; taken back they mend it.
 #[test]
 fn a_roll_that_breaks_its_first_member_halts_and_is_taken_back() {
-    our_story(Turn::Shared, Duration::from_secs(300), async |bench| {
+    kvorum_test(Duration::from_secs(300), async |ctx| {
         let good = format!("{{replicas: 3, {STEADY}}}");
-        let (local, load) = Local::at_work(bench, &good).await;
+        let (local, load) = LocalCluster::start_with_load(ctx, &good).await;
         let before = local.processes();
 
         local.write(&format!("{{replicas: 3, {STEADY}, pod: {{extraArgs: [--no-such-flag]}}}}"));
@@ -77,10 +78,10 @@ fn a_roll_that_breaks_its_first_member_halts_and_is_taken_back() {
         assert_eq!(kept, 2, "{before:?}, {now:?}");
         says(&local, ConditionReason::Halted, "fix or revert").await;
         says(&local, ConditionReason::Halted, "flag provided but not defined: -no-such-flag").await;
-        load.progress(20, SETTLES_WITHIN).await;
+        load.wait_for_writes(20, WAIT_TIMEOUT).await;
 
-        let mended = local.settle(&good, 3).await;
-        assert_eq!(mended.kvorum_version.as_deref(), Some("0.4"));
+        let mended = local.apply(&good, 3).await;
+        assert_eq!(mended.kvorum_version.as_deref(), Some("0.5"));
         // A member that was away for a moment is an operation, too, and of no matter here.
         let asked_for = mended.history.iter().filter(|told| told.kind != OperationKind::Restore);
         let operations: Vec<_> = asked_for.map(|told| (told.kind, told.seconds)).collect();
@@ -92,20 +93,20 @@ fn a_roll_that_breaks_its_first_member_halts_and_is_taken_back() {
 
         // As long as a member is away, nobody else is restarted.
         let patient = format!("{STEADY}, replacement: {{enabled: false}}");
-        local.settle(&format!("{{replicas: 3, {patient}}}"), 3).await;
+        local.apply(&format!("{{replicas: 3, {patient}}}"), 3).await;
         local.lose_disks(&[1]);
         let others = local.processes();
         local.write(&format!("{{replicas: 3, {patient}, snapshotCount: 5000}}"));
-        local.waits_for("db-1 to be healthy (healthy voters: 2, required: 3)").await;
-        load.progress(20, SETTLES_WITHIN).await;
+        local.wait_until_blocked_on("db-1 to be healthy (healthy voters: 2, required: 3)").await;
+        load.wait_for_writes(20, WAIT_TIMEOUT).await;
         assert_eq!(local.processes(), others);
-        local.bring_back(&[1]);
-        until("the new settings to be everywhere", SETTLES_WITHIN, async || {
+        local.restore_disks(&[1]);
+        until("the new settings to be everywhere", WAIT_TIMEOUT, async || {
             let status = local.status()?;
             holds(is_ready(&status) && status.pending_changes.is_empty(), &status.operation)
         })
         .await;
         assert!(others.iter().all(|(name, pid)| local.processes()[name] != *pid), "{others:?}");
-        local.end(bench, load).await;
+        local.verify_and_stop(ctx, load).await;
     });
 }

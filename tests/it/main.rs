@@ -1,10 +1,7 @@
-//! Real servers, started, stopped, killed and asked as users do.
+//! Real servers, which the tests start, stop, kill and call as users do.
 //!
-//! `KVORUM_TEST_SERVER` names another program with etcd's flags to tell the stories to; what only our
-//! server does is marked [`common::bench::our_story`].
-
-#[path = "../common/mod.rs"]
-mod common;
+//! `KVORUM_TEST_SERVER` names another server with etcd's flags. Tests of what only Kvorum does use
+//! [`kvorum_testkit::context::kvorum_test`], and are then skipped.
 
 mod auth;
 mod births;
@@ -34,7 +31,6 @@ mod http;
 mod leadership;
 mod leases;
 mod life;
-mod local;
 mod membership;
 mod metrics;
 mod migration;
@@ -68,5 +64,5 @@ fn range_request(key: &str) -> pb::RangeRequest {
 
 /// A linearizable read of all keys that begin with `prefix`.
 fn prefix_request(prefix: &str) -> pb::RangeRequest {
-    pb::RangeRequest { range_end: common::load::prefix_end(prefix).into(), ..range_request(prefix) }
+    pb::RangeRequest { range_end: kvorum_testkit::load::prefix_end(prefix).into(), ..range_request(prefix) }
 }

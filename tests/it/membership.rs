@@ -6,17 +6,16 @@ use std::time::Duration;
 use kvorum::client::{Client, Code, Error, Role};
 use kvorum::reason::ReasonCode;
 use kvorum::types::{LogIndex, MemberId};
+use kvorum_testkit::call::{add_member, members, remove_member};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{kvorum_test, server_test};
+use kvorum_testkit::load::{put, put_request};
+use kvorum_testkit::member::{Member, TIMEOUTS};
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic_prost::ProstCodec;
 
 use kvorum::proto::etcdserverpb as pb;
-
-use crate::common::bench::{Turn, our_story, story};
-use crate::common::call::{add_member, members, remove_member};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::load::{put, put_request};
-use crate::common::member::{Member, PATIENCE, TIMEOUTS};
-use crate::common::wait::{holds, until};
 
 const NOT_ENOUGH_STARTED: (&str, Code) =
     ("etcdserver: re-configuration failed due to not enough started members", Code::Unknown);
@@ -34,8 +33,8 @@ fn nobody(number: u8) -> [String; 1] {
 /// What is refused whatever the health of the members.
 #[test]
 fn changes_that_make_no_sense_are_refused() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::steady()).await;
+    server_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
         let learner = add_member(cluster.members[0].client(), &nobody(1)[0], Role::Learner).await;
         let leadership = cluster.leadership().await;
         let client = cluster.members[leadership.leader].client();
@@ -81,8 +80,8 @@ fn changes_that_make_no_sense_are_refused() {
 
 #[test]
 fn strict_reconfiguration_counts_who_has_started() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::steady()).await;
+    server_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
         // Of five voters two never start: a sixth would need four, to remove a started one would leave two of four.
         add_member(cluster.members[0].client(), &nobody(1)[0], Role::Voter).await;
         add_member(cluster.members[0].client(), &nobody(2)[0], Role::Voter).await;
@@ -101,8 +100,8 @@ fn strict_reconfiguration_counts_who_has_started() {
 
 #[test]
 fn strict_reconfiguration_counts_who_is_connected() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::steady()).await;
+    server_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
         // Connections must have lasted before they count; one change that is allowed shows that they do.
         let learner = add_member(cluster.members[0].client(), &nobody(1)[0], Role::Learner).await;
         let leader = cluster.leadership().await.leader;
@@ -114,7 +113,7 @@ fn strict_reconfiguration_counts_who_is_connected() {
         cluster.members[down].kill();
         // Asked with what is refused in any case: until the leader misses the dead one, the healthy one might go.
         let taken = [cluster.members[up].peer_url.clone()];
-        until("the leader to miss the dead member", PATIENCE, async || {
+        until("the leader to miss the dead member", WAIT_TIMEOUT, async || {
             let error = client.add_member(&taken, Role::Voter, None).await.expect_err("these URLs are taken");
             holds(error.text() == Some(UNHEALTHY.0), &error)
         })
@@ -131,8 +130,8 @@ fn strict_reconfiguration_counts_who_is_connected() {
 
 #[test]
 fn a_removed_member_stops_by_itself_and_does_not_come_back() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::steady()).await;
+    server_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
         let before = cluster.leadership().await;
         let follower = (before.leader + 1) % 3;
         let id = cluster.members[follower].id().await;
@@ -141,13 +140,13 @@ fn a_removed_member_stops_by_itself_and_does_not_come_back() {
         let leader_and_last = [before.leader, last].map(|at: usize| cluster.members[at].client_url.clone());
         let client = || Client::connect(&leader_and_last, TIMEOUTS).expect("members' URLs are endpoints");
         remove_member(&client(), id).await;
-        cluster.members[follower].end().await;
+        cluster.members[follower].wait_for_exit().await;
         cluster.members[follower].start();
-        cluster.members[follower].end().await;
+        cluster.members[follower].wait_for_exit().await;
 
         // The leader, too: the last one takes over.
         remove_member(&client(), before.id).await;
-        cluster.members[before.leader].end().await;
+        cluster.members[before.leader].wait_for_exit().await;
         cluster.members[last].ready().await;
         let list = members(cluster.members[last].client()).await;
         assert_eq!(list.len(), 1, "{list:?}");
@@ -157,13 +156,13 @@ fn a_removed_member_stops_by_itself_and_does_not_come_back() {
 
 #[test]
 fn an_address_changes_by_update() {
-    story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::steady()).await;
+    server_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
         let before = cluster.leadership().await;
         let moving = (before.leader + 1) % 3;
         let id = cluster.members[moving].id().await;
         cluster.members[moving].stop().await;
-        let address = crate::common::address::Address::claim();
+        let address = kvorum_testkit::address::Address::claim();
         let urls = [address.peer_url()];
         let leader = cluster.members[before.leader].client().clone();
         leader.update_member(id, &urls, None).await.expect("an address may change");
@@ -197,9 +196,9 @@ async fn membership(member: &Member) -> LogIndex {
 /// Whichever member is asked, and of whatever the change is; who manages the membership is let through.
 #[test]
 fn a_managed_membership_is_changed_by_its_manager_only() {
-    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
+    kvorum_test(Duration::from_secs(60), async |ctx| {
         let flags = vec!["--kvorum-managed-membership".to_owned()];
-        let mut cluster = Cluster::form(bench, Plan { flags, ..Plan::steady() }).await;
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig { flags, ..ClusterConfig::steady() }).await;
         let before = cluster.leadership().await;
         let text = "etcdserver: the membership is managed by an operator; edit the \
                     KvorumCluster (spec.replicas, or the annotation kvorum.dev/replace), or set its spec.membership \
@@ -226,15 +225,15 @@ fn a_managed_membership_is_changed_by_its_manager_only() {
 /// A member without the flag passes changes on; the leader that has it lets none through.
 #[test]
 fn a_leader_with_a_managed_membership_refuses_what_others_pass_on() {
-    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::steady()).await;
+    kvorum_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
         let leader = cluster.leadership().await.leader;
         let managed = &mut cluster.members[leader];
         managed.kill();
         managed.flags.push("--kvorum-managed-membership".to_owned());
         managed.start();
         managed.ready().await;
-        cluster.hand_over_to(leader).await;
+        cluster.move_leader_to(leader).await;
         let open = cluster.members[(leader + 1) % 3].client();
         assert!(!open.state().await.expect("it tells").managed_membership);
         let error =
@@ -246,8 +245,8 @@ fn a_leader_with_a_managed_membership_refuses_what_others_pass_on() {
 
 #[test]
 fn a_change_may_name_the_membership_it_was_decided_on() {
-    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::steady()).await;
+    kvorum_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
         let before = cluster.leadership().await;
         let (leader, follower) = (&cluster.members[before.leader], &cluster.members[(before.leader + 1) % 3]);
         let learner = add_member(cluster.members[0].client(), &nobody(1)[0], Role::Learner).await;

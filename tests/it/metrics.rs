@@ -5,13 +5,11 @@ use std::time::Duration;
 use kvorum::client::Client;
 use kvorum::proto::etcdserverpb as pb;
 use kvorum::types::LeaseId;
-
-use crate::common::bench::{Turn, our_story};
-use crate::common::call::answer;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::load::{put, put_request, watch_request};
-use crate::common::member::PATIENCE;
-use crate::common::wait::{holds, until};
+use kvorum_testkit::call::retry;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::load::{put, put_request, watch_request};
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
 const GROW_WITH_WRITES: &[&str] = &[
     "etcd_disk_backend_commit_duration_seconds_sum",
@@ -33,14 +31,14 @@ const GROW_WITH_WRITES: &[&str] = &[
 
 /// Sums the series that match a pattern: a metric name, followed by words that the labels must contain.
 async fn sum(client: &Client, pattern: &str) -> f64 {
-    let text = answer(async || client.http_get("/metrics").await).await.unwrap().text();
+    let text = retry(async || client.http_get("/metrics").await).await.unwrap().text();
     let series = text.lines().filter(|line| line.split(['{', ' ']).next() == pattern.split(' ').next());
     let series = series.filter(|line| pattern.split(' ').all(|word| line.contains(word)));
     series.map(|line| line.rsplit_once(' ').unwrap().1.parse::<f64>().unwrap()).sum()
 }
 
 async fn wait_for(client: &Client, pattern: &str, check: impl Fn(f64) -> bool) {
-    until(pattern, PATIENCE, async || {
+    until(pattern, WAIT_TIMEOUT, async || {
         let value = sum(client, pattern).await;
         holds(check(value), value)
     })
@@ -55,23 +53,23 @@ async fn check_streams(client: &Client) {
     drop(watch);
     wait_for(client, closed, |n| n == 1.0).await;
 
-    let lease = answer(async || client.call(&pb::LeaseGrantRequest { id: 0, ttl: 600 }).await).await.unwrap();
-    answer(async || client.keep_alive_once(LeaseId(lease.id)).await).await.unwrap();
+    let lease = retry(async || client.call(&pb::LeaseGrantRequest { id: 0, ttl: 600 }).await).await.unwrap();
+    retry(async || client.keep_alive_once(LeaseId(lease.id)).await).await.unwrap();
     wait_for(client, "grpc_server_started_total bidi_stream etcdserverpb.Lease", |n| n > 0.0).await;
     wait_for(client, "grpc_server_handled_total bidi_stream etcdserverpb.Lease", |n| n > 0.0).await;
 }
 
 #[test]
 fn standard_metrics_follow_writes_streams_elections_and_quorum_loss() {
-    our_story(Turn::Shared, Duration::from_secs(180), async |bench| {
+    kvorum_test(Duration::from_secs(180), async |ctx| {
         let flags = ["--metrics=extensive", "--snapshot-count=5", "--quota-backend-bytes=500000000"];
-        let plan = Plan { flags: flags.map(str::to_owned).into(), ..Plan::default() };
-        let mut cluster = Cluster::form(bench, plan).await;
+        let plan = ClusterConfig { flags: flags.map(str::to_owned).into(), ..ClusterConfig::default() };
+        let mut cluster = Cluster::start_new(ctx, plan).await;
         let client = &cluster.members[0].client().clone();
         assert_eq!(sum(client, "etcd_server_quota_backend_bytes").await, 5e8);
         for pattern in GROW_WITH_WRITES {
             let before = sum(client, pattern).await;
-            until(pattern, PATIENCE, async || {
+            until(pattern, WAIT_TIMEOUT, async || {
                 put(client, "key", &"x".repeat(20_000)).await;
                 holds(sum(client, pattern).await > before, before)
             })
@@ -79,9 +77,9 @@ fn standard_metrics_follow_writes_streams_elections_and_quorum_loss() {
         }
         check_streams(client).await;
 
-        cluster.hand_over_to(1).await;
+        cluster.move_leader_to(1).await;
         let changes = sum(client, "etcd_server_leader_changes_seen_total").await;
-        cluster.hand_over_to(0).await;
+        cluster.move_leader_to(0).await;
         wait_for(client, "etcd_server_leader_changes_seen_total", |n| n > changes).await;
         wait_for(client, "etcd_server_has_leader", |n| n == 1.0).await;
 

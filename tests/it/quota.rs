@@ -8,14 +8,13 @@ use std::time::Duration;
 use kvorum::client::{Client, Error};
 use kvorum::proto::etcdserverpb as pb;
 use kvorum::types::MemberId;
+use kvorum_testkit::call::{is_transient, range, retry};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::programs::program;
+use kvorum_testkit::tools::tool;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
-use crate::common::bench::{Turn, our_story};
-use crate::common::call::{answer, may_pass, range};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::PATIENCE;
-use crate::common::programs::program;
-use crate::common::tools::tool;
-use crate::common::wait::{holds, until};
 use crate::http::COMPACTED;
 
 const FULL: &str = "etcdserver: mvcc: database space exceeded";
@@ -35,7 +34,7 @@ async fn fill(client: &Client) -> i64 {
         match put(client, &format!("fill/{number}"), vec![b'x'; VALUE_BYTES]).await {
             Ok(revision) => last = revision,
             // It may have been written all the same.
-            Err(error) if may_pass(&error) => {
+            Err(error) if is_transient(&error) => {
                 let read = range(client, &crate::range_request("fill/0")).await;
                 last = read.header.unwrap_or_default().revision;
             }
@@ -50,17 +49,17 @@ async fn fill(client: &Client) -> i64 {
 
 #[test]
 fn a_full_key_space_raises_an_alarm_and_refuses_writes_until_room_is_made() {
-    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
+    kvorum_test(Duration::from_secs(60), async |ctx| {
         let flags = vec![format!("--quota-backend-bytes={QUOTA_BYTES}")];
-        let cluster = Cluster::form(bench, Plan { flags, ..Plan::default() }).await;
+        let cluster = Cluster::start_new(ctx, ClusterConfig { flags, ..ClusterConfig::default() }).await;
         let (full, other) = (cluster.members[0].client(), cluster.members[1].client());
         let last = fill(full).await;
 
-        let alarms = answer(async || other.alarms().await).await.expect("alarms are listed").alarms;
+        let alarms = retry(async || other.alarms().await).await.expect("alarms are listed").alarms;
         let id = cluster.members[0].id().await;
         let told: Vec<_> = alarms.iter().map(|alarm| (MemberId(alarm.member_id), alarm.alarm())).collect();
         assert_eq!(told, [(id, pb::AlarmType::Nospace)]);
-        let refused = answer(async || put(other, "small", b"v".to_vec()).await).await;
+        let refused = retry(async || put(other, "small", b"v".to_vec()).await).await;
         let refused = refused.expect_err("every member refuses");
         assert_eq!(refused.text(), Some(FULL));
         let health = other.http_get("/health").await.expect("/health answers");
@@ -75,13 +74,13 @@ fn a_full_key_space_raises_an_alarm_and_refuses_writes_until_room_is_made() {
         range(other, &crate::range_request("fill/0")).await;
 
         make_room(full, "fill/", last).await;
-        answer(async || put(full, "small", b"v".to_vec()).await).await.expect("there is room again");
+        retry(async || put(full, "small", b"v".to_vec()).await).await.expect("there is room again");
         let written = range(full, &crate::range_request("small")).await.kvs[0].create_revision;
         assert_eq!(written, last + 2, "nothing that was refused took effect");
         let last = fill(full).await;
         // One of three is no reason to write the others anew, and is room all the same.
         make_room(full, "fill/9", last).await;
-        let again = answer(async || put(full, "fill/9", vec![b'x'; VALUE_BYTES]).await).await;
+        let again = retry(async || put(full, "fill/9", vec![b'x'; VALUE_BYTES]).await).await;
         again.expect("there is room for one");
     });
 }
@@ -98,27 +97,27 @@ fn listed(program: &Path, endpoint: &str, format: &str) -> String {
 async fn make_room(client: &Client, prefix: &str, last: i64) {
     let prefix = crate::prefix_request(prefix);
     let all = pb::DeleteRangeRequest { key: prefix.key, range_end: prefix.range_end, prev_kv: false };
-    answer(async || client.delete_range(&all).await).await.expect("a delete needs no room");
+    retry(async || client.delete_range(&all).await).await.expect("a delete needs no room");
     let compact = pb::CompactionRequest { revision: last + 1, physical: true };
-    let compacted = answer(async || client.compact(&compact).await).await;
+    let compacted = retry(async || client.compact(&compact).await).await;
     // The second time, when the first had no answer.
     let is_done = compacted.as_ref().err().is_none_or(|error| error.text() == Some(COMPACTED));
     assert!(is_done, "a compaction needs no room: {compacted:?}");
-    answer(async || client.defragment().await).await.expect("defragmented");
-    for alarm in answer(async || client.alarms().await).await.expect("alarms are listed").alarms {
-        answer(async || client.disarm(&alarm).await).await.expect("disarmed");
+    retry(async || client.defragment().await).await.expect("defragmented");
+    for alarm in retry(async || client.alarms().await).await.expect("alarms are listed").alarms {
+        retry(async || client.disarm(&alarm).await).await.expect("disarmed");
     }
 }
 
 #[test]
 fn a_member_above_its_own_quota_raises_the_alarm_for_writes_through_another() {
-    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
-        let mut cluster = Cluster::prepare(bench, Plan { members: 2, ..Plan::default() });
+    kvorum_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::prepare(ctx, ClusterConfig { members: 2, ..ClusterConfig::default() });
         cluster.members[0].flags.push(format!("--quota-backend-bytes={VALUE_BYTES}"));
         cluster.start().await;
         let (small, client) = (cluster.members[0].id().await, cluster.members[1].client());
         put(client, "large", vec![b'x'; 2 * VALUE_BYTES]).await.unwrap();
-        until("the alarm", PATIENCE, async || {
+        until("the alarm", WAIT_TIMEOUT, async || {
             let list = client.call(&pb::AlarmRequest::default()).await.map_err(|error| error.to_string())?;
             holds(list.alarms.iter().map(|alarm| alarm.member_id).eq([small.0]), list)
         })

@@ -9,17 +9,18 @@ use kvorum::proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use kvorum::proto::etcdserverpb::{
     self as pb, kv_client::KvClient, request_op::Request, watch_client::WatchClient,
 };
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::gateway::{Gateway, base64, lines};
+use kvorum_testkit::history;
+use kvorum_testkit::load::{Load, PREFIX, events};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::wait::WAIT_TIMEOUT;
 use prost::Message;
 use serde_json::json;
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::gateway::{Gateway, base64, lines};
-use crate::common::history;
-use crate::common::load::{Load, PREFIX, events};
-use crate::common::member::{Member, PATIENCE};
 use crate::prefix_request;
 
 const LIMIT: Duration = Duration::from_secs(90);
@@ -40,9 +41,12 @@ async fn kv_client(member: &Member) -> KvClient<Channel> {
     KvClient::new(connect(member).await).max_decoding_message_size(usize::MAX)
 }
 
-async fn start_filled(bench: &Bench, memory_bytes: i64) -> (Member, KvClient<Channel>) {
+async fn start_filled(ctx: &TestContext, memory_bytes: i64) -> (Member, KvClient<Channel>) {
     let flags = vec![format!("--kvorum-memory-limit-bytes={memory_bytes}")];
-    let member = Cluster::form(bench, Plan { members: 1, flags, ..Plan::default() }).await.members.remove(0);
+    let member = Cluster::start_new(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() })
+        .await
+        .members
+        .remove(0);
     let mut kv = kv_client(&member).await;
     for index in 0..KEYS {
         kv.put(pb::PutRequest {
@@ -92,15 +96,15 @@ fn sorted(prefix: &str, target: SortTarget, order: SortOrder) -> pb::RangeReques
 }
 
 fn peak_memory_mib(member: &Member) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", member.running().pid())).unwrap();
+    let status = std::fs::read_to_string(format!("/proc/{}/status", member.process().pid())).unwrap();
     status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1).unwrap().parse::<u64>().unwrap()
         >> 10
 }
 
 #[test]
 fn stalled_readers_take_little_memory_block_nobody_and_lose_nothing() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (member, mut kv) = start_filled(bench, 128 << 20).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (member, mut kv) = start_filled(ctx, 128 << 20).await;
         let before = peak_memory_mib(&member);
         let (mut ranges, mut watches) = (Vec::new(), Vec::new());
         for index in 0..20 {
@@ -138,8 +142,8 @@ fn stalled_readers_take_little_memory_block_nobody_and_lose_nothing() {
 
 #[test]
 fn a_response_that_cannot_stream_is_refused_only_if_it_cannot_fit() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (member, mut kv) = start_filled(bench, 128 << 20).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (member, mut kv) = start_filled(ctx, 128 << 20).await;
         let read = |prefix| Request::RequestRange(prefix_request(prefix));
         for error in [
             kv.range(sorted("k", SortTarget::Value, SortOrder::Ascend)).await.err(),
@@ -184,8 +188,8 @@ fn a_response_that_cannot_stream_is_refused_only_if_it_cannot_fit() {
 
 #[test]
 fn nothing_is_refused_without_a_memory_limit() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (_member, mut kv) = start_filled(bench, -1).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (_member, mut kv) = start_filled(ctx, -1).await;
         let deleted = kv.delete_range(delete_all(true)).await.unwrap().into_inner();
         assert!(deleted.prev_kvs.into_iter().map(|kv| kv.value).eq((0..KEYS).map(value)));
     });
@@ -193,28 +197,28 @@ fn nothing_is_refused_without_a_memory_limit() {
 
 #[test]
 fn several_api_threads_keep_the_history_consistent_across_a_graceful_restart() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         const END: &str = "load/~end";
         let flags = vec!["--kvorum-api-threads=4".to_owned()];
-        let mut cluster = Cluster::form(bench, Plan { flags, ..Plan::steady() }).await;
-        let tasks = std::fs::read_dir(format!("/proc/{}/task", cluster.members[0].running().pid())).unwrap();
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig { flags, ..ClusterConfig::steady() }).await;
+        let tasks = std::fs::read_dir(format!("/proc/{}/task", cluster.members[0].process().pid())).unwrap();
         let names = tasks.filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("comm")).ok());
         assert!(names.filter(|name| name.trim() == "api").count() >= 4);
 
         let client = cluster.client();
         let watcher = tokio::spawn(async move { events(&client, PREFIX, 1, |event| event.key == END).await });
         let load = Load::start(&cluster, 8);
-        load.progress(100, PATIENCE).await;
+        load.wait_for_writes(100, WAIT_TIMEOUT).await;
         let leader = cluster.leadership().await.leader;
         cluster.members[leader].stop().await;
         assert!(!cluster.members[leader].log_text().contains("did not finish in time"));
         cluster.start().await;
-        load.progress(100, PATIENCE).await;
+        load.wait_for_writes(100, WAIT_TIMEOUT).await;
 
         let calls = load.stop().await;
         cluster.put(END, "end").await;
         let seen = watcher.await.unwrap();
-        history::order_of_events(&seen).unwrap_or_else(|error| panic!("{error}"));
-        history::judge(&calls, &seen[..seen.len() - 1]).unwrap_or_else(|error| panic!("{error}"));
+        history::check_order(&seen).unwrap_or_else(|error| panic!("{error}"));
+        history::check(&calls, &seen[..seen.len() - 1]).unwrap_or_else(|error| panic!("{error}"));
     });
 }

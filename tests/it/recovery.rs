@@ -7,21 +7,20 @@ use kvorum::client::{MemberState, Role};
 use kvorum::proto::etcdserverpb as pb;
 use kvorum::reason::ReasonCode;
 use kvorum::recovery::{Epoch, Position, Token};
-
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::call::{add_member, range};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::edit;
-use crate::common::load::{Load, put, put_request, watch_request};
-use crate::common::member::{Member, PATIENCE};
-use crate::common::programs::program;
-use crate::common::wait::{holds, until};
+use kvorum_testkit::call::{add_member, range};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::edit;
+use kvorum_testkit::load::{Load, put, put_request, watch_request};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::programs::program;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
 const STORY: Duration = Duration::from_secs(90);
 
 /// Until the member is in `state`; all it says then.
 async fn in_state(member: &Member, state: &str) -> MemberState {
-    until(&format!("{} to be in state {state}", member.name), PATIENCE, async || {
+    until(&format!("{} to be in state {state}", member.name), WAIT_TIMEOUT, async || {
         let said = member.state().await?;
         holds(said.state.as_str() == state, &said)?;
         Ok(said)
@@ -41,8 +40,8 @@ async fn held(member: &mut Member) -> Position {
 
 #[test]
 fn a_member_that_holds_says_where_its_disk_stands_and_takes_no_part() {
-    our_story(Turn::Shared, STORY, async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::steady()).await;
+    kvorum_test(STORY, async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
         cluster.put("before", "1").await;
         cluster.assert_equal_stores().await;
         let running = cluster.members[1].state().await.expect("it runs").position;
@@ -84,8 +83,8 @@ fn a_member_that_holds_says_where_its_disk_stands_and_takes_no_part() {
 
 #[test]
 fn a_damaged_log_is_told_with_its_place_and_the_position_of_its_valid_part() {
-    our_story(Turn::Shared, STORY, async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::default()).await;
+    kvorum_test(STORY, async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
         for at in 0..50 {
             cluster.put(&format!("key-{at}"), "some value").await;
         }
@@ -96,7 +95,7 @@ fn a_damaged_log_is_told_with_its_place_and_the_position_of_its_valid_part() {
         cluster.members[1].start();
         let said = in_state(&cluster.members[1], "safe").await;
         assert_eq!(said.reason_code, Some(ReasonCode::DataCorrupt));
-        bench.note(&format!("{}: {:?}", said.reason, said.position));
+        ctx.note(&format!("{}: {:?}", said.reason, said.position));
         let position = said.position;
         assert!(position.checksum.contains("corrupt at offset"), "{}", position.checksum);
         assert!(position.last_index > 30 && position.last_index < whole.last_index, "{position:?}");
@@ -106,9 +105,9 @@ fn a_damaged_log_is_told_with_its_place_and_the_position_of_its_valid_part() {
 
 #[test]
 fn without_the_checkpoint_that_the_log_goes_on_from_a_member_stays_out_and_says_so() {
-    our_story(Turn::Shared, STORY, async |bench| {
+    kvorum_test(STORY, async |ctx| {
         let flags = ["--snapshot-count=10", "--snapshot-catchup-entries=5"];
-        let (mut cluster, _) = left_with_fifty_keys(bench, 1, &flags).await;
+        let (mut cluster, _) = left_with_fifty_keys(ctx, 1, &flags).await;
         let member = &mut cluster.members[0];
         std::fs::remove_dir_all(member.data_dir.join("member/snap")).expect("it is there");
         member.start();
@@ -182,10 +181,10 @@ fn leave_one_behind(cluster: &mut Cluster, survivor: usize) -> Member {
 /// Adds a member to the cluster, starts it and waits until it votes: it may be ready before.
 async fn grow(cluster: &mut Cluster) {
     let client = cluster.client();
-    let url = cluster.place_joining().peer_url.clone();
+    let url = cluster.prepare_joining().peer_url.clone();
     add_member(&client, &url, Role::Voter).await;
     cluster.start().await;
-    until("every member to vote", PATIENCE, async || {
+    until("every member to vote", WAIT_TIMEOUT, async || {
         let voters = voters(&cluster.members[0]).await;
         holds(voters.len() == cluster.members.len(), &voters)
     })
@@ -198,7 +197,7 @@ async fn grow(cluster: &mut Cluster) {
 /// A member of the life before knows no leader, and the survivor has said that it refuses it.
 async fn is_refused(old: &mut Member, survivor: &Member) {
     old.start();
-    until("the survivor to refuse the old member", PATIENCE, async || {
+    until("the survivor to refuse the old member", WAIT_TIMEOUT, async || {
         let log = survivor.log_text();
         let id = old.state().await?.position.member_id;
         let told = log.lines().filter(|line| line.contains("refused a member of another epoch"));
@@ -215,17 +214,17 @@ async fn is_refused(old: &mut Member, survivor: &Member) {
 
 #[test]
 fn the_survivor_with_the_greatest_log_begins_anew_and_nothing_acknowledged_is_lost() {
-    our_story(Turn::Shared, STORY, async |bench| {
+    kvorum_test(STORY, async |ctx| {
         let flags = vec!["--snapshot-count=300".to_owned()];
-        let mut cluster = Cluster::form(bench, Plan { flags, ..Plan::default() }).await;
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig { flags, ..ClusterConfig::default() }).await;
         let load = Load::start(&cluster, 4);
-        load.progress(500, PATIENCE).await;
+        load.wait_for_writes(500, WAIT_TIMEOUT).await;
         let history = cluster.members[0].history().await;
         cluster.members.iter_mut().for_each(Member::kill);
         let (survivor, position) = greatest(&mut cluster.members).await;
         let mut old = leave_one_behind(&mut cluster, survivor);
         let token = token(&position, "1-7f3c", 0);
-        bench.note(&format!("{token}: {position:?}"));
+        ctx.note(&format!("{token}: {position:?}"));
 
         let flag = format!("--kvorum-recover={token}");
         with_flag(&mut cluster.members[0], &flag);
@@ -237,7 +236,7 @@ fn the_survivor_with_the_greatest_log_begins_anew_and_nothing_acknowledged_is_lo
         let copied: serde_json::Value = serde_json::from_str(&copied).expect("it is JSON");
         assert_eq!(copied[0]["position"]["lastIndex"], position.last_index);
         assert_eq!(copied[0]["position"]["epoch"], "0");
-        load.progress(50, PATIENCE).await;
+        load.wait_for_writes(50, WAIT_TIMEOUT).await;
         is_refused(&mut old, &cluster.members[0]).await;
 
         // The flag is still there: nothing is done a second time. What was not acknowledged may be lost
@@ -253,7 +252,7 @@ fn the_survivor_with_the_greatest_log_begins_anew_and_nothing_acknowledged_is_lo
         grow(&mut cluster).await;
         grow(&mut cluster).await;
         // Every call that goes to the old member costs its client the whole patience.
-        load.progress(5, PATIENCE).await;
+        load.wait_for_writes(5, WAIT_TIMEOUT).await;
         for member in &cluster.members {
             assert_eq!(epoch(member).await, token.epoch, "{}", member.name);
             assert_eq!(member.history().await, history);
@@ -261,15 +260,15 @@ fn the_survivor_with_the_greatest_log_begins_anew_and_nothing_acknowledged_is_lo
         let request = crate::range_request("load/0");
         let read = tokio::time::timeout(Duration::from_secs(1), old.client().range(&request)).await;
         assert!(!matches!(read, Ok(Ok(_))), "a linearizable read of the old life: {read:?}");
-        let judged = load.judge(&mut cluster).await;
-        bench.note(&format!("{judged:?}"));
+        let judged = load.verify(&mut cluster).await;
+        ctx.note(&format!("{judged:?}"));
     });
 }
 
 #[test]
 fn a_token_for_another_disk_or_another_state_of_it_is_refused_and_told() {
-    our_story(Turn::Shared, STORY, async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::default()).await;
+    kvorum_test(STORY, async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
         cluster.put("key", "1").await;
         cluster.members.iter_mut().for_each(Member::kill);
         let position = held(&mut cluster.members[0]).await;
@@ -301,8 +300,8 @@ fn a_token_for_another_disk_or_another_state_of_it_is_refused_and_told() {
 
 #[test]
 fn revisions_are_left_out_and_watchers_told_where_something_may_be_lost_however_often_it_crashes() {
-    our_story(Turn::Shared, STORY, async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::default()).await;
+    kvorum_test(STORY, async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
         let mut revision = 0;
         for at in 0..20 {
             revision = cluster.put(&format!("key-{at}"), "kept").await;
@@ -326,7 +325,7 @@ fn revisions_are_left_out_and_watchers_told_where_something_may_be_lost_however_
         let refused = member.client().range(&old).await.expect_err("history is given up").to_string();
         assert!(refused.contains("required revision has been compacted"), "{refused}");
         let mut stream = member.client().watch(watch_request("key-", 2)).await.expect("a watch opens");
-        let canceled = until("the watcher to be told", PATIENCE, async || {
+        let canceled = until("the watcher to be told", WAIT_TIMEOUT, async || {
             let response =
                 stream.next().await.expect("the stream goes on").map_err(|error| error.to_string())?;
             holds(response.canceled, &response).map(|()| response)
@@ -342,10 +341,10 @@ fn revisions_are_left_out_and_watchers_told_where_something_may_be_lost_however_
 
 #[test]
 fn force_new_cluster_keeps_every_acknowledged_write_and_counts_once() {
-    our_story(Turn::Shared, STORY, async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::default()).await;
+    kvorum_test(STORY, async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
         let load = Load::start(&cluster, 4);
-        load.progress(100, PATIENCE).await;
+        load.wait_for_writes(100, WAIT_TIMEOUT).await;
         // The greatest log has all that was acknowledged.
         cluster.members.iter_mut().for_each(Member::kill);
         let (survivor, _) = greatest(&mut cluster.members).await;
@@ -354,7 +353,7 @@ fn force_new_cluster_keeps_every_acknowledged_write_and_counts_once() {
         cluster.members[0].ready().await;
         let first = epoch(&cluster.members[0]).await;
         assert_eq!(first.counter(), 1);
-        load.progress(50, PATIENCE).await;
+        load.wait_for_writes(50, WAIT_TIMEOUT).await;
         is_refused(&mut old, &cluster.members[0]).await;
         grow(&mut cluster).await;
 
@@ -366,8 +365,8 @@ fn force_new_cluster_keeps_every_acknowledged_write_and_counts_once() {
         assert_eq!(voters(&cluster.members[0]).await.len(), 2);
         again_without_flag(&mut cluster.members[0]).await;
         grow(&mut cluster).await;
-        let judged = load.judge(&mut cluster).await;
-        bench.note(&format!("{judged:?}"));
+        let judged = load.verify(&mut cluster).await;
+        ctx.note(&format!("{judged:?}"));
 
         // After a start without it, it counts again.
         cluster.members.iter_mut().for_each(Member::kill);
@@ -391,8 +390,8 @@ pub(crate) fn recover(words: &[&str]) -> Result<String, String> {
 
 #[test]
 fn by_hand_the_directories_that_are_left_come_to_a_plan_and_the_source_begins_anew() {
-    our_story(Turn::Shared, STORY, async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::default()).await;
+    kvorum_test(STORY, async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
         let revision = cluster.put("key", "kept").await;
         let path = |member: &Member| member.data_dir.to_str().expect("a path is text").to_owned();
         let dirs: Vec<String> = cluster.members.iter().map(path).collect();
@@ -401,7 +400,7 @@ fn by_hand_the_directories_that_are_left_come_to_a_plan_and_the_source_begins_an
         all_on_disk(&mut cluster, 2).await;
         cluster.members.iter_mut().for_each(Member::kill);
         let table = recover(&["inspect", &dirs[0], &dirs[1], &dirs[2]]).expect("three disks are there");
-        bench.note(&format!("\n{table}"));
+        ctx.note(&format!("\n{table}"));
         let seen = recover(&["inspect", "-w", "json", &dirs[2]]).expect("a disk is there");
         let seen: serde_json::Value = serde_json::from_str(&seen).expect("it is JSON");
         assert_eq!(seen[0]["position"]["config"]["voters"].as_array().map(Vec::len), Some(3));
@@ -416,7 +415,7 @@ fn by_hand_the_directories_that_are_left_come_to_a_plan_and_the_source_begins_an
             [held(&mut cluster.members[0]).await.member_id, held(&mut cluster.members[1]).await.member_id];
         let lost = format!("--lost={}", others.join(","));
         let mut old = leave_one_behind(&mut cluster, 2);
-        bench.note(&format!("\n{}", recover(&["plan", &lost, &dirs[2]]).expect("there is a plan")));
+        ctx.note(&format!("\n{}", recover(&["plan", &lost, &dirs[2]]).expect("there is a plan")));
         let shown = recover(&["plan", "-w=json", &lost, &dirs[2]]).expect("there is a plan");
         let shown: serde_json::Value = serde_json::from_str(&shown).expect("it is JSON");
         assert_eq!(
@@ -429,7 +428,7 @@ fn by_hand_the_directories_that_are_left_come_to_a_plan_and_the_source_begins_an
         assert!(other.contains(&plan), "{other}");
         let plan_flag = format!("--plan={plan}");
         let done = recover(&["apply", &plan_flag, &lost, &dirs[2]]).expect("the plan is carried out");
-        bench.note(&format!("\n{done}"));
+        ctx.note(&format!("\n{done}"));
         let copy = format!("{}/before-{plan}", dirs[2]);
         let copied = recover(&["inspect", "-w=json", &copy]).expect("the copy is a data directory");
         let copied: serde_json::Value = serde_json::from_str(&copied).expect("it is JSON");
@@ -471,9 +470,10 @@ fn fail_after_the_decision(disk: &Path, plan: &str, shown: &serde_json::Value, b
 
 /// Fifty keys are written one after the other, and all that is left of the cluster is its last member. Says the flag
 /// that names the others.
-async fn left_with_fifty_keys(bench: &Bench, members: usize, flags: &[&str]) -> (Cluster, String) {
+async fn left_with_fifty_keys(ctx: &TestContext, members: usize, flags: &[&str]) -> (Cluster, String) {
     let flags = flags.iter().map(ToString::to_string).collect();
-    let mut cluster = Cluster::form(bench, Plan { members, flags, ..Plan::default() }).await;
+    let mut cluster =
+        Cluster::start_new(ctx, ClusterConfig { members, flags, ..ClusterConfig::default() }).await;
     for at in 0..50 {
         cluster.put(&format!("key-{at}"), "some value").await;
     }
@@ -489,14 +489,14 @@ async fn left_with_fifty_keys(bench: &Bench, members: usize, flags: &[&str]) -> 
 }
 
 /// The only disk that is left is damaged, and begins anew by hand. What cannot be read of it is in the copy.
-async fn begin_damaged(bench: &Bench, cluster: &mut Cluster, lost: &str) {
+async fn begin_damaged(ctx: &TestContext, cluster: &mut Cluster, lost: &str) {
     let said = held(&mut cluster.members[0]).await;
     assert!(said.salvageable && !said.is_whole(), "{said:?}");
     let dir = cluster.members[0].data_dir.to_str().expect("a path is text").to_owned();
     let error = recover(&["inspect", &dir]).expect_err("it is damaged");
     assert!(error.contains("can use its readable part"), "{error}");
     let shown = recover(&["plan", "-w=json", lost, &dir]).expect("there is a plan");
-    bench.note(&shown);
+    ctx.note(&shown);
     let shown: serde_json::Value = serde_json::from_str(&shown).expect("it is JSON");
     assert_eq!((shown["verdict"].as_str(), shown["source"].as_str()), (Some("LossPossible"), Some(&*dir)));
     let why = shown["why"][0].as_str().expect("a reason");
@@ -521,10 +521,10 @@ async fn keys(cluster: &Cluster) -> Vec<u32> {
 
 #[test]
 fn of_a_damaged_log_everything_before_the_damage_is_brought_back() {
-    our_story(Turn::Shared, STORY, async |bench| {
-        let (mut cluster, lost) = left_with_fifty_keys(bench, 3, &[]).await;
+    kvorum_test(STORY, async |ctx| {
+        let (mut cluster, lost) = left_with_fifty_keys(ctx, 3, &[]).await;
         edit::damage_log(&cluster.members[0].data_dir, "key-30");
-        begin_damaged(bench, &mut cluster, &lost).await;
+        begin_damaged(ctx, &mut cluster, &lost).await;
         assert_eq!(keys(&cluster).await, (0..30).collect::<Vec<_>>());
     });
 }
@@ -533,10 +533,10 @@ fn of_a_damaged_log_everything_before_the_damage_is_brought_back() {
 /// behind it still have everything, purged entries included.
 #[test]
 fn damage_costs_nothing_where_a_checkpoint_and_the_log_behind_it_have_everything() {
-    our_story(Turn::Shared, STORY, async |bench| {
+    kvorum_test(STORY, async |ctx| {
         let often = ["--snapshot-count=10", "--snapshot-catchup-entries=5"];
         for damaged in ["WAL", "checkpoint", "segment"] {
-            let (mut cluster, lost) = left_with_fifty_keys(bench, 1, &often).await;
+            let (mut cluster, lost) = left_with_fifty_keys(ctx, 1, &often).await;
             let disk = &cluster.members[0].data_dir;
             let newest = edit::checkpoint_with(disk, "alarms").expect("there is a checkpoint");
             let segment = edit::segment_with(disk, "some value").expect("there is a segment");
@@ -545,7 +545,7 @@ fn damage_costs_nothing_where_a_checkpoint_and_the_log_behind_it_have_everything
                 "segment" => edit::flip(&segment, "some value"),
                 _ => edit::damage_log(disk, "key-3"),
             }
-            begin_damaged(bench, &mut cluster, &lost).await;
+            begin_damaged(ctx, &mut cluster, &lost).await;
             assert_eq!(keys(&cluster).await, (0..50).collect::<Vec<_>>());
         }
     });

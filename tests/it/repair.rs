@@ -9,14 +9,14 @@ use kvorum::client::{RepairState, Role, ServerState};
 use kvorum::feature::FeatureLevel;
 use kvorum::proto::etcdserverpb as pb;
 use kvorum::reason::ReasonCode;
+use kvorum_testkit::call::{add_member, range, remove_member};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::edit;
+use kvorum_testkit::load::put_request;
+use kvorum_testkit::member::Member;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::call::{add_member, range, remove_member};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::edit;
-use crate::common::load::put_request;
-use crate::common::member::{Member, PATIENCE};
-use crate::common::wait::{holds, until};
 use crate::range_request;
 
 const LIMIT: Duration = Duration::from_secs(180);
@@ -25,15 +25,15 @@ const SCRUB: &str = "--kvorum-scrub-bytes-per-second=1000000000";
 const NO_SCRUB: &str = "--kvorum-scrub-bytes-per-second=0";
 
 /// Returns a cluster in whose checkpoints each of `VALUES` is stored under its own text.
-async fn cluster(bench: &Bench, members: usize, scrub: &str) -> Cluster {
+async fn cluster(ctx: &TestContext, members: usize, scrub: &str) -> Cluster {
     let flags = ["--snapshot-count=10", "--snapshot-catchup-entries=2", scrub].map(String::from).into();
-    let cluster = Cluster::form(bench, Plan { members, flags, ..Plan::default() }).await;
+    let cluster = Cluster::start_new(ctx, ClusterConfig { members, flags, ..ClusterConfig::default() }).await;
     cluster.members[0].wait_for_level(FeatureLevel::LATEST).await;
     for (key, value) in VALUES.iter().enumerate() {
         cluster.put(&key.to_string(), value).await;
     }
     for member in &cluster.members {
-        until("a checkpoint", PATIENCE, async || {
+        until("a checkpoint", WAIT_TIMEOUT, async || {
             cluster.put("filler", "").await;
             holds(edit::segment_with(&member.data_dir, VALUES[2]).is_some(), "none")
         })
@@ -47,7 +47,7 @@ fn damage_value(member: &Member, value: &str) {
 }
 
 async fn repair_of(member: &Member, is_expected: impl Fn(&RepairState) -> bool) -> RepairState {
-    until(&format!("the repair of {}", member.name), PATIENCE, async || {
+    until(&format!("the repair of {}", member.name), WAIT_TIMEOUT, async || {
         let repair = member.state().await?.repair.unwrap_or_default();
         holds(is_expected(&repair), &repair).map(|()| repair)
     })
@@ -73,8 +73,8 @@ async fn assert_intact(cluster: &mut Cluster) {
 
 #[test]
 fn the_scrub_repairs_a_different_value_on_each_member() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = cluster(bench, 3, SCRUB).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = cluster(ctx, 3, SCRUB).await;
         cluster.members.iter().zip(VALUES).for_each(|(member, value)| damage_value(member, value));
         for member in &cluster.members {
             assert!(repaired(member, 1).await.contains(".segment: checksum mismatch"));
@@ -87,12 +87,12 @@ fn the_scrub_repairs_a_different_value_on_each_member() {
 
 #[test]
 fn the_scrub_repairs_a_lost_segment_a_checkpoint_and_the_wal() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = cluster(bench, 3, SCRUB).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = cluster(ctx, 3, SCRUB).await;
         let [first, second, third] = &cluster.members[..] else { unreachable!() };
         fs::remove_file(edit::segment_with(&first.data_dir, VALUES[0]).unwrap()).unwrap();
         edit::damage_log(&third.data_dir, VALUES[0]);
-        until("a damaged checkpoint to be found", PATIENCE, async || {
+        until("a damaged checkpoint to be found", WAIT_TIMEOUT, async || {
             // A later checkpoint may replace the damaged one before the scrub reads it.
             let newest = edit::checkpoint_with(&second.data_dir, "KVORUMCP");
             newest.inspect(|newest| edit::flip(newest, "KVORUMCP"));
@@ -101,7 +101,7 @@ fn the_scrub_repairs_a_lost_segment_a_checkpoint_and_the_wal() {
         .await;
         assert!(repaired(first, 1).await.ends_with("the file is missing"));
         assert!(repaired(third, 1).await.starts_with("WAL segment"));
-        until("an intact checkpoint", PATIENCE, async || {
+        until("an intact checkpoint", WAIT_TIMEOUT, async || {
             holds(edit::checkpoint_with(&second.data_dir, "KVORUMCP").is_some(), "none")
         })
         .await;
@@ -112,8 +112,8 @@ fn the_scrub_repairs_a_lost_segment_a_checkpoint_and_the_wal() {
 
 #[test]
 fn a_write_that_needs_a_damaged_value_waits_for_the_repair_and_the_leader_hands_over() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = cluster(bench, 3, NO_SCRUB).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = cluster(ctx, 3, NO_SCRUB).await;
         let leader = cluster.leadership().await.leader;
         let member = &cluster.members[leader];
         damage_value(member, VALUES[0]);
@@ -127,15 +127,15 @@ fn a_write_that_needs_a_damaged_value_waits_for_the_repair_and_the_leader_hands_
 
 #[test]
 fn a_damaged_leader_does_not_stop_a_replacement() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = cluster(bench, 3, NO_SCRUB).await;
-        cluster.hand_over_to(0).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = cluster(ctx, 3, NO_SCRUB).await;
+        cluster.move_leader_to(0).await;
         damage_value(&cluster.members[0], VALUES[1]);
         let client = cluster.members[1].client().clone();
         let old = cluster.members[2].id().await;
         cluster.members.remove(2).kill();
         remove_member(&client, old).await;
-        add_member(&client, &cluster.place_joining().peer_url, Role::Voter).await;
+        add_member(&client, &cluster.prepare_joining().peer_url, Role::Voter).await;
         cluster.start().await;
         repaired(&cluster.members[0], 1).await;
         assert_intact(&mut cluster).await;
@@ -144,8 +144,8 @@ fn a_damaged_leader_does_not_stop_a_replacement() {
 
 #[test]
 fn a_member_that_cannot_load_its_checkpoint_fetches_one_and_keeps_its_id() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = cluster(bench, 3, NO_SCRUB).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = cluster(ctx, 3, NO_SCRUB).await;
         let id = cluster.members[0].id().await;
         for extension in ["checkpoint", "segment"] {
             let member = &mut cluster.members[0];
@@ -163,8 +163,8 @@ fn a_member_that_cannot_load_its_checkpoint_fetches_one_and_keeps_its_id() {
 
 #[test]
 fn a_sole_member_reports_a_damaged_value_and_serves_the_rest() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = cluster(bench, 1, SCRUB).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = cluster(ctx, 1, SCRUB).await;
         let member = &cluster.members[0];
         damage_value(member, VALUES[0]);
         repair_of(member, |repair| repair.damage.contains("checksum mismatch")).await;
@@ -182,15 +182,15 @@ fn a_sole_member_reports_a_damaged_value_and_serves_the_rest() {
 
 #[test]
 fn a_sole_member_stops_at_a_write_that_needs_a_damaged_value() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = cluster(bench, 1, NO_SCRUB).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = cluster(ctx, 1, NO_SCRUB).await;
         let member = &mut cluster.members[0];
         damage_value(member, VALUES[0]);
         let write = pb::PutRequest { ignore_value: true, ..put_request("0", "") };
         member.client().put(&write).await.unwrap_err();
-        assert!(!member.end().await.success());
+        assert!(!member.wait_for_exit().await.success());
         member.start();
-        until("state safe", PATIENCE, async || {
+        until("state safe", WAIT_TIMEOUT, async || {
             let state = member.state().await?;
             holds(
                 (state.state, state.reason_code) == (ServerState::Safe, Some(ReasonCode::DataCorrupt)),
@@ -206,8 +206,8 @@ fn a_sole_member_stops_at_a_write_that_needs_a_damaged_value() {
 fn probes_get_a_response_while_a_start_waits_for_the_disk() {
     const HOLD_LEASE: &str = r#"$| = 1; $SIG{IO} = sub { print "opened\n" }; open(F, "+<", $ARGV[0]) or die $!;
         fcntl(F, 1024, 1) or die $!; print "held\n"; <STDIN>"#;
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = cluster(bench, 1, NO_SCRUB).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = cluster(ctx, 1, NO_SCRUB).await;
         let member = &mut cluster.members[0];
         let segment = edit::segment_with(&member.data_dir, VALUES[0]).unwrap();
         for file in [segment, member.data_dir.join("member/wal/0000000000000001.log")] {

@@ -9,25 +9,29 @@ use kvorum::api::{
     ConditionStatus, ConditionType, InPlaceResult, MigrationStatus, PromotionResult, SwitchMode,
 };
 use kvorum::proto::etcdserverpb as pb;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::local::{LocalCluster, is_ready, is_true, pid_of};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::process::{is_alive, kill};
+use kvorum_testkit::programs::program;
+use kvorum_testkit::tools;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use serde_json::Value;
 use tokio::process::Command;
 
 use crate::certificates::Authority;
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::Member;
-use crate::common::programs::program;
-use crate::common::tools;
-use crate::common::wait::{holds, until};
-use crate::local::{Local, SETTLES_WITHIN, is_ready, is_true, kill, lives, pid_of};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-fn prepare_etcd(bench: &Bench) -> Member {
+fn prepare_etcd(ctx: &TestContext) -> Member {
     let flags = vec!["--bcrypt-cost=4".into()];
-    Cluster::prepare(bench, Plan { server: tools::etcd(), members: 1, flags, ..Plan::default() })
-        .members
-        .remove(0)
+    Cluster::prepare(
+        ctx,
+        ClusterConfig { server: tools::etcd(), members: 1, flags, ..ClusterConfig::default() },
+    )
+    .members
+    .remove(0)
 }
 
 /// Runs kvorumctl with arguments that contain no spaces, and returns its output or its error.
@@ -50,23 +54,27 @@ async fn enable_auth(etcd: &Member) {
     }
 }
 
-async fn wait_incomplete(local: &Local, reason: ConditionReason) {
-    local.condition_becomes(ConditionType::DataImported, ConditionStatus::False, reason).await;
+async fn wait_incomplete(local: &LocalCluster, reason: ConditionReason) {
+    local.wait_for_condition(ConditionType::DataImported, ConditionStatus::False, reason).await;
     let status = local.status().unwrap();
     assert!(!is_ready(&status) && !is_true(&status, ConditionType::Available), "{status:?}");
 }
 
-async fn wait_migration<T>(local: &Local, what: &str, pick: impl Fn(MigrationStatus) -> Option<T>) -> T {
-    until(what, SETTLES_WITHIN, async || {
+async fn wait_migration<T>(
+    local: &LocalCluster,
+    what: &str,
+    pick: impl Fn(MigrationStatus) -> Option<T>,
+) -> T {
+    until(what, WAIT_TIMEOUT, async || {
         let status = local.status()?.migration.unwrap_or_default();
         pick(status.clone()).ok_or_else(|| format!("{status:?}"))
     })
     .await
 }
 
-fn restart_without_status(local: &mut Local) {
+fn restart_without_status(local: &mut LocalCluster) {
     local.kill_operator();
-    fs::remove_file(local.folder.join("status.json")).unwrap();
+    fs::remove_file(local.dir.join("status.json")).unwrap();
     local.start();
 }
 
@@ -82,10 +90,10 @@ impl Drop for JobGuard<'_> {
 }
 
 /// Writes the spec without a confirmation, and then with the one that the operator offers.
-async fn confirm_restore(local: &Local, spec: impl Fn(&str) -> String) -> String {
+async fn confirm_restore(local: &LocalCluster, spec: impl Fn(&str) -> String) -> String {
     let previous = local.status().unwrap().in_place_restore.and_then(|status| status.confirmation);
     local.write(&spec(""));
-    let offer = until("a confirmation is offered", SETTLES_WITHIN, async || {
+    let offer = until("a confirmation is offered", WAIT_TIMEOUT, async || {
         let offer = local.status()?.in_place_restore.and_then(|status| status.confirmation);
         offer.filter(|offer| Some(offer) != previous.as_ref()).ok_or("no new offer".to_owned())
     })
@@ -94,7 +102,7 @@ async fn confirm_restore(local: &Local, spec: impl Fn(&str) -> String) -> String
     offer
 }
 
-async fn wait_result(local: &Local, confirmation: &str) -> InPlaceResult {
+async fn wait_result(local: &LocalCluster, confirmation: &str) -> InPlaceResult {
     until("the restore ends", TIMEOUT, async || {
         let status = local.status()?;
         let last = status.in_place_restore.clone().and_then(|status| status.last);
@@ -107,9 +115,9 @@ async fn wait_result(local: &Local, confirmation: &str) -> InPlaceResult {
 
 #[test]
 fn deleted_keys_are_restored_in_place_once() {
-    our_story(Turn::Shared, TIMEOUT * 2, async |bench| {
-        let mut local = Local::born(bench, "{replicas: 1}").await;
-        let store = bench.ground().folder;
+    kvorum_test(TIMEOUT * 2, async |ctx| {
+        let mut local = LocalCluster::start_ready(ctx, "{replicas: 1}").await;
+        let store = ctx.cluster_dir().path;
         let old = local.client_url(0);
         ctl(&old, "put app/a saved").await.unwrap();
         ctl(&old, &format!("backup save --store=file://{}", store.display())).await.unwrap();
@@ -129,13 +137,13 @@ fn deleted_keys_are_restored_in_place_once() {
         let confirmed = confirm_restore(&local, |confirm| spec("", confirm)).await;
         assert_eq!(wait_result(&local, &confirmed).await, InPlaceResult::Succeeded);
         let new = local.ready().await.endpoints.remove(0);
-        assert!(!lives(before["db-0"]));
+        assert!(!is_alive(before["db-0"]));
         let restored = get_all(&new, "").await;
         assert!(
             restored["count"] == 1 && restored["header"]["revision"].as_i64() > Some(1_000_000_002),
             "{restored}"
         );
-        local.keeps_disks(&[0]).await;
+        local.wait_for_quarantine(&[0]).await;
 
         ctl(&new, "put app/a newer").await.unwrap();
         restart_without_status(&mut local);
@@ -150,13 +158,13 @@ fn deleted_keys_are_restored_in_place_once() {
 
 #[test]
 fn a_corrected_source_is_restored_once_with_tls_and_auth() {
-    our_story(Turn::Shared, TIMEOUT, async |bench| {
-        let mut etcd = prepare_etcd(bench);
+    kvorum_test(TIMEOUT, async |ctx| {
+        let mut etcd = prepare_etcd(ctx);
         etcd.start();
         etcd.ready().await;
         ctl(&etcd.client_url, "put app/a saved").await.unwrap();
         enable_auth(&etcd).await;
-        let store = bench.ground().folder;
+        let store = ctx.cluster_dir().path;
         let directory = store.display();
         let save = format!("--user=root:old backup save --store=file://{directory} -w json");
         let result: Value = serde_json::from_str(&ctl(&etcd.client_url, &save).await.unwrap()).unwrap();
@@ -169,7 +177,7 @@ fn a_corrected_source_is_restored_once_with_tls_and_auth() {
                 format!("{{discovery: {{service: {{}}}}, restore: {{directory: {directory}, {more}}}}}");
             format!("{{replicas: 3, tls: {{}}, auth: {{}}, bootstrap: {bootstrap}}}")
         };
-        let mut local = Local::new(bench);
+        let mut local = LocalCluster::new(ctx);
         local.write(&spec("snapshot: cut.db"));
         local.start();
         wait_incomplete(&local, SourceCorrupt).await;
@@ -184,8 +192,8 @@ fn a_corrected_source_is_restored_once_with_tls_and_auth() {
         let time: jiff::Timestamp = saved["time"].as_str().unwrap().parse().unwrap();
         assert_eq!(reached.time.unwrap().0.as_second(), time.as_second());
 
-        let password = fs::read_to_string(local.folder.join("secrets/db-root/password")).unwrap();
-        let tls = local.folder.join("secrets/db-client-tls").display().to_string();
+        let password = fs::read_to_string(local.dir.join("secrets/db-root/password")).unwrap();
+        let tls = local.dir.join("secrets/db-client-tls").display().to_string();
         let flags =
             format!("--cacert={tls}/ca.crt --cert={tls}/tls.crt --key={tls}/tls.key --user=root:{password}");
         let endpoint = &status.endpoints[0];
@@ -204,23 +212,23 @@ fn a_corrected_source_is_restored_once_with_tls_and_auth() {
 
 #[test]
 fn a_restore_killed_while_loading_starts_again() {
-    our_story(Turn::Shared, TIMEOUT, async |bench| {
-        let mut etcd = prepare_etcd(bench);
+    kvorum_test(TIMEOUT, async |ctx| {
+        let mut etcd = prepare_etcd(ctx);
         etcd.start();
         etcd.ready().await;
         for index in 0..48 {
             let (key, value) = (format!("bulk/{index}").into(), vec![index; 1 << 20].into());
             etcd.client().put(&pb::PutRequest { key, value, ..Default::default() }).await.unwrap();
         }
-        let directory = bench.folder().display();
+        let directory = ctx.dir().display();
         ctl(&etcd.client_url, &format!("snapshot save {directory}/etcd.db")).await.unwrap();
-        let mut local = Local::new(bench);
+        let mut local = LocalCluster::new(ctx);
         let restore = format!("{{directory: {directory}, snapshot: etcd.db, bumpRevision: 0}}");
         local.write(&format!("{{replicas: 1, bootstrap: {{restore: {restore}}}}}"));
         local.start();
-        until("a status", SETTLES_WITHIN, async || local.status()).await;
+        until("a status", WAIT_TIMEOUT, async || local.status()).await;
         let client = local.client(&[0]);
-        until("the first records", SETTLES_WITHIN, async || {
+        until("the first records", WAIT_TIMEOUT, async || {
             let status = client.call(&kvorum::proto::kvorumpb::StatusRequest {}).await;
             holds(
                 status.as_ref().is_ok_and(|status| status.build.is_some_and(|build| build.records > 0)),
@@ -228,7 +236,7 @@ fn a_restore_killed_while_loading_starts_again() {
             )
         })
         .await;
-        kill(pid_of(&local.folder.join("jobs/db-restore")));
+        kill(pid_of(&local.dir.join("jobs/db-restore")));
         local.kill_operator();
         assert!(client.value("bulk/0".to_owned()).await.is_err(), "a partial restore is readable");
         local.processes().into_values().for_each(kill);
@@ -243,8 +251,8 @@ fn a_restore_killed_while_loading_starts_again() {
 }
 
 /// Adds a listener with mutual TLS to etcd, and writes the Secret for it. Returns its URL.
-fn add_tls_listener(bench: &Bench, etcd: &mut Member, secret: &Path) -> String {
-    let authority = Authority::new(bench.folder(), "ca");
+fn add_tls_listener(ctx: &TestContext, etcd: &mut Member, secret: &Path) -> String {
+    let authority = Authority::new(ctx.dir(), "ca");
     let (server, client) = (authority.issue("server", &["etcd.test"]), authority.issue("client", &[]));
     let url = format!("{}:2479", etcd.client_url.rsplit_once(':').unwrap().0.replace("http:", "https:"));
     etcd.flags.extend([
@@ -263,12 +271,12 @@ fn add_tls_listener(bench: &Bench, etcd: &mut Member, secret: &Path) -> String {
 
 #[test]
 fn a_migration_is_promoted_only_by_a_current_token() {
-    our_story(Turn::Shared, TIMEOUT, async |bench| {
-        let job = bench.folder().join("db/jobs/db-migrate");
+    kvorum_test(TIMEOUT, async |ctx| {
+        let job = ctx.dir().join("db/jobs/db-migrate");
         let _guard = JobGuard(&job);
-        let (mut etcd, mut local) = (prepare_etcd(bench), Local::new(bench));
-        let secret = local.folder.join("secrets/etcd");
-        let url = add_tls_listener(bench, &mut etcd, &secret);
+        let (mut etcd, mut local) = (prepare_etcd(ctx), LocalCluster::new(ctx));
+        let secret = local.dir.join("secrets/etcd");
+        let url = add_tls_listener(ctx, &mut etcd, &secret);
         fs::write(secret.join("username"), "root\n").unwrap();
         fs::write(secret.join("password"), "old\n").unwrap();
         etcd.start();
@@ -314,7 +322,7 @@ fn a_migration_is_promoted_only_by_a_current_token() {
         assert_eq!(status.last_promotion.unwrap().result, PromotionResult::Succeeded);
         assert_eq!(get_all(&local.client_url(0), "--user=root:old").await["kvs"], source["kvs"]);
         ctl(&local.client_url(0), "--user=root:old put app/b value").await.unwrap();
-        until("the follower to exit", SETTLES_WITHIN, async || holds(!lives(follower), follower)).await;
+        until("the follower to exit", WAIT_TIMEOUT, async || holds(!is_alive(follower), follower)).await;
         local.stop().await;
     });
 }
@@ -322,19 +330,19 @@ fn a_migration_is_promoted_only_by_a_current_token() {
 /// Requests a step with the offered token, and returns its result and message. With `crash`, the operator is killed
 /// while the step runs.
 async fn run_step(
-    local: &mut Local,
+    local: &mut LocalCluster,
     spec: impl Fn(&str) -> String,
     step: &str,
     crash: bool,
 ) -> (PromotionResult, String) {
     let token = wait_migration(local, "a token", |status| status.promotion_token).await;
-    let job = local.folder.join("jobs/db-promote");
+    let job = local.dir.join("jobs/db-promote");
     // The process is recorded with the ID 0 just before it starts.
     let process = || job.join("process.json").exists().then(|| pid_of(&job)).filter(|pid| *pid != 0);
     let previous = process();
     local.write(&spec(&format!(", step: {{action: {step}}}, promotionToken: {token}")));
     if crash {
-        until("the step to start", SETTLES_WITHIN, async || {
+        until("the step to start", WAIT_TIMEOUT, async || {
             holds(process().is_some_and(|pid| Some(pid) != previous), "no new process")
         })
         .await;
@@ -355,12 +363,12 @@ async fn run_step(
 
 #[test]
 fn a_switch_and_its_return_survive_a_killed_operator() {
-    our_story(Turn::Shared, TIMEOUT * 3, async |bench| {
-        let job = bench.folder().join("db/jobs/db-migrate");
+    kvorum_test(TIMEOUT * 3, async |ctx| {
+        let job = ctx.dir().join("db/jobs/db-migrate");
         let _guard = JobGuard(&job);
-        let (mut etcd, mut local) = (prepare_etcd(bench), Local::new(bench));
-        let secret = local.folder.join("secrets/etcd");
-        let url = add_tls_listener(bench, &mut etcd, &secret);
+        let (mut etcd, mut local) = (prepare_etcd(ctx), LocalCluster::new(ctx));
+        let secret = local.dir.join("secrets/etcd");
+        let url = add_tls_listener(ctx, &mut etcd, &secret);
         fs::write(secret.join("username"), "root\n").unwrap();
         fs::write(secret.join("password"), "old\n").unwrap();
         etcd.start();
@@ -374,7 +382,7 @@ fn a_switch_and_its_return_survive_a_killed_operator() {
         };
         local.write(&spec(""));
         local.start();
-        local.condition_becomes(ConditionType::Available, ConditionStatus::True, Forwarding).await;
+        local.wait_for_condition(ConditionType::Available, ConditionStatus::True, Forwarding).await;
         let target = local.client_url(0);
         assert!(ctl(&target, "get app/").await.is_err(), "an anonymous client was served");
         let put =
@@ -385,7 +393,7 @@ fn a_switch_and_its_return_survive_a_killed_operator() {
         wait_migration(&local, "no direct writes", |status| status.switch?.seconds_without_direct_writes)
             .await;
 
-        let succeeds = async |local: &mut Local, step: &str| {
+        let succeeds = async |local: &mut LocalCluster, step: &str| {
             let (result, message) = run_step(local, spec, step, true).await;
             assert_eq!(result, PromotionResult::Succeeded, "{step}: {message}");
         };
@@ -397,7 +405,7 @@ fn a_switch_and_its_return_survive_a_killed_operator() {
         assert!(result == PromotionResult::Refused && message.contains("step.clientsCutOff"), "{message}");
 
         succeeds(&mut local, "Mirror, clientsCutOff: true").await;
-        local.condition_becomes(ConditionType::WayBackAvailable, ConditionStatus::True, Mirroring).await;
+        local.wait_for_condition(ConditionType::WayBackAvailable, ConditionStatus::True, Mirroring).await;
         put(&target, "mirrored").await.unwrap();
         succeeds(&mut local, "Return").await;
         put(&etcd.client_url, "returned").await.unwrap();
@@ -406,9 +414,9 @@ fn a_switch_and_its_return_survive_a_killed_operator() {
 
         succeeds(&mut local, "Promote").await;
         succeeds(&mut local, "Finish").await;
-        local.condition_becomes(ConditionType::AuthReady, ConditionStatus::True, AuthWithoutTLS).await;
+        local.wait_for_condition(ConditionType::AuthReady, ConditionStatus::True, AuthWithoutTLS).await;
         assert!(put(&etcd.client_url, "late").await.unwrap_err().contains("corrupt"));
-        until("the follower to be removed", SETTLES_WITHIN, async || {
+        until("the follower to be removed", WAIT_TIMEOUT, async || {
             holds(!job.join("job.json").exists(), "it exists")
         })
         .await;
@@ -418,10 +426,10 @@ fn a_switch_and_its_return_survive_a_killed_operator() {
 
 #[test]
 fn a_standby_fails_over_only_with_the_confirmed_revision() {
-    our_story(Turn::Shared, TIMEOUT * 2, async |bench| {
-        let job = bench.folder().join("db/jobs/db-migrate");
+    kvorum_test(TIMEOUT * 2, async |ctx| {
+        let job = ctx.dir().join("db/jobs/db-migrate");
         let _guard = JobGuard(&job);
-        let (mut etcd, mut local) = (prepare_etcd(bench), Local::new(bench));
+        let (mut etcd, mut local) = (prepare_etcd(ctx), LocalCluster::new(ctx));
         etcd.start();
         etcd.ready().await;
         ctl(&etcd.client_url, "put app/a copied").await.unwrap();

@@ -14,17 +14,17 @@ use kvorum::bootstrap::{InitialCluster, ids};
 use kvorum::client::Names;
 use kvorum::reason::ReasonCode;
 use kvorum::types::MemberId;
+use kvorum_testkit::address::{Address, PEER_PORT};
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::load::put;
+use kvorum_testkit::member::Member;
+use kvorum_testkit::process::{Launch, run};
+use kvorum_testkit::programs::program;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use tokio::net::UdpSocket;
 
 use crate::bootstrap::identities;
 use crate::certificates::Authority;
-use crate::common::address::{Address, PEER_PORT};
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::load::put;
-use crate::common::member::{Member, PATIENCE};
-use crate::common::process::{Launch, run};
-use crate::common::programs::program;
-use crate::common::wait::{holds, until};
 use crate::discovery::says;
 
 const ZONE: &str = "cluster.test.";
@@ -137,20 +137,20 @@ struct Stage {
 }
 
 impl Stage {
-    async fn set(bench: &Bench, more: &[&str]) -> Stage {
-        let (dns, ground) = (Dns::start().await, bench.ground());
+    async fn set(ctx: &TestContext, more: &[&str]) -> Stage {
+        let (dns, cluster_dir) = (Dns::start().await, ctx.cluster_dir());
         let addresses: Vec<Address> = (0..3).map(|_| Address::claim()).collect();
         let mut members = Vec::new();
         for (at, address) in addresses.iter().enumerate() {
             dns.place(at, address).await;
-            let mut flags = Member::place(&format!("infra{at}"), address);
+            let mut flags = Member::url_flags(&format!("infra{at}"), address);
             flags.retain(|flag| !flag.starts_with("--initial-advertise-peer-urls"));
             flags.push(format!("--initial-advertise-peer-urls={}", peer_url(at)));
             flags.push("--initial-cluster-token=srv".to_owned());
             flags.push(format!("--discovery-srv={}", ZONE.trim_end_matches('.')));
             flags.push(format!("--kvorum-name-servers={}", dns.at));
             flags.extend(more.iter().map(|flag| (*flag).to_owned()));
-            members.push(Member::new(&ground, &bench.server, &format!("infra{at}"), address, flags));
+            members.push(Member::new(&cluster_dir, &ctx.server, &format!("infra{at}"), address, flags));
         }
         Stage { dns, addresses, members }
     }
@@ -177,8 +177,8 @@ impl Stage {
 
 #[test]
 fn members_that_stand_in_records_form_with_the_ids_of_their_token_and_urls() {
-    our_story(Turn::Shared, Duration::from_secs(90), async |bench| {
-        let mut stage = Stage::set(bench, &["--kvorum-discovery-size=3"]).await;
+    kvorum_test(Duration::from_secs(90), async |ctx| {
+        let mut stage = Stage::set(ctx, &["--kvorum-discovery-size=3"]).await;
         stage.dns.list(SERVERS, &[0, 1, 2], PEER_PORT).await;
         // Its URL is the record's all the same.
         stage.find_by_address(1);
@@ -196,7 +196,7 @@ fn members_that_stand_in_records_form_with_the_ids_of_their_token_and_urls() {
         stage.members[2].kill();
         let flags = stage.members[2].flags.iter().map(|flag| flag.replace(&before, &after)).collect();
         let data = format!("--data-dir={}", stage.members[2].data_dir.display());
-        stage.members[2] = Member::new(&bench.ground(), &bench.server, "infra2", &moved, flags);
+        stage.members[2] = Member::new(&ctx.cluster_dir(), &ctx.server, "infra2", &moved, flags);
         stage.members[2].flags.push(data);
         stage.dns.place(2, &moved).await;
         stage.members[2].start();
@@ -206,10 +206,10 @@ fn members_that_stand_in_records_form_with_the_ids_of_their_token_and_urls() {
 
 #[test]
 fn ssl_records_bootstrap_a_cluster_over_mutual_tls() {
-    our_story(Turn::Shared, Duration::from_secs(90), async |bench| {
+    kvorum_test(Duration::from_secs(90), async |ctx| {
         let directory = tempfile::tempdir().expect("a directory");
         let ca = Authority::new(directory.path(), "ca");
-        let mut stage = Stage::set(bench, &["--kvorum-discovery-size=3", "--peer-client-cert-auth"]).await;
+        let mut stage = Stage::set(ctx, &["--kvorum-discovery-size=3", "--peer-client-cert-auth"]).await;
         for (at, member) in stage.members.iter_mut().enumerate() {
             // Connections between loopback addresses come from 127.0.0.1.
             let files = ca.sign(&[&format!("{}.cluster.test", host(at)), "127.0.0.1"]);
@@ -230,8 +230,8 @@ fn ssl_records_bootstrap_a_cluster_over_mutual_tls() {
 
 #[test]
 fn nothing_forms_of_records_that_appear_one_by_one_until_all_stand() {
-    our_story(Turn::Shared, Duration::from_secs(90), async |bench| {
-        let mut stage = Stage::set(bench, &["--kvorum-discovery-size=3"]).await;
+    kvorum_test(Duration::from_secs(90), async |ctx| {
+        let mut stage = Stage::set(ctx, &["--kvorum-discovery-size=3"]).await;
         stage.start();
         for count in 0..3 {
             stage.dns.list(SERVERS, &[0, 1, 2][..count], PEER_PORT).await;
@@ -257,8 +257,8 @@ fn nothing_forms_of_records_that_appear_one_by_one_until_all_stand() {
 /// the names are right has done no harm.
 #[test]
 fn a_member_that_took_itself_for_another_one_is_itself_when_the_names_are_right() {
-    our_story(Turn::Shared, Duration::from_secs(90), async |bench| {
-        let mut stage = Stage::set(bench, &["--kvorum-discovery-size=3"]).await;
+    kvorum_test(Duration::from_secs(90), async |ctx| {
+        let mut stage = Stage::set(ctx, &["--kvorum-discovery-size=3"]).await;
         stage.find_by_address(1);
         let right = stage.addresses.clone();
         stage.dns.place(0, &right[1]).await;
@@ -267,7 +267,7 @@ fn a_member_that_took_itself_for_another_one_is_itself_when_the_names_are_right(
         stage.members[1].start();
         let takes_itself_for = async |member: usize| {
             let (name, id) = &planned()[member];
-            until(&format!("infra1 to take itself for {name}"), PATIENCE, async || {
+            until(&format!("infra1 to take itself for {name}"), WAIT_TIMEOUT, async || {
                 let said = stage.members[1].state().await?;
                 holds(said.position.member_id == id.to_string(), &said)
             })
@@ -286,10 +286,10 @@ fn a_member_that_took_itself_for_another_one_is_itself_when_the_names_are_right(
 
 #[test]
 fn partial_records_are_final_in_time_and_a_wrong_scheme_at_once() {
-    our_story(Turn::Shared, Duration::from_secs(90), async |bench| {
+    kvorum_test(Duration::from_secs(90), async |ctx| {
         let more =
             ["--kvorum-discovery-size=3", "--kvorum-discovery-timeout=2s", "--kvorum-hold-when-refused"];
-        let mut stage = Stage::set(bench, &more).await;
+        let mut stage = Stage::set(ctx, &more).await;
         stage.dns.list(SERVERS, &[0, 1], PEER_PORT).await;
         stage.members[0].start();
         says(&stage.members[0], "refused", "expected 3; gave up after 2s").await;
@@ -314,29 +314,29 @@ fn partial_records_are_final_in_time_and_a_wrong_scheme_at_once() {
 
 #[test]
 fn without_a_size_two_equal_answers_are_the_members_and_kvorumctl_finds_them_too() {
-    our_story(Turn::Shared, Duration::from_secs(90), async |bench| {
-        let mut stage = Stage::set(bench, &["--discovery-srv-name=prod"]).await;
+    kvorum_test(Duration::from_secs(90), async |ctx| {
+        let mut stage = Stage::set(ctx, &["--discovery-srv-name=prod"]).await;
         stage.dns.list("_etcd-server-prod._tcp", &[0, 1, 2], PEER_PORT).await;
         stage.start();
         stage.serve().await;
-        let folder = bench.folder().to_owned();
+        let folder = ctx.dir().to_owned();
         let call = async |words: &[&str]| {
             let mut arguments = vec![
                 format!("--discovery-srv={}", ZONE.trim_end_matches('.')),
                 format!("--name-servers={}", stage.dns.at),
             ];
             arguments.extend(words.iter().map(|word| (*word).to_owned()));
-            let log = bench.log_file("kvorumctl");
+            let log = ctx.log_file("kvorumctl");
             let program = program("kvorumctl").into();
             run(
-                &Launch { program, arguments, environment: Vec::new(), folder: folder.clone(), log },
-                PATIENCE,
+                &Launch { program, arguments, environment: Vec::new(), dir: folder.clone(), log },
+                WAIT_TIMEOUT,
             )
             .await
         };
         let (code, said) = call(&["get", "born"]).await;
         assert!(code == Some(1) && said.contains("dns lookup errors"), "{code:?} {said}");
-        stage.dns.list("_etcd-client._tcp", &[0, 1], crate::common::address::CLIENT_PORT).await;
+        stage.dns.list("_etcd-client._tcp", &[0, 1], kvorum_testkit::address::CLIENT_PORT).await;
         let (code, said) = call(&["get", "born", "--command-timeout=60s"]).await;
         assert_eq!((code, said.as_str()), (Some(0), "born\nby SRV\n"));
         let (code, said) = call(&[

@@ -9,16 +9,16 @@ use kvorum::proto::kvorumpb::{self as pb, step};
 use kvorum::proto::{etcdserverpb as etcd, mvccpb};
 use kvorum::reason::ReasonCode;
 use kvorum::types::Revision;
+use kvorum_testkit::address::Address;
+use kvorum_testkit::call::{add_member, promote_member, range, remove_member, retry};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::load::{prefix_end, put, put_request, watch_request};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::tools;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use prost::Message;
 
-use crate::common::address::Address;
-use crate::common::bench::{Turn, our_story};
-use crate::common::call::{add_member, answer, promote_member, range, remove_member};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::load::{prefix_end, put, put_request, watch_request};
-use crate::common::member::{Member, PATIENCE};
-use crate::common::tools;
-use crate::common::wait::{holds, until};
 use crate::{prefix_request, range_request};
 
 const FLAGS: [&str; 7] = [
@@ -32,7 +32,7 @@ const FLAGS: [&str; 7] = [
 ];
 
 async fn call<Q: UnaryRequest>(client: &Client, request: Q) -> Q::Response {
-    answer(async || client.call(&request).await).await.expect(Q::PATH)
+    retry(async || client.call(&request).await).await.expect(Q::PATH)
 }
 
 #[track_caller]
@@ -95,7 +95,7 @@ async fn replace_leader(cluster: &mut Cluster) {
     cluster.members.remove(leadership.leader).kill();
     let client = cluster.client();
     remove_member(&client, leadership.id).await;
-    let joiner = cluster.place_joining();
+    let joiner = cluster.prepare_joining();
     let id = add_member(&client, &joiner.peer_url, Role::Learner).await;
     joiner.start();
     promote_member(&client, id).await;
@@ -149,13 +149,16 @@ async fn assert_same_data(cluster: &mut Cluster, source: &Client, session: u64) 
 
 #[test]
 fn an_import_survives_failures_in_every_phase_and_matches_etcd() {
-    our_story(Turn::Shared, Duration::from_secs(180), async |bench| {
-        let mut cluster =
-            Cluster::form(bench, Plan { flags: FLAGS.map(String::from).into(), ..Plan::default() }).await;
+    kvorum_test(Duration::from_secs(180), async |ctx| {
+        let mut cluster = Cluster::start_new(
+            ctx,
+            ClusterConfig { flags: FLAGS.map(String::from).into(), ..ClusterConfig::default() },
+        )
+        .await;
         let address = Address::claim();
-        let mut flags = Member::place("source", &address);
+        let mut flags = Member::url_flags("source", &address);
         flags.push(format!("--initial-cluster=source={}", address.peer_url()));
-        let mut source = Member::new(&bench.ground(), &tools::etcd(), "source", &address, flags);
+        let mut source = Member::new(&ctx.cluster_dir(), &tools::etcd(), "source", &address, flags);
         source.start();
         source.ready().await;
         let source = source.client();
@@ -196,7 +199,7 @@ fn an_import_survives_failures_in_every_phase_and_matches_etcd() {
         let leases = vec![pb::Lease { id: 7, ttl: 1 }];
         call(&client, pb::PromoteRequest { session, revision, leases, bump_to: 1000, ..Default::default() })
             .await;
-        until("the imported lease to expire", PATIENCE, async || {
+        until("the imported lease to expire", WAIT_TIMEOUT, async || {
             let count = range(&client, &range_request("k00")).await.count;
             holds(count == 0, count)
         })

@@ -7,6 +7,11 @@ mod sets;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_testkit::address::Address;
+use kvorum_testkit::context::TestContext;
+use kvorum_testkit::member::Member;
+use kvorum_testkit::tools::server;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, HandshakeKind, RootCertStore};
@@ -15,11 +20,6 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::certificates::{Authority, Papers};
-use crate::common::address::Address;
-use crate::common::bench::Bench;
-use crate::common::member::{Member, PATIENCE};
-use crate::common::tools::server;
-use crate::common::wait::{holds, until};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -34,24 +34,24 @@ fn tls_flags(prefix: &str, ca: &Authority, identity: &Papers) -> Vec<String> {
 
 /// Starts a single member whose usual client address serves both schemes. Its TLS-only ports are 2380 for peers and
 /// 2381 for metrics. It runs in a subdirectory of `bench.folder()`.
-async fn start_member(bench: &Bench, address: &Address, ca: &Authority, extra_flags: &str) -> Member {
+async fn start_member(ctx: &TestContext, address: &Address, ca: &Authority, extra_flags: &str) -> Member {
     let (ip, identity) = (address.ip(), ca.issue("server", &["localhost", &address.ip().to_string()]));
     let mut flags =
-        [Member::place("m", address), tls_flags("", ca, &identity), tls_flags("peer-", ca, &identity)]
+        [Member::url_flags("m", address), tls_flags("", ca, &identity), tls_flags("peer-", ca, &identity)]
             .concat();
     let urls = format!(
         "--listen-client-urls=http://{ip}:2379,https://{ip}:2379 --listen-metrics-urls=https://{ip}:2381
          --listen-peer-urls=https://{ip}:2380 --initial-advertise-peer-urls=https://{ip}:2380 {extra_flags}"
     );
     flags.extend(urls.split_whitespace().map(str::to_owned));
-    let mut member = Member::new(&bench.ground(), &server(), "m", address, flags);
+    let mut member = Member::new(&ctx.cluster_dir(), &server(), "m", address, flags);
     member.start();
     wait_for_log(&member, "ready to serve client requests").await;
     member
 }
 
 async fn wait_for_log(member: &Member, text: &str) {
-    until(text, PATIENCE, async || holds(member.log_text().contains(text), "not logged")).await;
+    until(text, WAIT_TIMEOUT, async || holds(member.log_text().contains(text), "not logged")).await;
 }
 
 /// An HTTPS client on plain rustls. It would resume sessions if the server allowed that.

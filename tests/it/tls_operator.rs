@@ -5,20 +5,20 @@ use std::time::Duration;
 
 use kvorum::api::{ConditionReason, ConditionStatus, ConditionType};
 use kvorum::client::{Client, Consistency, Names, Timeouts};
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::load::put_request;
+use kvorum_testkit::local::{LocalCluster, STEADY, condition, pid_of};
+use kvorum_testkit::process::signal;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use kvorum_tls::{Bundle, Connector};
 use rustix::process::Signal;
-
-use crate::common::bench::{Turn, our_story};
-use crate::common::load::put_request;
-use crate::common::wait::{holds, until};
-use crate::local::{Local, SETTLES_WITHIN, STEADY, chance, condition, pid_of, signal};
 
 const LIMIT: Duration = Duration::from_secs(300);
 
 /// Reads one version of the client Secret, which the operator may replace at any time.
-fn client_secret(local: &Local) -> Bundle {
+fn client_secret(local: &LocalCluster) -> Bundle {
     let read = || {
-        let directory = local.folder.join("secrets/db-client-tls").canonicalize().ok()?;
+        let directory = local.dir.join("secrets/db-client-tls").canonicalize().ok()?;
         let file = |key| fs::read_to_string(directory.join(key)).ok();
         Some(Bundle { certificate: file("tls.crt")?, key: file("tls.key")?, ca: file("ca.crt")? })
     };
@@ -27,11 +27,11 @@ fn client_secret(local: &Local) -> Bundle {
 
 fn connect(secret: &Bundle, urls: &[String]) -> Client {
     let connector = Connector::from_bundle(secret, "localhost".to_owned()).unwrap();
-    let timeouts = Timeouts { dial: SETTLES_WITHIN, call: SETTLES_WITHIN };
+    let timeouts = Timeouts { dial: WAIT_TIMEOUT, call: WAIT_TIMEOUT };
     Client::connect_to_peer(Names::default(), connector, urls, timeouts).unwrap()
 }
 
-fn client(local: &Local) -> Client {
+fn client(local: &LocalCluster) -> Client {
     connect(&client_secret(local), &local.status().unwrap().endpoints)
 }
 
@@ -42,14 +42,14 @@ async fn assert_peer_scheme(client: &Client, scheme: &str) {
 
 #[test]
 fn rotation_waits_for_every_member_and_fails_no_write() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let spec = |generation| {
             format!("{{{STEADY}, tls: {{caGeneration: {generation}, rotationGraceSeconds: 2}}}}")
         };
-        let mut local = Local::born(bench, &spec(0)).await;
+        let mut local = LocalCluster::start_ready(ctx, &spec(0)).await;
         let (status, processes, old) = (local.status().unwrap(), local.processes(), client_secret(&local));
         assert!(local.client(&[0]).status().await.is_err(), "plaintext is refused");
-        let peer_ca = fs::read_to_string(local.folder.join("secrets/db-member-tls/peer-ca.crt")).unwrap();
+        let peer_ca = fs::read_to_string(local.dir.join("secrets/db-member-tls/peer-ca.crt")).unwrap();
         let peer_urls =
             client(&local).members(Consistency::Linearizable).await.unwrap().members.remove(0).peer_ur_ls;
         let as_peer = Connector::from_bundle(&old.with_ca(&peer_ca), "127.0.0.1".to_owned()).unwrap();
@@ -61,7 +61,7 @@ fn rotation_waits_for_every_member_and_fails_no_write() {
         let frozen = pid_of(&local.member(follower as u32));
         signal(frozen, Signal::STOP);
         local.write(&spec(1));
-        until("the rotation to wait for the frozen member", SETTLES_WITHIN, async || {
+        until("the rotation to wait for the frozen member", WAIT_TIMEOUT, async || {
             let (conditions, waits) =
                 (local.status()?.conditions, format!("waiting for db-{follower} to load"));
             holds(conditions.iter().any(|condition| condition.message.contains(&waits)), &conditions)
@@ -75,7 +75,7 @@ fn rotation_waits_for_every_member_and_fails_no_write() {
 
         let mut others = status.endpoints.clone();
         others.remove(follower);
-        until("the rotation to finish", SETTLES_WITHIN, async || {
+        until("the rotation to finish", WAIT_TIMEOUT, async || {
             connect(&client_secret(&local), &others).put(&put_request("key", "value")).await.unwrap();
             let (_, reason) = condition(&local.status()?, ConditionType::TLSReady);
             holds(reason == ConditionReason::CertificatesValid, reason)
@@ -86,8 +86,8 @@ fn rotation_waits_for_every_member_and_fails_no_write() {
 
         // All Secrets are lost while the cluster is down.
         local.stop().await;
-        fs::remove_dir_all(local.folder.join("secrets")).unwrap();
-        fs::remove_file(local.folder.join("status.json")).unwrap();
+        fs::remove_dir_all(local.dir.join("secrets")).unwrap();
+        fs::remove_file(local.dir.join("status.json")).unwrap();
         local.start();
         local.ready().await;
         assert!(client(&local).value("key".into()).await.unwrap().is_some());
@@ -97,17 +97,17 @@ fn rotation_waits_for_every_member_and_fails_no_write() {
 
 #[test]
 fn rotation_finishes_with_auth_enabled() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let spec = |generation| {
             format!(
                 "{{replicas: 1, auth: {{}}, tls: {{caGeneration: {generation}, rotationGraceSeconds: 2}}}}"
             )
         };
-        let mut local = Local::born(bench, &spec(0)).await;
+        let mut local = LocalCluster::start_ready(ctx, &spec(0)).await;
         assert!(local.status().unwrap().auth.unwrap().enabled);
         let old = client_secret(&local);
         local.write(&spec(1));
-        until("the old CA to be retired", SETTLES_WITHIN, async || {
+        until("the old CA to be retired", WAIT_TIMEOUT, async || {
             let (_, reason) = condition(&local.status()?, ConditionType::TLSReady);
             let is_retired = !client_secret(&local).ca.contains(old.ca.trim());
             holds(is_retired && reason == ConditionReason::CertificatesValid, reason)
@@ -119,14 +119,14 @@ fn rotation_finishes_with_auth_enabled() {
 
 /// Enables and disables TLS under load, and kills the operator meanwhile.
 fn turn_on_and_off(replicas: usize) {
-    our_story(Turn::Shared, LIMIT, async move |bench| {
+    kvorum_test(LIMIT, async move |ctx| {
         let plain = format!("{{replicas: {replicas}}}");
-        let (mut local, load) = Local::at_work(bench, &plain).await;
+        let (mut local, load) = LocalCluster::start_with_load(ctx, &plain).await;
         local.write(&format!("{{replicas: {replicas}, tls: {{allowPlaintextClients: true}}}}"));
-        local.kill_operators(&mut chance(bench)).await;
-        until("status.tls", SETTLES_WITHIN, async || holds(local.status()?.tls.is_some(), "absent")).await;
+        local.kill_operator_repeatedly(&mut ctx.rng()).await;
+        until("status.tls", WAIT_TIMEOUT, async || holds(local.status()?.tls.is_some(), "absent")).await;
         local
-            .condition_becomes(
+            .wait_for_condition(
                 ConditionType::TLSReady,
                 ConditionStatus::True,
                 ConditionReason::CertificatesValid,
@@ -134,10 +134,10 @@ fn turn_on_and_off(replicas: usize) {
             .await;
         local.ready().await;
         assert_peer_scheme(&client(&local), "https:").await;
-        load.progress(50, SETTLES_WITHIN).await;
-        assert_eq!(local.settle(&plain, replicas).await.tls, None);
+        load.wait_for_writes(50, WAIT_TIMEOUT).await;
+        assert_eq!(local.apply(&plain, replicas).await.tls, None);
         assert_peer_scheme(&local.client(&[0]), "http:").await;
-        local.end(bench, load).await;
+        local.verify_and_stop(ctx, load).await;
     });
 }
 
@@ -153,9 +153,9 @@ fn two_members_turn_tls_on_and_off() {
 
 #[test]
 fn bootstrap_by_srv_records_and_discovery() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         for (name, bootstrap) in [("srv", "{srv: {own: {}}}"), ("discovery", "{discovery: {service: {}}}")] {
-            let mut local = Local::named(bench, name);
+            let mut local = LocalCluster::named(ctx, name);
             local.write(&format!("{{tls: {{}}, bootstrap: {bootstrap}}}"));
             local.start();
             local.ready().await;

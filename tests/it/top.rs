@@ -5,17 +5,17 @@ use std::time::{Duration, Instant};
 use kvorum::client::{Client, Code, User};
 use kvorum::proto::etcdserverpb as pb;
 use kvorum::proto::kvorumpb::{ActivityRequest, PrefixesRequest};
+use kvorum_testkit::call::retry;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::load::put_request;
+use kvorum_testkit::member::TIMEOUTS;
+use kvorum_testkit::programs::program;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::task::JoinSet;
 
-use crate::common::bench::{Turn, our_story};
-use crate::common::call::answer;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::load::put_request;
-use crate::common::member::{PATIENCE, TIMEOUTS};
-use crate::common::programs::program;
-use crate::common::wait::{holds, until};
 use crate::prefix_request;
 
 const LIMIT: Duration = Duration::from_secs(180);
@@ -63,9 +63,9 @@ async fn run_client(client: Client, number: usize) {
 
 #[test]
 fn a_hot_key_and_a_heavy_lister_among_100_clients_are_named_within_10_seconds() {
-    our_story(Turn::Alone, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let flags = vec!["--bcrypt-cost=4".to_owned(), "--unsafe-no-fsync".to_owned()];
-        let cluster = Cluster::form(bench, Plan { flags, ..Plan::steady() }).await;
+        let cluster = Cluster::start_new(ctx, ClusterConfig { flags, ..ClusterConfig::steady() }).await;
         let (admin, endpoint) = (cluster.client(), &cluster.members[0].client_url);
         for pod in 0..50 {
             let key = format!("/registry/pods/default/{pod:02}");
@@ -88,8 +88,7 @@ fn a_hot_key_and_a_heavy_lister_among_100_clients_are_named_within_10_seconds() 
 
         let (root, started) = (format!("--user=root:{PASSWORD}"), Instant::now());
         let found = report(endpoint, &root).await;
-        assert!(started.elapsed() < Duration::from_secs(10), "{:?}", started.elapsed());
-        bench.note(&format!("named after {:?}", started.elapsed()));
+        ctx.measure("a report of top", started.elapsed(), Duration::from_secs(10));
         let (keys, lister) = (&found["keys"], &found["clients"][0]);
         assert_eq!(
             (&keys[0]["key"], &keys[0]["rangeEnd"]),
@@ -115,8 +114,8 @@ fn a_hot_key_and_a_heavy_lister_among_100_clients_are_named_within_10_seconds() 
 
 #[test]
 fn a_member_that_does_not_respond_is_missing_even_without_a_quorum() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::default()).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
         cluster.members[1].pause();
         cluster.members[2].kill();
         let endpoint = &cluster.members[0].client_url;
@@ -138,14 +137,14 @@ fn a_member_that_does_not_respond_is_missing_even_without_a_quorum() {
 
 #[test]
 fn a_member_that_has_become_another_cluster_is_missing() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::default()).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
         let stranger = &mut cluster.members[2];
         stranger.kill();
         stranger.wipe();
         stranger.flags.push(format!("--initial-cluster={}={}", stranger.name, stranger.peer_url));
         stranger.start();
-        answer(async || stranger.client().put(&put_request("/foreign/key", "v")).await).await.unwrap();
+        retry(async || stranger.client().put(&put_request("/foreign/key", "v")).await).await.unwrap();
         let (code, screen, _) = top(&cluster.members[0].client_url, "--interval=100ms").await;
         assert_eq!(code, Some(1), "{screen}");
         assert!(screen.contains("leads to another cluster") && !screen.contains("/foreign/"), "{screen}");
@@ -154,8 +153,11 @@ fn a_member_that_has_become_another_cluster_is_missing() {
 
 #[test]
 fn prefixes_add_up_to_the_size_that_the_quota_counts() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let member = Cluster::form(bench, Plan { members: 1, ..Plan::default() }).await.members.remove(0);
+    kvorum_test(LIMIT, async |ctx| {
+        let member = Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() })
+            .await
+            .members
+            .remove(0);
         let (client, endpoint) = (member.client(), &member.client_url);
         let empty = member.status().await.unwrap().db_size_in_use;
         for key in ["/a/old/1"; 5].into_iter().chain(["/a/new/1", "/a/new/2", "/b/1"]) {
@@ -191,14 +193,17 @@ fn prefixes_add_up_to_the_size_that_the_quota_counts() {
 
 #[test]
 fn watch_events_count_for_their_client_and_viewers_share_a_window() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let member = Cluster::form(bench, Plan { members: 1, ..Plan::default() }).await.members.remove(0);
+    kvorum_test(LIMIT, async |ctx| {
+        let member = Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() })
+            .await
+            .members
+            .remove(0);
         let (watcher, client) = (Client::connect([&member.client_url], TIMEOUTS).unwrap(), member.client());
         let mut watch =
             watcher.watch(pb::WatchCreateRequest { key: "key".into(), ..Default::default() }).await.unwrap();
         watch.next().await.unwrap().unwrap();
         let request = ActivityRequest { window_ms: 1000 };
-        until("a window with the event", PATIENCE, async || {
+        until("a window with the event", WAIT_TIMEOUT, async || {
             let write = async {
                 tokio::time::sleep(Duration::from_millis(300)).await;
                 client.put(&put_request("key", &"v".repeat(10_000))).await.unwrap();

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use kvorum::api::Phase;
-
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::trace::{Trace, What};
-use crate::common::wait::{holds, until};
-use crate::local::{Local, SETTLES_WITHIN, kill, ordinal, spec};
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::local::{LocalCluster, ordinal, spec};
+use kvorum_testkit::process::kill;
+use kvorum_testkit::trace::{Action, Trace};
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
 /// Written by `src/operator/plan/tests/traces.rs`.
 const TRACES: &str = include_str!("traces.json");
@@ -22,11 +22,11 @@ struct Wanted {
 }
 
 impl Wanted {
-    fn write(&self, local: &Local) {
+    fn write(&self, local: &LocalCluster) {
         let spec = spec(self.replicas, self.election_timeout_ms);
         let spec = spec.replacen('{', &format!("{{hibernate: {}, ", self.hibernates), 1);
         match &self.moves {
-            Some(member) => local.write_asking(&spec, "replace", member),
+            Some(member) => local.write_with_annotation(&spec, "replace", member),
             None => local.write(&spec),
         }
     }
@@ -41,21 +41,21 @@ fn took(told: &str, since: usize, kind: &str) -> bool {
     words.any(|word| word == kind) && words.any(|word| !["!", "Waiting"].contains(&word))
 }
 
-async fn take(local: &mut Local, wanted: &mut Wanted, what: &What) {
+async fn take(local: &mut LocalCluster, wanted: &mut Wanted, what: &Action) {
     match what {
-        What::Kill(member) => kill(local.processes()[member]),
-        What::LoseDisk(member) => local.lose_disks(&[ordinal(member)]),
-        What::KillOperator => {
+        Action::Kill(member) => kill(local.processes()[member]),
+        Action::LoseDisk(member) => local.lose_disks(&[ordinal(member)]),
+        Action::KillOperator => {
             local.kill_operator();
             local.start();
         }
-        What::Replicas(replicas) => wanted.replicas = *replicas,
-        What::ElectionTimeoutMs(millis) => wanted.election_timeout_ms = *millis,
-        What::Move(member) => wanted.moves = Some(member.clone()),
-        What::Sleep => {
+        Action::Replicas(replicas) => wanted.replicas = *replicas,
+        Action::ElectionTimeoutMs(millis) => wanted.election_timeout_ms = *millis,
+        Action::Move(member) => wanted.moves = Some(member.clone()),
+        Action::Sleep => {
             wanted.hibernates = true;
             wanted.write(local);
-            until("all to sleep", SETTLES_WITHIN, async || {
+            until("all to sleep", WAIT_TIMEOUT, async || {
                 let status = local.status()?;
                 holds(status.phase == Some(Phase::Hibernated), &status.operation)
             })
@@ -66,33 +66,33 @@ async fn take(local: &mut Local, wanted: &mut Wanted, what: &What) {
     wanted.write(local);
 }
 
-async fn repeat(bench: &Bench, trace: &Trace) {
-    let mut local = Local::new(bench);
+async fn repeat(ctx: &TestContext, trace: &Trace) {
+    let mut local = LocalCluster::new(ctx);
     let mut wanted =
         Wanted { replicas: trace.members, election_timeout_ms: 5000, moves: None, hibernates: false };
     wanted.write(&local);
     local.start();
     local.ready().await;
     let load = local.load();
-    load.progress(20, SETTLES_WITHIN).await;
+    load.wait_for_writes(20, WAIT_TIMEOUT).await;
     let mut since = 0;
     for event in &trace.events {
         if let Some(kind) = &event.after {
-            until(&format!("{kind}, after which {:?}", event.what), SETTLES_WITHIN, async || {
-                let told = local.told();
+            until(&format!("{kind}, after which {:?}", event.what), WAIT_TIMEOUT, async || {
+                let told = local.log_text();
                 holds(took(&told, since, kind), told)
             })
             .await;
         }
-        since = local.told().lines().count();
+        since = local.log_text().lines().count();
         take(&mut local, &mut wanted, &event.what).await;
     }
     let voters: Vec<_> = trace.voters.iter().map(String::as_str).collect();
-    local.voters_become(&voters).await;
+    local.wait_for_voters(&voters).await;
     let replaced: Vec<_> =
         local.status().expect("a status").replaced.into_iter().map(|told| told.member).collect();
     assert_eq!(replaced, trace.replaced);
-    local.end(bench, load).await;
+    local.verify_and_stop(ctx, load).await;
 }
 
 #[test]
@@ -100,9 +100,7 @@ fn what_the_model_tells_comes_true() {
     let traces: Vec<Trace> = serde_json::from_str(TRACES).expect("they were written by the model");
     std::thread::scope(|scope| {
         for (number, trace) in traces.iter().enumerate() {
-            let tell = || {
-                our_story(Turn::Shared, Duration::from_secs(180), async |bench| repeat(bench, trace).await)
-            };
+            let tell = || kvorum_test(Duration::from_secs(180), async |ctx| repeat(ctx, trace).await);
             let named = std::thread::Builder::new().name(format!("trace {number}"));
             named.spawn_scoped(scope, tell).expect("a thread");
         }

@@ -5,15 +5,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use kvorum::client::Role;
+use kvorum_testkit::call::{add_member, remove_member};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::edit;
+use kvorum_testkit::member::Member;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::call::{add_member, remove_member};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::edit;
-use crate::common::member::{Member, PATIENCE};
-use crate::common::wait::{holds, until};
 
 const LIMIT: Duration = Duration::from_secs(180);
 const KEYS: u64 = 60;
@@ -26,14 +25,15 @@ fn value(seed: u64) -> String {
     (0..VALUE_BYTES).map(|_| random.random_range('a'..='d')).collect()
 }
 
-async fn cluster(bench: &Bench, flags: &[&str]) -> Cluster {
+async fn cluster(ctx: &TestContext, flags: &[&str]) -> Cluster {
     let flags =
         ["--snapshot-count=10", "--snapshot-catchup-entries=2"].iter().chain(flags).map(ToString::to_string);
-    let mut cluster = Cluster::form(bench, Plan { flags: flags.collect(), ..Plan::steady() }).await;
+    let mut cluster =
+        Cluster::start_new(ctx, ClusterConfig { flags: flags.collect(), ..ClusterConfig::steady() }).await;
     for member in &cluster.members {
         member.history().await;
     }
-    cluster.hand_over_to(0).await;
+    cluster.move_leader_to(0).await;
     for key in 0..KEYS {
         cluster.put(&key.to_string(), &value(key)).await;
     }
@@ -67,7 +67,7 @@ async fn replace(cluster: &mut Cluster, seed: Option<&Path>) -> Member {
     let mut old = cluster.members.remove(2);
     old.kill();
     remove_member(&client, id).await;
-    let new = cluster.place_joining();
+    let new = cluster.prepare_joining();
     new.flags.extend(seed.map(|seed| format!("--kvorum-seed-dir={}", seed.display())));
     add_member(&client, &new.peer_url, Role::Voter).await;
     old
@@ -75,8 +75,8 @@ async fn replace(cluster: &mut Cluster, seed: Option<&Path>) -> Member {
 
 #[test]
 fn peers_get_compressed_entries_and_a_returning_member_only_the_changes() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = cluster(bench, &[]).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = cluster(ctx, &[]).await;
         let metrics = cluster.members[1].client().http_get("/metrics").await.unwrap();
         let text = metrics.text();
         let lines = text.lines().filter(|line| line.starts_with("etcd_network_peer_received_bytes_total"));
@@ -85,7 +85,7 @@ fn peers_get_compressed_entries_and_a_returning_member_only_the_changes() {
 
         cluster.members[2].kill();
         cluster.put("0", &value(KEYS)).await;
-        until("a purged log", PATIENCE, async || {
+        until("a purged log", WAIT_TIMEOUT, async || {
             pass_checkpoints(&cluster, &cluster.members[0]).await;
             let metrics = cluster.members[0].client().http_get("/metrics").await.unwrap();
             let has_failed =
@@ -102,8 +102,8 @@ fn peers_get_compressed_entries_and_a_returning_member_only_the_changes() {
 
 #[test]
 fn a_replacement_copies_from_a_seed_only_of_its_own_epoch() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = cluster(bench, &[]).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = cluster(ctx, &[]).await;
         let (seed, old_id) = (cluster.members[2].data_dir.clone(), cluster.members[2].id().await);
         let _old = replace(&mut cluster, Some(&seed)).await;
         let before = edit::checksums(&seed);
@@ -127,11 +127,11 @@ fn a_replacement_copies_from_a_seed_only_of_its_own_epoch() {
 
 #[test]
 fn a_slow_transfer_continues_from_the_next_leader() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = cluster(bench, &["--kvorum-transfer-bytes-per-second=100000"]).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = cluster(ctx, &["--kvorum-transfer-bytes-per-second=100000"]).await;
         let _old = replace(&mut cluster, None).await;
         cluster.members[2].start();
-        until("the first blocks", PATIENCE, async || {
+        until("the first blocks", WAIT_TIMEOUT, async || {
             let files = fs::read_dir(cluster.members[2].data_dir.join("member/snap")).into_iter().flatten();
             let bytes: u64 = files.flat_map(|file| file?.metadata()).map(|file| file.len()).sum();
             holds(bytes > STORED_BYTES / 4, bytes)

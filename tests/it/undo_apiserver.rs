@@ -18,18 +18,18 @@ use kube::{Api, Resource};
 use kvorum::client::Client;
 use kvorum::proto::etcdserverpb::RangeRequest;
 use kvorum_core::transfer::{ArchiveStatus, STATUS_PATH};
+use kvorum_testkit::address::Address;
+use kvorum_testkit::call::range;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::member::TIMEOUTS;
+use kvorum_testkit::process::{Launch, Process};
+use kvorum_testkit::programs::program;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::common::address::Address;
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::call::range;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::{PATIENCE, TIMEOUTS};
-use crate::common::process::{Launch, Process};
-use crate::common::programs::program;
-use crate::common::wait::{holds, until};
 use crate::migration::apiserver::ApiServer;
 use crate::migration::fixture::run;
 
@@ -50,14 +50,14 @@ type Objects = BTreeMap<(String, String), (String, Value)>;
 #[test]
 #[ignore = "needs kube-apiserver; run make test-long PART=migration"]
 fn deleted_objects_return_with_their_uids() {
-    our_story(Turn::Shared, Duration::from_secs(240), async |bench| {
+    kvorum_test(Duration::from_secs(240), async |ctx| {
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-        let cluster = Cluster::form(bench, Plan { members: 3, ..Plan::default() }).await;
+        let cluster = Cluster::start_new(ctx, ClusterConfig { members: 3, ..ClusterConfig::default() }).await;
         let endpoints = cluster.client().endpoints().collect::<Vec<_>>().join(",");
-        fs::write(bench.folder().join("at-rest.yaml"), ENCRYPTION_AT_REST).unwrap();
-        let api = ApiServer::in_folder(bench, bench.folder());
+        fs::write(ctx.dir().join("at-rest.yaml"), ENCRYPTION_AT_REST).unwrap();
+        let api = ApiServer::in_folder(ctx, ctx.dir());
         let _server = api.start(&format!("{endpoints} --encryption-provider-config=at-rest.yaml")).await;
-        let archiver = Archiver::start(bench, &endpoints);
+        let archiver = Archiver::start(ctx, &endpoints);
         archiver.wait_for(2).await;
         for namespace in ["tenant", "neighbor"] {
             api.kubectl(&format!("create namespace {namespace}")).await.unwrap();
@@ -75,14 +75,14 @@ fn deleted_objects_return_with_their_uids() {
             () = write_elsewhere(api.client(), &writes) => unreachable!("the writer never ends"),
             () = delete_and_undo(&api, &store, &archiver, &writes) => {}
         }
-        bench.note(&format!("{} writes to another namespace succeeded", writes.get()));
+        ctx.note(&format!("{} writes to another namespace succeeded", writes.get()));
     });
 }
 
 async fn delete_and_undo(api: &ApiServer<'_>, store: &Client, archiver: &Archiver, writes: &Cell<usize>) {
     let (config_maps, secrets) = (Informer::<ConfigMap>::start(api), Informer::<Secret>::start(api));
     let wait_for_informers = async |expected: &Objects| {
-        until("the informers to catch up", PATIENCE, async || {
+        until("the informers to catch up", WAIT_TIMEOUT, async || {
             assert!(config_maps.is_running() && secrets.is_running(), "an informer failed or listed again");
             let cached = index(config_maps.objects().into_iter().chain(secrets.objects()));
             holds(cached == *expected, format!("{cached:?}"))
@@ -114,7 +114,7 @@ async fn delete_and_undo(api: &ApiServer<'_>, store: &Client, archiver: &Archive
     }
     assert_eq!(get(api).await, expected);
     wait_for_informers(&expected).await;
-    until("the writer to go on", PATIENCE, async || holds(writes.get() > writes_before, "no new write"))
+    until("the writer to go on", WAIT_TIMEOUT, async || holds(writes.get() > writes_before, "no new write"))
         .await;
 
     // The objects that returned are ordinary ones.
@@ -193,8 +193,8 @@ struct Archiver {
 }
 
 impl Archiver {
-    fn start(bench: &Bench, endpoints: &str) -> Self {
-        let (folder, address, identity) = (bench.folder(), Address::claim(), Identity::generate());
+    fn start(ctx: &TestContext, endpoints: &str) -> Self {
+        let (folder, address, identity) = (ctx.dir(), Address::claim(), Identity::generate());
         fs::create_dir(folder.join("store")).unwrap();
         fs::write(folder.join("identity"), identity.to_string().expose_secret()).unwrap();
         fs::write(folder.join("digest-key"), "0123456789abcdef".repeat(4)).unwrap();
@@ -209,8 +209,8 @@ impl Archiver {
             program: program("kvorumctl").into(),
             arguments: line.split_whitespace().map(str::to_owned).collect(),
             environment: Vec::new(),
-            folder: folder.to_owned(),
-            log: bench.log_file("archiver"),
+            dir: folder.to_owned(),
+            log: ctx.log_file("archiver"),
         });
         let read_flags = format!("{store} --identity-file={}/identity", folder.display());
         Self { _process: process, address, endpoints: endpoints.to_owned(), read_flags }
@@ -218,7 +218,7 @@ impl Archiver {
 
     async fn wait_for(&self, revision: i64) {
         let client = Client::connect([self.address.client_url()], TIMEOUTS).unwrap();
-        until("the archive to reach the revision", PATIENCE, async || {
+        until("the archive to reach the revision", WAIT_TIMEOUT, async || {
             let response = client.http_get(STATUS_PATH).await.map_err(|error| error.to_string())?;
             let status: ArchiveStatus = serde_json::from_slice(&response.body).unwrap();
             holds(status.window.is_some_and(|window| window.end_revision >= revision), &status)

@@ -7,15 +7,15 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use kvorum_testkit::address::{PortBlock, Subnet};
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::local::pid_of;
+use kvorum_testkit::page;
+use kvorum_testkit::process::{is_alive, kill, read_log};
+use kvorum_testkit::programs::program;
+use kvorum_testkit::wait::until;
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use crate::common::address::Net;
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::page;
-use crate::common::process::read_log;
-use crate::common::programs::program;
-use crate::common::wait::until;
-use crate::local::{kill, lives, pid_of};
 use crate::srv::Dns;
 
 /// What the addresses of the page begin with.
@@ -28,11 +28,11 @@ const ON_KUBERNETES: &str = "On Kubernetes";
 
 #[test]
 fn every_command_of_the_walk_through_does_what_the_page_says() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let mut blocks =
             page::blocks(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/start/walk-through.md"));
         blocks.retain(|block| block.chapter != ON_KUBERNETES);
-        let net = Net::claim();
+        let net = Subnet::claim();
         for block in &mut blocks {
             block.text = block.text.replace(ADDRESSES, &net.prefix());
         }
@@ -40,7 +40,7 @@ fn every_command_of_the_walk_through_does_what_the_page_says() {
         for zone in blocks.iter().filter(|block| block.language == "zone") {
             dns.load(&zone.text).await;
         }
-        let mut shell = Shell::start(bench, &page::script(&blocks), &format!("name_servers={}", dns.at));
+        let mut shell = Shell::start(ctx, &page::script(&blocks), &format!("name_servers={}", dns.at));
         let ended = shell.end().await;
         let wrote = read_log(&shell.output);
         let place = wrote.lines().rfind(|line| line.starts_with("@@")).unwrap_or("the first block");
@@ -54,11 +54,12 @@ struct Shell {
     child: Child,
     folder: PathBuf,
     output: PathBuf,
+    _ports: PortBlock,
 }
 
 impl Shell {
-    fn start(bench: &Bench, script: &str, variable: &str) -> Shell {
-        let folder = bench.ground().folder;
+    fn start(ctx: &TestContext, script: &str, variable: &str) -> Shell {
+        let folder = ctx.cluster_dir().path;
         let programs = folder.join("programs");
         fs::create_dir(&programs).expect("a folder");
         let ours = [
@@ -72,14 +73,16 @@ impl Shell {
             symlink(program, programs.join(name)).expect("a link");
         }
         let path = std::env::var("PATH").expect("PATH is set");
-        let (output, errors) = (folder.join("output"), bench.log_file("shell"));
+        let (output, errors) = (folder.join("output"), ctx.log_file("shell"));
         let mut command = Command::new("bash");
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with("ETCD") {
                 command.env_remove(name);
             }
         }
+        let ports = PortBlock::claim();
         let child = command
+            .envs([ports.variable()])
             .args(["-c", &format!("{variable}\n{script}")])
             .env("PATH", format!("{}:{path}", programs.display()))
             // The page waits for the servers; five seconds may be too few where the machine stalls.
@@ -91,7 +94,7 @@ impl Shell {
             .stderr(File::create(errors).expect("a file"))
             .spawn()
             .expect("bash starts");
-        Shell { child, folder, output }
+        Shell { child, folder, output, _ports: ports }
     }
 
     /// Until the script is over; an error when it failed.
@@ -112,7 +115,7 @@ impl Drop for Shell {
         let members = fs::read_dir(self.folder.join(".kvorum/db/members")).into_iter().flatten().flatten();
         for member in members.filter(|member| member.path().join("process.json").exists()) {
             let pid = pid_of(&member.path());
-            if lives(pid) {
+            if is_alive(pid) {
                 kill(pid);
             }
         }

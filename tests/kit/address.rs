@@ -1,108 +1,170 @@
-//! Loopback addresses and ports of one's own, also beside other test processes.
+//! Loopback addresses and ports that no other test uses, in this process or in another.
+//!
+//! A pool hands out its values in turn, from a counter file that all test processes share. If a released value were
+//! reused at once, a client of a stopped member would reach the member of another test. A claim is an abstract Unix
+//! socket, which the kernel releases however the process ends.
 
-use std::fs::{self, File};
+use std::fs::File;
+use std::io;
 use std::net::{Ipv4Addr, TcpListener};
-use std::path::PathBuf;
+use std::ops::Range;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::fs::FileExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 
-/// The ports that every member of a test uses, as etcd's defaults are.
-pub(crate) const CLIENT_PORT: u16 = 2379;
-pub(crate) const PEER_PORT: u16 = 2380;
+/// Every member has its own address, so all can use etcd's default ports.
+pub const CLIENT_PORT: u16 = 2379;
+pub const PEER_PORT: u16 = 2380;
 
-/// An address 127.0.x.y on which nobody else listens; claimed until its last copy is dropped.
+/// The last two bytes of 127.0.x.y.
+const ADDRESSES: Pool = Pool { name: "address", values: 2..10 * 256 };
+/// The third byte of 127.0.x.0/24.
+const SUBNETS: Pool = Pool { name: "subnet", values: 100..200 };
+/// The first port, divided by [`BLOCK_PORTS`]. Both port pools lie below the kernel's ephemeral range.
+const PORT_BLOCKS: Pool = Pool { name: "port-block", values: 100..280 };
+const PORTS: Pool = Pool { name: "port", values: 28_000..32_000 };
+const BLOCK_PORTS: u16 = 100;
+
+type Claim = Arc<UnixDatagram>;
+
+struct Pool {
+    name: &'static str,
+    values: Range<u16>,
+}
+
+impl Pool {
+    fn claim(&self, is_usable: impl Fn(u16) -> bool) -> (u16, Claim) {
+        for _ in self.values.clone() {
+            let value = self.advance().expect("update the address counter in the temporary directory");
+            let name = SocketAddr::from_abstract_name(format!("kvorum-test-{}-{value}", self.name));
+            if let Ok(claim) = name.and_then(|name| UnixDatagram::bind_addr(&name))
+                && is_usable(value)
+            {
+                return (value, Arc::new(claim));
+            }
+        }
+        panic!(
+            "no {} is free: stop whatever listens on port {CLIENT_PORT} or {PEER_PORT} of all addresses",
+            self.name
+        );
+    }
+
+    fn advance(&self) -> io::Result<u16> {
+        let name = format!("kvorum-test-{}-{}.counter", rustix::process::geteuid().as_raw(), self.name);
+        let path = std::env::temp_dir().join(name);
+        let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
+        file.lock()?;
+        let mut last = [0; 2];
+        file.read_at(&mut last, 0)?;
+        let next = u16::from_le_bytes(last).wrapping_add(1);
+        let next = if self.values.contains(&next) { next } else { self.values.start };
+        file.write_all_at(&next.to_le_bytes(), 0)?;
+        Ok(next)
+    }
+}
+
+fn is_free(ip: Ipv4Addr, port: u16) -> bool {
+    TcpListener::bind((ip, port)).is_ok()
+}
+
+/// An address 127.0.x.y, claimed until its last copy is dropped.
 #[derive(Clone, Debug)]
-pub(crate) struct Address {
+pub struct Address {
     ip: Ipv4Addr,
-    _claim: Arc<File>,
+    _claim: Claim,
 }
 
 impl Address {
-    /// Takes the addresses in turn. If a released one were reused at once, a client of its stopped member would reach
-    /// the member of another test.
-    pub(crate) fn claim() -> Address {
-        const COUNT: u32 = 10 * 256;
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let start = std::process::id().wrapping_mul(61) % COUNT;
-        for _ in 0..COUNT {
-            let step = NEXT.fetch_add(1, Ordering::Relaxed);
-            let [.., high, low] = ((start + step) % COUNT).to_be_bytes();
-            // 127.0.0.0 and 127.0.0.1 are not ours to take; 255 is nobody's.
-            if (high == 0 && low < 2) || low == 255 {
-                continue;
-            }
-            let ip = Ipv4Addr::new(127, 0, high, low);
-            let free = |port| TcpListener::bind((ip, port)).is_ok();
-            if let Some(claim) = claim_file(&ip.to_string())
-                && free(CLIENT_PORT)
-                && free(PEER_PORT)
-            {
-                return Address { ip, _claim: Arc::new(claim) };
-            }
-        }
-        panic!("no loopback address is free");
+    pub fn claim() -> Address {
+        let ip = |value: u16| Ipv4Addr::from_bits(0x7f00_0000 | u32::from(value));
+        let (value, claim) = ADDRESSES.claim(|value| {
+            value % 256 != 255 && is_free(ip(value), CLIENT_PORT) && is_free(ip(value), PEER_PORT)
+        });
+        Address { ip: ip(value), _claim: claim }
     }
 
-    pub(crate) fn ip(&self) -> Ipv4Addr {
+    pub fn ip(&self) -> Ipv4Addr {
         self.ip
     }
 
-    pub(crate) fn client_url(&self) -> String {
+    pub fn client_url(&self) -> String {
         format!("http://{}:{CLIENT_PORT}", self.ip)
     }
 
-    pub(crate) fn peer_url(&self) -> String {
+    pub fn peer_url(&self) -> String {
         format!("http://{}:{PEER_PORT}", self.ip)
     }
 }
 
-/// All addresses 127.0.x.*, of which nobody else takes any; claimed until it is dropped.
+/// The addresses 127.0.x.0/24, claimed until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Net {
-    third: u8,
-    _claim: File,
+pub struct Subnet {
+    third_byte: u16,
+    _claim: Claim,
 }
 
-impl Net {
-    pub(crate) fn claim() -> Net {
-        // Behind those that single addresses are taken of.
-        let claimed = (100..200).find_map(|third| Some((third, claim_file(&format!("127.0.{third}"))?)));
-        let (third, claim) = claimed.expect("no part of loopback is free");
-        Net { third, _claim: claim }
+impl Subnet {
+    pub fn claim() -> Subnet {
+        let (third_byte, claim) = SUBNETS.claim(|_| true);
+        Subnet { third_byte, _claim: claim }
     }
 
-    /// What its addresses begin with, the last dot included.
-    pub(crate) fn prefix(&self) -> String {
-        format!("127.0.{}.", self.third)
+    /// Returns the start of its addresses, such as `127.0.100.`.
+    pub fn prefix(&self) -> String {
+        format!("127.0.{}.", self.third_byte)
     }
 }
 
-/// A free port of 127.0.0.1, below those that the system hands out; claimed until it is dropped.
+/// A port of 127.0.0.1, claimed until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Port {
-    pub(crate) number: u16,
-    _claim: File,
+pub struct Port {
+    pub number: u16,
+    _claim: Claim,
 }
 
 impl Port {
-    pub(crate) fn claim() -> Port {
-        let start = std::process::id() % 12_000;
-        for step in 0..12_000 {
-            let number = 20_000 + ((start + step) % 12_000) as u16;
-            if let Some(claim) = claim_file(&number.to_string())
-                && TcpListener::bind((Ipv4Addr::LOCALHOST, number)).is_ok()
-            {
-                return Port { number, _claim: claim };
-            }
-        }
-        panic!("no port of 127.0.0.1 is free");
+    pub fn claim() -> Port {
+        let (number, claim) = PORTS.claim(|port| is_free(Ipv4Addr::LOCALHOST, port));
+        Port { number, _claim: claim }
     }
 }
 
-/// The claim ends with the process, however it ends.
-fn claim_file(name: &str) -> Option<File> {
-    let folder: PathBuf = std::env::temp_dir().join("kvorum-test-claims");
-    fs::create_dir_all(&folder).expect("the folder of claims can be made");
-    let file = File::options().create(true).append(true).open(folder.join(name)).ok()?;
-    file.try_lock().is_ok().then_some(file)
+/// The ports of 127.0.0.1 for one cluster of the local operator, claimed until this is dropped.
+#[derive(Debug)]
+pub struct PortBlock {
+    first: u16,
+    _claim: Claim,
+}
+
+impl PortBlock {
+    pub fn claim() -> PortBlock {
+        let ports = |block: u16| block * BLOCK_PORTS..(block + 1) * BLOCK_PORTS;
+        let (block, claim) =
+            PORT_BLOCKS.claim(|block| ports(block).all(|port| is_free(Ipv4Addr::LOCALHOST, port)));
+        PortBlock { first: block * BLOCK_PORTS, _claim: claim }
+    }
+
+    /// Returns the environment variable that makes `kvorum-operator local` use these ports.
+    pub fn variable(&self) -> (String, String) {
+        ("KVORUM_LOCAL_FIRST_PORT".to_owned(), self.first.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_released_address_is_not_reused_at_once() {
+        let released = Address::claim().ip();
+        assert_ne!(Address::claim().ip(), released);
+    }
+
+    #[test]
+    fn a_claimed_value_is_skipped_when_the_counter_wraps() {
+        let pool = Pool { name: "example", values: 0..64 };
+        let (held, _claim) = pool.claim(|_| true);
+        assert!((0..200).all(|_| pool.claim(|_| true).0 != held));
+    }
 }

@@ -8,31 +8,31 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use serde_json::Value;
 
-pub(crate) struct AuditLog(BufReader<File>);
+pub struct AuditLog(BufReader<File>);
 
-pub(crate) struct Request {
-    pub(crate) verb: String,
+pub struct Request {
+    pub verb: String,
     resource: String,
     uri: String,
     /// The Pod that sent it, or empty if the operator is not in a Pod.
-    pub(crate) pod: String,
+    pub pod: String,
 }
 
 impl AuditLog {
     /// Opens the log in the state directory of the test Kubernetes.
-    pub(crate) fn open(state: &Path) -> Result<Self> {
+    pub fn open(state: &Path) -> Result<Self> {
         let path = state.join("log/audit.log");
         Ok(Self(BufReader::new(File::open(&path).with_context(|| format!("open {}", path.display()))?)))
     }
 
     /// Skips the requests so far.
-    pub(crate) fn follow(mut self) -> Result<Self> {
+    pub fn follow(mut self) -> Result<Self> {
         self.0.seek(SeekFrom::End(0))?;
         Ok(self)
     }
 
     /// Returns the requests that were completed since the last call.
-    pub(crate) fn new_requests(&mut self) -> Result<Vec<Request>> {
+    pub fn new_requests(&mut self) -> Result<Vec<Request>> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let requests = (&mut self.0).lines().map(|line| {
             let event: Value = serde_json::from_str(&line?)?;
@@ -48,12 +48,12 @@ impl AuditLog {
 }
 
 impl Request {
-    pub(crate) fn is_write(&self) -> bool {
+    pub fn is_write(&self) -> bool {
         !["get", "list", "watch"].contains(&self.verb.as_str())
     }
 
     /// Returns whether an operator with nothing to do sends this request.
-    pub(crate) fn is_routine(&self) -> bool {
+    pub fn is_routine(&self) -> bool {
         self.verb == "watch" || self.resource == "leases"
     }
 }

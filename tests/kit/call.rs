@@ -1,16 +1,14 @@
-//! Calls on a machine that stalls: an answer may come too late, and the leadership may move under a call. Such a
-//! call is made again until somebody answers; every other answer is the server's word, for the story to judge.
+//! Calls that are retried after a transient error, because a busy machine can cause a timeout or an election at any
+//! moment. Every other result goes to the test.
 
-use kvorum::client::{Client, Code, Consistency, Error, Role};
-use kvorum::proto::etcdserverpb as pb;
-use kvorum::types::MemberId;
+use kvorum_client::{Client, Code, Consistency, Error, Role};
+use kvorum_core::types::MemberId;
+use kvorum_proto::etcdserverpb as pb;
 
-use super::member::PATIENCE;
-use super::wait::until;
+use crate::wait::{WAIT_TIMEOUT, until};
 
-/// Whether this tells of the moment and not of the request: no leader, no answer in time, no connection, or
-/// connections younger than strict reconfiguration wants them.
-pub(crate) fn may_pass(error: &Error) -> bool {
+/// Returns whether the same request may succeed later.
+pub fn is_transient(error: &Error) -> bool {
     match error {
         Error::Deadline { .. } | Error::Unreachable { .. } => true,
         Error::Answered { code: Code::Unavailable, .. } => true,
@@ -20,33 +18,32 @@ pub(crate) fn may_pass(error: &Error) -> bool {
     }
 }
 
-/// The server's word on a call that may be made twice.
-pub(crate) async fn answer<T>(mut call: impl AsyncFnMut() -> Result<T, Error>) -> Result<T, Error> {
-    until("an answer", PATIENCE, async || match call().await {
-        Err(error) if may_pass(&error) => Err(error.to_string()),
-        answer => Ok(answer),
+/// Repeats an idempotent call until its result is not a transient error.
+pub async fn retry<T>(mut call: impl AsyncFnMut() -> Result<T, Error>) -> Result<T, Error> {
+    until("a response", WAIT_TIMEOUT, async || match call().await {
+        Err(error) if is_transient(&error) => Err(error.to_string()),
+        result => Ok(result),
     })
     .await
 }
 
-/// A read that must be answered.
-pub(crate) async fn range(client: &Client, request: &pb::RangeRequest) -> pb::RangeResponse {
-    answer(async || client.range(request).await).await.expect("a read is answered")
+/// Makes a read that must succeed.
+pub async fn range(client: &Client, request: &pb::RangeRequest) -> pb::RangeResponse {
+    retry(async || client.range(request).await).await.expect("the read succeeds")
 }
 
-/// The members, as a quorum confirms them.
-pub(crate) async fn members(client: &Client) -> Vec<pb::Member> {
-    let list = answer(async || client.members(Consistency::Linearizable).await).await;
-    list.expect("a list is answered").members
+/// Returns the linearizable member list.
+pub async fn members(client: &Client) -> Vec<pb::Member> {
+    let list = retry(async || client.members(Consistency::Linearizable).await).await;
+    list.expect("the member list succeeds").members
 }
 
-/// Adds a member, waiting out the time that strict reconfiguration wants connections to have lasted. One whose
-/// answer was lost is found in the list.
-pub(crate) async fn add_member(client: &Client, peer_url: &str, role: Role) -> MemberId {
+/// Adds a member once the strict reconfiguration check allows it. If a response is lost, the list has the ID.
+pub async fn add_member(client: &Client, peer_url: &str, role: Role) -> MemberId {
     let urls = [peer_url.to_owned()];
-    until("the member to be added", PATIENCE, async || {
+    until("the member to be added", WAIT_TIMEOUT, async || {
         let refused = match client.add_member(&urls, role, None).await {
-            Ok(added) => return Ok(MemberId(added.member.expect("the new member is told").id)),
+            Ok(added) => return Ok(MemberId(added.member.expect("the response has the new member").id)),
             Err(error) => error.to_string(),
         };
         let list = client.members(Consistency::Linearizable).await.map_err(|error| error.to_string())?;
@@ -56,8 +53,8 @@ pub(crate) async fn add_member(client: &Client, peer_url: &str, role: Role) -> M
     .await
 }
 
-/// Has a learner vote as soon as it is in step.
-pub(crate) async fn promote_member(client: &Client, learner: MemberId) {
+/// Promotes a learner once it is in sync.
+pub async fn promote_member(client: &Client, learner: MemberId) {
     change(
         client,
         "the learner to be promoted",
@@ -67,8 +64,8 @@ pub(crate) async fn promote_member(client: &Client, learner: MemberId) {
     .await;
 }
 
-/// Removes a member, waiting out the same time as [`add_member`].
-pub(crate) async fn remove_member(client: &Client, member: MemberId) {
+/// Removes a member once the strict reconfiguration check allows it.
+pub async fn remove_member(client: &Client, member: MemberId) {
     change(
         client,
         "the member to be removed",
@@ -78,17 +75,17 @@ pub(crate) async fn remove_member(client: &Client, member: MemberId) {
     .await;
 }
 
-/// Asks for a change until it is made, also when only the list tells that it was.
+/// Requests a membership change until it succeeds or the member list shows it.
 async fn change(
     client: &Client,
     what: &str,
-    mut ask: impl AsyncFnMut() -> Result<(), Error>,
-    is_made: impl Fn(&[pb::Member]) -> bool,
+    mut request: impl AsyncFnMut() -> Result<(), Error>,
+    is_done: impl Fn(&[pb::Member]) -> bool,
 ) {
-    until(what, PATIENCE, async || {
-        let Err(refused) = ask().await else { return Ok(()) };
+    until(what, WAIT_TIMEOUT, async || {
+        let Err(refused) = request().await else { return Ok(()) };
         let list = client.members(Consistency::Linearizable).await.map_err(|error| error.to_string())?;
-        if is_made(&list.members) { Ok(()) } else { Err(refused.to_string()) }
+        if is_done(&list.members) { Ok(()) } else { Err(refused.to_string()) }
     })
     .await;
 }

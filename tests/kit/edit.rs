@@ -1,5 +1,4 @@
-//! Changes what a member's disk holds: so that a checksum tells, as failing disks do, or so that none does, as a bug
-//! or memory that flips bits.
+//! Damages a member's files, either so that a checksum detects it or with corrected checksums, as a bug would.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,14 +19,14 @@ fn log(data_dir: &Path) -> PathBuf {
     data_dir.join("member/wal/0000000000000001.log")
 }
 
-/// Whether this text has come to the first segment of a member's log: it may have applied what it has yet to write.
-pub(crate) fn is_in_log(data_dir: &Path, text: &str) -> bool {
+/// Returns whether the first WAL segment contains this text. A member may apply an entry before it has written it.
+pub fn is_in_log(data_dir: &Path, text: &str) -> bool {
     let bytes = fs::read(log(data_dir)).unwrap_or_default();
     bytes.windows(text.len()).any(|window| window == text.as_bytes())
 }
 
 /// Flips a bit of this text in the first segment of a member's log.
-pub(crate) fn damage_log(data_dir: &Path, text: &str) {
+pub fn damage_log(data_dir: &Path, text: &str) {
     flip(&log(data_dir), text);
 }
 
@@ -40,14 +39,14 @@ fn u32_at(bytes: &[u8], at: usize) -> usize {
 }
 
 /// Flips a bit of this text in a file, which a member may have open.
-pub(crate) fn flip(path: &Path, text: &str) {
+pub fn flip(path: &Path, text: &str) {
     let at = find(&fs::read(path).expect("the file exists"), text).expect("the file contains the text");
     let file = fs::File::options().write(true).open(path).expect("the file opens");
     file.write_all_at(&[text.as_bytes()[0] ^ 1], at as u64).expect("the file is written");
 }
 
 /// Returns a member's checkpoints or segments, oldest first.
-pub(crate) fn snap_files(data_dir: &Path, extension: &str) -> Vec<PathBuf> {
+pub fn snap_files(data_dir: &Path, extension: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(data_dir.join("member/snap")).into_iter().flatten().flatten();
     let mut files: Vec<_> = entries.map(|entry| entry.path()).collect();
     files.retain(|path| path.extension().is_some_and(|found| found == extension));
@@ -56,7 +55,7 @@ pub(crate) fn snap_files(data_dir: &Path, extension: &str) -> Vec<PathBuf> {
 }
 
 /// Returns the newest checkpoint if the file itself contains this text.
-pub(crate) fn checkpoint_with(data_dir: &Path, text: &str) -> Option<PathBuf> {
+pub fn checkpoint_with(data_dir: &Path, text: &str) -> Option<PathBuf> {
     let newest = snap_files(data_dir, "checkpoint").pop()?;
     find(&fs::read(&newest).ok()?, text).map(|_| newest)
 }
@@ -75,7 +74,7 @@ fn find_block(segment: &[u8], text: &str) -> Option<(usize, usize)> {
 }
 
 /// Returns the segment with this value, once a checkpoint covers the value.
-pub(crate) fn segment_with(data_dir: &Path, value: &str) -> Option<PathBuf> {
+pub fn segment_with(data_dir: &Path, value: &str) -> Option<PathBuf> {
     let checkpoint = fs::read(snap_files(data_dir, "checkpoint").pop()?).ok()?;
     // The revision follows the first section's tag and length, the index and the term.
     let saved = u32_at(&checkpoint, HEAD_BYTES + u32_at(&checkpoint, 8) + BODY_HEAD_BYTES + 25) as u64;
@@ -90,7 +89,7 @@ pub(crate) fn segment_with(data_dir: &Path, value: &str) -> Option<PathBuf> {
 }
 
 /// Replaces a value in a segment with another of the same length, and corrects the checksums.
-pub(crate) fn change_value(segment: &Path, from: &str, to: &str) {
+pub fn change_value(segment: &Path, from: &str, to: &str) {
     let mut bytes = fs::read(segment).expect("the segment exists");
     let (start, heads_end) = find_block(&bytes, from).expect("the segment contains the value");
     let crc = |data: &[u8]| crc32c::crc32c(data).to_le_bytes();
@@ -106,8 +105,8 @@ pub(crate) fn change_value(segment: &Path, from: &str, to: &str) {
     fs::write(segment, bytes).expect("the segment is written");
 }
 
-/// Puts another text of the same length in the place of one in a checkpoint, with right checksums.
-pub(crate) fn change(checkpoint: &Path, from: &str, to: &str) {
+/// Replaces a text in a checkpoint with another of the same length, and corrects the checksums.
+pub fn change(checkpoint: &Path, from: &str, to: &str) {
     assert_eq!(from.len(), to.len());
     let mut bytes = fs::read(checkpoint).expect("it can be read");
     let place = bytes.windows(from.len()).position(|window| window == from.as_bytes());
@@ -130,7 +129,7 @@ pub(crate) fn change(checkpoint: &Path, from: &str, to: &str) {
 }
 
 /// Returns the checksum of every file below `directory`, by relative path.
-pub(crate) fn checksums(directory: &Path) -> BTreeMap<PathBuf, u32> {
+pub fn checksums(directory: &Path) -> BTreeMap<PathBuf, u32> {
     let mut files = BTreeMap::new();
     for entry in fs::read_dir(directory).unwrap().map(Result::unwrap) {
         let (path, name) = (entry.path(), PathBuf::from(entry.file_name()));

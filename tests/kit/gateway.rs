@@ -14,34 +14,34 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream};
 
-pub(crate) type WebSocket = WebSocketStream<MaybeTlsStream<TcpStream>>;
+pub type WebSocket = WebSocketStream<MaybeTlsStream<TcpStream>>;
 
 #[derive(Clone)]
-pub(crate) struct Gateway {
+pub struct Gateway {
     url: String,
     headers: HeaderMap,
     client: Client<HttpConnector, Full<Bytes>>,
 }
 
 impl Gateway {
-    pub(crate) fn new(url: &str) -> Gateway {
+    pub fn new(url: &str) -> Gateway {
         let client = Client::builder(TokioExecutor::new()).build_http();
         Gateway { url: url.to_owned(), headers: HeaderMap::new(), client }
     }
 
-    pub(crate) fn with_header(&self, name: &'static str, value: &str) -> Gateway {
+    pub fn with_header(&self, name: &'static str, value: &str) -> Gateway {
         let mut gateway = self.clone();
         gateway.headers.insert(name, value.parse().expect("a header value"));
         gateway
     }
 
-    pub(crate) async fn send(&self, method: Method, path: &str, body: impl ToString) -> Response<Incoming> {
+    pub async fn send(&self, method: Method, path: &str, body: impl ToString) -> Response<Incoming> {
         self.try_send(method, path, body)
             .await
             .unwrap_or_else(|error| panic!("{}{path}: {error:?}", self.url))
     }
 
-    pub(crate) async fn try_send(
+    pub async fn try_send(
         &self,
         method: Method,
         path: &str,
@@ -53,11 +53,11 @@ impl Gateway {
         self.client.request(request).await
     }
 
-    pub(crate) async fn websocket(&self, path: &str) -> WebSocket {
+    pub async fn websocket(&self, path: &str) -> WebSocket {
         self.try_websocket(path).await.expect("a WebSocket handshake")
     }
 
-    pub(crate) async fn try_websocket(
+    pub async fn try_websocket(
         &self,
         path: &str,
     ) -> Result<WebSocket, tokio_tungstenite::tungstenite::Error> {
@@ -69,7 +69,7 @@ impl Gateway {
 }
 
 /// Returns the lines of a body as they arrive, each with its line break if it has one.
-pub(crate) fn lines(body: Incoming) -> BoxStream<'static, String> {
+pub fn lines(body: Incoming) -> BoxStream<'static, String> {
     let state = (body.into_data_stream().fuse(), String::new());
     Box::pin(stream::unfold(state, |(mut chunks, mut line)| async move {
         while !line.contains('\n')
@@ -82,6 +82,6 @@ pub(crate) fn lines(body: Incoming) -> BoxStream<'static, String> {
     }))
 }
 
-pub(crate) fn base64(bytes: impl AsRef<[u8]>) -> String {
+pub fn base64(bytes: impl AsRef<[u8]>) -> String {
     BASE64_STANDARD.encode(bytes)
 }

@@ -1,169 +1,205 @@
-//! The judge of a run: what the clients were told, held against what the cluster says it did.
+//! Checks that the operations of clients are linearizable, given the cluster's event log.
 //!
-//! Every value is written once and by one writer, so each event names the write it comes from. An
-//! acknowledged write must be there at the very revision that was told. A write whose end is unknown may
-//! be there or not, but once at most. Revisions and linearizable reads must follow real time.
+//! Every write has a unique value, so each event names the write that caused it, and the revisions give the only
+//! possible order. No search is needed: each response must match the log at its revision, and the revisions must
+//! follow real time. A wrong log cannot hide a violation, because it must still explain every response.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::HashMap;
 use std::time::Instant;
 
-/// One call of a client, from before it was sent until its answer was read.
+/// The revision of the first write to a new cluster.
+pub const FIRST_REVISION: i64 = 2;
+
+/// One call of a client, from before it was sent until it returned.
 #[derive(Clone, Debug)]
-pub(crate) struct Call {
-    pub(crate) begun: Instant,
-    pub(crate) ended: Instant,
-    pub(crate) what: What,
+pub struct Operation {
+    pub start: Instant,
+    pub end: Instant,
+    pub request: Request,
+    pub outcome: Outcome,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum What {
+pub enum Request {
+    /// A linearizable read.
+    Get {
+        key: String,
+    },
     Put {
         key: String,
         value: String,
-        fate: Fate,
     },
-    /// A linearizable read that was answered: the store's revision, and the key's value with its revision.
-    Get {
+    CompareAndSwap {
         key: String,
-        at: i64,
-        found: Option<(String, i64)>,
+        value: String,
+        mod_revision: i64,
     },
 }
 
-/// What became of a write, as far as its client knows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
-    /// Acknowledged at this revision.
-    Done(i64),
-    /// No member has seen it.
+/// What the client knows about its call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The write was acknowledged at this revision.
+    Written(i64),
+    /// The comparison failed at this revision of the store.
+    CompareFailed(i64),
+    /// At this revision of the store, the key had this value and modification revision.
+    Read(i64, Option<(String, i64)>),
+    /// No member has received the request.
     Unsent,
-    /// It may or may not take effect, now or later.
+    /// The request may take effect at any time after its start, or never.
     Unknown,
 }
 
-/// One write as the cluster tells it.
+/// One write, as a watch reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Event {
-    pub(crate) revision: i64,
-    pub(crate) key: String,
-    pub(crate) value: String,
+pub struct Event {
+    pub revision: i64,
+    pub key: String,
+    pub value: String,
 }
 
-/// How much was judged.
+/// The numbers of operations that were checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Judged {
-    pub(crate) done: usize,
-    pub(crate) unknown: usize,
-    pub(crate) reads: usize,
+pub struct Summary {
+    pub written: usize,
+    pub unknown: usize,
+    pub reads: usize,
 }
 
-/// Judges `calls` by `events`, the cluster's whole history of the keys in question.
-pub(crate) fn judge(calls: &[Call], events: &[Event]) -> Result<Judged, String> {
-    order_of_events(events)?;
-    acknowledged_writes_are_there(calls, events)?;
-    events_come_from_writes(calls, events)?;
-    reads_tell_the_history(calls, events)?;
-    real_time_is_kept(calls)?;
-    let count = |wanted: fn(&What) -> bool| calls.iter().filter(|call| wanted(&call.what)).count();
-    Ok(Judged {
-        done: count(|what| matches!(what, What::Put { fate: Fate::Done(_), .. })),
-        unknown: count(|what| matches!(what, What::Put { fate: Fate::Unknown, .. })),
-        reads: count(|what| matches!(what, What::Get { .. })),
+/// Checks `operations` against `log`, which has every event of their keys.
+pub fn check(operations: &[Operation], log: &[Event]) -> Result<Summary, String> {
+    check_order(log)?;
+    let points = match_writes(operations, log)?;
+    check_responses(&points, log)?;
+    check_real_time(&points)?;
+    let count = |wanted: fn(&Outcome) -> bool| operations.iter().filter(|op| wanted(&op.outcome)).count();
+    Ok(Summary {
+        written: count(|outcome| matches!(outcome, Outcome::Written(_))),
+        unknown: count(|outcome| matches!(outcome, Outcome::Unknown)),
+        reads: count(|outcome| matches!(outcome, Outcome::Read(..))),
     })
 }
 
-/// One after another; none twice.
-pub(crate) fn order_of_events(events: &[Event]) -> Result<(), String> {
+/// Checks that the revisions of `events` rise.
+pub fn check_order(events: &[Event]) -> Result<(), String> {
     match events.windows(2).find(|pair| pair[0].revision >= pair[1].revision) {
-        Some(pair) => Err(format!("events out of order or twice: {:?} then {:?}", pair[0], pair[1])),
+        Some(pair) => Err(format!("events are out of order or repeated: {:?}, then {:?}", pair[0], pair[1])),
         None => Ok(()),
     }
 }
 
-fn acknowledged_writes_are_there(calls: &[Call], events: &[Event]) -> Result<(), String> {
-    let at: HashMap<i64, &Event> = events.iter().map(|event| (event.revision, event)).collect();
-    for call in calls {
-        if let What::Put { key, value, fate: Fate::Done(revision) } = &call.what {
-            match at.get(revision) {
-                Some(event) if event.key == *key && event.value == *value => {}
-                other => {
-                    return Err(format!(
-                        "acknowledged write {key}={value} at {revision} is lost: {other:?} is there"
-                    ));
-                }
+/// Checks that a watch of all writes delivered each revision once and in order, and that it agrees with the log.
+pub fn check_watch(events: &[Event], log: &[Event]) -> Result<(), String> {
+    if let Some((revision, event)) =
+        (FIRST_REVISION..).zip(events).find(|(revision, event)| event.revision != *revision)
+    {
+        return Err(format!("expected revision {revision}, received {event:?}"));
+    }
+    match events.iter().zip(log).find(|(event, logged)| event != logged) {
+        Some((event, logged)) => Err(format!("received {event:?}, but the event log has {logged:?}")),
+        None => Ok(()),
+    }
+}
+
+/// The linearization point of an operation.
+struct Point<'a> {
+    operation: &'a Operation,
+    revision: i64,
+    is_write: bool,
+}
+
+impl Point<'_> {
+    /// Returns the revision of the state that the operation saw.
+    fn observed_revision(&self) -> i64 {
+        self.revision - i64::from(self.is_write)
+    }
+}
+
+/// Matches writes and events one to one. Returns the points of the operations that had a response or an effect.
+fn match_writes<'a>(operations: &'a [Operation], log: &[Event]) -> Result<Vec<Point<'a>>, String> {
+    let mut unmatched = HashMap::new();
+    for event in log {
+        if let Some(first) = unmatched.insert((&event.key, &event.value), event.revision) {
+            return Err(format!("{event:?} was applied twice, first at revision {first}"));
+        }
+    }
+    let mut points = Vec::new();
+    for operation in operations {
+        let applied = match &operation.request {
+            Request::Get { .. } => None,
+            Request::Put { key, value } | Request::CompareAndSwap { key, value, .. } => {
+                unmatched.remove(&(key, value))
             }
-        }
-    }
-    Ok(())
-}
-
-fn events_come_from_writes(calls: &[Call], events: &[Event]) -> Result<(), String> {
-    let mut sent = HashMap::new();
-    for call in calls {
-        if let What::Put { key, value, fate } = &call.what {
-            sent.insert((key.as_str(), value.as_str()), *fate);
-        }
-    }
-    let mut seen = HashSet::new();
-    for event in events {
-        let write = (event.key.as_str(), event.value.as_str());
-        match sent.get(&write) {
-            None => return Err(format!("nobody wrote {event:?}")),
-            Some(Fate::Unsent) => return Err(format!("{event:?} was never sent")),
-            Some(_) if !seen.insert(write) => return Err(format!("{event:?} was applied twice")),
-            Some(_) => {}
-        }
-    }
-    Ok(())
-}
-
-fn reads_tell_the_history(calls: &[Call], events: &[Event]) -> Result<(), String> {
-    let mut of_key: BTreeMap<&str, Vec<&Event>> = BTreeMap::new();
-    for event in events {
-        of_key.entry(&event.key).or_default().push(event);
-    }
-    for call in calls {
-        let What::Get { key, at, found } = &call.what else { continue };
-        let history = of_key.get(key.as_str()).map(Vec::as_slice).unwrap_or_default();
-        let upto = history.partition_point(|event| event.revision <= *at);
-        let right = upto.checked_sub(1).map(|last| (history[last].value.clone(), history[last].revision));
-        if *found != right {
-            return Err(format!("a read of {key} at {at} brought {found:?}; the history has {right:?}"));
-        }
-    }
-    Ok(())
-}
-
-/// What begins after something ended comes at a later revision: a write above, a read not below.
-fn real_time_is_kept(calls: &[Call]) -> Result<(), String> {
-    let revision = |call: &Call| match call.what {
-        What::Put { fate: Fate::Done(revision), .. } => Some((revision, true)),
-        What::Get { at, .. } => Some((at, false)),
-        What::Put { .. } => None,
-    };
-    let told: Vec<(&Call, i64, bool)> =
-        calls.iter().filter_map(|call| revision(call).map(|(at, is_write)| (call, at, is_write))).collect();
-    let mut by_begin: Vec<usize> = (0..told.len()).collect();
-    by_begin.sort_by_key(|&index| told[index].0.begun);
-    let mut by_end: Vec<usize> = (0..told.len()).collect();
-    by_end.sort_by_key(|&index| told[index].0.ended);
-    let mut ended = by_end.into_iter().peekable();
-    let mut highest: Option<usize> = None;
-    for index in by_begin {
-        let (call, at, is_write) = told[index];
-        while let Some(earlier) = ended.next_if(|&earlier| told[earlier].0.ended < call.begun) {
-            if highest.is_none_or(|best| told[best].1 < told[earlier].1) {
-                highest = Some(earlier);
+        };
+        let revision = match (&operation.outcome, applied) {
+            (Outcome::Written(revision), _) if applied != Some(*revision) => {
+                return Err(format!("{operation:?} is lost: the log has it at {applied:?}"));
             }
-        }
-        if let Some(earlier) = highest {
-            let before = told[earlier].1;
-            if before > at || (is_write && before == at) {
+            (Outcome::Written(_) | Outcome::Unknown, Some(revision)) => revision,
+            (_, Some(revision)) => {
                 return Err(format!(
-                    "{:?} ended before {:?} began, at a later revision",
-                    told[earlier].0.what, call.what
+                    "{operation:?} was refused or never sent, but applied at revision {revision}"
                 ));
             }
+            (Outcome::Read(revision, _) | Outcome::CompareFailed(revision), None) => *revision,
+            (_, None) => continue,
+        };
+        points.push(Point { operation, revision, is_write: applied.is_some() });
+    }
+    if unmatched.is_empty() { Ok(points) } else { Err(format!("no client wrote {unmatched:?}")) }
+}
+
+/// Checks each read and each comparison against the state that it saw.
+fn check_responses(points: &[Point<'_>], log: &[Event]) -> Result<(), String> {
+    let mut by_key: HashMap<&str, Vec<&Event>> = HashMap::new();
+    for event in log {
+        by_key.entry(&event.key).or_default().push(event);
+    }
+    for point in points {
+        let Operation { request, outcome, .. } = point.operation;
+        let (Request::Get { key } | Request::CompareAndSwap { key, .. }) = request else { continue };
+        let events = by_key.get(key.as_str()).map(Vec::as_slice).unwrap_or_default();
+        let current =
+            events[..events.partition_point(|event| event.revision <= point.observed_revision())].last();
+        let is_right = match request {
+            Request::CompareAndSwap { mod_revision, .. } => {
+                point.is_write == (current.map_or(0, |event| event.revision) == *mod_revision)
+            }
+            _ => {
+                *outcome
+                    == Outcome::Read(
+                        point.revision,
+                        current.map(|event| (event.value.clone(), event.revision)),
+                    )
+            }
+        };
+        if !is_right {
+            return Err(format!("{request:?} returned {outcome:?}, but the history has {current:?}"));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that each operation saw the revision of every operation that had returned before it started.
+fn check_real_time(points: &[Point<'_>]) -> Result<(), String> {
+    let mut by_start: Vec<&Point<'_>> = points.iter().collect();
+    by_start.sort_by_key(|point| point.operation.start);
+    // A write without a response may take effect after its call has returned.
+    let mut by_end: Vec<&Point<'_>> =
+        points.iter().filter(|point| point.operation.outcome != Outcome::Unknown).collect();
+    by_end.sort_by_key(|point| point.operation.end);
+    let mut returned = by_end.into_iter().peekable();
+    let mut highest: Option<&Point<'_>> = None;
+    for point in by_start {
+        while let Some(earlier) = returned.next_if(|earlier| earlier.operation.end < point.operation.start) {
+            highest = highest.filter(|highest| highest.revision >= earlier.revision).or(Some(earlier));
+        }
+        if let Some(earlier) = highest.filter(|earlier| earlier.revision > point.observed_revision()) {
+            return Err(format!(
+                "{:?} returned before {:?} started, at a later revision",
+                earlier.operation, point.operation
+            ));
         }
     }
     Ok(())
@@ -171,70 +207,99 @@ fn real_time_is_kept(calls: &[Call]) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::LazyLock;
     use std::time::Duration;
 
+    use super::Outcome::{CompareFailed, Unknown, Unsent, Written};
     use super::*;
 
-    fn put(begun: u64, ended: u64, value: &str, fate: Fate) -> (u64, u64, What) {
-        (begun, ended, What::Put { key: "k".into(), value: value.into(), fate })
+    /// Returns an operation that lasts 5 ms.
+    fn operation(start: u64, request: Request, outcome: Outcome) -> Operation {
+        static ZERO: LazyLock<Instant> = LazyLock::new(Instant::now);
+        let [start, end] = [start, start + 5].map(|ms| *ZERO + Duration::from_millis(ms));
+        Operation { start, end, request, outcome }
     }
 
-    fn get(begun: u64, ended: u64, at: i64, found: Option<(&str, i64)>) -> (u64, u64, What) {
+    fn put(start: u64, value: &str, outcome: Outcome) -> Operation {
+        operation(start, Request::Put { key: "k".into(), value: value.into() }, outcome)
+    }
+
+    fn get(start: u64, revision: i64, found: Option<(&str, i64)>) -> Operation {
         let found = found.map(|(value, revision)| (value.to_owned(), revision));
-        (begun, ended, What::Get { key: "k".into(), at, found })
+        operation(start, Request::Get { key: "k".into() }, Outcome::Read(revision, found))
     }
 
-    fn verdict(calls: &[(u64, u64, What)], events: &[(i64, &str)]) -> Result<Judged, String> {
-        let zero = Instant::now();
-        let at = |ms| zero + Duration::from_millis(ms);
-        let calls: Vec<Call> = calls
-            .iter()
-            .map(|(begun, ended, what)| Call { begun: at(*begun), ended: at(*ended), what: what.clone() })
-            .collect();
-        let events: Vec<Event> = events
+    fn swap(start: u64, mod_revision: i64, outcome: Outcome) -> Operation {
+        operation(
+            start,
+            Request::CompareAndSwap { key: "k".into(), value: "s".into(), mod_revision },
+            outcome,
+        )
+    }
+
+    fn events(writes: &[(i64, &str)]) -> Vec<Event> {
+        writes
             .iter()
             .map(|&(revision, value)| Event { revision, key: "k".into(), value: value.into() })
-            .collect();
-        judge(&calls, &events)
+            .collect()
     }
 
     #[test]
     fn a_right_history_passes() {
-        let calls = [
-            get(0, 1, 1, None),
-            put(2, 5, "a", Fate::Done(2)),
-            put(6, 9, "b", Fate::Unknown),
-            put(10, 11, "c", Fate::Unsent),
-            get(12, 13, 2, Some(("a", 2))),
-            put(14, 15, "d", Fate::Unknown),
+        let operations = [
+            get(0, 1, None),
+            put(10, "a", Written(2)),
+            // A concurrent read may see either state.
+            get(12, 1, None),
+            get(12, 2, Some(("a", 2))),
+            // This write takes effect after a later read, and "d" never does.
+            put(20, "b", Unknown),
+            put(30, "c", Unsent),
+            get(40, 2, Some(("a", 2))),
+            put(50, "d", Unknown),
+            swap(70, 3, Written(4)),
+            swap(80, 3, CompareFailed(4)),
         ];
-        // The write of unknown end took effect after a later read.
-        let judged = verdict(&calls, &[(2, "a"), (3, "b")]).unwrap();
-        assert_eq!(judged, Judged { done: 1, unknown: 2, reads: 2 });
+        let summary = check(&operations, &events(&[(2, "a"), (3, "b"), (4, "s")]));
+        assert_eq!(summary, Ok(Summary { written: 2, unknown: 2, reads: 4 }));
     }
 
     #[test]
     fn every_kind_of_wrong_history_is_found() {
-        use Fate::{Done, Unknown, Unsent};
-        for (wrong, calls, events) in [
-            ("is lost", vec![put(0, 1, "a", Done(2))], vec![]),
-            ("is lost", vec![put(0, 1, "a", Done(2)), put(0, 1, "b", Unknown)], vec![(2, "b"), (3, "a")]),
-            ("applied twice", vec![put(0, 1, "a", Unknown)], vec![(2, "a"), (3, "a")]),
-            ("out of order", vec![put(0, 1, "a", Unknown)], vec![(3, "a"), (3, "a")]),
-            ("never sent", vec![put(0, 1, "a", Unsent)], vec![(2, "a")]),
-            ("nobody wrote", vec![], vec![(2, "a")]),
-            ("the history has", vec![put(0, 1, "a", Done(2)), get(2, 3, 2, None)], vec![(2, "a")]),
-            ("the history has", vec![put(0, 1, "a", Done(2)), get(2, 3, 3, Some(("a", 3)))], vec![(2, "a")]),
-            ("later revision", vec![put(0, 1, "a", Done(2)), get(2, 3, 1, None)], vec![(2, "a")]),
-            (
-                "later revision",
-                vec![put(0, 1, "a", Done(3)), put(2, 3, "b", Done(2))],
-                vec![(2, "b"), (3, "a")],
-            ),
-            ("later revision", vec![get(0, 1, 5, None), get(2, 3, 4, None)], vec![]),
+        let a = || put(10, "a", Written(2));
+        for (expected, operations, log) in [
+            ("is lost", vec![a()], vec![]),
+            ("is lost", vec![a(), put(10, "b", Unknown)], vec![(2, "b"), (3, "a")]),
+            ("is lost", vec![a(), put(20, "b", Written(2))], vec![(2, "a")]),
+            ("applied twice", vec![put(0, "a", Unknown)], vec![(2, "a"), (3, "a")]),
+            ("out of order", vec![put(0, "a", Unknown)], vec![(3, "a"), (3, "a")]),
+            ("never sent", vec![put(0, "a", Unsent)], vec![(2, "a")]),
+            ("refused", vec![swap(0, 9, CompareFailed(1))], vec![(2, "s")]),
+            ("no client wrote", vec![], vec![(2, "a")]),
+            ("the history has", vec![a(), get(20, 2, None)], vec![(2, "a")]),
+            ("the history has", vec![a(), get(20, 3, Some(("a", 3)))], vec![(2, "a")]),
+            ("the history has", vec![a(), get(20, 2, Some(("x", 2)))], vec![(2, "a")]),
+            ("the history has", vec![a(), swap(20, 0, Written(3))], vec![(2, "a"), (3, "s")]),
+            ("the history has", vec![a(), swap(20, 0, Unknown)], vec![(2, "a"), (3, "s")]),
+            ("the history has", vec![a(), swap(20, 2, CompareFailed(2))], vec![(2, "a")]),
+            ("later revision", vec![a(), get(20, 1, None)], vec![(2, "a")]),
+            ("later revision", vec![a(), get(0, 2, Some(("a", 2)))], vec![(2, "a")]),
+            ("later revision", vec![put(10, "a", Unknown), get(0, 2, Some(("a", 2)))], vec![(2, "a")]),
+            ("later revision", vec![put(0, "b", Written(3)), a()], vec![(2, "a"), (3, "b")]),
+            ("later revision", vec![get(0, 5, None), get(10, 4, None)], vec![]),
         ] {
-            let error = verdict(&calls, &events).expect_err(wrong);
-            assert!(error.contains(wrong), "{error:?} should tell of {wrong:?}");
+            let error = check(&operations, &events(&log)).expect_err(expected);
+            assert!(error.contains(expected), "{error:?} should contain {expected:?}");
+        }
+    }
+
+    #[test]
+    fn watch_check_rejects_gaps_duplicates_reordering_and_divergence() {
+        let log = events(&[(2, "a"), (3, "b"), (4, "c")]);
+        assert_eq!(check_watch(&log, &log), Ok(()));
+        for wrong in [[(2, "a"), (4, "c")], [(2, "a"), (2, "a")], [(3, "b"), (2, "a")], [(2, "a"), (3, "x")]]
+        {
+            assert!(check_watch(&events(&wrong), &log).is_err(), "{wrong:?}");
         }
     }
 }

@@ -1,25 +1,48 @@
-//! What the test binaries share: real servers as processes of their own, and the means to judge them.
+//! The test kit: real servers as child processes, and checks of what their clients see.
 //!
-//! A test is a [`bench::story`]: it gets a [`bench::Bench`] with a folder of its own, starts
-//! [`member::Member`]s or a whole [`cluster::Cluster`] on addresses of its own, and is bounded in time.
-//! Whatever happens, its processes end and its folder goes; when it fails, the last log lines of every
-//! member are shown. [`load`] writes and reads all the while, and [`history`] judges what it was told.
-//! The machine may stall for seconds at any moment: [`wait`] and [`call`] are how a story bears that.
+//! ```no_run
+//! use std::time::Duration;
+//!
+//! use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+//! use kvorum_testkit::context::kvorum_test;
+//! use kvorum_testkit::load::Load;
+//! use kvorum_testkit::wait::WAIT_TIMEOUT;
+//!
+//! kvorum_test(Duration::from_secs(60), async |ctx| {
+//!     let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
+//!     let load = Load::start(&cluster, 4);
+//!     cluster.members[0].kill();
+//!     load.wait_for_writes(50, WAIT_TIMEOUT).await;
+//!     load.verify(&mut cluster).await;
+//! });
+//! ```
+//!
+//! Two rules keep a test dependable on a machine that may stall for seconds:
+//!
+//! - An action returns when its effect is visible. A killed process is gone, a paused one has stopped, and a started
+//!   cluster serves. For anything else, wait for the condition with [`wait::until`].
+//! - A test never fails because something was slow. Give a limit on elapsed time to
+//!   [`context::TestContext::measure`], which only the timing benchmark enforces.
 
-pub(crate) mod address;
-pub(crate) mod bench;
-pub(crate) mod call;
-pub(crate) mod clocks;
-pub(crate) mod cluster;
-pub(crate) mod edit;
-pub(crate) mod gateway;
-pub(crate) mod history;
-pub(crate) mod load;
-pub(crate) mod member;
-pub(crate) mod page;
-pub(crate) mod process;
-pub(crate) mod programs;
-pub(crate) mod stalls;
-pub(crate) mod tools;
-pub(crate) mod trace;
-pub(crate) mod wait;
+pub mod address;
+pub mod audit;
+pub mod call;
+pub mod clocks;
+pub mod cluster;
+pub mod context;
+pub mod edit;
+pub mod gateway;
+pub mod history;
+pub mod load;
+pub mod local;
+pub mod member;
+pub mod network;
+pub mod page;
+pub mod process;
+pub mod programs;
+pub mod proxy;
+pub mod report;
+pub mod stalls;
+pub mod tools;
+pub mod trace;
+pub mod wait;

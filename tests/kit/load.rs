@@ -1,98 +1,112 @@
-//! Clients that write and read all the while, each call recorded for [`super::history`].
+//! Clients that write and read throughout a test, and record each call for [`crate::history`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use kvorum::client::{Client, Error, Timeouts};
-use kvorum::proto::{etcdserverpb as pb, mvccpb};
+use kvorum_client::{Client, Error, Timeouts};
+use kvorum_proto::{etcdserverpb as pb, mvccpb};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::call::answer;
-use super::cluster::Cluster;
-use super::history::{Call, Event, Fate, Judged, What, judge};
-use super::member::PATIENCE;
-use super::wait::{holds, until};
+use crate::call::retry;
+use crate::cluster::Cluster;
+use crate::history::{self, Event, Operation, Outcome, Request, Summary};
+use crate::wait::{WAIT_TIMEOUT, holds, until};
 
-/// All keys of the load begin with it.
-pub(crate) const PREFIX: &str = "load/";
-/// The write that ends a history.
+/// The prefix of all keys that the clients write.
+pub const PREFIX: &str = "load/";
+/// The key of the write that ends a history.
 const END_KEY: &str = "load/~end";
 
 const TIMEOUTS: Timeouts = Timeouts { dial: Duration::from_millis(300), call: Duration::from_secs(2) };
-/// Before the next call when none can be sent.
-const PAUSE: Duration = Duration::from_millis(10);
+/// The pause after an error, and between calls while the test waits for something other than writes.
+const PAUSE: Duration = Duration::from_millis(50);
+/// The clients stay at full speed for this many writes after a wait, so that the test's next fault hits calls in flight.
+const BURST_WRITES: u64 = 50;
 
-pub(crate) struct Load {
+/// Runs at full speed around [`Load::wait_for_writes`], and otherwise leaves the CPU to other tests.
+pub struct Load {
+    progress: Arc<Progress>,
+    clients: Vec<JoinHandle<Vec<Operation>>>,
+}
+
+#[derive(Default)]
+struct Progress {
     stop: CancellationToken,
-    done: Arc<AtomicU64>,
-    clients: Vec<JoinHandle<Vec<Call>>>,
+    written: AtomicU64,
+    /// The number of writes for which the test last waited.
+    goal: AtomicU64,
 }
 
 impl Load {
-    /// `writers` each with a key of its own, and half as many readers of all keys, over all members.
-    pub(crate) fn start(cluster: &Cluster, writers: usize) -> Load {
+    /// Starts `writers` clients that each write their own key, and half as many that read all those keys.
+    pub fn start(cluster: &Cluster, writers: usize) -> Load {
         let endpoints: Vec<String> = cluster.members.iter().map(|member| member.client_url.clone()).collect();
-        Load::over(&endpoints, writers)
+        Load::with_endpoints(&endpoints, writers)
     }
 
-    /// The same over these endpoints.
-    pub(crate) fn over(endpoints: &[String], writers: usize) -> Load {
-        let (stop, done) = (CancellationToken::new(), Arc::new(AtomicU64::new(0)));
-        let client = || Client::connect(endpoints, TIMEOUTS).expect("members' URLs are endpoints");
-        let writing =
-            (0..writers).map(|number| tokio::spawn(write(client(), number, stop.clone(), done.clone())));
-        let reading = (0..writers.div_ceil(2)).map(|_| tokio::spawn(read(client(), writers, stop.clone())));
-        Load { clients: writing.chain(reading).collect(), stop, done }
+    pub fn with_endpoints(endpoints: &[String], writers: usize) -> Load {
+        let progress = Arc::<Progress>::default();
+        let start = |number: usize| {
+            let client = Client::connect(endpoints, TIMEOUTS).expect("members' URLs are endpoints");
+            tokio::spawn(run_client(client, progress.clone(), move |serial| match number < writers {
+                true => {
+                    Request::Put { key: format!("{PREFIX}{number}"), value: format!("{number}-{serial}") }
+                }
+                false => Request::Get { key: format!("{PREFIX}{}", serial % writers) },
+            }))
+        };
+        Load { clients: (0..writers + writers.div_ceil(2)).map(start).collect(), progress }
     }
 
-    /// Until `more` writes have been acknowledged from now on.
-    pub(crate) async fn progress(&self, more: u64, within: Duration) {
-        let goal = self.done.load(Ordering::Relaxed) + more;
-        until(&format!("{more} more writes"), within, async || {
-            let done = self.done.load(Ordering::Relaxed);
-            holds(done >= goal, format!("{done} of {goal}"))
+    /// Waits until `count` more writes have been acknowledged.
+    pub async fn wait_for_writes(&self, count: u64, timeout: Duration) {
+        let goal = self.progress.written.load(Ordering::Relaxed) + count;
+        self.progress.goal.store(goal, Ordering::Relaxed);
+        until(&format!("{count} more writes"), timeout, async || {
+            let written = self.progress.written.load(Ordering::Relaxed);
+            holds(written >= goal, format!("{written} of {goal}"))
         })
         .await;
+        self.progress.goal.store(self.progress.written.load(Ordering::Relaxed), Ordering::Relaxed);
     }
 
-    pub(crate) async fn stop(self) -> Vec<Call> {
-        self.stop.cancel();
-        let mut calls = Vec::new();
+    /// Stops the clients, and returns their operations.
+    pub async fn stop(self) -> Vec<Operation> {
+        self.progress.stop.cancel();
+        let mut operations = Vec::new();
         for client in self.clients {
-            calls.extend(client.await.expect("no client panics"));
+            operations.extend(client.await.expect("no client panics"));
         }
-        calls
+        operations
     }
 
-    /// Ends the load, reads the whole history back and judges it; all members must hold the same.
-    pub(crate) async fn judge(self, cluster: &mut Cluster) -> Judged {
-        let judged = self.judge_by(&cluster.client()).await;
+    /// Stops the clients, and asserts that the history is linearizable and that all members have the same data.
+    pub async fn verify(self, cluster: &mut Cluster) -> Summary {
+        let summary = self.verify_with(&cluster.client()).await;
         cluster.assert_equal_stores().await;
-        judged
+        summary
     }
 
-    /// Ends the load and judges it by the history that this client reads.
-    pub(crate) async fn judge_by(self, client: &Client) -> Judged {
-        let mut calls = self.stop().await;
-        let end = end_history(client, &mut calls).await;
-        let events = events(client, PREFIX, 1, |event| event.revision >= end).await;
-        judge(&calls, &events).unwrap_or_else(|wrong| panic!("{wrong}"))
+    /// Stops the clients, and checks their operations against the events that `client` reads.
+    pub async fn verify_with(self, client: &Client) -> Summary {
+        let mut operations = self.stop().await;
+        let end = end_history(client, &mut operations).await;
+        let log = events(client, PREFIX, 1, |event| event.revision >= end).await;
+        history::check(&operations, &log).unwrap_or_else(|error| panic!("{error}"))
     }
 }
 
-/// The last write: when it is seen, all before it were. The revision it made; tries of unknown end are calls like
-/// all others.
-async fn end_history(client: &Client, calls: &mut Vec<Call>) -> i64 {
-    let mut tries = 0;
-    until("the last write", PATIENCE, async || {
-        tries += 1;
-        let (call, fate) = write_once(client, END_KEY, format!("end-{tries}")).await;
-        calls.push(call);
-        match fate {
-            Fate::Done(revision) => Ok(revision),
+/// Makes a last write, and returns its revision. A watch that has reached it has seen the whole history.
+async fn end_history(client: &Client, operations: &mut Vec<Operation>) -> i64 {
+    until("the last write", WAIT_TIMEOUT, async || {
+        let request = Request::Put { key: END_KEY.to_owned(), value: format!("end-{}", operations.len()) };
+        let operation = record(client, request).await;
+        operations.push(operation.clone());
+        match operation.outcome {
+            Outcome::Written(revision) => Ok(revision),
             other => Err(format!("{other:?}")),
         }
     })
@@ -100,98 +114,105 @@ async fn end_history(client: &Client, calls: &mut Vec<Call>) -> i64 {
 }
 
 impl Cluster {
-    /// A put that must succeed; the revision it made.
-    pub(crate) async fn put(&self, key: &str, value: &str) -> i64 {
+    /// Calls [`put`] with a client of all members.
+    pub async fn put(&self, key: &str, value: &str) -> i64 {
         put(&self.client(), key, value).await
     }
 }
 
-/// A put that must succeed; the revision it made. It is written again where its end is unknown.
-pub(crate) async fn put(client: &Client, key: &str, value: &str) -> i64 {
+/// Makes a put that must succeed, and returns its revision. After a transient error, it may be applied twice.
+pub async fn put(client: &Client, key: &str, value: &str) -> i64 {
     let request = put_request(key, value);
-    let answer = answer(async || client.put(&request).await).await;
-    answer.unwrap_or_else(|error| panic!("put {key}: {error}")).header.unwrap_or_default().revision
+    let result = retry(async || client.put(&request).await).await;
+    result.unwrap_or_else(|error| panic!("put {key}: {error}")).header.unwrap_or_default().revision
 }
 
-pub(crate) fn put_request(key: &str, value: &str) -> pb::PutRequest {
+pub fn put_request(key: &str, value: &str) -> pb::PutRequest {
     pb::PutRequest { key: key.to_owned().into(), value: value.to_owned().into(), ..Default::default() }
 }
 
-async fn write(client: Client, number: usize, stop: CancellationToken, done: Arc<AtomicU64>) -> Vec<Call> {
-    let key = format!("{PREFIX}{number}");
-    let mut calls = Vec::new();
-    for serial in 0.. {
-        if stop.is_cancelled() {
-            break;
+async fn run_client(
+    client: Client,
+    progress: Arc<Progress>,
+    request: impl Fn(usize) -> Request,
+) -> Vec<Operation> {
+    let mut operations = Vec::new();
+    while !progress.stop.is_cancelled() {
+        let operation = record(&client, request(operations.len())).await;
+        let is_written = matches!(operation.outcome, Outcome::Written(_));
+        let written = progress.written.fetch_add(is_written.into(), Ordering::Relaxed);
+        if written > progress.goal.load(Ordering::Relaxed) + BURST_WRITES
+            || matches!(operation.outcome, Outcome::Unsent | Outcome::Unknown)
+        {
+            tokio::time::sleep(PAUSE).await;
         }
-        let (call, fate) = write_once(&client, &key, format!("{number}-{serial}")).await;
-        calls.push(call);
-        match fate {
-            Fate::Done(_) => {
-                done.fetch_add(1, Ordering::Relaxed);
-            }
-            Fate::Unsent | Fate::Unknown => tokio::time::sleep(PAUSE).await,
-        }
+        operations.push(operation);
     }
-    calls
+    operations
 }
 
-async fn write_once(client: &Client, key: &str, value: String) -> (Call, Fate) {
-    let begun = Instant::now();
-    let fate = fate(&client.put(&put_request(key, &value)).await);
-    let what = What::Put { key: key.to_owned(), value, fate };
-    (Call { begun, ended: Instant::now(), what }, fate)
+async fn record(client: &Client, request: Request) -> Operation {
+    let start = Instant::now();
+    let outcome = match send(client, &request).await {
+        Ok(outcome) => outcome,
+        Err(error) if error.is_unsent() => Outcome::Unsent,
+        Err(_) => Outcome::Unknown,
+    };
+    Operation { start, end: Instant::now(), request, outcome }
 }
 
-fn fate(answer: &Result<pb::PutResponse, Error>) -> Fate {
-    match answer {
-        Ok(answer) => Fate::Done(answer.header.as_ref().map(|header| header.revision).unwrap_or_default()),
-        Err(error) if error.is_unsent() => Fate::Unsent,
-        Err(_) => Fate::Unknown,
-    }
-}
-
-async fn read(client: Client, keys: usize, stop: CancellationToken) -> Vec<Call> {
-    let mut calls = Vec::new();
-    for turn in 0.. {
-        if stop.is_cancelled() {
-            break;
+/// Sends a request once, and converts its response.
+pub async fn send(client: &Client, request: &Request) -> Result<Outcome, Error> {
+    let revision = |header: Option<pb::ResponseHeader>| header.expect("a response has a header").revision;
+    Ok(match request {
+        Request::Get { key } => {
+            let range =
+                client.range(&pb::RangeRequest { key: key.clone().into(), ..Default::default() }).await?;
+            Outcome::Read(
+                revision(range.header),
+                range.kvs.first().map(|kv| (text(&kv.value), kv.mod_revision)),
+            )
         }
-        let key = format!("{PREFIX}{}", turn % keys);
-        let request = pb::RangeRequest { key: key.clone().into(), ..Default::default() };
-        let begun = Instant::now();
-        match client.range(&request).await {
-            Ok(answer) => {
-                let found = answer.kvs.first().map(|kv| (text(&kv.value), kv.mod_revision));
-                let at = answer.header.unwrap_or_default().revision;
-                calls.push(Call { begun, ended: Instant::now(), what: What::Get { key, at, found } });
-            }
-            Err(_) => tokio::time::sleep(PAUSE).await,
+        Request::Put { key, value } => {
+            Outcome::Written(revision(client.put(&put_request(key, value)).await?.header))
         }
-    }
-    calls
+        Request::CompareAndSwap { key, value, mod_revision } => {
+            let put = pb::request_op::Request::RequestPut(put_request(key, value));
+            let compare = vec![pb::Compare {
+                key: key.clone().into(),
+                target: pb::compare::CompareTarget::Mod.into(),
+                target_union: Some(pb::compare::TargetUnion::ModRevision(*mod_revision)),
+                ..Default::default()
+            }];
+            let success = vec![pb::RequestOp { request: Some(put) }];
+            let txn = client.txn(&pb::TxnRequest { compare, success, failure: Vec::new() }).await?;
+            let outcome = if txn.succeeded { Outcome::Written } else { Outcome::CompareFailed };
+            outcome(revision(txn.header))
+        }
+    })
 }
 
-/// All writes to keys under `prefix` from revision `from` to the first one that `is_last`, as a watcher sees them.
-pub(crate) async fn events(
+/// Watches `prefix` from revision `from`, and returns the events up to the first for which `is_last` holds.
+pub async fn events(
     client: &Client,
     prefix: &str,
     from: i64,
     is_last: impl Fn(&Event) -> bool,
 ) -> Vec<Event> {
     let mut events: Vec<Event> = Vec::new();
-    let mut heard = Instant::now();
-    // A stream ends with its member or its leader; the next one goes on behind what was seen.
-    while heard.elapsed() < PATIENCE {
+    let mut last_event = Instant::now();
+    // A stream breaks if its member stops or loses its leader. The next one resumes after the last event.
+    while last_event.elapsed() < WAIT_TIMEOUT {
         let next = events.last().map_or(from, |event| event.revision + 1);
-        let Ok(Ok(mut stream)) = timeout(PATIENCE, client.watch(watch_request(prefix, next))).await else {
+        let Ok(Ok(mut stream)) = timeout(WAIT_TIMEOUT, client.watch(watch_request(prefix, next))).await
+        else {
             tokio::time::sleep(PAUSE).await;
             continue;
         };
-        while let Ok(Some(Ok(response))) = timeout(PATIENCE, stream.next()).await {
+        while let Ok(Some(Ok(response))) = timeout(WAIT_TIMEOUT, stream.next()).await {
             assert!(!response.canceled, "the watcher was canceled: {response:?}");
             for event in response.events.iter().filter_map(event) {
-                heard = Instant::now();
+                last_event = Instant::now();
                 let ends = is_last(&event);
                 events.push(event);
                 if ends {
@@ -200,11 +221,14 @@ pub(crate) async fn events(
             }
         }
     }
-    panic!("nothing new within {PATIENCE:?} after {} events, and the last one was not seen", events.len());
+    panic!(
+        "nothing new within {WAIT_TIMEOUT:?} after {} events, and the last one was not seen",
+        events.len()
+    );
 }
 
-/// A watcher of everything under `prefix` from revision `from` on.
-pub(crate) fn watch_request(prefix: &str, from: i64) -> pb::WatchCreateRequest {
+/// Returns a request to watch `prefix` from revision `from`.
+pub fn watch_request(prefix: &str, from: i64) -> pb::WatchCreateRequest {
     pb::WatchCreateRequest {
         key: prefix.to_owned().into(),
         range_end: prefix_end(prefix).into(),
@@ -213,8 +237,8 @@ pub(crate) fn watch_request(prefix: &str, from: i64) -> pb::WatchCreateRequest {
     }
 }
 
-/// The first key behind all that begin with `prefix`.
-pub(crate) fn prefix_end(prefix: &str) -> Vec<u8> {
+/// Returns the end of the key range with this prefix.
+pub fn prefix_end(prefix: &str) -> Vec<u8> {
     let mut end = prefix.as_bytes().to_vec();
     *end.last_mut().expect("a prefix is not empty") += 1;
     end
@@ -225,6 +249,6 @@ fn event(event: &mvccpb::Event) -> Option<Event> {
     Some(Event { revision: kv.mod_revision, key: text(&kv.key), value: text(&kv.value) })
 }
 
-pub(crate) fn text(bytes: &[u8]) -> String {
+pub fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }

@@ -10,16 +10,14 @@ use std::time::Duration;
 use std::{fs, io};
 
 use rustix::net::{AddressFamily, SocketFlags, SocketType, netlink, socket_with};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep, sleep_until};
-use tokio_util::task::AbortOnDropHandle;
+use tokio::sync::watch;
+
+use crate::proxy::{Direction, Filter, Proxy};
 
 /// What happens to the traffic from one member to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LinkFault {
+pub enum LinkFault {
     /// One-way latency.
     Delay(Duration),
     /// Silent packet loss. As with TCP retransmission, the bytes arrive after the link heals.
@@ -39,100 +37,63 @@ struct State {
 }
 
 #[derive(Clone, Default)]
-pub(crate) struct Network(watch::Sender<State>);
+pub struct Network(watch::Sender<State>);
 
 impl Network {
-    pub(crate) fn inject(&self, from: &str, to: &str, fault: LinkFault) {
+    pub fn inject(&self, from: &str, to: &str, fault: LinkFault) {
         self.0.send_modify(|state| {
             state.faults.insert((from.to_owned(), to.to_owned()), fault);
         });
     }
 
-    pub(crate) fn heal(&self) {
+    pub fn heal(&self) {
         self.0.send_modify(|state| state.faults.clear());
     }
 
-    /// Forwards connections to a member. Dropping the handle closes the listener.
-    pub(crate) fn proxy(
-        &self,
-        name: String,
-        process: PathBuf,
-        listener: TcpListener,
-        backend: SocketAddr,
-    ) -> AbortOnDropHandle<()> {
+    /// Forwards the connections of `listener` to the member `name`, whose directory in `/proc` is `process`.
+    pub fn proxy(&self, name: String, process: PathBuf, listener: TcpListener, backend: SocketAddr) -> Proxy {
         self.0.send_modify(|state| {
             state.processes.insert(name.clone(), process);
         });
         let network = self.clone();
-        AbortOnDropHandle::new(tokio::spawn(async move {
-            loop {
-                let (stream, _) = listener.accept().await.expect("accept a peer connection");
-                tokio::spawn(network.clone().relay(stream, name.clone(), backend));
-            }
-        }))
+        Proxy::serve(listener, backend, move |stream| {
+            // A connection from an unknown process is closed, because it could bypass a partition.
+            let dialer = find_socket_owner(peer_inode(stream).ok()?, &network.0.borrow().processes)?;
+            let (forward, backward) = ((dialer.clone(), name.clone()), (name.clone(), dialer));
+            Some(Connection { network: network.clone(), forward, backward })
+        })
     }
+}
 
-    async fn relay(self, mut inbound: TcpStream, target: String, backend: SocketAddr) -> io::Result<()> {
-        // A connection from an unknown process is closed, because it could bypass a partition.
-        let dialer = find_socket_owner(peer_inode(&inbound)?, &self.0.borrow().processes);
-        let dialer = dialer.ok_or(io::ErrorKind::NotFound)?;
-        let (forward, backward) = ((dialer.clone(), target.clone()), (target, dialer));
-        // The TCP handshake takes one round trip.
-        for link in [&forward, &backward] {
-            self.wait_until_open(link).await?;
-            sleep(self.latency(link)).await;
-        }
-        let mut outbound = TcpStream::connect(backend).await?;
-        inbound.set_nodelay(true)?;
-        outbound.set_nodelay(true)?;
-        let ((from_dialer, to_dialer), (from_target, to_target)) = (inbound.split(), outbound.split());
-        tokio::try_join!(
-            self.copy(&forward, from_dialer, to_target),
-            self.copy(&backward, from_target, to_dialer)
-        )?;
-        Ok(())
+struct Connection {
+    network: Network,
+    forward: Link,
+    backward: Link,
+}
+
+impl Connection {
+    fn fault(&self, state: &State, direction: Direction) -> Option<LinkFault> {
+        state
+            .faults
+            .get(if direction == Direction::ToServer { &self.forward } else { &self.backward })
+            .copied()
     }
+}
 
-    /// Copies one direction through a queue, so that latency does not limit throughput.
-    async fn copy(&self, link: &Link, mut reader: ReadHalf<'_>, mut writer: WriteHalf<'_>) -> io::Result<()> {
-        let (queue, mut in_flight) = mpsc::channel(4096);
-        let receive = async move {
-            let mut buffer = vec![0; 16 << 10];
-            loop {
-                // The end of the stream travels as an empty chunk, and is delayed like data.
-                let length = reader.read(&mut buffer).await.unwrap_or(0);
-                let chunk = (Instant::now() + self.latency(link), buffer[..length].to_vec());
-                if queue.send(chunk).await.is_err() || length == 0 {
-                    return Ok(());
-                }
-            }
-        };
-        let deliver = async {
-            while let Some((arrival, bytes)) = in_flight.recv().await {
-                if arrival > Instant::now() {
-                    sleep_until(arrival).await;
-                }
-                self.wait_until_open(link).await?;
-                writer.write_all(&bytes).await?;
-            }
-            writer.shutdown().await
-        };
-        tokio::try_join!(receive, deliver).map(drop)
-    }
-
-    fn latency(&self, link: &Link) -> Duration {
-        match self.0.borrow().faults.get(link) {
-            Some(LinkFault::Delay(delay)) => *delay,
-            _ => Duration::ZERO,
-        }
-    }
-
-    async fn wait_until_open(&self, link: &Link) -> io::Result<()> {
-        let mut changes = self.0.subscribe();
-        let state = changes.wait_for(|state| state.faults.get(link) != Some(&LinkFault::Drop)).await;
-        match state.map_err(io::Error::other)?.faults.get(link) {
+impl Filter for Connection {
+    async fn pass(&self, direction: Direction, _: &mut [u8]) -> io::Result<()> {
+        let mut changes = self.network.0.subscribe();
+        let state = changes.wait_for(|state| self.fault(state, direction) != Some(LinkFault::Drop)).await;
+        match self.fault(&*state.map_err(io::Error::other)?, direction) {
             Some(LinkFault::Reject) => Err(io::ErrorKind::ConnectionReset.into()),
             _ => Ok(()),
+        }
+    }
+
+    fn latency(&self, direction: Direction) -> Duration {
+        match self.fault(&self.network.0.borrow(), direction) {
+            Some(LinkFault::Delay(delay)) => delay,
+            _ => Duration::ZERO,
         }
     }
 }

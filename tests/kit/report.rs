@@ -6,11 +6,13 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 
 /// Replaces the generated `section` of the page that `KVORUM_FIGURES` names. Does nothing without that variable.
-pub(crate) fn publish(section: &str, text: &str) -> Result<()> {
+///
+/// `replace` is `kvorum_bench::replace_section`. A dependency on that crate would make the kit depend on the server.
+pub fn publish(section: &str, text: &str, replace: fn(&str, &str, &str) -> Option<String>) -> Result<()> {
     let Ok(name) = std::env::var("KVORUM_FIGURES") else { return Ok(()) };
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(&name);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(&name);
     let page = std::fs::read_to_string(&path).with_context(|| format!("read {name}"))?;
-    let page = kvorum_bench::replace_section(&page, section, text).with_context(|| {
+    let page = replace(&page, section, text).with_context(|| {
         let markers = format!("<!-- generated: {section} -->\n<!-- end of generated: {section} -->");
         format!("{name} has no generated section: add the lines\n{markers}")
     })?;
@@ -18,7 +20,7 @@ pub(crate) fn publish(section: &str, text: &str) -> Result<()> {
 }
 
 /// Returns the median and the maximum, in seconds.
-pub(crate) fn median_and_worst(mut times: Vec<Duration>) -> [f64; 2] {
+pub fn median_and_worst(mut times: Vec<Duration>) -> [f64; 2] {
     times.sort();
     let count = times.len();
     [(times[(count - 1) / 2] + times[count / 2]) / 2, times[count - 1]].map(|time| time.as_secs_f64())

@@ -1,35 +1,35 @@
-//! Whether the machine itself stood still meanwhile: no leader keeps its place through that.
+//! Detects stalls of the whole machine, which can cost any leader its leadership.
 
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const INTERVAL: Duration = Duration::from_millis(10);
 
-/// Looks at the clock all the time, from a thread that does nothing else.
+/// Reads the clock at short intervals, on its own thread.
 #[derive(Debug)]
-pub(crate) struct Stalls {
+pub struct StallMonitor {
     end: Sender<()>,
     watcher: JoinHandle<Duration>,
 }
 
-impl Stalls {
-    pub(crate) fn watch() -> Stalls {
+impl StallMonitor {
+    pub fn start() -> StallMonitor {
         let (end, ended) = channel();
         let watcher = std::thread::spawn(move || {
-            let (mut longest, mut looked) = (Duration::ZERO, Instant::now());
-            while ended.recv_timeout(LOOK_EVERY) == Err(RecvTimeoutError::Timeout) {
-                longest = longest.max(looked.elapsed());
-                looked = Instant::now();
+            let (mut longest, mut last) = (Duration::ZERO, Instant::now());
+            while ended.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                longest = longest.max(last.elapsed());
+                last = Instant::now();
             }
-            longest.max(looked.elapsed())
+            longest.max(last.elapsed())
         });
-        Stalls { end, watcher }
+        StallMonitor { end, watcher }
     }
 
-    /// The longest time between two looks.
-    pub(crate) fn longest(self) -> Duration {
+    /// Returns the longest time between two readings.
+    pub fn longest(self) -> Duration {
         drop(self.end);
-        self.watcher.join().expect("a look at the clock does not panic")
+        self.watcher.join().expect("the monitor does not panic")
     }
 }

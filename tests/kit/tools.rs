@@ -1,43 +1,43 @@
-//! Where the programs are: the server under test, and the tools it is measured against.
+//! Locates the server under test, and the tools that `tests/tools/install.sh` installs.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use super::programs::program;
+use crate::programs::program;
 
-/// The server under test.
+/// A server program that takes etcd's flags.
 #[derive(Clone, Debug)]
-pub(crate) struct Server {
-    pub(crate) path: PathBuf,
-    /// Whether it is ours; some stories hold for no other server.
-    pub(crate) is_ours: bool,
+pub struct Server {
+    pub path: PathBuf,
+    pub is_kvorum: bool,
 }
 
-/// Ours, unless `KVORUM_TEST_SERVER` names another program with etcd's flags: the stories themselves are
-/// checked against real etcd that way.
-pub(crate) fn server() -> Server {
+/// Returns Kvorum, unless `KVORUM_TEST_SERVER` names another server. Running a test on etcd checks the test itself.
+pub fn server() -> Server {
     match std::env::var_os("KVORUM_TEST_SERVER") {
-        Some(path) => Server { path: path.into(), is_ours: false },
-        None => Server { path: program("kvorum").into(), is_ours: true },
+        Some(path) => Server { path: path.into(), is_kvorum: false },
+        None => Server { path: program("kvorum").into(), is_kvorum: true },
     }
 }
 
-/// Real etcd 3.7.3, the yardstick.
-pub(crate) fn etcd() -> Server {
-    Server { path: tool("etcd"), is_ours: false }
+/// Returns etcd 3.7.
+pub fn etcd() -> Server {
+    Server { path: tool("etcd"), is_kvorum: false }
 }
 
-/// A program that `tests/tools/install.sh` has installed.
-pub(crate) fn tool(name: &str) -> PathBuf {
-    let path = place(name);
-    assert!(path.exists(), "{} is missing: `make tools` installs it", path.display());
+/// Returns the path of an installed tool, and panics if it is missing.
+pub fn tool(name: &str) -> PathBuf {
+    let path = tool_path(name);
+    assert!(
+        path.exists(),
+        "{} is missing: run `make tools`, or the make target of this test",
+        path.display()
+    );
     path
 }
 
-/// Where a program lies, or would lie: not every machine can have each of them.
-pub(crate) fn place(name: &str) -> PathBuf {
-    let folder = std::env::var_os("KVORUM_TOOLS_BIN").map(PathBuf::from).unwrap_or_else(|| {
-        let home = std::env::var_os("HOME").expect("HOME is set");
-        Path::new(&home).join(".cache/kvorum-tools/bin")
-    });
-    folder.join(name)
+/// Returns the path of a tool, whether it is installed or not.
+pub fn tool_path(name: &str) -> PathBuf {
+    let variable = |name: &str| std::env::var_os(name).map(PathBuf::from);
+    let cache = || variable("KVORUM_TOOLS").or_else(|| Some(variable("HOME")?.join(".cache/kvorum-tools")));
+    variable("KVORUM_TOOLS_BIN").unwrap_or_else(|| cache().expect("HOME is set").join("bin")).join(name)
 }

@@ -1,39 +1,38 @@
-//! What may happen to a cluster, in an order: the planner's model comes to an end by it, and real servers
-//! come to the same.
+//! A sequence of events and its result. The planner's model writes traces, and `tests/it` replays them on real servers.
 
 use serde::{Deserialize, Serialize};
 
-/// A cluster at rest, what happens to it, and what becomes of it.
+/// A ready cluster, the events that happen to it, and its final state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Trace {
-    pub(crate) members: i32,
-    pub(crate) events: Vec<Event>,
-    /// The members that vote when all is at rest again.
-    pub(crate) voters: Vec<String>,
-    /// Those that had failed, in the order in which they gave way.
-    pub(crate) replaced: Vec<String>,
+pub struct Trace {
+    pub members: i32,
+    pub events: Vec<Event>,
+    /// The voters once the cluster is ready again.
+    pub voters: Vec<String>,
+    /// The failed members, in the order in which they were replaced.
+    pub replaced: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Event {
-    /// It happens when the operator has just told that it takes a step of this kind; at once without one.
+pub struct Event {
+    /// The kind of step that the operator must first report. Without one, the event happens at once.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) after: Option<String>,
-    pub(crate) what: What,
+    pub after: Option<String>,
+    pub what: Action,
 }
 
-/// Members are named.
+/// Each string is a member's name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum What {
-    /// Its process is killed.
+pub enum Action {
+    /// Kills the member's process.
     Kill(String),
-    /// Its process is killed, and all that it had on its disk is gone.
+    /// Kills the member's process and deletes its data.
     LoseDisk(String),
-    /// Another one goes on.
+    /// Kills the operator and starts another.
     KillOperator,
     Replicas(i32),
     ElectionTimeoutMs(i32),
     Move(String),
-    /// All are to sleep, and wake as soon as nobody runs any more.
+    /// Hibernates the cluster, and wakes it once all members have stopped.
     Sleep,
 }

@@ -1,29 +1,30 @@
-//! Waiting for a condition, bounded, with the last thing that was seen in the failure.
+//! Waits for a condition. A timeout reports the last observation.
 
 use std::time::{Duration, Instant};
 
-/// Between two looks at a condition.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// The timeout for anything that must happen. It is generous, because the machine may be busy.
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Looks until `look` brings a value, and panics with what it said last after `within`.
-pub(crate) async fn until<T>(
-    what: &str,
-    within: Duration,
-    mut look: impl AsyncFnMut() -> Result<T, String>,
-) -> T {
-    let begun = Instant::now();
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// Calls `check` until it returns a value. Panics with its last error after `timeout`.
+///
+/// The pause grows with the time spent so far, because some checks start a process.
+pub async fn until<T>(what: &str, timeout: Duration, mut check: impl AsyncFnMut() -> Result<T, String>) -> T {
+    let started = Instant::now();
     loop {
-        let last = match tokio::time::timeout(within, look()).await {
+        let last = match tokio::time::timeout(timeout, check()).await {
             Ok(Ok(value)) => return value,
             Ok(Err(last)) => last,
-            Err(_) => "a look did not end".to_owned(),
+            Err(_) => "the check did not return".to_owned(),
         };
-        assert!(begun.elapsed() < within, "waited {within:?} for {what}: {last}");
-        tokio::time::sleep(LOOK_EVERY).await;
+        assert!(started.elapsed() < timeout, "waited {timeout:?} for {what}: {last}");
+        tokio::time::sleep((started.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
 }
 
-/// `Ok` when the condition holds, else what was seen.
-pub(crate) fn holds(condition: bool, seen: impl std::fmt::Debug) -> Result<(), String> {
-    if condition { Ok(()) } else { Err(format!("{seen:?}")) }
+/// Returns `Ok` if the condition holds, and otherwise the observation as an error.
+pub fn holds(condition: bool, observed: impl std::fmt::Debug) -> Result<(), String> {
+    if condition { Ok(()) } else { Err(format!("{observed:?}")) }
 }

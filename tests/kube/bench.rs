@@ -8,11 +8,11 @@ use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use kvorum_testkit::programs::program;
 use serde_json::json;
 use tokio::runtime::Handle;
 
 use crate::api::Api;
-use crate::programs::program;
 
 /// Where the clusters under test live.
 pub(crate) const NAMESPACE: &str = "kvorum-demo";

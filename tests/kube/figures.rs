@@ -7,6 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
+use kvorum_testkit::programs::program;
+use kvorum_testkit::report::{median_and_worst, publish};
 use serde_json::Value;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -14,9 +16,7 @@ use tokio::task::JoinHandle;
 use crate::bench::Bench;
 use crate::failures::on_first_node;
 use crate::operators;
-use crate::programs::program;
 use crate::recovery::Lost;
-use crate::report::{median_and_worst, publish};
 use crate::scenes::{STEP, Stage, condition, endpoint, is_ready, text};
 use crate::writers::{Client, put};
 
@@ -118,7 +118,7 @@ pub(crate) fn figures(stage: &Stage) -> Result<()> {
     add("Create three members without Kubernetes", rounds(|| form_local(stage))?);
     let _ = writeln!(table, "\nOperator memory with one three-member cluster: {memory:.0} MiB.");
     stage.bench.say(&table);
-    publish("operator", &table)
+    publish("operator", &table, kvorum_bench::replace_section)
 }
 
 fn rounds(mut one: impl FnMut() -> Result<Round>) -> Result<Vec<Round>> {

@@ -7,14 +7,11 @@
 
 mod api;
 mod archiver;
-mod audit;
 mod auth;
 mod backups;
 mod bench;
 mod births;
 mod catalog;
-#[path = "../common/clocks.rs"]
-mod clocks;
 mod cluster;
 mod copies;
 mod disasters;
@@ -32,18 +29,12 @@ mod mistakes;
 mod monitoring;
 mod object_store;
 mod operators;
-#[path = "../common/page.rs"]
-mod page;
 mod placement;
 mod platform;
 mod plugin;
 mod production;
-#[path = "../common/programs.rs"]
-mod programs;
 mod prometheus;
 mod recovery;
-#[path = "../common/report.rs"]
-mod report;
 mod restores;
 mod scenes;
 mod sections;

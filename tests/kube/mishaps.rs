@@ -4,11 +4,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use kvorum_testkit::clocks;
 use serde_json::Value;
 
 use crate::bench::{Bench, process_of};
 use crate::births::end;
-use crate::clocks;
 use crate::scenes::{STEP, Stage, condition, text, wait_ready};
 
 /// How long the API server is away.
@@ -113,14 +113,14 @@ pub(crate) fn clock_turned(stage: &Stage) -> Result<()> {
     let pods = stage.objects("pods")?;
     let follower = pods.keys().find(|name| **name != leader).context("no follower")?;
     let skew = || Ok::<_, anyhow::Error>(condition(&stage.cluster()?, "ClockSkew"));
-    let turned = clocks::turn(&process_of(follower)?, Duration::from_secs(3_600))?;
+    let turned = clocks::shift(&process_of(follower)?, Duration::from_secs(3_600))?;
     stage.unnoticed(|| {
         stage.bench.wait(&format!("the clock of {follower} is told of"), STEP, || {
             let (skew, told) = (skew()?, format!("the clock of {follower} is 3500 s ahead"));
             Ok(skew["status"] == "True" && text(&skew["message"]).contains(&told))
         })
     })?;
-    turned.back()?;
+    turned.reset()?;
     stage.bench.wait("clocks agree again", STEP, || Ok(skew()?["status"] == "False"))?;
     stage.wait_ready(3)
 }

@@ -4,8 +4,8 @@ use std::fs::{self, File};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::programs::program;
 use anyhow::{Result, ensure};
+use kvorum_testkit::programs::program;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use kvorum::client::{Client, Timeouts};
+use kvorum_testkit::audit::{AuditLog, Request};
+use kvorum_testkit::programs::program;
 use tokio::runtime::Handle;
 
-use crate::audit::{AuditLog, Request};
 use crate::bench::{Bench, OF_OPERATOR, SYSTEM};
-use crate::programs::program;
 use crate::scenes::{STEP, Stage, scale_in};
 
 pub(crate) fn scale(bench: &Bench, count: usize) -> Result<()> {

@@ -4,12 +4,12 @@ use std::os::unix::fs::symlink;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Result, ensure};
+use kvorum_testkit::programs::program;
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::bench::{Bench, NAMESPACE};
 use crate::cluster::Cluster;
-use crate::programs::program;
 use crate::recovery::Lost;
 use crate::scenes::{STEP, text};
 

@@ -29,11 +29,12 @@ pub(crate) struct Old {
 
 impl Old {
     pub(crate) fn from_environment() -> Result<Self> {
-        match std::env::var("KVORUM_UPGRADE_FROM").as_deref().unwrap_or("0.3") {
+        match std::env::var("KVORUM_UPGRADE_FROM").as_deref().unwrap_or("0.4") {
             "0.1" => Ok(Self { name: "0.1", commit: "6b891b0", version: "0.1.0", level: 0 }),
             "0.2" => Ok(Self { name: "0.2", commit: "337d04c", version: "0.2.0", level: 1 }),
             "0.3" => Ok(Self { name: "0.3", commit: "630559b", version: "0.3.0", level: 2 }),
-            other => bail!("KVORUM_UPGRADE_FROM is {other:?}: use 0.1, 0.2 or 0.3"),
+            "0.4" => Ok(Self { name: "0.4", commit: "be2e07f", version: "0.4.0", level: 3 }),
+            other => bail!("KVORUM_UPGRADE_FROM is {other:?}: use 0.1, 0.2, 0.3 or 0.4"),
         }
     }
 }

@@ -4,9 +4,9 @@ use std::fs::{self, File};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
+use kvorum_testkit::page;
 
 use crate::bench::{Bench, NAMESPACE};
-use crate::page;
 use crate::scenes::Stage;
 
 /// In seconds.

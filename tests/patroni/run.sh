@@ -21,9 +21,14 @@ main() {
   fi
   work=$(mktemp -d)
   trap 'rm -rf "$work"' EXIT
-  # PostgreSQL refuses to run as root, so the test gets another user ID.
-  "$root/tests/tools/isolate.sh" unshare --map-user=65534 --map-group=65534 \
-    "$(realpath "$0")" --isolated "$(realpath "$1")" "$work"
+  # PostgreSQL refuses to run as root, so the test gets another user ID. In that user namespace, root cannot enter the
+  # private home directory of another user, so the test runs on copies.
+  mkdir "$work/bin"
+  cp -RL "$0" "$tools/etcdctl" "$tools/patroni-packages" "$work/bin"
+  cp -L "$1" "$work/bin/server"
+  cd "$work"
+  KVORUM_TOOLS_BIN=$work/bin "$root/tests/tools/isolate.sh" unshare --map-user=65534 --map-group=65534 \
+    "$work/bin/run.sh" --isolated "$work/bin/server" "$work"
 }
 
 run_test() {

@@ -14,7 +14,7 @@ parts=(
   guarantee-data guarantee-backups guarantee-availability guarantee-access guarantee-moving guarantee-operators
   conformance-common conformance-e2e conformance-integration conformance-kubernetes conformance-robustness
 )
-last_release=0.3
+last_release=0.4
 
 # The C dependencies are rebuilt whenever this changes, so the drivers could not share their build with `make test`.
 export -n SOURCE_DATE_EPOCH

@@ -1,7 +1,7 @@
 //! Runs real Raft members on a simulated network, disk and clock (docs/develop/simulation.md).
 //!
 //! ```text
-//! (no arguments)         the fixed seeds
+//! (any test arguments)   the fixed seeds, each as one test
 //! --seed N               one seed, with its trace
 //! --search SECONDS [N]   seeds from N, or from a random one, until one fails or the time is up
 //! ```
@@ -34,6 +34,8 @@ use std::collections::BTreeMap;
 use std::process::{Command, ExitCode, Stdio};
 use std::time::Duration;
 
+use kvorum_simulator::Suite;
+use libtest_mimic::Trial;
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::faults::Fault;
@@ -55,8 +57,7 @@ fn main() -> ExitCode {
         ref args if is_mistyped(args) => {
             Err(format!("cannot use the arguments {args:?}: give none, `--seed N` or `--search SECONDS [N]`"))
         }
-        ref args if is_selected(args) => run_fixed_seeds(),
-        _ => Ok(()),
+        _ => return run_fixed_seeds(),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -74,21 +75,6 @@ fn number(text: &str) -> Result<u64, String> {
 /// Returns whether the arguments are meant for the simulator. As a test filter, they would pass without a run.
 fn is_mistyped(args: &[&str]) -> bool {
     args.iter().any(|arg| arg.starts_with("--se")) || args.first().is_some_and(|arg| number(arg).is_ok())
-}
-
-/// Returns whether the arguments of `cargo test` select a test named "simulation".
-fn is_selected(args: &[&str]) -> bool {
-    let (mut filters, mut args) = (Vec::new(), args.iter());
-    while let Some(arg) = args.next() {
-        match *arg {
-            "--ignored" | "--list" => return false,
-            "--skip" if args.next().is_some_and(|name| "simulation".contains(name)) => return false,
-            "--test-threads" | "--color" | "--format" => _ = args.next(),
-            flag if flag.starts_with('-') => {}
-            filter => filters.push(filter),
-        }
-    }
-    filters.is_empty() || filters.iter().any(|filter| "simulation".contains(filter))
 }
 
 /// The output of one child process.
@@ -127,11 +113,11 @@ impl Run {
         Err(format!("seed {seed} failed: {failure}\nReplay it with `make simulate SEED={seed}`."))
     }
 
-    /// Like [`Run::verdict`], but prints the end of the trace of a failed run.
+    /// Like [`Run::verdict`], but the error starts with the end of the trace.
     fn check(&self) -> Result<(), String> {
-        self.verdict().inspect_err(|_| {
+        self.verdict().map_err(|error| {
             let lines: Vec<_> = self.trace.lines().collect();
-            println!("{}", lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n"));
+            format!("{}\n{error}", lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n"))
         })
     }
 }
@@ -203,33 +189,24 @@ fn search(seconds: u64, first: u64) -> Result<(), String> {
 }
 
 /// Checks that the fixed seeds pass, reach every required event, and that a seed repeats its trace.
-fn run_fixed_seeds() -> Result<(), String> {
-    let mut totals = Totals::new();
-    let raft = seeds::REGRESSIONS.iter().chain(seeds::COVERAGE).copied();
-    let lifecycle = lifecycle::SEEDS.iter().map(|offset| lifecycle::FIRST_SEED + offset);
-    for (position, seed) in raft.enumerate().chain(lifecycle.enumerate()) {
-        let run = Run::new(seed)?;
-        run.check()?;
-        totals.add(&run.report);
-        if position == 0 {
-            let again = Run::new(seed)?;
-            totals.simulated += again.report.simulated;
-            check_same_trace(&run, &again)?;
-        }
-    }
-    totals.print();
-    let required = seeds::REQUIRED
-        .iter()
-        .chain(lifecycle::REQUIRED)
-        .map(ToString::to_string)
-        .chain(Fault::all().map(Fault::event_name));
-    let missing: Vec<_> = required.filter(|name| !totals.counts.contains_key(name)).collect();
-    if !missing.is_empty() {
-        return Err(format!(
-            "no fixed seed reaches {missing:?}; add one that does to tests/simulation/seeds.rs"
-        ));
-    }
-    Ok(())
+fn run_fixed_seeds() -> ExitCode {
+    let raft = [seeds::REGRESSIONS, seeds::COVERAGE].concat();
+    let lifecycle: Vec<u64> = lifecycle::SEEDS.iter().map(|offset| lifecycle::FIRST_SEED + offset).collect();
+    let repeats = [raft[0], lifecycle[0]].map(|seed| {
+        Trial::test(format!("seed_{seed}_repeats_its_trace"), move || {
+            Ok(check_same_trace(&Run::new(seed)?, &Run::new(seed)?)?)
+        })
+    });
+    let required = seeds::REQUIRED.iter().chain(lifecycle::REQUIRED).map(ToString::to_string);
+    let suite = Suite {
+        run: |seed| {
+            Run::new(seed).and_then(|run| run.check().map(|()| run.report.counts.into_keys().collect()))
+        },
+        seeds: [raft, lifecycle].concat(),
+        spare_seeds: 0..0,
+        required: required.chain(Fault::all().map(Fault::event_name)).collect(),
+    };
+    suite.main(repeats.into())
 }
 
 fn check_same_trace(first: &Run, second: &Run) -> Result<(), String> {

@@ -108,6 +108,12 @@ const RULES: &[Rule] = &[
         except: &["operator/reconciler/members/mod.rs"],
     },
     Rule {
+        message: "a program must call a plain entry function, because an async fn is compiled in the crate that polls it",
+        patterns: &["async ", "block_on", "tokio::"],
+        within: &["bin/"],
+        except: &[],
+    },
+    Rule {
         message: "mvcc must not depend on the layers above it",
         patterns: &["crate::apply", "crate::watch", "kvorum_proto"],
         within: &["server/state/mvcc/"],

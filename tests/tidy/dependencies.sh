@@ -22,6 +22,17 @@ fi
 if grep -E '^openraft[ -]' <<<"$operator"; then
   fail "the operator must not depend on openraft; 'cargo tree --invert openraft' shows the path"
 fi
+
+# An edit on one side must recompile neither the libraries nor the unit tests of the other.
+for sides in server:operator operator:server; do
+  packages=()
+  for crate in "src/${sides%:*}"/*; do packages+=(-p "kvorum-${crate##*/}"); done
+  tree=$(cargo tree --locked "${packages[@]}" --edges normal,build,dev --prefix none)
+  if grep -F "($(pwd -P)/src/${sides#*:}/" <<<"$tree"; then
+    fail "src/${sides%:*} must not depend on the crates above"
+  fi
+done
+
 # If openraft needs a newer version than the stub has, Cargo drops the patch with only a warning.
 grep -q '^base2histogram .*/src/server/raft/base2histogram)' <<<"$server" ||
   fail "the base2histogram patch is not in use; give src/server/raft/base2histogram the version that openraft needs"

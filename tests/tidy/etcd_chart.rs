@@ -11,12 +11,6 @@ use serde_json::{Value, json};
 
 use crate::source::root;
 
-#[path = "../common/programs.rs"]
-mod programs;
-#[expect(dead_code, reason = "only the path of helm is needed")]
-#[path = "../common/tools.rs"]
-mod tools;
-
 /// Copies the test parent chart into `directory`. `defaults` replaces its values.yaml.
 fn parent_chart(directory: &Path, defaults: &str) -> PathBuf {
     let parent = directory.join("parent");
@@ -38,7 +32,7 @@ fn render_with(defaults: &str, overrides: &str) -> Result<Vec<Value>, String> {
 fn template(chart: &Path, overrides: &str, kubernetes: &str) -> Result<Vec<Value>, String> {
     let values = chart.with_file_name("values.yaml");
     fs::write(&values, overrides).unwrap();
-    let mut helm = Command::new(tools::tool("helm"));
+    let mut helm = Command::new(kvorum_testkit::tools::tool("helm"));
     helm.args(["template", "app"]).arg(chart).args([
         "--namespace=123",
         "--kube-version",

@@ -51,9 +51,24 @@ fn the_release_check_resumes_and_fails_on_a_skipped_part() {
 }
 
 #[test]
+fn the_ci_workflow_runs_the_ci_script_with_its_caches() {
+    let workflow: serde_yaml::Value = serde_yaml::from_str(&read(".github/workflows/ci.yaml")).unwrap();
+    let steps = workflow["jobs"]["test"]["steps"].as_sequence().unwrap();
+    let commands = steps.iter().filter_map(|step| step["run"].as_str());
+    let checks: Vec<_> = commands.filter(|command| !command.starts_with("sudo chown ")).collect();
+    assert!(matches!(checks[..], [only] if only.ends_with(" .ci/run")), "{checks:?}");
+    let cached: String = steps.iter().filter_map(|step| step["with"]["path"].as_str()).collect();
+    for (script, cache) in
+        [(".ci/run", "/.cache/kvorum-ci"), ("tests/tools/install.sh", "/.cache/kvorum-tools")]
+    {
+        assert!(read(script).contains(cache) && cached.contains(cache), "{cache}");
+    }
+}
+
+#[test]
 fn workflows_run_only_make_targets() {
     let makefile = read("Makefile");
-    for name in ["ci", "nightly", "release"] {
+    for name in ["nightly", "release"] {
         let workflow = read(&format!(".github/workflows/{name}.yaml"));
         let workflow: serde_yaml::Value = serde_yaml::from_str(&workflow).expect("the workflow is YAML");
         let jobs = workflow["jobs"].as_mapping().expect("the workflow has jobs").values();
@@ -75,7 +90,7 @@ fn tests_locate_programs_in_one_place() {
     crate::source::collect(&root().join("tests"), &mut paths);
     let variable = ["CARGO", "BIN", "EXE"].join("_");
     paths.retain(|path| std::fs::read_to_string(path).is_ok_and(|text| text.contains(&variable)));
-    assert_eq!(paths, [root().join("tests/common/programs.rs")], "use programs::program in the others");
+    assert!(paths.is_empty(), "use kvorum_testkit::programs::program in {paths:?}");
 }
 
 /// Without this, a change to the mutated lines would break `make test-long` unnoticed.

@@ -5,6 +5,7 @@ mod etcd_chart;
 mod generated;
 mod imports;
 mod long_tests;
+mod machine_check;
 mod pages;
 mod rust_api;
 mod source;

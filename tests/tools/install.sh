@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
 # Installs the tools that the tests need, into $KVORUM_TOOLS (default ~/.cache/kvorum-tools).
 #
+#   install.sh test         what `make test` runs: the sets etcd, helm and nextest (needs root if git or openssl is missing)
+#   install.sh nextest      cargo-nextest
 #   install.sh etcd         etcd 3.7 and 3.5, x509-chains, age, zstd, and discovery.etcd.io if apt has it
 #   install.sh kube         Kubernetes, CoreDNS, Helm 3 and 4, and Debian's container packages (needs root)
-#   install.sh all          both of the above, SeaweedFS and Prometheus (the default)
+#   install.sh all          etcd, kube, SeaweedFS and Prometheus (the default)
 #   install.sh stores       SeaweedFS for S3, and Azurite for Azure (needs root if npm or curl is missing)
-#   install.sh helm         helm and CoreDNS only
+#   install.sh helm         Helm 4
 #   install.sh prometheus   Prometheus and promtool
 #   install.sh kube-clients Kubernetes, Helm 3 and 4, and etcd 3.7, without the container packages
 #   install.sh fleet        the Kubernetes programs (needs root if curl, ip or openssl is missing)
@@ -15,13 +17,13 @@
 #   install.sh publish      the same, and cosign
 #   install.sh dist         all three of the above, docker-registry and socat (needs root if a Debian package is missing)
 #   install.sh qemu         QEMU's user-mode emulator (needs root if it is missing)
-#   install.sh age          age and zstd (needs root if zstd is missing)
+#   install.sh age          age and zstd
 #   install.sh kubeadm      kubeadm
-#   install.sh lint         shellcheck, cargo-deny and actionlint
+#   install.sh lint         shellcheck, cargo-deny, cargo-machete and actionlint
 #   install.sh mdbook       mdbook
 #   install.sh browser      Chromium and its WebDriver (needs root if they, curl or jq are missing)
 #   install.sh mutants      cargo-mutants
-#   install.sh faults       porcupine, clientv3-writer and strace (needs root if strace is missing)
+#   install.sh faults       clientv3-writer and strace (needs root if strace is missing)
 #   install.sh switch       etcd 3.7 and 3.5, the Kubernetes programs and switch-trial
 #   install.sh conformance  etcd 3.7, its test suites and Kubernetes' storage tests
 #   install.sh examples     clients and linters for docs/examples (needs root if pip, a JDK, Maven or jq is missing)
@@ -30,7 +32,7 @@
 #   install.sh perf         Linux's perf (needs root if it is missing)
 #   install.sh cert-manager cert-manager's controllers and CRDs
 #   install.sh go           Go, if this machine's is missing or too old
-#   install.sh kvorum-0.3   the programs of Kvorum 0.3, for the upgrade tests; likewise kvorum-0.1 and kvorum-0.2
+#   install.sh kvorum-0.4   the programs of Kvorum 0.4, for the upgrade tests; likewise kvorum-0.1 to kvorum-0.3
 #
 # The last line of output is the directory that holds the programs. Each directory
 # beside this script is one part, built by its build.sh. A part is rebuilt only
@@ -45,8 +47,8 @@ main() {
   local wanted=${1:-all}
   case $wanted in
     etcd | kube | all | stores | helm | lint | mutants | faults | conformance | examples | patroni) ;;
-    benchmark | perf | cert-manager | prometheus | go | kvorum-0.[1-3] | publish) ;;
-    mdbook | browser | age) ;;
+    benchmark | perf | cert-manager | prometheus | go | kvorum-0.[1-4] | publish) ;;
+    test | nextest | mdbook | browser | age) ;;
     kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
   esac
@@ -58,32 +60,33 @@ main() {
   # Removes the leftovers of an interrupted build.
   rm -rf "$cache"/.[a-z]*
 
-  case $wanted in etcd | all) command -v curl >/dev/null || apt_install curl ;; esac
-  case $wanted in etcd | all) install_parts etcd etcd-3.5 x509-chains; install_optional discovery ;; esac
-  case $wanted in etcd | all | age) need_programs zstd; install_go_program age ;; esac
-  case $wanted in kube | all) install_packages; install_parts kube addons; install_go_program helm3 ;; esac
+  case $wanted in test | etcd | all) command -v curl >/dev/null || apt_install curl ;; esac
+  case $wanted in test | etcd | all) install_parts etcd etcd-3.5 x509-chains; install_optional discovery ;; esac
+  case $wanted in test | etcd | all | age) install_parts zstd; install_go_program age ;; esac
+  case $wanted in kube | all) install_packages; install_parts kube coredns; install_go_program helm helm3 ;; esac
   case $wanted in
     all) install_go_program seaweedfs; install_parts prometheus ;;
     stores) need_programs curl npm; install_go_program seaweedfs; install_parts azurite ;;
-    helm) install_parts addons ;;
-    kube-clients) need_programs curl; install_parts etcd kube addons; install_go_program helm3 ;;
+    test) need_programs git openssl; install_parts nextest; install_go_program helm ;;
+    helm) install_go_program helm ;;
+    kube-clients) need_programs curl; install_parts etcd kube; install_go_program helm helm3 ;;
     switch) need_programs curl; install_parts etcd etcd-3.5 kube switch-trial ;;
     fleet) need_programs curl ip:iproute2 openssl; install_parts kube ;;
     convert) install_parts etcd etcd-3.5 etcd-3.6 ;;
-    packages) need_programs jq rpmbuild:rpm; install_parts addons cargo-deb ;;
-    push) need_programs skopeo jq; install_parts addons ;;
-    publish) need_programs skopeo jq; install_parts addons; install_go_program cosign ;;
+    packages) need_programs jq rpmbuild:rpm; install_parts cargo-deb; install_go_program helm ;;
+    push) need_programs skopeo jq; install_go_program helm ;;
+    publish) need_programs skopeo jq; install_go_program helm cosign ;;
     dist)
       need_programs skopeo jq rpmbuild:rpm socat ip:iproute2
-      install_parts addons registry cargo-deb
-      install_go_program cosign
+      install_parts registry cargo-deb
+      install_go_program helm cosign
       ;;
     qemu) need_programs qemu-aarch64:qemu-user ip:iproute2 ;;
     perf) need_programs perf:linux-perf ;;
     kubeadm) install_parts kubeadm ;;
     mdbook) install_parts mdbook ;;
     browser) need_programs chromium chromedriver:chromium-driver curl jq ;;
-    faults) command -v strace >/dev/null || apt_install strace; install_parts porcupine clientv3-writer ;;
+    faults) command -v strace >/dev/null || apt_install strace; install_parts clientv3-writer ;;
     conformance)
       need_programs curl ip:iproute2
       install_parts etcd etcd-tests etcd-integration etcd-robustness kubernetes-tests
@@ -98,8 +101,8 @@ main() {
       install_parts etcd patroni
       ;;
     go) need_go; echo "$(go env GOROOT)/bin"; return ;;
-    lint) install_parts lint; install_go_program actionlint ;;
-    mutants | benchmark | cert-manager | prometheus | kvorum-0.[1-3]) install_parts "$wanted" ;;
+    lint) install_parts lint machete; install_go_program actionlint ;;
+    nextest | mutants | benchmark | cert-manager | prometheus | kvorum-0.[1-4]) install_parts "$wanted" ;;
   esac
   echo "$cache/bin"
 }
@@ -112,10 +115,13 @@ install_parts() {
   done
 }
 
-# For a part whose build.sh needs Go only if conda-forge's build is not available.
+# For parts whose build.sh needs Go only if conda-forge's build is not available.
 install_go_program() {
-  [[ -d $(folder_of "$1") ]] || need_go
-  install_parts "$1"
+  local part
+  for part in "$@"; do
+    [[ -d $(folder_of "$part") ]] || need_go
+  done
+  install_parts "$@"
 }
 
 # Not every machine can install this part. Its test reports that it was skipped.

@@ -1,12 +1,5 @@
 //! Upgrades from the real programs of each release, and rollbacks to them: `make test-long PART=upgrade`.
 
-#[path = "../common/mod.rs"]
-#[expect(dead_code, reason = "shared with the other test binaries")]
-mod common;
-#[path = "../it/local.rs"]
-#[expect(dead_code, reason = "shared with tests/it")]
-mod local;
-
 mod backup;
 mod operator;
 mod server;
@@ -25,7 +18,7 @@ struct Old {
 
 impl Old {
     fn program(self, program: &str) -> PathBuf {
-        common::tools::tool(&format!("{program}-{}", self.name))
+        kvorum_testkit::tools::tool(&format!("{program}-{}", self.name))
     }
 }
 
@@ -55,3 +48,4 @@ macro_rules! release {
 release!(from_0_1, "0.1", 0);
 release!(from_0_2, "0.2", 1);
 release!(from_0_3, "0.3", 2);
+release!(from_0_4, "0.4", 3);

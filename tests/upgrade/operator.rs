@@ -5,22 +5,22 @@ use std::time::Duration;
 
 use kvorum::feature::FeatureLevel;
 use kvorum::types::Release;
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::local::{LocalCluster, STEADY};
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
 use crate::Old;
-use crate::common::bench::{Turn, our_story};
-use crate::common::wait::{holds, until};
-use crate::local::{Local, SETTLES_WITHIN, STEADY};
 
 /// Restarts the operator so that it starts members from `server`. Running members keep running.
-fn restart_operator(local: &mut Local, operator: &Path, server: &Path) {
+fn restart_operator(local: &mut LocalCluster, operator: &Path, server: &Path) {
     local.operator = None;
     local.launch.program = operator.to_owned();
     *local.launch.arguments.last_mut().unwrap() = server.display().to_string();
     local.start();
 }
 
-async fn wait_for_version(local: &Local, release: &str, level: FeatureLevel) {
-    until(&format!("release {release} at level {level}"), SETTLES_WITHIN, async || {
+async fn wait_for_version(local: &LocalCluster, release: &str, level: FeatureLevel) {
+    until(&format!("release {release} at level {level}"), WAIT_TIMEOUT, async || {
         let status = local.status()?;
         let runs = status.kvorum_version.as_ref().is_some_and(|version| version.starts_with(release));
         holds(runs && status.feature_level == Some(level.0.cast_signed()), status)
@@ -29,8 +29,8 @@ async fn wait_for_version(local: &Local, release: &str, level: FeatureLevel) {
 }
 
 pub(crate) fn the_new_operator_takes_over_upgrades_and_rolls_back(old: Old) {
-    our_story(Turn::Alone, Duration::from_secs(180), async |bench| {
-        let mut local = Local::new(bench);
+    kvorum_test(Duration::from_secs(180), async |ctx| {
+        let mut local = LocalCluster::new(ctx);
         let (operator, old_server) = (local.launch.program.clone(), old.program("kvorum"));
         let spec = |fields: &str| format!("{{{STEADY}, {fields}}}");
         local.write(&spec("replicas: 2"));
@@ -39,21 +39,21 @@ pub(crate) fn the_new_operator_takes_over_upgrades_and_rolls_back(old: Old) {
         let (load, processes) = (local.load(), local.processes());
 
         restart_operator(&mut local, &operator, &old_server);
-        local.settle(&spec("replicas: 3"), 3).await;
+        local.apply(&spec("replicas: 3"), 3).await;
         wait_for_version(&local, old.name, old.level).await;
         assert!(processes.iter().all(|(name, pid)| local.processes()[name] == *pid), "a member restarted");
 
         // A local cluster has no image, so another field starts each rolling update.
         let (new, deferred) = (Release::own().to_string(), format!("featureLevel: {}", old.level));
         for (server, fields, release, level) in [
-            (&bench.server.path, deferred.as_str(), new.as_str(), old.level),
+            (&ctx.server.path, deferred.as_str(), new.as_str(), old.level),
             (&old_server, &format!("{deferred}, snapshotCount: 500"), old.name, old.level),
-            (&bench.server.path, "snapshotCount: 500", &new, FeatureLevel::LATEST),
+            (&ctx.server.path, "snapshotCount: 500", &new, FeatureLevel::LATEST),
         ] {
             restart_operator(&mut local, &operator, server);
-            assert_eq!(local.settle(&spec(fields), 3).await.cluster_id, cluster_id);
+            assert_eq!(local.apply(&spec(fields), 3).await.cluster_id, cluster_id);
             wait_for_version(&local, release, level).await;
         }
-        local.end(bench, load).await;
+        local.verify_and_stop(ctx, load).await;
     });
 }

@@ -5,16 +5,16 @@ use std::time::Duration;
 use kvorum::client::{Role, ServerState};
 use kvorum::feature::FeatureLevel;
 use kvorum::types::Release;
+use kvorum_testkit::call::{add_member, promote_member};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::edit::{checksums, snap_files};
+use kvorum_testkit::load::Load;
+use kvorum_testkit::member::Member;
+use kvorum_testkit::tools::{Server, server};
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
 use crate::Old;
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::call::{add_member, promote_member};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::edit::{checksums, snap_files};
-use crate::common::load::Load;
-use crate::common::member::{Member, PATIENCE};
-use crate::common::tools::{Server, server};
-use crate::common::wait::{holds, until};
 
 const LIMIT: Duration = Duration::from_secs(90);
 
@@ -23,14 +23,14 @@ const HISTORY_LEVEL: FeatureLevel = FeatureLevel(2);
 
 impl Old {
     fn server(self) -> Server {
-        Server { path: self.program("kvorum"), is_ours: true }
+        Server { path: self.program("kvorum"), is_kvorum: true }
     }
 }
 
 /// A cluster that writes checkpoints often and keeps little of its log.
-async fn cluster_of(bench: &Bench, server: Server) -> Cluster {
+async fn cluster_of(ctx: &TestContext, server: Server) -> Cluster {
     let flags = vec!["--snapshot-count=50".to_owned(), "--snapshot-catchup-entries=10".to_owned()];
-    Cluster::form(bench, Plan { server, flags, ..Plan::default() }).await
+    Cluster::start_new(ctx, ClusterConfig { server, flags, ..ClusterConfig::default() }).await
 }
 
 fn has_segments(member: &Member) -> bool {
@@ -48,20 +48,20 @@ async fn restart_with(member: &mut Member, server: Server) {
 async fn update(cluster: &mut Cluster, load: &Load, members: &[usize], server: Server) {
     for at in members {
         restart_with(&mut cluster.members[*at], server.clone()).await;
-        load.progress(100, PATIENCE).await;
-        cluster.hand_over_to(*at).await;
-        load.progress(100, PATIENCE).await;
+        load.wait_for_writes(100, WAIT_TIMEOUT).await;
+        cluster.move_leader_to(*at).await;
+        load.wait_for_writes(100, WAIT_TIMEOUT).await;
     }
 }
 
 pub(crate) fn a_rolling_update_loses_no_write_and_ends_rollback(old: Old) {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = cluster_of(bench, old.server()).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = cluster_of(ctx, old.server()).await;
         let load = Load::start(&cluster, 4);
         update(&mut cluster, &load, &[0, 1, 2], server()).await;
         for member in &cluster.members {
             member.wait_for_level(FeatureLevel::LATEST).await;
-            until("the migration", PATIENCE, async || holds(has_segments(member), &member.name)).await;
+            until("the migration", WAIT_TIMEOUT, async || holds(has_segments(member), &member.name)).await;
         }
         let history = cluster.members[0].history().await;
         assert_eq!(history.since_revision > 1, old.level < HISTORY_LEVEL, "{history:?}");
@@ -73,7 +73,7 @@ pub(crate) fn a_rolling_update_loses_no_write_and_ends_rollback(old: Old) {
         let before = checksums(&member.data_dir.join("member"));
         member.program = old.server().path;
         member.start();
-        until("the old release to refuse the data", PATIENCE, async || {
+        until("the old release to refuse the data", WAIT_TIMEOUT, async || {
             let state = member.state().await?;
             holds(
                 state.state == ServerState::Refused && state.needs_release == Release::own().to_string(),
@@ -84,28 +84,28 @@ pub(crate) fn a_rolling_update_loses_no_write_and_ends_rollback(old: Old) {
         assert_eq!(checksums(&member.data_dir.join("member")), before);
         restart_with(member, server()).await;
         assert_eq!(member.history().await, history);
-        bench.note(&format!("{:?}", load.judge(&mut cluster).await));
+        ctx.note(&format!("{:?}", load.verify(&mut cluster).await));
     });
 }
 
 pub(crate) fn a_partial_update_can_be_rolled_back(old: Old) {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = cluster_of(bench, old.server()).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = cluster_of(ctx, old.server()).await;
         let load = Load::start(&cluster, 4);
         update(&mut cluster, &load, &[0, 1], server()).await;
         // A member that is down holds the level back too.
         cluster.members[2].kill();
-        load.progress(300, PATIENCE).await;
+        load.wait_for_writes(300, WAIT_TIMEOUT).await;
         cluster.start().await;
         update(&mut cluster, &load, &[1, 0], old.server()).await;
         assert!(cluster.members[0].data_dir.join("proxy").exists(), "the guard against etcd stays");
-        load.judge(&mut cluster).await;
+        load.verify(&mut cluster).await;
     });
 }
 
 pub(crate) fn a_complete_update_with_a_deferred_level_can_be_rolled_back(old: Old) {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = cluster_of(bench, old.server()).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = cluster_of(ctx, old.server()).await;
         let load = Load::start(&cluster, 4);
         cluster.members[0].environment = vec![("KVORUM_MAX_FEATURE_LEVEL".into(), old.level.to_string())];
         update(&mut cluster, &load, &[0, 1, 2], server()).await;
@@ -116,14 +116,14 @@ pub(crate) fn a_complete_update_with_a_deferred_level_can_be_rolled_back(old: Ol
             assert_eq!(has_segments(member), !old.level.is_base());
         }
         update(&mut cluster, &load, &[0, 1, 2], old.server()).await;
-        load.judge(&mut cluster).await;
+        load.verify(&mut cluster).await;
     });
 }
 
 pub(crate) fn snapshots_are_installed_in_both_directions(old: Old) {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         for upgraded in [&[0][..], &[1, 2]] {
-            let mut cluster = cluster_of(bench, old.server()).await;
+            let mut cluster = cluster_of(ctx, old.server()).await;
             let load = Load::start(&cluster, 4);
             update(&mut cluster, &load, upgraded, server()).await;
             // Member 0 runs one release, and both members that can send it a snapshot run the other.
@@ -131,28 +131,28 @@ pub(crate) fn snapshots_are_installed_in_both_directions(old: Old) {
             let before = received(&cluster.members[0]);
             while received(&cluster.members[0]) == before {
                 cluster.members[0].kill();
-                load.progress(500, PATIENCE).await;
+                load.wait_for_writes(500, WAIT_TIMEOUT).await;
                 cluster.start().await;
             }
             cluster.members[0].kill();
             cluster.start().await;
-            load.judge(&mut cluster).await;
+            load.verify(&mut cluster).await;
         }
     });
 }
 
 pub(crate) fn an_old_member_gets_no_data_from_a_raised_cluster_until_it_is_upgraded(old: Old) {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = cluster_of(bench, server()).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = cluster_of(ctx, server()).await;
         cluster.put("key", "value").await;
         let client = cluster.client();
-        let joiner = cluster.place_joining();
+        let joiner = cluster.prepare_joining();
         joiner.program = old.server().path;
         let id = add_member(&client, &joiner.peer_url, Role::Learner).await;
         joiner.start();
         let (needed, supported) = (FeatureLevel::LATEST, old.level);
         let refusal = format!("needs feature level {needed}, but the peer supports only level {supported}");
-        until("the refusal to be logged", PATIENCE, async || {
+        until("the refusal to be logged", WAIT_TIMEOUT, async || {
             let log = cluster.members[0].log_text();
             holds(log.contains(&refusal), "not yet")
         })
@@ -170,8 +170,8 @@ pub(crate) fn an_old_member_gets_no_data_from_a_raised_cluster_until_it_is_upgra
 }
 
 pub(crate) fn old_and_new_members_bootstrap_a_cluster_together(old: Old) {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = Cluster::prepare(bench, Plan::default());
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::prepare(ctx, ClusterConfig::default());
         cluster.members[0].program = old.server().path;
         cluster.start().await;
         cluster.put("key", "value").await;

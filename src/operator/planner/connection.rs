@@ -253,7 +253,7 @@ mod tests {
     fn layout_of(tls: Value, entry: Value) -> Result<Layout, String> {
         let auth = json!({"users": [{"name": "app"}, {"name": "api", "authentication": "Certificate"}]});
         let spec = json!({"tls": tls, "auth": auth, "connectionSecrets": [entry, {"name": "twice"}]});
-        let observed = Observed { spec: serde_json::from_value(spec).unwrap(), ..Observed::empty() };
+        let observed = Observed { spec: crate::fixtures::spec(spec), ..Observed::empty() };
         layout(&observed, &observed.spec.connection_secrets[0], &["https://a:1".into(), "https://b:1".into()])
     }
 

@@ -36,6 +36,8 @@ pub mod space;
 pub mod report;
 #[doc(hidden)]
 pub mod backup;
+#[cfg(test)]
+mod fixtures;
 
 pub use names::{Addressing, MemberName};
 pub use observed::{

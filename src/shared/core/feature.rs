@@ -16,11 +16,12 @@ use crate::types::Release;
 pub struct FeatureLevel(pub u32);
 
 /// The first release that supports each level, indexed by level.
-const FIRST_RELEASES: [Release; 4] = [
+const FIRST_RELEASES: [Release; 5] = [
     Release { major: 0, minor: 1 },
     Release { major: 0, minor: 2 },
     Release { major: 0, minor: 3 },
     Release { major: 0, minor: 4 },
+    Release { major: 0, minor: 5 },
 ];
 
 impl FeatureLevel {

@@ -6,22 +6,21 @@ use std::time::Duration;
 use jiff::Timestamp;
 use kvorum::proto::etcdserverpb as pb;
 use kvorum_core::transfer::{FailureReason as Reason, Gap};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use rustix::process::Signal;
 
 use super::fixture::{
     Store, all_keys, compact, delete, execute, keys, prepare, put, recreate, source, standby, start,
 };
 use super::{BUMP, LIMIT};
-use crate::common::bench::{Turn, our_story};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::PATIENCE;
-use crate::common::wait::{holds, until};
 
 #[test]
 fn two_archivers_give_one_recoverable_history() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
         let base = put(&source, "base", 10).await;
         let first = store.archive("100ms");
         first.reach(base).await;
@@ -49,7 +48,7 @@ fn two_archivers_give_one_recoverable_history() {
         first.stop().await;
         second.stop().await;
 
-        let target = standby(bench).await;
+        let target = standby(ctx).await;
         let outside = [
             format!("revision={}", base - 1),
             format!("revision={}", last + 1),
@@ -79,9 +78,9 @@ fn two_archivers_give_one_recoverable_history() {
 
 #[test]
 fn a_chain_ends_only_if_the_history_breaks() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let mut source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
         let archiver = store.archive("100ms");
         archiver.reach(1).await;
         put(&source, "a", 8).await;
@@ -125,9 +124,9 @@ fn a_chain_ends_only_if_the_history_breaks() {
 
 #[test]
 fn a_time_in_an_outage_is_refused_unless_another_archiver_covered_it() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
         let stalled = store.archive("100ms");
         stalled.reach(1).await;
         let before = put(&source, "a", 8).await;
@@ -172,9 +171,9 @@ fn a_time_in_an_outage_is_refused_unless_another_archiver_covered_it() {
 
 #[test]
 fn a_chain_without_its_header_or_base_is_not_passed_over() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
         store.ok("save --name=manual").await;
         let archiver = store.archive("100ms");
         archiver.reach(1).await;
@@ -195,10 +194,10 @@ fn a_chain_without_its_header_or_base_is_not_passed_over() {
 
 #[test]
 fn an_idle_archiver_does_not_join_two_clusters_with_one_id() {
-    for server in [crate::common::tools::server(), crate::common::tools::etcd()] {
-        our_story(Turn::Shared, LIMIT, async |bench| {
-            let source = start(prepare(bench, &server)).await;
-            let store = Store::directory(bench).at(&source);
+    for server in [kvorum_testkit::tools::server(), kvorum_testkit::tools::etcd()] {
+        kvorum_test(LIMIT, async |ctx| {
+            let source = start(prepare(ctx, &server)).await;
+            let store = Store::directory(ctx).at(&source);
             put(&source, "old", 8).await;
             let archiver = store.archive("100ms");
             let (first, _) = archiver.reach(2).await;
@@ -219,12 +218,12 @@ fn an_idle_archiver_does_not_join_two_clusters_with_one_id() {
 /// The last archived revision is the same after the rollback, and the one that differs is compacted.
 #[test]
 fn a_rollback_that_repeats_the_last_revision_gets_a_new_base() {
-    for server in [crate::common::tools::server(), crate::common::tools::etcd()] {
-        our_story(Turn::Shared, LIMIT, async |bench| {
-            let mut source = start(prepare(bench, &server)).await;
-            let store = Store::directory(bench).at(&source);
+    for server in [kvorum_testkit::tools::server(), kvorum_testkit::tools::etcd()] {
+        kvorum_test(LIMIT, async |ctx| {
+            let mut source = start(prepare(ctx, &server)).await;
+            let store = Store::directory(ctx).at(&source);
             source.stop().await;
-            execute(bench, "cp", &format!("-a {} copy", source.data_dir.display())).await;
+            execute(ctx, "cp", &format!("-a {} copy", source.data_dir.display())).await;
             source = start(source).await;
             let archiver = store.archive("100ms");
             archiver.reach(1).await;
@@ -235,7 +234,7 @@ fn a_rollback_that_repeats_the_last_revision_gets_a_new_base() {
 
             source.kill();
             fs::remove_dir_all(&source.data_dir).unwrap();
-            fs::rename(bench.folder().join("copy"), &source.data_dir).unwrap();
+            fs::rename(ctx.dir().join("copy"), &source.data_dir).unwrap();
             // A member's start time can be this much too early.
             tokio::time::sleep(Duration::from_secs(2)).await;
             source = start(source).await;
@@ -244,7 +243,7 @@ fn a_rollback_that_repeats_the_last_revision_gets_a_new_base() {
             let revision = put(&source, "repeated", 0).await;
 
             let archiver = store.archive("100ms");
-            let base = until("a new base", PATIENCE, async || {
+            let base = until("a new base", WAIT_TIMEOUT, async || {
                 let listing = store.ok("list").await;
                 let base = &listing["backups"][1];
                 holds(base["revision"] == revision, &listing).map(|()| base.clone())
@@ -260,9 +259,9 @@ fn a_rollback_that_repeats_the_last_revision_gets_a_new_base() {
 
 #[test]
 fn a_lost_segment_is_reported_and_gets_a_new_base() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (source, target) = (source(bench).await, standby(bench).await);
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let (source, target) = (source(ctx).await, standby(ctx).await);
+        let store = Store::directory(ctx).at(&source);
         let archiver = store.archive("100ms");
         let (chain, _) = archiver.reach(1).await;
         for key in ["a", "b", "c"] {
@@ -287,10 +286,11 @@ fn a_lost_segment_is_reported_and_gets_a_new_base() {
 
 #[test]
 fn archiving_continues_while_each_member_fails() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = Cluster::form(bench, Plan { members: 3, ..Plan::default() }).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster =
+            Cluster::start_new(ctx, ClusterConfig { members: 3, ..ClusterConfig::default() }).await;
         let urls: Vec<_> = cluster.members.iter().map(|member| member.client_url.as_str()).collect();
-        let store = Store::directory(bench).with_variable("ETCDCTL_ENDPOINTS", &urls.join(","));
+        let store = Store::directory(ctx).with_variable("ETCDCTL_ENDPOINTS", &urls.join(","));
         let archiver = store.archive("100ms");
         let (chain, _) = archiver.reach(1).await;
         for index in 0..3 {

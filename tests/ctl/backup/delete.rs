@@ -3,18 +3,18 @@
 use std::fs;
 
 use kvorum_core::transfer::FailureReason as Reason;
+use kvorum_testkit::context::kvorum_test;
 
 use super::LIMIT;
 use super::fixture::{Store, keys, put, source};
-use crate::common::bench::{Turn, our_story};
 use crate::tool::assert_contains;
 
 #[test]
 fn the_newest_and_the_last_good_backup_need_force() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
         // The flag overrides the variable.
-        let store = Store::directory(bench).at(&source).with_variable("ETCDCTL_STORE", "file:///nowhere");
+        let store = Store::directory(ctx).at(&source).with_variable("ETCDCTL_STORE", "file:///nowhere");
         for name in ["a", "b", "c", "d"] {
             put(&source, name, 10_000).await;
             store.ok(&format!("save --name={name} --schedule=s --keep-within=7d")).await;
@@ -47,9 +47,9 @@ fn the_newest_and_the_last_good_backup_need_force() {
 
 #[test]
 fn the_base_of_a_recoverable_window_needs_force() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
         let archiver = store.archive("100ms");
         archiver.reach(put(&source, "a", 10).await).await;
         let base = store.names().await.remove(0);
@@ -74,9 +74,9 @@ fn the_base_of_a_recoverable_window_needs_force() {
 
 #[test]
 fn two_deletions_at_once_leave_a_backup() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
         put(&source, "key", 500_000).await;
         store.ok("save --name=p").await;
         store.ok("save --name=q").await;

@@ -6,19 +6,19 @@ use std::path::PathBuf;
 
 use kvorum::proto::etcdserverpb as pb;
 use kvorum_core::transfer::FailureReason as Reason;
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::programs::program;
 use serde_json::Value;
 
 use super::LIMIT;
 use super::fixture::{ENABLE_AUTH, Store, administer, compact, put, recreate, source, start_with};
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::member::Member;
-use crate::common::programs::program;
 
 /// The scratch directory's path is longer than that of a socket may be.
-fn store_of<'a>(bench: &'a Bench, source: &Member) -> (Store<'a>, PathBuf) {
-    let scratch = bench.folder().join("scratch ".repeat(16));
+fn store_of<'a>(ctx: &'a TestContext, source: &Member) -> (Store<'a>, PathBuf) {
+    let scratch = ctx.dir().join("scratch ".repeat(16));
     fs::create_dir(&scratch).unwrap();
-    (Store::directory(bench).at(source).with_flag(format!("--scratch-dir={}", scratch.display())), scratch)
+    (Store::directory(ctx).at(source).with_flag(format!("--scratch-dir={}", scratch.display())), scratch)
 }
 
 /// Returns the segments that hold revisions, oldest first.
@@ -32,9 +32,9 @@ fn segments(store: &Store<'_>, chain: &str) -> Vec<PathBuf> {
 
 #[test]
 fn a_drill_fails_if_any_archive_segment_is_damaged_or_the_newest_are_gone() {
-    our_story(Turn::Shared, LIMIT * 2, async |bench| {
-        let source = source(bench).await;
-        let (store, scratch) = store_of(bench, &source);
+    kvorum_test(LIMIT * 2, async |ctx| {
+        let source = source(ctx).await;
+        let (store, scratch) = store_of(ctx, &source);
         let archiver = store.archive("100ms");
         let (chain, _) = archiver.reach(1).await;
         archiver.reach(put(&source, "before the base", 5000).await).await;
@@ -89,13 +89,13 @@ fn a_drill_fails_if_any_archive_segment_is_damaged_or_the_newest_are_gone() {
 
 #[test]
 fn a_drill_finds_a_well_formed_backup_with_other_keys() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (source, other) = (source(bench).await, source(bench).await);
-        let (store, _) = store_of(bench, &source);
+    kvorum_test(LIMIT, async |ctx| {
+        let (source, other) = (source(ctx).await, source(ctx).await);
+        let (store, _) = store_of(ctx, &source);
         put(&source, "a", 10).await;
         put(&other, "a", 10).await;
         store.ok("save --name=own").await;
-        Store::directory(bench).at(&other).ok("save --name=other").await;
+        Store::directory(ctx).at(&other).ok("save --name=other").await;
 
         // Every checksum is right, as after a bug in the snapshot's writer.
         let manifest = |name| store.path(&format!("backups/{name}/manifest.json"));
@@ -116,9 +116,9 @@ fn a_drill_finds_a_well_formed_backup_with_other_keys() {
 
 #[test]
 fn a_drill_that_cannot_compare_with_this_cluster_fails() {
-    our_story(Turn::Shared, LIMIT * 2, async |bench| {
-        let mut source = source(bench).await;
-        let (store, _) = store_of(bench, &source);
+    kvorum_test(LIMIT * 2, async |ctx| {
+        let mut source = source(ctx).await;
+        let (store, _) = store_of(ctx, &source);
         let saved = put(&source, "a", 10).await;
         store.ok("save --name=b").await;
         compact(&source, put(&source, "later", 1).await).await;
@@ -150,16 +150,16 @@ fn a_drill_that_cannot_compare_with_this_cluster_fails() {
 
 #[test]
 fn a_drill_restores_protected_data_into_a_member_without_a_network_address() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let (store, scratch) = store_of(bench, &source);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let (store, scratch) = store_of(ctx, &source);
         put(&source, "a", 10).await;
-        administer(bench, &source, &ENABLE_AUTH).await;
+        administer(ctx, &source, &ENABLE_AUTH).await;
         let store = store.with_flag("--user=root:pw").with_variable("ETCD_LISTEN_METRICS_URLS", "invalid");
         store.ok("save").await;
 
         // This runs the real server, and records its directory's mode and its sockets once it listens.
-        let (script, report) = (bench.folder().join("server.sh"), bench.folder().join("report"));
+        let (script, report) = (ctx.dir().join("server.sh"), ctx.dir().join("report"));
         let text = format!(
             "#!/bin/sh\n(until [ -S client ] && [ -S peer ]; do sleep 0.01; done\n\
              {{ stat -c %a .; ls -l /proc/$$/fd; echo TCP; cat /proc/net/tcp*; }} >'{}') &\nexec '{}' \"$@\"\n",
@@ -191,16 +191,16 @@ fn a_drill_restores_protected_data_into_a_member_without_a_network_address() {
 
 #[test]
 fn a_drill_has_the_limits_of_the_cluster() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let memory = "--kvorum-memory-limit-bytes=268435456";
-        let mut source = start_with(bench, &[memory]).await;
-        let (store, _) = store_of(bench, &source);
+        let mut source = start_with(ctx, &[memory]).await;
+        let (store, _) = store_of(ctx, &source);
         let saved = put(&source, "a", 500_000).await;
         store.ok("save").await;
 
         // This runs the real server, and records its flags.
-        let script = bench.folder().join("server.sh");
-        let flags = bench.folder().join("flags");
+        let script = ctx.dir().join("server.sh");
+        let flags = ctx.dir().join("flags");
         fs::write(
             &script,
             format!("#!/bin/sh\necho \"$@\" >'{}'\nexec '{}' \"$@\"\n", flags.display(), program("kvorum")),

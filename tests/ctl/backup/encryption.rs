@@ -5,6 +5,11 @@ use std::os::unix::fs::PermissionsExt;
 
 use kvorum::proto::etcdserverpb as pb;
 use kvorum_core::transfer::FailureReason as Reason;
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::member::Member;
+use kvorum_testkit::programs::program;
+use kvorum_testkit::tools::{etcd, server, tool};
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -13,11 +18,6 @@ use super::fixture::{
     Store, all_files, compact, execute, keys, prepare, put, recreate, source, standby, start, warnings,
 };
 use super::keyring::{encrypt_to, generate, generate_with};
-use crate::common::bench::{Turn, our_story};
-use crate::common::member::{Member, PATIENCE};
-use crate::common::programs::program;
-use crate::common::tools::{etcd, server, tool};
-use crate::common::wait::{holds, until};
 
 async fn put_text(member: &Member, key: &'static str, value: &'static str) -> i64 {
     let request = pb::PutRequest { key: key.into(), value: value.into(), ..Default::default() };
@@ -43,10 +43,10 @@ fn flip_byte(path: &std::path::Path, from_end: usize) {
 
 #[test]
 fn each_private_key_restores_and_so_do_age_zstd_and_etcdutl() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
-        let (first, second) = (generate(bench, "first").await, generate(bench, "second").await);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
+        let (first, second) = (generate(ctx, "first").await, generate(ctx, "second").await);
         let save = format!("save --name=b --id=1{}", encrypt_to(&[&first, &second]));
         // The value spans several of age's chunks.
         let revision = put(&source, "a", 200_000).await;
@@ -55,15 +55,15 @@ fn each_private_key_restores_and_so_do_age_zstd_and_etcdutl() {
         assert_eq!(store.ok(&save).await, saved);
         assert_eq!(store.ok("save --name=b --adopt").await["encrypted"], true);
         store.fails(&format!("save --name=b --id=1{}", encrypt_to(&[&first])), Reason::BackupExists).await;
-        let digest_key = bench.folder().join("home/.local/state/kvorum/digest-key");
+        let digest_key = ctx.dir().join("home/.local/state/kvorum/digest-key");
         assert_eq!(fs::metadata(&digest_key).unwrap().permissions().mode() & 0o777, 0o600);
         fs::remove_file(digest_key).unwrap();
 
         let verified = store.ok("verify").await;
         assert!(verified["ciphertextOnly"] == true && warnings(&verified).contains("nothing was decrypted"));
-        generate(bench, "wrong").await;
+        generate(ctx, "wrong").await;
         assert_cannot_decrypt(&store.with_key("wrong"), "verify").await;
-        let target = standby(bench).await;
+        let target = standby(ctx).await;
         for reader in [store.at(&target), store.at(&target).with_key("wrong")] {
             assert!(assert_cannot_decrypt(&reader, "restore").await.contains(&first));
             assert_cannot_decrypt(&reader, "fetch --output=no.db").await;
@@ -72,31 +72,31 @@ fn each_private_key_restores_and_so_do_age_zstd_and_etcdutl() {
         assert_eq!(keys(&target, 0).await, keys(&source, revision).await);
 
         let snapshot = store.files("backups/b").into_iter().find(|file| file.extension().unwrap() == "age");
-        fs::copy(snapshot.unwrap(), bench.folder().join("b.age")).unwrap();
-        let sha256 = execute(bench, "sha256sum", "b.age").await;
+        fs::copy(snapshot.unwrap(), ctx.dir().join("b.age")).unwrap();
+        let sha256 = execute(ctx, "sha256sum", "b.age").await;
         assert_eq!(saved["backup"]["sha256"], sha256[..64]);
-        execute(bench, tool("age"), "-d -i first.key -o b.db.zst b.age").await;
-        execute(bench, "zstd", "-d b.db.zst").await;
+        execute(ctx, tool("age"), "-d -i first.key -o b.db.zst b.age").await;
+        execute(ctx, tool("zstd"), "-d b.db.zst").await;
         store.with_key("first").ok("fetch --output=fetched.db").await;
-        execute(bench, "cmp", "b.db fetched.db").await;
-        let etcd = prepare(bench, &etcd());
+        execute(ctx, "cmp", "b.db fetched.db").await;
+        let etcd = prepare(ctx, &etcd());
         let (peer, directory) = (&etcd.peer_url, etcd.data_dir.display());
         let line = format!(
             "snapshot restore b.db --data-dir={directory} --initial-cluster=default={peer} \
              --initial-advertise-peer-urls={peer}"
         );
-        execute(bench, tool("etcdutl"), &line).await;
+        execute(ctx, tool("etcdutl"), &line).await;
         assert_eq!(keys(&start(etcd).await, 0).await, keys(&source, revision).await);
 
         // The age program and kvorumctl also read each other's post-quantum files.
-        let quantum = generate_with(bench, "quantum", "-pq ").await;
+        let quantum = generate_with(ctx, "quantum", "-pq ").await;
         store.ok(&format!("save --name=q{}", encrypt_to(&[&quantum]))).await;
         let snapshot = store.files("backups/q").into_iter().find(|file| file.extension().unwrap() == "age");
-        fs::copy(snapshot.unwrap(), bench.folder().join("q.age")).unwrap();
-        execute(bench, tool("age"), "-d -i quantum.key -o q.db.zst q.age").await;
-        execute(bench, tool("age"), &format!("-r {quantum} -o own.age b.db")).await;
+        fs::copy(snapshot.unwrap(), ctx.dir().join("q.age")).unwrap();
+        execute(ctx, tool("age"), "-d -i quantum.key -o q.db.zst q.age").await;
+        execute(ctx, tool("age"), &format!("-r {quantum} -o own.age b.db")).await;
         let local = Store { flags: Vec::new(), ..store.clone() };
-        let target = standby(bench).await;
+        let target = standby(ctx).await;
         assert_cannot_decrypt(&local.at(&target), "restore --snapshot=own.age").await;
         local.at(&target).with_key("quantum").ok("restore --snapshot=own.age").await;
         assert_eq!(keys(&target, 0).await, keys(&source, revision).await);
@@ -105,10 +105,10 @@ fn each_private_key_restores_and_so_do_age_zstd_and_etcdutl() {
 
 #[test]
 fn the_store_has_nothing_that_confirms_a_guess() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
-        let flags = encrypt_to(&[&generate(bench, "key").await]);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
+        let flags = encrypt_to(&[&generate(ctx, "key").await]);
         let archiver = store.archive_with("100ms", &flags);
         archiver.reach(1).await;
         archiver.reach(put_text(&source, "/guessable/key", "guessable value").await).await;
@@ -116,22 +116,24 @@ fn the_store_has_nothing_that_confirms_a_guess() {
         store.ok(&format!("save --name=encrypted{flags}")).await;
 
         // A reader who guesses all data can compute what a plain backup of it has.
-        let guess = Store {
-            flags: vec![format!("--store=file://{}/guess", bench.folder().display())],
-            ..store.clone()
-        };
+        let guess =
+            Store { flags: vec![format!("--store=file://{}/guess", ctx.dir().display())], ..store.clone() };
         guess.ok("save --name=plain").await;
         let plain = read_json(&store, "../../guess/backups/plain/manifest.json");
         let sample = &plain["samples"]["records"][0];
         let digests = [&plain["sha256"], &plain["keyDigest"]["sha256"], &sample["key"], &sample["digest"]];
-        let digest_key =
-            fs::read_to_string(bench.folder().join("home/.local/state/kvorum/digest-key")).unwrap();
+        let digest_key = fs::read_to_string(ctx.dir().join("home/.local/state/kvorum/digest-key")).unwrap();
         let texts = digests.map(|digest| digest.as_str().unwrap());
         for file in all_files(&store.path("")) {
             let mut bytes = fs::read(&file).unwrap();
             match file.extension().unwrap().to_str().unwrap() {
                 "zst" => {
-                    bytes = std::process::Command::new("zstd").arg("-dc").arg(&file).output().unwrap().stdout
+                    bytes = std::process::Command::new(tool("zstd"))
+                        .arg("-dc")
+                        .arg(&file)
+                        .output()
+                        .unwrap()
+                        .stdout
                 }
                 // This makes Kvorum 0.2 and 0.3 leave the directory alone.
                 "json" => assert_eq!(serde_json::from_slice::<Value>(&bytes).unwrap()["formatVersion"], 2),
@@ -151,10 +153,10 @@ fn the_store_has_nothing_that_confirms_a_guess() {
 #[test]
 fn an_archive_resumes_across_a_rotation_and_the_new_key_suffices() {
     for server in [server(), etcd()] {
-        our_story(Turn::Shared, LIMIT, async |bench| {
-            let source = start(prepare(bench, &server)).await;
-            let store = Store::directory(bench).at(&source);
-            let (old, new) = (generate(bench, "old").await, generate(bench, "new").await);
+        kvorum_test(LIMIT, async |ctx| {
+            let source = start(prepare(ctx, &server)).await;
+            let store = Store::directory(ctx).at(&source);
+            let (old, new) = (generate(ctx, "old").await, generate(ctx, "new").await);
             put(&source, "constant", 8).await;
             let plain = store.archive("100ms");
             plain.reach(2).await;
@@ -168,7 +170,7 @@ fn an_archive_resumes_across_a_rotation_and_the_new_key_suffices() {
             let in_outage = put(&source, "a", 8).await;
             put(&source, "a", 8).await;
             let archiver = store.archive_with("100ms", &encrypt_to(&[&new]));
-            until("a base for the new key", PATIENCE, async || {
+            until("a base for the new key", WAIT_TIMEOUT, async || {
                 let listing = store.ok("list").await;
                 holds(listing["backups"].to_string().contains(&new), &listing)
             })
@@ -206,10 +208,10 @@ fn an_archive_resumes_across_a_rotation_and_the_new_key_suffices() {
 
 #[test]
 fn the_new_key_suffices_if_a_save_had_it_before_the_archiver() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
-        let (old, new) = (generate(bench, "old").await, generate(bench, "new").await);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
+        let (old, new) = (generate(ctx, "old").await, generate(ctx, "new").await);
         let archiver = store.archive_with("100ms", &encrypt_to(&[&old]));
         archiver.wait("a base", |status| !status.history.is_empty()).await;
         archiver.reach(put(&source, "a", 8).await).await;
@@ -219,7 +221,7 @@ fn the_new_key_suffices_if_a_save_had_it_before_the_archiver() {
         archiver.stop().await;
 
         let archiver = store.archive_with("100ms", &encrypt_to(&[&new]));
-        until("a third backup", PATIENCE, async || holds(store.names().await.len() == 3, "two")).await;
+        until("a third backup", WAIT_TIMEOUT, async || holds(store.names().await.len() == 3, "two")).await;
         let latest = put(&source, "a", 8).await;
         archiver.reach(latest).await;
         assert_eq!(store.with_key("new").ok("verify").await["revision"], latest);
@@ -229,18 +231,19 @@ fn the_new_key_suffices_if_a_save_had_it_before_the_archiver() {
 /// A drill that is not given time to clean up leaves decrypted data behind.
 #[test]
 fn a_hangup_interrupts_a_drill_unless_it_is_ignored() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
         store.ok("save").await;
         for (trap, code) in [("--default-signal=HUP", Some(5)), ("--ignore-signal=HUP", Some(0))] {
             source.pause();
-            let result = bench.folder().join(format!("{code:?}.json"));
+            let result = ctx.dir().join(format!("{code:?}.json"));
             let mut drill = tokio::process::Command::new("env");
             drill.arg(trap).arg(program("kvorumctl")).args(["backup", "drill", "--result-file"]).arg(&result);
             let mut drill =
                 drill.args(&store.flags).envs(store.environment.clone()).kill_on_drop(true).spawn().unwrap();
-            until("the drill to start", PATIENCE, async || holds(result.exists(), "no result file")).await;
+            until("the drill to start", WAIT_TIMEOUT, async || holds(result.exists(), "no result file"))
+                .await;
             kill_process(Pid::from_raw(drill.id().unwrap() as i32).unwrap(), Signal::HUP).unwrap();
             source.resume();
             assert_eq!(drill.wait().await.unwrap().code(), code);
@@ -250,9 +253,9 @@ fn a_hangup_interrupts_a_drill_unless_it_is_ignored() {
 
 #[test]
 fn a_request_to_encrypt_is_never_ignored() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let (mut store, key) = (Store::directory(bench).at(&source), generate(bench, "key").await);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let (mut store, key) = (Store::directory(ctx).at(&source), generate(ctx, "key").await);
         store.ok("save --name=plain").await;
         store.fails(&format!("save --name=plain --adopt{}", encrypt_to(&[&key])), Reason::BackupExists).await;
         store.environment.push(("ETCDCTL_ENCRYPT_TO", key));
@@ -265,10 +268,10 @@ fn a_request_to_encrypt_is_never_ignored() {
 #[test]
 fn a_recreated_etcd_is_detected_without_a_private_key() {
     for has_archive in [false, true] {
-        our_story(Turn::Shared, LIMIT, async |bench| {
-            let lost = start(prepare(bench, &etcd())).await;
-            let store = Store::directory(bench).at(&lost);
-            let flags = encrypt_to(&[&generate(bench, "key").await]);
+        kvorum_test(LIMIT, async |ctx| {
+            let lost = start(prepare(ctx, &etcd())).await;
+            let store = Store::directory(ctx).at(&lost);
+            let flags = encrypt_to(&[&generate(ctx, "key").await]);
             let save = format!("save --schedule=s --keep-last=1{flags}");
             put_text(&lost, "a", "same").await;
             let mut old_chain = String::new();
@@ -302,10 +305,10 @@ fn a_recreated_etcd_is_detected_without_a_private_key() {
 
 #[test]
 fn another_digest_key_deletes_nothing_and_the_latest_point_still_restores() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
-        let save = format!("save --schedule=s --keep-last=1{}", encrypt_to(&[&generate(bench, "key").await]));
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
+        let save = format!("save --schedule=s --keep-last=1{}", encrypt_to(&[&generate(ctx, "key").await]));
         put(&source, "a", 8).await;
         store.ok(&format!("{save} --name=first")).await;
 
@@ -334,10 +337,10 @@ fn another_digest_key_deletes_nothing_and_the_latest_point_still_restores() {
 
 #[test]
 fn retention_keeps_the_last_backup_whose_ciphertext_is_intact() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
-        let flags = encrypt_to(&[&generate(bench, "key").await]);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
+        let flags = encrypt_to(&[&generate(ctx, "key").await]);
         for (name, flags) in [("plain", ""), ("good", &flags), ("bad", &flags)] {
             put(&source, name, 8).await;
             store.ok(&format!("save --schedule=s --name={name}{flags}")).await;
@@ -361,10 +364,10 @@ fn retention_keeps_the_last_backup_whose_ciphertext_is_intact() {
 
 #[test]
 fn saves_warn_until_a_drill_has_decrypted_with_their_key() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
-        let save = format!("save{}", encrypt_to(&[&generate(bench, "key").await]));
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
+        let save = format!("save{}", encrypt_to(&[&generate(ctx, "key").await]));
         put(&source, "a", 8).await;
         assert!(store.stderr(&save).await.contains("no drill has decrypted"));
         compact(&source, put(&source, "a", 8).await).await;
@@ -375,17 +378,17 @@ fn saves_warn_until_a_drill_has_decrypted_with_their_key() {
         assert_eq!((&drilled["decrypted"], &drilled["recordedReference"]), (&true.into(), &true.into()));
         assert_eq!(warnings(&store.ok("list").await), "");
         assert_eq!(store.ok(&save).await["undrilled"], Value::Null);
-        let rotated = format!("save{}", encrypt_to(&[&generate(bench, "next").await]));
+        let rotated = format!("save{}", encrypt_to(&[&generate(ctx, "next").await]));
         assert_eq!(store.ok(&rotated).await["undrilled"], true);
     });
 }
 
 #[test]
 fn a_bad_key_is_refused_before_anything_is_written() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
-        let recipient = generate(bench, "key").await;
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
+        let recipient = generate(ctx, "key").await;
         for command in ["save", "archive --schedule=s"] {
             for (flags, expected) in [
                 ("--encrypt-to=".to_owned(), "--encrypt-to is empty"),

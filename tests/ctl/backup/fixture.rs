@@ -6,31 +6,30 @@ use std::process::Stdio;
 use kvorum::client::{Client, User};
 use kvorum::proto::{etcdserverpb as pb, mvccpb::KeyValue};
 use kvorum_core::transfer::{ArchiveStatus, FailureReason, Outcome, STATUS_PATH, Window};
+use kvorum_testkit::address::Address;
+use kvorum_testkit::call::{range, retry};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::TestContext;
+use kvorum_testkit::member::{Member, TIMEOUTS};
+use kvorum_testkit::programs::program;
+use kvorum_testkit::tools::Server;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tokio::process::{Child, Command};
 
-use crate::common::address::Address;
-use crate::common::bench::Bench;
-use crate::common::call::{answer, range};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::{Member, PATIENCE, TIMEOUTS};
-use crate::common::programs::program;
-use crate::common::tools::Server;
-use crate::common::wait::{holds, until};
-
 /// Commands run in the test's directory with only these variables, so they cannot find real credentials.
 #[derive(Clone)]
 pub(super) struct Store<'a> {
-    pub bench: &'a Bench,
+    pub ctx: &'a TestContext,
     pub flags: Vec<String>,
     pub environment: Vec<(&'static str, String)>,
 }
 
 impl<'a> Store<'a> {
-    pub(super) fn directory(bench: &'a Bench) -> Self {
-        let flags = vec![format!("--store=file://{}/my store/db", bench.folder().display())];
-        Self { bench, flags, environment: Vec::new() }
+    pub(super) fn directory(ctx: &'a TestContext) -> Self {
+        let flags = vec![format!("--store=file://{}/my store/db", ctx.dir().display())];
+        Self { ctx, flags, environment: Vec::new() }
     }
 
     /// Returns the sorted entries of a subdirectory of [`Self::directory`].
@@ -42,7 +41,7 @@ impl<'a> Store<'a> {
     }
 
     pub(super) fn path(&self, path: &str) -> PathBuf {
-        self.bench.folder().join("my store/db").join(path)
+        self.ctx.dir().join("my store/db").join(path)
     }
 
     /// Changes a backup as if the clocks of its Pod and of the store had been ahead, or behind.
@@ -74,9 +73,9 @@ impl<'a> Store<'a> {
             .args(&self.flags)
             .args(line.split(' '))
             .env_clear()
-            .env("HOME", self.bench.folder().join("home"))
+            .env("HOME", self.ctx.dir().join("home"))
             .envs(self.environment.clone());
-        command.current_dir(self.bench.folder()).stdin(Stdio::null()).kill_on_drop(true);
+        command.current_dir(self.ctx.dir()).stdin(Stdio::null()).kill_on_drop(true);
         command
     }
 
@@ -123,7 +122,7 @@ impl<'a> Store<'a> {
 
     /// Runs a restore into a new cluster.
     pub(super) async fn restore(&self, line: &str) -> (Member, Value) {
-        let target = standby(self.bench).await;
+        let target = standby(self.ctx).await;
         let result = self.at(&target).ok(line).await;
         (target, result)
     }
@@ -136,7 +135,7 @@ impl<'a> Store<'a> {
     pub(super) fn archive_with(&self, interval: &str, flags: &str) -> Archiver {
         let address = Address::claim();
         let listen = address.client_url().replace("http://", "");
-        let log = std::fs::File::create(self.bench.log_file("archiver")).unwrap();
+        let log = std::fs::File::create(self.ctx.log_file("archiver")).unwrap();
         let line =
             format!("archive --schedule=s --flush-interval={interval} --status-listen={listen}{flags}");
         Archiver { process: self.command(&line).stderr(log).spawn().unwrap(), address }
@@ -156,7 +155,7 @@ pub(super) struct Archiver {
 impl Archiver {
     pub(super) async fn wait(&self, what: &str, condition: impl Fn(&ArchiveStatus) -> bool) -> ArchiveStatus {
         let client = Client::connect([self.address.client_url()], TIMEOUTS).unwrap();
-        until(what, PATIENCE, async || {
+        until(what, WAIT_TIMEOUT, async || {
             let response = client.http_get(STATUS_PATH).await.map_err(|error| error.to_string())?;
             let status = serde_json::from_slice(&response.body).unwrap();
             holds(condition(&status), &status).map(|()| status)
@@ -190,11 +189,14 @@ impl Archiver {
     }
 }
 
-pub(super) fn prepare(bench: &Bench, server: &Server) -> Member {
+pub(super) fn prepare(ctx: &TestContext, server: &Server) -> Member {
     let flags = vec!["--unsafe-no-fsync".into(), "--bcrypt-cost=4".into()];
-    Cluster::prepare(bench, Plan { server: server.clone(), members: 1, flags, ..Plan::default() })
-        .members
-        .remove(0)
+    Cluster::prepare(
+        ctx,
+        ClusterConfig { server: server.clone(), members: 1, flags, ..ClusterConfig::default() },
+    )
+    .members
+    .remove(0)
 }
 
 pub(super) async fn start(mut member: Member) -> Member {
@@ -203,8 +205,8 @@ pub(super) async fn start(mut member: Member) -> Member {
     member
 }
 
-pub(super) async fn source(bench: &Bench) -> Member {
-    let member = start(prepare(bench, &bench.server)).await;
+pub(super) async fn source(ctx: &TestContext) -> Member {
+    let member = start(prepare(ctx, &ctx.server)).await;
     member.wait_for_level(kvorum::feature::FeatureLevel::LATEST).await;
     member
 }
@@ -216,16 +218,16 @@ pub(super) async fn recreate(mut member: Member) -> Member {
     start(member).await
 }
 
-pub(super) async fn standby(bench: &Bench) -> Member {
-    start_with(bench, &["--kvorum-standby"]).await
+pub(super) async fn standby(ctx: &TestContext) -> Member {
+    start_with(ctx, &["--kvorum-standby"]).await
 }
 
-pub(super) async fn standby_with_quota(bench: &Bench, bytes: u64) -> Member {
-    start_with(bench, &["--kvorum-standby", &format!("--quota-backend-bytes={bytes}")]).await
+pub(super) async fn standby_with_quota(ctx: &TestContext, bytes: u64) -> Member {
+    start_with(ctx, &["--kvorum-standby", &format!("--quota-backend-bytes={bytes}")]).await
 }
 
-pub(super) async fn start_with(bench: &Bench, flags: &[&str]) -> Member {
-    let mut member = prepare(bench, &bench.server);
+pub(super) async fn start_with(ctx: &TestContext, flags: &[&str]) -> Member {
+    let mut member = prepare(ctx, &ctx.server);
     member.flags.extend(flags.iter().map(|flag| (*flag).to_owned()));
     start(member).await
 }
@@ -240,11 +242,11 @@ pub(super) fn root(member: &Member) -> Client {
 }
 
 /// Runs `kvorumctl` commands with [`AS_ROOT`], and returns their output.
-pub(super) async fn administer(bench: &Bench, member: &Member, lines: &[&str]) -> String {
+pub(super) async fn administer(ctx: &TestContext, member: &Member, lines: &[&str]) -> String {
     let mut output = String::new();
     for line in lines {
         let line = format!("--endpoints={} {AS_ROOT} {line}", member.client_url);
-        output += &execute(bench, program("kvorumctl"), &line).await;
+        output += &execute(ctx, program("kvorumctl"), &line).await;
     }
     output
 }
@@ -263,7 +265,7 @@ pub(super) async fn put_with(client: &Client, key: &str, bytes: usize) -> i64 {
     let mut value = vec![0; bytes];
     std::io::Read::read_exact(&mut std::fs::File::open("/dev/urandom").unwrap(), &mut value).unwrap();
     let request = pb::PutRequest { key: key.to_owned().into(), value: value.into(), ..Default::default() };
-    answer(async || client.put(&request).await).await.unwrap().header.unwrap().revision
+    retry(async || client.put(&request).await).await.unwrap().header.unwrap().revision
 }
 
 /// Deletes the keys from `key` up to `end`, or only `key` if `end` is empty. Returns the revision.
@@ -298,9 +300,8 @@ pub(super) fn all_files(directory: &Path) -> Vec<PathBuf> {
 }
 
 /// Runs another program in the test's directory, and returns its output.
-pub(super) async fn execute(bench: &Bench, program: impl AsRef<std::ffi::OsStr>, line: &str) -> String {
-    let output =
-        Command::new(program).args(line.split(' ')).current_dir(bench.folder()).output().await.unwrap();
+pub(super) async fn execute(ctx: &TestContext, program: impl AsRef<std::ffi::OsStr>, line: &str) -> String {
+    let output = Command::new(program).args(line.split(' ')).current_dir(ctx.dir()).output().await.unwrap();
     assert!(output.status.success(), "{line}: {output:?}");
     String::from_utf8(output.stdout).unwrap()
 }

@@ -3,19 +3,19 @@
 use std::fs;
 
 use kvorum_core::transfer::FailureReason as Reason;
+use kvorum_testkit::context::{TestContext, kvorum_test};
 use serde_json::Value;
 
 use super::LIMIT;
 use super::fixture::{Store, execute, keys, put, source};
-use crate::common::bench::{Bench, Turn, our_story};
 
-async fn unpack<'a>(bench: &'a Bench, release: &str, name: &str) -> Store<'a> {
+async fn unpack<'a>(ctx: &'a TestContext, release: &str, name: &str) -> Store<'a> {
     let archive = format!("{}/tests/golden/store-{release}.tar.gz", env!("CARGO_MANIFEST_DIR"));
-    fs::copy(archive, bench.folder().join("golden.tar.gz")).unwrap();
-    execute(bench, "tar", "-xzf golden.tar.gz").await;
-    let store = Store::directory(bench);
+    fs::copy(archive, ctx.dir().join("golden.tar.gz")).unwrap();
+    execute(ctx, "tar", "-xzf golden.tar.gz").await;
+    let store = Store::directory(ctx);
     fs::create_dir_all(store.path("")).unwrap();
-    fs::rename(bench.folder().join(name), store.path("")).unwrap();
+    fs::rename(ctx.dir().join(name), store.path("")).unwrap();
     store
 }
 
@@ -39,10 +39,25 @@ fn a_store_of_0_3_lists_verifies_prunes_and_restores() {
     assert_store_works("0.3");
 }
 
+#[test]
+fn a_store_of_0_4_lists_verifies_prunes_and_restores() {
+    assert_store_works("0.4");
+}
+
+#[test]
+fn an_encrypted_store_of_0_4_restores_its_backup_and_its_archive() {
+    kvorum_test(LIMIT, async |ctx| {
+        let store = unpack(ctx, "0.4", "encrypted").await.with_key("golden");
+        assert_restores(&store, "restore --backup=manual", "sealed", 3).await;
+        assert_restores(&store, "restore --to-revision=5", "sealed", 5).await;
+        assert_restores(&store, "restore", "sealed", 6).await;
+    });
+}
+
 fn assert_store_works(release: &str) {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let store = unpack(bench, release, "single").await;
-        let time = |file| fs::read_to_string(bench.folder().join(file)).unwrap().trim().to_owned();
+    kvorum_test(LIMIT, async |ctx| {
+        let store = unpack(ctx, release, "single").await;
+        let time = |file| fs::read_to_string(ctx.dir().join(file)).unwrap().trim().to_owned();
         let listing = store.ok("list").await;
         assert_eq!((history_ids(&listing).len(), &listing["warnings"]), (1, &Value::Array(Vec::new())));
         for name in store.names().await {
@@ -71,8 +86,8 @@ fn assert_store_works(release: &str) {
 
 #[test]
 fn recreated_clusters_in_a_store_of_0_2_stay_apart() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let store = unpack(bench, "0.2", "recreated").await;
+    kvorum_test(LIMIT, async |ctx| {
+        let store = unpack(ctx, "0.2", "recreated").await;
         let listing = store.ok("list").await;
         let ids = history_ids(&listing);
         assert_eq!(ids.len(), 3);
@@ -85,7 +100,7 @@ fn recreated_clusters_in_a_store_of_0_2_stay_apart() {
         for (id, (cluster, revision)) in ids.iter().zip([("lost", 21), ("small", 5), ("large", 9)]) {
             assert_restores(&store, &format!("restore --history={id}"), cluster, revision).await;
         }
-        let empty = source(bench).await;
+        let empty = source(ctx).await;
         let saved = store.at(&empty).ok("save --schedule=nightly --keep-last=1").await;
         assert_eq!(
             (&saved["unrelated"]["count"], &saved["pruned"]["deletedBackups"]),

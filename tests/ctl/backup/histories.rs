@@ -3,12 +3,12 @@
 use jiff::SignedDuration;
 use kvorum::proto::etcdserverpb as pb;
 use kvorum_core::transfer::FailureReason as Reason;
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::tools::{etcd, server, tool};
 use serde_json::Value;
 
 use super::LIMIT;
 use super::fixture::{Store, compact, execute, keys, prepare, put, recreate, source, start, warnings};
-use crate::common::bench::{Turn, our_story};
-use crate::common::tools::{etcd, server, tool};
 
 /// Saves with the strictest retention, and returns the history and the number of unrelated ones.
 async fn save(store: &Store<'_>, name: &str) -> (String, u64) {
@@ -21,9 +21,9 @@ async fn save(store: &Store<'_>, name: &str) -> (String, u64) {
 fn a_recreated_cluster_deletes_nothing_and_is_not_restored_by_default() {
     // Without writes the revision goes back. With them, only a digest tells two etcd clusters apart.
     for (server, writes) in [(server(), 0), (server(), 5), (etcd(), 0), (etcd(), 5)] {
-        our_story(Turn::Shared, LIMIT, async |bench| {
-            let lost = start(prepare(bench, &server)).await;
-            let store = Store::directory(bench).at(&lost);
+        kvorum_test(LIMIT, async |ctx| {
+            let lost = start(prepare(ctx, &server)).await;
+            let store = Store::directory(ctx).at(&lost);
             put(&lost, "precious", 8).await;
             store.ok("save --schedule=s --name=lost-1").await;
             let revision = put(&lost, "precious", 8).await;
@@ -56,9 +56,9 @@ fn a_recreated_cluster_deletes_nothing_and_is_not_restored_by_default() {
 
 #[test]
 fn the_archive_shows_a_recreated_etcd_if_the_only_backup_is_empty() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let lost = start(prepare(bench, &etcd())).await;
-        let store = Store::directory(bench).at(&lost);
+    kvorum_test(LIMIT, async |ctx| {
+        let lost = start(prepare(ctx, &etcd())).await;
+        let store = Store::directory(ctx).at(&lost);
         let archiver = store.archive("100ms");
         archiver.reach(1).await;
         let put_op = |key: &'static str| pb::RequestOp {
@@ -84,9 +84,8 @@ fn the_archive_shows_a_recreated_etcd_if_the_only_backup_is_empty() {
 
 #[test]
 fn a_schedule_selects_its_own_cluster() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (store, production, staging) =
-            (Store::directory(bench), source(bench).await, source(bench).await);
+    kvorum_test(LIMIT, async |ctx| {
+        let (store, production, staging) = (Store::directory(ctx), source(ctx).await, source(ctx).await);
         let revision = put(&production, "a", 8).await;
         store.at(&production).ok("save --schedule=production").await;
         store.at(&staging).ok("save --schedule=staging").await;
@@ -97,9 +96,9 @@ fn a_schedule_selects_its_own_cluster() {
 
 #[test]
 fn a_restored_cluster_continues_its_source_unless_that_lives_on() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
         put(&source, "a", 8).await;
         let (parent, _) = save(&store, "parent").await;
         let (restored, result) = store.restore("restore").await;
@@ -120,9 +119,9 @@ fn a_restored_cluster_continues_its_source_unless_that_lives_on() {
 #[test]
 fn a_copy_does_not_win_over_an_idle_original() {
     for has_archive in [false, true] {
-        our_story(Turn::Shared, LIMIT, async |bench| {
-            let production = source(bench).await;
-            let store = Store::directory(bench).at(&production);
+        kvorum_test(LIMIT, async |ctx| {
+            let production = source(ctx).await;
+            let store = Store::directory(ctx).at(&production);
             let revision = put(&production, "a", 8).await;
             let (original, _) = save(&store, "production-1").await;
             let (copy, _) = store.restore("restore").await;
@@ -145,9 +144,9 @@ fn a_copy_does_not_win_over_an_idle_original() {
 
 #[test]
 fn a_cluster_continues_its_own_earlier_restores_unless_they_live_on() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = source(bench).await;
-        let store = Store::directory(bench);
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = source(ctx).await;
+        let store = Store::directory(ctx);
         for name in ["too-old", "right"] {
             put(&cluster, name, 8).await;
             store.at(&cluster).ok(&format!("save --schedule=s --name={name}")).await;
@@ -168,9 +167,9 @@ fn a_cluster_continues_its_own_earlier_restores_unless_they_live_on() {
 
 #[test]
 fn a_cluster_from_a_plain_snapshot_continues_the_history_with_the_same_records() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let etcd = start(prepare(bench, &etcd())).await;
-        let store = Store::directory(bench).at(&etcd);
+    kvorum_test(LIMIT, async |ctx| {
+        let etcd = start(prepare(ctx, &etcd())).await;
+        let store = Store::directory(ctx).at(&etcd);
         put(&etcd, "a", 8).await;
         save(&store, "etcd").await;
         store.ok("fetch --output=plain.db").await;
@@ -183,11 +182,11 @@ fn a_cluster_from_a_plain_snapshot_continues_the_history_with_the_same_records()
 
 #[test]
 fn an_upgrade_keeps_the_history_and_a_recovery_continues_it() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut source = prepare(bench, &bench.server);
+    kvorum_test(LIMIT, async |ctx| {
+        let mut source = prepare(ctx, &ctx.server);
         source.flags.push("--kvorum-max-feature-level=1".into());
         let mut source = start(source).await;
-        let store = Store::directory(bench).at(&source);
+        let store = Store::directory(ctx).at(&source);
         put(&source, "a", 8).await;
         let (history, _) = save(&store, "level-1").await;
         // Every sampled record is gone.
@@ -212,19 +211,19 @@ fn an_upgrade_keeps_the_history_and_a_recovery_continues_it() {
 
 #[test]
 fn a_cluster_on_older_volumes_starts_another_history() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let mut source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
         put(&source, "a", 8).await;
         source.stop().await;
-        execute(bench, "cp", &format!("-a {} copy", source.data_dir.display())).await;
+        execute(ctx, "cp", &format!("-a {} copy", source.data_dir.display())).await;
         source = start(source).await;
         put(&source, "lost", 8).await;
         let (history, _) = save(&store, "before").await;
 
         source.kill();
         std::fs::remove_dir_all(&source.data_dir).unwrap();
-        std::fs::rename(bench.folder().join("copy"), &source.data_dir).unwrap();
+        std::fs::rename(ctx.dir().join("copy"), &source.data_dir).unwrap();
         source = start(source).await;
         while put(&source, "other", 8).await < 5 {}
         assert_ne!(save(&store, "after").await.0, history);
@@ -235,9 +234,9 @@ fn a_cluster_on_older_volumes_starts_another_history() {
 
 #[test]
 fn a_cluster_that_was_told_apart_does_not_rejoin_after_a_compaction() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let lost = start(prepare(bench, &etcd())).await;
-        let store = Store::directory(bench).at(&lost);
+    kvorum_test(LIMIT, async |ctx| {
+        let lost = start(prepare(ctx, &etcd())).await;
+        let store = Store::directory(ctx).at(&lost);
         while put(&lost, "hot", 8).await < 8 {}
         save(&store, "lost").await;
         let other = recreate(lost).await;
@@ -252,9 +251,9 @@ fn a_cluster_that_was_told_apart_does_not_rejoin_after_a_compaction() {
 
 #[test]
 fn etcd_that_was_restored_with_a_bump_starts_another_history() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut etcd = start(prepare(bench, &etcd())).await;
-        let store = Store::directory(bench).at(&etcd);
+    kvorum_test(LIMIT, async |ctx| {
+        let mut etcd = start(prepare(ctx, &etcd())).await;
+        let store = Store::directory(ctx).at(&etcd);
         put(&etcd, "a", 8).await;
         save(&store, "old").await;
         store.ok("fetch --output=old.db").await;
@@ -268,7 +267,7 @@ fn etcd_that_was_restored_with_a_bump_starts_another_history() {
              --initial-advertise-peer-urls={peer} --bump-revision=1000 --mark-compacted"
         );
         let token = etcd.flags.iter().filter(|flag| flag.starts_with("--initial-cluster-token="));
-        execute(bench, tool("etcdutl"), &token.fold(line, |line, flag| format!("{line} {flag}"))).await;
+        execute(ctx, tool("etcdutl"), &token.fold(line, |line, flag| format!("{line} {flag}"))).await;
         let _running = start(etcd).await;
         save(&store, "restored").await;
         let listing = store.ok("list").await;
@@ -279,14 +278,14 @@ fn etcd_that_was_restored_with_a_bump_starts_another_history() {
 
 #[test]
 fn a_forced_copy_does_not_replace_a_cluster_that_lives_on() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (mut production, mut copy) = (source(bench).await, prepare(bench, &bench.server));
-        let store = Store::directory(bench).at(&production);
+    kvorum_test(LIMIT, async |ctx| {
+        let (mut production, mut copy) = (source(ctx).await, prepare(ctx, &ctx.server));
+        let store = Store::directory(ctx).at(&production);
         put(&production, "a", 8).await;
         save(&store, "production-1").await;
         production.stop().await;
         let _ = std::fs::remove_dir_all(&copy.data_dir);
-        execute(bench, "cp", &format!("-a {} {}", production.data_dir.display(), copy.data_dir.display()))
+        execute(ctx, "cp", &format!("-a {} {}", production.data_dir.display(), copy.data_dir.display()))
             .await;
         copy.flags.push("--force-new-cluster".into());
         let (production, copy) = (start(production).await, start(copy).await);
@@ -303,9 +302,9 @@ fn a_forced_copy_does_not_replace_a_cluster_that_lives_on() {
 
 #[test]
 fn a_backup_from_the_future_displaces_nothing() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
         save(&store, "future").await;
         store.shift_clock("future", SignedDuration::from_hours(720));
         save(&store, "same-revision").await;

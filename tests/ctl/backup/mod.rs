@@ -24,9 +24,9 @@ use std::time::Duration;
 
 use kvorum::proto::etcdserverpb as pb;
 use kvorum_core::transfer::FailureReason as Reason;
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::tools::{etcd, tool};
 
-use crate::common::bench::{Turn, our_story};
-use crate::common::tools::{etcd, tool};
 use fixture::{Store, all_keys, execute, keys, prepare, put, source, standby, start};
 
 const LIMIT: Duration = Duration::from_secs(90);
@@ -34,9 +34,9 @@ const BUMP: i64 = 1_000_000_000;
 
 #[test]
 fn a_backup_restores_into_kvorum_and_etcd() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
         store.fails("list", Reason::StoreNotFound).await;
         let revision = put(&source, "a", 500_000).await;
         let saved = store.ok("save --name=first --id=1").await;
@@ -58,32 +58,32 @@ fn a_backup_restores_into_kvorum_and_etcd() {
         assert_eq!(keys(&target, 0).await.len(), 2);
 
         store.ok("fetch --output=fetched.db").await;
-        let etcd = prepare(bench, &etcd());
+        let etcd = prepare(ctx, &etcd());
         let (peer, directory) = (&etcd.peer_url, etcd.data_dir.display());
         let line = format!(
             "snapshot restore fetched.db --data-dir={directory} --initial-cluster=default={peer} \
              --initial-advertise-peer-urls={peer}"
         );
-        execute(bench, tool("etcdutl"), &line).await;
+        execute(ctx, tool("etcdutl"), &line).await;
         assert_eq!(keys(&start(etcd).await, 0).await, keys(&source, revision).await);
     });
 }
 
 #[test]
 fn etcd_snapshots_restore_with_their_users() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let etcd = start(prepare(bench, &etcd())).await;
-        let store = Store::directory(bench).at(&etcd);
+    kvorum_test(LIMIT, async |ctx| {
+        let etcd = start(prepare(ctx, &etcd())).await;
+        let store = Store::directory(ctx).at(&etcd);
         let etcdctl = async |url: &str, line: &str| {
-            execute(bench, tool("etcdctl"), &format!("--endpoints={url} {line}")).await
+            execute(ctx, tool("etcdctl"), &format!("--endpoints={url} {line}")).await
         };
         let revision = put(&etcd, "a", 10).await;
         etcdctl(&etcd.client_url, "snapshot save plain.db").await;
-        execute(bench, "gzip", "-k plain.db").await;
+        execute(ctx, "gzip", "-k plain.db").await;
         store.ok("save --name=b").await;
         fs::copy(&store.files("backups/b")[1], store.path("copy%41.zst")).unwrap();
-        let plain = fs::read(bench.folder().join("plain.db")).unwrap();
-        fs::write(bench.folder().join("no-hash.db"), &plain[..plain.len() - 32]).unwrap();
+        let plain = fs::read(ctx.dir().join("plain.db")).unwrap();
+        fs::write(ctx.dir().join("no-hash.db"), &plain[..plain.len() - 32]).unwrap();
 
         let local = Store { flags: Vec::new(), ..store.clone() };
         for (store, path) in
@@ -101,7 +101,7 @@ fn etcd_snapshots_restore_with_their_users() {
         store.fails("save", Reason::ClusterAccessDenied).await;
         store.fails("save --user=root:wrong", Reason::ClusterAccessDenied).await;
         store.ok("save --user=root:pw").await;
-        let target = standby(bench).await;
+        let target = standby(ctx).await;
         let message = local.at(&target).fails("restore --snapshot=no-hash.db", Reason::BackupCorrupt).await;
         assert!(message.contains("no-hash.db"), "{message}");
         store.at(&target).ok("restore").await;
@@ -113,9 +113,9 @@ fn etcd_snapshots_restore_with_their_users() {
 
 #[test]
 fn a_snapshot_with_a_valid_checksum_that_cannot_be_restored_is_not_verified() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let etcd = start(prepare(bench, &etcd())).await;
-        let store = Store::directory(bench).at(&etcd);
+    kvorum_test(LIMIT, async |ctx| {
+        let etcd = start(prepare(ctx, &etcd())).await;
+        let store = Store::directory(ctx).at(&etcd);
         for index in 0..8 {
             put(&etcd, &format!("key{index}"), 3000).await;
         }
@@ -132,10 +132,10 @@ fn a_snapshot_with_a_valid_checksum_that_cannot_be_restored_is_not_verified() {
 
 #[test]
 fn a_backup_under_the_corrupt_alarm_is_suspect_and_displaces_nothing() {
-    for server in [crate::common::tools::server(), etcd()] {
-        our_story(Turn::Shared, LIMIT, async |bench| {
-            let source = start(prepare(bench, &server)).await;
-            let store = Store::directory(bench).at(&source);
+    for server in [kvorum_testkit::tools::server(), etcd()] {
+        kvorum_test(LIMIT, async |ctx| {
+            let source = start(prepare(ctx, &server)).await;
+            let store = Store::directory(ctx).at(&source);
             put(&source, "a", 10).await;
             store.ok("save --schedule=s --name=good").await;
             let (action, alarm) =
@@ -157,20 +157,20 @@ fn a_backup_under_the_corrupt_alarm_is_suspect_and_displaces_nothing() {
 
 #[test]
 fn etcd_with_a_separate_http_port_is_backed_up() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (mut etcd, http) = (prepare(bench, &etcd()), crate::common::address::Address::claim());
+    kvorum_test(LIMIT, async |ctx| {
+        let (mut etcd, http) = (prepare(ctx, &etcd()), kvorum_testkit::address::Address::claim());
         etcd.flags.push(format!("--listen-client-http-urls={}", http.client_url()));
         etcd.start();
         let revision = put(&etcd, "a", 10).await;
-        assert_eq!(Store::directory(bench).at(&etcd).ok("save").await["backup"]["revision"], revision);
+        assert_eq!(Store::directory(ctx).at(&etcd).ok("save").await["backup"]["revision"], revision);
     });
 }
 
 #[test]
 fn an_existing_backup_is_adopted_without_its_cluster() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let mut source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
         let saved = store.ok("save --schedule=s --name=first --id=1").await;
         store.ok("save --schedule=s --name=second").await;
         source.kill();
@@ -183,9 +183,9 @@ fn an_existing_backup_is_adopted_without_its_cluster() {
 
 #[test]
 fn retention_verifies_the_backup_that_it_leaves() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
         for name in ["old", "good", "rotten"] {
             put(&source, name, 10_000).await;
             store.ok(&format!("save --schedule=s --name={name} --id=1")).await;
@@ -202,9 +202,9 @@ fn retention_verifies_the_backup_that_it_leaves() {
 
 #[test]
 fn one_unreadable_old_manifest_blocks_no_other_backup() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
         store.ok("save --schedule=s --name=old").await;
         let snapshot = fs::File::open(store.files("backups/old").remove(0)).unwrap();
         snapshot.set_modified(std::time::SystemTime::UNIX_EPOCH).unwrap();
@@ -224,9 +224,9 @@ fn one_unreadable_old_manifest_blocks_no_other_backup() {
 
 #[test]
 fn a_damaged_backup_is_refused_and_does_not_displace_a_good_one() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (source, target) = (source(bench).await, standby(bench).await);
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let (source, target) = (source(ctx).await, standby(ctx).await);
+        let store = Store::directory(ctx).at(&source);
         put(&source, "a", 100_000).await;
         for name in
             ["manual", "other --schedule=t", "old --schedule=s", "good --schedule=s", "bad --schedule=s"]
@@ -234,7 +234,7 @@ fn a_damaged_backup_is_refused_and_does_not_displace_a_good_one() {
             store.ok(&format!("save --name={name}")).await;
         }
         fs::write(store.path("backups/old/notes.txt"), "foreign").unwrap();
-        let (snapshot, output) = (store.files("backups/bad").remove(0), bench.folder().join("out.db"));
+        let (snapshot, output) = (store.files("backups/bad").remove(0), ctx.dir().join("out.db"));
         fs::write(&output, "previous").unwrap();
         let mut bytes = fs::read(&snapshot).unwrap();
         bytes[50_000] ^= 1;

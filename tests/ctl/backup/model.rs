@@ -17,6 +17,8 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use kvorum::proto::mvccpb::KeyValue;
 use kvorum_core::transfer::{FailureReason as Reason, Gap, Outcome, TransferError, Window};
+use kvorum_testkit::context::{TestContext, kvorum_test, seed_or};
+use kvorum_testkit::member::Member;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -28,8 +30,6 @@ use super::fixture::{
     recreate, root, source, standby, standby_with_quota, warnings,
 };
 use super::keyring::{ALL_KEYS, encrypt_to, generate};
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::member::Member;
 
 const STEPS: usize = 24;
 const LIMIT: Duration = Duration::from_secs(180);
@@ -118,28 +118,25 @@ fn every_restore_is_exact_or_refused_with_odd_seeds() {
 }
 
 fn run_schedules(parity: u64) {
-    let first = match std::env::var("KVORUM_SEED").as_deref() {
-        Ok("new") => u64::from(rand::random::<u32>()),
-        seed => seed.map_or(0, |seed| seed.parse().expect("KVORUM_SEED is a number or \"new\"")),
-    };
+    let first = seed_or(0);
     let count = std::env::var("KVORUM_BACKUP_SCHEDULES").map_or(4, |count| count.parse().unwrap());
     for seed in (first..first + count).filter(|seed| seed % 2 == parity) {
-        our_story(Turn::Shared, LIMIT, async |bench| Model::start(bench, seed).await.run().await);
+        kvorum_test(LIMIT, async |ctx| Model::start(ctx, ctx.use_seed(seed)).await.run().await);
     }
 }
 
 impl Drop for Model<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.store.bench.note(&self.log.join("\n"));
+            self.store.ctx.note(&self.log.join("\n"));
         }
     }
 }
 
 impl<'a> Model<'a> {
-    async fn start(bench: &'a Bench, seed: u64) -> Self {
+    async fn start(ctx: &'a TestContext, seed: u64) -> Self {
         let mut model = Self {
-            store: Store::directory(bench),
+            store: Store::directory(ctx),
             random: StdRng::seed_from_u64(seed),
             member: None,
             archivers: Vec::new(),
@@ -151,11 +148,11 @@ impl<'a> Model<'a> {
             log: vec![format!("KVORUM_SEED={seed}")],
         };
         // The wrong key is among all keys too, so that their file exists in every schedule.
-        generate(bench, "wrong").await;
+        generate(ctx, "wrong").await;
         if seed % 4 >= 2 {
             model.rotate_key().await;
         }
-        model.switch_to(source(bench).await, 1, None).await;
+        model.switch_to(source(ctx).await, 1, None).await;
         model
     }
 
@@ -203,7 +200,7 @@ impl<'a> Model<'a> {
 
     /// Has the digest key, and no private key.
     fn writer(&self) -> Store<'a> {
-        Store::directory(self.store.bench).at(self.member()).with_flag(AS_ROOT).on_machine("writer")
+        Store::directory(self.store.ctx).at(self.member()).with_flag(AS_ROOT).on_machine("writer")
     }
 
     fn start_archiver(&mut self) {
@@ -212,7 +209,7 @@ impl<'a> Model<'a> {
 
     /// Encrypts to a new key, and sometimes also to the one before it.
     async fn rotate_key(&mut self) {
-        self.recipients.push(generate(self.store.bench, &self.recipients.len().to_string()).await);
+        self.recipients.push(generate(self.store.ctx, &self.recipients.len().to_string()).await);
         let count = self.random.random_range(1..=2);
         self.encryption = encrypt_to(&Vec::from_iter(self.recipients.iter().rev().take(count)));
     }
@@ -242,13 +239,13 @@ impl<'a> Model<'a> {
         let (states, access) =
             ([(revision, keys_as_root(&member).await)].into(), self.read_access(&member).await);
         self.records.push(Record { states, access, parent, ..Default::default() });
-        let store = Store::directory(self.store.bench).at(&member).with_flag(AS_ROOT);
+        let store = Store::directory(self.store.ctx).at(&member).with_flag(AS_ROOT);
         self.store = store.with_variable("ETCDCTL_IDENTITY_FILE", ALL_KEYS);
         self.member = Some(member);
     }
 
     async fn read_access(&self, member: &Member) -> Access {
-        let users = administer(self.store.bench, member, &["user list"]).await;
+        let users = administer(self.store.ctx, member, &["user list"]).await;
         let is_enabled = member.client().range(&all_keys(0)).await.is_err();
         Access { is_enabled, users: users.lines().map(str::to_owned).collect() }
     }
@@ -309,7 +306,7 @@ impl<'a> Model<'a> {
             false => &[add.as_str()],
         };
         self.log.push(format!("  {lines:?}"));
-        administer(self.store.bench, self.member(), lines).await;
+        administer(self.store.ctx, self.member(), lines).await;
         let access = self.read_access(self.member()).await;
         self.current().access = access;
         self.put("after a change of access").await;
@@ -404,7 +401,7 @@ impl<'a> Model<'a> {
             lineage.filter_map(|index| Some((index, self.records[index].history.clone()?))).collect();
         let Some((index, history)) = sources.choose(&mut self.random) else { return };
         let bump = *["", "", " --bump-revision=0", " --bump-revision=1000"].choose(&mut self.random).unwrap();
-        let (target, line) = (standby(self.store.bench).await, format!("restore --history={history}{bump}"));
+        let (target, line) = (standby(self.store.ctx).await, format!("restore --history={history}{bump}"));
         if let Ok((member, result)) = self.restore_into(target, &line, &[*index]).await {
             self.switch_to(member, result["revision"].as_i64().unwrap(), Some(current)).await;
             if self.random.random_bool(0.7) {
@@ -416,7 +413,7 @@ impl<'a> Model<'a> {
     /// A copy of the running cluster saves a backup to its store, and is removed from it again.
     async fn save_from_copy(&mut self) {
         let (index, Some(history)) = (self.records.len() - 1, self.current().history.clone()) else { return };
-        let (target, line) = (standby(self.store.bench).await, format!("restore --history={history}"));
+        let (target, line) = (standby(self.store.ctx).await, format!("restore --history={history}"));
         let (copy, _) = self.restore_into(target, &line, &[index]).await.unwrap();
         put_with(&root(&copy), "copy", 8).await;
         let saved = self.writer().at(&copy).ok(&format!("save{}", self.encryption)).await;
@@ -489,9 +486,9 @@ impl<'a> Model<'a> {
             && let Outcome::Succeeded(verified) =
                 self.store.run(&restore.replacen("restore", "verify", 1)).await
         {
-            return standby_with_quota(self.store.bench, verified["storeBytes"].as_u64().unwrap()).await;
+            return standby_with_quota(self.store.ctx, verified["storeBytes"].as_u64().unwrap()).await;
         }
-        standby(self.store.bench).await
+        standby(self.store.ctx).await
     }
 
     async fn restored_revision(&mut self, line: &str, clusters: &[usize]) -> Result<i64, Reason> {

@@ -1,28 +1,28 @@
 //! S3 with SeaweedFS and Azure with Azurite, both on loopback. Run `make test-long PART=stores`.
 
 use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use kvorum_core::transfer::{FailureReason as Reason, Outcome};
+use kvorum_testkit::address::Port;
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::process::{Launch, Process};
+use kvorum_testkit::proxy::{Direction, Filter, Proxy};
+use kvorum_testkit::tools::tool;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use serde_json::json;
-use tokio::io::{AsyncReadExt, copy};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
-use tokio::task::JoinSet;
 
 use super::LIMIT;
 use super::fixture::{Store, execute, keys, put, source};
-use crate::common::address::Port;
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::member::{Member, PATIENCE};
-use crate::common::process::{Launch, Process};
-use crate::common::tools::tool;
-use crate::common::wait::{holds, until};
 
 /// Azure needs base64.
 const SECRET: &str = "dGVzdC1zZWNyZXQ=";
 const WRONG_SECRET: &str = "d3Jvbmctc2VjcmV0";
 
-fn launch(bench: &Bench, program: &str, line: &str) -> Launch {
+fn launch(ctx: &TestContext, program: &str, line: &str) -> Launch {
     Launch {
         program: tool(program),
         arguments: line.split(' ').map(str::to_owned).collect(),
@@ -30,14 +30,14 @@ fn launch(bench: &Bench, program: &str, line: &str) -> Launch {
             ("AZURITE_ACCOUNTS".into(), format!("account:{SECRET}")),
             ("WEED_S3_SSE_KEY".into(), SECRET.into()),
         ],
-        folder: bench.folder().to_owned(),
-        log: bench.log_file(program),
+        dir: ctx.dir().to_owned(),
+        log: ctx.log_file(program),
     }
 }
 
 /// Repeats a request until it succeeds, and returns the response with its headers.
 async fn curl(line: &str) -> String {
-    until(line, PATIENCE, async || {
+    until(line, WAIT_TIMEOUT, async || {
         let output = Command::new("curl")
             .args(["-sSfi", "--noproxy", "*"])
             .args(line.split(' '))
@@ -57,7 +57,7 @@ struct SeaweedFs {
 }
 
 impl SeaweedFs {
-    async fn start(bench: &Bench) -> Self {
+    async fn start(ctx: &TestContext) -> Self {
         let credentials = json!([{"accessKey": "id", "secretKey": SECRET}]);
         let config =
             json!({"identities": [{"name": "test", "credentials": credentials, "actions": ["Admin"]}]});
@@ -67,14 +67,14 @@ impl SeaweedFs {
             ("s3.crt", tls.cert.pem()),
             ("s3.key", tls.signing_key.serialize_pem()),
         ] {
-            fs::write(bench.folder().join(name), text).unwrap();
+            fs::write(ctx.dir().join(name), text).unwrap();
         }
         let line = "server -dir=. -ip=127.0.0.1 -master.peers=none -master.telemetry=false -volume.max=100 \
                     -volume.minFreeSpace=0 -filer.localSocket=filer.sock -s3 -s3.localSocket=s3.sock \
                     -s3.config=s3.json -s3.cert.file=s3.crt -s3.key.file=s3.key -s3.port.iceberg=0";
         let flags = "s3.port s3.port.https s3.port.grpc master.port master.port.grpc volume.port volume.port.grpc \
                      filer.port filer.port.grpc";
-        let (mut launch, ports) = (launch(bench, "weed", line), std::array::from_fn(|_| Port::claim()));
+        let (mut launch, ports) = (launch(ctx, "weed", line), std::array::from_fn(|_| Port::claim()));
         launch
             .arguments
             .extend(flags.split(' ').zip(&ports).map(|(flag, port)| format!("-{flag}={}", port.number)));
@@ -90,11 +90,11 @@ impl SeaweedFs {
         curl(&format!("{method} {signature} http://127.0.0.1:{}/backups{path}", self.ports[0].number)).await
     }
 
-    fn store<'a>(&self, bench: &'a Bench) -> Store<'a> {
+    fn store<'a>(&self, ctx: &'a TestContext) -> Store<'a> {
         let flags = vec!["--store=s3://backups/team a/db".into(), endpoint("http", self.ports[0].number)];
         let environment =
             vec![("AWS_ACCESS_KEY_ID", "id\n".into()), ("AWS_SECRET_ACCESS_KEY", SECRET.into())];
-        Store { bench, flags, environment }
+        Store { ctx, flags, environment }
     }
 }
 
@@ -102,23 +102,16 @@ fn endpoint(scheme: &str, port: u16) -> String {
     format!("--store-endpoint={scheme}://127.0.0.1:{port}")
 }
 
-/// Forwards connections to `port` until one has sent a megabyte. Then it closes all of them and the listener.
-async fn relay_part_of_an_upload(listener: TcpListener, port: u16) {
-    const BYTES: u64 = 1 << 20;
-    let mut connections = JoinSet::new();
-    loop {
-        let (mut requests, mut client) = tokio::select! {
-            accepted = listener.accept() => accepted.unwrap().0.into_split(),
-            Some(sent) = connections.join_next() => if sent.unwrap() == BYTES { return } else { continue },
-        };
-        let (mut responses, mut server) = TcpStream::connect(("127.0.0.1", port)).await.unwrap().into_split();
-        connections.spawn(async move {
-            let mut requests = (&mut requests).take(BYTES);
-            tokio::select! {
-                sent = copy(&mut requests, &mut server) => sent.unwrap_or(0),
-                _ = copy(&mut responses, &mut client) => 0,
-            }
-        });
+/// Counts the bytes that clients send, and cuts every connection after the first megabyte.
+#[derive(Clone, Default)]
+struct CutUpload(Arc<AtomicUsize>);
+
+impl Filter for CutUpload {
+    async fn pass(&self, direction: Direction, chunk: &mut [u8]) -> std::io::Result<()> {
+        let sent = self
+            .0
+            .fetch_add(if direction == Direction::ToServer { chunk.len() } else { 0 }, Ordering::Relaxed);
+        if sent < 1 << 20 { Ok(()) } else { Err(std::io::ErrorKind::ConnectionReset.into()) }
     }
 }
 
@@ -128,14 +121,11 @@ async fn exercise(store: &Store<'_>, source: &Member, port: u16, path: &str) {
         put(source, &index.to_string(), 1 << 20).await;
     }
     store.ok("save --name=first --schedule=s").await;
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let failing = store.with_flag(endpoint("http", listener.local_addr().unwrap().port()) + path);
+    let proxy = Proxy::start(&format!("http://127.0.0.1:{port}"), CutUpload::default()).await;
+    let failing = store.with_flag(endpoint("http", proxy.address.port()) + path);
     let save = "save --name=second --schedule=s --keep-last=1";
     let impatient = format!("{save} --store-timeout=3s");
-    tokio::join!(
-        relay_part_of_an_upload(listener, port),
-        failing.fails(&impatient, Reason::StoreUnavailable)
-    );
+    failing.fails(&impatient, Reason::StoreUnavailable).await;
     assert_eq!(store.names().await, ["first"]);
 
     match tokio::join!(store.run(save), store.run(save)) {
@@ -159,9 +149,9 @@ async fn exercise(store: &Store<'_>, source: &Member, port: u16, path: &str) {
 #[test]
 #[ignore = "needs SeaweedFS"]
 fn s3() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (server, source) = (SeaweedFs::start(bench).await, source(bench).await);
-        let store = server.store(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let (server, source) = (SeaweedFs::start(ctx).await, source(ctx).await);
+        let store = server.store(ctx).at(&source);
         for line in ["save", "list"] {
             store
                 .with_variable("AWS_SECRET_ACCESS_KEY", WRONG_SECRET)
@@ -189,9 +179,9 @@ fn s3() {
 #[test]
 #[ignore = "needs SeaweedFS"]
 fn the_archiver_outlasts_a_store_crash_in_bounded_memory() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (mut server, source) = (SeaweedFs::start(bench).await, source(bench).await);
-        let store = server.store(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let (mut server, source) = (SeaweedFs::start(ctx).await, source(ctx).await);
+        let store = server.store(ctx).at(&source);
         let archiver = store.with_flag("--store-timeout=5s").archive("200ms");
         let (chain, _) = archiver.reach(1).await;
         server.process = None;
@@ -208,38 +198,38 @@ fn the_archiver_outlasts_a_store_crash_in_bounded_memory() {
         server.process = Some(Process::start(&server.launch));
         assert_eq!(archiver.reach(last).await.0, chain);
         let peak = archiver.peak_memory_mib();
-        bench.note(&format!("peak memory with a 200 MB backlog: {peak} MiB"));
+        ctx.note(&format!("peak memory with a 200 MB backlog: {peak} MiB"));
         assert!(peak <= 128);
         assert!(keys(&store.restore("restore").await.0, 0).await == keys(&source, 0).await);
     });
 }
 
-async fn sas_token(bench: &Bench, scope: &str, string_to_sign: &str) -> String {
+async fn sas_token(ctx: &TestContext, scope: &str, string_to_sign: &str) -> String {
     let (version, expiry) = ("2019-12-12", "2099-01-01T00:00:00Z");
     let text = string_to_sign.replace("VERSION", version).replace("EXPIRY", expiry);
     let hmac = format!("crypto.createHmac('sha256',Buffer.from('{SECRET}','base64')).update({text:?})");
-    let signature = execute(bench, "node", &format!("-p encodeURIComponent({hmac}.digest('base64'))")).await;
+    let signature = execute(ctx, "node", &format!("-p encodeURIComponent({hmac}.digest('base64'))")).await;
     format!("sv={version}&se={expiry}&{scope}&sig={}", signature.trim())
 }
 
 #[test]
 #[ignore = "needs Azurite"]
 fn azure() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (port, source) = (Port::claim(), source(bench).await);
+    kvorum_test(LIMIT, async |ctx| {
+        let (port, source) = (Port::claim(), source(ctx).await);
         let line = format!(
             "--disableTelemetry --inMemoryPersistence --blobHost 127.0.0.1 --blobPort {}",
             port.number
         );
-        let _server = Process::start(&launch(bench, "azurite-blob", &line));
+        let _server = Process::start(&launch(ctx, "azurite-blob", &line));
         let signed = "account\nrwdlac\nb\nsco\n\nEXPIRY\n\n\nVERSION\n";
-        let token = sas_token(bench, "ss=b&srt=sco&sp=rwdlac", signed).await;
+        let token = sas_token(ctx, "ss=b&srt=sco&sp=rwdlac", signed).await;
         curl(&format!("-XPUT http://127.0.0.1:{}/account/backups?restype=container&{token}", port.number))
             .await;
 
         let flags = vec!["--store=az://backups/db".into(), endpoint("http", port.number) + "/account"];
         let account =
-            Store { bench, flags, environment: Vec::new() }.with_flag("--store-account=account").at(&source);
+            Store { ctx, flags, environment: Vec::new() }.with_flag("--store-account=account").at(&source);
         let store = account.with_variable("AZURE_STORAGE_ACCOUNT_KEY", SECRET);
         for line in ["save", "list"] {
             store
@@ -253,7 +243,7 @@ fn azure() {
         exercise(&store, &source, port.number, "/account").await;
         // Azurite implements batch deletion for a container's token, but not for an account's.
         let signed = "racwdl\n\nEXPIRY\n/blob/account/backups\n\n\n\nVERSION\nc\n\n\n\n\n\n";
-        let token = sas_token(bench, "sr=c&sp=racwdl", signed).await;
+        let token = sas_token(ctx, "sr=c&sp=racwdl", signed).await;
         let shared = account.with_variable("AZURE_STORAGE_SAS_TOKEN", &token);
         let saved = shared.ok("save --schedule=s --keep-last=1").await;
         assert_eq!(saved["pruned"]["deletedBackups"], 2, "{saved}");

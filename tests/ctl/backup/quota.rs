@@ -2,16 +2,16 @@
 
 use kvorum::proto::etcdserverpb as pb;
 use kvorum_core::transfer::FailureReason as Reason;
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::member::Member;
 
 use super::LIMIT;
 use super::fixture::{Store, administer, compact, delete, keys, put, source, standby_with_quota, start_with};
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::member::Member;
 
 const QUOTA: u64 = 1 << 20;
 
-async fn limited_source(bench: &Bench) -> Member {
-    start_with(bench, &[&format!("--quota-backend-bytes={QUOTA}")]).await
+async fn limited_source(ctx: &TestContext) -> Member {
+    start_with(ctx, &[&format!("--quota-backend-bytes={QUOTA}")]).await
 }
 
 /// Writes `count` keys in one revision. Returns false if the quota refuses them.
@@ -30,11 +30,11 @@ async fn put_many(member: &Member, prefix: &str, count: usize, bytes: usize) -> 
 async fn assert_tight(store: &Store<'_>, source: &Member, target: &str) -> u64 {
     let verified = store.ok(format!("verify {target}").trim()).await;
     let (bytes, line) = (verified["storeBytes"].as_u64().unwrap(), format!("restore {target}"));
-    let small = standby_with_quota(store.bench, bytes - 1).await;
+    let small = standby_with_quota(store.ctx, bytes - 1).await;
     let message = store.at(&small).fails(line.trim(), Reason::ImportRefused).await;
     assert!(message.contains(&format!("needs {bytes} bytes")), "{message}");
 
-    let exact = standby_with_quota(store.bench, bytes).await;
+    let exact = standby_with_quota(store.ctx, bytes).await;
     store.at(&exact).ok(line.trim()).await;
     assert!(keys(&exact, 0).await == keys(source, verified["revision"].as_i64().unwrap()).await);
     let status = exact.status().await.unwrap();
@@ -44,9 +44,9 @@ async fn assert_tight(store: &Store<'_>, source: &Member, target: &str) -> u64 {
 
 #[test]
 fn verify_states_the_quota_that_a_restore_needs() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
         let archiver = store.archive("100ms");
         archiver.reach(1).await;
         assert_tight(&store, &source, "").await;
@@ -74,14 +74,14 @@ fn verify_states_the_quota_that_a_restore_needs() {
 #[test]
 fn a_store_under_the_nospace_alarm_restores_into_its_own_quota() {
     for bytes in [0, 30_000] {
-        our_story(Turn::Shared, LIMIT, async |bench| {
-            let source = limited_source(bench).await;
-            let store = Store::directory(bench).at(&source);
+        kvorum_test(LIMIT, async |ctx| {
+            let source = limited_source(ctx).await;
+            let store = Store::directory(ctx).at(&source);
             put(&source, "filler", QUOTA as usize * 9 / 10).await;
             // Each refusal raises the alarm, and smaller writes then fill the rest.
             let mut batch = 0;
             for (count, bytes) in [(100, bytes), (1, bytes), (10, 0), (1, 0)] {
-                administer(bench, &source, &["alarm disarm"]).await;
+                administer(ctx, &source, &["alarm disarm"]).await;
                 while put_many(&source, &format!("{batch}/"), count.min(1 + 50_000 / (bytes + 1)), bytes)
                     .await
                 {
@@ -98,7 +98,7 @@ fn a_store_under_the_nospace_alarm_restores_into_its_own_quota() {
                 (&store, "restore --bump-revision=0"),
                 (&local, "restore --snapshot=full.db"),
             ] {
-                let target = standby_with_quota(bench, QUOTA).await;
+                let target = standby_with_quota(ctx, QUOTA).await;
                 store.at(&target).ok(line).await;
                 assert!(keys(&target, 0).await == keys(&source, 0).await);
             }
@@ -108,9 +108,9 @@ fn a_store_under_the_nospace_alarm_restores_into_its_own_quota() {
 
 #[test]
 fn neither_the_history_nor_earlier_keys_count_against_the_quota() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
         put(&source, "kept", 1000).await;
         let archiver = store.archive("100ms");
         archiver.reach(2).await;
@@ -123,7 +123,7 @@ fn neither_the_history_nor_earlier_keys_count_against_the_quota() {
         archiver.reach(last).await;
         archiver.stop().await;
 
-        let target = standby_with_quota(bench, QUOTA).await;
+        let target = standby_with_quota(ctx, QUOTA).await;
         store.at(&target).fails(&format!("restore --to-revision={large}"), Reason::ImportRefused).await;
         for line in ["restore --bump-revision=0", "restore --bump-revision=0 --backup=large"] {
             let message = store.at(&target).fails(line, Reason::ImportRefused).await;
@@ -141,14 +141,14 @@ fn neither_the_history_nor_earlier_keys_count_against_the_quota() {
 
 #[test]
 fn verify_distinguishes_a_missing_store_from_one_without_the_schedule() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let store = Store::directory(bench);
+    kvorum_test(LIMIT, async |ctx| {
+        let store = Store::directory(ctx);
         store.fails("verify --schedule=s", Reason::StoreNotFound).await;
         assert!(!store.path("").exists());
         std::fs::create_dir_all(store.path("")).unwrap();
         store.fails("verify --schedule=s", Reason::BackupNotFound).await;
         assert!(store.files("").is_empty(), "verify wrote to the store");
-        store.at(&source(bench).await).ok("save --schedule=other").await;
+        store.at(&source(ctx).await).ok("save --schedule=other").await;
         store.fails("verify --schedule=s", Reason::BackupNotFound).await;
     });
 }

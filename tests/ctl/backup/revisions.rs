@@ -3,11 +3,11 @@
 use std::time::Instant;
 
 use jiff::SignedDuration;
+use kvorum_testkit::context::kvorum_test;
 use serde_json::Value;
 
 use super::fixture::{Store, keys, put, source, standby, warnings};
 use super::{BUMP, LIMIT};
-use crate::common::bench::{Turn, our_story};
 
 fn revision(result: &Value) -> i64 {
     result["revision"].as_i64().unwrap()
@@ -16,7 +16,7 @@ fn revision(result: &Value) -> i64 {
 /// Restores twice, and checks that the first cluster could have written once per microsecond until the second began.
 async fn assert_apart(store: &Store<'_>, line: &str) -> i64 {
     let (_first, earlier) = store.restore(line).await;
-    let (ended, second) = (Instant::now(), standby(store.bench).await);
+    let (ended, second) = (Instant::now(), standby(store.ctx).await);
     let micros = ended.elapsed().as_micros() as i64;
     let later = store.at(&second).ok(line).await;
     assert!(revision(&later) > revision(&earlier) + micros, "{earlier} and {later}");
@@ -25,9 +25,9 @@ async fn assert_apart(store: &Store<'_>, line: &str) -> i64 {
 
 #[test]
 fn two_restores_never_give_out_the_same_revisions() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
         put(&source, "a", 8).await;
         store.ok("save --schedule=s").await;
         assert!(assert_apart(&store, "restore").await < 1 << 53);
@@ -45,9 +45,9 @@ fn two_restores_never_give_out_the_same_revisions() {
 
 #[test]
 fn an_explicit_bump_is_added_to_the_highest_revision_in_the_store() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
         store.ok("save --name=old").await;
         let highest = put(&source, "a", 8).await;
         store.ok("save").await;
@@ -60,9 +60,9 @@ fn an_explicit_bump_is_added_to_the_highest_revision_in_the_store() {
 
 #[test]
 fn a_cluster_above_2_to_the_53_is_archived_drilled_and_restored() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
         put(&source, "a", 8).await;
         store.ok("save --schedule=s").await;
         let line = format!("restore --above-revision={}", 1_i64 << 53);
@@ -85,9 +85,9 @@ fn a_cluster_above_2_to_the_53_is_archived_drilled_and_restored() {
 
 #[test]
 fn a_clock_that_is_behind_the_store_is_reported_and_repeats_nothing() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
         store.ok("save --name=b").await;
         let offset = SignedDuration::from_hours(24);
         store.shift_clock("b", offset);

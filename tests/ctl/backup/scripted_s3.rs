@@ -12,13 +12,13 @@ use http::{HeaderMap, Method, Response};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper_util::rt::TokioIo;
+use kvorum_testkit::context::TestContext;
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
 use super::fixture::Store;
-use crate::common::bench::Bench;
 
 type Body = StreamBody<BoxStream<'static, Result<Frame<Bytes>, Infallible>>>;
 type Script = Box<dyn FnMut(&Request) -> Option<Fault> + Send>;
@@ -82,11 +82,11 @@ impl ScriptedS3 {
         ScriptedS3 { port, state, _listeners: listeners }
     }
 
-    pub(super) fn store<'a>(&self, bench: &'a Bench) -> Store<'a> {
+    pub(super) fn store<'a>(&self, ctx: &'a TestContext) -> Store<'a> {
         let flags = vec!["--store=s3://bucket/db".into(), self.endpoint("http://127.0.0.1")];
         let environment =
             vec![("AWS_ACCESS_KEY_ID", "id".into()), ("AWS_SECRET_ACCESS_KEY", "hunter2".into())];
-        Store { bench, flags, environment }
+        Store { ctx, flags, environment }
     }
 
     pub(super) fn endpoint(&self, origin: &str) -> String {

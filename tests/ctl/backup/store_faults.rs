@@ -3,28 +3,28 @@
 use std::fs;
 
 use kvorum_core::transfer::FailureReason as Reason;
+use kvorum_testkit::address::Port;
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::wait::until;
 
 use super::LIMIT;
 use super::fixture::{Store, put, source};
 use super::scripted_s3::Operation::*;
 use super::scripted_s3::{Fault, Request, ScriptedS3, self_signed};
-use crate::common::address::Port;
-use crate::common::bench::{Turn, our_story};
-use crate::common::wait::until;
 
 /// Runs a test with a store and a cluster that holds 200 kB.
 fn test(body: impl AsyncFnOnce(&ScriptedS3, Store<'_>)) {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (s3, source) = (ScriptedS3::start().await, source(bench).await);
+    kvorum_test(LIMIT, async |ctx| {
+        let (s3, source) = (ScriptedS3::start().await, source(ctx).await);
         put(&source, "a", 200_000).await;
-        body(&s3, s3.store(bench).at(&source)).await;
+        body(&s3, s3.store(ctx).at(&source)).await;
     });
 }
 
 fn test_without_cluster(body: impl AsyncFnOnce(&ScriptedS3, Store<'_>)) {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let s3 = ScriptedS3::start().await;
-        body(&s3, s3.store(bench)).await;
+        body(&s3, s3.store(ctx)).await;
     });
 }
 
@@ -197,7 +197,7 @@ fn the_ca_file_adds_to_the_system_cas_and_neither_is_required() {
         for (name, contents) in
             [("store.crt", certificate), ("other.crt", other), ("empty.crt", String::new())]
         {
-            fs::write(store.bench.folder().join(name), contents).unwrap();
+            fs::write(store.ctx.dir().join(name), contents).unwrap();
         }
         let store = store.with_variable("SSL_CERT_FILE", "empty.crt");
         store.ok("list").await;
@@ -247,7 +247,7 @@ fn a_full_store_recovers_by_applying_the_retention_first() {
             (is_full && request.operation == PutPart).then_some(Fault::Error(507, "XMinioStorageFull", ""))
         });
         store.fails("save --schedule=s --keep-last=3", Reason::StoreFull).await;
-        let stranger = source(store.bench).await;
+        let stranger = source(store.ctx).await;
         store.at(&stranger).fails("save --schedule=s --keep-last=1", Reason::StoreFull).await;
         assert_eq!(store.names().await, ["a", "b", "c"]);
         store.ok("save --schedule=s --keep-last=2 --name=d").await;

@@ -2,15 +2,13 @@
 
 use kvorum::proto::etcdserverpb as pb;
 use kvorum_core::transfer::FailureReason as Reason;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::proxy::{Direction, Filter, Proxy};
+use kvorum_testkit::tools::etcd;
 
 use super::LIMIT;
 use super::fixture::{Store, all_files, compact, delete, keys, prepare, put, source, start};
 use super::keyring::{encrypt_to, generate};
-use crate::common::bench::{Turn, our_story};
-use crate::common::tools::etcd;
 
 /// Unlike a directory without permissions, this also stops root.
 const NO_SCRATCH: &str = "--scratch-dir=missing";
@@ -18,9 +16,9 @@ const MARKER: [u8; 64] = [b'm'; 64];
 
 #[test]
 fn a_backup_of_kvorum_needs_no_scratch_directory() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
-        let store = Store::directory(bench).at(&source);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
         let save = format!("save --schedule=s --keep-last=1 {NO_SCRATCH}");
         let empty = store.ok(&save).await;
         // The snapshot has two levels of branches, and the upload has two parts.
@@ -30,7 +28,7 @@ fn a_backup_of_kvorum_needs_no_scratch_directory() {
         compact(&source, 105).await;
         source.client().call(&pb::LeaseGrantRequest { id: 7, ttl: 3600 }).await.unwrap();
         let revision = delete(&source, "key1", "key2").await;
-        let encrypted = encrypt_to(&[&generate(bench, "own").await]);
+        let encrypted = encrypt_to(&[&generate(ctx, "own").await]);
         for (name, flags) in [("plain", ""), ("encrypted", encrypted.as_str())] {
             let line = format!("{save} --name={name} --id=1{flags}");
             let saved = store.ok(&line).await;
@@ -46,9 +44,9 @@ fn a_backup_of_kvorum_needs_no_scratch_directory() {
 
 #[test]
 fn a_backup_of_etcd_names_the_scratch_directory_that_it_lacks() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let etcd = start(prepare(bench, &etcd())).await;
-        let store = Store::directory(bench).at(&etcd);
+    kvorum_test(LIMIT, async |ctx| {
+        let etcd = start(prepare(ctx, &etcd())).await;
+        let store = Store::directory(ctx).at(&etcd);
         store.ok("save --name=first").await;
         for line in ["save", "save --name=first --adopt"] {
             let message = store.fails(&format!("{line} {NO_SCRATCH}"), Reason::LocalIoError).await;
@@ -64,52 +62,34 @@ enum Fault {
     FlipBit,
 }
 
-/// Forwards a connection to `member`, and applies the fault to responses that contain [`MARKER`].
-async fn forward(mut client: TcpStream, member: String, fault: Fault) -> std::io::Result<()> {
-    let (mut from_member, mut to_member) = TcpStream::connect(member).await?.into_split();
-    let (mut from_client, mut to_client) = client.split();
-    let responses = async {
-        let mut buffer = vec![0; 1 << 16];
-        while let count @ 1.. = from_member.read(&mut buffer).await? {
-            match (buffer[..count].windows(MARKER.len()).position(|bytes| bytes == MARKER), fault) {
-                (Some(_), Fault::Cut) => break,
-                (Some(offset), Fault::FlipBit) => buffer[offset + MARKER.len() / 2] ^= 1,
-                (None, _) => {}
-            }
-            to_client.write_all(&buffer[..count]).await?;
+/// Applies the fault to responses that contain [`MARKER`].
+impl Filter for Fault {
+    async fn pass(&self, _: Direction, chunk: &mut [u8]) -> std::io::Result<()> {
+        match (chunk.windows(MARKER.len()).position(|bytes| bytes == MARKER), self) {
+            (Some(_), Fault::Cut) => return Err(std::io::ErrorKind::ConnectionReset.into()),
+            (Some(offset), Fault::FlipBit) => chunk[offset + MARKER.len() / 2] ^= 1,
+            (None, _) => {}
         }
         Ok(())
-    };
-    tokio::select! {
-        result = responses => result,
-        result = tokio::io::copy(&mut from_client, &mut to_member) => result.map(drop),
     }
 }
 
 #[test]
 fn a_cut_or_damaged_stream_leaves_no_backup() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = source(bench).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
         put(&source, "a", 500_000).await;
         let marked =
             pb::PutRequest { key: "b".into(), value: MARKER.repeat(100).into(), ..Default::default() };
         source.client().put(&marked).await.unwrap();
         // Only the snapshot has the marker then.
         delete(&source, "b", "").await;
-        let encrypted = encrypt_to(&[&generate(bench, "own").await]);
+        let encrypted = encrypt_to(&[&generate(ctx, "own").await]);
         for (fault, reason) in
             [(Fault::Cut, Reason::ClusterUnavailable), (Fault::FlipBit, Reason::BackupCorrupt)]
         {
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let endpoint = format!("http://{}", listener.local_addr().unwrap());
-            let (member, mut proxy) = (source.client_url.replace("http://", ""), JoinSet::new());
-            proxy.spawn(async move {
-                let mut connections = JoinSet::new();
-                while let Ok((client, _)) = listener.accept().await {
-                    connections.spawn(forward(client, member.clone(), fault));
-                }
-            });
-            let store = Store::directory(bench).with_variable("ETCDCTL_ENDPOINTS", &endpoint);
+            let proxy = Proxy::start(&source.client_url, fault).await;
+            let store = Store::directory(ctx).with_variable("ETCDCTL_ENDPOINTS", &proxy.url());
             for flags in ["", encrypted.as_str()] {
                 store.fails(&format!("save {NO_SCRATCH}{flags}"), reason).await;
                 let files = all_files(&store.path("backups"));

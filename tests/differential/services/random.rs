@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kvorum::proto::etcdserverpb as pb;
+use kvorum_testkit::gateway::base64;
 use pb::request_op::Request;
 use prost_reflect::SerializeOptions;
 use rand::rngs::StdRng;
@@ -12,7 +13,6 @@ use serde_json::{Value, json};
 
 use super::transport::{TRANSPORTS, method, to_json};
 use super::{DIFFERENCES_MAX, Pair};
-use crate::common::gateway::base64;
 use crate::generate::{Generator, Known, deletes_openly};
 
 const ROUND_REQUESTS: usize = 100;

@@ -3,11 +3,11 @@
 use futures::StreamExt;
 use http::Method;
 use kvorum::rpc::gateway::ROUTES;
+use kvorum_testkit::gateway::base64;
 use serde_json::{Value, json};
 
 use super::Pair;
 use super::transport::{TRANSPORTS, http_messages};
-use crate::common::gateway::base64;
 
 pub(super) async fn run(pair: &mut Pair) {
     expiry(pair).await;

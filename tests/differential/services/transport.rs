@@ -8,6 +8,7 @@ use futures::{SinkExt, StreamExt};
 use http::{Method, Response};
 use hyper::body::Incoming;
 use kvorum::rpc::gateway::ROUTES;
+use kvorum_testkit::gateway::{Gateway, lines};
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions};
 use serde_json::{Value, json};
@@ -18,7 +19,6 @@ use tonic_prost::ProstEncoder;
 
 use crate::answers::Names;
 use crate::cluster::Cluster;
-use crate::common::gateway::{Gateway, lines};
 
 /// Each item has the message or error under `body`, beside details of the transport.
 pub(super) type Messages = BoxStream<'static, Value>;

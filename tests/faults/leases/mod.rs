@@ -13,16 +13,16 @@ use kvorum::client::{Client, Error};
 use kvorum::proto::mvccpb::event::EventType;
 use kvorum::proto::{etcdserverpb as pb, mvccpb, v3lockpb};
 use kvorum::types::LeaseId;
+use kvorum_testkit::history::FIRST_REVISION;
+use kvorum_testkit::load::{put_request, text, watch_request};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::wait::{holds, until};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use self::check::{Hold, Key, Keys, LOCK_NAME, Lease, Leases};
-use crate::common::load::{put_request, text, watch_request};
-use crate::common::member::Member;
-use crate::common::wait::{holds, until};
-use crate::history::FIRST_REVISION;
 use crate::testbed::Testbed;
 
 const PREFIX: &str = "leases/";
@@ -161,7 +161,7 @@ impl LeaseWorkload {
         let locks = history.locks();
         let summary = format!("{expired} expired leases, {} keep-alives and {locks} locks", history.renewals);
         assert!(expired.min(locks).min(history.renewals) > 1, "too little to verify: {summary}");
-        testbed.bench.note(&format!("verified {summary}"));
+        testbed.ctx.note(&format!("verified {summary}"));
     }
 }
 

@@ -9,21 +9,21 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use crate::common::bench::Bench;
-use crate::common::process::read_log;
+use kvorum_testkit::context::TestContext;
+use kvorum_testkit::process::read_log;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Dropping it prints its peak anonymous memory, and asserts that no process was OOM-killed.
 pub(super) struct Cgroup<'a> {
-    bench: &'a Bench,
+    ctx: &'a TestContext,
     name: String,
     path: PathBuf,
     sampler: Option<(Sender<()>, JoinHandle<u64>)>,
 }
 
 impl<'a> Cgroup<'a> {
-    pub(super) fn new(bench: &'a Bench, name: &str, limit_bytes: u64) -> Self {
+    pub(super) fn new(ctx: &'a TestContext, name: &str, limit_bytes: u64) -> Self {
         let path = parent().join(format!("kvorum-test-{:08x}", rand::random::<u32>()));
         fs::create_dir(&path)
             .expect("create a cgroup; run as root or set KVORUM_TEST_CGROUP to a delegated one");
@@ -36,8 +36,7 @@ impl<'a> Cgroup<'a> {
             }
             peak
         });
-        let cgroup =
-            Self { bench, name: name.to_owned(), path: path.clone(), sampler: Some((stop, sampler)) };
+        let cgroup = Self { ctx, name: name.to_owned(), path: path.clone(), sampler: Some((stop, sampler)) };
         let (limit, swap) = match path.join("memory.max").exists() {
             true => ("memory.max", "memory.swap.max"),
             false => ("memory.limit_in_bytes", "memory.swappiness"),
@@ -65,7 +64,7 @@ impl Drop for Cgroup<'_> {
         let files = ["memory.oom_control", "memory.events"];
         let kills = files.iter().find_map(|file| field(&self.path.join(file), &["oom_kill"]));
         let verdict = if kills > Some(0) { ", OOM-killed" } else { "" };
-        self.bench.note(&format!("{}: peak anonymous memory {peak} MiB{verdict}", self.name));
+        self.ctx.note(&format!("{}: peak anonymous memory {peak} MiB{verdict}", self.name));
         let removed = fs::remove_dir(&self.path);
         if !thread::panicking() {
             assert_eq!(kills, Some(0), "OOM kills of {}", self.name);

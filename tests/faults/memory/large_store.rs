@@ -8,17 +8,17 @@ use kvorum::client::{Client, Code, Error, Role};
 use kvorum::proto::etcdserverpb::{self as pb, kv_client::KvClient};
 use kvorum::proto::mvccpb::KeyValue;
 use kvorum::types::Revision;
+use kvorum_testkit::call::{add_member, promote_member, range, remove_member, retry};
+use kvorum_testkit::cluster::Cluster;
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::member::{Member, TIMEOUTS};
+use kvorum_testkit::process::run;
+use kvorum_testkit::programs::program;
+use kvorum_testkit::wait::{holds, until};
 use tokio::time::sleep;
 
 use super::cgroup::Cgroup;
 use super::{confine, prepare};
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::call::{add_member, answer, promote_member, range, remove_member};
-use crate::common::cluster::Cluster;
-use crate::common::member::{Member, TIMEOUTS};
-use crate::common::process::run;
-use crate::common::programs::program;
-use crate::common::wait::{holds, until};
 use crate::space::{BULK_TIMEOUT, plan, put, put_request, range_request};
 use crate::testbed::launch;
 
@@ -31,30 +31,30 @@ const FLAGS: &[&str] = &["--quota-backend-bytes=17179869184"];
 fn data_larger_than_memory_is_served_replicated_and_restored() {
     let megabytes = std::env::var("KVORUM_TEST_DATA_MB").map_or(Ok(4000), |text| text.parse::<usize>());
     let keys = megabytes.expect("KVORUM_TEST_DATA_MB is a number") * 1_000_000 / VALUE_BYTES;
-    our_story(Turn::Alone, BULK_TIMEOUT, async |bench| {
-        let (mut cgroups, mut cluster) = prepare(bench, plan(3, FLAGS), LIMIT_BYTES);
+    kvorum_test(BULK_TIMEOUT, async |ctx| {
+        let (mut cgroups, mut cluster) = prepare(ctx, plan(3, FLAGS), LIMIT_BYTES);
         cluster.start().await;
         let started = Instant::now();
-        let done = |phase| bench.note(&format!("{phase} {keys} keys, at {:.0?}", started.elapsed()));
+        let done = |phase| ctx.note(&format!("{phase} {keys} keys, at {:.0?}", started.elapsed()));
         load_and_read(&cluster, keys, &done).await;
         let hash = hash(&cluster.members[0]).await;
 
-        replace_member(bench, &mut cluster, &mut cgroups).await;
+        replace_member(ctx, &mut cluster, &mut cgroups).await;
         for member in &cluster.members {
             assert_eq!(self::hash(member).await, hash, "{}", member.name);
         }
         done("replaced a member with");
 
         // The snapshot file is larger than the data, so one member's copy goes first.
-        cluster.hand_over_to(0).await;
+        cluster.move_leader_to(0).await;
         discard(cluster.members.remove(2));
         let endpoint = format!("--endpoints={}", cluster.members[0].client_url);
-        snapshot_command(bench, "save", vec![endpoint]).await;
+        snapshot_command(ctx, "save", vec![endpoint]).await;
         cluster.members.drain(..).for_each(discard);
         done("saved");
 
-        let (_cgroups, mut restored) = prepare(bench, plan(1, FLAGS), LIMIT_BYTES);
-        restore(bench, &mut restored.members[0]).await;
+        let (_cgroups, mut restored) = prepare(ctx, plan(1, FLAGS), LIMIT_BYTES);
+        restore(ctx, &mut restored.members[0]).await;
         assert_eq!(self::hash(&restored.members[0]).await, hash);
         done("restored");
     });
@@ -138,7 +138,7 @@ async fn read_large_ranges(member: &Member, keys: usize) {
     let read = async |first: usize, count: usize| {
         let client = Client::connect([&member.client_url], TIMEOUTS)?.with_call_timeout(BULK_TIMEOUT);
         let end = keys.min(first + count);
-        let response = answer(async || client.range(&range_request(first, end)).await).await?;
+        let response = retry(async || client.range(&range_request(first, end)).await).await?;
         assert_eq!(verify(first, &response.kvs), end);
         Ok::<_, Error>(())
     };
@@ -160,12 +160,12 @@ fn discard(mut member: Member) {
     member.wipe();
 }
 
-async fn replace_member<'a>(bench: &'a Bench, cluster: &mut Cluster, cgroups: &mut Vec<Cgroup<'a>>) {
+async fn replace_member<'a>(ctx: &'a TestContext, cluster: &mut Cluster, cgroups: &mut Vec<Cgroup<'a>>) {
     let client = cluster.members[0].client().clone();
     remove_member(&client, cluster.members[2].id().await).await;
     discard(cluster.members.remove(2));
-    let member = cluster.place_joining();
-    cgroups.push(confine(bench, member, LIMIT_BYTES));
+    let member = cluster.prepare_joining();
+    cgroups.push(confine(ctx, member, LIMIT_BYTES));
     let id = add_member(&client, &member.peer_url, Role::Learner).await;
     let index = client.status().await.unwrap().raft_applied_index;
     member.start();
@@ -184,24 +184,24 @@ async fn wait_for_index(member: &mut Member, index: u64) {
     .await;
 }
 
-async fn restore(bench: &Bench, member: &mut Member) {
+async fn restore(ctx: &TestContext, member: &mut Member) {
     let flags = vec![
         format!("--data-dir={}", member.data_dir.display()),
         format!("--name={}", member.name),
         format!("--initial-cluster={}={}", member.name, member.peer_url),
         format!("--initial-advertise-peer-urls={}", member.peer_url),
     ];
-    snapshot_command(bench, "restore", flags).await;
-    fs::remove_file(bench.folder().join("snapshot.db")).unwrap();
+    snapshot_command(ctx, "restore", flags).await;
+    fs::remove_file(ctx.dir().join("snapshot.db")).unwrap();
     member.start();
     wait_for_index(member, 1).await;
 }
 
 /// Runs `kvorumctl snapshot` under the members' limit.
-async fn snapshot_command(bench: &Bench, command: &str, flags: Vec<String>) {
-    let cgroup = Cgroup::new(bench, &format!("snapshot {command}"), LIMIT_BYTES);
+async fn snapshot_command(ctx: &TestContext, command: &str, flags: Vec<String>) {
+    let cgroup = Cgroup::new(ctx, &format!("snapshot {command}"), LIMIT_BYTES);
     let arguments = ["snapshot", command, "snapshot.db"].map(String::from).into_iter().chain(flags);
-    let mut launch = launch(bench, program("kvorumctl").into(), arguments.collect());
+    let mut launch = launch(ctx, program("kvorumctl").into(), arguments.collect());
     cgroup.wrap(&mut launch.program, &mut launch.arguments);
     let (code, output) = run(&launch, BULK_TIMEOUT).await;
     assert_eq!(code, Some(0), "{output}");

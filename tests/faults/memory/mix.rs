@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use kvorum::proto::etcdserverpb as pb;
+use kvorum_testkit::call::range;
+use kvorum_testkit::cluster::Cluster;
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::wait::{holds, until};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 
 use super::requests::{KINDS, Outcome, Target};
 use super::{SMALL_LIMIT_BYTES, prepare};
-use crate::common::bench::{Turn, our_story};
-use crate::common::call::range;
-use crate::common::cluster::Cluster;
-use crate::common::wait::{holds, until};
 use crate::space::{BULK_TIMEOUT, disarm, metric, plan, range_request};
 
 const KINDS_AT_ONCE: usize = 6;
@@ -24,10 +24,10 @@ const FLAGS: &[&str] = &["--max-txn-ops=8000", "--quota-backend-bytes=8589934592
 
 #[test]
 fn the_largest_requests_of_every_kind_fit_in_128_mib() {
-    let seed = std::env::var("KVORUM_SEED").map_or(1, |seed| seed.parse().unwrap_or_else(|_| rand::random()));
-    let mut random = StdRng::seed_from_u64(seed);
-    our_story(Turn::Alone, 3 * BULK_TIMEOUT, async |bench| {
-        let (_cgroups, mut cluster) = prepare(bench, plan(3, FLAGS), SMALL_LIMIT_BYTES);
+    kvorum_test(3 * BULK_TIMEOUT, async |ctx| {
+        let seed = ctx.use_seed(kvorum_testkit::context::seed_or(1));
+        let mut random = StdRng::seed_from_u64(seed);
+        let (_cgroups, mut cluster) = prepare(ctx, plan(3, FLAGS), SMALL_LIMIT_BYTES);
         cluster.start().await;
         let mut outcomes = BTreeMap::<_, BTreeMap<Outcome, usize>>::new();
         let mut kinds = KINDS.to_vec();
@@ -39,7 +39,7 @@ fn the_largest_requests_of_every_kind_fit_in_128_mib() {
                 refill(&cluster).await;
                 // All kinds of a round hit one member, so that their memory adds up.
                 let (member, restarted) = (random.random_range(0..3), random.random_range(0..3));
-                bench.note(&format!("seed {seed}: {round:?} on member {member}"));
+                ctx.note(&format!("seed {seed}: {round:?} on member {member}"));
                 let target = Target::new(&cluster, member);
                 for (kind, sent) in
                     round.iter().zip(join_all(round.iter().map(|kind| target.send(*kind))).await)
@@ -57,7 +57,7 @@ fn the_largest_requests_of_every_kind_fit_in_128_mib() {
                 range(cluster.members[restarted].client(), &range_request(0, 0)).await;
             }
         }
-        outcomes.iter().for_each(|(kind, counts)| bench.note(&format!("{kind:?}: {counts:?}")));
+        outcomes.iter().for_each(|(kind, counts)| ctx.note(&format!("{kind:?}: {counts:?}")));
         for (kind, counts) in outcomes {
             // Other kinds in its rounds may have raised the alarm or used up the memory.
             if !counts.contains_key(&kind.expected()) {

@@ -18,27 +18,27 @@ use std::time::Duration;
 use futures::future::join_all;
 use kvorum::client::{Client, Code, Error};
 use kvorum::proto::etcdserverpb as pb;
+use kvorum_testkit::call::retry;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::member::{Member, TIMEOUTS};
 
 use self::cgroup::Cgroup;
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::call::answer;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::{Member, TIMEOUTS};
 use crate::space::{compact, defragment, delete, disarm, metric, plan, put, put_request};
 
 const LIMIT: Duration = Duration::from_secs(120);
 const SMALL_LIMIT_BYTES: u64 = 128 << 20;
 
-fn confine<'a>(bench: &'a Bench, member: &mut Member, limit_bytes: u64) -> Cgroup<'a> {
-    let cgroup = Cgroup::new(bench, &member.name, limit_bytes);
+fn confine<'a>(ctx: &'a TestContext, member: &mut Member, limit_bytes: u64) -> Cgroup<'a> {
+    let cgroup = Cgroup::new(ctx, &member.name, limit_bytes);
     cgroup.wrap(&mut member.program, &mut member.flags);
     cgroup
 }
 
 /// Bind the cgroups before the cluster, so that they outlive its processes.
-fn prepare(bench: &Bench, plan: Plan, limit_bytes: u64) -> (Vec<Cgroup<'_>>, Cluster) {
-    let mut cluster = Cluster::prepare(bench, plan);
-    (cluster.members.iter_mut().map(|member| confine(bench, member, limit_bytes)).collect(), cluster)
+fn prepare(ctx: &TestContext, plan: ClusterConfig, limit_bytes: u64) -> (Vec<Cgroup<'_>>, Cluster) {
+    let mut cluster = Cluster::prepare(ctx, plan);
+    (cluster.members.iter_mut().map(|member| confine(ctx, member, limit_bytes)).collect(), cluster)
 }
 
 fn assert_exhausted(error: &Error, advice: &str) {
@@ -59,8 +59,8 @@ async fn resume_writes(cluster: &mut Cluster) {
 
 #[test]
 fn many_clients_overwrite_a_1_mb_value_in_128_mib() {
-    our_story(Turn::Alone, LIMIT, async |bench| {
-        let (_cgroups, mut cluster) = prepare(bench, plan(3, &[]), SMALL_LIMIT_BYTES);
+    kvorum_test(LIMIT, async |ctx| {
+        let (_cgroups, mut cluster) = prepare(ctx, plan(3, &[]), SMALL_LIMIT_BYTES);
         cluster.start().await;
         // Each member has 75 writers with their own connections and 75 that share one.
         let writers = cluster.members.iter().cycle().take(450).enumerate().map(async |(writer, member)| {
@@ -82,9 +82,9 @@ fn many_clients_overwrite_a_1_mb_value_in_128_mib() {
 
 #[test]
 fn values_in_memory_are_refused_before_the_limit_at_feature_level_0() {
-    our_story(Turn::Alone, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let (_cgroups, mut cluster) =
-            prepare(bench, plan(3, &["--kvorum-max-feature-level=0"]), SMALL_LIMIT_BYTES);
+            prepare(ctx, plan(3, &["--kvorum-max-feature-level=0"]), SMALL_LIMIT_BYTES);
         cluster.start().await;
         let client = cluster.members[0].client();
         while put(client, 0, 1_000_000).await.is_ok() {}
@@ -95,8 +95,8 @@ fn values_in_memory_are_refused_before_the_limit_at_feature_level_0() {
 
 #[test]
 fn a_full_index_refuses_puts_until_keys_are_deleted() {
-    our_story(Turn::Alone, LIMIT, async |bench| {
-        let (_cgroups, mut cluster) = prepare(bench, plan(3, &["--max-txn-ops=1000"]), SMALL_LIMIT_BYTES);
+    kvorum_test(LIMIT, async |ctx| {
+        let (_cgroups, mut cluster) = prepare(ctx, plan(3, &["--max-txn-ops=1000"]), SMALL_LIMIT_BYTES);
         cluster.start().await;
         let (client, mut keys) = (cluster.members[0].client().clone(), 0);
         let op = |number| pb::RequestOp {
@@ -104,12 +104,12 @@ fn a_full_index_refuses_puts_until_keys_are_deleted() {
         };
         loop {
             let txn = pb::TxnRequest { success: (keys..keys + 1000).map(op).collect(), ..Default::default() };
-            if answer(async || client.txn(&txn).await).await.is_err() {
+            if retry(async || client.txn(&txn).await).await.is_err() {
                 break;
             }
             keys += 1000;
         }
-        bench.note(&format!("the index was full at {keys} keys"));
+        ctx.note(&format!("the index was full at {keys} keys"));
         cluster.members[1].kill();
         cluster.members[1].start();
         for member in &cluster.members {

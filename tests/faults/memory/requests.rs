@@ -15,15 +15,14 @@ use kvorum::proto::etcdserverpb::{
     watch_client::WatchClient,
 };
 use kvorum::proto::v3electionpb::{self as election, election_client::ElectionClient};
+use kvorum_testkit::cluster::Cluster;
+use kvorum_testkit::gateway::{Gateway, base64};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 use tokio_tungstenite::tungstenite::Message;
 use tonic::codec::CompressionEncoding;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
-
-use crate::common::cluster::Cluster;
-use crate::common::gateway::{Gateway, base64};
 
 const VALUE_BYTES: usize = 1_500_000;
 const LARGE_VALUES: usize = 100;

@@ -3,22 +3,22 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
+use kvorum_testkit::address::Address;
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::edit::is_in_log;
+use kvorum_testkit::load::put_request;
+use kvorum_testkit::tools::tool;
 use serde_json::json;
 
 use super::{
     Callers, DENIED, LIMIT, METHODS, NO_USER, PASSWORD, base64, grpc_frame, grpc_path, restart, shell,
     start_with_auth,
 };
-use crate::common::address::Address;
-use crate::common::bench::{Turn, our_story};
-use crate::common::edit::is_in_log;
-use crate::common::load::put_request;
-use crate::common::tools::tool;
 
 #[test]
 fn indirect_access_to_keys_is_denied() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (_member, Callers { app, .. }) = start_with_auth(bench, &[]).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (_member, Callers { app, .. }) = start_with_auth(ctx, &[]).await;
         let nested = |op| json!({"failure": [{"request_txn": {"success": [op]}}]});
         let watch = |key, end| json!({"create_request": {"key": base64(key), "range_end": base64(end)}});
         let put = |prev_kv, lease| {
@@ -42,8 +42,8 @@ fn indirect_access_to_keys_is_denied() {
 /// CVE-2026-33186.
 #[test]
 fn malformed_grpc_paths_are_not_served() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (member, Callers { anonymous, .. }) = start_with_auth(bench, &[]).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (member, Callers { anonymous, .. }) = start_with_auth(ctx, &[]).await;
         let request = grpc_frame(&put_request("key", ""));
         for path in METHODS.iter().map(grpc_path) {
             for variant in
@@ -59,14 +59,14 @@ fn malformed_grpc_paths_are_not_served() {
             }
         }
         // hyper cannot send a path without a leading slash.
-        fs::write(bench.folder().join("request"), request).unwrap();
+        fs::write(ctx.dir().join("request"), request).unwrap();
         for (path, is_routed) in [("/etcdserverpb.KV/Put", true), ("etcdserverpb.KV/Put", false)] {
             let curl = "curl -si --noproxy '*' --http2-prior-knowledge -H content-type:application/grpc";
             let script = format!(
                 "{curl} --data-binary @request --request-target {path} {} || true",
                 member.client_url
             );
-            let response = shell(bench, &script).await.replace("%20", " ");
+            let response = shell(ctx, &script).await.replace("%20", " ");
             assert_eq!(response.contains(NO_USER), is_routed, "{response}");
             assert!(!response.contains("grpc-status: 0"), "{response}");
         }
@@ -76,10 +76,10 @@ fn malformed_grpc_paths_are_not_served() {
 /// CVE-2021-28235, and the audit's findings on credentials in the WAL and on short passwords.
 #[test]
 fn secrets_reach_neither_logs_nor_the_wal() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let flags =
             ["--log-level=debug", "--warning-unary-request-duration=1ns", "--warning-apply-duration=1ns"];
-        let (mut member, Callers { root, .. }) = start_with_auth(bench, &flags).await;
+        let (mut member, Callers { root, .. }) = start_with_auth(ctx, &flags).await;
         for (method, request, is_ok) in [
             ("Authenticate", json!({"name": "root", "password": format!("{PASSWORD}!")}), false),
             ("Authenticate", json!({"name": PASSWORD, "password": "root"}), false),
@@ -110,17 +110,17 @@ fn secrets_reach_neither_logs_nor_the_wal() {
 /// CVE-2018-16886, and the audit's finding on the logging of certificate users.
 #[test]
 fn a_certificate_names_the_user_only_over_grpc() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (address, directory) = (Address::claim(), bench.folder().display());
+    kvorum_test(LIMIT, async |ctx| {
+        let (address, directory) = (Address::claim(), ctx.dir().display());
         let (ip, url) = (address.ip(), address.client_url().replace("http:", "https:"));
         let new = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
-        shell(bench, &format!("{new} -subj /CN=ca -keyout ca.key -out ca.crt")).await;
+        shell(ctx, &format!("{new} -subj /CN=ca -keyout ca.key -out ca.crt")).await;
         for (name, subject) in [("root", "/CN=root"), ("app", "/CN=app"), ("unnamed", "/O=test")] {
             let extensions = format!("-addext basicConstraints=CA:FALSE -addext subjectAltName=IP:{ip}");
             let files = format!("-CA ca.crt -CAkey ca.key -keyout {name}.key -out {name}.crt");
-            shell(bench, &format!("{new} -subj {subject} {extensions} {files}")).await;
+            shell(ctx, &format!("{new} -subj {subject} {extensions} {files}")).await;
         }
-        let (mut member, _) = start_with_auth(bench, &[]).await;
+        let (mut member, _) = start_with_auth(ctx, &[]).await;
         // The server's own certificate is root's.
         member.flags.extend([
             format!("--listen-client-urls={},{url}", member.client_url),
@@ -133,11 +133,9 @@ fn a_certificate_names_the_user_only_over_grpc() {
             tool("etcdctl").display()
         );
         let check = async |name: &str, command: &str, expected: &str| {
-            let output = shell(
-                bench,
-                &format!("{command} --cacert ca.crt --cert {name}.crt --key {name}.key || true"),
-            )
-            .await;
+            let output =
+                shell(ctx, &format!("{command} --cacert ca.crt --cert {name}.crt --key {name}.key || true"))
+                    .await;
             assert!(output.contains(expected), "{name}: {command}: {output}");
         };
         restart(&mut member, &[]).await;
@@ -161,8 +159,8 @@ fn a_certificate_names_the_user_only_over_grpc() {
 /// The audit's findings on directory permissions and on negative retention.
 #[test]
 fn unsafe_settings_are_reported() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (mut member, _) = start_with_auth(bench, &[]).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (mut member, _) = start_with_auth(ctx, &[]).await;
         assert_eq!(fs::metadata(&member.data_dir).unwrap().permissions().mode() & 0o777, 0o700);
         assert!(!member.log_text().contains("check file permission"));
         fs::set_permissions(&member.data_dir, fs::Permissions::from_mode(0o755)).unwrap();
@@ -172,7 +170,7 @@ fn unsafe_settings_are_reported() {
 
         member.flags.push("--auto-compaction-retention=-1".to_owned());
         member.start();
-        assert!(!member.end().await.success());
+        assert!(!member.wait_for_exit().await.success());
         assert!(member.log_text().contains("error parsing CompactionRetention"));
     });
 }

@@ -5,6 +5,13 @@ use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use kvorum_testkit::address::Address;
+use kvorum_testkit::cluster::Cluster;
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::load::put_request;
+use kvorum_testkit::local::LocalCluster;
+use kvorum_testkit::member::Member;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use serde_json::{Value, json};
 
 use super::{
@@ -12,13 +19,6 @@ use super::{
     start_with_auth,
 };
 use crate::certificates::Authority;
-use crate::common::address::Address;
-use crate::common::bench::{Turn, our_story};
-use crate::common::cluster::Cluster;
-use crate::common::load::put_request;
-use crate::common::member::{Member, PATIENCE};
-use crate::common::wait::{holds, until};
-use crate::local::{Local, SETTLES_WITHIN};
 
 const VALUE: &str = "confidential";
 const FLAG: &str = "--kvorum-audit-log=audit.log";
@@ -42,8 +42,8 @@ async fn audit_log(member: &mut Member) -> String {
 
 #[test]
 fn the_audit_log_has_callers_and_results_but_no_values_or_secrets() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (mut member, callers) = start_with_auth(bench, &[FLAG]).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (mut member, callers) = start_with_auth(ctx, &[FLAG]).await;
         let (app, root, anonymous) = (&callers.app, &callers.root, &callers.anonymous);
         let put = |key: &str, value: &str| json!({"key": base64(key), "value": base64(value)});
         app.call("Put", put("app/\n\u{9b}", VALUE)).await.unwrap();
@@ -95,8 +95,8 @@ fn the_audit_log_has_callers_and_results_but_no_values_or_secrets() {
 
 #[test]
 fn refused_calls_add_a_bounded_amount_and_displace_no_other_record() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (mut member, callers) = start_with_auth(bench, &[FLAG]).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (mut member, callers) = start_with_auth(ctx, &[FLAG]).await;
         let puts = |prefix: &str, count| {
             let put = |number| json!({"request_put": {"key": base64(&format!("{prefix}{number}"))}});
             json!({"success": (0..count).map(put).collect::<Vec<_>>()})
@@ -129,11 +129,11 @@ fn refused_calls_add_a_bounded_amount_and_displace_no_other_record() {
 
 #[test]
 fn a_record_names_the_certificate_whatever_decides_the_permissions() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (address, ca) = (Address::claim(), Authority::new(bench.folder(), "ca"));
+    kvorum_test(LIMIT, async |ctx| {
+        let (address, ca) = (Address::claim(), Authority::new(ctx.dir(), "ca"));
         let identity = ca.issue("billing", &[&address.ip().to_string()]);
         let url = address.client_url().replace("http:", "https:");
-        let mut member = Cluster::form(bench, plan(1, &[FLAG])).await.members.remove(0);
+        let mut member = Cluster::start_new(ctx, plan(1, &[FLAG])).await.members.remove(0);
         let flags = [
             &format!("--listen-client-urls={},{url}", member.client_url),
             &format!("--trusted-ca-file={}", ca.file.display()),
@@ -142,7 +142,7 @@ fn a_record_names_the_certificate_whatever_decides_the_permissions() {
             "--client-cert-auth",
         ];
         restart(&mut member, &flags).await;
-        fs::write(bench.folder().join("put"), grpc_frame(&put_request("key", ""))).unwrap();
+        fs::write(ctx.dir().join("put"), grpc_frame(&put_request("key", ""))).unwrap();
         let grpc = format!("-H content-type:application/grpc --data-binary @put {url}/etcdserverpb.KV/Put");
         for request in [
             grpc.clone(),
@@ -151,7 +151,7 @@ fn a_record_names_the_certificate_whatever_decides_the_permissions() {
             format!("-d 'no JSON' {url}/v3/kv/put"),
         ] {
             let tls = "--cacert ca.pem --cert billing.pem --key billing.key";
-            shell(bench, &format!("curl -sS --noproxy '*' -o response {tls} {request}")).await;
+            shell(ctx, &format!("curl -sS --noproxy '*' -o response {tls} {request}")).await;
         }
         Caller::anonymous(&member.client_url).put("key").await.unwrap();
         let records = records(&audit_log(&mut member).await);
@@ -174,8 +174,8 @@ fn every_rpc_that_is_not_a_read_is_audited_when_it_is_refused() {
         Lease/LeaseLeases Cluster/MemberList Maintenance/Status Maintenance/Hash Maintenance/HashKV Auth/AuthStatus \
         Auth/UserGet Auth/UserList Auth/RoleGet Auth/RoleList Election/Leader Election/Observe Standby/Status \
         Standby/Scan Standby/Inspect Usage/Activity Usage/Prefixes Health/Check Health/Watch";
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (mut member, callers) = start_with_auth(bench, &[FLAG]).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (mut member, callers) = start_with_auth(ctx, &[FLAG]).await;
         let mut expected = Vec::new();
         for method in METHODS.iter() {
             let name = format!("{}/{}", method.parent_service().name(), method.name());
@@ -193,9 +193,9 @@ fn every_rpc_that_is_not_a_read_is_audited_when_it_is_refused() {
 
 #[test]
 fn concurrent_calls_are_numbered_in_the_order_of_their_lines() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let flags = [FLAG, "--unsafe-no-fsync", "--kvorum-api-threads=4"];
-        let mut member = Cluster::form(bench, plan(1, &flags)).await.members.remove(0);
+        let mut member = Cluster::start_new(ctx, plan(1, &flags)).await.members.remove(0);
         let caller = Caller::anonymous(&member.client_url);
         let writers = (0..50).map(async |_| {
             for _ in 0..20 {
@@ -211,8 +211,8 @@ fn concurrent_calls_are_numbered_in_the_order_of_their_lines() {
 
 #[test]
 fn a_slow_request_is_logged_with_its_client_user_and_range() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (member, callers) = start_with_auth(bench, &["--warning-unary-request-duration=1ns"]).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (member, callers) = start_with_auth(ctx, &["--warning-unary-request-duration=1ns"]).await;
         let range = |key| json!({"key": base64(key), "range_end": base64("app0")});
         callers.app.call("Range", range("app/grpc")).await.unwrap();
         callers.app.http("POST", "/v3/kv/range", &range("app/\x1b").to_string()).await;
@@ -224,7 +224,7 @@ fn a_slow_request_is_logged_with_its_client_user_and_range() {
                     .find(|line| has(line, &expected))
                     .ok_or(key.to_owned())
             };
-            let line = until("the line", PATIENCE, find).await;
+            let line = until("the line", WAIT_TIMEOUT, find).await;
             assert!(line["remote"].as_str().unwrap().starts_with("127."), "{line}");
         }
     });
@@ -243,9 +243,9 @@ async fn counter(member: &Member, kind: &str, log: &str) -> u64 {
 
 #[test]
 fn stalled_log_destinations_block_no_request_and_dropped_records_are_counted() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        shell(bench, "mkfifo audit server").await;
-        let (audit, server) = (bench.folder().join("audit"), bench.folder().join("server"));
+    kvorum_test(LIMIT, async |ctx| {
+        shell(ctx, "mkfifo audit server").await;
+        let (audit, server) = (ctx.dir().join("audit"), ctx.dir().join("server"));
         let (mut audit_pipe, _server_pipe) = (open_pipe(&audit), open_pipe(&server));
         let flags = [
             &format!("--kvorum-audit-log={}", audit.display()),
@@ -253,7 +253,7 @@ fn stalled_log_destinations_block_no_request_and_dropped_records_are_counted() {
             "--warning-unary-request-duration=1ns",
             "--unsafe-no-fsync",
         ];
-        let mut member = Cluster::form(bench, plan(1, &flags)).await.members.remove(0);
+        let mut member = Cluster::start_new(ctx, plan(1, &flags)).await.members.remove(0);
         // Each byte takes five in a line.
         let key = bytes::Bytes::from(vec![0xff; 512]);
         let request = kvorum::proto::etcdserverpb::DeleteRangeRequest {
@@ -284,12 +284,12 @@ fn stalled_log_destinations_block_no_request_and_dropped_records_are_counted() {
 
 #[test]
 fn a_standby_audits_the_writes_that_it_refuses_and_a_bad_destination_stops_the_start() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut member = Cluster::prepare(bench, plan(1, &["--kvorum-standby"])).members.remove(0);
+    kvorum_test(LIMIT, async |ctx| {
+        let mut member = Cluster::prepare(ctx, plan(1, &["--kvorum-standby"])).members.remove(0);
         for (destination, error) in [("true", "names no destination"), ("absent/audit", "a writable file")] {
             member.flags.push(format!("--kvorum-audit-log={destination}"));
             member.start();
-            assert_eq!(member.end().await.code(), Some(1));
+            assert_eq!(member.wait_for_exit().await.code(), Some(1));
             assert!(member.log_text().contains(error), "{}", member.log_text());
         }
         member.flags.push(FLAG.to_owned());
@@ -303,18 +303,18 @@ fn a_standby_audits_the_writes_that_it_refuses_and_a_bad_destination_stops_the_s
     });
 }
 
-fn has_flag(local: &Local) -> bool {
+fn has_flag(local: &LocalCluster) -> bool {
     let lines = local.processes().into_values().map(|pid| fs::read_to_string(format!("/proc/{pid}/cmdline")));
     lines.flatten().any(|line| line.contains("--kvorum-audit-log=stdout"))
 }
 
 #[test]
 fn the_operator_passes_the_flag_only_from_feature_level_2() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut local = Local::new(bench);
+    kvorum_test(LIMIT, async |ctx| {
+        let mut local = LocalCluster::new(ctx);
         local.write("{replicas: 1, auditLog: true, featureLevel: 1}");
         local.start();
-        until("the condition", SETTLES_WITHIN, async || {
+        until("the condition", WAIT_TIMEOUT, async || {
             let conditions = local.status()?.conditions;
             let message = "spec.auditLog is waiting for feature level 2";
             holds(conditions.iter().any(|condition| condition.message.contains(message)), &conditions)
@@ -322,10 +322,10 @@ fn the_operator_passes_the_flag_only_from_feature_level_2() {
         .await;
         assert!(!has_flag(&local));
         local.write("{replicas: 1, auditLog: true}");
-        until("the flag", SETTLES_WITHIN, async || holds(has_flag(&local), local.told())).await;
+        until("the flag", WAIT_TIMEOUT, async || holds(has_flag(&local), local.log_text())).await;
         local.ready().await;
-        until("a record", SETTLES_WITHIN, async || {
-            let _ = local.client(&[0]).put(&crate::common::load::put_request("audited", VALUE)).await;
+        until("a record", WAIT_TIMEOUT, async || {
+            let _ = local.client(&[0]).put(&kvorum_testkit::load::put_request("audited", VALUE)).await;
             let log = fs::read_to_string(local.member(0).join("log")).unwrap();
             holds(records(&log).iter().any(|record| record["writes"][0]["key"] == "audited"), "none")
         })
@@ -336,9 +336,9 @@ fn the_operator_passes_the_flag_only_from_feature_level_2() {
 
 #[test]
 fn a_new_cluster_is_ready_only_with_its_audit_log() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut local = Local::born(bench, "{replicas: 1, auditLog: true}").await;
-        assert!(has_flag(&local), "{}", local.told());
+    kvorum_test(LIMIT, async |ctx| {
+        let mut local = LocalCluster::start_ready(ctx, "{replicas: 1, auditLog: true}").await;
+        assert!(has_flag(&local), "{}", local.log_text());
         local.stop().await;
     });
 }

@@ -1,21 +1,21 @@
 //! Auth across members, restarts and Raft snapshots, and under the operator.
 
 use kvorum::api::{ConditionReason, ConditionStatus, ConditionType};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::load::put;
+use kvorum_testkit::local::{LocalCluster, STEADY, voters};
+use kvorum_testkit::process::kill;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use serde_json::json;
 
 use super::{Caller, Callers, DENIED, INVALID_TOKEN, LIMIT, NO_USER, PASSWORD, base64, enable_auth, plan};
-use crate::common::bench::{Turn, our_story};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::load::put;
-use crate::common::member::PATIENCE;
-use crate::common::wait::{holds, until};
-use crate::local::{Local, STEADY, kill, voters};
 
 #[test]
 fn auth_survives_snapshot_installation_and_restart() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let flags = ["--snapshot-count=20", "--snapshot-catchup-entries=5", "--election-timeout=3000"];
-        let mut cluster = Cluster::form(bench, plan(3, &flags)).await;
+        let mut cluster = Cluster::start_new(ctx, plan(3, &flags)).await;
         let leader = cluster.leadership().await.leader;
         let lagging = (leader + 1) % 3;
         let Callers { anonymous, app, root } = enable_auth(&cluster.members[leader].client_url).await;
@@ -29,7 +29,7 @@ fn auth_survives_snapshot_installation_and_restart() {
         for _ in 0..100 {
             root.put("key").await.unwrap();
         }
-        until("the lease to expire", PATIENCE, async || {
+        until("the lease to expire", WAIT_TIMEOUT, async || {
             let response = root.call("LeaseLeases", json!({})).await?;
             holds(response["leases"] == json!([{"ID": "1"}]), response)
         })
@@ -60,19 +60,19 @@ fn auth_survives_snapshot_installation_and_restart() {
 
 #[test]
 fn an_operator_without_credentials_only_restarts_stopped_members() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let spec = format!("{{replicas: 3, {STEADY}, recovery: {{detectionWindowSeconds: 1}}}}");
-        let mut local = Local::born(bench, &spec).await;
-        until("feature level 1", PATIENCE, async || {
+        let mut local = LocalCluster::start_ready(ctx, &spec).await;
+        until("feature level 1", WAIT_TIMEOUT, async || {
             let state = local.client(&[0]).state().await.map_err(|error| error.to_string())?;
             holds(state.feature_level.is_some_and(|level| !level.is_base()), state)
         })
         .await;
-        local.hand_over_to(0).await;
+        local.move_leader_to(0).await;
         let before = local.processes();
         let Callers { root, .. } = enable_auth(&local.client_url(0)).await;
         local
-            .condition_becomes(
+            .wait_for_condition(
                 ConditionType::Available,
                 ConditionStatus::Unknown,
                 ConditionReason::CredentialRejected,
@@ -81,8 +81,8 @@ fn an_operator_without_credentials_only_restarts_stopped_members() {
         // Let the detection window pass.
         tokio::time::sleep(std::time::Duration::from_secs(3)).await;
         kill(before["db-1"]);
-        until("db-1 to be restarted", PATIENCE, async || {
-            holds(local.processes().get("db-1").is_some_and(|pid| *pid != before["db-1"]), local.told())
+        until("db-1 to be restarted", WAIT_TIMEOUT, async || {
+            holds(local.processes().get("db-1").is_some_and(|pid| *pid != before["db-1"]), local.log_text())
         })
         .await;
 
@@ -95,7 +95,7 @@ fn an_operator_without_credentials_only_restarts_stopped_members() {
         assert!(
             ["db-0", "db-2"].iter().all(|name| local.processes()[*name] == before[*name]),
             "{}",
-            local.told()
+            local.log_text()
         );
         local.stop().await;
     });
@@ -103,9 +103,9 @@ fn an_operator_without_credentials_only_restarts_stopped_members() {
 
 #[test]
 fn a_lagging_member_authorizes_administration_with_the_current_auth_state() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let flags = vec!["--bcrypt-cost=4".into(), "--strict-reconfig-check=false".into()];
-        let mut cluster = Cluster::form(bench, Plan { flags, ..Plan::steady() }).await;
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig { flags, ..ClusterConfig::steady() }).await;
         let leader = cluster.leadership().await.leader;
         let (leader, lagging) = (&cluster.members[leader], &cluster.members[(leader + 1) % 3]);
         let (anonymous, id) = (Caller::anonymous(&lagging.client_url), lagging.id().await);

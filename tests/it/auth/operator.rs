@@ -10,32 +10,32 @@ use kvorum::api::ConditionStatus::{False, True};
 use kvorum::api::ConditionType::{AuthReady, DataImported, Ready};
 use kvorum::client::{Client, Identity, Names, Tls, User};
 use kvorum::proto::etcdserverpb as pb;
+use kvorum_testkit::call::{range, retry};
+use kvorum_testkit::cluster::Cluster;
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::load::put;
+use kvorum_testkit::local::{LocalCluster, condition};
+use kvorum_testkit::member::TIMEOUTS;
+use kvorum_testkit::programs::program;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use serde_json::json;
 
 use super::required::PENDING;
 use super::{Caller, DENIED, LIMIT, NO_USER, PASSWORD, base64, plan, shell, start_with_auth};
-use crate::common::bench::{Turn, our_story};
-use crate::common::call::{answer, range};
-use crate::common::cluster::Cluster;
-use crate::common::load::put;
-use crate::common::member::{PATIENCE, TIMEOUTS};
-use crate::common::programs::program;
-use crate::common::wait::{holds, until};
-use crate::local::{Local, SETTLES_WITHIN, condition};
 
 const ROLES: &str = "roles: [{name: app, permissions: [{access: ReadWrite, prefix: app/}]}]";
 
-fn secret(local: &Local, path: &str) -> PathBuf {
-    local.folder.join("secrets").join(path)
+fn secret(local: &LocalCluster, path: &str) -> PathBuf {
+    local.dir.join("secrets").join(path)
 }
 
-fn read_secret(local: &Local, path: &str) -> String {
+fn read_secret(local: &LocalCluster, path: &str) -> String {
     fs::read_to_string(secret(local, path)).unwrap_or_default()
 }
 
-async fn log_in(local: &Local, name: &str, secret: &str) -> Caller {
+async fn log_in(local: &LocalCluster, name: &str, secret: &str) -> Caller {
     let anonymous = Caller::anonymous(&local.client_url(0));
-    let response = until(&format!("{name} to log in"), PATIENCE, async || {
+    let response = until(&format!("{name} to log in"), WAIT_TIMEOUT, async || {
         let password = read_secret(local, &format!("{secret}/password"));
         anonymous.call("Authenticate", json!({"name": name, "password": password})).await
     })
@@ -44,18 +44,18 @@ async fn log_in(local: &Local, name: &str, secret: &str) -> Caller {
 }
 
 /// A new operator reconciles at once, and remembers nothing.
-fn restart_operator(local: &mut Local) {
+fn restart_operator(local: &mut LocalCluster) {
     local.kill_operator();
     local.start();
 }
 
 #[test]
 fn auth_is_turned_on_repaired_and_turned_off_in_a_running_cluster() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let spec = |users: &str| format!("{{auth: {{{ROLES}, users: [{users}]}}}}");
-        let mut local = Local::born(bench, "{}").await;
+        let mut local = LocalCluster::start_ready(ctx, "{}").await;
         let anonymous = Caller::anonymous(&local.client_url(0));
-        let status = local.settle(&spec("{name: app, roles: [app]}"), 3).await;
+        let status = local.apply(&spec("{name: app, roles: [app]}"), 3).await;
         assert_eq!(anonymous.put("key").await.unwrap_err(), NO_USER);
         assert_eq!(condition(&status, AuthReady), (True, AuthWithoutTLS));
         let processes = local.processes();
@@ -83,7 +83,7 @@ fn auth_is_turned_on_repaired_and_turned_off_in_a_running_cluster() {
         let old_token = read_secret(&local, "db-credentials/operator");
         fs::remove_dir_all(secret(&local, "db-credentials")).unwrap();
         local.start();
-        until("the drift to be repaired", PATIENCE, async || {
+        until("the drift to be repaired", WAIT_TIMEOUT, async || {
             let result = app.put("other").await;
             holds(result == Err(DENIED.to_owned()), result)
         })
@@ -93,8 +93,8 @@ fn auth_is_turned_on_repaired_and_turned_off_in_a_running_cluster() {
 
         // A missing password delays no other change.
         local.write(&spec("{name: Given, roles: [app], passwordSecretRef: {name: given}}"));
-        local.condition_becomes(Ready, False, PasswordUnavailable).await;
-        until("app to be removed", PATIENCE, async || holds(!secret(&local, "db-user-app").exists(), ()))
+        local.wait_for_condition(Ready, False, PasswordUnavailable).await;
+        until("app to be removed", WAIT_TIMEOUT, async || holds(!secret(&local, "db-user-app").exists(), ()))
             .await;
         assert_eq!(
             root.call("UserList", json!({})).await.unwrap()["users"],
@@ -104,14 +104,14 @@ fn auth_is_turned_on_repaired_and_turned_off_in_a_running_cluster() {
         fs::write(secret(&local, "given/password"), PASSWORD).unwrap();
         restart_operator(&mut local);
         log_in(&local, "Given", "given").await.put("app/key").await.unwrap();
-        let output = format!("{:?}{}", local.ready().await, local.told());
+        let output = format!("{:?}{}", local.ready().await, local.log_text());
         for path in ["db-root/password", "given/password", "db-credentials/operator"] {
             assert!(!output.contains(&read_secret(&local, path)), "{path} was disclosed");
         }
         assert_eq!(local.processes(), processes);
-        assert!(local.told().contains("! AuthWithoutTLS"), "{}", local.told());
+        assert!(local.log_text().contains("! AuthWithoutTLS"), "{}", local.log_text());
 
-        let status = local.settle("{}", 3).await;
+        let status = local.apply("{}", 3).await;
         assert_eq!((status.auth, status.credentials_secret), (None, None));
         assert_eq!(anonymous.call("UserList", json!({})).await.unwrap()["users"], json!(["manual", "root"]));
         local.stop().await;
@@ -120,21 +120,21 @@ fn auth_is_turned_on_repaired_and_turned_off_in_a_running_cluster() {
 
 #[test]
 fn a_following_cluster_serves_no_anonymous_client() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = Cluster::form(bench, plan(1, &[])).await.members.remove(0);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = Cluster::start_new(ctx, plan(1, &[])).await.members.remove(0);
         Caller::anonymous(&source.client_url).put("secret").await.unwrap();
         let spec = |token: Option<String>| {
             let migrate = json!({"endpoints": [source.client_url], "promotionToken": token});
             json!({"replicas": 1, "tls": {"allowPlaintextClients": true}, "auth": {}, "bootstrap": {"migrate": migrate}})
         };
-        let mut local = Local::new(bench);
+        let mut local = LocalCluster::new(ctx);
         local.write(&spec(None).to_string());
         local.start();
-        local.condition_becomes(DataImported, False, AwaitingPromotion).await;
+        local.wait_for_condition(DataImported, False, AwaitingPromotion).await;
         let (anonymous, read) = (Caller::anonymous(&local.client_url(0)), json!({"key": base64("secret")}));
         assert!(anonymous.call("Range", read.clone()).await.unwrap_err().contains(PENDING));
 
-        let token = until("a promotion token", SETTLES_WITHIN, async || {
+        let token = until("a promotion token", WAIT_TIMEOUT, async || {
             local
                 .status()?
                 .migration
@@ -143,7 +143,7 @@ fn a_following_cluster_serves_no_anonymous_client() {
         })
         .await;
         local.write(&spec(Some(token)).to_string());
-        until("auth to be enabled", SETTLES_WITHIN, async || {
+        until("auth to be enabled", WAIT_TIMEOUT, async || {
             let error = anonymous.call("Range", read.clone()).await.unwrap_err();
             holds(error == NO_USER, error)
         })
@@ -154,23 +154,23 @@ fn a_following_cluster_serves_no_anonymous_client() {
 
         root.call("UserAdd", json!({"name": "db-client", "password": PASSWORD})).await.unwrap();
         restart_operator(&mut local);
-        local.condition_becomes(AuthReady, True, SharedCertificateIsUser).await;
+        local.wait_for_condition(AuthReady, True, SharedCertificateIsUser).await;
         local.stop().await;
     });
 }
 
 #[test]
 fn restored_users_are_kept() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (source, _) = start_with_auth(bench, &[]).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (source, _) = start_with_auth(ctx, &[]).await;
         let (ctl, url) = (program("kvorumctl"), &source.client_url);
-        shell(bench, &format!("'{ctl}' --endpoints={url} --user=root:{PASSWORD} snapshot save source.db"))
+        shell(ctx, &format!("'{ctl}' --endpoints={url} --user=root:{PASSWORD} snapshot save source.db"))
             .await;
         let spec = json!({
             "replicas": 1, "auth": {"users": [{"name": "declared"}]},
-            "bootstrap": {"restore": {"directory": bench.folder(), "snapshot": "source.db"}},
+            "bootstrap": {"restore": {"directory": ctx.dir(), "snapshot": "source.db"}},
         });
-        let mut local = Local::born(bench, &spec.to_string()).await;
+        let mut local = LocalCluster::start_ready(ctx, &spec.to_string()).await;
         let root = log_in(&local, "root", "db-root").await;
         assert_eq!(
             root.call("UserList", json!({})).await.unwrap()["users"],
@@ -181,7 +181,7 @@ fn restored_users_are_kept() {
     });
 }
 
-fn tls_client(local: &Local, ordinal: u32, secret_name: &str) -> Client {
+fn tls_client(local: &LocalCluster, ordinal: u32, secret_name: &str) -> Client {
     let file = |key| secret(local, secret_name).join(key);
     let identity = Some(Identity { certificate: file("tls.crt"), key: file("tls.key") });
     let tls = Tls { ca: Some(file("ca.crt")), identity, ..Tls::default() };
@@ -191,21 +191,21 @@ fn tls_client(local: &Local, ordinal: u32, secret_name: &str) -> Client {
 
 #[test]
 fn scaling_replacement_and_recovery_work_with_tls_and_auth() {
-    our_story(Turn::Shared, 2 * LIMIT, async |bench| {
+    kvorum_test(2 * LIMIT, async |ctx| {
         let spec = |replicas: usize| {
             format!(
                 "{{replicas: {replicas}, tls: {{}}, recovery: {{detectionWindowSeconds: 1}}, \
                  auth: {{{ROLES}, users: [{{name: app, roles: [app], authentication: Certificate}}]}}}}"
             )
         };
-        let mut local = Local::born(bench, &spec(2)).await;
+        let mut local = LocalCluster::start_ready(ctx, &spec(2)).await;
         put(&tls_client(&local, 0, "db-user-app-tls"), "app/key", "kept").await;
-        local.settle(&spec(3), 3).await;
+        local.apply(&spec(3), 3).await;
         local.lose_disks(&[0]);
-        local.voters_become(&["db-1", "db-2", "db-3"]).await;
-        local.settle(&spec(2), 2).await;
+        local.wait_for_voters(&["db-1", "db-2", "db-3"]).await;
+        local.apply(&spec(2), 2).await;
 
-        until("the membership to be recorded", PATIENCE, async || {
+        until("the membership to be recorded", WAIT_TIMEOUT, async || {
             let membership = local.status()?.recovery.and_then(|recovery| recovery.membership);
             holds(
                 membership.as_ref().is_some_and(|recorded| recorded.managed && !recorded.changing),
@@ -214,7 +214,7 @@ fn scaling_replacement_and_recovery_work_with_tls_and_auth() {
         })
         .await;
         local.lose_disks(&[1]);
-        local.voters_become(&["db-2", "db-4"]).await;
+        local.wait_for_voters(&["db-2", "db-4"]).await;
         let status = local.ready().await;
         assert_eq!(condition(&status, AuthReady), (True, AuthEnforced));
         assert_eq!(status.recovery.unwrap().history.len(), 1);
@@ -223,7 +223,7 @@ fn scaling_replacement_and_recovery_work_with_tls_and_auth() {
             (tls_client(&local, 4, "db-user-app-tls"), tls_client(&local, 4, "db-client-tls"));
         let request = crate::range_request("app/key");
         assert_eq!(range(&app, &request).await.kvs[0].value, "kept");
-        assert_eq!(answer(async || shared.range(&request).await).await.unwrap_err().text(), Some(DENIED));
+        assert_eq!(retry(async || shared.range(&request).await).await.unwrap_err().text(), Some(DENIED));
         let root = shared
             .as_user(User { name: "root".to_owned(), password: read_secret(&local, "db-root/password") });
         assert_eq!(root.call(&pb::AuthUserListRequest {}).await.unwrap().users, ["app", "root"]);

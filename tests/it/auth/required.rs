@@ -7,16 +7,15 @@ use kvorum::feature::FeatureLevel;
 use kvorum::proto::etcdserverpb::{self as pb, watch_client::WatchClient};
 use kvorum::proto::v3electionpb::{LeaderRequest, election_client::ElectionClient};
 use kvorum::rpc::gateway::ROUTES;
+use kvorum_testkit::cluster::Cluster;
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::load::watch_request;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, until};
 use serde_json::json;
 use tonic::{Code, Streaming};
 
 use super::routes::request;
 use super::{Caller, LIMIT, METHODS, NO_USER, base64, enable_auth_as, grpc_path, plan, restart};
-use crate::common::bench::{Turn, our_story};
-use crate::common::cluster::Cluster;
-use crate::common::load::watch_request;
-use crate::common::member::PATIENCE;
-use crate::common::wait::until;
 
 const OPERATOR: &str = "operator-0123456789abcdef0123456789";
 
@@ -52,11 +51,11 @@ async fn assert_ends<A: std::fmt::Debug>(responses: &mut Streaming<A>) {
 
 #[test]
 fn a_member_that_requires_auth_serves_only_service_credentials_until_it_is_enabled() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let file = bench.folder().join("hashes");
+    kvorum_test(LIMIT, async |ctx| {
+        let file = ctx.dir().join("hashes");
         fs::write(&file, hashes(true)).unwrap();
         let flag = format!("--kvorum-service-credentials-file={}", file.display());
-        let mut member = Cluster::prepare(bench, plan(1, &[&flag])).members.remove(0);
+        let mut member = Cluster::prepare(ctx, plan(1, &[&flag])).members.remove(0);
         member.start();
         let (anonymous, operator) = (Caller::anonymous(&member.client_url), operator(&member.client_url));
         member.ready().await;
@@ -90,8 +89,10 @@ fn a_member_that_requires_auth_serves_only_service_credentials_until_it_is_enabl
         }
 
         fs::write(&file, hashes(false)).unwrap();
-        until("auth to be disabled", PATIENCE, async || callers.root.call("AuthDisable", json!({})).await)
-            .await;
+        until("auth to be disabled", WAIT_TIMEOUT, async || {
+            callers.root.call("AuthDisable", json!({})).await
+        })
+        .await;
         let mut responses = watch(&anonymous, "key").await;
         fs::write(&file, hashes(true)).unwrap();
         assert_ends(&mut responses).await;
@@ -108,24 +109,24 @@ fn a_member_that_requires_auth_serves_only_service_credentials_until_it_is_enabl
 
 #[test]
 fn a_mistyped_directive_stops_the_start() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let file = bench.folder().join("hashes");
+    kvorum_test(LIMIT, async |ctx| {
+        let file = ctx.dir().join("hashes");
         fs::write(&file, hashes(false) + "# kvorum:require-auth").unwrap();
         let flag = format!("--kvorum-service-credentials-file={}", file.display());
-        let mut member = Cluster::prepare(bench, plan(1, &[&flag])).members.remove(0);
+        let mut member = Cluster::prepare(ctx, plan(1, &[&flag])).members.remove(0);
         member.start();
-        assert!(!member.end().await.success());
+        assert!(!member.wait_for_exit().await.success());
         assert!(member.log_text().contains("line 2 has an unknown directive"), "{}", member.log_text());
     });
 }
 
 #[test]
 fn enabling_auth_ends_the_watches_of_clients_on_every_member() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let file = bench.folder().join("hashes");
+    kvorum_test(LIMIT, async |ctx| {
+        let file = ctx.dir().join("hashes");
         fs::write(&file, hashes(false)).unwrap();
         let flag = format!("--kvorum-service-credentials-file={}", file.display());
-        let cluster = Cluster::form(bench, plan(3, &[&flag])).await;
+        let cluster = Cluster::start_new(ctx, plan(3, &[&flag])).await;
         let (mut watches, mut observers) = (Vec::new(), Vec::new());
         for member in &cluster.members {
             member.wait_for_level(FeatureLevel::LATEST).await;

@@ -1,10 +1,10 @@
 //! Calls every RPC, gateway route and HTTP route with each kind of credentials (CVE-2026-33413).
 
 use kvorum::rpc::gateway::ROUTES;
+use kvorum_testkit::context::kvorum_test;
 use serde_json::{Value, json};
 
 use super::{Callers, DENIED, INVALID_TOKEN, LIMIT, METHODS, NO_USER, base64, grpc_path, start_with_auth};
-use crate::common::bench::{Turn, our_story};
 
 /// Returns the expected auth error for an invalid token, no token, `app` and root. A new RPC is root-only.
 fn expected_errors(method: &str) -> [Option<&'static str>; 4] {
@@ -59,8 +59,8 @@ async fn reset(callers: &mut Callers, method: &str) {
 
 #[test]
 fn every_route_denies_by_default() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (_member, mut callers) = start_with_auth(bench, &[]).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (_member, mut callers) = start_with_auth(ctx, &[]).await;
         let invalid = callers.anonymous.with_token("aaaaaaaaaaaaaaaa.99999999");
         let grpc = METHODS.iter().map(|method| (None, grpc_path(method)));
         let gateway = ROUTES.iter().flat_map(|(route, path)| {
@@ -101,8 +101,8 @@ fn every_route_denies_by_default() {
 
 #[test]
 fn a_user_can_work_within_its_permissions() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (_member, Callers { app, root, .. }) = start_with_auth(bench, &[]).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (_member, Callers { app, root, .. }) = start_with_auth(ctx, &[]).await;
         root.call("LeaseRevoke", json!({"ID": 1})).await.unwrap();
         let prefix = json!({"key": base64("app/"), "range_end": base64("app0")});
         for (method, request) in [

@@ -1,11 +1,11 @@
 //! What an anonymous client gets from a standby that holds a copy of a source with auth.
 
 use kvorum::rpc::gateway::ROUTES;
+use kvorum_testkit::cluster::Cluster;
+use kvorum_testkit::context::kvorum_test;
 
 use super::routes::request;
 use super::{Caller, LIMIT, METHODS, PASSWORD, enable_auth, grpc_path, plan};
-use crate::common::bench::{Turn, our_story};
-use crate::common::cluster::Cluster;
 use crate::migration::fixture::Migrate;
 
 /// A new RPC must be refused until it is listed here. Begin discards the copy, so it is not called.
@@ -14,11 +14,11 @@ const OPEN: &str = "Health/Check Health/Watch Standby/Status Cluster/MemberList 
 
 #[test]
 fn every_method_of_a_sealed_standby_refuses_a_stranger() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let source = Cluster::form(bench, plan(1, &[])).await.members.remove(0);
+    kvorum_test(LIMIT, async |ctx| {
+        let source = Cluster::start_new(ctx, plan(1, &[])).await.members.remove(0);
         enable_auth(&source.client_url).await;
-        let target = Cluster::form(bench, plan(1, &["--kvorum-standby"])).await;
-        let mut migrate = Migrate::new(bench, &source.client_url, &target.members);
+        let target = Cluster::start_new(ctx, plan(1, &["--kvorum-standby"])).await;
+        let mut migrate = Migrate::new(ctx, &source.client_url, &target.members);
         migrate.environment = vec![("KVORUM_SOURCE_PASSWORD".into(), PASSWORD.into())];
         let follower = migrate.follow("--source-user=root");
         follower.wait_for_revision(2).await;

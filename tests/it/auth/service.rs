@@ -5,15 +5,14 @@ use std::fs;
 use kvorum::client::{Credential, ServerState, ServiceRole};
 use kvorum::feature::FeatureLevel;
 use kvorum::rpc::gateway::ROUTES;
+use kvorum_testkit::cluster::Cluster;
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::programs::program;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use serde_json::json;
 
 use super::routes::request;
 use super::{Caller, DENIED, LIMIT, METHODS, enable_auth, grpc_path, plan, shell};
-use crate::common::bench::{Turn, our_story};
-use crate::common::cluster::Cluster;
-use crate::common::member::PATIENCE;
-use crate::common::programs::program;
-use crate::common::wait::{holds, until};
 
 const OPERATOR: &str = "operator-0123456789abcdef0123456789";
 const BACKUP: &str = "backup-0123456789abcdef0123456789ab";
@@ -55,8 +54,8 @@ async fn assert_manages(caller: &Caller, peer_url: &str, expected: bool) {
 
 #[test]
 fn only_the_operator_credential_grants_bootstrap_and_changes_members() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (hashes, token_file) = (bench.folder().join("hashes"), bench.folder().join("token"));
+    kvorum_test(LIMIT, async |ctx| {
+        let (hashes, token_file) = (ctx.dir().join("hashes"), ctx.dir().join("token"));
         fs::write(
             &hashes,
             ServiceRole::Operator.hash_line(OPERATOR) + &ServiceRole::Backup.hash_line(BACKUP),
@@ -65,7 +64,7 @@ fn only_the_operator_credential_grants_bootstrap_and_changes_members() {
         fs::write(&token_file, format!("{OPERATOR}\n")).unwrap();
         let file_flag = format!("--kvorum-service-credentials-file={}", hashes.display());
         let flags = [file_flag.as_str(), "--kvorum-managed-membership", "--kvorum-await-founding-grant"];
-        let mut member = Cluster::prepare(bench, plan(1, &flags)).members.remove(0);
+        let mut member = Cluster::prepare(ctx, plan(1, &flags)).members.remove(0);
         member.start();
         let caller =
             |name, value| Caller { metadata: Some((name, value)), ..Caller::anonymous(&member.client_url) };
@@ -74,7 +73,7 @@ fn only_the_operator_credential_grants_bootstrap_and_changes_members() {
         let legacy = caller("kvorum-manager", "kvorum-operator");
         let client = member.client().clone().with_credential(Credential::from_file(&token_file).unwrap());
 
-        let disk = until("the member to wait for a grant", PATIENCE, async || {
+        let disk = until("the member to wait for a grant", WAIT_TIMEOUT, async || {
             let state = member.state().await?;
             holds(state.state == ServerState::Hold, &state).map(|()| state.position.disk)
         })
@@ -108,8 +107,8 @@ fn only_the_operator_credential_grants_bootstrap_and_changes_members() {
         assert!(unlisted.put("key").await.unwrap_err().contains("invalid service credential"));
         let (ctl, url) = (program("kvorumctl"), &member.client_url);
         let put = format!("'{ctl}' --endpoints={url} --credential-file=token put key value");
-        assert_eq!(shell(bench, &put).await, "OK\n");
-        assert!(shell(bench, &format!("! {put} --user=root:a")).await.contains("set only one"));
+        assert_eq!(shell(ctx, &put).await, "OK\n");
+        assert!(shell(ctx, &format!("! {put} --user=root:a")).await.contains("set only one"));
 
         // The member and the client both follow their files.
         for (file, contents, is_accepted) in [
@@ -117,7 +116,7 @@ fn only_the_operator_credential_grants_bootstrap_and_changes_members() {
             (&token_file, UNLISTED.to_owned(), true),
         ] {
             fs::write(file, contents).unwrap();
-            until("the file to be reloaded", PATIENCE, async || {
+            until("the file to be reloaded", WAIT_TIMEOUT, async || {
                 let state = client.state().await.map_err(|error| error.to_string())?;
                 holds(state.operator_authorized == Some(is_accepted), state)
             })

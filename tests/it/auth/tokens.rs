@@ -5,18 +5,17 @@ use std::time::Duration;
 use futures::channel::mpsc;
 use kvorum::proto::etcdserverpb::{self as pb, lease_client::LeaseClient, watch_client::WatchClient};
 use kvorum::rpc::AuthOptions;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::load::watch_request;
+use kvorum_testkit::tools::etcd;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use serde_json::json;
 
 use super::{
     Caller, Callers, DENIED, INVALID_TOKEN, LIMIT, PASSWORD, base64, enable_auth, plan, restart, shell,
     start_with_auth,
 };
-use crate::common::bench::{Turn, our_story};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::load::watch_request;
-use crate::common::member::PATIENCE;
-use crate::common::tools::etcd;
-use crate::common::wait::{holds, until};
 
 fn open_stream<Q>(
     caller: &Caller,
@@ -31,8 +30,8 @@ fn open_stream<Q>(
 
 #[test]
 fn open_streams_authorize_each_message() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (_member, Callers { app, root, .. }) = start_with_auth(bench, &[]).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (_member, Callers { app, root, .. }) = start_with_auth(ctx, &[]).await;
         app.call("LeaseGrant", json!({"ID": 2, "TTL": 3600})).await.unwrap();
         let renew = pb::LeaseKeepAliveRequest { id: 2 };
         let (sender, request) = open_stream(&app, renew);
@@ -58,9 +57,9 @@ fn open_streams_authorize_each_message() {
 
 #[test]
 fn an_expired_token_stays_invalid_after_log_replay() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (mut member, Callers { app, .. }) = start_with_auth(bench, &["--auth-token-ttl=1"]).await;
-        until("the token to expire", PATIENCE, async || {
+    kvorum_test(LIMIT, async |ctx| {
+        let (mut member, Callers { app, .. }) = start_with_auth(ctx, &["--auth-token-ttl=1"]).await;
+        until("the token to expire", WAIT_TIMEOUT, async || {
             // Each use resets the idle time.
             tokio::time::sleep(Duration::from_secs(4)).await;
             let result = app.put("app/key").await;
@@ -74,8 +73,8 @@ fn an_expired_token_stays_invalid_after_log_replay() {
 
 #[test]
 fn password_hashing_does_not_block_other_requests() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (_member, Callers { anonymous, root, .. }) = start_with_auth(bench, &[]).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (_member, Callers { anonymous, root, .. }) = start_with_auth(ctx, &[]).await;
         // A hash of cost 31 takes longer to verify than any test runs.
         let hash = base64(&format!("$2a$31${}", ".".repeat(53)));
         root.call("UserChangePassword", json!({"name": "app", "hashedPassword": hash})).await.unwrap();
@@ -114,23 +113,23 @@ const GENERATE_KEYS: &str = "
 
 #[test]
 fn jwts_are_interchangeable_with_etcds() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        std::fs::write(bench.folder().join("rsa8192.key"), include_str!("../tls/rsa8192.key")).unwrap();
-        shell(bench, GENERATE_KEYS).await;
+    kvorum_test(LIMIT, async |ctx| {
+        std::fs::write(ctx.dir().join("rsa8192.key"), include_str!("../tls/rsa8192.key")).unwrap();
+        shell(ctx, GENERATE_KEYS).await;
         let path = |file: &str| {
-            if file.is_empty() { String::new() } else { bench.folder().join(file).display().to_string() }
+            if file.is_empty() { String::new() } else { ctx.dir().join(file).display().to_string() }
         };
         let options = |method, private, public| {
             format!("jwt,sign-method={method},priv-key={},pub-key={}", path(private), path(public))
         };
-        let (mut ours, Callers { mut app, .. }) = start_with_auth(bench, &[]).await;
-        let fast = Plan {
+        let (mut ours, Callers { mut app, .. }) = start_with_auth(ctx, &[]).await;
+        let fast = ClusterConfig {
             server: etcd(),
             heartbeat: Duration::from_millis(10),
             election: Duration::from_millis(100),
             ..plan(1, &[])
         };
-        let mut theirs = Cluster::form(bench, fast).await.members.remove(0);
+        let mut theirs = Cluster::start_new(ctx, fast).await.members.remove(0);
         enable_auth(&theirs.client_url).await;
         for (method, private, public) in [
             ("HS256", "hmac", ""),

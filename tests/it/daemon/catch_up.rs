@@ -5,6 +5,16 @@ use std::time::Duration;
 use http::Method;
 use kvorum::client::{Error, Role};
 use kvorum::proto::etcdserverpb as pb;
+use kvorum_testkit::address::Address;
+use kvorum_testkit::call::add_member;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::gateway::Gateway;
+use kvorum_testkit::load::{put, put_request, watch_request};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::programs::program;
+use kvorum_testkit::tools::tool;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::process::Command;
@@ -12,16 +22,6 @@ use tokio::time::timeout;
 
 use super::lifecycle::assert_no_write_fails;
 use super::{HTTP2_PREFACE, LIMIT, authority};
-use crate::common::address::Address;
-use crate::common::bench::{Turn, our_story};
-use crate::common::call::add_member;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::gateway::Gateway;
-use crate::common::load::{put, put_request, watch_request};
-use crate::common::member::{Member, PATIENCE};
-use crate::common::programs::program;
-use crate::common::tools::tool;
-use crate::common::wait::until;
 
 fn serializable(key: &str) -> pb::RangeRequest {
     pb::RangeRequest { serializable: true, ..crate::range_request(key) }
@@ -29,7 +29,7 @@ fn serializable(key: &str) -> pb::RangeRequest {
 
 async fn start_and_wait_for_status(member: &mut Member) {
     member.start();
-    until("a status", PATIENCE, async || member.status().await.map_err(|error| error.to_string())).await;
+    until("a status", WAIT_TIMEOUT, async || member.status().await.map_err(|error| error.to_string())).await;
 }
 
 #[track_caller]
@@ -57,8 +57,9 @@ async fn assert_serves_no_client(member: &Member) {
 
 #[test]
 fn a_restarted_member_without_quorum_serves_only_its_status_and_a_snapshot() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = Cluster::form(bench, Plan { members: 2, ..Plan::default() }).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster =
+            Cluster::start_new(ctx, ClusterConfig { members: 2, ..ClusterConfig::default() }).await;
         put(cluster.members[0].client(), "key", "precious").await;
         cluster.members[0].stop().await;
         cluster.members[1].kill();
@@ -66,7 +67,7 @@ fn a_restarted_member_without_quorum_serves_only_its_status_and_a_snapshot() {
         start_and_wait_for_status(member).await;
         assert_serves_no_client(member).await;
 
-        let file = bench.folder().join("saved.db");
+        let file = ctx.dir().join("saved.db");
         let mut save = Command::new(program("kvorumctl"));
         save.args(["--endpoints", &member.client_url, "snapshot", "save"]).arg(&file);
         let output = save.output().await.unwrap();
@@ -83,11 +84,12 @@ fn a_restarted_member_without_quorum_serves_only_its_status_and_a_snapshot() {
 
 #[test]
 fn clients_avoid_a_joining_member_that_has_no_data() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = Cluster::form(bench, Plan { members: 1, ..Plan::default() }).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster =
+            Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).await;
         cluster.put("key", "value").await;
         let (client, unknown) = (cluster.client(), Address::claim());
-        let joiner = cluster.place_joining();
+        let joiner = cluster.prepare_joining();
         add_member(&client, &joiner.peer_url, Role::Learner).await;
         // The leader cannot reach it there.
         joiner.flags.retain(|flag| !flag.starts_with("--listen-peer-urls="));
@@ -110,8 +112,8 @@ fn clients_avoid_a_joining_member_that_has_no_data() {
 
 #[test]
 fn the_first_read_after_a_restart_is_not_stale() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::default()).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
         put(cluster.members[2].client(), "key", "old").await;
         cluster.members[2].stop().await;
         for _ in 0..10 {
@@ -121,6 +123,6 @@ fn the_first_read_after_a_restart_is_not_stale() {
         cluster.members[2].start();
         let client = cluster.members[2].client();
         let read = async || client.range(&serializable("key")).await.map_err(|error| error.to_string());
-        assert_eq!(until("a read", PATIENCE, read).await.kvs[0].value, "new");
+        assert_eq!(until("a read", WAIT_TIMEOUT, read).await.kvs[0].value, "new");
     });
 }

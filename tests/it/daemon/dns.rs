@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 use hickory_server::proto::op::Message;
 use hickory_server::proto::rr::RecordType;
 use kvorum::client::Names;
+use kvorum_testkit::address::{Address, PEER_PORT};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use tokio::net::UdpSocket;
 
 use super::{LIMIT, wrap};
-use crate::common::address::{Address, PEER_PORT};
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::{Member, PATIENCE};
-use crate::common::wait::{holds, until};
 use crate::srv::Dns;
 
 /// Starts a DNS proxy that delays each query by `delay`, or drops it if that returns `None`.
@@ -45,10 +45,13 @@ fn host(address: &Address) -> String {
 }
 
 /// Prepares three members that advertise host names to their peers.
-fn named_cluster(bench: &Bench, name_server: SocketAddr) -> (Cluster, [Address; 3]) {
+fn named_cluster(ctx: &TestContext, name_server: SocketAddr) -> (Cluster, [Address; 3]) {
     let addresses = std::array::from_fn(|_| Address::claim());
-    let plan = Plan { flags: vec![format!("--kvorum-name-servers={name_server}")], ..Plan::default() };
-    let mut cluster = Cluster::prepare_at(bench, plan, &addresses);
+    let plan = ClusterConfig {
+        flags: vec![format!("--kvorum-name-servers={name_server}")],
+        ..ClusterConfig::default()
+    };
+    let mut cluster = Cluster::prepare_at(ctx, plan, &addresses);
     let flags = cluster.members.iter_mut().flat_map(|member| &mut member.flags);
     for flag in flags.filter(|flag| flag.starts_with("--initial-")) {
         for address in &addresses {
@@ -58,10 +61,10 @@ fn named_cluster(bench: &Bench, name_server: SocketAddr) -> (Cluster, [Address; 
     (cluster, addresses)
 }
 
-async fn bootstrap_and_restart(bench: &Bench, delay: fn(RecordType) -> Option<Duration>) {
+async fn bootstrap_and_restart(ctx: &TestContext, delay: fn(RecordType) -> Option<Duration>) {
     let dns = Dns::start().await;
     let proxy = faulty_proxy(dns.at, delay).await;
-    let (mut cluster, addresses) = named_cluster(bench, proxy);
+    let (mut cluster, addresses) = named_cluster(ctx, proxy);
     for address in &addresses {
         dns.load(&format!("{}. 0 IN A {}", host(address), address.ip())).await;
     }
@@ -70,7 +73,7 @@ async fn bootstrap_and_restart(bench: &Bench, delay: fn(RecordType) -> Option<Du
     let (found, missing) = tokio::join!(names.addresses(&known), names.addresses("missing.cluster.test"));
     assert_eq!(found.unwrap(), [addresses[0].ip()]);
     assert_eq!(missing.unwrap_err().kind(), std::io::ErrorKind::NotFound);
-    assert!(start.elapsed() < Duration::from_secs(5), "a lookup waited for a query to time out");
+    ctx.measure("two lookups", start.elapsed(), Duration::from_secs(5));
 
     cluster.start().await;
     let revision = cluster.put("key", "before").await;
@@ -81,33 +84,35 @@ async fn bootstrap_and_restart(bench: &Bench, delay: fn(RecordType) -> Option<Du
 
 #[test]
 fn a_cluster_starts_with_slow_dns() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        bootstrap_and_restart(bench, |_| Some(Duration::from_millis(1200))).await;
+    kvorum_test(LIMIT, async |ctx| {
+        bootstrap_and_restart(ctx, |_| Some(Duration::from_millis(1200))).await;
     });
 }
 
 #[test]
 fn a_cluster_starts_if_aaaa_queries_are_dropped() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        bootstrap_and_restart(bench, |kind| (kind != RecordType::AAAA).then_some(Duration::ZERO)).await;
+    kvorum_test(LIMIT, async |ctx| {
+        bootstrap_and_restart(ctx, |kind| (kind != RecordType::AAAA).then_some(Duration::ZERO)).await;
     });
 }
 
 #[test]
 fn running_members_see_changes_to_the_hosts_file() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        if !std::process::Command::new("unshare").args(["-rm", "true"]).status().unwrap().success() {
-            return bench.note("skipped: this user cannot create a mount namespace");
+    kvorum_test(LIMIT, async |ctx| {
+        // In a user namespace, root could not enter the private home directory of another user.
+        let namespaces = if rustix::process::geteuid().is_root() { "-m" } else { "-rm" };
+        if !std::process::Command::new("unshare").args([namespaces, "true"]).status().unwrap().success() {
+            return ctx.note("skipped: this user cannot create a mount namespace");
         }
         let dns = Dns::start().await;
-        let (mut cluster, addresses) = named_cluster(bench, dns.at);
-        let hosts = bench.folder().join("hosts");
+        let (mut cluster, addresses) = named_cluster(ctx, dns.at);
+        let hosts = ctx.dir().join("hosts");
         fs::write(&hosts, "").unwrap();
         for member in &mut cluster.members {
             let script = r#"mount --bind "$0" /etc/hosts && exec "$@""#;
-            wrap(member, &["unshare", "-rm", "sh", "-c", script, hosts.to_str().unwrap()]);
+            wrap(member, &["unshare", namespaces, "sh", "-c", script, hosts.to_str().unwrap()]);
             member.start();
-            until("a lookup to fail", PATIENCE, async || {
+            until("a lookup to fail", WAIT_TIMEOUT, async || {
                 let summary = member.state().await?.summary();
                 holds(summary.contains("no records found"), summary)
             })

@@ -12,16 +12,16 @@ use kvorum::proto::etcdserverpb::{self as pb, kv_client::KvClient, request_op::R
 use kvorum::proto::health::health_check_response::ServingStatus;
 use kvorum::proto::health::health_client::HealthClient;
 use kvorum::proto::health::{HealthCheckRequest, HealthListResponse};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{kvorum_test, server_test};
+use kvorum_testkit::load::{put, put_request, text, watch_request};
+use kvorum_testkit::member::Member;
 use prost::Message;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use tonic::Code;
 
 use super::{LIMIT, single};
-use crate::common::bench::{Turn, our_story, story};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::load::{put, put_request, text, watch_request};
-use crate::common::member::Member;
 use crate::discovery::call;
 use crate::{prefix_request, range_request};
 
@@ -54,8 +54,8 @@ async fn send(member: &Member, path: &str, headers: &[&str], message: &[u8]) -> 
 
 #[test]
 fn gzip_requests_are_served_up_to_the_size_limit() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut member = single(bench, &[]);
+    kvorum_test(LIMIT, async |ctx| {
+        let mut member = single(ctx, &[]);
         member.start();
         member.ready().await;
         let gzip = async |size| {
@@ -83,8 +83,8 @@ fn gzip_requests_are_served_up_to_the_size_limit() {
 
 #[test]
 fn large_metadata_and_health_list_are_served_with_unlimited_streams() {
-    story(Turn::Shared, LIMIT, async |bench| {
-        let mut member = single(bench, &["--max-concurrent-streams=0"]);
+    server_test(LIMIT, async |ctx| {
+        let mut member = single(ctx, &["--max-concurrent-streams=0"]);
         member.start();
         member.ready().await;
         let mut health = HealthClient::connect(member.client_url.clone()).await.unwrap();
@@ -101,8 +101,8 @@ fn large_metadata_and_health_list_are_served_with_unlimited_streams() {
 
 #[test]
 fn requests_that_are_not_valid_grpc_write_nothing() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut member = single(bench, &[]);
+    kvorum_test(LIMIT, async |ctx| {
+        let mut member = single(ctx, &[]);
         member.start();
         member.ready().await;
         let message = put_request("key", "value").encode_to_vec();
@@ -121,8 +121,8 @@ fn requests_that_are_not_valid_grpc_write_nothing() {
 
 #[test]
 fn grpc_timeout_ends_calls_and_streams() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let cluster = Cluster::form(bench, Plan { members: 2, ..Plan::steady() }).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let cluster = Cluster::start_new(ctx, ClusterConfig { members: 2, ..ClusterConfig::steady() }).await;
         cluster.members[1].pause();
         let write = put_request("key", "value").encode_to_vec();
         for (path, message) in
@@ -136,8 +136,8 @@ fn grpc_timeout_ends_calls_and_streams() {
 
 #[test]
 fn cancelled_calls_do_not_break_their_connection() {
-    story(Turn::Shared, LIMIT, async |bench| {
-        let mut member = single(bench, &[]);
+    server_test(LIMIT, async |ctx| {
+        let mut member = single(ctx, &[]);
         member.start();
         member.ready().await;
         let mut watch = member.client().watch(watch_request("key", 0)).await.unwrap();
@@ -159,8 +159,8 @@ fn cancelled_calls_do_not_break_their_connection() {
 
 #[test]
 fn large_and_malformed_messages_get_etcds_responses_and_are_counted() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut member = single(bench, &[]);
+    kvorum_test(LIMIT, async |ctx| {
+        let mut member = single(ctx, &[]);
         member.start();
         member.ready().await;
         let kv = KvClient::connect(member.client_url.clone()).await.unwrap();

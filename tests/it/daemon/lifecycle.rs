@@ -4,17 +4,17 @@ use std::time::{Duration, Instant};
 
 use kvorum::proto::health::HealthCheckRequest;
 use kvorum::proto::health::health_client::HealthClient;
+use kvorum_testkit::call::remove_member;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::load::{put, put_request, watch_request};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::programs::program;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::{HTTP2_PREFACE, LIMIT, authority};
-use crate::common::bench::{Turn, our_story};
-use crate::common::call::remove_member;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::load::{put, put_request, watch_request};
-use crate::common::member::{Member, PATIENCE};
-use crate::common::programs::program;
-use crate::common::wait::{holds, until};
 use crate::discovery::says;
 
 /// A gRPC client treats a connection as usable once the server responds to the preface.
@@ -33,7 +33,7 @@ pub(super) async fn assert_no_write_fails(cluster: &Cluster) {
 
 /// Waits until the member has received its first put.
 async fn wait_for_put(member: &Member) {
-    until("the put to arrive", PATIENCE, async || {
+    until("the put to arrive", WAIT_TIMEOUT, async || {
         let metrics = member.client().http_get("/metrics").await.unwrap().text();
         let line = metrics
             .lines()
@@ -45,8 +45,8 @@ async fn wait_for_put(member: &Member) {
 
 #[test]
 fn a_member_that_is_not_running_serves_state_but_no_grpc() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = Cluster::form(bench, Plan::steady()).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
         let follower = (cluster.leadership().await.leader + 1) % 3;
         let member = &mut cluster.members[follower];
         assert!(speaks_http2(member).await);
@@ -75,8 +75,8 @@ fn a_member_that_is_not_running_serves_state_but_no_grpc() {
 
 #[test]
 fn kvorumctl_waits_for_its_only_endpoint_to_start() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = Cluster::prepare(bench, Plan { members: 2, ..Plan::default() });
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::prepare(ctx, ClusterConfig { members: 2, ..ClusterConfig::default() });
         cluster.members[0].start();
         says(&cluster.members[0], "starting", "").await;
         let endpoint = cluster.members[0].client_url.clone();
@@ -104,13 +104,13 @@ fn kvorumctl_waits_for_its_only_endpoint_to_start() {
 
 #[test]
 fn a_removed_member_that_stays_up_serves_no_grpc() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let flags = vec!["--kvorum-hold-when-removed".into(), "--strict-reconfig-check=false".into()];
-        let mut cluster = Cluster::form(bench, Plan { flags, ..Plan::steady() }).await;
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig { flags, ..ClusterConfig::steady() }).await;
         let leader = cluster.leadership().await.leader;
         let member = &cluster.members[(leader + 1) % 3];
         remove_member(cluster.members[leader].client(), member.id().await).await;
-        until("gRPC to end", PATIENCE, async || holds(!speaks_http2(member).await, "it is served")).await;
+        until("gRPC to end", WAIT_TIMEOUT, async || holds(!speaks_http2(member).await, "it is served")).await;
         says(member, "removed", "").await;
         assert_no_write_fails(&cluster).await;
     });
@@ -118,9 +118,9 @@ fn a_removed_member_that_stays_up_serves_no_grpc() {
 
 #[test]
 fn a_stopping_leader_or_follower_completes_writes_in_flight() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         for offset in [0, 1] {
-            let mut cluster = Cluster::form(bench, Plan::steady()).await;
+            let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
             let index = cluster.leadership().await.leader + offset;
             let mut member = cluster.members.remove(index % 3);
             let _watch = member.client().watch(watch_request("key", 0)).await.unwrap();
@@ -130,7 +130,7 @@ fn a_stopping_leader_or_follower_completes_writes_in_flight() {
             cluster.members.iter().for_each(Member::pause);
             let stop = async {
                 wait_for_put(&member).await;
-                member.ask_to_stop();
+                member.send_sigterm();
                 // Longer than three default election timeouts, and well within this cluster's.
                 tokio::time::sleep(Duration::from_secs(4)).await;
                 assert!(TcpStream::connect(authority(&member.client_url)).await.is_err());
@@ -138,7 +138,7 @@ fn a_stopping_leader_or_follower_completes_writes_in_flight() {
             };
             let request = put_request("key", "value");
             tokio::join!(member.client().put(&request), stop).0.expect("the write completes");
-            member.end().await;
+            member.wait_for_exit().await;
             assert!(!member.log_text().contains("did not finish in time"), "a stream delayed the stop");
             put(&cluster.client(), "key", "later").await;
         }
@@ -147,15 +147,16 @@ fn a_stopping_leader_or_follower_completes_writes_in_flight() {
 
 #[test]
 fn a_member_without_quorum_does_not_wait_for_writes_to_time_out() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = Cluster::form(bench, Plan { members: 2, ..Plan::steady() }).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster =
+            Cluster::start_new(ctx, ClusterConfig { members: 2, ..ClusterConfig::steady() }).await;
         cluster.members[1].kill();
         let client = cluster.members[0].client().clone();
         let write = tokio::spawn(async move { client.put(&put_request("key", "value")).await });
         wait_for_put(&cluster.members[0]).await;
         let start = Instant::now();
         cluster.members[0].stop().await;
-        assert!(start.elapsed() < cluster.plan.election, "{:?}", start.elapsed());
+        ctx.measure("a stop without a quorum", start.elapsed(), cluster.config.election);
         assert!(write.await.unwrap().is_err());
     });
 }

@@ -2,15 +2,14 @@
 
 use futures::future::join_all;
 use kvorum::proto::etcdserverpb::{self as pb, kv_client::KvClient, request_op::Request};
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::load::{put, put_request, watch_request};
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use prost::Message;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use super::{HTTP2_PREFACE, LIMIT, authority, single};
-use crate::common::bench::{Turn, our_story};
-use crate::common::load::{put, put_request, watch_request};
-use crate::common::member::PATIENCE;
-use crate::common::wait::{holds, until};
 use crate::{prefix_request, range_request};
 
 /// Returns the bytes of a connection that requests a range, with the largest flow control windows.
@@ -41,8 +40,8 @@ fn raw_range(request: &pb::RangeRequest) -> Vec<u8> {
 
 #[test]
 fn stalled_readers_are_closed_and_a_client_with_more_calls_is_not() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut member = single(bench, &["--kvorum-memory-limit-bytes=67108864", "--unsafe-no-fsync"]);
+    kvorum_test(LIMIT, async |ctx| {
+        let mut member = single(ctx, &["--kvorum-memory-limit-bytes=67108864", "--unsafe-no-fsync"]);
         member.start();
         member.ready().await;
         let client = member.client();
@@ -63,7 +62,7 @@ fn stalled_readers_are_closed_and_a_client_with_more_calls_is_not() {
             stream.write_all(&request).await.unwrap();
             stalled.push(stream);
         }
-        until("a stalled reader to be reset", PATIENCE, async || {
+        until("a stalled reader to be reset", WAIT_TIMEOUT, async || {
             holds(stalled.iter().any(|stream| stream.take_error().unwrap().is_some()), "none")
         })
         .await;
@@ -78,8 +77,8 @@ fn stalled_readers_are_closed_and_a_client_with_more_calls_is_not() {
 /// The unit tests of the watch hub count the scans, and those of the scheduler the calls that a probe waits for.
 #[test]
 fn watchers_that_resume_together_each_get_their_event() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut member = single(bench, &["--unsafe-no-fsync"]);
+    kvorum_test(LIMIT, async |ctx| {
+        let mut member = single(ctx, &["--unsafe-no-fsync"]);
         member.start();
         member.ready().await;
         let mut kv = KvClient::connect(member.client_url.clone()).await.unwrap();
@@ -103,8 +102,8 @@ fn watchers_that_resume_together_each_get_their_event() {
 
 #[test]
 fn clients_cannot_add_time_series_without_limit() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut member = single(bench, &[]);
+    kvorum_test(LIMIT, async |ctx| {
+        let mut member = single(ctx, &[]);
         member.start();
         member.ready().await;
         let mut kv = KvClient::connect(member.client_url.clone()).await.unwrap();

@@ -1,11 +1,11 @@
 //! v2 discovery behind HTTP redirects.
 
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::member::Member;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
 use super::{LIMIT, single};
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::member::Member;
 use crate::discovery::{Service, says};
 
 /// Starts a server that redirects each request to the same path under `base`, and returns its URL.
@@ -27,8 +27,8 @@ async fn redirect_to(base: String) -> String {
     url
 }
 
-fn discover(bench: &Bench, url: &str) -> Member {
-    let mut member = single(bench, &[&format!("--discovery={url}")]);
+fn discover(ctx: &TestContext, url: &str) -> Member {
+    let mut member = single(ctx, &[&format!("--discovery={url}")]);
     member.flags.retain(|flag| !flag.starts_with("--initial-cluster"));
     member.start();
     member
@@ -36,11 +36,11 @@ fn discover(bench: &Bench, url: &str) -> Member {
 
 #[test]
 fn discovery_follows_redirects() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut service = Service::place(bench);
+    kvorum_test(LIMIT, async |ctx| {
+        let mut service = Service::place(ctx);
         service.start().await;
         let path = service.new_token(1).await.trim().replace(&service.url(), "");
-        let mut member = discover(bench, &(redirect_to(service.url()).await + &path));
+        let mut member = discover(ctx, &(redirect_to(service.url()).await + &path));
         member.ready().await;
         let (_, registered) = service.call("GET", &path, "").await.unwrap();
         assert!(registered.contains(&member.peer_url), "{registered}");
@@ -49,8 +49,8 @@ fn discovery_follows_redirects() {
 
 #[test]
 fn a_redirect_loop_is_reported() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let member = discover(bench, &(redirect_to(String::new()).await + "/token"));
+    kvorum_test(LIMIT, async |ctx| {
+        let member = discover(ctx, &(redirect_to(String::new()).await + "/token"));
         says(&member, "starting", "too many redirects").await;
     });
 }

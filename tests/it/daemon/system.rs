@@ -6,16 +6,15 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
 
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{kvorum_test, server_test};
+use kvorum_testkit::load::put;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use rustix::process::Signal;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use super::{HTTP2_PREFACE, LIMIT, authority, single, wrap};
-use crate::common::bench::{Turn, our_story, story};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::load::put;
-use crate::common::member::PATIENCE;
-use crate::common::wait::{holds, until};
 use crate::discovery::{call, says};
 
 async fn idle_connections(url: &str, first_bytes: &[u8]) -> Vec<TcpStream> {
@@ -31,9 +30,10 @@ async fn idle_connections(url: &str, first_bytes: &[u8]) -> Vec<TcpStream> {
 
 #[test]
 fn idle_connections_leave_descriptors_for_storage_and_peers() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let flags = vec!["--snapshot-count=10".into()];
-        let mut cluster = Cluster::prepare(bench, Plan { members: 2, flags, ..Plan::default() });
+        let mut cluster =
+            Cluster::prepare(ctx, ClusterConfig { members: 2, flags, ..ClusterConfig::default() });
         let metrics = cluster.members[0].client_url.replace(":2379", ":2381");
         cluster.members[0].flags.push(format!("--listen-metrics-urls={metrics}"));
         // The member only starts if it raises the soft limit.
@@ -61,19 +61,19 @@ fn idle_connections_leave_descriptors_for_storage_and_peers() {
 
 #[test]
 fn a_descriptor_limit_that_is_too_low_is_refused() {
-    story(Turn::Shared, LIMIT, async |bench| {
-        let mut member = single(bench, &[]);
+    server_test(LIMIT, async |ctx| {
+        let mut member = single(ctx, &[]);
         wrap(&mut member, &["prlimit", "--nofile=150:150"]);
         member.start();
-        assert_eq!(member.end().await.code(), Some(1));
+        assert_eq!(member.wait_for_exit().await.code(), Some(1));
         assert!(member.log_text().contains("file descriptor limit of etcd process is too low"));
     });
 }
 
 #[test]
 fn client_sockets_have_tcp_keepalive() {
-    story(Turn::Shared, LIMIT, async |bench| {
-        let mut member = single(bench, &[]);
+    server_test(LIMIT, async |ctx| {
+        let mut member = single(ctx, &[]);
         member.start();
         member.ready().await;
         let stream = TcpStream::connect(authority(&member.client_url)).await.unwrap();
@@ -84,7 +84,7 @@ fn client_sockets_have_tcp_keepalive() {
             }
             std::net::SocketAddr::V6(end) => panic!("{end} is not an IPv4 address"),
         });
-        until("a keepalive timer of at most 30 s", PATIENCE, async || {
+        until("a keepalive timer of at most 30 s", WAIT_TIMEOUT, async || {
             let table = fs::read_to_string("/proc/net/tcp").unwrap();
             let mut rows = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
             let row = rows.find(|row| row[1..3] == ends);
@@ -98,17 +98,17 @@ fn client_sockets_have_tcp_keepalive() {
 
 #[test]
 fn signals_have_the_same_effect_as_on_etcd() {
-    story(Turn::Shared, LIMIT, async |bench| {
-        let mut member = single(bench, &[]);
+    server_test(LIMIT, async |ctx| {
+        let mut member = single(ctx, &[]);
         for fatal in [Signal::TERM, Signal::INT, Signal::QUIT] {
             member.start();
             member.ready().await;
             for ignored in [Signal::USR1, Signal::USR2, Signal::ALARM, Signal::PIPE, Signal::XFSZ] {
-                member.running().signal(ignored);
+                member.process().signal(ignored);
             }
             member.ready().await;
-            member.running().signal(fatal);
-            let status = member.end().await;
+            member.process().signal(fatal);
+            let status = member.wait_for_exit().await;
             match fatal {
                 Signal::QUIT => assert_eq!(status.code(), Some(2)),
                 _ => assert_eq!(status.signal(), Some(fatal.as_raw())),
@@ -119,9 +119,10 @@ fn signals_have_the_same_effect_as_on_etcd() {
 
 #[test]
 fn systemd_is_notified_once_there_is_a_quorum() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let path = bench.folder().join("notify").display().to_string();
-        let mut cluster = Cluster::form(bench, Plan { members: 2, ..Plan::default() }).await;
+    kvorum_test(LIMIT, async |ctx| {
+        let path = ctx.dir().join("notify").display().to_string();
+        let mut cluster =
+            Cluster::start_new(ctx, ClusterConfig { members: 2, ..ClusterConfig::default() }).await;
         for (variable, address) in [
             (path.clone(), SocketAddr::from_pathname(&path)),
             (format!("@{path}"), SocketAddr::from_abstract_name(&path)),
@@ -138,7 +139,7 @@ fn systemd_is_notified_once_there_is_a_quorum() {
 
             cluster.start().await;
             let receive = async || socket.recv(&mut message).map_err(|error| error.to_string());
-            let length = until("the notification", PATIENCE, receive).await;
+            let length = until("the notification", WAIT_TIMEOUT, receive).await;
             assert_eq!(&message[..length], b"READY=1");
         }
     });
@@ -146,12 +147,12 @@ fn systemd_is_notified_once_there_is_a_quorum() {
 
 #[test]
 fn log_files_are_rotated_compressed_and_deleted() {
-    story(Turn::Shared, LIMIT, async |bench| {
-        let directory = bench.folder().join("var/log");
+    server_test(LIMIT, async |ctx| {
+        let directory = ctx.dir().join("var/log");
         let log = directory.join("a.log");
         let settings = r#"--log-rotation-config-json={"maxsize": 1, "maxbackups": 1, "compress": true}"#;
         let mut member =
-            single(bench, &["--enable-log-rotation", settings, &format!("--log-outputs={}", log.display())]);
+            single(ctx, &["--enable-log-rotation", settings, &format!("--log-outputs={}", log.display())]);
         member.start();
         member.ready().await;
         member.stop().await;
@@ -161,7 +162,7 @@ fn log_files_are_rotated_compressed_and_deleted() {
         fs::write(directory.join("a-2020-01-01T00-00-00.000.log"), "expired").unwrap();
         fs::write(directory.join("a-other.log"), "not a backup").unwrap();
         member.start();
-        let backup = until("one compressed backup", PATIENCE, async || {
+        let backup = until("one compressed backup", WAIT_TIMEOUT, async || {
             let mut files: Vec<_> =
                 fs::read_dir(&directory).unwrap().map(|file| file.unwrap().path()).collect();
             files.sort();

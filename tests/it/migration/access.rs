@@ -3,12 +3,12 @@
 use kvorum::client::{Client, Identity, Tls, User};
 use kvorum::reason::ReasonCode;
 use kvorum_core::transfer::FailureReason::ConfirmationRequired;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::member::{Member, TIMEOUTS};
 
 use super::fixture::*;
 use super::switch::{PROMOTE, step};
 use crate::certificates::Authority;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::{Member, TIMEOUTS};
 
 /// Adds a listener that requires certificates. Returns its URL.
 fn add_tls_listener(member: &mut Member, authority: &Authority) -> String {
@@ -26,8 +26,8 @@ fn add_tls_listener(member: &mut Member, authority: &Authority) -> String {
 
 #[test]
 fn a_client_without_a_certificate_gets_in_only_if_that_is_accepted() {
-    test(async |bench| {
-        let (authority, mut etcd) = (Authority::new(bench.folder(), "ca"), etcd(bench, "etcd"));
+    test(async |ctx| {
+        let (authority, mut etcd) = (Authority::new(ctx.dir(), "ca"), etcd(ctx, "etcd"));
         let (source, client) = (add_tls_listener(&mut etcd, &authority), authority.issue("client", &[]));
         let [ca, cert, key] = [&authority.file, &client.certificate, &client.key].map(|path| path.display());
         let access =
@@ -35,10 +35,12 @@ fn a_client_without_a_certificate_gets_in_only_if_that_is_accepted() {
         let mut flags = vec!["--kvorum-standby".to_owned(), format!("--kvorum-source-endpoints={source}")];
         flags.extend(access.iter().map(|flag| format!("--kvorum-{flag}")));
         let mut target =
-            Cluster::prepare(bench, Plan { members: 1, flags, ..Plan::default() }).members.remove(0);
+            Cluster::prepare(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() })
+                .members
+                .remove(0);
         let url = add_tls_listener(&mut target, &authority);
         tokio::join!(start(&mut etcd), start(&mut target));
-        let mut migrate = Migrate::new(bench, &source, std::slice::from_ref(&target));
+        let mut migrate = Migrate::new(ctx, &source, std::slice::from_ref(&target));
         migrate.flags += &format!(" --{}", access.join(" --"));
         let follower = migrate.follow("");
         follower.wait_for_revision(put(etcd.client(), "key", "value").await).await;
@@ -60,8 +62,8 @@ fn a_client_without_a_certificate_gets_in_only_if_that_is_accepted() {
 
 #[test]
 fn a_client_with_a_certificate_and_a_password_logs_in_once_auth_is_enabled() {
-    test(async |bench| {
-        let (authority, mut etcd) = (Authority::new(bench.folder(), "ca"), etcd(bench, "etcd"));
+    test(async |ctx| {
+        let (authority, mut etcd) = (Authority::new(ctx.dir(), "ca"), etcd(ctx, "etcd"));
         let (url, client) = (add_tls_listener(&mut etcd, &authority), authority.issue("no-user", &[]));
         start(&mut etcd).await;
         let identity = Some(Identity { certificate: client.certificate, key: client.key });

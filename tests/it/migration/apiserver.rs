@@ -4,35 +4,34 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use kvorum_testkit::address::Address;
+use kvorum_testkit::context::TestContext;
+use kvorum_testkit::process::{Launch, Process};
+use kvorum_testkit::tools::tool;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, until};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde_json::Value;
 
 use super::fixture::*;
 use crate::certificates::Authority;
-use crate::common::address::Address;
-use crate::common::bench::Bench;
-use crate::common::member::PATIENCE;
-use crate::common::process::{Launch, Process};
-use crate::common::tools::tool;
-use crate::common::wait::until;
 
 pub(crate) struct ApiServer<'a> {
-    bench: &'a Bench,
+    ctx: &'a TestContext,
     folder: PathBuf,
     address: Address,
 }
 
 impl<'a> ApiServer<'a> {
-    fn prepare(bench: &'a Bench) -> Self {
-        Self::in_folder(bench, bench.folder())
+    fn prepare(ctx: &'a TestContext) -> Self {
+        Self::in_folder(ctx, ctx.dir())
     }
 
-    pub(crate) fn in_folder(bench: &'a Bench, folder: &Path) -> Self {
+    pub(crate) fn in_folder(ctx: &'a TestContext, folder: &Path) -> Self {
         let address = Address::claim();
         Authority::new(folder, "ca").issue("api", &[&address.ip().to_string()]);
         fs::write(folder.join("tokens.csv"), "test-token,admin,1,system:masters\n").unwrap();
-        ApiServer { bench, folder: folder.to_owned(), address }
+        ApiServer { ctx, folder: folder.to_owned(), address }
     }
 
     /// `store` is the value of `--etcd-servers`, and any further flags.
@@ -49,11 +48,11 @@ impl<'a> ApiServer<'a> {
             program: tool("kube-apiserver"),
             arguments: flags.split_whitespace().map(str::to_owned).collect(),
             environment: Vec::new(),
-            folder: self.folder.clone(),
-            log: self.bench.log_file("kube-apiserver"),
+            dir: self.folder.clone(),
+            log: self.ctx.log_file("kube-apiserver"),
         });
-        until("kube-apiserver to be ready", 3 * PATIENCE, async || {
-            assert_eq!(process.ended(), None);
+        until("kube-apiserver to be ready", 3 * WAIT_TIMEOUT, async || {
+            assert_eq!(process.exit_status(), None);
             self.kubectl("get --raw /readyz").await
         })
         .await;
@@ -79,7 +78,7 @@ impl<'a> ApiServer<'a> {
 
     /// Writes objects of several kinds, including an Event, which has an etcd lease.
     async fn populate(&self, namespace: &str) {
-        let event = self.bench.folder().join("event.yaml");
+        let event = self.ctx.dir().join("event.yaml");
         let involved = format!("involvedObject: {{kind: Deployment, name: web, namespace: {namespace}}}");
         fs::write(&event, format!("apiVersion: v1\nkind: Event\nmetadata: {{name: web}}\n{involved}\n"))
             .unwrap();
@@ -117,13 +116,13 @@ impl<'a> ApiServer<'a> {
 #[test]
 #[ignore = "needs kube-apiserver; run make test-long PART=migration"]
 fn kube_apiserver_keeps_every_resource_version() {
-    test(async |bench| {
-        let mut etcd = etcd(bench, "etcd");
-        let ((), cluster) = tokio::join!(start(&mut etcd), standby(bench, 3));
-        let api = ApiServer::prepare(bench);
+    test(async |ctx| {
+        let mut etcd = etcd(ctx, "etcd");
+        let ((), cluster) = tokio::join!(start(&mut etcd), standby(ctx, 3));
+        let api = ApiServer::prepare(ctx);
         let process = api.start(&etcd.client_url).await;
         api.populate("in-snapshot").await;
-        let migrate = Migrate::new(bench, &etcd.client_url, &cluster.members);
+        let migrate = Migrate::new(ctx, &etcd.client_url, &cluster.members);
         let follower = migrate.follow("");
         follower.wait_for_revision(2).await;
         api.populate("replayed").await;
@@ -142,7 +141,7 @@ fn kube_apiserver_keeps_every_resource_version() {
         let changed: Vec<_> =
             before.iter().filter(|(name, version)| after.get(*name) != Some(version)).collect();
         assert!(changed.is_empty(), "{changed:?}");
-        bench.note(&format!("{} objects kept their resourceVersion", before.len()));
+        ctx.note(&format!("{} objects kept their resourceVersion", before.len()));
 
         // A version that was read from etcd is valid for exactly one conditional update on Kvorum.
         let version = before["Deployment/replayed/web"];

@@ -7,11 +7,11 @@ use kvorum_core::transfer::FailureReason::ConfirmationRequired;
 use kvorum_core::transfer::check::Hazard::{self, *};
 use kvorum_core::transfer::switch::SwitchMode;
 use kvorum_core::types::LeaseId;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::member::Member;
 
 use super::fixture::*;
 use super::switch::{PROMOTE, assert_locked, follow, started_etcd, step};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::Member;
 
 async fn hazards(migrate: &Migrate<'_>) -> Vec<Hazard> {
     let report = migrate.spawn("check --report-only --quiet-period=1s").succeed().await.check.unwrap();
@@ -28,15 +28,15 @@ async fn keep_writing(member: &Member) {
 
 #[test]
 fn lower_limits_are_found_without_a_change_and_refuse_the_switch() {
-    test(async |bench| {
+    test(async |ctx| {
         for program in ["etcd", "etcd-3.5"] {
-            let mut etcd = etcd(bench, program);
+            let mut etcd = etcd(ctx, program);
             etcd.flags.extend(
                 ["--max-txn-ops=300", "--max-request-bytes=5000000", "--quota-backend-bytes=3000000000"]
                     .map(String::from),
             );
             start(&mut etcd).await;
-            let (_target, migrate, _follower) = follow(bench, &etcd).await;
+            let (_target, migrate, _follower) = follow(ctx, &etcd).await;
             let before = (contents(etcd.client()).await, migrate.status().await);
             assert_eq!(hazards(&migrate).await, [LowerLimits, Quota]);
             assert_eq!((contents(etcd.client()).await, migrate.status().await), before);
@@ -55,9 +55,9 @@ fn lower_limits_are_found_without_a_change_and_refuse_the_switch() {
 
 #[test]
 fn a_client_that_has_not_moved_refuses_the_switch() {
-    test(async |bench| {
-        let etcd = started_etcd(bench).await;
-        let (target, migrate, _follower) = follow(bench, &etcd).await;
+    test(async |ctx| {
+        let etcd = started_etcd(ctx).await;
+        let (target, migrate, _follower) = follow(ctx, &etcd).await;
         step(&migrate, "forward").await;
         tokio::select! {
             () = migrate.spawn(PROMOTE).assert_fails(ConfirmationRequired, "key \"direct\"") => {}
@@ -100,18 +100,20 @@ fn a_client_that_has_not_moved_refuses_the_switch() {
 
 #[test]
 fn the_guided_command_waits_for_clients_asks_and_continues() {
-    test(async |bench| {
-        let (etcd, file) = (started_etcd(bench).await, bench.folder().join("move.yaml"));
+    test(async |ctx| {
+        let (etcd, file) = (started_etcd(ctx).await, ctx.dir().join("move.yaml"));
         let flags =
             vec!["--kvorum-standby".to_owned(), format!("--kvorum-source-config-file={}", file.display())];
-        let target =
-            Cluster::form(bench, Plan { members: 1, flags, ..Plan::default() }).await.members.remove(0);
+        let target = Cluster::start_new(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() })
+            .await
+            .members
+            .remove(0);
         std::fs::write(
             &file,
             format!("endpoints: [{}]\nsource-endpoints: {}\n", target.client_url, etcd.client_url),
         )
         .unwrap();
-        let mut migrate = Migrate::new(bench, "", &[]);
+        let mut migrate = Migrate::new(ctx, "", &[]);
         migrate.flags = format!("--config-file={} --command-timeout=20s", file.display());
         let switch = |flags: &str| migrate.spawn(&format!("switch --quiet-period=1s --timeout=30s {flags}"));
 

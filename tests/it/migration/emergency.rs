@@ -3,14 +3,14 @@
 use kvorum::proto::etcdserverpb::{self as pb, alarm_request::AlarmAction};
 use kvorum_core::transfer::FailureReason::{ConfirmationRequired, SourceUnavailable, SwitchRefused};
 use kvorum_core::transfer::switch::SwitchMode;
+use kvorum_testkit::member::Member;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
 use super::fixture::*;
 use super::switch::{MIRROR, PROMOTE, assert_locked, follow, started_etcd, step, steps};
-use crate::common::member::{Member, PATIENCE};
-use crate::common::wait::{holds, until};
 
 async fn wait_for_write(member: &Member, text: &str) {
-    until(text, PATIENCE, async || {
+    until(text, WAIT_TIMEOUT, async || {
         let result = member.client().put(&put_request("key", "")).await;
         let found = result.map_or_else(|error| error.to_string(), |_| "accepted".to_owned());
         holds(found.contains(text), found)
@@ -20,9 +20,9 @@ async fn wait_for_write(member: &Member, text: &str) {
 
 #[test]
 fn a_target_that_returns_after_an_emergency_refuses_clients_and_disarms_its_fence() {
-    test(async |bench| {
-        let etcd = started_etcd(bench).await;
-        let (mut target, migrate, follower) = follow(bench, &etcd).await;
+    test(async |ctx| {
+        let etcd = started_etcd(ctx).await;
+        let (mut target, migrate, follower) = follow(ctx, &etcd).await;
         step(&migrate, "forward").await;
         let fence = u64::from_str_radix(&step(&migrate, PROMOTE).await.fence.unwrap(), 16).unwrap();
         put(target.client(), "lost", "value").await;
@@ -47,9 +47,7 @@ fn a_target_that_returns_after_an_emergency_refuses_clients_and_disarms_its_fenc
         wait_for_write(&etcd, "accepted").await;
         assert!(target.client().value("lost".into()).await.is_err());
         assert!(migrate.follow("").running.succeed().await.switch.unwrap().abandoned);
-        etcdctl(&target, &format!("snapshot save {}", bench.folder().join("last.db").display()))
-            .await
-            .unwrap();
+        etcdctl(&target, &format!("snapshot save {}", ctx.dir().join("last.db").display())).await.unwrap();
 
         migrate.spawn("finish").assert_fails(ConfirmationRequired, "--reclaim").await;
         assert!(step(&migrate, "finish --reclaim").await.source_locked);
@@ -60,10 +58,10 @@ fn a_target_that_returns_after_an_emergency_refuses_clients_and_disarms_its_fenc
 
 #[test]
 fn an_emergency_return_after_the_finish_needs_a_deleted_target() {
-    test(async |bench| {
+    test(async |ctx| {
         for way_back in [&[][..], &[MIRROR]] {
-            let etcd = started_etcd(bench).await;
-            let (mut target, migrate, _follower) = follow(bench, &etcd).await;
+            let etcd = started_etcd(ctx).await;
+            let (mut target, migrate, _follower) = follow(ctx, &etcd).await;
             steps(&migrate, &[&["forward", PROMOTE], way_back, &["finish"]].concat()).await;
             target.kill();
             migrate
@@ -79,9 +77,9 @@ fn an_emergency_return_after_the_finish_needs_a_deleted_target() {
 
 #[test]
 fn a_target_that_was_finished_without_its_source_still_notices_an_emergency_return() {
-    test(async |bench| {
-        let mut etcd = started_etcd(bench).await;
-        let (mut target, migrate, follower) = follow(bench, &etcd).await;
+    test(async |ctx| {
+        let mut etcd = started_etcd(ctx).await;
+        let (mut target, migrate, follower) = follow(ctx, &etcd).await;
         steps(&migrate, &["forward", PROMOTE]).await;
         drop(follower);
         etcd.kill();
@@ -97,9 +95,9 @@ fn a_target_that_was_finished_without_its_source_still_notices_an_emergency_retu
 
 #[test]
 fn a_target_serves_without_its_source_and_yields_to_one_that_has_served_without_it() {
-    test(async |bench| {
-        let mut etcd = started_etcd(bench).await;
-        let (mut target, migrate, follower) = follow(bench, &etcd).await;
+    test(async |ctx| {
+        let mut etcd = started_etcd(ctx).await;
+        let (mut target, migrate, follower) = follow(ctx, &etcd).await;
         steps(&migrate, &["forward", PROMOTE, MIRROR]).await;
         etcd.kill();
         target.kill();

@@ -8,26 +8,30 @@ use kvorum::proto::etcdserverpb as pb;
 use kvorum::proto::mvccpb::KeyValue;
 use kvorum_core::transfer::migration::{MigrationPhase, MigrationStatus};
 use kvorum_core::transfer::{FailureReason, Outcome, STATUS_PATH};
+use kvorum_testkit::address::Address;
+use kvorum_testkit::call::range;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::member::{Member, TIMEOUTS};
+use kvorum_testkit::process::{Launch, Process, read_log};
+use kvorum_testkit::programs::program;
+use kvorum_testkit::tools::{Server, tool};
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
-use crate::common::address::Address;
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::call::range;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::{Member, PATIENCE, TIMEOUTS};
-use crate::common::process::{Launch, Process, read_log};
-use crate::common::programs::program;
-use crate::common::tools::{Server, tool};
-use crate::common::wait::{holds, until};
-
-pub(super) fn test(body: impl AsyncFnOnce(&Bench)) {
-    our_story(Turn::Shared, Duration::from_secs(120), body);
+pub(super) fn test(body: impl AsyncFnOnce(&TestContext)) {
+    kvorum_test(Duration::from_secs(120), body);
 }
 
 /// Returns a single etcd member that has not been started.
-pub(crate) fn etcd(bench: &Bench, program: &str) -> Member {
-    let server = Server { path: tool(program), is_ours: false };
-    let plan = Plan { server, members: 1, flags: vec!["--bcrypt-cost=4".into()], ..Plan::default() };
-    Cluster::prepare(bench, plan).members.remove(0)
+pub(crate) fn etcd(ctx: &TestContext, program: &str) -> Member {
+    let server = Server { path: tool(program), is_kvorum: false };
+    let plan = ClusterConfig {
+        server,
+        members: 1,
+        flags: vec!["--bcrypt-cost=4".into()],
+        ..ClusterConfig::default()
+    };
+    Cluster::prepare(ctx, plan).members.remove(0)
 }
 
 pub(crate) async fn start(member: &mut Member) {
@@ -36,9 +40,9 @@ pub(crate) async fn start(member: &mut Member) {
 }
 
 /// Starts a standby whose request limit is lower than etcd's, so large values must be sent in parts.
-pub(crate) async fn standby(bench: &Bench, members: usize) -> Cluster {
+pub(crate) async fn standby(ctx: &TestContext, members: usize) -> Cluster {
     let flags = vec!["--kvorum-standby".into(), "--max-request-bytes=300000".into()];
-    Cluster::form(bench, Plan { members, flags, ..Plan::default() }).await
+    Cluster::start_new(ctx, ClusterConfig { members, flags, ..ClusterConfig::default() }).await
 }
 
 pub(super) fn put_request(key: &str, value: impl Into<Vec<u8>>) -> pb::PutRequest {
@@ -72,27 +76,27 @@ pub(super) async fn etcdctl(member: &Member, arguments: &str) -> Result<String, 
 }
 
 pub(crate) struct Migrate<'a> {
-    bench: &'a Bench,
+    ctx: &'a TestContext,
     pub flags: String,
     pub environment: Vec<(String, String)>,
 }
 
 impl<'a> Migrate<'a> {
-    pub(crate) fn new(bench: &'a Bench, source: &str, target: &[Member]) -> Self {
+    pub(crate) fn new(ctx: &'a TestContext, source: &str, target: &[Member]) -> Self {
         let target: Vec<_> = target.iter().map(|member| member.client_url.as_str()).collect();
         let flags =
             format!("--source-endpoints={source} --endpoints={} --command-timeout=20s", target.join(","));
-        Migrate { bench, flags, environment: Vec::new() }
+        Migrate { ctx, flags, environment: Vec::new() }
     }
 
     pub(super) fn spawn(&self, command: &str) -> Running {
-        let log = self.bench.log_file("migrate");
+        let log = self.ctx.log_file("migrate");
         let line = format!("migrate {} {command} --result-file={}.json", self.flags, log.display());
         let process = Process::start(&Launch {
             program: program("kvorumctl").into(),
             arguments: line.split_whitespace().map(str::to_owned).collect(),
             environment: self.environment.clone(),
-            folder: self.bench.folder().to_owned(),
+            dir: self.ctx.dir().to_owned(),
             log: log.clone(),
         });
         Running { process, log }
@@ -117,11 +121,12 @@ pub(crate) struct Running {
 
 impl Running {
     pub(super) async fn wait_for_line(&self, text: &str) {
-        until(text, PATIENCE, async || holds(read_log(&self.log).contains(text), read_log(&self.log))).await;
+        until(text, WAIT_TIMEOUT, async || holds(read_log(&self.log).contains(text), read_log(&self.log)))
+            .await;
     }
 
     async fn outcome(mut self) -> Outcome<MigrationStatus> {
-        let exit = self.process.end(PATIENCE).await;
+        let exit = self.process.wait_for_exit(WAIT_TIMEOUT).await;
         let result = read_log(&self.log.with_added_extension("json"));
         assert!(!(read_log(&self.log) + &result).contains("secret"), "a password was printed");
         let outcome = serde_json::from_str(&result).unwrap();
@@ -156,7 +161,7 @@ pub(crate) struct Follower {
 impl Follower {
     pub(super) async fn wait_for(&self, condition: impl Fn(&MigrationStatus) -> bool) -> MigrationStatus {
         let client = Client::connect([self.address.client_url()], TIMEOUTS).unwrap();
-        until("the follower's status", PATIENCE, async || {
+        until("the follower's status", WAIT_TIMEOUT, async || {
             let response = client.http_get(STATUS_PATH).await.map_err(|error| error.to_string())?;
             let status: MigrationStatus = serde_json::from_slice(&response.body).unwrap();
             holds(condition(&status), &status).map(|()| status)

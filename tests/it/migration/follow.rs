@@ -4,19 +4,18 @@ use kvorum::client::Client;
 use kvorum::proto::{etcdserverpb as pb, kvorumpb};
 use kvorum::types::Revision;
 use kvorum_core::transfer::FailureReason::*;
+use kvorum_testkit::address::Address;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
 use super::fixture::*;
-use crate::common::address::Address;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::PATIENCE;
-use crate::common::wait::{holds, until};
 
 async fn compact(client: &Client, revision: i64) {
     client.compact(&pb::CompactionRequest { revision, physical: true }).await.unwrap();
 }
 
 async fn wait_for_standby(client: &Client, condition: impl Fn(&kvorumpb::StandbyStatus) -> bool) {
-    until("the standby status", PATIENCE, async || {
+    until("the standby status", WAIT_TIMEOUT, async || {
         let status = client.call(&kvorumpb::StatusRequest {}).await.map_err(|error| error.to_string())?;
         holds(condition(&status), status)
     })
@@ -25,12 +24,12 @@ async fn wait_for_standby(client: &Client, condition: impl Fn(&kvorumpb::Standby
 
 #[test]
 fn follows_etcd_3_5_through_restarts_and_compaction() {
-    test(async |bench| {
-        let mut etcd = etcd(bench, "etcd-3.5");
-        let ((), cluster) = tokio::join!(start(&mut etcd), standby(bench, 1));
+    test(async |ctx| {
+        let mut etcd = etcd(ctx, "etcd-3.5");
+        let ((), cluster) = tokio::join!(start(&mut etcd), standby(ctx, 1));
         let (source, target, down) = (etcd.client().clone(), cluster.client(), Address::claim());
         let migrate =
-            Migrate::new(bench, &format!("{},{}", down.client_url(), etcd.client_url), &cluster.members);
+            Migrate::new(ctx, &format!("{},{}", down.client_url(), etcd.client_url), &cluster.members);
         assert_eq!(migrate.follow("").wait_for_revision(1).await.snapshots, 1);
 
         // Deleting these keys is one revision that is larger than a request.
@@ -72,16 +71,16 @@ fn follows_etcd_3_5_through_restarts_and_compaction() {
 
 #[test]
 fn loading_continues_after_the_leader_is_killed() {
-    test(async |bench| {
-        let mut etcd = etcd(bench, "etcd");
-        let ((), mut cluster) = tokio::join!(start(&mut etcd), standby(bench, 3));
+    test(async |ctx| {
+        let mut etcd = etcd(ctx, "etcd");
+        let ((), mut cluster) = tokio::join!(start(&mut etcd), standby(ctx, 3));
         for index in 0..100 {
             let size = if index % 20 < 2 { 700_000 } else { 150_000 };
             put(etcd.client(), &format!("k{}", index % 30), vec![index; size]).await;
         }
         // The importer starts with the first endpoint.
-        cluster.hand_over_to(0).await;
-        let follower = Migrate::new(bench, &etcd.client_url, &cluster.members).follow("");
+        cluster.move_leader_to(0).await;
+        let follower = Migrate::new(ctx, &etcd.client_url, &cluster.members).follow("");
         wait_for_standby(&cluster.client(), |status| status.build.is_some_and(|build| build.records > 2))
             .await;
         cluster.members[0].kill();
@@ -96,10 +95,10 @@ fn loading_continues_after_the_leader_is_killed() {
 
 #[test]
 fn another_history_is_neither_promoted_nor_copied_without_restart() {
-    test(async |bench| {
-        let (mut first, mut other) = (etcd(bench, "etcd"), etcd(bench, "etcd"));
-        let ((), (), cluster) = tokio::join!(start(&mut first), start(&mut other), standby(bench, 1));
-        let migrate = Migrate::new(bench, &first.client_url, &cluster.members);
+    test(async |ctx| {
+        let (mut first, mut other) = (etcd(ctx, "etcd"), etcd(ctx, "etcd"));
+        let ((), (), cluster) = tokio::join!(start(&mut first), start(&mut other), standby(ctx, 1));
+        let migrate = Migrate::new(ctx, &first.client_url, &cluster.members);
         let follower = migrate.follow("");
         follower.wait_for_revision(put(first.client(), "k", "old").await).await;
         let copied = contents(first.client()).await;
@@ -112,7 +111,7 @@ fn another_history_is_neither_promoted_nor_copied_without_restart() {
         etcdctl(&first, "put k new").await.unwrap();
         migrate.spawn("promote").assert_fails(PromotionRefused, "value of key \"k\" differs").await;
 
-        let migrate = Migrate::new(bench, &other.client_url, &cluster.members);
+        let migrate = Migrate::new(ctx, &other.client_url, &cluster.members);
         for command in ["follow", "promote"] {
             migrate.spawn(command).assert_fails(SourceChanged, "cluster ID changed").await;
         }
@@ -124,10 +123,10 @@ fn another_history_is_neither_promoted_nor_copied_without_restart() {
 
 #[test]
 fn a_standby_never_appends_the_history_of_a_restored_source() {
-    test(async |bench| {
-        let mut etcd = etcd(bench, "etcd");
-        let ((), cluster) = tokio::join!(start(&mut etcd), standby(bench, 1));
-        let migrate = Migrate::new(bench, &etcd.client_url, &cluster.members);
+    test(async |ctx| {
+        let mut etcd = etcd(ctx, "etcd");
+        let ((), cluster) = tokio::join!(start(&mut etcd), standby(ctx, 1));
+        let migrate = Migrate::new(ctx, &etcd.client_url, &cluster.members);
         let follower = migrate.follow("--standby");
         follower.wait_for_revision(put(etcd.client(), "undone", "").await).await;
         etcdctl(&etcd, "user add new:words").await.unwrap();
@@ -154,10 +153,10 @@ fn a_standby_never_appends_the_history_of_a_restored_source() {
 
 #[test]
 fn mistakes_are_explained_and_change_nothing() {
-    test(async |bench| {
-        let mut etcd = etcd(bench, "etcd");
-        let plan = Plan { members: 1, ..Default::default() };
-        let ((), cluster) = tokio::join!(start(&mut etcd), Cluster::form(bench, plan));
+    test(async |ctx| {
+        let mut etcd = etcd(ctx, "etcd");
+        let plan = ClusterConfig { members: 1, ..Default::default() };
+        let ((), cluster) = tokio::join!(start(&mut etcd), Cluster::start_new(ctx, plan));
         let (source, target, down) =
             (etcd.client_url.as_str(), &cluster.members[0].client_url, Address::claim());
         for (source, command, reason, text) in [
@@ -176,12 +175,12 @@ fn mistakes_are_explained_and_change_nothing() {
             (source, "promote --start-before=soon", InvalidArgument, "RFC 3339"),
             (source, "promote --start-before=2020-01-01T00:00:00Z", PromotionRefused, "expired"),
         ] {
-            Migrate::new(bench, source, &cluster.members).spawn(command).assert_fails(reason, text).await;
+            Migrate::new(ctx, source, &cluster.members).spawn(command).assert_fails(reason, text).await;
         }
-        let swapped = Migrate::new(bench, target, std::slice::from_ref(&etcd));
+        let swapped = Migrate::new(ctx, target, std::slice::from_ref(&etcd));
         swapped.spawn("follow").assert_fails(ImportRefused, "must name Kvorum").await;
         assert_eq!(put(&cluster.client(), "own", "data").await, 2);
-        let migrate = Migrate::new(bench, source, &cluster.members);
+        let migrate = Migrate::new(ctx, source, &cluster.members);
         migrate.spawn("follow --restart").assert_fails(ImportRefused, "its own data").await;
     });
 }

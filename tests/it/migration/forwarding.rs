@@ -3,15 +3,15 @@
 use kvorum::client::{Client, User};
 use kvorum::proto::etcdserverpb as pb;
 use kvorum_core::types::LeaseId;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
 use super::fixture::*;
 use super::switch::{MIRROR, PROMOTE, follow, forwarder, next_event, started_etcd, step, steps};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::{Member, PATIENCE};
-use crate::common::wait::{holds, until};
 
 async fn wait_for_readiness(member: &Member, code: u16) {
-    until("the readiness", PATIENCE, async || {
+    until("the readiness", WAIT_TIMEOUT, async || {
         let response = member.client().http_get("/readyz").await.map_err(|error| error.to_string())?;
         holds(response.code == code, response.code)
     })
@@ -20,14 +20,16 @@ async fn wait_for_readiness(member: &Member, code: u16) {
 
 #[test]
 fn a_member_uses_the_healthy_members_of_the_source_and_is_ready_only_with_them() {
-    test(async |bench| {
-        let mut source = Cluster::form(bench, Plan::steady()).await;
+    test(async |ctx| {
+        let mut source = Cluster::start_new(ctx, ClusterConfig::steady()).await;
         let urls: Vec<_> = source.members.iter().map(|member| member.client_url.as_str()).collect();
         let flags =
             vec!["--kvorum-standby".to_owned(), format!("--kvorum-source-endpoints={}", urls.join(","))];
-        let target =
-            Cluster::form(bench, Plan { members: 1, flags, ..Plan::default() }).await.members.remove(0);
-        let migrate = Migrate::new(bench, &urls.join(","), std::slice::from_ref(&target));
+        let target = Cluster::start_new(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() })
+            .await
+            .members
+            .remove(0);
+        let migrate = Migrate::new(ctx, &urls.join(","), std::slice::from_ref(&target));
         migrate.follow("").wait_for_revision(1).await;
         step(&migrate, "forward").await;
 
@@ -35,7 +37,7 @@ fn a_member_uses_the_healthy_members_of_the_source_and_is_ready_only_with_them()
         let leader = source.leadership().await.leader;
         source.members[(leader + 1) % 3].pause();
         let impatient = target.client().clone().with_call_timeout(std::time::Duration::from_secs(3));
-        until("ten writes in a row", PATIENCE, async || {
+        until("ten writes in a row", WAIT_TIMEOUT, async || {
             for _ in 0..10 {
                 impatient.put(&put_request("key", "")).await.map_err(|error| error.to_string())?;
             }
@@ -52,8 +54,8 @@ fn a_member_uses_the_healthy_members_of_the_source_and_is_ready_only_with_them()
 
 #[test]
 fn a_change_to_one_user_stops_no_other_while_the_follower_is_down() {
-    test(async |bench| {
-        let etcd = started_etcd(bench).await;
+    test(async |ctx| {
+        let etcd = started_etcd(ctx).await;
         for command in [
             "user add root:secret",
             "user add app:old",
@@ -64,13 +66,12 @@ fn a_change_to_one_user_stops_no_other_while_the_follower_is_down() {
         ] {
             etcdctl(&etcd, command).await.unwrap();
         }
-        let password = bench.folder().join("password");
+        let password = ctx.dir().join("password");
         std::fs::write(&password, "secret").unwrap();
         let credentials =
             ["source-user=root".to_owned(), format!("source-password-file={}", password.display())];
-        let target =
-            forwarder(bench, &etcd, &credentials.clone().map(|flag| format!("--kvorum-{flag}"))).await;
-        let mut migrate = Migrate::new(bench, &etcd.client_url, std::slice::from_ref(&target));
+        let target = forwarder(ctx, &etcd, &credentials.clone().map(|flag| format!("--kvorum-{flag}"))).await;
+        let mut migrate = Migrate::new(ctx, &etcd.client_url, std::slice::from_ref(&target));
         migrate.flags += &format!(" --user=root:secret --{}", credentials.join(" --"));
         migrate.follow("").wait_for_revision(1).await;
         step(&migrate, "forward").await;
@@ -88,7 +89,7 @@ fn a_change_to_one_user_stops_no_other_while_the_follower_is_down() {
             ..Default::default()
         };
         admin.call(&change).await.unwrap();
-        until("the old password to stop working", PATIENCE, async || {
+        until("the old password to stop working", WAIT_TIMEOUT, async || {
             let error = app.put(&put_request("key", "")).await.err().map(|error| error.to_string());
             holds(error.as_ref().is_some_and(|error| error.contains("authentication failed")), error)
         })
@@ -100,9 +101,9 @@ fn a_change_to_one_user_stops_no_other_while_the_follower_is_down() {
 
 #[test]
 fn a_local_watch_ends_if_the_follower_stops_after_the_return() {
-    test(async |bench| {
-        let etcd = started_etcd(bench).await;
-        let (target, migrate, follower) = follow(bench, &etcd).await;
+    test(async |ctx| {
+        let etcd = started_etcd(ctx).await;
+        let (target, migrate, follower) = follow(ctx, &etcd).await;
         steps(&migrate, &["forward", PROMOTE, MIRROR]).await;
         let mut request = pb::WatchCreateRequest { key: "key".into(), ..Default::default() };
         let mut local = target.client().watch(request.clone()).await.unwrap();
@@ -120,9 +121,9 @@ fn a_local_watch_ends_if_the_follower_stops_after_the_return() {
 
 #[test]
 fn clients_learn_that_the_source_was_rolled_back() {
-    test(async |bench| {
-        let mut etcd = started_etcd(bench).await;
-        let (target, migrate, _follower) = follow(bench, &etcd).await;
+    test(async |ctx| {
+        let mut etcd = started_etcd(ctx).await;
+        let (target, migrate, _follower) = follow(ctx, &etcd).await;
         step(&migrate, "forward").await;
         etcd.kill();
         std::fs::remove_dir_all(&etcd.data_dir).unwrap();
@@ -130,7 +131,7 @@ fn clients_learn_that_the_source_was_rolled_back() {
         // A held request would outlast this timeout.
         let client =
             target.client().clone().patient(false).with_call_timeout(std::time::Duration::from_secs(3));
-        until("the cause", PATIENCE, async || {
+        until("the cause", WAIT_TIMEOUT, async || {
             let found = format!("{:?}", client.value("first".into()).await);
             holds(found.contains("revision went back"), found)
         })

@@ -3,14 +3,14 @@
 use kvorum::client::{Client, User};
 use kvorum::proto::etcdserverpb as pb;
 use kvorum_core::transfer::FailureReason::{PromotionRefused, SourceDenied};
+use kvorum_testkit::context::TestContext;
+use kvorum_testkit::member::Member;
+use kvorum_testkit::tools::tool;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use rustix::process::Signal;
 
 use super::fixture::*;
 use crate::certificates::Authority;
-use crate::common::bench::Bench;
-use crate::common::member::{Member, PATIENCE};
-use crate::common::tools::tool;
-use crate::common::wait::{holds, until};
 
 const ROOT: &str = "--user=root:secret";
 
@@ -19,8 +19,8 @@ fn as_root(member: &Member) -> Client {
 }
 
 /// Adds a listener that requires client certificates. Returns its URL and the flags that connect to it.
-fn add_tls_listener(bench: &Bench, etcd: &mut Member) -> (String, String) {
-    let authority = Authority::new(bench.folder(), "ca");
+fn add_tls_listener(ctx: &TestContext, etcd: &mut Member) -> (String, String) {
+    let authority = Authority::new(ctx.dir(), "ca");
     let (server, client) = (authority.issue("server", &["etcd.test"]), authority.issue("app", &[]));
     let url = etcd.client_url.replace("http:", "https:").replace(":2379", ":2381");
     etcd.flags.extend([
@@ -65,7 +65,7 @@ async fn promote_during(migrate: &Migrate<'_>, etcd: &Member, command: &str) -> 
     let snapshots = || etcd.log_text().matches("successfully sent database snapshot").count();
     let before = snapshots();
     let promotion = migrate.spawn("promote --quiet-period=2s");
-    until("the final snapshot", PATIENCE, async || holds(snapshots() > before, before)).await;
+    until("the final snapshot", WAIT_TIMEOUT, async || holds(snapshots() > before, before)).await;
     promotion.process.signal(Signal::STOP);
     etcdctl(etcd, &format!("{ROOT} {command}")).await.unwrap();
     promotion.process.signal(Signal::CONT);
@@ -73,8 +73,8 @@ async fn promote_during(migrate: &Migrate<'_>, etcd: &Member, command: &str) -> 
 }
 
 /// Restores a snapshot of `kvorum` into a new etcd.
-async fn move_back(bench: &Bench, kvorum: &Member) -> Member {
-    let (mut etcd, file) = (etcd(bench, "etcd"), bench.folder().join("back.db"));
+async fn move_back(ctx: &TestContext, kvorum: &Member) -> Member {
+    let (mut etcd, file) = (etcd(ctx, "etcd"), ctx.dir().join("back.db"));
     etcdctl(kvorum, &format!("{ROOT} snapshot save {}", file.display())).await.unwrap();
     let (file, directory, peer) = (file.display(), etcd.data_dir.display(), &etcd.peer_url);
     let member = format!("--name=m0 --initial-cluster=m0={peer} --initial-advertise-peer-urls={peer}");
@@ -85,20 +85,20 @@ async fn move_back(bench: &Bench, kvorum: &Member) -> Member {
 
 #[test]
 fn promotion_takes_leases_and_auth_and_tolerates_only_expiries() {
-    test(async |bench| {
-        let mut etcd = etcd(bench, "etcd");
-        let (url, tls_flags) = add_tls_listener(bench, &mut etcd);
-        let ((), cluster) = tokio::join!(start(&mut etcd), standby(bench, 1));
+    test(async |ctx| {
+        let mut etcd = etcd(ctx, "etcd");
+        let (url, tls_flags) = add_tls_listener(ctx, &mut etcd);
+        let ((), cluster) = tokio::join!(start(&mut etcd), standby(ctx, 1));
         let (source, kvorum) = (as_root(&etcd), &cluster.members[0]);
         populate(&etcd).await;
 
-        let mut migrate = Migrate::new(bench, &url, &cluster.members);
+        let mut migrate = Migrate::new(ctx, &url, &cluster.members);
         migrate.flags += &tls_flags;
         migrate.spawn("follow").assert_fails(SourceDenied, "permission denied").await;
         migrate.flags += " --source-user=root";
         migrate.environment = vec![("KVORUM_SOURCE_PASSWORD".into(), "wrong-secret".into())];
         migrate.spawn("follow").assert_fails(SourceDenied, "authentication failed").await;
-        std::fs::write(bench.folder().join("password"), "secret\n").unwrap();
+        std::fs::write(ctx.dir().join("password"), "secret\n").unwrap();
         let follower = migrate.follow("--source-password-file=password");
         migrate.environment[0].1 = "secret".into();
         follower.wait_for_revision(4).await;
@@ -128,7 +128,7 @@ fn promotion_takes_leases_and_auth_and_tolerates_only_expiries() {
         );
 
         assert_eq!(put(&target, "app/new", "1").await, 8);
-        let restored = move_back(bench, kvorum).await;
+        let restored = move_back(ctx, kvorum).await;
         assert_eq!(contents(&as_root(&restored)).await, contents(&target).await);
     });
 }

@@ -11,23 +11,23 @@ use http_body_util::{BodyExt, Full};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use kvorum::proto::etcdserverpb as pb;
 use kvorum_core::transfer::FailureReason::UnsupportedVersion;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::TestContext;
+use kvorum_testkit::member::Member;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use prost::Message;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use super::fixture::*;
-use crate::common::bench::Bench;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::{Member, PATIENCE};
-use crate::common::wait::{holds, until};
 
 /// Follows one delete of 5 MB of keys, which is more than a fragment and than gRPC's default limit.
-async fn follow_large_delete(bench: &Bench, source: &Member) {
+async fn follow_large_delete(ctx: &TestContext, source: &Member) {
     for index in 0..10 {
         put(source.client(), &format!("long/{index}/{}", "k".repeat(500_000)), "v").await;
     }
-    let target = standby(bench, 1).await;
-    let follower = Migrate::new(bench, &source.client_url, &target.members).follow("");
+    let target = standby(ctx, 1).await;
+    let follower = Migrate::new(ctx, &source.client_url, &target.members).follow("");
     follower.wait_for_revision(11).await;
     etcdctl(source, "del --prefix long/").await.unwrap();
     assert_eq!(follower.wait_for_revision(12).await.snapshots, 1);
@@ -36,13 +36,13 @@ async fn follow_large_delete(bench: &Bench, source: &Member) {
 
 #[test]
 fn etcd_sends_a_large_revision_without_fragments() {
-    test(async |bench| {
+    test(async |ctx| {
         for program in ["etcd", "etcd-3.5"] {
-            let mut etcd = etcd(bench, program);
+            let mut etcd = etcd(ctx, program);
             start(&mut etcd).await;
-            follow_large_delete(bench, &etcd).await;
+            follow_large_delete(ctx, &etcd).await;
             // Each watch gets a confirmation. The only other message is the revision.
-            until("etcd's counters", PATIENCE, async || {
+            until("etcd's counters", WAIT_TIMEOUT, async || {
                 let metrics = etcd.client().http_get("/metrics").await.unwrap().body;
                 let metrics = String::from_utf8_lossy(&metrics);
                 let [watches, sent] = ["started", "msg_sent"].map(|name| {
@@ -59,10 +59,10 @@ fn etcd_sends_a_large_revision_without_fragments() {
 
 #[test]
 fn a_large_revision_arrives_from_kvorum() {
-    test(async |bench| {
-        let source = Cluster::form(bench, Plan { members: 1, ..Plan::default() }).await;
+    test(async |ctx| {
+        let source = Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).await;
         source.members[0].wait_for_level(kvorum::feature::FeatureLevel::LATEST).await;
-        follow_large_delete(bench, &source.members[0]).await;
+        follow_large_delete(ctx, &source.members[0]).await;
     });
 }
 
@@ -119,9 +119,9 @@ impl FakeSource {
 
 #[test]
 fn etcd_3_4_is_refused_before_any_snapshot() {
-    test(async |bench| {
-        let (source, target) = tokio::join!(FakeSource::start("3.4.23"), standby(bench, 1));
-        let migrate = Migrate::new(bench, &source.url, &target.members);
+    test(async |ctx| {
+        let (source, target) = tokio::join!(FakeSource::start("3.4.23"), standby(ctx, 1));
+        let migrate = Migrate::new(ctx, &source.url, &target.members);
         migrate.spawn("follow").assert_fails(UnsupportedVersion, "runs etcd 3.4.23").await;
         assert_eq!(source.snapshots.load(SeqCst), 0);
     });
@@ -129,11 +129,11 @@ fn etcd_3_4_is_refused_before_any_snapshot() {
 
 #[test]
 fn the_follower_pauses_between_failed_snapshots() {
-    test(async |bench| {
-        let (source, target) = tokio::join!(FakeSource::start("3.5.0"), standby(bench, 1));
+    test(async |ctx| {
+        let (source, target) = tokio::join!(FakeSource::start("3.5.0"), standby(ctx, 1));
         let started = std::time::Instant::now();
-        let follower = Migrate::new(bench, &source.url, &target.members).follow("");
-        until("a second snapshot", PATIENCE, async || {
+        let follower = Migrate::new(ctx, &source.url, &target.members).follow("");
+        until("a second snapshot", WAIT_TIMEOUT, async || {
             holds(source.snapshots.load(SeqCst) >= 2, &source.snapshots)
         })
         .await;

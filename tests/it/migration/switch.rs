@@ -7,33 +7,34 @@ use kvorum_core::transfer::FailureReason::{
 };
 use kvorum_core::transfer::switch::{SwitchMode, SwitchStatus};
 use kvorum_core::types::{LeaseId, Revision};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::TestContext;
+use kvorum_testkit::member::Member;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
 use super::fixture::*;
-use crate::common::bench::Bench;
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::{Member, PATIENCE};
-use crate::common::wait::{holds, until};
 
 pub(super) const MIRROR: &str = "mirror --clients-cut-off";
 pub(super) const PROMOTE: &str = "promote --fence --timeout=30s";
 
 /// Starts a standby that can forward to `source`, and a follower that has caught up.
-pub(super) async fn follow<'a>(bench: &'a Bench, source: &Member) -> (Member, Migrate<'a>, Follower) {
-    let target = forwarder(bench, source, &[]).await;
-    let migrate = Migrate::new(bench, &source.client_url, std::slice::from_ref(&target));
+pub(super) async fn follow<'a>(ctx: &'a TestContext, source: &Member) -> (Member, Migrate<'a>, Follower) {
+    let target = forwarder(ctx, source, &[]).await;
+    let migrate = Migrate::new(ctx, &source.client_url, std::slice::from_ref(&target));
     let follower = migrate.follow("");
     follower.wait_for_revision(put(source.client(), "first", "").await).await;
     (target, migrate, follower)
 }
 
-pub(super) async fn forwarder(bench: &Bench, source: &Member, flags: &[String]) -> Member {
+pub(super) async fn forwarder(ctx: &TestContext, source: &Member, flags: &[String]) -> Member {
     let standby = ["--kvorum-standby".to_owned(), format!("--kvorum-source-endpoints={}", source.client_url)];
-    let plan = Plan { members: 1, flags: [&standby[..], flags].concat(), ..Plan::default() };
-    Cluster::form(bench, plan).await.members.remove(0)
+    let plan =
+        ClusterConfig { members: 1, flags: [&standby[..], flags].concat(), ..ClusterConfig::default() };
+    Cluster::start_new(ctx, plan).await.members.remove(0)
 }
 
-pub(super) async fn started_etcd(bench: &Bench) -> Member {
-    let mut etcd = etcd(bench, "etcd");
+pub(super) async fn started_etcd(ctx: &TestContext) -> Member {
+    let mut etcd = etcd(ctx, "etcd");
     start(&mut etcd).await;
     etcd
 }
@@ -62,9 +63,9 @@ pub(super) async fn next_event(watch: &mut WatchStream) -> (i64, String) {
 
 #[test]
 fn a_fence_leaves_no_acknowledged_write_behind() {
-    test(async |bench| {
-        let mut etcd = started_etcd(bench).await;
-        let (mut target, migrate, follower) = follow(bench, &etcd).await;
+    test(async |ctx| {
+        let mut etcd = started_etcd(ctx).await;
+        let (mut target, migrate, follower) = follow(ctx, &etcd).await;
         let write_until_refused = async {
             let mut last = 0;
             while let Ok(response) = etcd.client().put(&put_request("key", "")).await {
@@ -80,7 +81,7 @@ fn a_fence_leaves_no_acknowledged_write_behind() {
         // A liveness probe may restart etcd. Its health check fails, so wait for a read.
         etcd.kill();
         etcd.start();
-        until("etcd to restart", PATIENCE, async || {
+        until("etcd to restart", WAIT_TIMEOUT, async || {
             etcd.client().value("key".into()).await.map_err(|e| e.to_string())
         })
         .await;
@@ -98,9 +99,9 @@ fn a_fence_leaves_no_acknowledged_write_behind() {
 
 #[test]
 fn members_undo_an_abandoned_switch_without_the_follower() {
-    test(async |bench| {
-        let etcd = started_etcd(bench).await;
-        let (target, migrate, follower) = follow(bench, &etcd).await;
+    test(async |ctx| {
+        let etcd = started_etcd(ctx).await;
+        let (target, migrate, follower) = follow(ctx, &etcd).await;
         let epoch = step(&migrate, "forward").await.epoch;
         migrate.spawn("promote").assert_fails(PromotionRefused, "add --fence").await;
         drop(follower);
@@ -118,7 +119,7 @@ fn members_undo_an_abandoned_switch_without_the_follower() {
         assert_locked(&target).await;
         target.client().call(&kvorumpb::SwitchRequest { session, epoch, action, follower: 0 }).await.unwrap();
 
-        let revision = put(&target.client().clone().with_call_timeout(PATIENCE), "held", "").await;
+        let revision = put(&target.client().clone().with_call_timeout(WAIT_TIMEOUT), "held", "").await;
         assert_eq!(contents(etcd.client()).await.0, revision);
         let switch = migrate.status().await.switch.unwrap();
         assert!(
@@ -129,11 +130,11 @@ fn members_undo_an_abandoned_switch_without_the_follower() {
 
 #[test]
 fn streams_and_locks_outlast_the_switch_and_the_return() {
-    test(async |bench| {
-        let etcd = started_etcd(bench).await;
-        let (target, migrate, _follower) = follow(bench, &etcd).await;
+    test(async |ctx| {
+        let etcd = started_etcd(ctx).await;
+        let (target, migrate, _follower) = follow(ctx, &etcd).await;
         step(&migrate, "forward").await;
-        let client = target.client().clone().with_call_timeout(3 * PATIENCE);
+        let client = target.client().clone().with_call_timeout(3 * WAIT_TIMEOUT);
         let watcher = |key: &'static str| pb::WatchCreateRequest { key: key.into(), ..Default::default() };
         let mut watch = client.watch(watcher("idle")).await.unwrap();
         watch.create(watcher("busy"));
@@ -149,7 +150,7 @@ fn streams_and_locks_outlast_the_switch_and_the_return() {
             async move { client.call(&request).await }
         });
         let queued = async || holds(etcd.client().value("lock/2".into()).await.unwrap().is_some(), "no key");
-        until("the second contender", PATIENCE, queued).await;
+        until("the second contender", WAIT_TIMEOUT, queued).await;
         put(etcd.client(), "busy", "").await;
         assert_eq!(next_event(&mut watch).await, (1, "busy".into()));
         // The idle watcher's start revision is gone after this.
@@ -186,9 +187,9 @@ fn streams_and_locks_outlast_the_switch_and_the_return() {
 
 #[test]
 fn a_foreign_write_ends_the_way_back_and_locks_the_source() {
-    test(async |bench| {
-        let etcd = started_etcd(bench).await;
-        let (target, migrate, follower) = follow(bench, &etcd).await;
+    test(async |ctx| {
+        let etcd = started_etcd(ctx).await;
+        let (target, migrate, follower) = follow(ctx, &etcd).await;
         for command in ["forward", PROMOTE, "mirror --clients-cut-off"] {
             step(&migrate, command).await;
         }
@@ -206,15 +207,14 @@ fn a_foreign_write_ends_the_way_back_and_locks_the_source() {
 
 #[test]
 fn forwarding_applies_the_permissions_of_the_source() {
-    test(async |bench| {
-        let etcd = started_etcd(bench).await;
-        let password = bench.folder().join("password");
+    test(async |ctx| {
+        let etcd = started_etcd(ctx).await;
+        let password = ctx.dir().join("password");
         std::fs::write(&password, "secret\n").unwrap();
         let credentials =
             ["source-user=root".to_owned(), format!("source-password-file={}", password.display())];
-        let target =
-            forwarder(bench, &etcd, &credentials.clone().map(|flag| format!("--kvorum-{flag}"))).await;
-        let mut migrate = Migrate::new(bench, &etcd.client_url, std::slice::from_ref(&target));
+        let target = forwarder(ctx, &etcd, &credentials.clone().map(|flag| format!("--kvorum-{flag}"))).await;
+        let mut migrate = Migrate::new(ctx, &etcd.client_url, std::slice::from_ref(&target));
         migrate.flags += &format!(" --{}", credentials.join(" --"));
         let follower = migrate.follow("--user=root:secret");
         follower.wait_for_revision(1).await;
@@ -254,28 +254,32 @@ fn forwarding_applies_the_permissions_of_the_source() {
         assert_eq!(error.text(), Some("etcdserver: permission denied"));
         etcdctl(&etcd, "--user=root:secret user revoke-role app apps").await.unwrap();
         let impatient = app.clone().with_call_timeout(std::time::Duration::from_secs(1));
-        until("writes to stop", PATIENCE, async || {
+        until("writes to stop", WAIT_TIMEOUT, async || {
             holds(!error_of(&impatient, "app/a").await.is_empty(), "a write")
         })
         .await;
         let _follower = migrate.follow("--user=root:secret");
         let is_denied =
             async || holds(error_of(&app, "app/a").await.contains("permission denied"), "no denial");
-        until("the new permissions", PATIENCE, is_denied).await;
+        until("the new permissions", WAIT_TIMEOUT, is_denied).await;
     });
 }
 
 #[test]
 fn a_standby_keeps_its_copy_if_a_new_snapshot_does_not_fit() {
-    test(async |bench| {
-        let mut primary =
-            Cluster::form(bench, Plan { members: 1, ..Plan::default() }).await.members.remove(0);
+    test(async |ctx| {
+        let mut primary = Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() })
+            .await
+            .members
+            .remove(0);
         let flags = vec!["--kvorum-standby".into(), "--quota-backend-bytes=2000000".into()];
-        let target =
-            Cluster::form(bench, Plan { members: 1, flags, ..Plan::default() }).await.members.remove(0);
+        let target = Cluster::start_new(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() })
+            .await
+            .members
+            .remove(0);
         put(primary.client(), "kept", "").await;
         let (_, copied) = contents(primary.client()).await;
-        let migrate = Migrate::new(bench, &primary.client_url, std::slice::from_ref(&target));
+        let migrate = Migrate::new(ctx, &primary.client_url, std::slice::from_ref(&target));
         let follower = migrate.follow("--standby");
         follower
             .wait_for(|status| status.switch.as_ref().is_some_and(|switch| switch.synced_at.is_some()))
@@ -295,17 +299,22 @@ fn a_standby_keeps_its_copy_if_a_new_snapshot_does_not_fit() {
 
 #[test]
 fn another_member_builds_the_copy_if_the_first_has_no_space() {
-    test(async |bench| {
-        let primary = Cluster::form(bench, Plan { members: 1, ..Plan::default() }).await.members.remove(0);
-        let mut target =
-            Cluster::prepare(bench, Plan { flags: vec!["--kvorum-standby".into()], ..Plan::default() });
+    test(async |ctx| {
+        let primary = Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() })
+            .await
+            .members
+            .remove(0);
+        let mut target = Cluster::prepare(
+            ctx,
+            ClusterConfig { flags: vec!["--kvorum-standby".into()], ..ClusterConfig::default() },
+        );
         target.members[0].flags.push("--quota-backend-bytes=500000".into());
         target.start().await;
         for member in &target.members {
             member.history().await;
         }
         let revision = put(primary.client(), "large", vec![1; 900_000]).await;
-        let migrate = Migrate::new(bench, &primary.client_url, &target.members);
+        let migrate = Migrate::new(ctx, &primary.client_url, &target.members);
         migrate.follow("").wait_for_revision(revision).await;
         assert_eq!(contents(target.members[1].client()).await, contents(primary.client()).await);
     });
@@ -313,14 +322,16 @@ fn another_member_builds_the_copy_if_the_first_has_no_space() {
 
 #[test]
 fn a_failover_needs_a_confirmation_and_locks_the_old_primary_later() {
-    test(async |bench| {
-        let mut primary =
-            Cluster::form(bench, Plan { members: 1, ..Plan::default() }).await.members.remove(0);
-        let target = standby(bench, 1).await.members.remove(0);
+    test(async |ctx| {
+        let mut primary = Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() })
+            .await
+            .members
+            .remove(0);
+        let target = standby(ctx, 1).await.members.remove(0);
         primary.client().call(&pb::LeaseGrantRequest { id: 1, ttl: 600 }).await.unwrap();
         primary.client().put(&pb::PutRequest { lease: 1, ..put_request("kept", "") }).await.unwrap();
         etcdctl(&primary, "role add kept").await.unwrap();
-        let migrate = Migrate::new(bench, &primary.client_url, std::slice::from_ref(&target));
+        let migrate = Migrate::new(ctx, &primary.client_url, std::slice::from_ref(&target));
         let follower = migrate.follow("--standby");
         follower
             .wait_for(|status| status.switch.as_ref().is_some_and(|switch| switch.synced_at.is_some()))

@@ -5,13 +5,13 @@ use kvorum::proto::etcdserverpb::{self as pb, alarm_request::AlarmAction};
 use kvorum_core::transfer::FailureReason::{SwitchAborted, SwitchRefused};
 use kvorum_core::transfer::switch::SwitchMode;
 use kvorum_core::types::LeaseId;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::member::{Member, TIMEOUTS};
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use rustix::process::Signal;
 
 use super::fixture::*;
 use super::switch::{MIRROR, PROMOTE, assert_locked, follow, forwarder, started_etcd, step, steps};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::{Member, PATIENCE, TIMEOUTS};
-use crate::common::wait::{holds, until};
 
 async fn set_no_space(member: &Member, action: AlarmAction) {
     let request =
@@ -24,7 +24,7 @@ fn delete(key: &'static str) -> pb::DeleteRangeRequest {
 }
 
 async fn wait_for_revision(member: &Member, revision: i64) {
-    until("the mirror", PATIENCE, async || {
+    until("the mirror", WAIT_TIMEOUT, async || {
         let found = contents(member.client()).await.0;
         holds(found == revision, found)
     })
@@ -33,10 +33,10 @@ async fn wait_for_revision(member: &Member, revision: i64) {
 
 #[test]
 fn the_fence_returns_after_another_alarm_of_etcd_3_5_has_displaced_it() {
-    test(async |bench| {
-        let mut etcd = etcd(bench, "etcd-3.5");
+    test(async |ctx| {
+        let mut etcd = etcd(ctx, "etcd-3.5");
         start(&mut etcd).await;
-        let (_target, migrate, follower) = follow(bench, &etcd).await;
+        let (_target, migrate, follower) = follow(ctx, &etcd).await;
         steps(&migrate, &["forward", PROMOTE]).await;
         drop(follower);
         set_no_space(&etcd, AlarmAction::Activate).await;
@@ -44,7 +44,7 @@ fn the_fence_returns_after_another_alarm_of_etcd_3_5_has_displaced_it() {
         etcd.client().delete_range(&delete("absent")).await.unwrap();
 
         let _follower = migrate.follow("");
-        until("the fence", PATIENCE, async || {
+        until("the fence", WAIT_TIMEOUT, async || {
             holds(etcd.client().delete_range(&delete("absent")).await.is_err(), "a delete")
         })
         .await;
@@ -54,9 +54,9 @@ fn the_fence_returns_after_another_alarm_of_etcd_3_5_has_displaced_it() {
 
 #[test]
 fn finish_locks_a_source_whose_fence_was_disarmed() {
-    test(async |bench| {
-        let etcd = started_etcd(bench).await;
-        let (_target, migrate, follower) = follow(bench, &etcd).await;
+    test(async |ctx| {
+        let etcd = started_etcd(ctx).await;
+        let (_target, migrate, follower) = follow(ctx, &etcd).await;
         steps(&migrate, &["forward", PROMOTE]).await;
         drop(follower);
         for _ in 0..2 {
@@ -69,9 +69,9 @@ fn finish_locks_a_source_whose_fence_was_disarmed() {
 
 #[test]
 fn a_source_with_an_alarm_does_not_become_the_primary() {
-    test(async |bench| {
-        let etcd = started_etcd(bench).await;
-        let (target, migrate, _follower) = follow(bench, &etcd).await;
+    test(async |ctx| {
+        let etcd = started_etcd(ctx).await;
+        let (target, migrate, _follower) = follow(ctx, &etcd).await;
         steps(&migrate, &["forward", PROMOTE, MIRROR]).await;
         set_no_space(&etcd, AlarmAction::Activate).await;
         migrate.spawn("return --timeout=30s").assert_fails(SwitchAborted, "NOSPACE").await;
@@ -84,9 +84,9 @@ fn a_source_with_an_alarm_does_not_become_the_primary() {
 
 #[test]
 fn the_way_back_outlasts_a_compaction_and_a_new_role_at_the_locked_source() {
-    test(async |bench| {
-        let etcd = started_etcd(bench).await;
-        let (target, migrate, _follower) = follow(bench, &etcd).await;
+    test(async |ctx| {
+        let etcd = started_etcd(ctx).await;
+        let (target, migrate, _follower) = follow(ctx, &etcd).await;
         steps(&migrate, &["forward", PROMOTE]).await;
         put(target.client(), "key", "").await;
         let revision = put(target.client(), "key", "").await;
@@ -96,7 +96,7 @@ fn the_way_back_outlasts_a_compaction_and_a_new_role_at_the_locked_source() {
 
         step(&migrate, MIRROR).await;
         let old = pb::RangeRequest { key: "key".into(), revision: revision - 1, ..Default::default() };
-        until("the compaction", PATIENCE, async || {
+        until("the compaction", WAIT_TIMEOUT, async || {
             holds(target.client().range(&old).await.is_err(), "a value")
         })
         .await;
@@ -107,9 +107,9 @@ fn the_way_back_outlasts_a_compaction_and_a_new_role_at_the_locked_source() {
 
 #[test]
 fn a_spare_follower_waits_and_takes_over() {
-    test(async |bench| {
-        let etcd = started_etcd(bench).await;
-        let (target, migrate, first) = follow(bench, &etcd).await;
+    test(async |ctx| {
+        let etcd = started_etcd(ctx).await;
+        let (target, migrate, first) = follow(ctx, &etcd).await;
         steps(&migrate, &["forward", PROMOTE, MIRROR]).await;
         let second = migrate.follow("");
         second.wait_for(|status| status.is_spare).await;
@@ -124,10 +124,10 @@ fn a_spare_follower_waits_and_takes_over() {
 
 #[test]
 fn below_feature_level_3_a_compaction_past_the_locked_source_ends_the_way_back() {
-    test(async |bench| {
-        let etcd = started_etcd(bench).await;
-        let target = forwarder(bench, &etcd, &["--kvorum-max-feature-level=2".to_owned()]).await;
-        let migrate = Migrate::new(bench, &etcd.client_url, std::slice::from_ref(&target));
+    test(async |ctx| {
+        let etcd = started_etcd(ctx).await;
+        let target = forwarder(ctx, &etcd, &["--kvorum-max-feature-level=2".to_owned()]).await;
+        let migrate = Migrate::new(ctx, &etcd.client_url, std::slice::from_ref(&target));
         let follower = migrate.follow("");
         follower.wait_for_revision(put(etcd.client(), "first", "").await).await;
         steps(&migrate, &["forward", PROMOTE, MIRROR, "return --timeout=30s", PROMOTE]).await;
@@ -144,9 +144,9 @@ fn below_feature_level_3_a_compaction_past_the_locked_source_ends_the_way_back()
 
 #[test]
 fn a_source_that_is_ahead_ends_the_way_back() {
-    test(async |bench| {
-        let etcd = started_etcd(bench).await;
-        let (_target, migrate, follower) = follow(bench, &etcd).await;
+    test(async |ctx| {
+        let etcd = started_etcd(ctx).await;
+        let (_target, migrate, follower) = follow(ctx, &etcd).await;
         steps(&migrate, &["forward", PROMOTE, MIRROR]).await;
         drop(follower);
         put(etcd.client(), "key", "theirs").await;
@@ -157,9 +157,9 @@ fn a_source_that_is_ahead_ends_the_way_back() {
 
 #[test]
 fn the_source_refuses_a_late_write_of_an_earlier_follower_after_the_return() {
-    test(async |bench| {
-        let etcd = started_etcd(bench).await;
-        let (target, migrate, follower) = follow(bench, &etcd).await;
+    test(async |ctx| {
+        let etcd = started_etcd(ctx).await;
+        let (target, migrate, follower) = follow(ctx, &etcd).await;
         steps(&migrate, &["forward", PROMOTE, MIRROR]).await;
         drop(follower);
         let created = put(target.client(), "key", "").await;
@@ -177,9 +177,9 @@ fn the_source_refuses_a_late_write_of_an_earlier_follower_after_the_return() {
 
 #[test]
 fn a_direct_delete_of_a_leased_key_counts_as_a_direct_write() {
-    test(async |bench| {
-        let etcd = started_etcd(bench).await;
-        let (target, migrate, follower) = follow(bench, &etcd).await;
+    test(async |ctx| {
+        let etcd = started_etcd(ctx).await;
+        let (target, migrate, follower) = follow(ctx, &etcd).await;
         step(&migrate, "forward").await;
         target.client().call(&pb::LeaseGrantRequest { id: 1, ttl: 600 }).await.unwrap();
         target.client().put(&pb::PutRequest { lease: 1, ..put_request("key", "") }).await.unwrap();
@@ -199,9 +199,9 @@ fn a_direct_delete_of_a_leased_key_counts_as_a_direct_write() {
 
 #[test]
 fn a_return_without_a_follower_is_aborted() {
-    test(async |bench| {
-        let etcd = started_etcd(bench).await;
-        let (_target, migrate, follower) = follow(bench, &etcd).await;
+    test(async |ctx| {
+        let etcd = started_etcd(ctx).await;
+        let (_target, migrate, follower) = follow(ctx, &etcd).await;
         steps(&migrate, &["forward", PROMOTE, MIRROR]).await;
         drop(follower);
         migrate.spawn("return").assert_fails(SwitchAborted, "no follower").await;
@@ -211,8 +211,9 @@ fn a_return_without_a_follower_is_aborted() {
 
 #[test]
 fn many_leases_are_renewed_in_one_call() {
-    test(async |bench| {
-        let (etcd, kvorum) = (started_etcd(bench).await, Cluster::form(bench, Plan::steady()).await);
+    test(async |ctx| {
+        let (etcd, kvorum) =
+            (started_etcd(ctx).await, Cluster::start_new(ctx, ClusterConfig::steady()).await);
         let urls: Vec<_> = kvorum.members.iter().map(|member| member.client_url.as_str()).collect();
         for client in [etcd.client(), &Client::connect(urls, TIMEOUTS).unwrap()] {
             let expected: Vec<_> =
@@ -230,10 +231,10 @@ fn many_leases_are_renewed_in_one_call() {
 
 #[test]
 fn the_status_names_a_fence_that_the_target_does_not_know() {
-    test(async |bench| {
-        let etcd = started_etcd(bench).await;
-        let (_other, unaware, _follower) = follow(bench, &etcd).await;
-        let (_target, migrate, _follower) = follow(bench, &etcd).await;
+    test(async |ctx| {
+        let etcd = started_etcd(ctx).await;
+        let (_other, unaware, _follower) = follow(ctx, &etcd).await;
+        let (_target, migrate, _follower) = follow(ctx, &etcd).await;
         assert_eq!(unaware.status().await.error, None);
         let fence = step(&migrate, PROMOTE).await.fence.unwrap();
         assert!(

@@ -7,29 +7,30 @@ use std::time::Duration;
 use kvorum::client::{HttpClient, Role};
 use kvorum::flags::HostUrl;
 use kvorum::proto::etcdserverpb as pb;
+use kvorum_testkit::call::{add_member, members, promote_member, remove_member};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::TestContext;
+use kvorum_testkit::load::{Load, put};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::tools::{Server, tool};
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
+use rand::Rng;
 
 use super::etcd_dir::{stop_etcd, wait_for_signal_handler};
 use super::fixture::*;
 use crate::certificates::Authority;
-use crate::common::bench::Bench;
-use crate::common::call::{add_member, members, promote_member, remove_member};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::load::{Load, put};
-use crate::common::member::{Member, PATIENCE};
-use crate::common::tools::{Server, tool};
-use crate::common::wait::{holds, until};
 
 const VERSIONS: [&str; 3] = ["etcd-3.5", "etcd-3.6", "etcd"];
 
-fn prepare(bench: &Bench, version: &str, members: usize, flags: &[&str]) -> Cluster {
-    let server = Server { path: tool(version), is_ours: false };
+fn prepare(ctx: &TestContext, version: &str, members: usize, flags: &[&str]) -> Cluster {
+    let server = Server { path: tool(version), is_kvorum: false };
     let flags = ["--bcrypt-cost=4", "--strict-reconfig-check=false"].iter().chain(flags);
     let flags = flags.map(|flag| (*flag).to_owned()).collect();
-    Cluster::prepare(bench, Plan { server, members, flags, ..Plan::default() })
+    Cluster::prepare(ctx, ClusterConfig { server, members, flags, ..ClusterConfig::default() })
 }
 
-async fn etcd_cluster(bench: &Bench, version: &str) -> Cluster {
-    let mut cluster = prepare(bench, version, 3, &[]);
+async fn etcd_cluster(ctx: &TestContext, version: &str) -> Cluster {
+    let mut cluster = prepare(ctx, version, 3, &[]);
     cluster.start().await;
     cluster
 }
@@ -46,27 +47,27 @@ fn kill_all(cluster: &mut Cluster) {
     cluster.members.iter_mut().for_each(Member::kill);
 }
 
-fn launch_kvorum(bench: &Bench, members: &mut [Member]) {
+fn launch_kvorum(ctx: &TestContext, members: &mut [Member]) {
     for member in members {
-        member.program = bench.server.path.clone();
+        member.program = ctx.server.path.clone();
         member.start();
     }
 }
 
-async fn convert(bench: &Bench, cluster: &mut Cluster) {
-    launch_kvorum(bench, &mut cluster.members);
+async fn convert(ctx: &TestContext, cluster: &mut Cluster) {
+    launch_kvorum(ctx, &mut cluster.members);
     cluster.start().await;
 }
 
 async fn start_etcd(cluster: &mut Cluster) {
     for member in &mut cluster.members {
-        member.program = cluster.plan.server.path.clone();
+        member.program = cluster.config.server.path.clone();
     }
     cluster.start().await;
 }
 
 async fn wait_for_reason(member: &Member, expected: &str) {
-    until(&format!("{} to report {expected:?}", member.name), PATIENCE, async || {
+    until(&format!("{} to report {expected:?}", member.name), WAIT_TIMEOUT, async || {
         let reason = member.state().await?.reason;
         holds(reason.contains(expected), reason)
     })
@@ -74,11 +75,11 @@ async fn wait_for_reason(member: &Member, expected: &str) {
 }
 
 /// Expects every member to refuse, and to leave its directory as it was.
-async fn assert_refused(bench: &Bench, cluster: &mut Cluster, expected: &str) {
+async fn assert_refused(ctx: &TestContext, cluster: &mut Cluster, expected: &str) {
     let files =
         |cluster: &Cluster| Vec::from_iter(cluster.members.iter().map(|member| checksums(&member.data_dir)));
     let before = files(cluster);
-    launch_kvorum(bench, &mut cluster.members);
+    launch_kvorum(ctx, &mut cluster.members);
     for member in &cluster.members {
         wait_for_reason(member, expected).await;
     }
@@ -116,8 +117,8 @@ fn use_separate_wal(cluster: &mut Cluster) {
 }
 
 /// Replaces etcd with Kvorum on one member after another while clients write. The leader is stopped at `leader_turn`.
-async fn convert_under_load(bench: &Bench, version: &str, size: usize, leader_turn: usize) -> Cluster {
-    let mut cluster = prepare(bench, version, size, &["--snapshot-count=100"]);
+async fn convert_under_load(ctx: &TestContext, version: &str, size: usize, leader_turn: usize) -> Cluster {
+    let mut cluster = prepare(ctx, version, size, &["--snapshot-count=100"]);
     cluster.start().await;
     let leader = cluster.leadership().await.leader;
     cluster.members.swap(leader, leader_turn);
@@ -125,18 +126,18 @@ async fn convert_under_load(bench: &Bench, version: &str, size: usize, leader_tu
     let mut originals = Vec::new();
     for (turn, member) in cluster.members.iter_mut().enumerate() {
         if 2 * (size - turn) > size {
-            load.progress(100, PATIENCE).await;
+            load.wait_for_writes(100, WAIT_TIMEOUT).await;
         }
         stop_etcd(member).await;
         originals.push(checksums(&member.data_dir.join("member")));
-        launch_kvorum(bench, std::slice::from_mut(member));
+        launch_kvorum(ctx, std::slice::from_mut(member));
         if turn == 0 {
             wait_for_reason(member, "still runs etcd").await;
         }
     }
     cluster.start().await;
-    load.progress(100, PATIENCE).await;
-    load.judge(&mut cluster).await;
+    load.wait_for_writes(100, WAIT_TIMEOUT).await;
+    load.verify(&mut cluster).await;
     for (member, original) in cluster.members.iter().zip(originals) {
         assert_eq!(membership(member).await, before);
         assert_eq!(checksums(&member.data_dir.join("etcd-original/member")), original);
@@ -146,8 +147,8 @@ async fn convert_under_load(bench: &Bench, version: &str, size: usize, leader_tu
 
 #[test]
 fn a_cluster_under_load_keeps_every_write_and_cannot_return_to_its_original_files() {
-    test(async |bench| {
-        let mut cluster = convert_under_load(bench, "etcd", 3, 2).await;
+    test(async |ctx| {
+        let mut cluster = convert_under_load(ctx, "etcd", 3, 2).await;
         assert_fails(undo(&cluster.members[0], "").await, "locked by another process");
         kill_all(&mut cluster);
         for member in &cluster.members {
@@ -160,13 +161,13 @@ fn a_cluster_under_load_keeps_every_write_and_cannot_return_to_its_original_file
 
 #[test]
 fn only_a_member_can_download_the_database() {
-    test(async |bench| {
-        let mut cluster = etcd_cluster(bench, "etcd").await;
+    test(async |ctx| {
+        let mut cluster = etcd_cluster(ctx, "etcd").await;
         stop_etcd(&mut cluster.members[0]).await;
         cluster.leadership().await;
         etcdctl(&cluster.members[1], "put k secret").await;
         stop_all_etcd(&mut cluster).await;
-        launch_kvorum(bench, &mut cluster.members[1..]);
+        launch_kvorum(ctx, &mut cluster.members[1..]);
         wait_for_reason(&cluster.members[1], "needs every member").await;
 
         let url = HostUrl::parse(&cluster.members[1].peer_url).unwrap();
@@ -176,7 +177,7 @@ fn only_a_member_can_download_the_database() {
             if let Some(ticket) = ticket {
                 request = request.header("kvorum-conversion-ticket", ticket);
             }
-            client.send(&url, request.body(bytes::Bytes::new()).unwrap(), PATIENCE).await.unwrap()
+            client.send(&url, request.body(bytes::Bytes::new()).unwrap(), WAIT_TIMEOUT).await.unwrap()
         };
         let status: serde_json::Value = serde_json::from_slice(get("status", None).await.body()).unwrap();
         let fingerprint = status["status"]["pending"]["report"]["database"]["fingerprint"].as_u64().unwrap();
@@ -185,7 +186,7 @@ fn only_a_member_can_download_the_database() {
         }
 
         // The first member lacks the key, so it has to download the database.
-        launch_kvorum(bench, &mut cluster.members[..1]);
+        launch_kvorum(ctx, &mut cluster.members[..1]);
         cluster.start().await;
         assert_value(&cluster, "k", "secret").await;
     });
@@ -194,33 +195,33 @@ fn only_a_member_can_download_the_database() {
 #[test]
 #[ignore = "long"]
 fn every_version_converts_in_every_order() {
-    test(async |bench| {
+    test(async |ctx| {
         for version in VERSIONS {
             for leader_turn in 0..3 {
-                convert_under_load(bench, version, 3, leader_turn).await;
+                convert_under_load(ctx, version, 3, leader_turn).await;
             }
         }
-        convert_under_load(bench, "etcd-3.6", 5, 2).await;
+        convert_under_load(ctx, "etcd-3.6", 5, 2).await;
     });
 }
 
 #[test]
 #[ignore = "long"]
 fn members_that_stop_at_the_same_time_under_load_convert() {
-    test(async |bench| {
+    test(async |ctx| {
         for version in VERSIONS {
-            let mut cluster = etcd_cluster(bench, version).await;
+            let mut cluster = etcd_cluster(ctx, version).await;
             let load = Load::start(&cluster, 8);
-            load.progress(200, PATIENCE).await;
+            load.wait_for_writes(200, WAIT_TIMEOUT).await;
             for member in &cluster.members {
                 wait_for_signal_handler(member).await;
             }
-            cluster.members.iter().for_each(Member::ask_to_stop);
+            cluster.members.iter().for_each(Member::send_sigterm);
             for member in &mut cluster.members {
-                member.end().await;
+                member.wait_for_exit().await;
             }
-            convert(bench, &mut cluster).await;
-            load.judge(&mut cluster).await;
+            convert(ctx, &mut cluster).await;
+            load.verify(&mut cluster).await;
         }
     });
 }
@@ -228,36 +229,36 @@ fn members_that_stop_at_the_same_time_under_load_convert() {
 #[test]
 #[ignore = "long"]
 fn a_killed_cluster_is_refused_until_etcd_has_run_again() {
-    test(async |bench| {
+    test(async |ctx| {
         for version in VERSIONS {
-            let mut cluster = prepare(bench, version, 3, &["--backend-batch-interval=1h"]);
+            let mut cluster = prepare(ctx, version, 3, &["--backend-batch-interval=1h"]);
             // First with databases that were never committed, and then with complete older ones.
             cluster.start().await;
             kill_all(&mut cluster);
-            assert_refused(bench, &mut cluster, "acknowledged writes may be missing").await;
+            assert_refused(ctx, &mut cluster, "acknowledged writes may be missing").await;
             start_etcd(&mut cluster).await;
             stop_all_etcd(&mut cluster).await;
             cluster.start().await;
             cluster.put("k", "acknowledged").await;
             kill_all(&mut cluster);
-            assert_refused(bench, &mut cluster, "acknowledged writes may be missing").await;
+            assert_refused(ctx, &mut cluster, "acknowledged writes may be missing").await;
 
             // A start without quorum commits nothing, and must not pass for a clean shutdown.
             for member in &mut cluster.members {
                 let starts = member.log_text().matches("starting etcd server").count();
                 member.program = tool(version);
                 member.start();
-                until("etcd to open its WAL", PATIENCE, async || {
+                until("etcd to open its WAL", WAIT_TIMEOUT, async || {
                     holds(member.log_text().matches("starting etcd server").count() > starts, "not yet")
                 })
                 .await;
                 member.stop().await;
             }
-            assert_refused(bench, &mut cluster, "acknowledged writes may be missing").await;
+            assert_refused(ctx, &mut cluster, "acknowledged writes may be missing").await;
 
             start_etcd(&mut cluster).await;
             stop_all_etcd(&mut cluster).await;
-            convert(bench, &mut cluster).await;
+            convert(ctx, &mut cluster).await;
             assert_value(&cluster, "k", "acknowledged").await;
         }
     });
@@ -266,10 +267,10 @@ fn a_killed_cluster_is_refused_until_etcd_has_run_again() {
 #[test]
 #[ignore = "long"]
 fn peer_tls_auth_and_leases_carry_over_to_a_member_that_was_far_behind() {
-    test(async |bench| {
-        let ca = Authority::new(bench.folder(), "ca");
+    test(async |ctx| {
+        let ca = Authority::new(ctx.dir(), "ca");
         for version in VERSIONS {
-            let mut cluster = prepare(bench, version, 3, &["--peer-client-cert-auth"]);
+            let mut cluster = prepare(ctx, version, 3, &["--peer-client-cert-auth"]);
             let peers: Vec<String> = cluster.members.iter().map(|member| member.peer_url.clone()).collect();
             for member in &mut cluster.members {
                 for (flag, peer) in
@@ -296,7 +297,7 @@ fn peer_tls_auth_and_leases_carry_over_to_a_member_that_was_far_behind() {
             }
             let expected = hash(&cluster.members[1]).await;
             stop_all_etcd(&mut cluster).await;
-            convert(bench, &mut cluster).await;
+            convert(ctx, &mut cluster).await;
             let behind = &cluster.members[0];
             assert_eq!(hash(behind).await, expected);
             assert_fails(try_etcdctl(behind, "get app/a").await, "user name is empty");
@@ -308,18 +309,18 @@ fn peer_tls_auth_and_leases_carry_over_to_a_member_that_was_far_behind() {
 #[test]
 #[ignore = "long"]
 fn a_missing_empty_or_duplicated_member_is_waited_for_and_etcd_can_resume() {
-    test(async |bench| {
-        let mut cluster = etcd_cluster(bench, "etcd-3.5").await;
+    test(async |ctx| {
+        let mut cluster = etcd_cluster(ctx, "etcd-3.5").await;
         cluster.put("k", "v").await;
         stop_all_etcd(&mut cluster).await;
-        let (last, aside) = (cluster.members[2].data_dir.clone(), bench.folder().join("aside"));
-        launch_kvorum(bench, &mut cluster.members[..2]);
+        let (last, aside) = (cluster.members[2].data_dir.clone(), ctx.dir().join("aside"));
+        launch_kvorum(ctx, &mut cluster.members[..2]);
         wait_for_reason(&cluster.members[0], "no response").await;
         assert!(cluster.members[0].client().http_get("/livez").await.unwrap().is_success());
         assert!(!cluster.members[0].client().ready().await.unwrap().healthy);
 
         fs::rename(&last, &aside).unwrap();
-        launch_kvorum(bench, &mut cluster.members[2..]);
+        launch_kvorum(ctx, &mut cluster.members[2..]);
         wait_for_reason(&cluster.members[0], "its data directory is empty").await;
         cluster.members[2].kill();
         copy(&cluster.members[1].data_dir, &last);
@@ -337,23 +338,23 @@ fn a_missing_empty_or_duplicated_member_is_waited_for_and_etcd_can_resume() {
 #[test]
 #[ignore = "long"]
 fn an_old_copy_of_one_directory_loses_nothing_and_old_copies_of_a_majority_are_refused() {
-    test(async |bench| {
-        let mut cluster = etcd_cluster(bench, "etcd-3.6").await;
+    test(async |ctx| {
+        let mut cluster = etcd_cluster(ctx, "etcd-3.6").await;
         let data: Vec<PathBuf> = cluster.members.iter().map(|member| member.data_dir.clone()).collect();
         for value in ["old", "new"] {
             cluster.start().await;
             cluster.put("k", value).await;
             assert_value(&cluster, "k", value).await;
-            cluster.hand_over_to(2).await;
+            cluster.move_leader_to(2).await;
             stop_all_etcd(&mut cluster).await;
             data.iter().for_each(|directory| copy(directory, &directory.with_extension(value)));
         }
         let place = |member: usize, value| copy(&data[member].with_extension(value), &data[member]);
         place(0, "old");
         place(1, "old");
-        assert_refused(bench, &mut cluster, "do not belong together").await;
+        assert_refused(ctx, &mut cluster, "do not belong together").await;
         place(1, "new");
-        convert(bench, &mut cluster).await;
+        convert(ctx, &mut cluster).await;
         assert_value(&cluster, "k", "new").await;
     });
 }
@@ -361,30 +362,30 @@ fn an_old_copy_of_one_directory_loses_nothing_and_old_copies_of_a_majority_are_r
 #[test]
 #[ignore = "long"]
 fn a_learner_stays_a_learner_and_a_removed_member_stays_out() {
-    test(async |bench| {
+    test(async |ctx| {
         for version in VERSIONS {
-            let mut cluster = etcd_cluster(bench, version).await;
+            let mut cluster = etcd_cluster(ctx, version).await;
             let (client, removed_id) = (cluster.members[1].client().clone(), cluster.members[0].id().await);
             stop_etcd(&mut cluster.members[0]).await;
             remove_member(&client, removed_id).await;
             let mut removed = [cluster.members.remove(0)];
-            let learner = add_member(&client, &cluster.place_joining().peer_url, Role::Learner).await;
+            let learner = add_member(&client, &cluster.prepare_joining().peer_url, Role::Learner).await;
             put(&client, "k", "v").await;
             let mut unstarted = cluster.members.pop().unwrap();
             stop_all_etcd(&mut cluster).await;
-            assert_refused(bench, &mut cluster, "was added to etcd but has never started").await;
+            assert_refused(ctx, &mut cluster, "was added to etcd but has never started").await;
 
             start_etcd(&mut cluster).await;
             unstarted.start();
             stop_etcd(&mut unstarted).await;
             let before = membership(&cluster.members[0]).await;
             stop_all_etcd(&mut cluster).await;
-            launch_kvorum(bench, &mut removed);
-            launch_kvorum(bench, &mut cluster.members);
+            launch_kvorum(ctx, &mut removed);
+            launch_kvorum(ctx, &mut cluster.members);
             wait_for_reason(&removed[0], "It was removed").await;
-            launch_kvorum(bench, std::slice::from_mut(&mut unstarted));
+            launch_kvorum(ctx, std::slice::from_mut(&mut unstarted));
             cluster.start().await;
-            until("the same members", PATIENCE, async || {
+            until("the same members", WAIT_TIMEOUT, async || {
                 let after = membership(&cluster.members[0]).await;
                 holds(after == before, after)
             })
@@ -402,15 +403,15 @@ fn a_learner_stays_a_learner_and_a_removed_member_stays_out() {
 #[test]
 #[ignore = "long"]
 fn an_uncommitted_membership_change_is_dropped_after_a_clean_stop_and_refused_after_a_kill() {
-    test(async |bench| {
+    test(async |ctx| {
         for is_killed in [false, true] {
             // The leader must outlast its followers long enough to log the change.
             let mut cluster =
-                prepare(bench, "etcd", 3, &["--heartbeat-interval=500", "--election-timeout=10000"]);
+                prepare(ctx, "etcd", 3, &["--heartbeat-interval=500", "--election-timeout=10000"]);
             cluster.start().await;
-            cluster.hand_over_to(2).await;
+            cluster.move_leader_to(2).await;
             let before = membership(&cluster.members[2]).await;
-            let url = cluster.place_joining().peer_url.clone();
+            let url = cluster.prepare_joining().peer_url.clone();
             cluster.members.pop();
             for follower in &mut cluster.members[..2] {
                 stop_etcd(follower).await;
@@ -423,10 +424,10 @@ fn an_uncommitted_membership_change_is_dropped_after_a_clean_stop_and_refused_af
             assert!(wal[..1 << 20].windows(url.len()).any(|bytes| bytes == url.as_bytes()));
             if is_killed {
                 leader.kill();
-                assert_refused(bench, &mut cluster, "acknowledged writes may be missing").await;
+                assert_refused(ctx, &mut cluster, "acknowledged writes may be missing").await;
             } else {
                 stop_etcd(leader).await;
-                convert(bench, &mut cluster).await;
+                convert(ctx, &mut cluster).await;
                 assert_eq!(membership(&cluster.members[0]).await, before);
             }
         }
@@ -436,9 +437,9 @@ fn an_uncommitted_membership_change_is_dropped_after_a_clean_stop_and_refused_af
 #[test]
 #[ignore = "long"]
 fn a_cluster_returns_to_its_original_files_and_converts_a_second_time() {
-    test(async |bench| {
+    test(async |ctx| {
         for version in VERSIONS {
-            let mut cluster = prepare(bench, version, 3, &[]);
+            let mut cluster = prepare(ctx, version, 3, &[]);
             if version == "etcd-3.6" {
                 use_separate_wal(&mut cluster);
             }
@@ -447,7 +448,7 @@ fn a_cluster_returns_to_its_original_files_and_converts_a_second_time() {
             etcdctl(&cluster.members[0], "lease grant 3600").await;
             stop_all_etcd(&mut cluster).await;
             let original = checksums(&cluster.members[0].data_dir);
-            convert(bench, &mut cluster).await;
+            convert(ctx, &mut cluster).await;
             assert_value(&cluster, "k", "first").await;
             for member in &mut cluster.members {
                 member.stop().await;
@@ -468,11 +469,11 @@ fn a_cluster_returns_to_its_original_files_and_converts_a_second_time() {
             cluster.put("k", "second").await;
             stop_all_etcd(&mut cluster).await;
             forgotten.start();
-            assert_refused(bench, &mut cluster, "m2 was already converted").await;
+            assert_refused(ctx, &mut cluster, "m2 was already converted").await;
             forgotten.stop().await;
             undo(&forgotten, "").await.unwrap();
             cluster.members.push(forgotten);
-            convert(bench, &mut cluster).await;
+            convert(ctx, &mut cluster).await;
             assert_value(&cluster, "k", "second").await;
         }
     });
@@ -481,11 +482,11 @@ fn a_cluster_returns_to_its_original_files_and_converts_a_second_time() {
 #[test]
 #[ignore = "long"]
 fn after_a_write_only_a_snapshot_leads_back_to_etcd() {
-    test(async |bench| {
+    test(async |ctx| {
         for version in VERSIONS {
-            let mut cluster = etcd_cluster(bench, version).await;
+            let mut cluster = etcd_cluster(ctx, version).await;
             stop_all_etcd(&mut cluster).await;
-            convert(bench, &mut cluster).await;
+            convert(ctx, &mut cluster).await;
             cluster.members[0].stop().await;
             put(cluster.members[1].client(), "k", "on-kvorum").await;
 
@@ -515,7 +516,7 @@ fn after_a_write_only_a_snapshot_leads_back_to_etcd() {
             assert_value(&cluster, "k", "on-kvorum").await;
             cluster.put("k", "on-etcd").await;
             stop_all_etcd(&mut cluster).await;
-            convert(bench, &mut cluster).await;
+            convert(ctx, &mut cluster).await;
             assert_value(&cluster, "k", "on-etcd").await;
         }
     });
@@ -524,8 +525,8 @@ fn after_a_write_only_a_snapshot_leads_back_to_etcd() {
 #[test]
 #[ignore = "long"]
 fn a_conversion_resumes_after_a_failed_commit() {
-    test(async |bench| {
-        let mut cluster = prepare(bench, "etcd", 3, &[]);
+    test(async |ctx| {
+        let mut cluster = prepare(ctx, "etcd", 3, &[]);
         use_separate_wal(&mut cluster);
         cluster.start().await;
         cluster.put("k", "v").await;
@@ -535,8 +536,8 @@ fn a_conversion_resumes_after_a_failed_commit() {
             [cluster.members[0].data_dir.clone(), cluster.members[1].data_dir.with_extension("wal")];
         let obstacles = directories.map(|directory| directory.join("etcd-original"));
         obstacles.iter().for_each(|obstacle| fs::write(obstacle, "").unwrap());
-        launch_kvorum(bench, &mut cluster.members);
-        until("a commit to fail", PATIENCE, async || {
+        launch_kvorum(ctx, &mut cluster.members);
+        until("a commit to fail", WAIT_TIMEOUT, async || {
             holds(!cluster.members[..2].iter_mut().all(Member::is_running), "both run")
         })
         .await;
@@ -554,22 +555,23 @@ fn a_conversion_resumes_after_a_failed_commit() {
 #[test]
 #[ignore = "long"]
 fn a_conversion_resumes_after_kills_at_random_moments() {
-    test(async |bench| {
-        let mut cluster = etcd_cluster(bench, "etcd").await;
+    test(async |ctx| {
+        let mut cluster = etcd_cluster(ctx, "etcd").await;
         stop_etcd(&mut cluster.members[0]).await;
         put(cluster.members[1].client(), "k", "v").await;
         stop_all_etcd(&mut cluster).await;
         let data: Vec<PathBuf> = cluster.members.iter().map(|member| member.data_dir.clone()).collect();
         data.iter().for_each(|directory| copy(directory, &directory.with_extension("copy")));
+        let mut random = ctx.rng();
         for _ in 0..8 {
             data.iter().for_each(|directory| copy(&directory.with_extension("copy"), directory));
-            launch_kvorum(bench, &mut cluster.members);
+            launch_kvorum(ctx, &mut cluster.members);
             for _ in 0..200 {
                 if data.iter().all(|directory| directory.join("member/identity.json").exists()) {
                     break;
                 }
-                tokio::time::sleep(Duration::from_millis(rand::random_range(0..600))).await;
-                let victim = &mut cluster.members[rand::random_range(0..3)];
+                tokio::time::sleep(Duration::from_millis(random.random_range(0..600))).await;
+                let victim = &mut cluster.members[random.random_range(0..3)];
                 victim.kill();
                 victim.start();
             }

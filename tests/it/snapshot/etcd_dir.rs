@@ -3,10 +3,11 @@
 use std::fs;
 use std::time::Duration;
 
+use kvorum_testkit::context::TestContext;
+use kvorum_testkit::member::Member;
+use kvorum_testkit::wait::{holds, until};
+
 use super::fixture::*;
-use crate::common::bench::Bench;
-use crate::common::member::Member;
-use crate::common::wait::{holds, until};
 
 /// Runs Kvorum with the flags of `member`, and expects it to exit with an error.
 async fn refusal(member: &Member, extra: &str) -> Result<String, String> {
@@ -34,17 +35,17 @@ pub(super) async fn wait_for_signal_handler(member: &Member) {
     .await;
 }
 
-async fn start_kvorum(bench: &Bench, member: &mut Member) {
-    member.program = bench.server.path.clone();
+async fn start_kvorum(ctx: &TestContext, member: &mut Member) {
+    member.program = ctx.server.path.clone();
     start(member).await;
 }
 
 #[test]
 fn a_directory_from_etcdutl_is_imported_once_and_its_files_are_kept() {
-    test(async |bench| {
-        let (mut member, wal) = (single(bench, "kvorum"), bench.folder().join("wal"));
+    test(async |ctx| {
+        let (mut member, wal) = (single(ctx, "kvorum"), ctx.dir().join("wal"));
         let (root, wal_flag) = (member.data_dir.clone(), format!("--wal-dir={}", wal.display()));
-        restore("etcdutl", &small_snapshot(bench, "v").await, &member, &wal_flag).await.unwrap();
+        restore("etcdutl", &small_snapshot(ctx, "v").await, &member, &wal_flag).await.unwrap();
         let originals = [&root, &wal].map(|directory| checksums(directory));
         assert_refused_unchanged(&member, "", &["the WAL is missing"]).await;
         member.flags.push(wal_flag);
@@ -76,9 +77,9 @@ fn a_directory_from_etcdutl_is_imported_once_and_its_files_are_kept() {
 
 #[test]
 fn a_single_etcd_is_imported_only_if_its_database_has_every_write() {
-    test(async |bench| {
+    test(async |ctx| {
         for server in ["etcd", "etcd-3.5"] {
-            let mut member = single(bench, server);
+            let mut member = single(ctx, server);
             member.flags.push("--backend-batch-interval=1h".into());
             start(&mut member).await;
             assert_fails(refusal(&member, "").await, "locked by another process");
@@ -90,7 +91,7 @@ fn a_single_etcd_is_imported_only_if_its_database_has_every_write() {
 
             start(&mut member).await;
             stop_etcd(&mut member).await;
-            start_kvorum(bench, &mut member).await;
+            start_kvorum(ctx, &mut member).await;
             assert_eq!(etcdctl(&member, "get k").await, "k\nacknowledged\n");
             assert_eq!(member.id().await, id);
 

@@ -4,22 +4,22 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kvorum::proto::etcdserverpb as pb;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::programs;
+use kvorum_testkit::tools::{Server, tool};
 use serde_json::Value;
 use tokio::process::Command;
 
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::cluster::{Cluster, Plan};
-pub(super) use crate::common::edit::checksums;
-use crate::common::member::Member;
-use crate::common::programs;
-use crate::common::tools::{Server, tool};
+pub(super) use kvorum_testkit::edit::checksums;
 
 pub(super) const BUMP: &str = "--bump-revision=1000 --mark-compacted";
 /// etcdctl ignores the credentials while authentication is disabled.
 const ROOT: &str = "--user=root:secret";
 
-pub(super) fn test(body: impl AsyncFnOnce(&Bench)) {
-    our_story(Turn::Shared, Duration::from_secs(300), body);
+pub(super) fn test(body: impl AsyncFnOnce(&TestContext)) {
+    kvorum_test(Duration::from_secs(300), body);
 }
 
 fn program(name: &str) -> PathBuf {
@@ -30,16 +30,16 @@ fn program(name: &str) -> PathBuf {
 }
 
 /// Returns a cluster that has not been started.
-pub(super) fn cluster(bench: &Bench, server: &str, members: usize) -> Cluster {
-    let server = Server { path: program(server), is_ours: server == "kvorum" };
+pub(super) fn cluster(ctx: &TestContext, server: &str, members: usize) -> Cluster {
+    let server = Server { path: program(server), is_kvorum: server == "kvorum" };
     Cluster::prepare(
-        bench,
-        Plan { server, members, flags: vec!["--bcrypt-cost=4".into()], ..Plan::default() },
+        ctx,
+        ClusterConfig { server, members, flags: vec!["--bcrypt-cost=4".into()], ..ClusterConfig::default() },
     )
 }
 
-pub(super) fn single(bench: &Bench, server: &str) -> Member {
-    cluster(bench, server, 1).members.remove(0)
+pub(super) fn single(ctx: &TestContext, server: &str) -> Member {
+    cluster(ctx, server, 1).members.remove(0)
 }
 
 pub(super) async fn start(member: &mut Member) {
@@ -88,16 +88,16 @@ pub(super) async fn restore(tool: &str, file: &str, member: &Member, extra: &str
 }
 
 /// Restores and starts a single member.
-pub(super) async fn restored(bench: &Bench, tool: &str, server: &str, file: &str, extra: &str) -> Member {
-    let mut member = single(bench, server);
+pub(super) async fn restored(ctx: &TestContext, tool: &str, server: &str, file: &str, extra: &str) -> Member {
+    let mut member = single(ctx, server);
     restore(tool, file, &member, extra).await.unwrap();
     start(&mut member).await;
     member
 }
 
 /// Returns a snapshot of real etcd with the key `k`.
-pub(super) async fn small_snapshot(bench: &Bench, value: &str) -> String {
-    let mut etcd = single(bench, "etcd");
+pub(super) async fn small_snapshot(ctx: &TestContext, value: &str) -> String {
+    let mut etcd = single(ctx, "etcd");
     start(&mut etcd).await;
     etcdctl(&etcd, &format!("put k {value}")).await;
     save(&etcd).await

@@ -6,14 +6,14 @@ use kvorum::client::{MemberState, Role};
 use kvorum::feature::FeatureLevel;
 use kvorum::proto::etcdserverpb as pb;
 use kvorum::reason::ReasonCode;
+use kvorum_testkit::call::add_member;
+use kvorum_testkit::member::Member;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
 use super::fixture::*;
-use crate::common::call::add_member;
-use crate::common::member::{Member, PATIENCE};
-use crate::common::wait::{holds, until};
 
 async fn wait_for_reason(member: &Member, reason: &str) -> MemberState {
-    until(reason, PATIENCE, async || {
+    until(reason, WAIT_TIMEOUT, async || {
         let state = member.state().await?;
         holds(state.reason.contains(reason), &state).map(|()| state)
     })
@@ -29,14 +29,14 @@ async fn restore_again(member: &mut Member, file: &str, extra: &str) {
 
 #[test]
 fn snapshots_of_etcd_3_5_and_3_7_are_restored() {
-    test(async |bench| {
+    test(async |ctx| {
         for (server, its_tool) in [("etcd", "etcdutl"), ("etcd-3.5", "etcdctl-3.5")] {
-            let mut source = single(bench, server);
+            let mut source = single(ctx, server);
             start(&mut source).await;
             populate(&source).await;
             let file = save(&source).await;
             for tool in ["kvorumctl", its_tool] {
-                assert_populated(&restored(bench, tool, "kvorum", &file, "").await, &source).await;
+                assert_populated(&restored(ctx, tool, "kvorum", &file, "").await, &source).await;
             }
             // `etcdutl hashkv` modifies the file, so it runs last.
             for command in ["snapshot status", "hashkv --rev=8"] {
@@ -49,22 +49,22 @@ fn snapshots_of_etcd_3_5_and_3_7_are_restored() {
 
 #[test]
 fn a_database_with_storage_version_3_6_is_restored() {
-    test(async |bench| {
-        let etcd = single(bench, "etcd");
-        restore("etcdutl", &small_snapshot(bench, "v").await, &etcd, "").await.unwrap();
+    test(async |ctx| {
+        let etcd = single(ctx, "etcd");
+        restore("etcdutl", &small_snapshot(ctx, "v").await, &etcd, "").await.unwrap();
         let data_dir = etcd.data_dir.display();
         run(&format!("etcdutl migrate --data-dir={data_dir} --target-version=3.6")).await.unwrap();
         let file = format!("{data_dir}/member/snap/db");
         assert!(run(&format!("kvorumctl snapshot status {file}")).await.unwrap().contains("3.6.0"));
-        let member = restored(bench, "kvorumctl", "kvorum", &file, "--skip-hash-check").await;
+        let member = restored(ctx, "kvorumctl", "kvorum", &file, "--skip-hash-check").await;
         assert_eq!(etcdctl(&member, "get k").await, "k\nv\n");
     });
 }
 
 #[test]
 fn a_bump_gives_the_same_ids_and_hashes_as_in_etcd() {
-    test(async |bench| {
-        let mut file = small_snapshot(bench, "v").await;
+    test(async |ctx| {
+        let mut file = small_snapshot(ctx, "v").await;
         let observe = async |member: &Member| {
             let header = member.status().await.unwrap().header.unwrap();
             let bumped = hash(member).await;
@@ -82,10 +82,10 @@ fn a_bump_gives_the_same_ids_and_hashes_as_in_etcd() {
             (header.cluster_id, header.member_id, bumped, hash(member).await, keys, events)
         };
         for revision in [1002, 2003] {
-            let mut member = restored(bench, "etcdutl", "etcd", &file, BUMP).await;
+            let mut member = restored(ctx, "etcdutl", "etcd", &file, BUMP).await;
             let expected = observe(&member).await;
             assert_eq!(expected.2[1..], [revision, revision]);
-            member.program = bench.server.path.clone();
+            member.program = ctx.server.path.clone();
             restore_again(&mut member, &file, BUMP).await;
             member.ready().await;
             assert_fails(try_etcdctl(&member, "watch k --rev=3").await, "compacted");
@@ -97,8 +97,8 @@ fn a_bump_gives_the_same_ids_and_hashes_as_in_etcd() {
 
 #[test]
 fn bad_files_and_flags_leave_nothing_behind() {
-    test(async |bench| {
-        let (file, member) = (small_snapshot(bench, "v").await, single(bench, "kvorum"));
+    test(async |ctx| {
+        let (file, member) = (small_snapshot(ctx, "v").await, single(ctx, "kvorum"));
         let intact = fs::read(&file).unwrap();
         let mut zeroed = intact.clone();
         zeroed[8192..].fill(0);
@@ -128,16 +128,16 @@ fn bad_files_and_flags_leave_nothing_behind() {
 
 #[test]
 fn only_members_restored_from_the_same_snapshot_form_a_cluster() {
-    test(async |bench| {
-        let (file, other) = tokio::join!(small_snapshot(bench, "one"), small_snapshot(bench, "two"));
-        let mut cluster = cluster(bench, "kvorum", 3);
+    test(async |ctx| {
+        let (file, other) = tokio::join!(small_snapshot(ctx, "one"), small_snapshot(ctx, "two"));
+        let mut cluster = cluster(ctx, "kvorum", 3);
         let [first, second, third] = &mut cluster.members[..] else { unreachable!() };
         restore("etcdutl", &file, first, BUMP).await.unwrap();
         restore("kvorumctl", &other, second, BUMP).await.unwrap();
         [&mut *first, second, third].into_iter().for_each(Member::start);
         for member in [&*first, second] {
             // The two peers start in any order, and either one alone can cause a report.
-            let state = until("a refusal that names the other snapshot", PATIENCE, async || {
+            let state = until("a refusal that names the other snapshot", WAIT_TIMEOUT, async || {
                 let state = member.state().await?;
                 let texts = ["but its peers differ", "restored from a different snapshot"];
                 holds(texts.iter().all(|text| state.reason.contains(text)), &state).map(|()| state)
@@ -166,9 +166,9 @@ fn only_members_restored_from_the_same_snapshot_form_a_cluster() {
 #[test]
 fn a_member_that_is_left_from_an_earlier_restore_of_the_same_file_is_refused() {
     for tool in ["kvorumctl", "etcdutl"] {
-        test(async |bench| {
-            let file = small_snapshot(bench, "saved").await;
-            let mut cluster = cluster(bench, "kvorum", 3);
+        test(async |ctx| {
+            let file = small_snapshot(ctx, "saved").await;
+            let mut cluster = cluster(ctx, "kvorum", 3);
             let [shared, new, old] = &mut cluster.members[..] else { unreachable!() };
             for member in [&mut *shared, old] {
                 restore(tool, &file, member, "").await.unwrap();
@@ -187,7 +187,7 @@ fn a_member_that_is_left_from_an_earlier_restore_of_the_same_file_is_refused() {
             etcdctl(new, "put k current").await;
 
             old.start();
-            until("a refusal by both peers", PATIENCE, async || {
+            until("a refusal by both peers", WAIT_TIMEOUT, async || {
                 let refuses = |member: &Member| member.log_text().contains("different restores");
                 holds(refuses(shared) && refuses(new) && refuses(old), ())
             })
@@ -202,8 +202,8 @@ fn a_member_that_is_left_from_an_earlier_restore_of_the_same_file_is_refused() {
 
 #[test]
 fn a_member_of_the_old_cluster_cannot_join_the_restored_one() {
-    test(async |bench| {
-        let mut cluster = cluster(bench, "kvorum", 3);
+    test(async |ctx| {
+        let mut cluster = cluster(ctx, "kvorum", 3);
         cluster.start().await;
         let [first, second, old] = &mut cluster.members[..] else { unreachable!() };
         etcdctl(first, "put k saved").await;
@@ -213,7 +213,7 @@ fn a_member_of_the_old_cluster_cannot_join_the_restored_one() {
         wait_for_reason(first, "not restored from this snapshot").await;
         restore_again(second, &file, "").await;
         tokio::join!(first.ready(), second.ready());
-        until("a refused connection", PATIENCE, async || {
+        until("a refused connection", WAIT_TIMEOUT, async || {
             holds(first.log_text().contains("another epoch"), ())
         })
         .await;
@@ -227,12 +227,12 @@ fn a_member_of_the_old_cluster_cannot_join_the_restored_one() {
 
 #[test]
 fn a_member_that_joins_later_receives_the_restored_data() {
-    test(async |bench| {
-        let mut cluster = cluster(bench, "kvorum", 1);
-        restore("kvorumctl", &small_snapshot(bench, "v").await, &cluster.members[0], BUMP).await.unwrap();
+    test(async |ctx| {
+        let mut cluster = cluster(ctx, "kvorum", 1);
+        restore("kvorumctl", &small_snapshot(ctx, "v").await, &cluster.members[0], BUMP).await.unwrap();
         cluster.start().await;
         let client = cluster.client();
-        add_member(&client, &cluster.place_joining().peer_url, Role::Voter).await;
+        add_member(&client, &cluster.prepare_joining().peer_url, Role::Voter).await;
         cluster.start().await;
         assert_eq!(etcdctl(&cluster.members[1], "get k").await, "k\nv\n");
         cluster.assert_equal_stores().await;
@@ -241,10 +241,10 @@ fn a_member_that_joins_later_receives_the_restored_data() {
 
 #[test]
 fn force_new_cluster_starts_a_restored_member_without_its_peers() {
-    test(async |bench| {
-        let mut cluster = cluster(bench, "kvorum", 3);
+    test(async |ctx| {
+        let mut cluster = cluster(ctx, "kvorum", 3);
         let member = &mut cluster.members[0];
-        restore("kvorumctl", &small_snapshot(bench, "v").await, member, "").await.unwrap();
+        restore("kvorumctl", &small_snapshot(ctx, "v").await, member, "").await.unwrap();
         member.start();
         wait_for_reason(member, "waiting for a majority").await;
         member.kill();
@@ -256,8 +256,8 @@ fn force_new_cluster_starts_a_restored_member_without_its_peers() {
 
 #[test]
 fn a_restored_cluster_has_a_new_history_id() {
-    test(async |bench| {
-        let mut member = single(bench, "kvorum");
+    test(async |ctx| {
+        let mut member = single(ctx, "kvorum");
         start(&mut member).await;
         etcdctl(&member, "put k v").await;
         let (before, file) = (member.history().await, save(&member).await);
@@ -272,8 +272,8 @@ fn a_restored_cluster_has_a_new_history_id() {
 #[test]
 fn a_restore_replaces_a_removed_member_directory_and_an_empty_start_warns() {
     const WARNING: &str = "the member directory was removed";
-    test(async |bench| {
-        let (file, mut member) = (small_snapshot(bench, "v").await, single(bench, "kvorum"));
+    test(async |ctx| {
+        let (file, mut member) = (small_snapshot(ctx, "v").await, single(ctx, "kvorum"));
         start(&mut member).await;
         member.stop().await;
         fs::remove_dir_all(member.data_dir.join("member")).unwrap();

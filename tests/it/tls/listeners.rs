@@ -3,17 +3,17 @@
 use std::fs;
 
 use kvorum::client::{Client, Identity, Names, Tls};
+use kvorum_testkit::address::Address;
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::load::put;
+use kvorum_testkit::member::{Member, TIMEOUTS};
+use kvorum_testkit::tools::server;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::{Https, LIMIT, start_member, wait_for_log};
 use crate::certificates::{Authority, Papers};
-use crate::common::address::Address;
-use crate::common::bench::{Turn, our_story};
-use crate::common::load::put;
-use crate::common::member::{Member, PATIENCE, TIMEOUTS};
-use crate::common::tools::server;
-use crate::common::wait::{holds, until};
 
 fn grpc_client(url: &str, ca: &Authority, Papers { certificate, key }: Papers) -> Client {
     let tls =
@@ -24,15 +24,14 @@ fn grpc_client(url: &str, ca: &Authority, Papers { certificate, key }: Papers) -
 /// GHSA-3wh4-j44w-pg92.
 #[test]
 fn every_listener_rejects_a_revoked_certificate_despite_an_earlier_session() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (address, ca, crl) =
-            (Address::claim(), Authority::new(bench.folder(), "ca"), bench.folder().join("crl"));
+    kvorum_test(LIMIT, async |ctx| {
+        let (address, ca, crl) = (Address::claim(), Authority::new(ctx.dir(), "ca"), ctx.dir().join("crl"));
         fs::write(&crl, ca.revocation_list(&[])).unwrap();
         let flags = format!(
             "--client-crl-file=../crl --peer-crl-file=../crl --listen-client-http-urls=https://{}:2382",
             address.ip()
         );
-        let member = start_member(bench, &address, &ca, &flags).await;
+        let member = start_member(ctx, &address, &ca, &flags).await;
         let other = Https::new(&ca, &ca.issue("other", &[]));
         for version in rustls::ALL_VERSIONS {
             let client = Https::with_version(&ca, &ca.issue("client", &[]), version);
@@ -56,7 +55,7 @@ fn every_listener_rejects_a_revoked_certificate_despite_an_earlier_session() {
             r#"kvorum_tls_handshake_failures_total{listener="peer"} 4"#,
             "kvorum_tls_certificate_expiry_timestamp_seconds{",
         ];
-        until("the TLS metrics", PATIENCE, async || {
+        until("the TLS metrics", WAIT_TIMEOUT, async || {
             let metrics = other.get(&address, 2381, "/metrics").await;
             series.iter().try_for_each(|line| holds(metrics.contains(line), line))
         })
@@ -66,10 +65,10 @@ fn every_listener_rejects_a_revoked_certificate_despite_an_earlier_session() {
 
 #[test]
 fn a_ca_is_rotated_without_a_restart() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let address = Address::claim();
-        let [old, new] = ["old", "new"].map(|name| Authority::new(bench.folder(), name));
-        let member = start_member(bench, &address, &old, "--host-whitelist=other.test").await;
+        let [old, new] = ["old", "new"].map(|name| Authority::new(ctx.dir(), name));
+        let member = start_member(ctx, &address, &old, "--host-whitelist=other.test").await;
         let connected = grpc_client(&format!("https://{}:2379", address.ip()), &old, old.issue("grpc", &[]));
         put(&connected, "over", "TLS").await;
         put(member.client(), "over", "plain text").await;
@@ -103,9 +102,9 @@ fn a_ca_is_rotated_without_a_restart() {
 /// GHSA-6vch-q96h-7gc3.
 #[test]
 fn stalled_handshakes_are_limited_and_block_no_other_client() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (address, ca) = (Address::claim(), Authority::new(bench.folder(), "ca"));
-        let member = start_member(bench, &address, &ca, "").await;
+    kvorum_test(LIMIT, async |ctx| {
+        let (address, ca) = (Address::claim(), Authority::new(ctx.dir(), "ca"));
+        let member = start_member(ctx, &address, &ca, "").await;
         let client = Https::new(&ca, &ca.issue("client", &[]));
         for port in [2379, 2380] {
             let mut stalled = Vec::new();
@@ -134,10 +133,10 @@ fn client_hello(minor_version: u8, suite: u16) -> Vec<u8> {
 fn weak_ciphers_and_old_versions_are_refused_even_if_configured() {
     const ALERT: u8 = 0x15;
     const HANDSHAKE: u8 = 0x16;
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (address, ca) = (Address::claim(), Authority::new(bench.folder(), "ca"));
+    kvorum_test(LIMIT, async |ctx| {
+        let (address, ca) = (Address::claim(), Authority::new(ctx.dir(), "ca"));
         let flag = "--cipher-suites=TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_ECDSA_WITH_RC4_128_SHA";
-        let member = start_member(bench, &address, &ca, flag).await;
+        let member = start_member(ctx, &address, &ca, flag).await;
         wait_for_log(&member, "skipping unsupported cipher suites").await;
         for (name, minor_version, suite, expected) in [
             ("listed", 3, 0xc02b, HANDSHAKE),
@@ -160,28 +159,30 @@ fn weak_ciphers_and_old_versions_are_refused_even_if_configured() {
 
 #[test]
 fn a_unix_socket_serves_both_schemes_and_replaces_only_a_stale_socket() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (address, ca) = (Address::claim(), Authority::new(bench.folder(), "ca"));
+    kvorum_test(LIMIT, async |ctx| {
+        let (address, ca) = (Address::claim(), Authority::new(ctx.dir(), "ca"));
         let flag = format!(
             "--listen-client-urls={},unix://../localhost:1,unixs://../localhost:1",
             address.client_url()
         );
-        let mut member = start_member(bench, &address, &ca, &flag).await;
+        let mut member = start_member(ctx, &address, &ca, &flag).await;
         member.kill();
         member.start();
         member.ready().await;
 
         let second = Address::claim();
         for (path, expected) in [("localhost:1", "in use"), ("ca.pem", "is not a socket")] {
-            let flags =
-                [Member::place("second", &second), vec![format!("--listen-client-urls=unix://../{path}")]];
-            let mut refused = Member::new(&bench.ground(), &server(), "second", &second, flags.concat());
+            let flags = [
+                Member::url_flags("second", &second),
+                vec![format!("--listen-client-urls=unix://../{path}")],
+            ];
+            let mut refused = Member::new(&ctx.cluster_dir(), &server(), "second", &second, flags.concat());
             refused.start();
-            assert_eq!(refused.end().await.code(), Some(1));
+            assert_eq!(refused.wait_for_exit().await.code(), Some(1));
             assert!(refused.log_text().contains(expected), "{path}");
         }
 
-        let socket = bench.folder().join("localhost:1");
+        let socket = ctx.dir().join("localhost:1");
         let url = |scheme| format!("{scheme}://{}", socket.display());
         put(&Client::connect([url("unix")], TIMEOUTS).unwrap(), "over", "unix").await;
         put(&grpc_client(&url("unixs"), &ca, ca.issue("client", &[])), "over", "unixs").await;

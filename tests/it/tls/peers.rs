@@ -1,15 +1,16 @@
 //! TLS between members.
 
 use kvorum::client::{Names, Role};
+use kvorum_testkit::address::Address;
+use kvorum_testkit::call::{add_member, members, retry};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::load::{Load, put};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::wait::WAIT_TIMEOUT;
 
 use super::{Https, LIMIT, start_member, tls_flags, wait_for_log};
 use crate::certificates::Authority;
-use crate::common::address::Address;
-use crate::common::bench::{Turn, our_story};
-use crate::common::call::{add_member, answer, members};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::load::{Load, put};
-use crate::common::member::{Member, PATIENCE};
 use crate::srv::Dns;
 
 fn set_peer_url(member: &mut Member, url: String) {
@@ -27,17 +28,19 @@ fn add_certificate(member: &mut Member, ca: &Authority) {
 
 #[test]
 fn a_cluster_moves_to_https_under_load_and_then_adds_a_member() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let ca = Authority::new(bench.folder(), "ca");
+    kvorum_test(LIMIT, async |ctx| {
+        let ca = Authority::new(ctx.dir(), "ca");
         let flags = ["--snapshot-count=20", "--snapshot-catchup-entries=5", "--strict-reconfig-check=false"];
-        let mut cluster =
-            Cluster::prepare(bench, Plan { flags: flags.map(String::from).into(), ..Plan::default() });
+        let mut cluster = Cluster::prepare(
+            ctx,
+            ClusterConfig { flags: flags.map(String::from).into(), ..ClusterConfig::default() },
+        );
         cluster.members.iter_mut().for_each(|member| add_certificate(member, &ca));
         cluster.start().await;
         let (load, client) = (Load::start(&cluster, 1), cluster.client());
         for (index, member) in cluster.members.iter_mut().enumerate() {
             let (id, urls) = (member.id().await, [member.peer_url.replace("http:", "https:")]);
-            let update = async || answer(async || client.update_member(id, &urls, None).await).await.unwrap();
+            let update = async || retry(async || client.update_member(id, &urls, None).await).await.unwrap();
             // Either order works.
             if index != 1 {
                 update().await;
@@ -49,12 +52,12 @@ fn a_cluster_moves_to_https_under_load_and_then_adds_a_member() {
             if index == 1 {
                 update().await;
             }
-            load.progress(20, PATIENCE).await;
+            load.wait_for_writes(20, WAIT_TIMEOUT).await;
         }
-        load.judge(&mut cluster).await;
+        load.verify(&mut cluster).await;
         assert!(members(&client).await.iter().all(|member| member.peer_ur_ls[0].starts_with("https:")));
 
-        let joining = cluster.place_joining();
+        let joining = cluster.prepare_joining();
         add_certificate(joining, &ca);
         let (plain, secure) = (joining.peer_url.clone(), joining.peer_url.replace("http:", "https:"));
         joining.flags.iter_mut().for_each(|flag| *flag = flag.replace(&plain, &secure));
@@ -68,8 +71,8 @@ fn a_cluster_moves_to_https_under_load_and_then_adds_a_member() {
 
 #[test]
 fn peers_bootstrap_over_unix_sockets_and_auto_tls() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = Cluster::prepare(bench, Plan::default());
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::prepare(ctx, ClusterConfig::default());
         let urls =
             ["unix://m0.sock", "unixs://m1:1", &cluster.members[2].peer_url.replace("http:", "https:")];
         let initial = format!("--initial-cluster=m0={},m1={},m2={}", urls[0], urls[1], urls[2]);
@@ -87,8 +90,8 @@ fn peers_bootstrap_over_unix_sockets_and_auto_tls() {
 
 #[test]
 fn a_peer_needs_an_allowed_name_and_a_san_for_its_address() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (address, ca, dns) = (Address::claim(), Authority::new(bench.folder(), "ca"), Dns::of(".").await);
+    kvorum_test(LIMIT, async |ctx| {
+        let (address, ca, dns) = (Address::claim(), Authority::new(ctx.dir(), "ca"), Dns::of(".").await);
         dns.load(
             "near.test. 0 IN A 127.0.0.1
              far.test. 0 IN A 127.9.9.9
@@ -96,7 +99,7 @@ fn a_peer_needs_an_allowed_name_and_a_san_for_its_address() {
         )
         .await;
         let flags = format!("--peer-cert-allowed-cn=peer --kvorum-name-servers={}", dns.at);
-        let mut member = start_member(bench, &address, &ca, &flags).await;
+        let mut member = start_member(ctx, &address, &ca, &flags).await;
         let is_accepted = async |name, sans: &[&str]| {
             Https::new(&ca, &ca.issue(name, sans)).get(&address, 2380, "/members").await.contains("200 OK")
         };

@@ -4,35 +4,34 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
+use kvorum_testkit::address::Address;
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::load::text;
+use kvorum_testkit::member::Member;
+use kvorum_testkit::programs::program;
+use kvorum_testkit::tools::{Server, etcd, server, tool};
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use tokio::process::Command;
 
 use super::wait_for_log;
-use crate::common::address::Address;
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::load::text;
-use crate::common::member::{Member, PATIENCE};
-use crate::common::programs::program;
-use crate::common::tools::{Server, etcd, server, tool};
-use crate::common::wait::{holds, until};
 
 const LIMIT: std::time::Duration = std::time::Duration::from_secs(240);
 
 /// Returns the directories of the group's sets.
-async fn generate(bench: &Bench, group: &str, address: &Address) -> Vec<PathBuf> {
+async fn generate(ctx: &TestContext, group: &str, address: &Address) -> Vec<PathBuf> {
     let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/tls/sets.sh"));
-    script.args([group, &address.ip().to_string()]).current_dir(bench.folder()).kill_on_drop(true);
+    script.args([group, &address.ip().to_string()]).current_dir(ctx.dir()).kill_on_drop(true);
     let output = script.output().await.unwrap();
     assert!(output.status.success(), "{}", text(&output.stderr));
-    let sets: Vec<_> =
-        fs::read_dir(bench.folder().join("sets")).unwrap().map(|set| set.unwrap().path()).collect();
+    let sets: Vec<_> = fs::read_dir(ctx.dir().join("sets")).unwrap().map(|set| set.unwrap().path()).collect();
     assert!(sets.len() >= 9, "{sets:?}");
     sets
 }
 
 /// Starts a member that presents the leaf of `set`, and requires client certificates if it has a `ca`.
-fn start(bench: &Bench, server: &Server, address: &Address, set: &Path, ca: Option<&Path>) -> Member {
+fn start(ctx: &TestContext, server: &Server, address: &Address, set: &Path, ca: Option<&Path>) -> Member {
     let (name, ip) = (set.file_name().unwrap().to_str().unwrap(), address.ip());
-    let mut flags = Member::place(name, address);
+    let mut flags = Member::url_flags(name, address);
     flags.extend([
         format!("--listen-client-urls=https://{ip}:2379"),
         format!("--advertise-client-urls=https://{ip}:2379"),
@@ -40,7 +39,7 @@ fn start(bench: &Bench, server: &Server, address: &Address, set: &Path, ca: Opti
         format!("--key-file={}/leaf.key", set.display()),
     ]);
     flags.extend(ca.map(|ca| format!("--trusted-ca-file={}", ca.display())));
-    let mut member = Member::new(&bench.ground(), server, name, address, flags);
+    let mut member = Member::new(&ctx.cluster_dir(), server, name, address, flags);
     member.start();
     member
 }
@@ -61,12 +60,12 @@ fn assert_plain(text: &str, expected: &str) {
 }
 
 fn expect_accepted(group: &str) {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let address = Address::claim();
-        for set in generate(bench, group, &address).await {
+        for set in generate(ctx, group, &address).await {
             let ca = set.join("ca.pem");
-            let mut member = start(bench, &server(), &address, &set, Some(&ca));
-            until("the member", PATIENCE, async || {
+            let mut member = start(ctx, &server(), &address, &set, Some(&ca));
+            until("the member", WAIT_TIMEOUT, async || {
                 assert!(member.is_running(), "{}", member.log_text());
                 holds(member.log_text().contains("ready to serve client requests"), "not ready")
             })
@@ -96,8 +95,11 @@ fn company_ca_extensions_and_v1_chains_are_accepted() {
 }
 
 /// The sets to refuse, each with its message and with a CA file that also has the CA of the valid set.
-async fn generate_refused(bench: &Bench, address: &Address) -> (PathBuf, Vec<(PathBuf, PathBuf, String)>) {
-    let (sets, valid) = (generate(bench, "refused", address).await, bench.folder().join("valid"));
+async fn generate_refused(
+    ctx: &TestContext,
+    address: &Address,
+) -> (PathBuf, Vec<(PathBuf, PathBuf, String)>) {
+    let (sets, valid) = (generate(ctx, "refused", address).await, ctx.dir().join("valid"));
     let sets = sets.into_iter().map(|set| {
         let (bundle, error) = (set.join("bundle.pem"), fs::read_to_string(set.join("error")).unwrap());
         fs::write(&bundle, [&valid, &set].map(|set| fs::read(set.join("ca.pem")).unwrap()).concat()).unwrap();
@@ -108,20 +110,20 @@ async fn generate_refused(bench: &Bench, address: &Address) -> (PathBuf, Vec<(Pa
 
 #[test]
 fn an_unusable_file_of_our_own_is_refused_at_startup() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let address = Address::claim();
-        let (valid, sets) = generate_refused(bench, &address).await;
+        let (valid, sets) = generate_refused(ctx, &address).await;
         for (set, bundle, error) in &sets {
-            let mut member = start(bench, &server(), &address, set, Some(bundle));
-            assert!(!member.end().await.success());
+            let mut member = start(ctx, &server(), &address, set, Some(bundle));
+            assert!(!member.wait_for_exit().await.success());
             assert_plain(&member.log_text(), error);
             let output = put(program("kvorumctl"), &address, set, bundle).output().await.unwrap();
             assert_plain(&text(&output.stderr), "leaf.pem is unusable");
             assert_plain(&text(&output.stderr), error);
         }
-        let weak_ca = bench.folder().join("sets/rsa1024-ca/ca.pem");
-        let mut member = start(bench, &server(), &address, &valid, Some(&weak_ca));
-        assert!(!member.end().await.success());
+        let weak_ca = ctx.dir().join("sets/rsa1024-ca/ca.pem");
+        let mut member = start(ctx, &server(), &address, &valid, Some(&weak_ca));
+        assert!(!member.wait_for_exit().await.success());
         assert_plain(
             &member.log_text(),
             "ca.pem contains no usable CA: certificate CN=ca has an RSA key of 1024",
@@ -131,14 +133,14 @@ fn an_unusable_file_of_our_own_is_refused_at_startup() {
 
 #[test]
 fn a_rejected_client_certificate_is_logged_in_words() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let address = Address::claim();
-        let (valid, sets) = generate_refused(bench, &address).await;
+        let (valid, sets) = generate_refused(ctx, &address).await;
         for (set, bundle, error) in &sets {
             // Each set gets its own member, because the log limits the rate of these lines.
             let own = set.with_extension("member");
             std::os::unix::fs::symlink(&valid, &own).unwrap();
-            let member = start(bench, &server(), &address, &own, Some(bundle));
+            let member = start(ctx, &server(), &address, &own, Some(bundle));
             wait_for_log(&member, "ready to serve client requests").await;
             let mut client = put(tool("etcdctl"), &address, set, bundle);
             let _client = client.arg("--command-timeout=60s").stderr(Stdio::null()).spawn().unwrap();
@@ -150,12 +152,12 @@ fn a_rejected_client_certificate_is_logged_in_words() {
 
 #[test]
 fn kvorumctl_reports_a_rejected_server_certificate_in_words() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
+    kvorum_test(LIMIT, async |ctx| {
         let address = Address::claim();
-        let (valid, sets) = generate_refused(bench, &address).await;
+        let (valid, sets) = generate_refused(ctx, &address).await;
         for (set, bundle, error) in &sets {
-            let _etcd = start(bench, &etcd(), &address, set, None);
-            until(error, PATIENCE, async || {
+            let _etcd = start(ctx, &etcd(), &address, set, None);
+            until(error, WAIT_TIMEOUT, async || {
                 let output = put(program("kvorumctl"), &address, &valid, bundle)
                     .arg("--command-timeout=500ms")
                     .output()

@@ -1,7 +1,7 @@
 //! Runs the real `kvorumctl migrate` code against two simulated clusters. docs/develop/simulation.md describes it.
 //!
 //! ```text
-//! switch                          the seeds of `make test`
+//! switch [TEST ARGUMENTS]         the fixed seeds, each as one test
 //! switch --seed SEED              one seed, with its trace
 //! switch --search SECONDS [SEED]  new seeds, or those from SEED on, until one fails
 //! ```
@@ -13,12 +13,13 @@ mod rpc;
 mod scenario;
 mod world;
 
-use std::collections::BTreeSet;
 use std::io::Write;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// `make test` runs the first number of seeds, and goes on up to the second until each expected event has happened.
+use kvorum_simulator::{Events, Suite};
+
+/// The tests run the first number of seeds, and go on up to the second until each expected event has happened.
 const SEEDS: [u64; 2] = [18, 200];
 const EXPECTED: [&str; 10] = [
     "promote succeeded",
@@ -39,55 +40,51 @@ fn say(line: &str) {
 }
 
 /// Returns the events of a seed that passes.
-fn run(seed: u64, shows_trace: bool) -> Option<BTreeSet<&'static str>> {
+fn run(seed: u64, shows_trace: bool) -> Result<Events, String> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     let world = tokio::task::LocalSet::new().block_on(&runtime, scenario::run(seed));
     drop(runtime);
     let world = world.lock();
-    if shows_trace || world.failure.is_some() {
-        let skipped = if shows_trace { 0 } else { world.trace.len().saturating_sub(TRACE_LINES) };
-        world.trace[skipped..].iter().for_each(|line| say(line));
+    let skipped = if shows_trace { 0 } else { world.trace.len().saturating_sub(TRACE_LINES) };
+    let trace = world.trace[skipped..].join("\n");
+    if let Some(failure) = &world.failure {
+        let command = format!("make simulate MODEL=switch SEED={seed}");
+        return Err(format!("{trace}\nseed {seed} failed: {failure}\nReplay it with `{command}`."));
     }
-    world.failure.iter().for_each(|failure| say(&format!("seed {seed} failed: {failure}")));
-    world.failure.is_none().then(|| world.events.clone())
+    if shows_trace {
+        say(&trace);
+    }
+    Ok(world.events.iter().map(ToString::to_string).collect())
 }
 
-fn run_all(seeds: impl Iterator<Item = u64>) -> Option<BTreeSet<&'static str>> {
-    let (mut events, mut count) = (BTreeSet::new(), 0);
-    for seed in seeds {
-        events.extend(run(seed, false)?);
+/// Runs at least one seed.
+fn search(seconds: u64, first: u64) -> Result<(), String> {
+    let (deadline, mut count) = (Instant::now() + Duration::from_secs(seconds), 0);
+    while count == 0 || Instant::now() < deadline {
+        run(first.wrapping_add(count), false)?;
         count += 1;
     }
     say(&format!("{count} seeds passed"));
-    Some(events)
-}
-
-fn run_until_covered() -> Option<()> {
-    let (mut events, mut seeds) = (run_all(0..SEEDS[0])?, SEEDS[0]..SEEDS[1]);
-    while let Some(missing) = EXPECTED.iter().find(|event| !events.contains(*event)) {
-        let Some(seed) = seeds.next() else {
-            say(&format!("no seed has the event {missing:?}"));
-            return None;
-        };
-        events.extend(run(seed, false)?);
-    }
-    Some(())
+    Ok(())
 }
 
 fn main() -> ExitCode {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
     let number = |text: &str| text.parse::<u64>().unwrap_or_else(|_| panic!("{text:?} is not a number"));
-    let has_passed = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["--seed", seed] => run(number(seed), true).is_some(),
-        ["--search", seconds, ref first @ ..] => {
-            let deadline = Instant::now() + Duration::from_secs(number(seconds));
-            let first = first.first().map_or_else(|| rand::random::<u32>().into(), |seed| number(seed));
-            run_all((first..).take_while(|_| Instant::now() < deadline)).is_some()
+    let result = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["--seed", seed] => run(number(seed), true).map(drop),
+        ["--search", seconds] => search(number(seconds), rand::random::<u32>().into()),
+        ["--search", seconds, first] => search(number(seconds), number(first)),
+        _ => {
+            let suite = Suite {
+                run: |seed| run(seed, false),
+                seeds: (0..SEEDS[0]).collect(),
+                spare_seeds: SEEDS[0]..SEEDS[1],
+                required: EXPECTED.map(String::from).into(),
+            };
+            return suite.main(Vec::new());
         }
-        [] => run_until_covered().is_some(),
-        // A filter or a flag for another test program.
-        _ => true,
     };
-    if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    result.inspect_err(|error| say(error)).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }

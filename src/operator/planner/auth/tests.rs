@@ -246,7 +246,8 @@ fn settings_that_admit_strangers_are_rejected_unless_they_are_stored() {
             let error = crate::validate::document(&text(""), old).unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
         }
-        let stored: KvorumClusterSpec = serde_yaml::from_str(&format!("{{{spec}}}")).unwrap();
+        let stored: KvorumClusterSpec =
+            crate::fixtures::spec(serde_yaml::from_str(&format!("{{{spec}}}")).unwrap());
         crate::validate::document(&text(", replicas: 5"), Some(&stored)).unwrap();
     }
 }

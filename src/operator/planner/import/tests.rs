@@ -19,7 +19,7 @@ use crate::validate::{document, document_with_status, validate};
 
 fn cluster(bootstrap: Value, phase: StandbyPhase) -> Observed {
     let mut observed = look(&[]);
-    observed.spec.bootstrap = serde_json::from_value(bootstrap).unwrap();
+    observed.spec.bootstrap = crate::fixtures::bootstrap(bootstrap);
     let settings = validate(&observed).unwrap().settings;
     observed.processes.values_mut().for_each(|process| process.settings = settings.clone());
     observed.import.jobs = Some(Jobs::new());

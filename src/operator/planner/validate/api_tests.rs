@@ -159,7 +159,7 @@ fn what_a_later_release_says_of_a_cluster_is_left_out() {
     let recovery = json!({ "history": [done] });
     let status =
         json!({ "phase": "Dreaming", "clusterId": "c1", "conditions": conditions, "recovery": recovery });
-    let status: KvorumClusterStatus = serde_json::from_value(status).expect("it can be read");
+    let status: KvorumClusterStatus = crate::fixtures::status(status);
     assert_eq!((status.phase, status.cluster_id.as_deref()), (None, Some("c1")));
     let recovery = status.recovery.expect("it is there");
     assert_eq!(recovery.history[0].verdict, RecoveryVerdict::LossPossible);

@@ -356,7 +356,7 @@ fn stored_values_that_admission_rejects_are_still_reconciled() {
 #[test]
 fn cel_rules_report_field_value_and_fix() {
     for (old, new, said) in ruled() {
-        let old = old.map(|old| serde_json::from_value::<KvorumCluster>(with(old)).expect("it parses"));
+        let old = old.map(|old| KvorumCluster::from_json(with(old)).expect("it parses"));
         let new = with(new);
         let ours = document(&new.to_string(), old.as_ref().map(|old| &old.spec));
         let ours = ours.map_or_else(|invalid| invalid.0, |_| Vec::new());

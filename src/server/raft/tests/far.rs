@@ -60,7 +60,7 @@ async fn a_way_that_is_longer_than_the_pause_between_pings_is_measured() {
             if let Some(round_trip) = peers.first().and_then(|peer| peer.usual_round_trip) {
                 return round_trip;
             }
-            tokio::task::yield_now().await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     let round_trip = timeout(PATIENCE, measured).await.expect("it is measured");

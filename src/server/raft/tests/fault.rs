@@ -180,7 +180,7 @@ async fn no_checkpoint_is_made_while_one_is_on_its_way() {
     drop(sending);
     let comes = async {
         while written().is_none() {
-            tokio::task::yield_now().await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     timeout(PATIENCE, comes).await.expect("it was due");

@@ -39,6 +39,9 @@ use kvorum_telemetry::metrics::Metrics;
 /// Far longer than any test needs, even on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 const TIMING: Timing = Timing { heartbeat: Duration::from_millis(50), election: Duration::from_millis(500) };
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// For tests that need an election timeout, but assert that the term stays. A stall of a busy machine is shorter.
+const STEADY: Timing = Timing { heartbeat: Duration::from_millis(50), election: Duration::from_secs(4) };
 /// With this timing, no election timer fires within [`PATIENCE`].
 const SLOW: Timing = Timing { heartbeat: Duration::from_millis(50), election: Duration::from_secs(50) };
 
@@ -224,7 +227,7 @@ impl TestCluster {
         };
         let seen = async {
             while !all_seen() {
-                tokio::task::yield_now().await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
         timeout(PATIENCE, seen).await.expect("the clocks are compared");
@@ -278,7 +281,7 @@ impl TestCluster {
             if agreed && ids.contains(&first.leader.unwrap().0) {
                 return first.leader.unwrap().0;
             }
-            tokio::task::yield_now().await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -298,7 +301,7 @@ impl TestCluster {
         let links = async {
             let is_up = |peer: &PeerState| peer.active_since.is_some();
             while self.handle(id).peers().iter().filter(|peer| is_up(peer)).count() < others {
-                tokio::task::yield_now().await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
         timeout(PATIENCE, links).await.expect("the links come up");
@@ -331,7 +334,7 @@ impl TestCluster {
         loop {
             match self.change(at, Change::Promote(MemberId(id))).await {
                 Ok(members) => return members,
-                Err(Error::Refused(Refusal::LearnerNotReady)) => tokio::task::yield_now().await,
+                Err(Error::Refused(Refusal::LearnerNotReady)) => tokio::time::sleep(POLL_INTERVAL).await,
                 Err(other) => panic!("{other}"),
             }
         }
@@ -347,7 +350,7 @@ impl TestCluster {
         self.members.values().for_each(TestMember::cut);
         let alone = async {
             while self.handle(id).peers().iter().any(|peer| peer.active_since.is_some()) {
-                tokio::task::yield_now().await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
         timeout(PATIENCE, alone).await.expect("its links go down");
@@ -607,7 +610,7 @@ async fn a_new_leader_is_written_to_while_nobody_answers_for_names() {
     let all_are_new = async {
         for id in [1, 2, 3] {
             while !cluster.handle(id).peers().iter().all(is_new) {
-                tokio::task::yield_now().await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
     };
@@ -686,7 +689,7 @@ async fn no_proposal_is_applied_twice_while_leaders_come_and_go() {
             }
         }
         // All proposals are in flight by now, and few have completed.
-        tokio::task::yield_now().await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         cluster.crash(leader).await;
         for (id, writer) in writers {
             let (answer, key) = timeout(PATIENCE, writer).await.unwrap().unwrap();
@@ -710,7 +713,7 @@ async fn no_proposal_is_applied_twice_while_leaders_come_and_go() {
 
 #[tokio::test]
 async fn a_member_that_was_cut_off_disturbs_nobody_when_it_returns() {
-    let cluster = TestCluster::found([1, 2, 3]).await;
+    let cluster = TestCluster::found_with([1, 2, 3], 10_000, STEADY).await;
     let leader = cluster.leader().await;
     let term = cluster.handle(leader).status().term;
     let lonely = [1, 2, 3].into_iter().find(|id| *id != leader).unwrap();
@@ -796,7 +799,7 @@ async fn what_ends_a_run_of_puts_reaches_everybody_without_a_heartbeat() {
 async fn clocks_that_are_hours_apart_are_seen_and_change_nothing() {
     const HOUR: Duration = Duration::from_secs(3_600);
     let turned = Arc::new(AtomicBool::new(false));
-    let mut cluster = TestCluster { members: HashMap::new(), snapshot_count: 10_000, timing: TIMING };
+    let mut cluster = TestCluster { members: HashMap::new(), snapshot_count: 10_000, timing: STEADY };
     for id in 1..=3 {
         let mut member = TestMember::new(id).await;
         let turned = Arc::clone(&turned);

@@ -1,22 +1,21 @@
 //! The commands without a store.
 
 use kvorum::proto::etcdserverpb as pb;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::tools::etcd;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use super::super::fixture::{ENABLE_AUTH, administer, compact, delete, keys, put, put_with, source};
 use super::{Ctl, LIMIT, columns, contents, on_both, set, set_with_lease, values};
-use crate::common::bench::{Turn, our_story};
-use crate::common::cluster::{Cluster, Plan};
-use crate::common::member::PATIENCE;
-use crate::common::tools::etcd;
-use crate::common::wait::{holds, until};
 use crate::tool::assert_contains;
 
 #[test]
 fn history_and_diff_show_each_change_and_name_what_is_compacted() {
-    on_both(&[], async |bench, member| {
-        let ctl = Ctl::without_store(bench, &member);
+    on_both(&[], async |ctx, member| {
+        let ctl = Ctl::without_store(ctx, &member);
         set(&member, "/a/x/1", "one\ntwo").await;
         set(&member, "/a/x/2", b"\0\xff\x1b[2J").await;
         set(&member, "/a/y/\x1b[2J", "\x1b[2J").await;
@@ -76,8 +75,8 @@ fn history_and_diff_show_each_change_and_name_what_is_compacted() {
 
 #[test]
 fn an_undo_needs_a_confirmation_and_leaves_leases_and_later_changes_alone() {
-    on_both(&[], async |bench, member| {
-        let ctl = Ctl::without_store(bench, &member);
+    on_both(&[], async |ctx, member| {
+        let ctl = Ctl::without_store(ctx, &member);
         member.client().call(&pb::LeaseGrantRequest { id: 7, ttl: 600 }).await.unwrap();
         for key in ["a/busy", "a/changed", "a/gone", "a/twice", "b"] {
             set(&member, key, "1").await;
@@ -134,8 +133,8 @@ fn an_undo_needs_a_confirmation_and_leaves_leases_and_later_changes_alone() {
 
 #[test]
 fn an_interrupted_undo_resumes_and_its_guards_catch_concurrent_writes() {
-    on_both(&[], async |bench, member| {
-        let (ctl, mut good) = (Ctl::without_store(bench, &member), 0);
+    on_both(&[], async |ctx, member| {
+        let (ctl, mut good) = (Ctl::without_store(ctx, &member), 0);
         for index in 0..60 {
             good = set(&member, &format!("k{index:02}"), "1").await;
         }
@@ -143,7 +142,7 @@ fn an_interrupted_undo_resumes_and_its_guards_catch_concurrent_writes() {
         delete(&member, "k", "l").await;
         let confirm = ctl.plan(&format!("undo k --to-revision={good}")).await;
         let wait_for_more = async |count: usize| {
-            until("a transaction", PATIENCE, async || holds(keys(&member, 0).await.len() > count, count))
+            until("a transaction", WAIT_TIMEOUT, async || holds(keys(&member, 0).await.len() > count, count))
                 .await;
         };
         for (signal, code) in [(Signal::INT, Some(5)), (Signal::KILL, None)] {
@@ -181,8 +180,8 @@ fn an_interrupted_undo_resumes_and_its_guards_catch_concurrent_writes() {
 
 #[test]
 fn transactions_shrink_to_the_limits_of_the_server() {
-    on_both(&["--max-txn-ops=8", "--max-request-bytes=100000"], async |bench, member| {
-        let ctl = Ctl::without_store(bench, &member);
+    on_both(&["--max-txn-ops=8", "--max-request-bytes=100000"], async |ctx, member| {
+        let ctl = Ctl::without_store(ctx, &member);
         for index in 0..40 {
             put(&member, &format!("k{index:02}"), if index % 4 == 3 { 90_000 } else { 0 }).await;
         }
@@ -197,8 +196,8 @@ fn transactions_shrink_to_the_limits_of_the_server() {
 
 #[test]
 fn values_beyond_the_memory_budget_and_the_default_request_limit_are_exact() {
-    on_both(&["--max-request-bytes=4000000"], async |bench, member| {
-        let (ctl, mut good) = (Ctl::without_store(bench, &member), 0);
+    on_both(&["--max-request-bytes=4000000"], async |ctx, member| {
+        let (ctl, mut good) = (Ctl::without_store(ctx, &member), 0);
         let client = member.client().clone().with_message_limits(usize::MAX, usize::MAX);
         for index in 0..12 {
             good = put_with(&client, &format!("k{index}"), 3_000_000).await;
@@ -214,7 +213,7 @@ fn values_beyond_the_memory_budget_and_the_default_request_limit_are_exact() {
 
 #[test]
 fn rights_on_the_prefix_suffice() {
-    on_both(&[], async |bench, member| {
+    on_both(&[], async |ctx, member| {
         let grants = [
             "role add tenant",
             "role grant-permission tenant --prefix readwrite a/",
@@ -222,12 +221,12 @@ fn rights_on_the_prefix_suffice() {
             "user add alice:pw",
             "user grant-role alice tenant",
         ];
-        administer(bench, &member, &[&grants[..], &ENABLE_AUTH].concat()).await;
+        administer(ctx, &member, &[&grants[..], &ENABLE_AUTH].concat()).await;
         set(&member, "b/1", "1").await;
         let good = set(&member, "a/1", "1").await;
-        administer(bench, &member, &[&format!("compaction {good}"), "del a c"]).await;
+        administer(ctx, &member, &[&format!("compaction {good}"), "del a c"]).await;
         // The store is not even opened.
-        let alice = Ctl::without_store(bench, &member).0.with_flag("--user=alice:pw");
+        let alice = Ctl::without_store(ctx, &member).0.with_flag("--user=alice:pw");
         let alice = Ctl(alice.with_variable("ETCDCTL_STORE", "file:///dev/null/missing"));
         let history = alice.json("history a/ --prefix --cluster-only").await;
         assert_eq!(columns(&history["versions"], &["change"]), "created deleted");
@@ -243,8 +242,8 @@ fn rights_on_the_prefix_suffice() {
 
 #[test]
 fn a_tenant_moves_to_another_prefix_or_cluster_but_ciphertext_keeps_its_key() {
-    on_both(&[], async |bench, member| {
-        let (ctl, other) = (Ctl::without_store(bench, &member), source(bench).await);
+    on_both(&[], async |ctx, member| {
+        let (ctl, other) = (Ctl::without_store(ctx, &member), source(ctx).await);
         let first = set(&member, "a/1", "1").await;
         set(&member, "a/secret", "k8s:enc:aesgcm:v1:key:data").await;
         ctl.fails("undo a/ --dest-prefix=b/ --dry-run", "k8s:enc:").await;
@@ -254,7 +253,7 @@ fn a_tenant_moves_to_another_prefix_or_cluster_but_ciphertext_keeps_its_key() {
         assert_eq!(contents(&member).await, "a/1=1 a/secret=k8s:enc:aesgcm:v1:key:data b/1=1");
 
         set(&other, "a/stale", "1").await;
-        administer(bench, &other, &ENABLE_AUTH).await;
+        administer(ctx, &other, &ENABLE_AUTH).await;
         let line = format!("undo a/ --dest-endpoints={}", other.client_url);
         ctl.fails(&format!("{line} --dry-run"), "--dest-endpoints: cannot read").await;
         let confirm = ctl.plan(&format!("{line} --dest-user=root:pw")).await;
@@ -267,16 +266,16 @@ fn a_tenant_moves_to_another_prefix_or_cluster_but_ciphertext_keeps_its_key() {
 #[test]
 fn an_undo_outlasts_the_loss_of_the_leader() {
     for is_etcd in [false, true] {
-        our_story(Turn::Shared, LIMIT, async |bench| {
-            let server = if is_etcd { etcd() } else { bench.server.clone() };
-            let mut cluster = Cluster::prepare(bench, Plan { server, members: 3, ..Plan::default() });
+        kvorum_test(LIMIT, async |ctx| {
+            let server = if is_etcd { etcd() } else { ctx.server.clone() };
+            let mut cluster =
+                Cluster::prepare(ctx, ClusterConfig { server, members: 3, ..ClusterConfig::default() });
             cluster.start().await;
             let (leader, mut good) = (cluster.leadership().await.id, 0);
             let urls =
                 Vec::from_iter(cluster.members.iter().map(|member| member.client_url.as_str())).join(",");
-            let ctl = Ctl(Ctl::without_store(bench, &cluster.members[0])
-                .0
-                .with_variable("ETCDCTL_ENDPOINTS", &urls));
+            let ctl =
+                Ctl(Ctl::without_store(ctx, &cluster.members[0]).0.with_variable("ETCDCTL_ENDPOINTS", &urls));
             for index in 0..30 {
                 good = put_with(&cluster.client(), &format!("k{index:02}"), 8).await;
             }
@@ -284,7 +283,7 @@ fn an_undo_outlasts_the_loss_of_the_leader() {
             ctl.text("del k --prefix").await;
             let confirm = ctl.plan(&format!("undo k --to-revision={good}")).await;
             let child = ctl.command(&format!("{confirm} --rate=20 --max-txn-ops=1")).spawn().unwrap();
-            until("a transaction", PATIENCE, async || {
+            until("a transaction", WAIT_TIMEOUT, async || {
                 holds(!keys(&cluster.members[0], 0).await.is_empty(), ())
             })
             .await;
@@ -302,8 +301,8 @@ fn an_undo_outlasts_the_loss_of_the_leader() {
 
 #[test]
 fn an_undo_stops_at_the_space_quota_and_names_its_plan() {
-    on_both(&["--quota-backend-bytes=3000000"], async |bench, member| {
-        let (ctl, mut good) = (Ctl::without_store(bench, &member), 0);
+    on_both(&["--quota-backend-bytes=3000000"], async |ctx, member| {
+        let (ctl, mut good) = (Ctl::without_store(ctx, &member), 0);
         for index in 0..8 {
             good = put(&member, &format!("a/{index}"), 100_000).await;
         }

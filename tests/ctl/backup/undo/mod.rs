@@ -10,30 +10,30 @@ use std::process::{Output, Stdio};
 
 use bytes::Bytes;
 use kvorum::proto::etcdserverpb as pb;
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::programs::program;
+use kvorum_testkit::tools::etcd;
 use serde_json::Value;
 use tokio::process::Command;
 
 use super::LIMIT;
 use super::fixture::{Store, keys_as_root, prepare, root, start};
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::member::Member;
-use crate::common::programs::program;
-use crate::common::tools::etcd;
 
 /// Runs commands with the flags and variables of a [`Store`].
 #[derive(Clone)]
 pub(super) struct Ctl<'a>(pub Store<'a>);
 
 impl<'a> Ctl<'a> {
-    fn without_store(bench: &'a Bench, member: &Member) -> Self {
-        Self(Store { flags: Vec::new(), ..Store::directory(bench).at(member) })
+    fn without_store(ctx: &'a TestContext, member: &Member) -> Self {
+        Self(Store { flags: Vec::new(), ..Store::directory(ctx).at(member) })
     }
 
     fn command(&self, line: &str) -> Command {
-        let Store { bench, flags, environment } = &self.0;
+        let Store { ctx, flags, environment } = &self.0;
         let mut command = Command::new(program("kvorumctl"));
         command.args(line.split(' ')).args(flags);
-        command.env_clear().envs(environment.clone()).current_dir(bench.folder());
+        command.env_clear().envs(environment.clone()).current_dir(ctx.dir());
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         command
     }
@@ -82,17 +82,17 @@ impl<'a> Ctl<'a> {
     }
 }
 
-fn on_both(flags: &[&str], test: impl AsyncFn(&Bench, Member)) {
+fn on_both(flags: &[&str], test: impl AsyncFn(&TestContext, Member)) {
     for is_etcd in [false, true] {
-        our_story(Turn::Shared, LIMIT, async |bench| {
-            let mut member = prepare(bench, &if is_etcd { etcd() } else { bench.server.clone() });
+        kvorum_test(LIMIT, async |ctx| {
+            let mut member = prepare(ctx, &if is_etcd { etcd() } else { ctx.server.clone() });
             member.flags.extend(flags.iter().map(ToString::to_string));
             let member = start(member).await;
-            bench.note(if is_etcd { "the server is etcd" } else { "the server is Kvorum" });
+            ctx.note(if is_etcd { "the server is etcd" } else { "the server is Kvorum" });
             if !is_etcd {
                 member.wait_for_level(kvorum::feature::FeatureLevel::LATEST).await;
             }
-            test(bench, member).await;
+            test(ctx, member).await;
         });
     }
 }

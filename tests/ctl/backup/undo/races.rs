@@ -1,52 +1,40 @@
 //! Clients that write while a transaction of the undo is on its way.
 
+use kvorum_testkit::member::Member;
+use kvorum_testkit::proxy::{Direction, Filter, Proxy};
 use serde_json::Value;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::JoinSet;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::super::fixture::delete;
 use super::{Ctl, columns, contents, on_both, set};
-use crate::common::member::Member;
 
 const HELD: &str = "a/held";
 
 /// A proxy that holds each request with the key [`HELD`].
 struct Gate {
-    url: String,
+    proxy: Proxy,
     /// Dropping an item releases its request, and closing the channel releases all later ones.
     held: mpsc::UnboundedReceiver<oneshot::Sender<()>>,
-    _task: AbortOnDropHandle<()>,
 }
 
 impl Gate {
     async fn before(member: &Member) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        let (address, (sender, held)) = (member.client_url.replace("http://", ""), mpsc::unbounded_channel());
-        let task = tokio::spawn(async move {
-            let mut tasks = JoinSet::new();
-            while let Ok((client, _)) = listener.accept().await {
-                let (mut requests, mut to_client) = client.into_split();
-                let (mut responses, mut to_member) = TcpStream::connect(&address).await.unwrap().into_split();
-                let (sender, mut buffer) = (sender.clone(), vec![0; 1 << 16]);
-                tasks.spawn(async move { tokio::io::copy(&mut responses, &mut to_client).await.map(drop) });
-                tasks.spawn(async move {
-                    while let count @ 1.. = requests.read(&mut buffer).await? {
-                        if String::from_utf8_lossy(&buffer[..count]).contains(HELD) {
-                            let (release, released) = oneshot::channel();
-                            drop(sender.send(release));
-                            let _ = released.await;
-                        }
-                        to_member.write_all(&buffer[..count]).await?;
-                    }
-                    Ok(())
-                });
-            }
-        });
-        Self { url, held, _task: AbortOnDropHandle::new(task) }
+        let (sender, held) = mpsc::unbounded_channel();
+        Self { proxy: Proxy::start(&member.client_url, Hold(sender)).await, held }
+    }
+}
+
+#[derive(Clone)]
+struct Hold(mpsc::UnboundedSender<oneshot::Sender<()>>);
+
+impl Filter for Hold {
+    async fn pass(&self, direction: Direction, chunk: &mut [u8]) -> std::io::Result<()> {
+        if direction == Direction::ToServer && String::from_utf8_lossy(chunk).contains(HELD) {
+            let (release, released) = oneshot::channel();
+            drop(self.0.send(release));
+            let _ = released.await;
+        }
+        Ok(())
     }
 }
 
@@ -66,10 +54,10 @@ async fn plan(ctl: &Ctl<'_>, member: &Member, keys: &[&str]) -> String {
 
 #[test]
 fn a_key_that_is_created_and_deleted_during_the_undo_stays_deleted() {
-    on_both(&[], async |bench, member| {
-        let (ctl, mut gate) = (Ctl::without_store(bench, &member), Gate::before(&member).await);
+    on_both(&[], async |ctx, member| {
+        let (ctl, mut gate) = (Ctl::without_store(ctx, &member), Gate::before(&member).await);
         let confirm = plan(&ctl, &member, &["a/early", HELD, "a/kept", "a/late"]).await;
-        let gated = Ctl(ctl.0.with_variable("ETCDCTL_ENDPOINTS", &gate.url));
+        let gated = Ctl(ctl.0.with_variable("ETCDCTL_ENDPOINTS", &gate.proxy.url()));
         let child = gated.command(&format!("{confirm} --rate=1 -w json")).spawn().unwrap();
         let put = gate.held.recv().await;
         delete(&member, "a/early", "").await;
@@ -91,10 +79,10 @@ fn a_key_that_is_created_and_deleted_during_the_undo_stays_deleted() {
 
 #[test]
 fn the_last_write_is_checked_too_and_taking_it_back_spares_a_newer_one() {
-    on_both(&[], async |bench, member| {
-        let (ctl, mut gate) = (Ctl::without_store(bench, &member), Gate::before(&member).await);
+    on_both(&[], async |ctx, member| {
+        let (ctl, mut gate) = (Ctl::without_store(ctx, &member), Gate::before(&member).await);
         let confirm = plan(&ctl, &member, &[HELD, "a/other"]).await;
-        let gated = Ctl(ctl.0.with_variable("ETCDCTL_ENDPOINTS", &gate.url));
+        let gated = Ctl(ctl.0.with_variable("ETCDCTL_ENDPOINTS", &gate.proxy.url()));
         let child = gated.command(&confirm).spawn().unwrap();
         let put = gate.held.recv().await;
         create_and_delete(&member, HELD).await;

@@ -1,28 +1,28 @@
 //! Which stored revisions an undo trusts after the members have restarted.
 
+use kvorum_testkit::address::Address;
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::tools::etcd;
 use serde_json::json;
 
 use super::super::fixture::{Store, compact, delete, execute, prepare, start};
 use super::{Ctl, LIMIT, contents, on_both, outlast_start, set};
-use crate::common::address::Address;
-use crate::common::bench::{Bench, Turn, our_story};
-use crate::common::member::Member;
-use crate::common::tools::etcd;
 
 const UNDO: &str = "undo a/ --to-revision=3";
 
 /// Writes revision 2, and keeps a copy of the data directory.
-async fn copy_volume(bench: &Bench, mut member: Member) -> Member {
+async fn copy_volume(ctx: &TestContext, mut member: Member) -> Member {
     set(&member, "old", "1").await;
     member.stop().await;
-    execute(bench, "cp", &format!("-a {} copy", member.data_dir.display())).await;
+    execute(ctx, "cp", &format!("-a {} copy", member.data_dir.display())).await;
     start(member).await
 }
 
-async fn roll_back(bench: &Bench, mut member: Member) -> Member {
+async fn roll_back(ctx: &TestContext, mut member: Member) -> Member {
     member.kill();
     std::fs::remove_dir_all(&member.data_dir).unwrap();
-    std::fs::rename(bench.folder().join("copy"), &member.data_dir).unwrap();
+    std::fs::rename(ctx.dir().join("copy"), &member.data_dir).unwrap();
     start(member).await
 }
 
@@ -35,13 +35,13 @@ async fn write_and_delete(member: &Member, value: &str) -> i64 {
 
 #[test]
 fn a_rollback_that_left_no_trace_is_refused_unless_the_history_is_named() {
-    on_both(&[], async |bench, member| {
-        let ctl = Ctl(Store::directory(bench).at(&member));
-        let member = copy_volume(bench, member).await;
+    on_both(&[], async |ctx, member| {
+        let ctl = Ctl(Store::directory(ctx).at(&member));
+        let member = copy_volume(ctx, member).await;
         write_and_delete(&member, "discarded").await;
         let saved = ctl.0.ok("save").await;
         let flag = format!("--history={}", saved["backup"]["history"].as_str().unwrap());
-        let member = roll_back(bench, member).await;
+        let member = roll_back(ctx, member).await;
         let refused = async || ctl.fails(&format!("{UNDO} --dry-run"), &format!("add {flag}")).await;
 
         // The cluster repeats the history's last write, and later compacts that too.
@@ -67,14 +67,14 @@ fn a_rollback_that_left_no_trace_is_refused_unless_the_history_is_named() {
 
 #[test]
 fn an_archive_that_ended_before_a_rollback_is_refused() {
-    on_both(&[], async |bench, member| {
-        let ctl = Ctl(Store::directory(bench).at(&member));
-        let member = copy_volume(bench, member).await;
+    on_both(&[], async |ctx, member| {
+        let ctl = Ctl(Store::directory(ctx).at(&member));
+        let member = copy_volume(ctx, member).await;
         let archiver = ctl.0.archive("100ms");
         archiver.reach(2).await;
         archiver.reach(write_and_delete(&member, "discarded").await).await;
         archiver.stop().await;
-        let member = roll_back(bench, member).await;
+        let member = roll_back(ctx, member).await;
         compact(&member, write_and_delete(&member, "own").await).await;
         ctl.fails(&format!("{UNDO} --dry-run"), "cannot prove").await;
     });
@@ -82,13 +82,13 @@ fn an_archive_that_ended_before_a_rollback_is_refused() {
 
 #[test]
 fn a_running_archiver_gives_the_own_value_after_a_rollback_and_a_restart() {
-    on_both(&[], async |bench, member| {
-        let ctl = Ctl(Store::directory(bench).at(&member));
-        let member = copy_volume(bench, member).await;
+    on_both(&[], async |ctx, member| {
+        let ctl = Ctl(Store::directory(ctx).at(&member));
+        let member = copy_volume(ctx, member).await;
         let archiver = ctl.0.archive("100ms");
         archiver.reach(2).await;
         archiver.reach(write_and_delete(&member, "discarded").await).await;
-        let mut member = roll_back(bench, member).await;
+        let mut member = roll_back(ctx, member).await;
         archiver.reach(2).await;
         let last = write_and_delete(&member, "own").await;
         archiver.reach(last).await;
@@ -104,11 +104,11 @@ fn a_running_archiver_gives_the_own_value_after_a_rollback_and_a_restart() {
 
 #[test]
 fn a_running_archiver_suffices_without_metrics_and_without_any_key() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let (mut member, http) = (prepare(bench, &etcd()), Address::claim());
+    kvorum_test(LIMIT, async |ctx| {
+        let (mut member, http) = (prepare(ctx, &etcd()), Address::claim());
         member.flags.push(format!("--listen-client-http-urls={}", http.client_url()));
         member.start();
-        let ctl = Ctl(Store::directory(bench).at(&member));
+        let ctl = Ctl(Store::directory(ctx).at(&member));
         let archiver = ctl.0.archive("100ms");
         archiver.reach(1).await;
         set(&member, "a/1", "1").await;

@@ -7,20 +7,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::FutureExt;
 use jiff::Timestamp;
 use kvorum_ctl::{Connection, Remote};
+use kvorum_testkit::programs::program;
 use serde_json::json;
 use tokio::io::AsyncReadExt;
 use tokio::process::Command;
 
 use super::super::fixture::{Store, compact, delete, recreate, start};
 use super::{Ctl, columns, contents, on_both, outlast_start, set};
-use crate::common::programs::program;
 
 #[test]
 fn an_archive_gives_times_and_undoes_beyond_a_compaction() {
-    on_both(&[], async |bench, member| {
-        let store = Store::directory(bench).at(&member);
+    on_both(&[], async |ctx, member| {
+        let store = Store::directory(ctx).at(&member);
         let url = store.flags[0].strip_prefix("--store=").unwrap();
-        let ctl = Ctl(Ctl::without_store(bench, &member).0.with_variable("ETCDCTL_STORE", url));
+        let ctl = Ctl(Ctl::without_store(ctx, &member).0.with_variable("ETCDCTL_STORE", url));
         let archiver = store.archive("100ms");
         archiver.reach(1).await;
         for (key, value) in [("a/1", "0"), ("a/2", "1"), ("b", "1"), ("a/1", "1")] {
@@ -74,8 +74,8 @@ fn an_archive_gives_times_and_undoes_beyond_a_compaction() {
 
 #[test]
 fn backups_alone_give_the_revisions_that_they_had_not_compacted() {
-    on_both(&[], async |bench, member| {
-        let ctl = Ctl(Store::directory(bench).at(&member));
+    on_both(&[], async |ctx, member| {
+        let ctl = Ctl(Store::directory(ctx).at(&member));
         set(&member, "a/1", "lost").await;
         compact(&member, set(&member, "a/1", "1").await).await;
         set(&member, "a/1", "2").await;
@@ -101,11 +101,11 @@ fn backups_alone_give_the_revisions_that_they_had_not_compacted() {
 
 #[test]
 fn the_past_of_a_fork_is_refused_unless_it_is_selected() {
-    on_both(&[], async |bench, mut member| {
-        let ctl = Ctl(Store::directory(bench).at(&member));
+    on_both(&[], async |ctx, mut member| {
+        let ctl = Ctl(Store::directory(ctx).at(&member));
         set(&member, "a/1", "shared").await;
         member.stop().await;
-        let (data, copy) = (member.data_dir.clone(), bench.folder().join("copy"));
+        let (data, copy) = (member.data_dir.clone(), ctx.dir().join("copy"));
         assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().await.unwrap().success());
         let mut member = start(member).await;
         let forked = set(&member, "a/1", "first").await;
@@ -138,8 +138,8 @@ fn the_past_of_a_fork_is_refused_unless_it_is_selected() {
 
 #[test]
 fn a_restored_cluster_reads_its_ancestor_up_to_the_restore() {
-    on_both(&[], async |bench, member| {
-        let store = Store::directory(bench).at(&member);
+    on_both(&[], async |ctx, member| {
+        let store = Store::directory(ctx).at(&member);
         set(&member, "a/1", "1").await;
         set(&member, "a/1", "2").await;
         store.ok("save --name=early").await;
@@ -179,8 +179,8 @@ async fn run_remotely(store: &Store<'_>, endpoint: &str, line: &str, limit: u64)
 
 #[test]
 fn a_remote_store_starts_only_if_needed_and_a_cut_stream_writes_nothing() {
-    on_both(&[], async |bench, member| {
-        let ctl = Ctl(Store::directory(bench).at(&member));
+    on_both(&[], async |ctx, member| {
+        let ctl = Ctl(Store::directory(ctx).at(&member));
         let (value, url) = ("v".repeat(20_000), &member.client_url);
         set(&member, "a/1", &value).await;
         let line = format!("undo a/ --to-revision={}", set(&member, "a/2", &value).await);

@@ -93,7 +93,7 @@ impl World {
                 StandbyPhase::Empty,
             ),
         };
-        platform.spec.bootstrap = serde_json::from_value(bootstrap).unwrap();
+        platform.spec.bootstrap = crate::fixtures::bootstrap(bootstrap);
         if scenario == Scenario::Recreated {
             platform.schedules = Ok(vec![Schedule { name: "nightly".into(), ..Schedule::default() }]);
         }

@@ -9,7 +9,7 @@ use crate::observed::{Answer, DiskState, ProcessState, Stand, TokenState, Unborn
 
 fn world(replicas: i32, bootstrap: Value) -> World {
     let mut world = World::new(replicas);
-    world.spec.bootstrap = serde_json::from_value(bootstrap).expect("a way to form");
+    world.spec.bootstrap = crate::fixtures::bootstrap(bootstrap);
     world
 }
 
@@ -433,7 +433,7 @@ fn disks_of_a_birth_that_was_given_up_are_not_in_the_way() {
     world.processes.clear();
     world.status = Default::default();
     world.uid = "uid-2".to_owned();
-    world.spec.bootstrap = serde_json::from_value(json!({ "static": {} })).expect("a way to form");
+    world.spec.bootstrap = crate::fixtures::bootstrap(json!({ "static": {} }));
     world.settle();
     world.assert_at_rest();
     let voters: Vec<_> = world.list.iter().map(|listed| listed.name.as_str()).collect();

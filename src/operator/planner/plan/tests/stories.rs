@@ -430,6 +430,6 @@ fn members_have_names_as_soon_as_somebody_may_ask_for_them() {
     assert!(have_names(World::new(2)));
     assert!(have_names(World::settled(1)));
     let mut by_records = World::new(1);
-    by_records.spec.bootstrap = serde_json::from_value(json!({ "srv": { "own": {} } })).expect("a way");
+    by_records.spec.bootstrap = crate::fixtures::bootstrap(json!({ "srv": { "own": {} } }));
     assert!(have_names(by_records));
 }

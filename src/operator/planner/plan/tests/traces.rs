@@ -2,14 +2,11 @@
 //! repeats them with real servers. Only such runs are of use whose end does not hang on when exactly
 //! something happens. `make generate` draws them anew.
 
-#[path = "../../../../../tests/common/trace.rs"]
-mod trace;
-
+use kvorum_testkit::trace::{Action, Event, Trace};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rand::{Rng, SeedableRng};
 
-use self::trace::{Event, Trace, What};
 use super::model::World;
 use crate::names::MemberName;
 
@@ -31,31 +28,33 @@ const AFTER: [&str; 5] = ["AddLearner", "Start", "Promote", "Remove", "Stop"];
 const LATE_MAX: usize = 4;
 
 /// Takes it. `false` where the cluster could not bear it, or there is nothing of the kind to do.
-fn take(world: &mut World, what: &What) -> bool {
+fn take(world: &mut World, what: &Action) -> bool {
     let named = |name: &str| MemberName::parse("db", name).expect("traces name members");
     let bears = |world: &World, member: &MemberName| {
         world.processes.contains_key(member) && world.votes(member) && world.survives_without(member)
     };
     match what {
-        What::Kill(name) | What::LoseDisk(name) => {
-            let (member, whole) = (named(name), matches!(what, What::Kill(_)));
+        Action::Kill(name) | Action::LoseDisk(name) => {
+            let (member, whole) = (named(name), matches!(what, Action::Kill(_)));
             if !bears(world, &member) || (!whole && world.voters() < 3) {
                 return false;
             }
             if whole { world.kill(&member) } else { world.lose_disk(&member) }
         }
-        What::KillOperator => drop(world.pass(0.3, true)),
-        What::Replicas(replicas) if world.spec.replicas == *replicas => return false,
-        What::Replicas(replicas) => world.spec.replicas = *replicas,
-        What::ElectionTimeoutMs(millis) if world.spec.timing.election_timeout_ms == *millis => return false,
-        What::ElectionTimeoutMs(millis) => world.spec.timing.election_timeout_ms = *millis,
-        What::Move(name) => {
+        Action::KillOperator => drop(world.pass(0.3, true)),
+        Action::Replicas(replicas) if world.spec.replicas == *replicas => return false,
+        Action::Replicas(replicas) => world.spec.replicas = *replicas,
+        Action::ElectionTimeoutMs(millis) if world.spec.timing.election_timeout_ms == *millis => {
+            return false;
+        }
+        Action::ElectionTimeoutMs(millis) => world.spec.timing.election_timeout_ms = *millis,
+        Action::Move(name) => {
             if !bears(world, &named(name)) {
                 return false;
             }
             world.asked_to_move = Some(named(name).ordinal());
         }
-        What::Sleep => {
+        Action::Sleep => {
             world.spec.hibernate = true;
             world.settle();
             world.assert_at_rest();
@@ -88,16 +87,16 @@ fn play(trace: &Trace, late: usize) -> Option<World> {
     Some(world)
 }
 
-fn any(world: &World, random: &mut StdRng) -> What {
+fn any(world: &World, random: &mut StdRng) -> Action {
     let member = world.processes.keys().choose(random).map(ToString::to_string).unwrap_or_default();
     match random.random_range(0..9) {
-        0 | 1 => What::Kill(member),
-        2 | 3 => What::LoseDisk(member),
-        4 => What::KillOperator,
-        5 => What::Replicas(random.random_range(3..=REPLICAS_MAX)),
-        6 => What::ElectionTimeoutMs(6_000),
-        7 => What::Sleep,
-        _ => What::Move(member),
+        0 | 1 => Action::Kill(member),
+        2 | 3 => Action::LoseDisk(member),
+        4 => Action::KillOperator,
+        5 => Action::Replicas(random.random_range(3..=REPLICAS_MAX)),
+        6 => Action::ElectionTimeoutMs(6_000),
+        7 => Action::Sleep,
+        _ => Action::Move(member),
     }
 }
 

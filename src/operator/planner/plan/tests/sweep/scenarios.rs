@@ -538,7 +538,7 @@ fn has_begun_anew(world: &World) -> bool {
 
 fn born_by(world: &mut World, replicas: i32, way: Value) {
     world.spec.replicas = replicas;
-    world.spec.bootstrap = serde_json::from_value(way).expect("a way to form");
+    world.spec.bootstrap = crate::fixtures::bootstrap(way);
 }
 
 /// It cannot be had.
