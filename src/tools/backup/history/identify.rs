@@ -208,10 +208,12 @@ impl Source<'_> {
         let possible: Vec<_> =
             comparisons.iter().filter(|other| other.has_key && self.fits(other, scan)).collect();
         // Two forks share their oldest records, so only a later one can lead back to the history that came first.
+        // A write that the fork has repeated does not.
         let is_replaced = |first: &Comparison<'_>| {
-            possible.iter().map(|later| later.candidate.history).any(|later| {
-                later.distinct_from().contains(first.candidate.history.id)
-                    && first.found <= Match::UpTo(later.extent().start_revision)
+            possible.iter().any(|later| {
+                let history = later.candidate.history;
+                history.distinct_from().contains(first.candidate.history.id)
+                    && first.found <= Match::UpTo(history.extent().start_revision).max(later.found)
             })
         };
         let best = possible.iter().filter(|other| !is_replaced(other));

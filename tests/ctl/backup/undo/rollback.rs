@@ -97,6 +97,9 @@ fn a_running_archiver_gives_the_own_value_after_a_rollback_and_a_restart() {
         outlast_start().await;
         archiver.reach(last).await;
         compact(&member, last).await;
+        // Both histories now fit the cluster equally well. The archiver may take such a backup too.
+        let own = archiver.wait("the history", |status| !status.history.is_empty()).await.history;
+        assert_eq!(ctl.0.ok("save").await["backup"]["history"], own);
         assert_eq!(ctl.undo(UNDO).await["warnings"], json!([]));
         assert_eq!(contents(&member).await, "a/1=own last=1 old=1");
     });
