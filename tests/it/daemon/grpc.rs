@@ -17,7 +17,7 @@ use kvorum_testkit::context::{kvorum_test, server_test};
 use kvorum_testkit::load::{put, put_request, text, watch_request};
 use kvorum_testkit::member::Member;
 use prost::Message;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 use tonic::Code;
 
@@ -196,5 +196,23 @@ fn large_and_malformed_messages_get_etcds_responses_and_are_counted() {
         ] {
             assert!(metrics.contains(&format!("grpc_server_{series}{labels} {count}\n")), "{series}");
         }
+    });
+}
+
+#[test]
+fn a_preface_in_two_pieces_is_served_wherever_it_is_cut() {
+    const PREFACE_AND_SETTINGS: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+    server_test(LIMIT, async |ctx| {
+        let cluster = Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).await;
+        let address = super::authority(&cluster.members[0].client_url);
+        join_all((1..PREFACE_AND_SETTINGS.len()).map(async |cut| {
+            let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
+            stream.write_all(&PREFACE_AND_SETTINGS[..cut]).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(300)).await;
+            stream.write_all(&PREFACE_AND_SETTINGS[cut..]).await.unwrap();
+            let frame_type = stream.read_u32().await.unwrap() & 0xff;
+            assert_eq!(frame_type, 4, "no SETTINGS frame after a cut at byte {cut}");
+        }))
+        .await;
     });
 }

@@ -14,11 +14,10 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Sleep, sleep};
 
+use super::hold::PREFACE;
 use super::overload::Client;
 use crate::rpc::pressure::{self, Pacer};
 
-/// hyper reads up to this many bytes, without a timeout, to choose between HTTP/1 and HTTP/2.
-const HTTP2_PREFACE_BYTES: usize = 24;
 /// How long a GET request may still be answered after its client has closed the sending side, as `nc` does.
 ///
 /// hyper drops a request at the end of the stream. Its `half_close` option would instead keep the gateway's watches,
@@ -39,7 +38,9 @@ pub(super) struct Connection {
     stream: Stream,
     /// Bytes that were taken from the stream before it was served.
     received: Bytes,
+    /// hyper has no timeout while it waits for these bytes.
     preface_bytes_left: usize,
+    is_protocol_known: bool,
     deadline: Option<Pin<Box<Sleep>>>,
     unanswered: Unanswered,
     grace: Option<Pin<Box<Sleep>>>,
@@ -81,7 +82,8 @@ impl Connection {
         Connection {
             stream,
             received,
-            preface_bytes_left: HTTP2_PREFACE_BYTES,
+            preface_bytes_left: PREFACE.len(),
+            is_protocol_known: false,
             deadline,
             unanswered: Unanswered::Nothing,
             grace: None,
@@ -126,7 +128,29 @@ impl Connection {
         self.grace.as_mut().map_or(Poll::Ready(Ok(())), |grace| grace.as_mut().poll(cx).map(Ok))
     }
 
+    /// Collects the start of the stream in `received`, with `buf` as scratch space. hyper and `coalesce` choose the
+    /// protocol from their first read, so that read must not end within the HTTP/2 preface.
+    fn poll_first_bytes(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let filled = buf.filled().len();
+        while [PREFACE, b"GET "]
+            .iter()
+            .any(|start| start.len() > self.received.len() && start.starts_with(&self.received))
+        {
+            ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
+            if buf.filled().len() == filled {
+                break;
+            }
+            self.received = [&self.received, &buf.filled()[filled..]].concat().into();
+            buf.set_filled(filled);
+        }
+        Poll::Ready(Ok(()))
+    }
+
     fn poll_received(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if !self.is_protocol_known {
+            ready!(self.poll_first_bytes(cx, buf))?;
+            self.is_protocol_known = true;
+        }
         if self.received.is_empty() {
             return Pin::new(&mut self.stream).poll_read(cx, buf);
         }
