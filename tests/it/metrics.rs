@@ -102,3 +102,30 @@ fn standard_metrics_follow_writes_streams_elections_and_quorum_loss() {
         wait_for(client, "etcd_server_has_leader", |n| n == 0.0).await;
     });
 }
+
+#[test]
+fn requests_that_reach_the_clients_deadline_count_as_failed() {
+    kvorum_test(WAIT_TIMEOUT, async |ctx| {
+        let mut cluster =
+            Cluster::start_new(ctx, ClusterConfig { members: 2, ..ClusterConfig::steady() }).await;
+        let leader = cluster.leadership().await.leader;
+        let (client, write, read) =
+            (cluster.members[leader].client(), put_request("key", "value"), crate::range_request("key"));
+        let counters = ["proposals_failed", "read_indexes_failed", "slow_read_indexes"]
+            .map(|name| format!("etcd_server_{name}_total"));
+        client.put(&write).await.unwrap();
+        client.put(&pb::PutRequest { lease: 7, ..write.clone() }).await.unwrap_err();
+        client.range(&read).await.unwrap();
+        for counter in &counters {
+            assert_eq!(sum(client, counter).await, 0.0, "{counter}");
+        }
+
+        cluster.members[1 - leader].pause();
+        let impatient = client.clone().with_call_timeout(Duration::from_secs(4));
+        let results = tokio::join!(impatient.put(&write), impatient.range(&read));
+        assert!(results.0.is_err() && results.1.is_err(), "{results:?}");
+        for counter in &counters {
+            wait_for(client, counter, |count| count == 1.0).await;
+        }
+    });
+}
