@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
+use kvorum::client::ServerState;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test, server_test};
+use kvorum_testkit::load::put_request;
 use kvorum_testkit::process::{Launch, run};
 use kvorum_testkit::tools::{self, Server};
-use kvorum_testkit::wait::WAIT_TIMEOUT;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
 /// Both servers print this and exit once they have loaded a heartbeat interval of 300 ms. It shows the
 /// value that they read without opening a port.
@@ -112,5 +115,44 @@ fn files_past_a_limit_are_refused() {
             let output = load_file(ctx, &ctx.server, format!("election-timeout: 1\n{form}").as_bytes()).await;
             assert!(output.contains(&format!("exceeds the limit of {limit}")), "{output}");
         }
+    });
+}
+
+#[test]
+fn hold_and_standby_are_obeyed_beside_a_file_and_our_other_options_warn() {
+    kvorum_test(Duration::from_secs(60), async |ctx| {
+        let mut member =
+            Cluster::prepare(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).members.remove(0);
+        let file = ctx.dir().join("member.yaml");
+        let lines: Vec<_> = member.flags.iter().map(|flag| flag[2..].replacen('=', ": ", 1)).collect();
+        std::fs::write(&file, lines.join("\n")).unwrap();
+        for (flag, (variable, value), accepts_writes) in [
+            ("--kvorum-standby", ("KVORUM_STANDBY", "false"), false),
+            ("--name=ignored", ("KVORUM_STANDBY", "true"), false),
+            ("--kvorum-hold", ("KVORUM_HOLD", ""), false),
+            ("--name=ignored", ("KVORUM_HOLD", "true"), false),
+            ("--kvorum-hold=false", ("KVORUM_MAX_FEATURE_LEVEL", "1"), true),
+        ] {
+            member.flags = vec![format!("--config-file={}", file.display()), flag.to_owned()];
+            member.environment = vec![(variable.to_owned(), value.to_owned())];
+            member.start();
+            if variable == "KVORUM_HOLD" {
+                until("the member to hold", WAIT_TIMEOUT, async || {
+                    let state = member.state().await?.state;
+                    holds(state == ServerState::Hold, state)
+                })
+                .await;
+            } else {
+                member.ready().await;
+            }
+            let result = member.client().put(&put_request("key", "value")).await;
+            assert_eq!(result.is_ok(), accepts_writes, "{flag} {variable}: {result:?}");
+            member.stop().await;
+        }
+        assert!(member.log_text().contains("set kvorum-max-feature-level in that file"));
+
+        let environment = [("ETCD_CONFIG_FILE", "etcd.yml"), ("KVORUM_HOLD", "yes")];
+        let output = load(ctx, &ctx.server, b"heartbeat-interval: 300", &environment).await;
+        assert!(output.contains("for KVORUM_HOLD"), "{output}");
     });
 }

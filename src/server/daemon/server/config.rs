@@ -239,12 +239,15 @@ impl Config {
         argv: impl IntoIterator<Item = OsString>,
         environment: impl IntoIterator<Item = (OsString, OsString)>,
     ) -> Result<Config, NotStarted> {
-        match flags::read(argv, environment)? {
+        let (argv, environment) = (Vec::from_iter(argv), Vec::from_iter(environment));
+        match flags::read(argv.clone(), environment.clone())? {
             Asked::Start(settings) => Config::from_settings(&settings),
             Asked::StartFromFile(path) => {
                 let unreadable = |error| NotStarted::Invalid(format!("open {path}: {error}"));
                 let text = yaml::read_file(path.as_ref(), InvalidBytes::Refuse).map_err(unreadable)?;
-                let mut config = Config::from_settings(&flags::from_file(&text)?)?;
+                let mut settings = flags::from_file(&text)?;
+                flags::read_beside_file(&mut settings, &argv, &environment)?;
+                let mut config = Config::from_settings(&settings)?;
                 config.advice.insert(0, Advice::FromFile(path));
                 Ok(config)
             }

@@ -1,5 +1,5 @@
 //! The configuration file: the flags' names as keys, TLS in two maps, durations in nanoseconds.
-//! Everything else, command line and environment, is ignored when there is one.
+//! It replaces the command line and the environment, except as [`super::read_beside_file`] describes.
 //!
 //! etcd converts the first YAML document to JSON and decodes it into a struct. Keys therefore match in
 //! any case, and null leaves the default. Flags that the struct lacks are treated as leftovers.

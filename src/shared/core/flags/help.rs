@@ -18,7 +18,8 @@ pub fn usage() -> String {
     Show every flag.
 
   etcd --config-file FILE
-    Start a server with the settings of a YAML or JSON file; other flags and variables are ignored.
+    Start a server with the settings of a YAML or JSON file; other flags and variables are ignored,
+    except --kvorum-hold and --kvorum-standby.
     Durations in the file are whole numbers of nanoseconds (600000000000 for 10m).
 "
     .to_owned()

@@ -24,7 +24,7 @@ pub use file::from_file;
 pub use gates::{GATES, Gate};
 pub use help::{help, usage};
 pub use markdown::markdown;
-pub use read::{Asked, Error, read, texts};
+pub use read::{Asked, Error, read, read_beside_file, texts};
 pub use settings::{Note, Settings};
 pub use table::{SECTIONS, all, find};
 pub use url::{HostUrl, Scheme};

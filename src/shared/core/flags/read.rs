@@ -6,7 +6,7 @@ use std::ffi::OsString;
 use super::leftover::{Leftover, is_leftover};
 use super::settings::{Note, Settings};
 use super::value::Value;
-use super::{Flag, all, find};
+use super::{Flag, Releases, all, find};
 
 const FILE_VARIABLE: &str = "ETCD_CONFIG_FILE";
 
@@ -14,7 +14,7 @@ const FILE_VARIABLE: &str = "ETCD_CONFIG_FILE";
 #[derive(Clone, Debug)]
 pub enum Asked {
     Start(Box<Settings>),
-    /// Read this file by [`super::from_file`]; it holds everything.
+    /// Read this file with [`super::from_file`], and then call [`read_beside_file`].
     StartFromFile(String),
     Help,
     Version,
@@ -68,6 +68,43 @@ pub fn read(
     }
     read_environment(&environment, &given, &mut settings)?;
     settings.settle().map(|settings| Asked::Start(Box::new(settings)))
+}
+
+/// Switches that keep a member from serving. Ignoring one could split or overwrite a cluster.
+const OBEYED_BESIDE_FILE: [&str; 2] = ["kvorum-hold", "kvorum-standby"];
+
+/// Adds Kvorum's own flags and variables to the settings of a configuration file.
+///
+/// etcd ignores all options beside a file. Here, hold and standby are on if any source turns them on, and every other
+/// option of Kvorum gets a warning.
+#[doc(hidden)]
+pub fn read_beside_file(
+    settings: &mut Settings,
+    argv: &[OsString],
+    environment: &[(OsString, OsString)],
+) -> Result<(), Error> {
+    let given = read_argv(argv.iter().cloned())?.unwrap_or_default();
+    for flag in all().filter(|flag| flag.releases == Releases::Kvorum) {
+        let variable = flag.variable();
+        let from_flag = given.get(flag.name).map(|value| (format!("--{}", flag.name), value.to_string()));
+        let from_variable = environment
+            .iter()
+            .find(|(name, value)| *name == *variable && !value.is_empty())
+            .map(|(_, value)| (variable, value.to_string_lossy().into_owned()));
+        for (setting, text) in from_flag.into_iter().chain(from_variable) {
+            if !OBEYED_BESIDE_FILE.contains(&flag.name) {
+                let reason = format!("a configuration file is in use; set {} in that file", flag.name);
+                settings.note(Note::Skipped { setting, reason });
+                continue;
+            }
+            let invalid =
+                |problem| Error::Invalid(format!("invalid value {text:?} for {setting}: {problem}"));
+            if flag.kind.parse(&text).map_err(invalid)? == Value::Bool(true) {
+                settings.set(flag.name, Value::Bool(true));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The variables that are text. Ours must be; the others are nobody's business here.

@@ -6,7 +6,7 @@ pub(super) const USAGE: &[Flag] = &[
     Flag::bool("version", "false").help("Print the version and exit."),
     Flag::text("config-file", "").help(
         "YAML or JSON configuration file. If set, all other flags and \
-                              environment variables are ignored.",
+         environment variables are ignored, except --kvorum-hold and --kvorum-standby.",
     ),
 ];
 
