@@ -18,13 +18,19 @@ pub type ListValues = fn(&[u8]) -> Vec<(Range<usize>, u32)>;
 pub struct ScrubCursor {
     segment: u64,
     offset: u64,
+    /// The newest segment when the pass began. A pass that followed later ones would not end under fast writes.
+    last: Option<u64>,
 }
 
 impl Segments {
     /// Verifies about `bytes_max` of one segment, and returns how much it read. Returns `None` at the end of a pass.
     #[doc(hidden)]
     pub fn scrub(&self, cursor: &mut ScrubCursor, bytes_max: u64, list_values: ListValues) -> Option<u64> {
-        let segment = Arc::clone(self.files.lock().range(cursor.segment..).next()?.1);
+        let segment = {
+            let files = self.files.lock();
+            let last = *cursor.last.get_or_insert(*files.last_key_value()?.0);
+            Arc::clone(files.range(cursor.segment..).next().filter(|(id, _)| **id <= last)?.1)
+        };
         let start = if segment.id == cursor.segment { cursor.offset } else { 0 };
         let used = segment.used_bytes.load(Ordering::Acquire);
         let wanted = start..used.min(start.saturating_add(bytes_max));
@@ -33,8 +39,8 @@ impl Segments {
             _ => None,
         };
         *cursor = match end.filter(|end| *end < used) {
-            Some(offset) => ScrubCursor { segment: segment.id, offset },
-            None => ScrubCursor { segment: segment.id + 1, offset: 0 },
+            Some(offset) => ScrubCursor { segment: segment.id, offset, ..*cursor },
+            None => ScrubCursor { segment: segment.id + 1, offset: 0, ..*cursor },
         };
         Some(end.map_or(0, |end| end - start))
     }

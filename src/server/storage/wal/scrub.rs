@@ -13,7 +13,11 @@ use crate::fs::File;
 
 /// The next record to verify. The default is the start of a pass.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct ScrubCursor(Place);
+pub struct ScrubCursor {
+    next: Place,
+    /// The newest segment when the pass began. A pass that followed later ones would not end under fast writes.
+    last: Option<u64>,
+}
 
 /// Damage that has not been removed yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,10 +30,11 @@ pub struct Damage {
 impl Wal {
     /// Verifies about `bytes_max` of one segment, and returns how much it read. Returns `None` at the end of a pass.
     #[doc(hidden)]
-    pub fn scrub(&self, ScrubCursor(cursor): &mut ScrubCursor, bytes_max: u64) -> Option<u64> {
+    pub fn scrub(&self, ScrubCursor { next: cursor, last }: &mut ScrubCursor, bytes_max: u64) -> Option<u64> {
         let (header, written) = {
             let index = self.index.lock();
-            let next = index.segments.iter().find(|segment| segment.header.sequence >= cursor.sequence)?;
+            let left = cursor.sequence..=*last.get_or_insert(index.written.sequence);
+            let next = index.segments.iter().find(|segment| left.contains(&segment.header.sequence))?;
             (next.header, index.written)
         };
         let sequence = header.sequence;

@@ -827,6 +827,17 @@ fn scrub(wal: &Wal) {
 }
 
 #[test]
+fn a_scrub_pass_ends_although_writes_outrun_it() {
+    let (wal, _) = open(&Forgetful::default()).unwrap();
+    let mut cursor = super::ScrubCursor::default();
+    assert!((0..100).any(|step| {
+        write(&wal, (50 * step..50 * (step + 1)).map(|index| entry(index, 1)).collect());
+        wal.scrub(&mut cursor, 500).is_none()
+    }));
+    assert_eq!(wal.damage(), None);
+}
+
+#[test]
 fn a_damaged_segment_is_found_and_goes_with_its_entries() {
     for is_newest in [false, true] {
         let disk = Forgetful::default();
