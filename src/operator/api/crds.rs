@@ -14,6 +14,12 @@ pub fn crds() -> Vec<CustomResourceDefinition> {
     [KvorumCluster::crd(), KvorumBackup::crd(), KvorumBackupSchedule::crd()].map(patch_schema).into()
 }
 
+/// Returns the first of [`crds`], without the time that it takes to generate the others.
+#[doc(hidden)]
+pub fn cluster_crd() -> CustomResourceDefinition {
+    patch_schema(KvorumCluster::crd())
+}
+
 /// All our CRDs as one YAML stream.
 ///
 /// # Errors

@@ -36,7 +36,7 @@ pub use cluster::*;
 pub use condition::*;
 pub use connection::*;
 #[doc(hidden)]
-pub use crds::crd_yaml;
+pub use crds::{cluster_crd, crd_yaml};
 pub use crds::{crds, crds_yaml};
 pub use drill::*;
 pub use growth::*;

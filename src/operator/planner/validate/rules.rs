@@ -2,17 +2,20 @@
 
 use std::sync::LazyLock;
 
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::JSONSchemaProps;
 use kube::CustomResourceExt;
 use kube::core::cel::{CompiledSchema, ErrorKind, ValidationError, compile_schema, validate_compiled};
-use kvorum_api::{KvorumCluster, KvorumClusterSpec, KvorumClusterStatus, crds};
+use kvorum_api::{KvorumCluster, KvorumClusterSpec, KvorumClusterStatus};
 use serde_json::{Value, json};
 
 /// The rules that every stored resource must satisfy.
-static INVARIANTS: LazyLock<CompiledSchema> = LazyLock::new(|| compile(&KvorumCluster::crd()));
+static INVARIANTS: LazyLock<CompiledSchema> = LazyLock::new(|| {
+    let schema = KvorumCluster::crd().spec.versions.remove(0).schema;
+    compile(&schema.and_then(|schema| schema.open_api_v3_schema).expect("the derived CRD has a schema"))
+});
 
 /// The same, plus the rules of [`kvorum_api::admission`].
-static ALL_RULES: LazyLock<CompiledSchema> = LazyLock::new(|| compile(&crds()[0]));
+static ALL_RULES: LazyLock<CompiledSchema> = LazyLock::new(|| compile(&super::schema::ROOT));
 
 /// Checks a resource before it is reconciled.
 pub(super) fn check_stored(name: &str, spec: &KvorumClusterSpec) -> Vec<String> {
@@ -59,8 +62,7 @@ fn describe(error: &ValidationError) -> String {
     if error.kind == ErrorKind::ValidationFailure { error.message.clone() } else { error.to_string() }
 }
 
-fn compile(crd: &CustomResourceDefinition) -> CompiledSchema {
-    let schema = crd.spec.versions[0].schema.as_ref().map(|schema| &schema.open_api_v3_schema);
+fn compile(schema: &JSONSchemaProps) -> CompiledSchema {
     // kube binds an optional `oldSelf` as a nullable value instead of a CEL optional.
     let text = json!(schema).to_string();
     let text = text.replace("oldSelf.hasValue()", "oldSelf != null").replace("oldSelf.value()", "oldSelf");

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
-use kvorum_api::{GROUP, KvorumClusterSpec, VERSION, crds};
+use kvorum_api::{GROUP, KvorumClusterSpec, VERSION, cluster_crd};
 use kvorum_core::yaml::Node;
 use serde_json::Value;
 
@@ -17,8 +17,8 @@ struct Walk<'a> {
 }
 
 /// The schema of the whole resource.
-static ROOT: LazyLock<JSONSchemaProps> = LazyLock::new(|| {
-    let versions = crds().into_iter().flat_map(|crd| crd.spec.versions);
+pub(super) static ROOT: LazyLock<JSONSchemaProps> = LazyLock::new(|| {
+    let versions = cluster_crd().spec.versions.into_iter();
     let schema = versions.filter_map(|version| version.schema?.open_api_v3_schema).next();
     schema.unwrap_or_default()
 });

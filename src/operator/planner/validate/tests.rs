@@ -35,7 +35,7 @@ fn wrong_documents_are_told_field_value_and_what_would_be_right() {
             json!({ "timing": { "heartbeatIntervalMs": 0 } }),
             "spec.timing.heartbeatIntervalMs is 0: must be 1 or more",
         ),
-        (json!({ "featureLevel": 4 }), "spec.featureLevel is 4: must be 3 or less"),
+        (json!({ "featureLevel": 5 }), "spec.featureLevel is 5: must be 4 or less"),
         (json!({ "snapshotCount": -1 }), "spec.snapshotCount is -1: must be 1 or more"),
         (
             json!({ "recovery": { "policy": "Never" } }),
