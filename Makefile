@@ -91,7 +91,8 @@ demo: ## run the operator and a three-member cluster on this machine
 
 # Cargo runs these itself, so nothing is installed. It skips the model checks and the one test that needs a tool.
 test-unit: ## run the unit tests, which need no tools
-	cargo test $(BUILD) --lib -- --skip explore:: --skip tests::compare::
+	cargo test $(BUILD) --lib -- --test-threads $$((2 * $$(nproc))) \
+	  --skip explore:: --skip job::tests::cluster:: --skip tests::compare::
 
 test: tools ## run all but the slowest tests, or those of both tiers that match TESTS="name ..."; JOBS=n
 	$(call run-tests,quick) $(if $(TESTS),--ignore-default-filter $(foreach test,$(TESTS),'$(test)'))

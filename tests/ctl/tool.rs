@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::Duration;
 
 use kvorum_testkit::programs::program;
 use kvorum_testkit::tools::tool;
+use kvorum_testkit::wait::WAIT_TIMEOUT;
 use kvorum_testkit::wait::{holds, until};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWriteExt, BufReader, Lines};
@@ -13,9 +13,6 @@ use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
 
 use super::story::Step;
-
-/// No line takes longer; the tools themselves give up after five seconds.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A real etcdctl, or ours under its name.
 #[derive(Clone, Debug)]

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use kvorum::proto::etcdserverpb as pb;
+use kvorum_testkit::wait::WAIT_TIMEOUT;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -14,8 +15,6 @@ use crate::generate::{self, Generator, Known};
 use crate::watches::Watches;
 
 const REQUESTS_PER_ROUND: usize = 30;
-/// More than the fifteen seconds that either server gives a request.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longer descriptions of past calls are cut.
 const LINE_MAX: usize = 1500;
 const WATCHERS_MAX: usize = 12;

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use kvorum::proto::etcdserverpb as pb;
+use kvorum_testkit::wait::WAIT_TIMEOUT;
 use pb::watch_request::RequestUnion;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -14,8 +15,6 @@ use crate::cluster::Member;
 
 /// The key of the first watcher of a stream; nobody writes it.
 const FIRST: &str = "~first";
-/// Far more than any answer takes; only a wrong server needs it.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Watches {
     requests: mpsc::Sender<pb::WatchRequest>,

@@ -291,3 +291,19 @@ fn timings_that_do_not_suit_each_other_are_rolled_in_two_goes() {
         local.verify_and_stop(ctx, load).await;
     });
 }
+
+#[test]
+fn a_second_local_operator_is_refused_until_the_first_is_gone() {
+    kvorum_test(Duration::from_secs(60), async |ctx| {
+        let mut local = LocalCluster::start_ready(ctx, "{replicas: 1}").await;
+        let processes = local.processes();
+        let (code, output) = kvorum_testkit::process::run(&local.launch, WAIT_TIMEOUT).await;
+        assert!(code == Some(1) && output.contains("is in use by another kvorum-operator"), "{output}");
+
+        local.kill_operator();
+        local.start();
+        local.apply("{replicas: 2}", 2).await;
+        assert_eq!(local.processes()["db-0"], processes["db-0"]);
+        local.stop().await;
+    });
+}

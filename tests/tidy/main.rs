@@ -9,3 +9,4 @@ mod machine_check;
 mod pages;
 mod rust_api;
 mod source;
+mod tiers;

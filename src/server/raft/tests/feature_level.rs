@@ -33,7 +33,9 @@ async fn a_learner_that_defers_holds_the_level_back() {
     let command = Command::RaiseFeatureLevel(NEW);
     let error = cluster.handle(1).propose(command.clone()).await.unwrap_err();
     assert!(
-        error.to_string().contains("needs cluster feature level 3, but the cluster is at level 0"),
+        error
+            .to_string()
+            .contains(&format!("needs cluster feature level {NEW}, but the cluster is at level 0")),
         "{error}"
     );
 

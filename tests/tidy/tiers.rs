@@ -1,0 +1,53 @@
+//! Checks the lists of tests in `.config/nextest.toml`.
+
+use std::fs;
+
+use crate::source::{collect, root};
+
+fn sources(directories: &[&str]) -> Vec<String> {
+    let mut paths = Vec::new();
+    directories.iter().for_each(|directory| collect(&root().join(directory), &mut paths));
+    paths.iter().map(|path| fs::read_to_string(path).unwrap()).collect()
+}
+
+/// Returns the tests that the sections with this start select by name.
+fn listed(section: &str) -> Vec<String> {
+    let config = fs::read_to_string(root().join(".config/nextest.toml")).unwrap();
+    let filters = config
+        .split("\n[")
+        .filter(|text| text.starts_with(section))
+        .flat_map(|text| text.split("test(").skip(1));
+    let names: Vec<_> = filters
+        .filter(|rest| !rest.starts_with('/'))
+        .map(|rest| rest.split(')').next().unwrap().to_owned())
+        .collect();
+    assert!(!names.is_empty(), "[{section} lists no test");
+    names
+}
+
+#[test]
+fn every_listed_test_exists() {
+    let code = sources(&["src/operator/planner", "tests"]).concat();
+    for name in listed("") {
+        assert!(code.contains(&format!("fn {name}()")), "rename or remove {name} in .config/nextest.toml");
+    }
+}
+
+#[test]
+fn make_test_has_a_process_test_for_each_area_of_the_guarantees() {
+    let (code, slow) = (sources(&["tests/it", "tests/ctl"]).concat(), listed("profile.quick]"));
+    let is_run =
+        |name: &str| !slow.iter().any(|slow| slow == name) && code.contains(&format!("#[test]\nfn {name}()"));
+    let page = fs::read_to_string(root().join("docs/guarantees.md")).unwrap();
+    for area in page.split("\n## ").skip(1).filter(|section| section.contains("\n|---")) {
+        assert!(area.split('`').skip(1).step_by(2).any(is_run), "{}", area.lines().next().unwrap());
+    }
+}
+
+#[test]
+fn every_file_with_a_time_limit_is_in_the_timing_benchmark() {
+    let timed = listed("profile.timings]");
+    for text in sources(&["tests/it", "tests/ctl"]).iter().filter(|text| text.contains("ctx.measure(")) {
+        assert!(timed.iter().any(|name| text.contains(name)), "{}", text.lines().next().unwrap());
+    }
+}
