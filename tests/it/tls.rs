@@ -33,7 +33,7 @@ fn tls_flags(prefix: &str, ca: &Authority, identity: &Papers) -> Vec<String> {
 }
 
 /// Starts a single member whose usual client address serves both schemes. Its TLS-only ports are 2380 for peers and
-/// 2381 for metrics. It runs in a subdirectory of `bench.folder()`.
+/// 2381 for metrics. It runs in a subdirectory of `ctx.dir()`.
 async fn start_member(ctx: &TestContext, address: &Address, ca: &Authority, extra_flags: &str) -> Member {
     let (ip, identity) = (address.ip(), ca.issue("server", &["localhost", &address.ip().to_string()]));
     let mut flags =

@@ -142,8 +142,12 @@ impl Source<'_> {
         let own = self.choose_own(&comparisons, scan);
         let history = own.map_or_else(|| self.unused_id(catalog, histories), |own| own.id.to_owned());
 
-        let mut direct: Vec<_> =
-            comparisons.iter().filter_map(|other| self.as_ancestor(other, now)).collect();
+        // A cluster that has left a history does not continue it by repeating its last write.
+        let left = own.map(History::distinct_from).unwrap_or_default();
+        let related = comparisons
+            .iter()
+            .filter(|other| !(other.candidate.is_same && left.contains(other.candidate.history.id)));
+        let mut direct: Vec<_> = related.filter_map(|other| self.as_ancestor(other, now)).collect();
         if let Origin::Restored(ancestor) = self.origin {
             direct.insert(0, ancestor.clone());
         }
