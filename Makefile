@@ -94,7 +94,8 @@ test-unit: ## run the unit tests, which need no tools
 	cargo test $(BUILD) --lib -- --test-threads $$((2 * $$(nproc))) \
 	  --skip explore:: --skip job::tests::cluster:: --skip tests::compare::
 
-test: tools ## run all but the slowest tests, or those of both tiers that match TESTS="name ..."; JOBS=n
+test: export EXPECTED_NAMES = $(TESTS)
+test: tools ## run all but the slowest tests, or any that match TESTS="name ..."; JOBS=n
 	$(call run-tests,quick) $(if $(TESTS),--ignore-default-filter $(foreach test,$(TESTS),'$(test)'))
 	$(if $(TESTS),,cargo test $(BUILD) --doc)
 

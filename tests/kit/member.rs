@@ -162,7 +162,10 @@ impl Member {
     pub async fn ready(&mut self) {
         until(&format!("{} to be ready", self.name), WAIT_TIMEOUT, async || {
             if !self.is_running() {
-                panic!("{} has exited", self.name);
+                let status = self.process.as_mut().and_then(Process::exit_status);
+                let cause =
+                    status.map_or("it was stopped or never started".to_owned(), |status| status.to_string());
+                panic!("{} ({}) does not run: {cause}", self.name, self.program.display());
             }
             let health = self.client.health().await.map_err(|error| error.to_string())?;
             if health.healthy { Ok(()) } else { Err(health.reason) }

@@ -45,7 +45,7 @@ use crate::trace::Report;
 const TAIL_LINES: usize = 150;
 
 fn main() -> ExitCode {
-    let args: Vec<String> = std::env::args().skip(1).collect();
+    let args: Vec<String> = std::env::args().skip(1).filter(|arg| arg != "--nocapture").collect();
     let result = match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["--child", seed] => number(seed).map(|seed| {
             if seed < lifecycle::FIRST_SEED { scenario::run(seed) } else { lifecycle::run(seed) }

@@ -110,16 +110,23 @@ main() {
 install_parts() {
   local part
   for part in "$@"; do
-    [[ -d $(folder_of "$part") ]] || build "$part"
+    is_built "$part" || build "$part"
     link "$part"
   done
+}
+
+# A part counts as missing if it is empty, or if one of its linked programs has been deleted.
+is_built() {
+  local folder
+  folder=$(folder_of "$1")
+  compgen -G "$folder/*" >/dev/null && [[ -z $(find "$cache/bin" -lname "../${folder##*/}/*" -xtype l) ]]
 }
 
 # For parts whose build.sh needs Go only if conda-forge's build is not available.
 install_go_program() {
   local part
   for part in "$@"; do
-    [[ -d $(folder_of "$part") ]] || need_go
+    is_built "$part" || need_go
   done
   install_parts "$@"
 }
@@ -151,6 +158,7 @@ build() {
     fail "building $part failed: its last lines are above"
   fi
   rm -f "$partial.log"
+  rm -rf "$folder"
   mv -T "$partial" "$folder"
   say "built $part in $((SECONDS - started)) s"
 }

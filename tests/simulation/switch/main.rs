@@ -70,12 +70,17 @@ fn search(seconds: u64, first: u64) -> Result<(), String> {
 }
 
 fn main() -> ExitCode {
-    let arguments: Vec<_> = std::env::args().skip(1).collect();
-    let number = |text: &str| text.parse::<u64>().unwrap_or_else(|_| panic!("{text:?} is not a number"));
+    let arguments: Vec<_> = std::env::args().skip(1).filter(|argument| argument != "--nocapture").collect();
+    let number = |text: &str| {
+        text.parse::<u64>()
+            .map_err(|_| format!("'{text}' is not a seed or a number of seconds: use a whole number"))
+    };
     let result = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["--seed", seed] => run(number(seed), true).map(drop),
-        ["--search", seconds] => search(number(seconds), rand::random::<u32>().into()),
-        ["--search", seconds, first] => search(number(seconds), number(first)),
+        ["--seed", seed] => number(seed).and_then(|seed| run(seed, true)).map(drop),
+        ["--search", seconds] => {
+            number(seconds).and_then(|seconds| search(seconds, rand::random::<u32>().into()))
+        }
+        ["--search", seconds, first] => number(seconds).and_then(|seconds| search(seconds, number(first)?)),
         _ => {
             let suite = Suite {
                 run: |seed| run(seed, false),
