@@ -96,8 +96,8 @@ test-unit: ## run the unit tests, which need no tools
 
 test: export EXPECTED_NAMES = $(TESTS)
 test: tools ## run all but the slowest tests, or any that match TESTS="name ..."; JOBS=n
-	$(call run-tests,quick) $(if $(TESTS),--ignore-default-filter $(foreach test,$(TESTS),'$(test)'))
 	$(if $(TESTS),,cargo test $(BUILD) --doc)
+	$(call run-tests,quick) $(if $(TESTS),--ignore-default-filter $(foreach test,$(TESTS),'$(test)'))
 
 test-slow: tools ## run the tests that `make test` leaves out; CI runs both
 	$(call run-tests,quick) --ignore-default-filter --filterset 'not default()'
