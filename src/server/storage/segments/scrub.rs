@@ -18,8 +18,8 @@ pub type ListValues = fn(&[u8]) -> Vec<(Range<usize>, u32)>;
 pub struct ScrubCursor {
     segment: u64,
     offset: u64,
-    /// The newest segment when the pass began. A pass that followed later ones would not end under fast writes.
-    last: Option<u64>,
+    /// The newest segment and its length when the pass began. A pass that followed the writes might never end.
+    last: Option<(u64, u64)>,
 }
 
 impl Segments {
@@ -28,11 +28,14 @@ impl Segments {
     pub fn scrub(&self, cursor: &mut ScrubCursor, bytes_max: u64, list_values: ListValues) -> Option<u64> {
         let segment = {
             let files = self.files.lock();
-            let last = *cursor.last.get_or_insert(*files.last_key_value()?.0);
+            let newest = files.last_key_value()?.1;
+            let (last, _) =
+                *cursor.last.get_or_insert((newest.id, newest.used_bytes.load(Ordering::Acquire)));
             Arc::clone(files.range(cursor.segment..).next().filter(|(id, _)| **id <= last)?.1)
         };
         let start = if segment.id == cursor.segment { cursor.offset } else { 0 };
-        let used = segment.used_bytes.load(Ordering::Acquire);
+        let limit = cursor.last.filter(|(id, _)| *id == segment.id).map_or(u64::MAX, |(_, length)| length);
+        let used = segment.used_bytes.load(Ordering::Acquire).min(limit);
         let wanted = start..used.min(start.saturating_add(bytes_max));
         let end = match segment.damage.get() {
             None if !wanted.is_empty() => segment.verify(wanted, list_values),

@@ -198,10 +198,13 @@ fn every_flipped_bit_is_a_fault() {
 
 #[test]
 fn a_scrub_pass_ends_although_writes_outrun_it() {
-    let segments = open(&Forgetful::default(), 4096);
-    let (mut cursor, mut blocks) = (ScrubCursor::default(), Vec::new());
-    assert!((0..100).any(|_| {
-        blocks.extend((0..3).map(|key| append(&segments, &[(key, noise(key.into(), 2000))]).unwrap()));
-        segments.scrub(&mut cursor, 1, |_| Vec::new()).is_none()
-    }));
+    // The writes go to new segments, or all to one.
+    for segment_bytes in [4096, 1 << 20] {
+        let segments = open(&Forgetful::default(), segment_bytes);
+        let (mut cursor, mut blocks) = (ScrubCursor::default(), Vec::new());
+        assert!((0..100).any(|_| {
+            blocks.extend((0..3).map(|key| append(&segments, &[(key, noise(key.into(), 2000))]).unwrap()));
+            segments.scrub(&mut cursor, 1, |_| Vec::new()).is_none()
+        }));
+    }
 }

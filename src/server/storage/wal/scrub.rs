@@ -15,8 +15,8 @@ use crate::fs::File;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ScrubCursor {
     next: Place,
-    /// The newest segment when the pass began. A pass that followed later ones would not end under fast writes.
-    last: Option<u64>,
+    /// The end of the log when the pass began. A pass that followed the writes might never end.
+    last: Option<Place>,
 }
 
 /// Damage that has not been removed yet.
@@ -33,7 +33,7 @@ impl Wal {
     pub fn scrub(&self, ScrubCursor { next: cursor, last }: &mut ScrubCursor, bytes_max: u64) -> Option<u64> {
         let (header, written) = {
             let index = self.index.lock();
-            let left = cursor.sequence..=*last.get_or_insert(index.written.sequence);
+            let left = cursor.sequence..=last.get_or_insert(index.written).sequence;
             let next = index.segments.iter().find(|segment| left.contains(&segment.header.sequence))?;
             (next.header, index.written)
         };
@@ -45,6 +45,8 @@ impl Wal {
             true => (self.fs.open(&path), written.offset),
             false => (self.fs.open_uncached(&path), u64::MAX),
         };
+        let limit =
+            last.filter(|last| last.sequence == sequence).map_or(limit, |last| last.offset.min(limit));
         let until = limit.min(start.saturating_add(bytes_max));
         let result = match file {
             Ok(file) => verify(&*file, header, start, until),
