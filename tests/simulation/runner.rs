@@ -4,6 +4,8 @@
 //! seed saves its events in a file beside the test program. The check reads the files of the same build, and runs any
 //! seed that has none.
 
+mod command_line;
+
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::ops::Range;
@@ -13,14 +15,15 @@ use std::time::SystemTime;
 
 use libtest_mimic::{Arguments, Failed, Trial};
 
+pub use self::command_line::{Report, Simulator};
+use self::command_line::{Run, check_same_trace};
+
 /// The names of the faults and rare paths that a seed reached.
 pub type Events = BTreeSet<String>;
 
-/// Runs one seed. An error has the end of its trace, and the command that replays it.
-pub type RunSeed = fn(u64) -> Result<Events, String>;
-
 pub struct Suite {
-    pub run: RunSeed,
+    /// These run twice, and must print the same trace.
+    pub repeated_seeds: Vec<u64>,
     pub seeds: Vec<u64>,
     /// Further seeds, which run only while a required event is missing.
     pub spare_seeds: Range<u64>,
@@ -28,11 +31,16 @@ pub struct Suite {
 }
 
 impl Suite {
-    /// Lists or runs the seeds and `tests`, as the arguments of this process select.
-    pub fn main(self, mut tests: Vec<Trial>) -> ExitCode {
-        let run = self.run;
+    /// Lists or runs the seeds, as the arguments of this process select.
+    fn main(self) -> ExitCode {
+        let repeat = |&seed: &u64| {
+            Trial::test(format!("seed_{seed}_repeats_its_trace"), move || {
+                Ok(check_same_trace(&Run::new(seed)?, &Run::new(seed)?)?)
+            })
+        };
+        let mut tests: Vec<Trial> = self.repeated_seeds.iter().map(repeat).collect();
         tests.extend(self.seeds.iter().map(|&seed| {
-            Trial::test(format!("seed_{seed}"), move || SavedEvents::lock(seed)?.replace(run).map(drop))
+            Trial::test(format!("seed_{seed}"), move || SavedEvents::lock(seed)?.replace().map(drop))
         }));
         tests.push(Trial::test("the_seeds_reach_every_required_event", move || self.check_coverage()));
         libtest_mimic::run(&Arguments::from_args(), tests).exit_code()
@@ -42,7 +50,7 @@ impl Suite {
         let mut missing = self.required;
         for seed in self.seeds.into_iter().chain(self.spare_seeds) {
             let saved = SavedEvents::lock(seed)?;
-            missing = &missing - &saved.read().map_or_else(|| saved.replace(self.run), Ok)?;
+            missing = &missing - &saved.read().map_or_else(|| saved.replace(), Ok)?;
             if missing.is_empty() {
                 return Ok(());
             }
@@ -75,9 +83,11 @@ impl SavedEvents {
         (built_at == self.built_at).then_some(events)
     }
 
-    fn replace(&self, run: RunSeed) -> Result<Events, Failed> {
+    fn replace(&self) -> Result<Events, Failed> {
         fs::write(&self.path, "")?;
-        let events = run(self.seed)?;
+        let run = Run::new(self.seed)?;
+        run.check()?;
+        let events: Events = run.report.counts.into_keys().collect();
         fs::write(&self.path, serde_json::to_vec(&(self.built_at, &events))?)?;
         Ok(events)
     }

@@ -1,28 +1,15 @@
 //! What a run prints: one line for each event, the members' own logs, and a final [`Report`].
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use kvorum_simulator::Report;
 use tracing::field::Field;
 use tracing::span::{Attributes, Id};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
-
-/// The result of one seed.
-#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Report {
-    /// The name of the check that failed, and its evidence.
-    pub failure: Option<String>,
-    pub simulated: Duration,
-    /// How often each fault and rare path happened.
-    pub counts: BTreeMap<String, u64>,
-    /// A checksum of all bytes between members, and of their times.
-    pub traffic: u32,
-}
 
 thread_local! {
     static REPORT: RefCell<Report> = RefCell::default();
@@ -69,9 +56,7 @@ pub(crate) fn fail(check: &str, evidence: impl Display) -> ! {
 }
 
 pub(crate) fn finish(failure: Option<String>) -> ! {
-    let report = Report { failure, simulated: now(), ..REPORT.take() };
-    println!("{}", serde_json::to_string(&report).expect("a report has only strings and numbers"));
-    std::process::exit(0)
+    Report { failure, simulated: now(), ..REPORT.take() }.exit()
 }
 
 /// Adds the members' logs to the trace, and fails the run on any panic, which tokio would catch.

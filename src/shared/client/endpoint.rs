@@ -1,12 +1,13 @@
 //! One endpoint: the text a user wrote, the address it means, its one HTTP/2 connection.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use http::Uri;
 use kvorum_core::flags::HostUrl;
 use kvorum_tls::CertificateRejection;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tonic::transport::Channel;
 use tower::ServiceExt;
 

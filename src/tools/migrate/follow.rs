@@ -26,7 +26,7 @@ use crate::standby::StandbySync;
 use crate::state::SwitchState;
 use crate::{Migration, SOURCE_PREFIX, Stop, describe, final_status, position, source, status};
 use kvorum_transfer::feed::{Position, Update};
-use kvorum_transfer::load::{self, Import, LoadError, Snapshot, has_guards};
+use kvorum_transfer::load::{self, Import, Snapshot, has_guards};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a follower without a switch looks whether the source has enabled auth, which takes a Raft proposal.
@@ -152,8 +152,6 @@ impl Follower<'_> {
             let Err(stop) = self.attempt(&mut intent, &mut pacing).await;
             match stop {
                 Stop::Promoted => return Ok(()),
-                // Any request can arrive after a promotion, also one whose helper has already converted the error.
-                Stop::Failed(error) if error == LoadError::Promoted.into() => return Ok(()),
                 Stop::NeedsSnapshot(cause) => {
                     intent = Intent::Reload;
                     self.report_error(format!("starting again from a snapshot of the source: {cause}"));

@@ -14,8 +14,9 @@ use kvorum_proto::kvorumpb::switch_request::Action;
 use kvorum_proto::kvorumpb::{Auth, InspectRequest, InspectResponse, Phase, StandbyStatus, StatusRequest};
 use kvorum_snapshot::AuthImage;
 
+use crate::promote::to_error;
 use crate::state::{SwitchState, refused};
-use crate::{Migration, describe, position, source, source_changed};
+use crate::{Migration, Stop, describe, position, source, source_changed};
 use kvorum_transfer::load::{Import, LoadError};
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
@@ -52,7 +53,9 @@ impl Migration {
         let import = Import::resume(&self.target, &standby);
         self.adjust_seal(&import, &standby, survey.protection).await?;
         if !is_auth_imported(&standby, &auth) {
-            self.send_auth(&import, source::read_auth(&member, &self.scratch_dir).await?).await?;
+            self.send_auth(&import, source::read_auth(&member, &self.scratch_dir).await?)
+                .await
+                .map_err(to_error)?;
         }
         let standby = set_forwarding(&import, true).await?;
         // Each member that responds has applied the change.
@@ -60,16 +63,12 @@ impl Migration {
         Ok(describe(&standby))
     }
 
-    pub(crate) async fn send_auth(&self, import: &Import, auth: AuthImage) -> Result<(), TransferError> {
+    pub(crate) async fn send_auth(&self, import: &Import, auth: AuthImage) -> Result<(), Stop> {
         let AuthImage { enabled, revision, users, roles } = auth;
         if enabled && !self.has_credentials {
-            return Err(FailureReason::ClusterAccessDenied.error(NEEDS_CREDENTIALS));
+            return Err(FailureReason::ClusterAccessDenied.error(NEEDS_CREDENTIALS).into());
         }
-        match import.update(Action::SyncAuth(Auth { enabled, revision, users, roles })).await {
-            // Another follower has taken over.
-            Err(LoadError::OutOfOrder(cause)) => Err(LoadError::Unavailable(cause).into()),
-            result => Ok(result?),
-        }
+        Ok(import.update(Action::SyncAuth(Auth { enabled, revision, users, roles })).await?)
     }
 }
 

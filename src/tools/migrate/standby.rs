@@ -17,6 +17,7 @@ use crate::direct::{DirectWrites, last_of_a_client};
 use crate::follow::FollowOptions;
 use crate::forward::{inspect_members, is_auth_imported};
 use crate::leases::{self, Ttls};
+use crate::promote::to_error;
 use crate::source::{self, failure};
 use crate::state::SwitchState;
 use crate::{Migration, fence, position, source_changed};
@@ -78,7 +79,7 @@ impl StandbySync<'_> {
             return Ok(());
         }
         let result = match source::read_auth(member, &self.migration.scratch_dir).await {
-            Ok(auth) => self.migration.send_auth(self.import, auth).await,
+            Ok(auth) => self.migration.send_auth(self.import, auth).await.map_err(to_error),
             // A full scratch directory must not stop the replay.
             Err(error) => Err(source::unavailable(format!("its users and roles have changed: {error}"))),
         };

@@ -347,7 +347,16 @@ impl Import {
     }
 }
 
+thread_local! {
+    /// Makes [`blocking`] use the calling thread. The switch model sets it, so that a seed fixes the order of events.
+    #[doc(hidden)]
+    pub static BLOCKS_INLINE: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
+
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    if BLOCKS_INLINE.get() {
+        return work();
+    }
     tokio::task::spawn_blocking(work)
         .await
         .unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
