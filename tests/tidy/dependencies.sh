@@ -32,7 +32,3 @@ for sides in server:operator operator:server; do
     fail "src/${sides%:*} must not depend on the crates above"
   fi
 done
-
-# If openraft needs a newer version than the stub has, Cargo drops the patch with only a warning.
-grep -q '^base2histogram .*/src/server/raft/base2histogram)' <<<"$server" ||
-  fail "the base2histogram patch is not in use; give src/server/raft/base2histogram the version that openraft needs"

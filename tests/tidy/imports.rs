@@ -126,7 +126,7 @@ fn graph(files: &[Source]) -> Graph {
 
 fn crate_graph(directory: &str) -> Graph {
     let mut files = source::all();
-    files.retain(|file| file.path.starts_with(directory) && !file.path.contains("/base2histogram/"));
+    files.retain(|file| file.path.starts_with(directory));
     graph(&files)
 }
 

@@ -18,10 +18,10 @@ pub(crate) type CommittedLeaderId = leader_id_std::CommittedLeaderId<RaftTerm>;
 pub(crate) type LogId = openraft::LogId<CommittedLeaderId>;
 pub(crate) type Vote = openraft::Vote<LeaderId>;
 pub(crate) type Membership = openraft::Membership<MemberId, Member>;
-pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, MemberId, Member>;
-pub(crate) type Payload = openraft::EntryPayload<Proposal, MemberId, Member>;
+pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, Membership>;
+pub(crate) type Payload = openraft::EntryPayload<Proposal, Membership>;
 pub(crate) type Entry = openraft::Entry<CommittedLeaderId, Payload>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, MemberId, Member>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, Membership>;
 pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
 pub(crate) type MetricsReceiver = openraft::type_config::alias::WatchReceiverOf<TypeConfig, Metrics>;
 
@@ -41,6 +41,8 @@ impl RaftTypeConfig for TypeConfig {
     type Term = RaftTerm;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<MemberId, Member>;
     type Payload = Payload;
     type Entry = Entry;
     type AsyncRuntime = SeededRuntime;

@@ -31,7 +31,10 @@ impl Voter {
         }
         self.failover.record_campaign(request.vote.leader_id.term.0);
         // openraft ignores the leader lease for a transfer.
-        request.leadership_transfer |= self.failover.has_lost_leader() || self.raft.is_in_bootstrap_term();
+        let waives_lease = request.leadership_transfer_from.is_some()
+            || self.failover.has_lost_leader()
+            || self.raft.is_in_bootstrap_term();
+        request.leadership_transfer_from = self.latest_vote.get().filter(|_| waives_lease);
         self.raft.vote(request).await.ok()
     }
 

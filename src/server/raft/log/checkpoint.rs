@@ -6,8 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use kvorum_core::membership::Member;
-use kvorum_core::types::MemberId;
 use kvorum_state::apply;
 use kvorum_state::engine::{Received, Saved, is_disk_full};
 use kvorum_storage::checkpoint::{CheckpointFile, Position};
@@ -17,9 +15,9 @@ use tokio::time::Instant;
 
 use crate::codec;
 use crate::resources::engine::AsyncEngine;
-use crate::types::{CommittedLeaderId, LogId, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::types::{CommittedLeaderId, LogId, Membership, SnapshotMeta, StoredMembership, TypeConfig};
 
-pub(crate) type Snapshot = openraft::Snapshot<CommittedLeaderId, MemberId, Member, SnapshotData>;
+pub(crate) type Snapshot = openraft::Snapshot<CommittedLeaderId, Membership, SnapshotData>;
 
 /// What openraft passes between the state machine and the transport.
 pub(crate) enum SnapshotData {

@@ -49,7 +49,7 @@ pub(crate) async fn bootstrap(
         leader_commit: None,
     };
     // openraft rejects this if another member is campaigning already. That member's log has the same entry.
-    raft.append_entries(request).await.map_err(|_| Error::Stopped)?;
+    let _ = raft.append_entries(request).await.map_err(|_| Error::Stopped)?;
     // The election timer elects a sole member at once.
     if members.len() > 1 && members.keys().next() == Some(raft.node_id()) {
         tasks.spawn(campaign(raft.clone(), Arc::clone(peers), members));

@@ -10,7 +10,7 @@ use bytes::BytesMut;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, Unreachable};
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 
 use super::commit_notice::{Cadence, HOLD, needs_response};
@@ -24,7 +24,7 @@ use crate::transport::message::{Link, NO_RESPONSE, Reply, Request};
 use crate::transport::peer::Peer;
 use crate::types::{LogId, TypeConfig};
 
-pub(super) type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+pub(super) type AppendOutcome = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 /// What all append links have in common.
 pub(crate) struct AppendContext {
@@ -85,7 +85,7 @@ impl AppendLink {
         Self { context, peer, idle: None, cadence: Cadence::default(), lag: Lag::default(), response_timeout }
     }
 
-    pub(crate) fn stream<S>(&mut self, requests: S) -> BoxStream<'_, AppendResult>
+    pub(crate) fn stream<S>(&mut self, requests: S) -> BoxStream<'_, AppendOutcome>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
@@ -124,7 +124,7 @@ impl AppendLink {
 
 impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> {
     /// Returns the next response, or `None` after the last one or after an error.
-    async fn next(&mut self) -> Option<AppendResult> {
+    async fn next(&mut self) -> Option<AppendOutcome> {
         if self.is_finished {
             return None;
         }
@@ -182,7 +182,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> 
     async fn exchange(
         &mut self,
         connection: &mut Connection,
-    ) -> io::Result<Option<StreamAppendResult<TypeConfig>>> {
+    ) -> io::Result<Option<AppendResult<TypeConfig>>> {
         let (check_interval, mut waited) = (self.link.context.timing.link_timeout(), Duration::ZERO);
         // Sending more does not postpone it.
         let mut check_at = None;
@@ -270,7 +270,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> 
         }
     }
 
-    fn on_response(&mut self, reply: Reply) -> io::Result<Option<StreamAppendResult<TypeConfig>>> {
+    fn on_response(&mut self, reply: Reply) -> io::Result<Option<AppendResult<TypeConfig>>> {
         match reply {
             Reply::Append(result) if !self.in_flight.is_empty() => {
                 self.in_flight.pop();

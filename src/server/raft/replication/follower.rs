@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use futures::{FutureExt, StreamExt, stream};
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -78,12 +78,8 @@ impl Follower {
         Ok(())
     }
 
-    async fn put_response(
-        &self,
-        response: StreamAppendResult<TypeConfig>,
-        out: &mut BytesMut,
-    ) -> io::Result<()> {
-        if matches!(response, Err(StreamAppendError::Conflict(_))) {
+    async fn put_response(&self, response: AppendResult<TypeConfig>, out: &mut BytesMut) -> io::Result<()> {
+        if matches!(response, Err(AppendError::Conflict { .. })) {
             self.votes.save_floor(self.raft.last_log_id()).await?;
         }
         Reply::Append(response).put(0, out);
@@ -94,17 +90,17 @@ impl Follower {
     pub(crate) async fn serve_heartbeat(
         &self,
         request: AppendEntriesRequest<TypeConfig>,
-    ) -> Option<StreamAppendResult<TypeConfig>> {
+    ) -> Option<AppendResult<TypeConfig>> {
         if !self.admit(&request) {
             return None;
         }
         let prev = request.prev_log_id;
         let response = self.raft.append_entries(request).await.ok()?;
-        if response.is_conflict() {
+        if matches!(response, Err(AppendError::Conflict { .. })) {
             // A heartbeat refers to an entry that this member has acknowledged.
             self.votes.floor.raise(Some(prev?));
             self.votes.save_floor(self.raft.last_log_id()).await.ok()?;
         }
-        Some(response.into_stream_result(prev, prev))
+        Some(response)
     }
 }

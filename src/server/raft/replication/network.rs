@@ -14,11 +14,11 @@ use openraft::base::BoxFuture;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
-use super::append::{AppendContext, AppendLink, AppendResult, network_error, unreachable_error};
+use super::append::{AppendContext, AppendLink, AppendOutcome, network_error, unreachable_error};
 use super::snapshot::SnapshotSender;
 use crate::codec::invalid_data;
 use crate::log::checkpoint::{Snapshot, SnapshotData};
@@ -98,16 +98,14 @@ async fn heartbeat(
     peer: &Peer,
     request: AppendEntriesRequest<TypeConfig>,
     option: RPCOption,
-) -> AppendResult {
+) -> AppendOutcome {
     // An old control connection can outlive a firewall change. Heartbeats over it would keep the follower from
     // electing a leader that can send it entries.
     if peer.is_replication_blocked(network.appends.timing.link_timeout()) {
         return Err(unreachable_error(&io::ErrorKind::NotConnected.into()));
     }
     network.leader_commit.record_sent(&request.vote, request.leader_commit);
-    // Time out before openraft does, because it would drop this future before the failure is counted.
-    let limit = option.hard_ttl() * 19 / 20;
-    let reply = peer.control.request(Request::Append(request), limit).await;
+    let reply = peer.control.request(Request::Append(request), option.hard_ttl()).await;
     // If the link is down, no heartbeat was sent.
     if reply.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
         network.metrics.server.heartbeat_failures.inc();
@@ -115,7 +113,7 @@ async fn heartbeat(
     match reply.map_err(|error| unreachable_error(&error))? {
         Reply::Append(result) => {
             // A heartbeat refers to an entry that the follower has acknowledged.
-            if let Err(StreamAppendError::Conflict(entry)) = &result {
+            if let Err(AppendError::Conflict { log_id: entry, .. }) = &result {
                 tracing::warn!(
                     peer = %peer.id,
                     index = entry.index + 1,
@@ -135,15 +133,15 @@ impl RaftNetworkV2<TypeConfig> for Client {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        heartbeat(&self.network, &self.peer, request, option).await.map(AppendEntriesResponse::from)
+    ) -> AppendOutcome {
+        heartbeat(&self.network, &self.peer, request, option).await
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         requests: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, AppendResult>, RPCError<TypeConfig>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, AppendOutcome>, RPCError<TypeConfig>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {

@@ -10,8 +10,7 @@ use kvorum_core::feature::{FeatureLevel, MemberLevels};
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::MemberId;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest, VoteRequest,
-    VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use prost::Message;
 
@@ -139,7 +138,7 @@ pub(crate) enum Request {
 
 #[derive(Debug)]
 pub(crate) enum Reply {
-    Append(StreamAppendResult<TypeConfig>),
+    Append(AppendResult<TypeConfig>),
     Vote(VoteResponse<TypeConfig>),
     /// Whether the target has accepted the transfer.
     Transfer(bool),
@@ -471,12 +470,13 @@ impl Reply {
 fn put_vote_request(body: &mut BytesMut, request: &VoteRequest<TypeConfig>) {
     codec::put_vote(body, &request.vote);
     codec::put_optional_position(body, request.last_log_id.as_ref());
-    body.put_u8(u8::from(request.leadership_transfer));
+    body.put_u8(u8::from(request.leadership_transfer_from.is_some()));
 }
 
 fn get_vote_request(body: &mut Bytes) -> io::Result<VoteRequest<TypeConfig>> {
     let mut request = VoteRequest::new(codec::get_vote(body)?, codec::get_optional_position(body)?);
-    request.leadership_transfer = get_u8(body)? != 0;
+    // The message does not name the leader that hands over. The voter puts its own vote here.
+    request.leadership_transfer_from = (get_u8(body)? != 0).then_some(request.vote);
     Ok(request)
 }
 
@@ -514,28 +514,28 @@ const MATCHING: u8 = 0;
 const CONFLICT: u8 = 1;
 const HIGHER_VOTE: u8 = 2;
 
-fn put_append_result(body: &mut BytesMut, result: &StreamAppendResult<TypeConfig>) {
+fn put_append_result(body: &mut BytesMut, result: &AppendResult<TypeConfig>) {
     match result {
         Ok(matching) => {
             body.put_u8(MATCHING);
             codec::put_optional_position(body, matching.as_ref());
         }
-        Err(StreamAppendError::Conflict(at)) => {
+        Err(AppendError::Conflict { log_id: at, .. }) => {
             body.put_u8(CONFLICT);
             codec::put_position(body, at);
         }
-        Err(StreamAppendError::HigherVote(vote)) => {
+        Err(AppendError::HigherVote(vote)) => {
             body.put_u8(HIGHER_VOTE);
             codec::put_vote(body, vote);
         }
     }
 }
 
-fn get_append_result(body: &mut Bytes) -> io::Result<StreamAppendResult<TypeConfig>> {
+fn get_append_result(body: &mut Bytes) -> io::Result<AppendResult<TypeConfig>> {
     match get_u8(body)? {
         MATCHING => Ok(Ok(codec::get_optional_position(body)?)),
-        CONFLICT => Ok(Err(StreamAppendError::Conflict(codec::get_position(body)?))),
-        HIGHER_VOTE => Ok(Err(StreamAppendError::HigherVote(codec::get_vote(body)?))),
+        CONFLICT => Ok(Err(AppendError::Conflict { log_id: codec::get_position(body)?, hint: None })),
+        HIGHER_VOTE => Ok(Err(AppendError::HigherVote(codec::get_vote(body)?))),
         other => Err(invalid_data(format!("append result {other} is unknown; 0 to 2 are known"))),
     }
 }
