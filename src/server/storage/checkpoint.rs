@@ -450,7 +450,10 @@ impl Read for Summed {
             return Ok(0);
         }
         let wanted = buffer.len().min(usize::try_from(self.left).unwrap_or(usize::MAX));
-        let count = self.whole.read(&mut buffer[..wanted])?;
+        let count = self.whole.read(&mut buffer[..wanted]).map_err(|error| match error.kind() {
+            io::ErrorKind::InvalidData => broken(&self.path, &error.to_string()),
+            _ => error,
+        })?;
         if count == 0 {
             return Err(broken(&self.path, "the file is truncated"));
         }

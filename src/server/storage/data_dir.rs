@@ -40,6 +40,13 @@ impl Layout {
         self.root.join("member/identity.json")
     }
 
+    /// Creates the lock file and the guard against etcd again if they were deleted. Returns the new lock, if any.
+    pub fn restore_guards(&self, volume: &dyn Volume) -> io::Result<Option<VolumeLock>> {
+        guard_against_etcd(volume, &self.root)?;
+        let lock = self.root.join(LOCK_FILE);
+        Ok((!volume.exists(&lock)).then(|| volume.try_lock(&lock, true)).transpose()?)
+    }
+
     /// The record of the conversion from etcd that created this member.
     pub fn conversion(&self) -> PathBuf {
         self.root.join("member").join(CONVERSION_FILE)

@@ -71,7 +71,7 @@ impl EtcdArchive {
 fn move_wal_back(archive: &Path, wal_dir: &Path, owner_file: &str) -> io::Result<()> {
     let disk = Disk::default();
     for name in disk.list(wal_dir)? {
-        if name.ends_with(".log") || name == owner_file || name == BALLAST_FILE {
+        if crate::wal::is_own_file(&name) || name == owner_file || name == BALLAST_FILE {
             remove(&wal_dir.join(name))?;
         }
     }

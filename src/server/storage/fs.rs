@@ -167,6 +167,18 @@ impl Fs for Disk {
     }
 }
 
+/// Turns the errors with which disks and checksumming file systems report damage into `InvalidData`.
+#[doc(hidden)]
+pub fn read_error(error: io::Error) -> io::Error {
+    use rustix::io::Errno;
+    match Errno::from_io_error(&error) {
+        Some(Errno::IO | Errno::BADMSG) => io::Error::new(io::ErrorKind::InvalidData, error),
+        #[cfg(target_os = "linux")]
+        Some(Errno::UCLEAN) => io::Error::new(io::ErrorKind::InvalidData, error),
+        _ => error,
+    }
+}
+
 /// Opens a file that may be write-protected, such as a backup.
 #[doc(hidden)]
 pub fn open_read_only(path: &Path) -> io::Result<Arc<dyn File>> {
@@ -201,7 +213,7 @@ impl File for DiskFile {
                 Ok(0) => break,
                 Ok(count) => filled += count,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
+                Err(error) => return Err(read_error(error)),
             }
         }
         Ok(filled)

@@ -57,6 +57,7 @@ struct Bytes {
     durable: Vec<u8>,
     /// Pages that were written since the last sync.
     written: BTreeSet<usize>,
+    is_unreadable: bool,
 }
 
 impl Forgetful {
@@ -155,6 +156,11 @@ impl Forgetful {
         if let Some(byte) = bytes.durable.get_mut(offset) {
             *byte ^= 0x40;
         }
+    }
+
+    /// Makes every read of a file fail with EIO. A copy of the volume is readable again.
+    pub fn make_unreadable(&self, path: &Path) {
+        self.0.lock().now[path].bytes.lock().is_unreadable = true;
     }
 
     /// Durably shortens a file, which may be open.
@@ -336,6 +342,9 @@ impl File for Memory {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         self.home.upgrade().inspect(|home| home.lock().counts.reads += 1);
         let bytes = self.bytes.lock();
+        if bytes.is_unreadable {
+            return Err(crate::fs::read_error(rustix::io::Errno::IO.into()));
+        }
         let rest = bytes.now.get(offset as usize..).unwrap_or_default();
         let count = rest.len().min(buffer.len());
         buffer[..count].copy_from_slice(&rest[..count]);

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::files::Watermark;
 use super::segment::{Content, Header, Place, entry_record_bytes, stored_bytes};
 use super::{Entry, FindValues, Record, Recovered};
 use crate::fs::File;
@@ -49,6 +50,9 @@ pub(super) struct Index {
     pub(super) written: Place,
     /// A segment up to this sequence is damaged, and how.
     pub(super) damage: Option<(u64, String)>,
+    /// The files may have the names of feature level 4.
+    pub(super) is_upgraded: bool,
+    pub(super) watermark: Option<Watermark>,
 }
 
 /// An entry found: with its payload, or where to read it.

@@ -19,6 +19,7 @@
 //! one is written; each begins with the newest vote, commit hint and purge point, so that older
 //! segments can go. Indexes here are openraft's: the first entry is 0.
 
+mod files;
 mod index;
 mod queue;
 mod recovery;
@@ -40,6 +41,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+#[doc(hidden)]
+pub use self::files::exists;
+pub(crate) use self::files::is_own_file;
 use self::index::Index;
 #[doc(hidden)]
 pub use self::queue::Batcher;
@@ -318,6 +322,18 @@ impl Wal {
     #[doc(hidden)]
     pub fn start_compressing(&self, find_values: FindValues) {
         self.index.lock().find_values = Some(find_values);
+    }
+
+    /// Renames the segments with the next write, and keeps a watermark from then on. Kvorum 0.4 cannot read such a log.
+    #[doc(hidden)]
+    pub fn upgrade(&self) {
+        self.index.lock().is_upgraded = true;
+    }
+
+    /// Records how far the log is synced, so that the next start detects the loss of any part of it. Blocks.
+    #[doc(hidden)]
+    pub fn sync_watermark(&self) -> io::Result<()> {
+        self.queue.sync_watermark()
     }
 
     /// Writes records, and returns when they are durable.

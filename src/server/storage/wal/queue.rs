@@ -75,6 +75,10 @@ impl Queue {
         (self.waiting.load(Ordering::Acquire) == 0 && writer.is_quick_for(records)).then_some(writer)
     }
 
+    pub(super) fn sync_watermark(&self) -> io::Result<()> {
+        self.writer.lock().sync_watermark()
+    }
+
     pub(super) fn push(&self, job: Job) {
         self.waiting.fetch_add(1, Ordering::AcqRel);
         let sender = self.sender.as_ref().expect("open until dropped");

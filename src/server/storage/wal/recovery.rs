@@ -4,9 +4,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::files::{Files, Watermark, files, open_segment};
 use super::index::{Index, Segment};
 use super::segment::{Content, HEADER_BYTES, Header, Place};
-use super::writer::{Files, file_name, files};
 use super::{Entry, Error, Record};
 use crate::UnsupportedVersion;
 use crate::fs::{File, Fs};
@@ -24,10 +24,11 @@ pub(super) fn scan(fs: &dyn Fs, folder: &Path) -> Result<Scan, Error> {
     fs.create_folder(folder).map_err(io_error)?;
     let files = tidy(fs, folder).map_err(io_error)?;
     let mut index = Index::default();
-    let last = read(fs, folder, &files.sequences, &mut index)?;
+    let last = read(fs, folder, &files, &mut index)?;
     if let Some(last) = last {
         last.seal(fs).map_err(io_error)?;
     }
+    (index.is_upgraded, index.watermark) = (files.is_upgraded, files.watermark);
     let next_sequence = files.next_sequence();
     Ok(Scan { index, next_sequence, spares: files.spares })
 }
@@ -37,7 +38,7 @@ pub(super) fn tidy(fs: &dyn Fs, folder: &Path) -> io::Result<Files> {
     // A killed process may have left a rename unsynced. A power loss must not undo it after a spare is overwritten.
     fs.sync_folder(folder)?;
     let files = files(fs, folder)?;
-    files.unnamed.iter().chain(&files.void).try_for_each(|path| fs.remove(path))?;
+    files.unused.iter().try_for_each(|path| fs.remove(path))?;
     if let Some(marker) = &files.marker {
         // Without it they would count again, and with it the next segments might not.
         fs.sync_folder(folder)?;
@@ -51,7 +52,7 @@ pub(super) fn tidy(fs: &dyn Fs, folder: &Path) -> io::Result<Files> {
 pub(super) fn look(fs: &dyn Fs, folder: &Path) -> Result<(Index, Option<Error>), Error> {
     let files = files(fs, folder).map_err(|source| Error::Io { folder: folder.to_owned(), source })?;
     let mut index = Index::default();
-    match read(fs, folder, &files.sequences, &mut index) {
+    match read(fs, folder, &files, &mut index) {
         Ok(_) => Ok((index, None)),
         Err(damage @ Error::Corrupt { .. }) => Ok((index, Some(damage))),
         Err(error) => Err(error),
@@ -59,13 +60,13 @@ pub(super) fn look(fs: &dyn Fs, folder: &Path) -> Result<(Index, Option<Error>),
 }
 
 /// Takes the segments into the index, and gives the last one back.
-fn read(fs: &dyn Fs, folder: &Path, sequences: &[u64], index: &mut Index) -> Result<Option<Reader>, Error> {
+fn read(fs: &dyn Fs, folder: &Path, files: &Files, index: &mut Index) -> Result<Option<Reader>, Error> {
     let io_error = |source| Error::Io { folder: folder.to_owned(), source };
-    let mut last = None::<Reader>;
+    let (sequences, mut last) = (&files.sequences, None::<Reader>);
     for (at, sequence) in sequences.iter().enumerate() {
         let is_last = at + 1 == sequences.len();
         if at > 0 && sequences[at - 1] + 1 != *sequence {
-            let (path, what) = (folder.join(file_name(*sequence)), sequence - 1);
+            let (path, what) = (open_segment(folder, *sequence, |path| fs.open(path)).0, sequence - 1);
             let what = format!("the previous segment {what:016x} is missing");
             return Err(Error::Corrupt { path, offset: 0, what });
         }
@@ -73,10 +74,14 @@ fn read(fs: &dyn Fs, folder: &Path, sequences: &[u64], index: &mut Index) -> Res
         let buffer = last.take().map(|previous| previous.bytes).unwrap_or_default();
         let (reader, file) = Reader::open(fs, folder, *sequence, is_last, buffer).map_err(io_error)?;
         reader.check_version()?;
-        reader.take_in(index, file)?;
+        reader.take_in(index, file, files.watermark.filter(|mark| mark.end.sequence == *sequence))?;
         last = Some(reader);
     }
     refuse_gap(index, folder)?;
+    if let Some(sequence) = files.watermark.and_then(|mark| mark.find_missing(sequences)) {
+        let (path, _) = open_segment(folder, sequence, |path| fs.open(path));
+        return Err(Error::Corrupt { path, offset: 0, what: "the file is missing".to_owned() });
+    }
     Ok(last)
 }
 
@@ -85,6 +90,8 @@ pub(super) struct Reader {
     bytes: Vec<u8>,
     sequence: u64,
     is_last: bool,
+    /// The first page that the disk cannot read, and why. Such pages are zeros in `bytes`.
+    bad_page: Option<(u64, io::Error)>,
 }
 
 impl Reader {
@@ -96,13 +103,38 @@ impl Reader {
         is_last: bool,
         buffer: Vec<u8>,
     ) -> io::Result<(Reader, Arc<dyn File>)> {
-        let path = folder.join(file_name(sequence));
-        let bytes = read_all(fs, &path, buffer)?;
-        let file = fs.open(&path)?;
-        Ok((Reader { path, bytes, sequence, is_last }, file))
+        let (path, file) = open_segment(folder, sequence, |path| fs.open(path));
+        let (file, mut reader) = (file?, Reader { path, bytes: buffer, sequence, is_last, bad_page: None });
+        reader.load(&*file)?;
+        Ok((reader, file))
     }
 
-    fn take_in(&self, index: &mut Index, file: Arc<dyn File>) -> Result<(), Error> {
+    fn load(&mut self, file: &dyn File) -> io::Result<()> {
+        const PAGE_BYTES: usize = 4096;
+        let size = file.size_bytes()? as usize;
+        if self.bytes.capacity() < size {
+            // The old buffer goes first. Segments differ by the size of their last batch.
+            drop(std::mem::take(&mut self.bytes));
+            self.bytes = vec![0; size + size / 4];
+        }
+        self.bytes.resize(size, 0);
+        match file.read_at(&mut self.bytes, 0) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {}
+            result => return result.map(|count| self.bytes.truncate(count)),
+        }
+        for (offset, page) in (0..).step_by(PAGE_BYTES).zip(self.bytes.chunks_mut(PAGE_BYTES)) {
+            if let Err(error) = file.read_at(page, offset) {
+                page.fill(0);
+                self.bad_page.get_or_insert((offset, error));
+            }
+        }
+        Ok(())
+    }
+
+    fn take_in(&self, index: &mut Index, file: Arc<dyn File>, mark: Option<Watermark>) -> Result<(), Error> {
+        if let Some((offset, error)) = &self.bad_page {
+            return Err(self.corrupt(*offset, &error.to_string()));
+        }
         let Some(header) = self.header() else {
             return Err(self.corrupt(0, "the header is damaged"));
         };
@@ -117,8 +149,28 @@ impl Reader {
                     offset += taken as u64;
                 }
                 Some((Content::Unknown { kind }, _)) => return Err(self.unknown_record(kind, offset).into()),
-                None => return self.judge_hole(header, offset),
+                None => {
+                    self.judge_hole(header, offset)?;
+                    return mark.map_or(Ok(()), |mark| self.check_end(offset, mark));
+                }
             }
+        }
+    }
+
+    /// Fails if the log is known to have continued after `offset`, or may have continued in a part that was cut off.
+    fn check_end(&self, offset: u64, mark: Watermark) -> Result<(), Error> {
+        let (rest, size) = (self.rest(offset), self.bytes.len() as u64);
+        if size < mark.file_bytes
+            && rest.first_chunk().is_none_or(|head| Header::record_bytes(head) > rest.len() as u64)
+        {
+            Err(self.corrupt(offset, &format!("the file was cut from {} to {size} bytes", mark.file_bytes)))
+        } else if offset < mark.end.offset {
+            Err(self.corrupt(
+                offset,
+                &format!("a record is damaged, and the file was synced up to offset {}", mark.end.offset),
+            ))
+        } else {
+            Ok(())
         }
     }
 
@@ -242,18 +294,4 @@ fn refuse_gap(index: &Index, folder: &Path) -> Result<(), Error> {
         }
         _ => Ok(()),
     }
-}
-
-fn read_all(fs: &dyn Fs, path: &Path, mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
-    let file = fs.open(path)?;
-    let size = file.size_bytes()? as usize;
-    if bytes.capacity() < size {
-        // Segments differ by the size of their last batch.
-        drop(bytes);
-        bytes = vec![0; size + size / 4];
-    }
-    bytes.resize(size, 0);
-    let count = file.read_at(&mut bytes, 0)?;
-    bytes.truncate(count);
-    Ok(bytes)
 }

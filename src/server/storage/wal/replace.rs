@@ -8,9 +8,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::files::{BEGIN_SUFFIX, UNFINISHED_SUFFIX};
 use super::index::Index;
 use super::recovery::{Scan, tidy};
-use super::writer::{BEGIN_SUFFIX, UNFINISHED_SUFFIX};
 use super::{Options, Record, Wal};
 use crate::fs::Fs;
 
@@ -28,6 +28,7 @@ pub(super) fn replace(
     let marker = |suffix| folder.join(format!("{first:016x}{suffix}"));
     fs.create(&marker(UNFINISHED_SUFFIX))?;
     fs.sync_folder(folder)?;
+    // The watermark must not move before the new log counts. The member upgrades that log when it starts.
     let empty = Scan { index: Index::default(), next_sequence: first, spares: files.spares };
     let log = Wal::start(Arc::clone(&fs), folder, Options::default(), empty)?;
     for records in records {

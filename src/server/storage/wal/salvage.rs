@@ -9,10 +9,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::Record;
+use super::files::files;
 use super::index::{Index, Segment};
 use super::recovery::{Reader, has_valid_index};
 use super::segment::{Content, HEADER_BYTES, Header, Place};
-use super::writer::files;
 use crate::fs::{File, Fs};
 
 /// Nothing in the folder changes. In the order in which they were written, and at last one without entries. Each

@@ -6,8 +6,8 @@
 
 use std::io::{self, ErrorKind};
 
+use super::files::{files, open_segment, unless_missing};
 use super::segment::{Content, HEADER_BYTES, Header, Place};
-use super::writer::file_name;
 use super::{Record, Wal};
 use crate::fs::File;
 
@@ -39,18 +39,21 @@ impl Wal {
         };
         let sequence = header.sequence;
         let start = if sequence == cursor.sequence { cursor.offset } else { 0 };
-        let path = self.directory.join(file_name(sequence));
         // A direct read would make the writer wait.
-        let (file, limit) = match sequence == written.sequence {
-            true => (self.fs.open(&path), written.offset),
-            false => (self.fs.open_uncached(&path), u64::MAX),
-        };
+        let is_open = sequence == written.sequence;
+        let (path, file) = open_segment(&self.directory, sequence, |path| {
+            if is_open { self.fs.open(path) } else { self.fs.open_uncached(path) }
+        });
+        let limit = if is_open { written.offset } else { u64::MAX };
         let limit =
             last.filter(|last| last.sequence == sequence).map_or(limit, |last| last.offset.min(limit));
         let until = limit.min(start.saturating_add(bytes_max));
         let result = match file {
             Ok(file) => verify(&*file, header, start, until),
-            Err(error) if error.kind() == ErrorKind::NotFound => Err(error),
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                self.mark_missing(sequence);
+                Ok((start, true))
+            }
             Err(error) => {
                 tracing::warn!(path = %path.display(), %error, "cannot open a WAL segment to verify it");
                 Ok((start, true))
@@ -65,6 +68,29 @@ impl Wal {
             false => Place { sequence, offset: end },
         };
         Some(end - start)
+    }
+
+    /// Looks for deleted files, without reading any. It also restores a missing watermark.
+    #[doc(hidden)]
+    pub fn check_names(&self) -> io::Result<()> {
+        let sequences: Vec<u64> =
+            self.index.lock().segments.iter().map(|segment| segment.header.sequence).collect();
+        let found = files(&*self.fs, &self.directory)?;
+        for sequence in sequences.into_iter().filter(|sequence| !found.sequences.contains(sequence)) {
+            // A listing can miss a file that is being renamed.
+            if unless_missing(open_segment(&self.directory, sequence, |path| self.fs.open(path)).1)?.is_none()
+            {
+                self.mark_missing(sequence);
+            }
+        }
+        if found.watermark.is_none() { self.sync_watermark() } else { Ok(()) }
+    }
+
+    fn mark_missing(&self, sequence: u64) {
+        self.mark_damaged(
+            sequence,
+            format!("WAL segment {sequence:016x} in {}: the file is missing", self.directory.display()),
+        );
     }
 
     /// Records that an entry could not be read. All of today's segments then count as damaged.

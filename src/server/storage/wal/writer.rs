@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use super::files::{NEW_SUFFIX, OLD_SUFFIX, SPARE_SUFFIX, SUFFIX, Watermark, path_of, unless_missing};
 use super::index::{Index, Segment};
 use super::segment::{Header, Place};
 use super::{Options, Record};
@@ -28,12 +29,6 @@ const SPARES_MAX_IF_SHORT: usize = 2;
 const AMPLE_SEGMENTS: u64 = 64;
 /// A caller may sync on its own thread if the last sync took at most this: a tenth of the default heartbeat interval.
 const QUICK_MAX: Duration = Duration::from_millis(10);
-const SUFFIX: &str = ".log";
-const SPARE_SUFFIX: &str = ".spare";
-const NEW_SUFFIX: &str = ".new";
-/// Both name the first segment of a log that takes the place of the one before it, see [`super::replace`].
-pub(super) const UNFINISHED_SUFFIX: &str = ".unfinished";
-pub(super) const BEGIN_SUFFIX: &str = ".begin";
 
 pub(super) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
@@ -64,6 +59,8 @@ pub(super) struct Writer {
     index: Arc<Mutex<Index>>,
     spares: Vec<PathBuf>,
     next_sequence: u64,
+    /// The suffix of all segments.
+    suffix: &'static str,
     current: Option<Current>,
     /// Everything before this place is synced.
     durable: Place,
@@ -86,6 +83,8 @@ struct Current {
     offset: u64,
     /// Up to here the file has blocks.
     filled: u64,
+    /// The size of the file at the last sync.
+    synced_bytes: u64,
     /// What compression has saved.
     saved_bytes: u64,
     /// Its end record is synced, but the next segment does not exist yet.
@@ -141,6 +140,7 @@ impl Writer {
             index,
             spares,
             next_sequence,
+            suffix: OLD_SUFFIX,
             current: None,
             durable: Place::default(),
             written: Newest::default(),
@@ -152,6 +152,7 @@ impl Writer {
             space_wait: Arc::default(),
         };
         writer.index.lock().state().iter().for_each(|record| writer.written.note(record));
+        writer.rename_if_upgraded()?;
         writer.begin_segment()?;
         Ok(writer)
     }
@@ -201,10 +202,18 @@ impl Writer {
     }
 
     fn write(&mut self, jobs: &[Job]) -> io::Result<()> {
-        let (find_values, damaged) = {
+        let (find_values, damaged, lacks_watermark) = {
             let index = self.index.lock();
-            (index.find_values, index.damage.as_ref().map(|(sequence, _)| *sequence))
+            (
+                index.find_values,
+                index.damage.as_ref().map(|(sequence, _)| *sequence),
+                index.is_upgraded && index.watermark.is_none(),
+            )
         };
+        if lacks_watermark {
+            self.rename_if_upgraded()?;
+            self.move_watermark()?;
+        }
         self.roll_if_due(damaged)?;
         let current = self.current.as_mut().expect("a segment is open");
         let header = current.segment.header;
@@ -272,7 +281,7 @@ impl Writer {
             if ahead_bytes > 1 {
                 ahead_bytes = 1;
             } else if let Some(spare) = self.spares.pop() {
-                self.fs.remove(&spare)?;
+                unless_missing(self.fs.remove(&spare))?;
             } else if !self.options.ballast.as_ref().is_some_and(Ballast::release) {
                 self.is_out_of_space = true;
                 return Err(error);
@@ -295,7 +304,7 @@ impl Writer {
     }
 
     fn sync(&mut self) -> io::Result<()> {
-        let current = self.current.as_ref().expect("a segment is open");
+        let current = self.current.as_mut().expect("a segment is open");
         let start = Instant::now();
         current.segment.file.sync_data()?;
         self.last_sync = start.elapsed();
@@ -303,7 +312,50 @@ impl Writer {
             on_sync(self.last_sync);
         }
         self.durable = Place { sequence: current.segment.header.sequence, offset: current.offset };
+        let has_grown = std::mem::replace(&mut current.synced_bytes, current.filled) < current.filled;
+        if has_grown { self.move_watermark() } else { Ok(()) }
+    }
+
+    /// Gives all segments the new suffix, once the log is upgraded. A crash may leave both suffixes.
+    fn rename_if_upgraded(&mut self) -> io::Result<()> {
+        let index = self.index.lock();
+        if !index.is_upgraded || self.suffix == SUFFIX {
+            return Ok(());
+        }
+        let sequences: Vec<u64> = index.segments.iter().map(|segment| segment.header.sequence).collect();
+        drop(index);
+        for sequence in sequences {
+            let [old, new] = [OLD_SUFFIX, SUFFIX].map(|suffix| path_of(&self.folder, sequence, suffix));
+            self.retry_if_full(1, |writer, _| unless_missing(writer.fs.rename(&old, &new)))?;
+        }
+        self.suffix = SUFFIX;
+        self.fs.sync_folder(&self.folder)
+    }
+
+    /// Moves the watermark to what has been synced. It is durable after the next sync of the directory.
+    fn move_watermark(&self) -> io::Result<()> {
+        let Some(current) = self.current.as_ref().filter(|_| self.suffix == SUFFIX) else { return Ok(()) };
+        let (old, new) = {
+            let index = self.index.lock();
+            let first = index.segments[0].header.sequence;
+            (index.watermark, Watermark { end: self.durable, file_bytes: current.synced_bytes, first })
+        };
+        let (from, to) = (old.unwrap_or(new).path(&self.folder), new.path(&self.folder));
+        // Either call can fail on a full volume. No watermark is then better than one that needs a purged segment.
+        let is_stored = self.fs.rename(&from, &to).is_ok() || {
+            unless_missing(self.fs.remove(&from))?;
+            self.fs.create(&to).is_ok()
+        };
+        self.index.lock().watermark = is_stored.then_some(new);
         Ok(())
+    }
+
+    pub(super) fn sync_watermark(&self) -> io::Result<()> {
+        if self.suffix != SUFFIX || self.failed.is_some() {
+            return Ok(());
+        }
+        self.move_watermark()?;
+        self.fs.sync_folder(&self.folder)
     }
 
     /// Tells memory where the entries lie, and lets go of what is purged.
@@ -329,6 +381,9 @@ impl Writer {
         }
         let damaged = index.damage.as_ref().map(|(sequence, _)| *sequence);
         drop(index);
+        if !gone.is_empty() {
+            self.sync_watermark()?;
+        }
         for sequence in gone.iter().map(|segment| segment.header.sequence) {
             self.retire(sequence, Some(sequence) <= damaged)?;
         }
@@ -341,23 +396,17 @@ impl Writer {
     }
 
     fn retire(&mut self, sequence: u64, may_be_damaged: bool) -> io::Result<()> {
-        let path = self.folder.join(file_name(sequence));
-        if may_be_damaged {
-            return match self.fs.remove(&path) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-                _ => self.fs.sync_folder(&self.folder),
-            };
-        }
+        let path = path_of(&self.folder, sequence, self.suffix);
         let ample_bytes = AMPLE_SEGMENTS * self.options.segment_bytes;
         let is_ample = self.fs.space(&self.folder).is_ok_and(|space| space.free >= ample_bytes);
         let spares_max = if is_ample { SPARES_MAX } else { SPARES_MAX_IF_SHORT };
-        if self.spares.len() < spares_max {
-            let spare = self.folder.join(format!("{sequence:016x}{SPARE_SUFFIX}"));
-            self.fs.rename(&path, &spare)?;
-            self.spares.push(spare);
+        if self.spares.len() < spares_max && !may_be_damaged {
+            let spare = path_of(&self.folder, sequence, SPARE_SUFFIX);
+            self.spares.extend(unless_missing(self.fs.rename(&path, &spare))?.map(|()| spare));
         } else {
-            self.fs.remove(&path)?;
-            self.spares.drain(spares_max..).try_for_each(|spare| self.fs.remove(&spare))?;
+            for path in self.spares.drain(spares_max.min(self.spares.len())..).chain([path]) {
+                unless_missing(self.fs.remove(&path))?;
+            }
         }
         self.fs.sync_folder(&self.folder)
     }
@@ -385,7 +434,7 @@ impl Writer {
     /// in a crash. It gets its name only when all of that is durable, so a segment with a bad header is corrupt.
     fn begin_segment(&mut self) -> io::Result<()> {
         let header = Header { sequence: self.next_sequence, salt: self.fs.nonce() };
-        let path = self.folder.join(file_name(header.sequence));
+        let path = path_of(&self.folder, header.sequence, self.suffix);
         let (unnamed, file, filled) =
             self.retry_if_full(1, |writer, _| writer.blank_file(header.sequence))?;
         let segment = Segment { header, file, greatest: None };
@@ -396,6 +445,7 @@ impl Writer {
             segment: segment.clone(),
             offset: start.len() as u64,
             filled,
+            synced_bytes: 0,
             saved_bytes: 0,
             is_ended: false,
         };
@@ -408,22 +458,23 @@ impl Writer {
         self.fs.sync_folder(&self.folder)?;
         self.next_sequence += 1;
         self.durable = Place { sequence: header.sequence, offset: current.offset };
-        self.current = Some(current);
+        self.current = Some(Current { synced_bytes: current.filled, ..current });
         let mut index = self.index.lock();
         index.segments.push_back(segment);
         index.written = self.durable;
         tracing::debug!(segment = %path.display(), "created WAL segment");
-        Ok(())
+        drop(index);
+        self.sync_watermark()
     }
 
     /// A file to begin a segment in: a purged one used again, or a new one; with how far it has blocks.
     fn blank_file(&mut self, sequence: u64) -> io::Result<(PathBuf, Arc<dyn File>, u64)> {
-        if let Some(spare) = self.spares.pop() {
-            let file = self.fs.open(&spare)?;
+        while let Some(spare) = self.spares.pop() {
+            let Some(file) = unless_missing(self.fs.open(&spare))? else { continue };
             let filled = file.size_bytes()?;
             return Ok((spare, file, filled));
         }
-        let path = self.folder.join(format!("{sequence:016x}{NEW_SUFFIX}"));
+        let path = path_of(&self.folder, sequence, NEW_SUFFIX);
         let file = self.fs.create(&path)?;
         Ok((path, file, 0))
     }
@@ -448,10 +499,6 @@ impl Current {
     }
 }
 
-pub(super) fn file_name(sequence: u64) -> String {
-    format!("{sequence:016x}{SUFFIX}")
-}
-
 /// No batch begins with more.
 const BATCH_HEAD_BYTES: usize = 64;
 
@@ -465,57 +512,4 @@ fn record_bytes(record: &Record) -> usize {
         Record::TruncateAfter(_) => 0,
     };
     payload + 40
-}
-
-/// The files of a log's folder.
-#[derive(Default)]
-pub(super) struct Files {
-    /// Of the segments, in order.
-    pub(super) sequences: Vec<u64>,
-    pub(super) spares: Vec<PathBuf>,
-    /// What a crash left without a name of its own; worth nothing.
-    pub(super) unnamed: Vec<PathBuf>,
-    /// Segments that are not part of the log: another one has taken its place, or was to.
-    pub(super) void: Vec<PathBuf>,
-    /// What says so; it goes after them.
-    pub(super) marker: Option<PathBuf>,
-}
-
-impl Files {
-    /// The number of the next segment.
-    pub(super) fn next_sequence(&self) -> u64 {
-        self.sequences.last().map_or(1, |last| last + 1)
-    }
-
-    /// A log that begins with this segment takes the place of the one before it, if it `is_whole`.
-    fn part(&mut self, folder: &Path, first: u64, is_whole: bool) {
-        let is_void = |sequence: &u64| (*sequence < first) == is_whole;
-        let (void, kept): (Vec<_>, Vec<_>) = self.sequences.drain(..).partition(is_void);
-        self.void = void.into_iter().map(|sequence| folder.join(file_name(sequence))).collect();
-        self.sequences = kept;
-    }
-}
-
-pub(super) fn files(fs: &dyn Fs, folder: &Path) -> io::Result<Files> {
-    let mut files = Files::default();
-    let mut begins = None;
-    let sequence = |name: &str, suffix: &str| u64::from_str_radix(name.strip_suffix(suffix)?, 16).ok();
-    for name in fs.list(folder)? {
-        if let Some(sequence) = sequence(&name, SUFFIX) {
-            files.sequences.push(sequence);
-        } else if let Some(first) = sequence(&name, BEGIN_SUFFIX) {
-            (begins, files.marker) = (Some((first, true)), Some(folder.join(name)));
-        } else if let Some(first) = sequence(&name, UNFINISHED_SUFFIX) {
-            (begins, files.marker) = (Some((first, false)), Some(folder.join(name)));
-        } else if name.ends_with(SPARE_SUFFIX) {
-            files.spares.push(folder.join(name));
-        } else if name.ends_with(NEW_SUFFIX) {
-            files.unnamed.push(folder.join(name));
-        }
-    }
-    files.sequences.sort_unstable();
-    if let Some((first, is_whole)) = begins {
-        files.part(folder, first, is_whole);
-    }
-    Ok(files)
 }

@@ -1,6 +1,8 @@
 //! The log against a disk that forgets: whatever was acknowledged is there, whatever is there was
 //! appended in that order, and damage below a durable position is never taken for a torn tail.
 
+mod damage;
+
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -14,12 +16,15 @@ use rand::{Rng, SeedableRng};
 
 use super::index::{Found, Index, Segment};
 use super::segment::{Content, HEADER_BYTES, Header, Place};
-use super::writer::file_name;
 use super::{Entry, Error, Look, OnWrite, Options, Record, Recovered, Wal};
 use crate::fs::Fs;
 use crate::fs_forgetful::Forgetful;
 
 const FOLDER: &str = "/log";
+
+fn file_name(sequence: u64) -> String {
+    format!("{sequence:016x}.log")
+}
 
 fn small() -> Options {
     Options { segment_bytes: 4096, tail_bytes: 1000, ..Options::default() }
@@ -819,51 +824,6 @@ fn a_flipped_bit_never_changes_a_compressed_entry() {
     };
     // The other bytes are padding.
     assert!((HEADER_BYTES as usize..460).filter(is_detected).count() > 250);
-}
-
-fn scrub(wal: &Wal) {
-    let mut cursor = super::ScrubCursor::default();
-    while wal.scrub(&mut cursor, 500).is_some() {}
-}
-
-#[test]
-fn a_scrub_pass_ends_although_writes_outrun_it() {
-    let (wal, _) = open(&Forgetful::default()).unwrap();
-    let mut cursor = super::ScrubCursor::default();
-    assert!((0..100).any(|step| {
-        write(&wal, (50 * step..50 * (step + 1)).map(|index| entry(index, 1)).collect());
-        wal.scrub(&mut cursor, 500).is_none()
-    }));
-    assert_eq!(wal.damage(), None);
-}
-
-#[test]
-fn a_damaged_segment_is_found_and_goes_with_its_entries() {
-    for is_newest in [false, true] {
-        let disk = Forgetful::default();
-        let (wal, _) = open(&disk).unwrap();
-        write(&wal, vec![Record::Vote("vote".into())]);
-        (0..100).for_each(|index| write(&wal, vec![entry(index, 1)]));
-        scrub(&wal);
-        assert_eq!(wal.damage(), None);
-
-        let sequence = if is_newest { wal.index.lock().written.sequence } else { 1 };
-        disk.flip(&Path::new(FOLDER).join(file_name(sequence)), HEADER_BYTES as usize + 20);
-        scrub(&wal);
-        let through = wal.damage().unwrap().through.unwrap();
-        assert_eq!(through == 99, is_newest);
-        wal.append_lazily(Record::Purged { through, position: Bytes::new() });
-        wal.discard_damaged();
-        write(&wal, vec![entry(100, 1)]);
-        assert_eq!(wal.damage(), None);
-        drop(wal);
-
-        let (_, recovered) = open(&disk).unwrap();
-        assert_eq!(
-            (recovered.vote, recovered.first, recovered.last),
-            (Some("vote".into()), Some(through + 1), Some(100))
-        );
-    }
 }
 
 #[test]
