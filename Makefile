@@ -46,7 +46,7 @@ KUBE_PARTS    := kube-backups kube-mistakes kube-nodes kube-outages kube-platfor
 EXPLORE_PARTS := explore-small explore-three explore-five explore-five-full explore-nodes \
                  explore-loss-small explore-loss-automatic explore-loss-confirm explore-loss-five
 LONG_PARTS    := upgrade differential conformance examples docs availability faults memory crash migration tenants backups stores \
-                 switch convert dist arm64 kubeadm fleet simulation patroni subchart timings $(KUBE_PARTS) $(EXPLORE_PARTS)
+                 fault-table switch convert dist arm64 kubeadm fleet simulation patroni subchart timings $(KUBE_PARTS) $(EXPLORE_PARTS)
 comma         := ,
 UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
 
@@ -141,6 +141,9 @@ long-faults:
 
 long-crash:
 	KVORUM_CRASH_POINTS=all $(LONG_TESTS) --lib engine::tests
+
+long-fault-table:
+	KVORUM_FAULT_TABLE=all $(LONG_TESTS) --success-output never --test simulation seed_20000000
 
 long-simulation:
 	tests/simulation/mutations.sh $(abspath $(CARGO_TARGET_DIR))/mutations $(BUILD)

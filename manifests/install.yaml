@@ -9962,9 +9962,9 @@ spec:
                       - Stopped
                       type: string
                     steppedAside:
-                      description: True while another program has filled the member's
-                        volume. The member returns by itself when there is free space.
-                        Absent otherwise.
+                      description: True while the member's volume is full, and the
+                        others continue. The member returns by itself when there is
+                        free space. Absent otherwise.
                       type: boolean
                     unhealthySince:
                       description: When the member stopped serving. Absent while it

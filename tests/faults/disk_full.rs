@@ -10,8 +10,10 @@ use kvorum::feature::FeatureLevel;
 use kvorum_testkit::call::range;
 use kvorum_testkit::cluster::Cluster;
 use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::go_clients::GoClients;
 use kvorum_testkit::member::Member;
-use kvorum_testkit::process::Process;
+use kvorum_testkit::process::{self, Process};
+use kvorum_testkit::programs::program;
 use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
 use crate::space::{
@@ -212,6 +214,7 @@ fn a_leader_whose_volume_another_program_fills_steps_aside_and_returns() {
         let mut cluster = Cluster::prepare(ctx, plan(3, &[]));
         let volume = Volume::start(ctx, &mut cluster).await;
         volume.wait_for_ballast().await;
+        let mut clients = GoClients::start(ctx, &cluster, &cluster.members[0]).await;
         let before = cluster.move_leader_to(0).await;
         volume.fill(0);
         wait_for_stepped_aside(&cluster.members[0], true).await;
@@ -222,6 +225,16 @@ fn a_leader_whose_volume_another_program_fills_steps_aside_and_returns() {
         let full = &cluster.members[0];
         assert!(full.log_text().contains("write-ahead log is waiting for free space"));
         assert!(!full.client().ready().await.unwrap().healthy);
+        until("the stall", WAIT_TIMEOUT, async || full.state().await?.blocked.ok_or_else(String::new)).await;
+        clients.assert_served(10).await;
+        assert_eq!(full.client().http_get("/livez").await.unwrap().code, 200);
+        for command in ["endpoint status", "snapshot save stalled.db"] {
+            let arguments =
+                command.split(' ').chain(["--endpoints", &full.client_url]).map(String::from).collect();
+            let (code, output) =
+                process::run(&launch(ctx, program("kvorumctl").into(), arguments), WAIT_TIMEOUT).await;
+            assert_eq!(code, Some(0), "{output}");
+        }
         let refused = full.client().put(&put_request(0, 1)).await.unwrap_err();
         assert!(refused.to_string().contains("stepped aside"), "{refused}");
 

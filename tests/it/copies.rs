@@ -15,13 +15,15 @@ use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
 use crate::range_request;
 
+const LEVEL_3: &str = "--kvorum-max-feature-level=3";
 const LIMIT: Duration = Duration::from_secs(180);
 
 /// Returns a cluster whose member 0 is stopped, and a copy of that member at another address.
 async fn cluster_and_copy(ctx: &TestContext, flags: &[&str]) -> (Cluster, Member) {
+    let level = if flags.contains(&LEVEL_3) { FeatureLevel(3) } else { FeatureLevel::LATEST };
     let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
     let mut cluster = Cluster::start_new(ctx, ClusterConfig { flags, ..ClusterConfig::default() }).await;
-    cluster.members[0].wait_for_level(FeatureLevel::LATEST).await;
+    cluster.members[0].wait_for_level(level).await;
     cluster.members[0].stop().await;
     cluster.prepare_joining();
     let mut copy = cluster.members.pop().unwrap();
@@ -58,9 +60,28 @@ fn a_copy_that_has_seen_its_twin_stays_out_while_the_twin_is_down() {
 }
 
 #[test]
-fn a_moved_member_returns_until_its_registered_address_responds() {
+fn a_moved_member_needs_a_quorum_without_it_and_then_bars_its_old_directory() {
     kvorum_test(LIMIT, async |ctx| {
         let (mut cluster, mut moved) = cluster_and_copy(ctx, &[]).await;
+        cluster.members[1].kill();
+        moved.start();
+        let advice =
+            until("the advice", WAIT_TIMEOUT, async || moved.state().await?.blocked.ok_or_else(String::new))
+                .await;
+        assert!(advice.contains("2 other voters"), "{advice}");
+        cluster.members[1].start();
+        moved.ready().await;
+        cluster.members[0].start();
+        assert_is_marked(&cluster.members[0]).await;
+        cluster.members[2].stop().await;
+        put(moved.client(), "key", "the moved member completes the quorum").await;
+    });
+}
+
+#[test]
+fn below_level_4_a_moved_member_returns_until_its_registered_address_responds() {
+    kvorum_test(LIMIT, async |ctx| {
+        let (mut cluster, mut moved) = cluster_and_copy(ctx, &[LEVEL_3]).await;
         moved.start();
         moved.ready().await;
         put(moved.client(), "key", "through the moved member").await;

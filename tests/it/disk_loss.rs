@@ -193,17 +193,22 @@ fn a_rolled_back_majority_catches_up_from_the_surviving_leader() {
 
 /// The rolled-back members form a quorum that never saw the late keys, so the survivor's data has diverged.
 #[test]
-fn a_rolled_back_majority_that_elects_a_leader_replaces_the_survivor() {
+fn a_rolled_back_majority_that_elects_a_leader_replaces_the_survivor_only_on_request() {
     kvorum_test(TIMEOUT, async |ctx| {
         let mut local = lose(ctx, Loss::RolledBack, &[0, 1], 0).await;
         let survivor = local.processes()["db-2"];
         signal(survivor, Signal::STOP);
         put(&local.client(&[0, 1]), "key/diverged", "value").await;
         signal(survivor, Signal::CONT);
+        local.wait_until_blocked_on("save the writes that only this volume holds").await;
+        let conditions = local.status().expect("a status").conditions;
+        assert!(
+            conditions.iter().any(|condition| condition.message.contains("conflicts with committed entry"))
+        );
+        local.write_with_annotation(&spec(""), "replace", "db-2");
         local.wait_for_voters_within(2 * WAIT_TIMEOUT, &["db-0", "db-1", "db-3"]).await;
         assert_eq!(range(&local.client(&[3]), &crate::prefix_request("key/")).await.kvs.len(), KEYS + 1);
-        let replaced = local.status().expect("a status").replaced;
-        assert!(replaced[0].because.contains("conflicts with committed entry"), "{replaced:?}");
+
         local.wait_for_quarantine(&[SURVIVOR]).await;
         local.stop().await;
     });

@@ -388,6 +388,23 @@ pub(crate) fn recover(words: &[&str]) -> Result<String, String> {
     if run.status.success() { Ok(text(&run.stdout)) } else { Err(text(&run.stderr)) }
 }
 
+/// Makes a stopped member a cluster of its own, as the manual describes, and returns the plan.
+pub(crate) fn by_hand(member: &Member) -> String {
+    let dir = member.data_dir.to_str().unwrap();
+    let position =
+        kvorum::raft::inspect(&member.data_dir.join("member/wal"), &member.data_dir.join("member/snap"));
+    let identity: serde_json::Value =
+        serde_json::from_slice(&std::fs::read(member.data_dir.join("member/identity.json")).unwrap())
+            .unwrap();
+    let others = Vec::from_iter(position.config.voters.into_iter().filter(|voter| identity["me"] != **voter));
+    let lost = format!("--lost={}", others.join(","));
+    let run = |words: &[&str]| recover(&[words, &[dir, &lost][..1 + others.len().min(1)]].concat()).unwrap();
+    let (text, json) = (run(&["plan"]), run(&["plan", "-w=json"]));
+    let plan: serde_json::Value = serde_json::from_str(&json).unwrap();
+    run(&["apply", "--plan", plan["plan"].as_str().unwrap()]);
+    text
+}
+
 #[test]
 fn by_hand_the_directories_that_are_left_come_to_a_plan_and_the_source_begins_anew() {
     kvorum_test(STORY, async |ctx| {

@@ -8,7 +8,6 @@ use std::time::Duration;
 use kvorum::client::{RepairState, Role, ServerState};
 use kvorum::feature::FeatureLevel;
 use kvorum::proto::etcdserverpb as pb;
-use kvorum::reason::ReasonCode;
 use kvorum_testkit::call::{add_member, range, remove_member};
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test};
@@ -120,7 +119,7 @@ fn a_write_that_needs_a_damaged_value_waits_for_the_repair_and_the_leader_hands_
         let write = pb::PutRequest { prev_kv: true, ignore_value: true, ..put_request("0", "") };
         assert_eq!(member.client().put(&write).await.unwrap().prev_kv.unwrap().value, VALUES[0]);
         repaired(member, 1).await;
-        assert!(member.log_text().contains("storage is damaged or full; giving up leadership"));
+        assert!(member.log_text().contains("storage is damaged, full or stalled; giving up leadership"));
         assert_intact(&mut cluster).await;
     });
 }
@@ -181,23 +180,57 @@ fn a_sole_member_reports_a_damaged_value_and_serves_the_rest() {
 }
 
 #[test]
-fn a_sole_member_stops_at_a_write_that_needs_a_damaged_value() {
+fn a_value_that_no_member_has_costs_only_its_key() {
+    kvorum_test(LIMIT, async |ctx| {
+        for size in [1, 3] {
+            let mut cluster = cluster(ctx, size, NO_SCRUB).await;
+            cluster.members.iter().for_each(|member| damage_value(member, VALUES[0]));
+            let client = cluster.members[0].client();
+            let refused =
+                client.put(&pb::PutRequest { ignore_value: true, ..put_request("0", "") }).await.unwrap_err();
+            assert!(refused.to_string().contains(r#"the value of "0""#), "{refused}");
+            let delete = pb::DeleteRangeRequest { key: "0".into(), prev_kv: true, ..Default::default() };
+            let applied = client.delete_range(&delete).await.unwrap_err();
+            assert!(applied.to_string().contains("the write was applied"), "{applied}");
+
+            cluster.members.iter_mut().for_each(Member::kill);
+            cluster.start().await;
+            assert_eq!(range(&cluster.client(), &range_request("0")).await.count, 0);
+            assert_eq!(range(&cluster.client(), &range_request("1")).await.kvs[0].value, VALUES[1]);
+            cluster.put("0", "new").await;
+        }
+    });
+}
+
+#[test]
+fn a_committed_write_waits_for_its_value_until_a_recovery_drops_it() {
     kvorum_test(LIMIT, async |ctx| {
         let mut cluster = cluster(ctx, 1, NO_SCRUB).await;
-        let member = &mut cluster.members[0];
-        damage_value(member, VALUES[0]);
-        let write = pb::PutRequest { ignore_value: true, ..put_request("0", "") };
-        member.client().put(&write).await.unwrap_err();
-        assert!(!member.wait_for_exit().await.success());
-        member.start();
-        until("state safe", WAIT_TIMEOUT, async || {
-            let state = member.state().await?;
-            holds(
-                (state.state, state.reason_code) == (ServerState::Safe, Some(ReasonCode::DataCorrupt)),
-                state,
-            )
+        cluster.members[0].stop().await;
+        cluster.start().await;
+        until("the value to leave the WAL", WAIT_TIMEOUT, async || {
+            cluster.put("filler", "").await;
+            holds(!edit::is_in_log(&cluster.members[0].data_dir, VALUES[0]), "it is there")
         })
         .await;
+        let member = &mut cluster.members[0];
+        member.stop().await;
+        member.flags.push("--snapshot-count=1000".into());
+        member.start();
+        member.ready().await;
+        member.client().put(&pb::PutRequest { ignore_value: true, ..put_request("0", "") }).await.unwrap();
+        member.kill();
+        damage_value(member, VALUES[0]);
+        member.start();
+        until("the advice", WAIT_TIMEOUT, async || {
+            holds(member.log_text().contains("run kvorumctl recover plan"), "none")
+        })
+        .await;
+        member.stop().await;
+        let plan = crate::recovery::by_hand(member);
+        assert!(plan.contains("a recovery drops entries"), "{plan}");
+        cluster.start().await;
+        assert_eq!(range(&cluster.client(), &range_request("1")).await.kvs[0].value, VALUES[1]);
     });
 }
 
@@ -210,7 +243,7 @@ fn probes_get_a_response_while_a_start_waits_for_the_disk() {
         let mut cluster = cluster(ctx, 1, NO_SCRUB).await;
         let member = &mut cluster.members[0];
         let segment = edit::segment_with(&member.data_dir, VALUES[0]).unwrap();
-        for file in [segment, member.data_dir.join("member/wal/0000000000000001.log")] {
+        for file in [segment, edit::log(&member.data_dir)] {
             member.stop().await;
             let mut perl = Command::new("perl");
             perl.args(["-e", HOLD_LEASE]).arg(file).stdin(Stdio::piped()).stdout(Stdio::piped());

@@ -15,8 +15,9 @@ const BLOCK_HEADER_BYTES: usize = 12;
 const COMPRESSED: usize = 1 << 31;
 
 /// The first segment of a member's log.
-fn log(data_dir: &Path) -> PathBuf {
-    data_dir.join("member/wal/0000000000000001.log")
+pub fn log(data_dir: &Path) -> PathBuf {
+    let old = data_dir.join("member/wal/0000000000000001.log");
+    if old.exists() { old } else { old.with_extension("kvwal") }
 }
 
 /// Returns whether the first WAL segment contains this text. A member may apply an entry before it has written it.

@@ -32,6 +32,7 @@ pub mod cluster;
 pub mod context;
 pub mod edit;
 pub mod gateway;
+pub mod go_clients;
 pub mod history;
 pub mod load;
 pub mod local;

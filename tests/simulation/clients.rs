@@ -107,7 +107,8 @@ async fn write(
     let stored_at = match response.map(|response| response.map(|proposed| proposed.outcome)) {
         Ok(Ok(Outcome::Put(result))) => Some(result.revision),
         Ok(Ok(Outcome::Txn(result))) => Some(result.revision).filter(|_| result.succeeded),
-        Ok(Err(Error::Rejected(Rejection::LeaseNotFound))) => None,
+        Ok(Err(Error::Rejected(Rejection::LeaseNotFound) | Error::Stalled)) => None,
+        Ok(Err(Error::DamagedValue { .. })) if was_damaged(server) => None,
         Ok(Err(Error::Rejected(Rejection::NoSpace) | Error::SteppedAside)) => {
             log(format_args!("write {name} refused: no space"));
             space::check_refusal(server.id);
@@ -294,7 +295,7 @@ async fn watch(server: Server) {
     }
 }
 
-async fn next_message(server: &Server, stream: &mut Stream) -> Message {
+pub(crate) async fn next_message(server: &Server, stream: &mut Stream) -> Message {
     loop {
         let message = match poll_fn(|context| stream.poll_take(context)).await {
             Next::Message(message) => Some(message),

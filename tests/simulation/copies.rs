@@ -4,13 +4,15 @@
 //! |---|---|---|
 //! | Strict | Up or down | Is *barred*: no write through it may ever be applied |
 //! | Default | Up | Is barred, also while the twin restarts later |
-//! | Default | Down | Looks like a moved member. It may serve until the twin is back |
+//! | Default | Down | Looks like a moved member. Below level 4, it may serve until the twin is back |
 //!
-//! In each case, the copy must stop once its twin runs. No network fault hides the twin from it.
+//! In each case, the copy must stop once its twin runs. No network fault hides the twin from it. From level 4, a copy that a
+//! quorum has admitted is the member, and its twin must stop instead.
 
 use std::time::Duration;
 
 use kvorum_core::types::MemberId;
+use kvorum_state::apply::INCARNATION_FEATURE_LEVEL;
 use rand::Rng;
 use rand::rngs::StdRng;
 
@@ -115,7 +117,17 @@ pub(crate) fn stand_in(cluster: &mut Cluster, id: Id, rng: &mut StdRng) -> bool 
     start_copy(cluster, id, Copied { is_barred: false }, rng);
     cluster.run_for(rng.random_range(2 * election..6 * election));
     machine(id, |machine| machine.is_held_down = false);
-    if !cluster.run_until(limit, |world| has_stopped(world, id)) {
+    let is_superseded = |world: &World| world.machines[&id].is_held_down;
+    cluster.run_until(limit, |world| has_stopped(world, id) || is_superseded(world));
+    if world(|world| is_superseded(world)) {
+        log(format_args!("the copy of m{id} moves to the registered address"));
+        cluster.kill(COPY_IDS + id);
+        let fs = machine(COPY_IDS + id, |copy| {
+            copy.is_removed = true;
+            copy.disk.fs.copy_all()
+        });
+        machine(id, |machine| (machine.disk, machine.is_held_down) = (Disk::new(fs), false));
+    } else if !world(|world| has_stopped(world, id)) {
         fail("copy", format_args!("the copy of m{id} still runs {limit:?} after its twin has returned"));
     }
     if !cluster.run_until(limit, is_in_sync) {
@@ -142,7 +154,13 @@ fn is_in_sync(world: &World) -> bool {
 /// Records that a process has found its twin. As in the product, it never starts on that disk again.
 pub(crate) fn mark(id: Id) {
     if member_on(id) == id {
-        fail("copy", format_args!("m{id} took itself for a copy"));
+        let stands_in =
+            |copy: &Machine| !copy.is_removed && copy.copied.is_some_and(|copied| !copied.is_barred);
+        if !world(|world| world.machines.get(&(COPY_IDS + id)).is_some_and(stands_in)) {
+            fail("copy", format_args!("m{id} took itself for a copy"));
+        }
+        count("original superseded by its copy");
+        return machine(id, |machine| machine.is_held_down = true);
     }
     count("copy found its twin");
     machine(id, |machine| machine.is_removed = true);
@@ -178,9 +196,10 @@ fn is_unregistered(world: &World, id: Id) -> bool {
         || (subnet == NEW_SUBNET && !world.all_members(knows_address))
 }
 
-/// Returns whether the member is out until `member update` has reached the others.
+/// Returns whether the member needs the others until `member update` has reached them.
 pub(crate) fn is_moving(world: &World, id: Id) -> bool {
-    world.config.is_strict && is_unregistered(world, id)
+    (world.config.is_strict || world.machines[&id].stored_level >= INCARNATION_FEATURE_LEVEL)
+        && is_unregistered(world, id)
 }
 
 /// Moves a member, with `member update` before, afterwards or, in the default mode, not at all. Returns whether it did.

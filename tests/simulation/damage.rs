@@ -52,7 +52,12 @@ impl Damage {
     fn draw(fs: &Forgetful, place: Place, rng: &mut StdRng) -> Option<Self> {
         let paths = match place {
             Place::Checkpoint => Vec::from_iter(files(fs, SNAP_DIRECTORY, ".checkpoint").pop()),
-            Place::OldWalFile => files(fs, WAL_DIRECTORY, ".log").split_last()?.1.to_vec(),
+            Place::OldWalFile => [".log", ".kvwal"]
+                .map(|suffix| files(fs, WAL_DIRECTORY, suffix))
+                .concat()
+                .split_last()?
+                .1
+                .to_vec(),
             _ => files(fs, SNAP_DIRECTORY, ".segment"),
         };
         let path = paths.choose(rng)?.clone();
@@ -119,7 +124,7 @@ fn files(fs: &Forgetful, directory: &str, suffix: &str) -> Vec<PathBuf> {
     names.iter().filter(|name| name.ends_with(suffix)).map(|name| Path::new(directory).join(name)).collect()
 }
 
-fn read(fs: &Forgetful, path: &Path) -> Vec<u8> {
+pub(crate) fn read(fs: &Forgetful, path: &Path) -> Vec<u8> {
     let file = fs.open(path).expect("the file was listed");
     let mut bytes = vec![0; file.size_bytes().expect("reading cannot fail") as usize];
     file.read_at(&mut bytes, 0).expect("reading cannot fail");

@@ -18,11 +18,19 @@ use crate::world::{Id, machine, millis, random};
 pub(crate) const WAL_DIRECTORY: &str = "/wal";
 pub(crate) const SNAP_DIRECTORY: &str = "/snap";
 
+/// The WAL and the other files may be on different volumes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Part {
+    Wal,
+    Data,
+}
+
 #[derive(Default)]
 pub(crate) struct Disk {
     pub fs: Forgetful,
     /// Added to each operation. `Duration::MAX` makes the disk hang.
     pub delay: Duration,
+    pub hung: Option<Part>,
     /// The file system may return errors.
     pub is_faulty: bool,
     /// The running process may have seen an error, so it may exit.
@@ -37,6 +45,10 @@ pub(crate) struct Disk {
 impl Disk {
     pub(crate) fn new(fs: Forgetful) -> Self {
         Self { fs, ..Self::default() }
+    }
+
+    pub(crate) fn delay_of(&self, part: Part) -> Duration {
+        if self.hung == Some(part) { Duration::MAX } else { self.delay }
     }
 
     pub(crate) fn is_healthy(&self) -> bool {
@@ -63,6 +75,7 @@ impl Disk {
     pub(crate) fn heal(&mut self) {
         self.fs.clear_faults();
         self.fs.unfill();
+        self.hung = None;
         (self.delay, self.is_faulty, self.filler) = (Duration::ZERO, false, None);
     }
 
@@ -79,9 +92,9 @@ impl Disk {
 }
 
 /// Waits for up to `usual` plus the delay of the member's disk.
-pub(crate) async fn wait(id: Id, usual: Duration) {
+pub(crate) async fn wait(id: Id, part: Part, usual: Duration) {
     let delay = loop {
-        match machine(id, |machine| machine.disk.delay) {
+        match machine(id, |machine| machine.disk.delay_of(part)) {
             Duration::MAX => sleep(millis(50)).await,
             delay => break delay,
         }

@@ -44,7 +44,7 @@ fn suite() -> Suite {
     let required = seeds::REQUIRED.iter().chain(lifecycle::REQUIRED).map(ToString::to_string);
     Suite {
         repeated_seeds: vec![raft[0], lifecycle[0]],
-        seeds: [raft, lifecycle].concat(),
+        seeds: [raft, lifecycle, lifecycle::table::seeds()].concat(),
         spare_seeds: 0..0,
         required: required.chain(Fault::all().map(Fault::event_name)).collect(),
     }

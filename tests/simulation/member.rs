@@ -29,7 +29,7 @@ use tokio::task::spawn_local;
 use tokio::time::{Instant, advance, sleep, timeout};
 use turmoil::net::TcpListener;
 
-use crate::disk::{SNAP_DIRECTORY, WAL_DIRECTORY};
+use crate::disk::{Part, SNAP_DIRECTORY, WAL_DIRECTORY};
 use crate::network::{self, PORT, Stream};
 use crate::trace::{self, count};
 use crate::world::{Exit, Id, Serving, config, machine, millis, pausable, random, world};
@@ -242,7 +242,7 @@ async fn accept(listener: TcpListener, server: Server) {
 async fn write_wal(id: Id, mut batcher: Batcher, pushed: Arc<Notify>) {
     let usual = config().sync_time;
     loop {
-        batcher.set_sync_time(machine(id, |machine| machine.disk.delay).saturating_add(usual));
+        batcher.set_sync_time(machine(id, |machine| machine.disk.delay_of(Part::Wal)).saturating_add(usual));
         let is_due = match batcher.collect() {
             None => {
                 _ = timeout(POLL_INTERVAL, pushed.notified()).await;
@@ -256,7 +256,7 @@ async fn write_wal(id: Id, mut batcher: Batcher, pushed: Arc<Notify>) {
             Some(wait) => wait.is_zero() || timeout(wait, pushed.notified()).await.is_err(),
         };
         if is_due {
-            disk::wait(id, usual).await;
+            disk::wait(id, Part::Wal, usual).await;
             batcher.write_batch();
         }
     }
@@ -298,7 +298,7 @@ impl Simulator for SimulatedHost {
     }
 
     fn blocking_delay(&self) -> BoxFuture<'static, ()> {
-        Box::pin(disk::wait(self.0, config().sync_time))
+        Box::pin(disk::wait(self.0, Part::Data, config().sync_time))
     }
 
     fn poll_running(&self, context: &mut Context<'_>) -> Poll<()> {

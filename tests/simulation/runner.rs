@@ -5,6 +5,7 @@
 //! seed that has none.
 
 mod command_line;
+pub mod file_kinds;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

@@ -10,6 +10,7 @@ use rand::{Rng, SeedableRng};
 
 use crate::cluster::Cluster;
 use crate::faults::{self, Fault};
+use crate::lifecycle::table;
 use crate::trace::{self, count, fail, log};
 use crate::world::{Config, Id, Machine, World, config, millis, pick, world};
 use crate::{copies, damage, imports, member, single_fault, space};
@@ -67,6 +68,7 @@ pub(crate) fn prepare(seed: u64) -> (Config, StdRng) {
             }
         }
     };
+    let config = if seed >= table::FIRST_SEED { table::adjust(config) } else { config };
     log(format_args!("seed {seed}: {scenario:?}, {config:?}"));
     World::install(config, StdRng::from_rng(&mut plan));
     (config, plan)

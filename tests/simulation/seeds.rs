@@ -6,7 +6,7 @@ pub(crate) const REGRESSIONS: &[u64] =
 
 /// Seeds that add faults and rare events.
 pub(crate) const COVERAGE: &[u64] =
-    &[9000, 9001, 9002, 9003, 9007, 10002, 10020, 10022, 10048, 10052, 10059, 10065, 10070, 10102];
+    &[9000, 9001, 9002, 9003, 9007, 10006, 10002, 10020, 10022, 10048, 10052, 10059, 10065, 10070, 10102];
 
 /// Each of these, and each fault, must be counted in at least one of the seeds.
 pub(crate) const REQUIRED: &[&str] = &[
@@ -47,6 +47,7 @@ pub(crate) const REQUIRED: &[&str] = &[
     "member returned with free space",
     "member stepped aside",
     "member updated",
+    "original superseded by its copy",
     "power cut with torn writes",
     "read checked",
     "read refused a damaged value",

@@ -58,6 +58,15 @@ pub(crate) fn note_lack(id: Id) {
 /// Lets another program fill the member's volume until it is healed.
 pub(crate) fn fill(id: Id, rng: &mut StdRng) {
     let filler = Filler { free_bytes: pick(rng, &[0, 0, 3000, 100 << 10]), is_greedy: rng.random() };
+    add_filler(id, filler);
+}
+
+/// Like [`fill`], but leaves no space at any time.
+pub(crate) fn fill_up(id: Id) {
+    add_filler(id, Filler { free_bytes: 0, is_greedy: true });
+}
+
+fn add_filler(id: Id, filler: Filler) {
     log(format_args!("m{id} has {filler:?}"));
     note_lack(id);
     machine(id, |machine| {

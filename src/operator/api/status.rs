@@ -392,7 +392,7 @@ pub struct MemberStatus {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub vote_pending: bool,
 
-    /// True while another program has filled the member's volume. The member returns by itself when there is
+    /// True while the member's volume is full, and the others continue. The member returns by itself when there is
     /// free space. Absent otherwise.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stepped_aside: bool,

@@ -114,6 +114,9 @@ impl Bootstrapper {
                 }
                 self.recover().await?;
                 self.stay_out_if_copied().await;
+                if let Some(reason) = self.local.directory.missing_wal() {
+                    self.quarantine(&reason).await;
+                }
                 self.remove_expired_backup().await;
             }
             StartAction::Quarantine(reason) => self.stay_out(&reason).await,
@@ -322,23 +325,45 @@ impl Bootstrapper {
     /// [`Error::Disk`].
     #[doc(hidden)]
     pub async fn mark_as_copy(&self, reason: &str) -> Result<(), Error> {
+        self.mark(reason, false).await
+    }
+
+    /// Like [`Self::mark_as_copy`], for a directory with committed writes that its cluster has lost.
+    #[doc(hidden)]
+    pub async fn mark_as_diverged(&self, reason: &str) -> Result<(), Error> {
+        self.mark(reason, true).await
+    }
+
+    async fn mark(&self, reason: &str, has_diverged: bool) -> Result<(), Error> {
         let (local, reason) = (self.local.clone(), reason.to_owned());
-        let stored = self.local.host.run_blocking(move || local.directory.mark_as_copy(reason)).await;
+        let stored =
+            self.local.host.run_blocking(move || local.directory.mark_as_copy(reason, has_diverged)).await;
         stored.map_err(Error::Recovery)?.map_err(Error::Disk)
     }
 
-    /// Keeps the member in state `safe`, with the reason code `DataCopied`. Never returns.
+    /// Keeps a marked member in state `safe`, with the reason code `DataCopied` or `DataDiverged`. Never returns.
     #[doc(hidden)]
     pub async fn stay_copied(&self, reason: &str) {
         self.inspect_data().await;
-        self.local.set_failed(ServerState::Safe, ReasonCode::DataCopied, reason, Vec::new());
-        tracing::error!(
-            state = ServerState::Safe.as_str(),
-            reason_code = %ReasonCode::DataCopied,
-            reason,
-            "data directory is a copy and cannot rejoin its cluster. Delete it, or make it an independent cluster \
-             with kvorumctl recover or --force-new-cluster"
-        );
+        let (code, message) = match self
+            .local
+            .directory
+            .document()
+            .is_some_and(|document| document.has_diverged)
+        {
+            true => (
+                ReasonCode::DataDiverged,
+                "data directory holds writes that its cluster has lost. Stop the member, and save them with \
+                 kvorumctl snapshot save --data-dir before you replace it",
+            ),
+            false => (
+                ReasonCode::DataCopied,
+                "data directory is a copy and cannot rejoin its cluster. Delete it, or make it an independent cluster \
+                 with kvorumctl recover or --force-new-cluster",
+            ),
+        };
+        self.local.set_failed(ServerState::Safe, code, reason, Vec::new());
+        tracing::error!(state = ServerState::Safe.as_str(), reason_code = %code, reason, "{message}");
         std::future::pending().await
     }
 
@@ -379,6 +404,7 @@ impl Bootstrapper {
     pub fn running(&self, running: ServerHooks) {
         self.local.set_running(running);
         self.local.host.spawn(watch_leader(Arc::downgrade(&self.local)));
+        self.local.host.spawn(scrub_files(Arc::downgrade(&self.local)));
     }
 
     /// Returns `/kvorum/state` without querying the peers.
@@ -387,13 +413,26 @@ impl Bootstrapper {
     }
 }
 
-/// How often a member checks that it has a leader.
-const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// How often a member checks its identity files, and that it has a leader.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+async fn scrub_files(local: std::sync::Weak<LocalMember>) {
+    let mut _lock = None;
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let Some(local) = local.upgrade().filter(|local| local.members().is_some()) else { return };
+        match local.host.clone().run_blocking(move || local.directory.scrub()).await.flatten() {
+            Ok(None) => {}
+            Ok(lock) => _lock = lock,
+            Err(error) => tracing::warn!(%error, "cannot check the identity files"),
+        }
+    }
+}
 
 async fn watch_leader(local: std::sync::Weak<LocalMember>) {
     let mut logged = String::new();
     loop {
-        tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
         let Some(local) = local.upgrade() else { return };
         let leaderless =
             local.standing().is_some_and(|standing| !standing.has_leader() && !standing.is_removed);

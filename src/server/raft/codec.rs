@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! position   term u64, index u64
-//! vote       term u64, member u64, committed u8; in the WAL, a position may follow as the vote floor
+//! vote       term u64, member u64, committed u8; in the WAL, a position may follow as the vote floor,
+//!            or else an optional position, incarnation u64 and pending ID u64, which are never 16 bytes
 //! payload    kind u8: 0 blank | 1 proposal, then the envelope | 2 membership, then JSON
 //!                     | 3 feature level change, then the envelope | 4 proposal, then the packed envelope
 //! ```
@@ -10,12 +11,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::num::NonZeroU64;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::Member;
 use kvorum_core::types::MemberId;
-use kvorum_state::apply::{Command, Envelope, ProposalId};
+use kvorum_state::apply::{Command, Envelope, Incarnation, ProposalId};
 use kvorum_state::mvcc::{Op, TxnOp};
 use kvorum_state::standby::{Request, Step};
 use kvorum_storage::UnsupportedVersion;
@@ -88,15 +90,34 @@ pub(crate) fn position_bytes(position: &LogId) -> Bytes {
 }
 
 /// Encodes a WAL vote record with a vote floor. Readers of the vote alone ignore the floor.
-pub(crate) fn vote_record(vote: &Vote, floor: Option<LogId>) -> Bytes {
+pub(crate) fn vote_record(vote: &Vote, floor: Option<LogId>, own: OwnIncarnation) -> Bytes {
     let mut bytes = BytesMut::from(vote_bytes(vote));
-    floor.inspect(|floor| put_position(&mut bytes, floor));
+    if own == OwnIncarnation::default() {
+        floor.inspect(|floor| put_position(&mut bytes, floor));
+    } else {
+        put_optional_position(&mut bytes, floor.as_ref());
+        bytes.put_u64_le(own.number);
+        bytes.put_u64_le(own.pending.map_or(0, NonZeroU64::get));
+    }
     bytes.freeze()
 }
 
-pub(crate) fn get_vote_record(mut record: Bytes) -> io::Result<(Vote, Option<LogId>)> {
+pub(crate) fn get_vote_record(mut record: Bytes) -> io::Result<(Vote, Option<LogId>, OwnIncarnation)> {
     let vote = get_vote(&mut record)?;
-    Ok((vote, record.has_remaining().then(|| get_position(&mut record)).transpose()?))
+    if record.len() <= 16 {
+        let floor = record.has_remaining().then(|| get_position(&mut record)).transpose()?;
+        return Ok((vote, floor, OwnIncarnation::default()));
+    }
+    let (floor, number) = (get_optional_position(&mut record)?, get_u64(&mut record)?);
+    Ok((vote, floor, OwnIncarnation { number, pending: NonZeroU64::new(get_u64(&mut record)?) }))
+}
+
+/// A data directory's incarnation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct OwnIncarnation {
+    pub number: u64,
+    /// The ID of a request for the next number, which may have been committed.
+    pub pending: Option<NonZeroU64>,
 }
 
 pub(crate) fn vote_bytes(vote: &Vote) -> Bytes {
@@ -159,6 +180,22 @@ pub(crate) fn forwarded_envelope(bytes: &Bytes) -> io::Result<Envelope> {
 pub(crate) fn raise_level(level: FeatureLevel) -> Proposal {
     let envelope = Envelope { id: ProposalId::default(), command: Command::RaiseFeatureLevel(level) };
     Proposal([&[RAISE_LEVEL], &envelope.encode()[..]].concat().into())
+}
+
+/// Encodes a command that the leader appends on its own.
+pub(crate) fn leader_proposal(command: Command) -> Proposal {
+    proposal(&Envelope { id: ProposalId::default(), command }.encode())
+}
+
+/// Returns the incarnation in a [`leader_proposal`], without decoding any other entry.
+pub(crate) fn incarnation_in(payload: &Payload) -> Option<Incarnation> {
+    /// Such an envelope begins with the key of its command's field.
+    const PREFIX: [u8; 3] = [PROPOSAL, 0xc2, 0x01];
+    let Payload::Normal(proposal) = payload else { return None };
+    match proposal.0.starts_with(&PREFIX).then(|| decode_envelope(proposal))?.ok()?.command {
+        Command::Incarnate(incarnation) => Some(incarnation),
+        _ => None,
+    }
 }
 
 /// Returns the new level if `payload` came from [`raise_level`].
@@ -393,5 +430,22 @@ mod tests {
         }
         assert_eq!(get_position(&mut position_bytes(&position(2, 9))).unwrap(), position(2, 9));
         assert!(get_position(&mut Bytes::from_static(b"short")).is_err());
+    }
+
+    #[test]
+    fn incarnations_are_found_in_entries_and_vote_records() {
+        let incarnation = Incarnation { member: 3, number: 2, id: 9 };
+        let find = |command| incarnation_in(&Payload::Normal(leader_proposal(command)));
+        assert_eq!(
+            [Command::Incarnate(incarnation), Command::BumpRevision { by: 1 }].map(find),
+            [Some(incarnation), None]
+        );
+        let vote = Vote::new(RaftTerm(4), MemberId(1));
+        for floor in [None, Some(position(3, 8))] {
+            for (number, pending) in [(0, 0), (0, 9), (2, 0)] {
+                let own = OwnIncarnation { number, pending: NonZeroU64::new(pending) };
+                assert_eq!(get_vote_record(vote_record(&vote, floor, own)).unwrap(), (vote, floor, own));
+            }
+        }
     }
 }

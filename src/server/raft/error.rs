@@ -41,6 +41,17 @@ pub enum Error {
     /// The request had no effect.
     #[error("member has stepped aside because its volume is full; use another member")]
     SteppedAside,
+    /// The request had no effect.
+    #[doc(hidden)]
+    #[error("member has stalled while the others continue; use another member")]
+    Stalled,
+    /// The request had no effect.
+    #[doc(hidden)]
+    #[error(
+        "the request compares or copies the value of {key:?}, which is damaged on this member; use another member. \
+         If none can read it, put or delete the key"
+    )]
+    DamagedValue { key: String },
     #[error(
         "{what} needs cluster feature level {needed}, but the cluster is at level {current}; upgrade every member \
          and remove --kvorum-max-feature-level or spec.featureLevel"

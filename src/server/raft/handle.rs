@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kvorum_core::membership::{Change, Member};
 use kvorum_core::recovery::Position;
-use kvorum_core::types::{LeaseId, MemberId};
+use kvorum_core::types::{LeaseId, MemberId, Revision};
 use kvorum_state::apply::{Checkpoint, Command, State};
 use kvorum_storage::wal::Wal;
 use tokio::net::TcpStream;
@@ -26,6 +26,7 @@ use crate::membership::feature_level::LevelNegotiation;
 use crate::membership::message::Condition;
 use crate::monitor::Monitor;
 use crate::node::exit::ExitSignals;
+use crate::node::stall::Stall;
 use crate::node::status::{Status, StatusCell};
 use crate::node::tasks::Tasks;
 use crate::peer_server::PeerServer;
@@ -128,6 +129,7 @@ impl Handle {
     /// # Errors
     /// As [`Handle::renew_lease`].
     pub async fn lease_time_to_live(&self, id: LeaseId) -> Result<Option<TimeToLive>, Error> {
+        self.require_progress()?;
         self.parts.leases.queries.push(id, false).await
     }
 
@@ -146,10 +148,16 @@ impl Handle {
     /// # Errors
     /// [`Error::Stopped`].
     pub async fn checkpoint(&self) -> Result<Checkpoint, Error> {
-        let raft = &self.parts.raft;
-        let checkpoint =
-            raft.with_state_machine(|machine| Box::pin(std::future::ready(machine.checkpoint())));
-        checkpoint.await.ok().flatten().ok_or(Error::Stopped)
+        // This does not wait for the state machine's task, so it works on a member that has stalled.
+        let state = self.parts.state.clone();
+        self.parts
+            .tasks
+            .host
+            .spawn_blocking(move || state.checkpoint())
+            .await
+            .ok()
+            .flatten()
+            .ok_or(Error::Stopped)
     }
 
     /// Waits until this member has applied everything that was committed at the time of the call. Concurrent callers
@@ -276,7 +284,33 @@ impl Handle {
         self.parts.repairs.record(Damaged::Checkpoint, damage.to_owned());
     }
 
-    /// Returns whether another program has filled this member's volume, and the other voters continue without it.
+    /// Subscribes to whether this member has stalled.
+    #[doc(hidden)]
+    pub fn stall(&self) -> watch::Receiver<Option<Stall>> {
+        self.parts.admission.stall.clone()
+    }
+
+    /// Fails while this member has stalled.
+    #[doc(hidden)]
+    pub fn require_progress(&self) -> Result<(), Error> {
+        self.parts.admission.require_progress()
+    }
+
+    /// Returns what the user can do, while this process waits to be admitted away from its registered address.
+    #[doc(hidden)]
+    pub fn move_advice(&self) -> Option<String> {
+        self.parts.server.moves.advice()
+    }
+
+    /// Returns the highest revision that has existed for `age` of the cluster's running time, if one is known.
+    #[doc(hidden)]
+    pub fn revision_older_than(&self, age: Duration) -> Option<Revision> {
+        let (running, revision) = (self.parts.monitor.running.read(), self.parts.state.store().revision());
+        let then = (running.at_stamp + running.since_stamp).checked_sub(age)?;
+        self.parts.state.timeline().revision_at(then.as_millis().try_into().ok()?, revision)
+    }
+
+    /// Returns whether this member's volume is full, and the other voters continue without it.
     #[doc(hidden)]
     pub fn has_stepped_aside(&self) -> bool {
         self.parts.admission.fitness.get().has_stepped_aside

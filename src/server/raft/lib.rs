@@ -55,6 +55,8 @@ pub use self::membership::message::Condition;
 pub use self::node::levels::FeatureLevels;
 #[doc(hidden)]
 pub use self::node::lineage::{Directories, Lineage};
+#[doc(hidden)]
+pub use self::node::stall::Stall;
 pub use self::node::status::{Role, Status};
 pub use self::pending::proposals::Proposed;
 #[doc(hidden)]

@@ -23,6 +23,7 @@ use crate::log::store::CommitHint;
 use crate::log::sync_gate::SyncGate;
 use crate::node::election_timer::{ElectionTimer, LeaderContact};
 use crate::node::exit::ExitSignals;
+use crate::node::running_time::RunningClock;
 use crate::node::status::{Role, Status, StatusCell};
 use crate::pending::applied::AppliedIndex;
 use crate::pending::proposals::{Proposals, Timeouts};
@@ -49,6 +50,7 @@ pub(crate) struct Monitor {
     pub election_timer: ElectionTimer,
     pub leader_contact: LeaderContact,
     pub sync_gate: SyncGate,
+    pub running: RunningClock,
     pub commit_hint: CommitHint,
     pub exit: Arc<ExitSignals>,
     pub stop: CancellationToken,
@@ -142,6 +144,7 @@ impl Monitor {
             Some(leader) => tracing::info!(%leader, term = %status.term, "leader elected"),
             None => tracing::warn!(term = %status.term, "no leader"),
         }
+        self.running.set_running(status.leader.is_some());
         if !status.is_leader() {
             self.lease_timers.interrupt();
         }

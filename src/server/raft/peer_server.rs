@@ -12,15 +12,19 @@ use futures::{FutureExt, StreamExt};
 use kvorum_core::clock::WallClock;
 use kvorum_core::types::MemberId;
 use kvorum_state::apply::State;
+use kvorum_storage::wal::Wal;
 use kvorum_telemetry::metrics::PeerMetrics;
 use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 
 use crate::election::failover::Failover;
+use crate::election::stall_watch::StallWatch;
 use crate::election::voter::Voter;
 use crate::host::PeerStream;
 use crate::lease::leader::LeaseLeader;
 use crate::log::Raft;
 use crate::membership::change::MembershipChanges;
+use crate::membership::moving::Moves;
 use crate::node::fitness::FitnessCell;
 use crate::repair::source::RepairSource;
 use crate::replication::follower::Follower;
@@ -38,11 +42,13 @@ const REQUESTS_MAX: usize = 256;
 pub(crate) struct PeerServer {
     pub acceptor: Acceptor,
     pub state: State,
+    pub wal: Wal,
     pub applied_membership: watch::Sender<StoredMembership>,
     pub follower: Arc<Follower>,
     pub snapshots: SnapshotReceiver,
     pub forwarded: ForwardReceiver,
     pub repairs: RepairSource,
+    pub moves: Arc<Moves>,
     pub control: ControlService,
 }
 
@@ -57,6 +63,7 @@ pub(crate) struct ControlService {
     pub changes: Arc<MembershipChanges>,
     pub leases: Arc<LeaseLeader>,
     pub fitness: FitnessCell,
+    pub stall: Arc<StallWatch>,
 }
 
 impl PeerServer {
@@ -91,6 +98,11 @@ impl PeerServer {
         // A removed peer dials again, and learns of its removal from the handshake.
         let removed = self.until_removed(hello.from);
         match hello.link {
+            // openraft would keep each such connection until there is space. The pause slows the leader's retries.
+            Link::Append if self.wal.is_waiting_for_space() => {
+                sleep(self.acceptor.timing.election).await;
+                Ok(())
+            }
             Link::Append => serve_until(removed, self.follower.serve_appends(reader, writer)).await,
             Link::Control => self.control.serve(hello.from, reader, writer, removed).await,
             Link::Snapshot => {
@@ -99,6 +111,7 @@ impl PeerServer {
                 serve_until(removed, receiving).await
             }
             Link::Forward => serve_until(removed, self.forwarded.serve(hello.from, reader, writer)).await,
+            Link::Move => self.moves.serve(hello, reader, writer).await,
             Link::Repair => serve_until(removed, self.repairs.serve(reader, writer)).await,
         }
     }
@@ -158,7 +171,12 @@ impl ControlService {
     /// Returns `None` if this member has stopped taking part in consensus.
     async fn respond(&self, from: MemberId, request: Request) -> Option<Reply> {
         Some(match request {
-            Request::Append(request) => Reply::Append(self.follower.serve_heartbeat(request).await?),
+            Request::Append(request) => {
+                // While openraft waits for a disk, heartbeats would pile up and block the other requests.
+                let response =
+                    timeout(self.failover.timing.link_timeout(), self.follower.serve_heartbeat(request));
+                Reply::Append(response.await.ok()??)
+            }
             Request::Vote(request) => Reply::Vote(self.voter.vote(request).await?),
             Request::PreVote(request) => Reply::Vote(self.voter.pre_vote(from, request).await?),
             Request::Transfer(request) => {
@@ -176,7 +194,11 @@ impl ControlService {
             }
             Request::Fitness => {
                 let own = self.fitness.get();
-                Reply::Fitness(PeerFitness { is_fit: own.is_fit(), lacks_space: own.lacks_space })
+                Reply::Fitness(PeerFitness {
+                    is_fit: own.is_fit(),
+                    lacks_space: own.lacks_space,
+                    progress: Some(self.stall.progress()),
+                })
             }
             Request::Ping => Reply::Pong(self.wall_clock.micros()),
             Request::Unknown(_) => Reply::Unsupported,

@@ -85,8 +85,13 @@ impl Timing {
         4 * self.election
     }
 
-    /// How long a leader's WAL may make no progress before it transfers leadership.
+    /// The limit for a vote. The voter syncs first, and its response counts until the candidate's next campaign.
+    pub(crate) fn vote_timeout(&self) -> Duration {
+        4 * self.election
+    }
+
+    /// How long a member may stand still behind its peers before it has stalled.
     pub(crate) fn stall_timeout(&self) -> Duration {
-        self.scaled(5)
+        self.scaled(3)
     }
 }

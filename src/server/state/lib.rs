@@ -12,3 +12,5 @@ pub mod engine;
 #[doc(hidden)]
 pub mod standby;
 pub mod watch;
+#[doc(hidden)]
+pub mod timeline;

@@ -332,7 +332,7 @@ pub(super) fn answered(endpoint: &Endpoint, status: &tonic::Status) -> Error {
     let reason =
         status.metadata().get(REASON_HEADER).and_then(|name| name.to_str().ok()).map(ReasonCode::from_name);
     // The request had no effect, so even a write may go to another endpoint.
-    if reason == Some(ReasonCode::CatchingUp) {
+    if matches!(reason, Some(ReasonCode::CatchingUp | ReasonCode::Stalled | ReasonCode::SteppedAside)) {
         endpoint.note_failed();
         return Error::Unreachable { endpoint: endpoint.text().to_owned(), reason: text };
     }

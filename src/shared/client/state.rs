@@ -60,9 +60,12 @@ pub struct MemberState {
     /// Absent unless the member has found damage in its files since it started.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub repair: Option<RepairState>,
-    /// Another program has filled the member's volume. It does not lead, and returns when there is free space.
+    /// The member's volume is full, but a quorum may have space. It does not lead, and returns when there is free space.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub stepped_aside: bool,
+    /// Why a running member cannot serve clients, and what to do. Absent while it only waits for the leader's data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blocked: Option<String>,
 }
 
 /// The damage that a member has found in its own files, and its repairs.

@@ -105,3 +105,7 @@ unary_requests!("Usage", kvorumpb, {
     Activity(ActivityRequest) -> ActivityResponse, Safe;
     Prefixes(PrefixesRequest) -> PrefixesResponse, Safe;
 });
+
+unary_requests!("Timeline", kvorumpb, {
+    Get(TimelineRequest) -> TimelineResponse, Safe;
+});

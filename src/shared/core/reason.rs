@@ -40,6 +40,8 @@ pub enum ReasonCode {
     SnapshotMismatch,
     /// The data directory is a copy: its member was seen running at its registered address.
     DataCopied,
+    /// The data directory holds committed writes that its cluster has lost.
+    DataDiverged,
 
     /// The member to remove or promote does not exist.
     MemberNotFound,
@@ -60,6 +62,8 @@ pub enum ReasonCode {
     CatchingUp,
     /// The member's volume is full, so it has stepped aside. The request had no effect.
     SteppedAside,
+    /// The member stands still while a quorum continues. The request had no effect.
+    Stalled,
     /// The member is repairing the data that the request needs. The request had no effect.
     Repairing,
     /// The member requires authentication, which is not enabled yet. The request had no effect.

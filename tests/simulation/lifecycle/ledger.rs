@@ -45,6 +45,11 @@ pub(super) fn clear() {
     EPOCHS.take();
 }
 
+/// Forgets the writes that a case has destroyed on purpose, so that their revisions may be used again.
+pub(super) fn roll_back(epoch: &Epoch, required: Writes) {
+    record(epoch, |record| (record.required, record.revisions) = (required, BTreeMap::new()));
+}
+
 pub(super) fn check_raft_may_start(id: Id, Identity { me, epoch, .. }: &Identity, disk: Incarnation) {
     if record(epoch, |record| record.voters.get(me).is_some_and(|earlier| *earlier != disk)) {
         fail(

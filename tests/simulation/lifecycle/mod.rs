@@ -3,12 +3,15 @@
 //! The seed chooses one of [`CASES`]. A case drives a [`Site`] of machines, each of which runs `process` on a
 //! `volume`. `ledger` checks what the members do. The invariants are in `src/server/bootstrap/lib.rs`.
 
+mod client;
 mod directories;
 mod disaster;
 mod first_start;
 mod ledger;
 mod process;
 mod site;
+pub(crate) mod table;
+mod two_histories;
 mod volume;
 
 use self::site::Site;
@@ -19,7 +22,7 @@ use crate::trace::{self, log};
 pub(crate) const FIRST_SEED: u64 = 10_000_000_000;
 
 /// The seeds that `make test` runs, as offsets from [`FIRST_SEED`]. The first runs twice.
-pub(crate) const SEEDS: &[u64] = &[15, 10, 11, 12, 3, 4, 6, 7, 8];
+pub(crate) const SEEDS: &[u64] = &[15, 10, 11, 12, 3, 4, 6, 7, 8, 104, 114, 105, 115, 125];
 
 /// Each of these must be counted in at least one of the seeds.
 pub(crate) const REQUIRED: &[&str] = &[
@@ -34,6 +37,10 @@ pub(crate) const REQUIRED: &[&str] = &[
     "rolled-back member caught up",
     "second restore of a member refused",
     "wiped member refused",
+    "only copy kept",
+    "original refused after its copy stood in",
+    "member stalled",
+    "moved member waited for a quorum",
 ];
 
 type Case = fn(&mut Site);
@@ -55,7 +62,16 @@ const CASES: [(&str, Case); 10] = [
 /// Runs a seed and exits the process.
 pub(crate) fn run(seed: u64) {
     let (config, plan) = scenario::prepare(seed);
-    let (name, case) = CASES[(seed % 10) as usize];
+    if seed >= table::FIRST_SEED {
+        let mut site = Site::new(config, plan, 1);
+        table::run(&mut site, seed);
+        trace::finish(None);
+    }
+    let (name, case): (&str, Case) = match (seed / 100 % 2, seed % 10) {
+        (1, 4) => ("rollback of a majority", two_histories::roll_back_majority),
+        (1, 5) => ("stand-in", two_histories::stand_in),
+        (_, digit) => CASES[digit as usize],
+    };
     log(format_args!("lifecycle: {name}"));
     // The tens digit decides, so that `make test` can choose the quicker runs.
     let mut site = Site::new(config, plan, if (seed / 10).is_multiple_of(2) { 1 } else { 8 });

@@ -19,13 +19,14 @@ use hyper_util::service::TowerToHyperService;
 use kvorum_bootstrap::{
     self as bootstrap, BootstrapFlags, Bootstrapper, Host, Identity, MemberStatus, ServerHooks,
 };
-use kvorum_client::MemberState;
+use kvorum_client::{MemberState, RepairState};
 use kvorum_core::flags::HostUrl;
 use kvorum_core::membership::{Change, Refusal};
 use kvorum_core::types::{LeaseId, Revision};
-use kvorum_raft::{self as raft, Condition, Handle, PREFACE, Start};
+use kvorum_raft::{self as raft, CheckpointFetch, Condition, Handle, PREFACE, Start, StartError};
 use kvorum_state::apply::{Command, Outcome, State};
 use kvorum_state::mvcc::{KeyRange, PutOp, RangeOp};
+use kvorum_state::watch::Hub;
 use kvorum_storage::Layout;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::sync::SetOnce;
@@ -33,6 +34,7 @@ use tokio::task::spawn_local;
 use tokio::time::sleep;
 use turmoil::net::TcpListener;
 
+use super::client::{self, Service};
 use super::ledger::{self, Incarnation};
 use super::volume::Tree;
 use crate::member::{self, SimulatedHost};
@@ -51,6 +53,12 @@ pub(super) struct Node {
     pub must_verify: bool,
     /// Set by a case. Cleared once this member has made the change.
     pub change: Option<Change>,
+    /// Its disk holds writes that the case has destroyed on the others.
+    pub may_diverge: bool,
+    /// The error with which a process last exited.
+    pub last_error: Option<String>,
+    /// Set by the fault table, which adds a [`client`].
+    pub service: Option<Service>,
 }
 
 thread_local! {
@@ -69,6 +77,7 @@ pub(super) fn host(id: Id, volume: Tree) -> Host {
 pub(super) async fn run(id: Id) -> turmoil::Result {
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT)).await?;
     if let Err(error) = serve(id, listener).await {
+        node(id, |node| node.last_error = Some(error.to_string()));
         machine(id, |machine| machine.exit = Some(Exit::Failed(error.to_string())));
     }
     std::future::pending().await
@@ -92,7 +101,11 @@ async fn serve(id: Id, listener: TcpListener) -> Result<(), Box<dyn Error>> {
     };
     ledger::check_raft_may_start(id, &identity, disk);
     log(format_args!("Raft starts as member {} of epoch {}", identity.me, identity.epoch));
-    let epoch = identity.epoch.clone();
+    let (epoch, options) =
+        (identity.epoch.clone(), member::options(id, Arc::new(volume), &layout.wal(), &layout.snap())?);
+    let state = options.applier.state();
+    let hub = Hub::new(state.store().clone());
+    let (watchers, may_diverge) = (hub.clone(), node(id, |node| node.may_diverge));
     let options = Start {
         me: identity.me,
         cluster: identity.cluster,
@@ -100,11 +113,23 @@ async fn serve(id: Id, listener: TcpListener) -> Result<(), Box<dyn Error>> {
         lineage: bootstrapper.lineage(),
         feature_levels: bootstrapper.feature_levels(),
         managed_membership: flags.managed,
-        on_applied: Box::new(move |_, events| ledger::check_applied(&epoch, events)),
-        ..member::options(id, Arc::new(volume), &layout.wal(), &layout.snap())?
+        on_applied: Box::new(move |revision, events| {
+            if !may_diverge {
+                ledger::check_applied(&epoch, events);
+            }
+            watchers.notify(revision, events);
+        }),
+        ..options
     };
-    let state = options.applier.state();
-    let raft = raft::start_simulated(options, Arc::new(SimulatedHost(id))).await?;
+    let urls = flags.members().iter().flat_map(|members| members.urls().map(ToString::to_string)).collect();
+    let fetch = CheckpointFetch::simulated(&options, urls, Arc::new(SimulatedHost(id)));
+    let raft = match (raft::start_simulated(options, Arc::new(SimulatedHost(id))).await, fetch) {
+        (Err(StartError::Checkpoint(error)), Some(fetch)) if error.kind() == io::ErrorKind::InvalidData => {
+            log(format_args!("fetching a checkpoint: {:?}", fetch.run().await));
+            return Err(error.into());
+        }
+        (result, _) => result?,
+    };
     if let Some(founders) = identity.founders.clone() {
         raft.found(founders).await?;
     }
@@ -113,7 +138,17 @@ async fn serve(id: Id, listener: TcpListener) -> Result<(), Box<dyn Error>> {
     _ = started.set(raft.clone());
     tokio::select! {
         fault = raft.fault() => Err(fault.into()),
-        reason = raft.diverged() => fail("one-cluster", reason),
+        reason = raft.diverged() => {
+            if !node(id, |node| node.may_diverge) {
+                fail("one-cluster", reason);
+            }
+            raft.shutdown(millis(0)).await;
+            bootstrapper.mark_as_diverged(&reason).await?;
+            bootstrapper.stopped();
+            bootstrapper.stay_copied(&reason).await;
+            Ok(())
+        }
+        () = client::run(member::Server { id, raft: raft.clone(), state: server.state.clone(), hub }) => Ok(()),
         () = raft.removed() => Ok(()),
         () = server.run_client(flags.name) => Ok(()),
         () = server.follow_orders(disk) => Ok(()),
@@ -170,7 +205,12 @@ impl Server {
     fn hooks(&self) -> ServerHooks {
         let (raft, state) = (self.raft.clone(), self.state.clone());
         ServerHooks {
-            standing: Box::new(move || MemberStatus { position: raft.position(), ..MemberStatus::default() }),
+            standing: Box::new(move || MemberStatus {
+                position: raft.position(),
+                blocked: raft.move_advice(),
+                repair: Some(RepairState { damage: raft.repair_status().damage, ..RepairState::default() }),
+                ..MemberStatus::default()
+            }),
             members: Box::new(move || state.members().to_vec()),
         }
     }
@@ -225,7 +265,7 @@ impl Server {
             max_create_revision: Revision(0),
             serializable: false,
         };
-        let found = self.state.store().range(&range).expect("the disk is intact");
+        let Ok(found) = self.state.store().range(&range) else { return false };
         ledger::check_read(self.id, &required, &found.kvs);
         true
     }

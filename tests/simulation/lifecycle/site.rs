@@ -136,7 +136,17 @@ impl Site {
         };
         world(|world| _ = world.machines.entry(id).or_insert_with(Machine::default));
         let layout = self.layout.clone();
-        let node = Node { flags, layout, incarnation: 0, state: None, must_verify: false, change: None };
+        let node = Node {
+            flags,
+            layout,
+            incarnation: 0,
+            state: None,
+            must_verify: false,
+            change: None,
+            may_diverge: false,
+            last_error: None,
+            service: None,
+        };
         NODES.with_borrow_mut(|nodes| nodes.insert(id, node));
         self.wipe(id);
     }

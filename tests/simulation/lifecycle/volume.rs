@@ -17,7 +17,7 @@ pub(super) struct Tree(pub Arc<dyn Fs>);
 
 impl Tree {
     /// Returns the flat path of a file, which need not exist.
-    fn file(&self, path: &Path) -> io::Result<PathBuf> {
+    pub(super) fn file(&self, path: &Path) -> io::Result<PathBuf> {
         let (parent, name) = path.parent().zip(path.file_name()).ok_or(ErrorKind::IsADirectory)?;
         Ok(self.contents(parent)?.join(name))
     }

@@ -106,6 +106,8 @@ pub enum DiskFault {
     Corrupt,
     /// The data directory is a copy, and the member has seen its original running. The data itself is intact.
     Copied,
+    /// The data directory is intact, and holds committed writes that the cluster has lost.
+    Diverged,
 }
 
 /// What a running member reports about the faults of its volume that it handles itself.

@@ -325,6 +325,19 @@ impl Observed {
         belongs && !mark.retired && mark.epoch == self.epoch()
     }
 
+    /// Returns the member's explanation if its volume holds writes that the cluster has lost.
+    pub(crate) fn diverged_volume(&self, member: &MemberName) -> Option<&str> {
+        match self.answers.get(member)? {
+            Answer::Unfit { fault: DiskFault::Diverged, detail, .. } => Some(detail),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the member stays out with intact data, which only the user may discard.
+    pub(crate) fn is_set_aside(&self, member: &MemberName) -> bool {
+        self.copied_volume(member).or(self.diverged_volume(member)).is_some()
+    }
+
     /// Returns the member's explanation if it has found that its volume is a copy.
     pub(crate) fn copied_volume(&self, member: &MemberName) -> Option<&str> {
         match self.answers.get(member)? {

@@ -37,7 +37,7 @@ pub(crate) enum Health {
     DiskLost { detail: String },
     /// Its disk cannot be read as it was written.
     Corrupt { detail: String },
-    /// Its volume is a copy. Only the user can decide whether the copy or its original is wanted.
+    /// Its volume is a copy, or has diverged. Only the user can decide which data is wanted.
     Copied,
     /// Its disk can be used on this node only, and the node is gone.
     NodeGone { node: String },
@@ -77,7 +77,7 @@ pub(crate) fn classify(roster: &Roster<'_>, seat: &Seat<'_>) -> Health {
         Some(Answer::Unfit { fault: DiskFault::Corrupt, detail, .. }) => {
             return Health::Corrupt { detail: detail.clone() };
         }
-        Some(Answer::Unfit { fault: DiskFault::Copied, .. }) => return Health::Copied,
+        Some(Answer::Unfit { fault: DiskFault::Copied | DiskFault::Diverged, .. }) => return Health::Copied,
         // A founder that has yet to hear that the cluster is formed is no other disk.
         Some(Answer::Unborn(unborn)) if seat.listed.started() && !is_founder_on(seat, unborn) => {
             return Health::DiskLost { detail: "its volume is empty".to_owned() };
@@ -174,7 +174,7 @@ pub(crate) fn unreachable_since(roster: &Roster<'_>, seat: &Seat<'_>) -> Option<
         _ if seat.healthy() || driven_from(roster, seat).is_some() => None,
         Some(true) => None,
         // Neither has failed: one returns by itself, and the other waits for the user.
-        _ if seat.has_volume_fault() || observed.copied_volume(&seat.name).is_some() => None,
+        _ if seat.has_volume_fault() || observed.is_set_aside(&seat.name) => None,
         _ if crate::tls::may_cause_outage(observed, &seat.name) => None,
         Some(false) if observed.spec.paused || seat.process.is_none() => None,
         Some(false) if is_on_trial(roster, seat) || has_yet_no_node(seat) => None,

@@ -160,11 +160,11 @@ pub(super) fn return_of(validated: &Validated, roster: &Roster<'_>) -> Option<Wa
     roster.seats.iter().find_map(|seat| match health::classify(roster, seat) {
         Health::Drained { node } => Some(WaitingOn::Node { member: seat.name.clone(), node }),
         Health::Copied => {
-            let what = format!(
-                "check that no second cluster uses copies of these volumes, then annotate the resource with \
-                 {REPLACE}={}",
-                seat.name
-            );
+            let first = match roster.observed.diverged_volume(&seat.name) {
+                Some(_) => "save the writes that only this volume holds",
+                None => "check that no second cluster uses copies of these volumes",
+            };
+            let what = format!("{first}, then annotate the resource with {REPLACE}={}", seat.name);
             Some(WaitingOn::Person { what })
         }
         _ if !replaces => None,

@@ -367,8 +367,7 @@ fn under_way(roster: &Roster<'_>, members: &[MemberName]) -> Option<OperationKin
     }
     let faulty = |name: &MemberName| {
         roster.seat(name).is_some_and(|seat| {
-            let responds =
-                seat.told.is_some() || seat.has_volume_fault() || observed.copied_volume(name).is_some();
+            let responds = seat.told.is_some() || seat.has_volume_fault() || observed.is_set_aside(name);
             seat.running() && responds
         })
     };

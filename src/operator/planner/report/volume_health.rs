@@ -38,6 +38,9 @@ pub(super) fn explain(observed: &Observed, degraded: Verdict) -> Verdict {
         causes.extend(health.stepped_aside.then(|| describe_full_volume(name)));
     }
     causes.extend(observed.answers.keys().filter_map(|name| {
+        if let Some(detail) = observed.diverged_volume(name) {
+            return Some(format!("the operator keeps the volume of {name}: {detail}"));
+        }
         let detail = observed.copied_volume(name)?;
         Some(format!("the volume of {name} is a copy, which the operator neither uses nor deletes: {detail}"))
     }));
@@ -85,7 +88,5 @@ fn describe_damage(name: &MemberName, damage: &str) -> String {
 }
 
 fn describe_full_volume(name: &impl std::fmt::Display) -> String {
-    format!(
-        "{name} has stepped aside because another program filled its volume: free space there or expand it"
-    )
+    format!("{name} has stepped aside because its volume is full: free space there or expand it")
 }

@@ -67,6 +67,9 @@ pub(super) fn not_serving(member: MemberState) -> Option<Answer> {
     if member.reason_code == Some(ReasonCode::DataCopied) {
         return Some(Answer::Unfit { fault: DiskFault::Copied, detail: member.reason, position: None });
     }
+    if member.reason_code == Some(ReasonCode::DataDiverged) {
+        return Some(Answer::Unfit { fault: DiskFault::Diverged, detail: member.reason, position: None });
+    }
     if let Some(stand) = progress(&member) {
         let disk = Some(member.position.disk).filter(|disk| !disk.is_empty());
         return Some(Answer::Unborn(Unborn {

@@ -104,6 +104,7 @@ pub(crate) fn begin(document: IdentityFile, pending: PendingRecovery, is_forced:
         is_forced,
         withdrawn: document.quarantine_reason().map(str::to_owned),
         is_copy: false,
+        has_diverged: false,
         ..document
     }
 }

@@ -97,6 +97,10 @@ pub(crate) struct IdentityFile {
     /// ignore this field, refuse the directory too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_copy: bool,
+    /// The directory holds committed writes that its cluster has lost. It is marked as a copy too, so that Kvorum 0.4 and
+    /// a recovery treat it as intact data that proves nothing about the cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_diverged: bool,
     /// The data directory of every peer that this member has met. A record is never removed.
     pub seen: Vec<PeerRecord>,
     /// See [`kvorum_raft::Lineage`]. Kvorum 0.2 ignores it.
@@ -301,6 +305,7 @@ impl IdentityFile {
             is_forced: false,
             withdrawn: None,
             is_copy: false,
+            has_diverged: false,
             lineage: Vec::new(),
         }
     }

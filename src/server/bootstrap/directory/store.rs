@@ -12,7 +12,7 @@ use kvorum_core::reason::ReasonCode;
 use kvorum_core::recovery::Position;
 use kvorum_core::types::Release;
 use kvorum_raft::{self as raft, RaftFiles};
-use kvorum_storage::{Backups, Layout, Original};
+use kvorum_storage::{Backups, Layout, Original, VolumeLock};
 use parking_lot::{Mutex, RwLock};
 
 use crate::directory::identity::{BootstrapPlan, DirectoryOwner, IdentityFile, RequiredRelease, Stage};
@@ -116,8 +116,9 @@ impl MemberDirectory {
     }
 
     /// Durably marks the directory as a copy. Only a recovery removes the mark.
-    pub(crate) fn mark_as_copy(&self, reason: String) -> Result<(), DiskError> {
-        self.update(|document| ((), document.and_then(|document| document.marked_as_copy(reason))))
+    pub(crate) fn mark_as_copy(&self, reason: String, has_diverged: bool) -> Result<(), DiskError> {
+        let mark = |old: &IdentityFile| Some(IdentityFile { has_diverged, ..old.marked_as_copy(reason)? });
+        self.update(|document| ((), document.and_then(mark)))
     }
 
     /// Durably replaces `identity.json`.
@@ -218,7 +219,14 @@ impl MemberDirectory {
     /// Reads the whole data directory, without changing it, and includes its position in later reports.
     /// Call [`Self::check_formats`] first, because newer data would look corrupt here.
     pub(crate) fn inspect_data(&self) -> Position {
-        let position = self.with_mismatch(self.with_identity(self.files.inspect()));
+        let mut position = self.files.inspect();
+        if let Some(checksum) =
+            self.missing_wal().filter(|_| position.is_whole() && self.mismatch().is_none())
+        {
+            position =
+                Position { checksum, salvageable: position.checkpoint > 0, revision: None, ..position };
+        }
+        let position = self.with_mismatch(self.with_identity(position));
         self.on_disk.write().clone_from(&position);
         position
     }
@@ -246,6 +254,48 @@ impl MemberDirectory {
             Err(error) => return Some(error.to_string()),
         };
         find_mismatch(self.document().as_ref(), owner.as_ref())
+    }
+
+    /// Returns a reason if Raft has run on this directory, but no file of its WAL is left. Opening it would create one.
+    pub(crate) fn missing_wal(&self) -> Option<String> {
+        let (RaftFiles { fs, wal, .. }, me) = (&self.files, self.document()?.identity()?.me);
+        // An I/O error here ends the start when the files are opened.
+        let has_run = !self.levels().stored.is_base() || self.files.has_checkpoint().ok()?;
+        (has_run && !kvorum_storage::wal::exists(&**fs, wal).ok()?).then(|| {
+            format!("member {me} has run before, but the files of its WAL are missing from {}", wal.display())
+        })
+    }
+
+    /// Writes the identity files of a running member again if they are missing or damaged, and restores the directory's
+    /// guards. Returns a new lock if the lock file was deleted.
+    pub(crate) fn scrub(&self) -> io::Result<Option<VolumeLock>> {
+        let (path, volume) = (self.layout.identity(), &*self.host.volume);
+        let Some(own) = self.document() else { return Ok(None) };
+        let stored: Option<IdentityFile> = self.read_unless_damaged(&path)?;
+        // The user may have moved the directory away, and may have restored another in its place.
+        let is_other = |stored: &IdentityFile| {
+            stored.nonce != own.nonce && IdentityFile { nonce: own.nonce, ..stored.clone() } != own
+        };
+        if !volume.exists(&self.files.snap) || stored.as_ref().is_some_and(is_other) {
+            return Ok(None);
+        }
+        if stored.as_ref() != Some(&own) && stored != self.document() {
+            self.update(|document| ((), document.cloned())).map_err(DiskError::into_io)?;
+            tracing::warn!(path = %path.display(), "rewrote a missing or damaged file");
+        }
+        let path = self.files.wal.join(OWNER_FILE);
+        if self.read_unless_damaged(&path)? != Some(own.owner()) {
+            self.claim_wal(own.owner()).map_err(DiskError::into_io)?;
+            tracing::warn!(path = %path.display(), "rewrote a missing or damaged file");
+        }
+        self.layout.restore_guards(volume)
+    }
+
+    fn read_unless_damaged<T: serde::de::DeserializeOwned>(&self, path: &Path) -> io::Result<Option<T>> {
+        match self.host.read_json(path) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
+            result => result,
+        }
     }
 
     /// Returns the pre-recovery backups. Older ones are kept if the data is damaged or a recovery is unfinished.

@@ -79,7 +79,7 @@ impl StoppedMember {
 /// Returns the identity of a member whose files belong together.
 fn read_identity(directory: &MemberDirectory) -> io::Result<IdentityFile> {
     directory.check_release().map_err(|error| io::Error::other(Error::from(error)))?;
-    if let Some(reason) = directory.mismatch() {
+    if let Some(reason) = directory.mismatch().or_else(|| directory.missing_wal()) {
         return Err(io::Error::other(reason));
     }
     match directory.document() {

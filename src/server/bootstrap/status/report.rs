@@ -32,6 +32,8 @@ pub struct MemberStatus {
     pub repair: Option<RepairState>,
     #[doc(hidden)]
     pub stepped_aside: bool,
+    #[doc(hidden)]
+    pub blocked: Option<String>,
     /// The cluster's feature level, as far as this member has applied the log.
     pub feature_level: FeatureLevel,
 }
@@ -67,6 +69,7 @@ pub(crate) fn running(
         history: standing.history.clone(),
         repair: standing.repair.clone(),
         stepped_aside: standing.stepped_aside,
+        blocked: standing.blocked.clone(),
         ..MemberState::starting("")
     };
     if standing.is_removed {
@@ -78,6 +81,7 @@ pub(crate) fn running(
     }
     let voters = members.iter().filter(|member| !member.is_learner).count();
     let reason = format!("no leader: {} of {voters} voters are needed", voters / 2 + 1);
+    let reason = standing.blocked.clone().unwrap_or(reason);
     let waiting_for = members.iter().filter_map(|member| absent(member, peers.get(&member.id)?)).collect();
     MemberState { reason, waiting_for, ..report }
 }

@@ -118,7 +118,8 @@ impl Dispatcher {
         let admitted = self.admission.admit(incoming::<Q, _>(kind, true, &request)).await;
         let Admitted { caller, session, requires_leader } =
             admitted.inspect_err(|status| self.trace_refusal(&trace, &request, status))?;
-        let (call, interrupt) = (into_call(caller, request), self.admission.gate.interrupt(requires_leader));
+        let (call, interrupt) =
+            (into_call(caller, request), self.admission.gate.interrupt(kind, requires_leader));
         let subscription = self.admission.access.subscribe::<Q>(&call.caller);
         let handler = |call| {
             trace.mark_authorized();
@@ -140,7 +141,7 @@ impl Dispatcher {
     {
         let Admitted { caller, session, requires_leader } =
             self.admission.admit(incoming::<Q, _>(Kind::Read, true, &request)).await?;
-        let interrupt = self.admission.gate.interrupt(requires_leader);
+        let interrupt = self.admission.gate.interrupt(Kind::Read, requires_leader);
         let Call { caller, headers, message, .. } = into_call(caller, request);
         let subscription = self.admission.access.subscribe::<Q>(&caller);
         self.admission.access.admit_stream(&caller).await?;

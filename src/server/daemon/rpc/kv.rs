@@ -111,6 +111,7 @@ impl Kv {
             Outcome::Put(result) => {
                 offload_if_large(answer::put(self.headers.at(result.revision), result), reservation)
             }
+            Outcome::ResponseUnreadable { revision } => Err(status::applied_with_damaged_response(revision)),
             Outcome::ResponseTooLarge { revision } => Err(status::applied_without_response(revision)),
             _ => Err(wrong_outcome("put")),
         }
@@ -128,6 +129,7 @@ impl Kv {
                 let message = answer::delete_range(self.headers.at(result.revision), result);
                 Ok(with_key_count(offload_if_large(message, reservation)?, keys))
             }
+            Outcome::ResponseUnreadable { revision } => Err(status::applied_with_damaged_response(revision)),
             Outcome::ResponseTooLarge { revision } => Err(status::applied_without_response(revision)),
             _ => Err(wrong_outcome("delete range")),
         }
@@ -146,6 +148,9 @@ impl Kv {
             let reservation = self.admit_write(&op).await?;
             match self.consensus.propose(&call.caller, Command::Txn(op)).await? {
                 Outcome::Txn(result) => (result, reservation),
+                Outcome::ResponseUnreadable { revision } => {
+                    return Err(status::applied_with_damaged_response(revision));
+                }
                 Outcome::ResponseTooLarge { revision } => {
                     return Err(status::applied_without_response(revision));
                 }

@@ -12,7 +12,7 @@ use kvorum_proto::etcdserverpb::{
     self as pb, auth_server, cluster_server, kv_server, lease_server, maintenance_server, watch_server,
 };
 use kvorum_proto::health::{self, health_server};
-use kvorum_proto::kvorumpb::{self, StandbyStatus, standby_server, usage_server};
+use kvorum_proto::kvorumpb::{self, StandbyStatus, standby_server, timeline_server, usage_server};
 use kvorum_proto::v3electionpb::{self as election, election_server};
 use kvorum_proto::v3lockpb::{self as lock, lock_server};
 use kvorum_telemetry::metrics::RpcKind;
@@ -34,6 +34,7 @@ use super::maintenance::Maintenance;
 use super::middleware::Routes;
 use super::observe::Describe;
 use super::standby::Standby;
+use super::timeline::Timeline;
 use super::usage::Usage;
 use super::watch::Watch;
 
@@ -230,6 +231,11 @@ service! {
     Usage: usage_server::{Usage, UsageServer};
     Unary "Activity" activity(kvorumpb::ActivityRequest) -> kvorumpb::ActivityResponse, local_read;
     Unary "Prefixes" prefixes(kvorumpb::PrefixesRequest) -> kvorumpb::PrefixesResponse, local_read;
+}
+
+service! {
+    Timeline: timeline_server::{Timeline, TimelineServer};
+    Unary "Get" get(kvorumpb::TimelineRequest) -> kvorumpb::TimelineResponse, read;
 }
 
 service! {

@@ -37,6 +37,7 @@ mod scheduler;
 mod snapshot;
 mod standby;
 mod status;
+mod timeline;
 mod usage;
 mod watch;
 
@@ -90,6 +91,7 @@ use self::reads::Reads;
 use self::scheduler::Lanes;
 use self::snapshot::Snapshots;
 use self::standby::Standby;
+use self::timeline::Timeline;
 use self::usage::Usage;
 use self::watch::Watch;
 
@@ -348,6 +350,8 @@ impl Services {
             scans: Arc::new(Semaphore::new(1)),
         };
         Arc::new(usage).register(routes, dispatcher);
+        Arc::new(Timeline { headers: self.headers(), consensus: self.consensus() })
+            .register(routes, dispatcher);
         Arc::new(cluster).register(routes, dispatcher);
         Arc::new(maintenance).register(routes, dispatcher);
         Arc::new(auth).register(routes, dispatcher);

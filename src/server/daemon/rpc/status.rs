@@ -87,6 +87,13 @@ pub(super) fn applied_without_response(revision: kvorum_core::types::Revision) -
     ))
 }
 
+pub(super) fn applied_with_damaged_response(revision: kvorum_core::types::Revision) -> Status {
+    Status::data_loss(format!(
+        "kvorum: the write was applied at revision {revision}, but a value for its response is damaged on this \
+         member; do not repeat the write"
+    ))
+}
+
 pub(super) fn memory_pressure() -> Status {
     memory_limit("no response of this size now", "retry later")
 }
@@ -259,6 +266,10 @@ pub(super) fn of_raft(error: raft::Error) -> Status {
             etcdserver(Code::Unknown, "request timed out, leader transfer took too long")
         }
         raft::Error::Stopped => stopped(),
+        raft::Error::Stalled => with_reason(Code::Unavailable, ReasonCode::Stalled, &error.to_string()),
+        raft::Error::DamagedValue { .. } => {
+            with_reason(Code::Unavailable, ReasonCode::Repairing, &error.to_string())
+        }
         raft::Error::SteppedAside => {
             with_reason(Code::Unavailable, ReasonCode::SteppedAside, &error.to_string())
         }

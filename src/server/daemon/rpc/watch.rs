@@ -26,7 +26,7 @@ use tokio::task::AbortHandle;
 use tonic::{Code, Status};
 
 use super::admission::gate::{self, Gate};
-use super::dispatch::{Call, MessageError, RequestStream};
+use super::dispatch::{Call, Kind, MessageError, RequestStream};
 use super::encoding::Outgoing;
 use super::header::Headers;
 use super::reads::{
@@ -93,7 +93,8 @@ impl Watch {
     fn pause(&self, requires_leader: bool) -> Pause {
         let (gate, clock) = (self.gate.clone(), self.clock.clone());
         Arc::new(move || {
-            let (interrupt, elapsed) = (gate.interrupt(requires_leader), clock.sleep(RETRY_INTERVAL));
+            let (interrupt, elapsed) =
+                (gate.interrupt(Kind::Read, requires_leader), clock.sleep(RETRY_INTERVAL));
             Box::pin(async move {
                 tokio::select! {
                     status = interrupt => Err(status),

@@ -1,7 +1,7 @@
-//! Automatic compaction: decides when and to which revision; the leader's proposals alone carry it out.
+//! Automatic compaction, with the intervals of etcd's `v3compactor`. Only the leader proposes it.
 //!
-//! Both modes run on every member, so that a new leader knows the past; a member that does not lead only
-//! looks and notes. Intervals and bookkeeping are etcd's (`v3compactor`).
+//! Periodic compaction finds its revision in the cluster's timeline, which survives restarts. Below feature level 4,
+//! it uses the samples that every member takes in memory.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use std::time::Duration;
 use kvorum_core::clock::Clock;
 use kvorum_core::types::Revision;
 use kvorum_raft::{self as raft, Handle};
-use kvorum_state::apply::{Command, Rejection};
-use kvorum_state::mvcc::Store;
+use kvorum_state::apply::{Command, Rejection, State};
+use kvorum_state::timeline::Timeline;
 use tokio::time::Instant;
 
 use super::config::AutoCompaction;
@@ -23,7 +23,8 @@ const LOOKS_PER_PERIOD: u32 = 10;
 const REVISION_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
 /// Compacts as `mode` says until it is dropped.
-pub(super) async fn run(mode: AutoCompaction, handle: Handle, store: Store, clock: Arc<dyn Clock>) {
+pub(super) async fn run(mode: AutoCompaction, handle: Handle, state: State, clock: Arc<dyn Clock>) {
+    let store = state.store();
     let mut schedule = match mode {
         AutoCompaction::Periodic(period) => Schedule::Periodic(Periodic::new(period, clock.now())),
         AutoCompaction::Revision(keep) => Schedule::Revision { keep, last: Revision(0) },
@@ -34,11 +35,15 @@ pub(super) async fn run(mode: AutoCompaction, handle: Handle, store: Store, cloc
         if !handle.status().is_leader() {
             continue;
         }
+        if let Schedule::Periodic(periodic) = &mut schedule {
+            periodic.has_timeline = state.feature_level() >= Timeline::FEATURE_LEVEL;
+            periodic.stored = handle.revision_older_than(periodic.period);
+        }
         let Some(revision) = schedule.due(store.revision(), clock.now()) else { continue };
         let begun = clock.now();
         tracing::info!(%revision, "starting auto compaction");
         match handle.propose(Command::Compact { revision, physical: false }).await {
-            // Compacted by somebody else is as good.
+            // A client or an earlier leader may have compacted further.
             Ok(_) | Err(raft::Error::Rejected(Rejection::Compacted)) => {
                 tracing::info!(%revision, took = ?(clock.now() - begun), "completed auto compaction");
                 schedule.done(revision, clock.now());
@@ -102,14 +107,24 @@ struct Periodic {
     /// The store's revision at each look, oldest first: the first was the store's one period ago.
     noted: VecDeque<Revision>,
     last: Revision,
-    last_at: Instant,
-    /// Before the first compaction the period itself, then an hour at most.
-    wait: Duration,
+    last_at: Option<Instant>,
+    started: Instant,
+    /// The revision of one period ago, by the timeline.
+    stored: Option<Revision>,
+    has_timeline: bool,
 }
 
 impl Periodic {
     fn new(period: Duration, now: Instant) -> Self {
-        Periodic { period, noted: VecDeque::new(), last: Revision(0), last_at: now, wait: period }
+        Periodic {
+            period,
+            noted: VecDeque::new(),
+            last: Revision(0),
+            last_at: None,
+            started: now,
+            stored: None,
+            has_timeline: false,
+        }
     }
 
     fn interval(&self) -> Duration {
@@ -125,17 +140,19 @@ impl Periodic {
     }
 
     fn due(&mut self, now: Instant) -> Option<Revision> {
-        let revision = *self.noted.front()?;
-        if now - self.last_at < self.wait || revision == self.last {
+        let sampled =
+            self.noted.front().copied().filter(|_| !self.has_timeline && now - self.started >= self.period);
+        let revision = sampled.max(self.stored)?;
+        if self.last_at.is_some_and(|at| now - at < self.period.min(HOUR)) || revision <= self.last {
             return None;
         }
-        self.wait = self.period.min(HOUR);
+
         Some(revision)
     }
 
     fn done(&mut self, revision: Revision, now: Instant) {
         self.last = revision;
-        self.last_at = now;
+        self.last_at = Some(now);
     }
 }
 
@@ -158,7 +175,7 @@ mod tests {
         let mut now = start;
         let minute = |now: Instant| (now - start).as_secs() / 60;
         if let Schedule::Periodic(periodic) = &mut schedule {
-            periodic.last_at = start;
+            periodic.started = start;
         }
         let mut compactions = Vec::new();
         while minute(now) < minutes {

@@ -1,4 +1,4 @@
-//! Holds back the HTTP/2 handshake of a member that has not caught up.
+//! Holds back the HTTP/2 handshake of a member that has not caught up, or has stalled.
 //!
 //! grpc-go and the other official gRPC clients use a connection only after the server's SETTINGS frame. Without
 //! it they send their calls to other endpoints, as they do while etcd starts. Kvorum's own client sends its first

@@ -219,6 +219,17 @@ impl Ports {
         }
     }
 
+    /// While the member has stalled, closes its clients' connections and holds new ones, as during its start.
+    pub(super) async fn steer_clients(&self, member: &Member) -> std::convert::Infallible {
+        member.ready.cancelled().await;
+        let mut stall = member.raft.stall();
+        while stall.wait_for(Option::is_some).await.is_ok() {
+            let _held = self.client.hold().drop_guard();
+            let _ = stall.wait_for(Option::is_none).await;
+        }
+        std::future::pending().await
+    }
+
     /// Restores the routes of a member that is not running.
     pub(super) fn go_back(&self) {
         self.raft.store(None);

@@ -178,6 +178,10 @@ impl Member {
             }),
             repair: repair_state(raft.repair_status()),
             stepped_aside: raft.has_stepped_aside(),
+            blocked: raft.move_advice().or_else(|| {
+                let stall = raft.stall().borrow().filter(|stall| *stall != raft::Stall::Replication)?;
+                Some(format!("the member has stalled: {stall}"))
+            }),
         };
         let state = self.state.clone();
         bootstrap::Running {
@@ -228,6 +232,7 @@ impl Member {
         while let Err(error) = self.raft.read_index().await {
             tracing::warn!(%error, "not serving clients until this member has caught up with a leader");
             tokio::time::sleep(retry_after).await;
+            let _ = self.raft.stall().wait_for(Option::is_none).await;
         }
     }
 
@@ -275,8 +280,7 @@ impl Member {
     /// Runs auto-compaction, if it is enabled.
     async fn compact(&self, config: &Config) -> Infallible {
         if let Some(mode) = config.auto_compaction {
-            let store = self.state.store().clone();
-            compactor::run(mode, self.raft.clone(), store, Arc::clone(&self.clock)).await;
+            compactor::run(mode, self.raft.clone(), self.state.clone(), Arc::clone(&self.clock)).await;
         }
         std::future::pending().await
     }

@@ -110,6 +110,13 @@ impl Stage {
         self.0.swap(Arc::new(next)).over.cancel();
     }
 
+    /// Keeps the routes, but closes the connections, and holds new ones until the returned token is cancelled.
+    pub(super) fn hold(&self) -> CancellationToken {
+        let (current, released) = (self.0.load(), CancellationToken::new());
+        self.swap(current.routes.clone(), current.methods.clone(), current.versions, Some(released.clone()));
+        released
+    }
+
     /// Keeps the routes, but accepts only HTTP/1 from now on.
     pub(super) fn refuse_http2(&self) {
         self.replace(self.0.load().routes.clone(), Versions::Http1Only);

@@ -132,9 +132,16 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<Ended, Error
     ports.go_live(&config, &identity, &member, &metrics);
     let epoch = &identity.epoch;
     tracing::info!(local_member_id = %identity.me, cluster_id = %identity.cluster, %epoch, "member started");
-    let ended = member.wait(&config, &identity, &stop).await;
+    let ended = tokio::select! {
+        ended = member.wait(&config, &identity, &stop) => ended,
+        never = ports.steer_clients(&member) => match never {},
+    };
     match &ended {
         Ok(Waited::Withdrawn(Withdrawal(reason))) => founding.withdraw(reason).await?,
+        Ok(Waited::Diverged(reason)) => {
+            member.raft.shutdown(Duration::ZERO).await;
+            founding.mark_as_diverged(reason).await?;
+        }
         Ok(Waited::Copied(reason)) => {
             member.raft.shutdown(Duration::ZERO).await;
             founding.mark_as_copy(reason).await?;
@@ -170,10 +177,10 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<Ended, Error
     {
         founding.stopped();
         ports.go_back();
-        let is_copy = matches!(ended, Ok(Waited::Copied(_)));
+        let is_intact = matches!(ended, Ok(Waited::Copied(_) | Waited::Diverged(_)));
         tokio::select! {
-            () = founding.stay_copied(reason), if is_copy => {}
-            () = founding.stay_out(reason), if !is_copy => {}
+            () = founding.stay_copied(reason), if is_intact => {}
+            () = founding.stay_out(reason), if !is_intact => {}
             () = stop.cancelled() => {}
         }
     }

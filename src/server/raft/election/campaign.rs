@@ -8,6 +8,7 @@ use std::time::Duration;
 use kvorum_core::types::MemberId;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use crate::host::Host;
@@ -15,6 +16,7 @@ use crate::log::{Raft, RaftExt};
 use crate::node::election_timer::{ElectionTimer, LeaderContact};
 use crate::node::fitness::FitnessCell;
 use crate::node::vote_floor::VoteFloor;
+use crate::transport::address::Placement;
 
 /// An unfit member campaigns only after this many election timeouts without a leader. A fit one has tried twice by then.
 const UNFIT_DELAY: u32 = 4;
@@ -28,6 +30,7 @@ pub(crate) struct Campaigner {
     pub vote_floor: VoteFloor,
     pub fitness: FitnessCell,
     pub leader_contact: LeaderContact,
+    pub placement: watch::Receiver<Placement>,
     pub host: Host,
 }
 
@@ -43,6 +46,7 @@ impl Campaigner {
             vote_floor,
             fitness,
             leader_contact,
+            placement,
             host,
         } = self;
         let random_timeout = || host.random_duration(election..2 * election);
@@ -72,7 +76,9 @@ impl Campaigner {
                 let yields = !fitness.get().is_fit()
                     && !is_sole_voter
                     && !leader_contact.is_silent_for(UNFIT_DELAY * election);
+                let is_unreached = placement.borrow().is_unreached && !is_sole_voter;
                 yields
+                    || is_unreached
                     || !vote_floor.admits(raft.last_log_id())
                     || raft.trigger().elect(pre_vote && !is_sole_voter).await.is_ok()
             } else {

@@ -8,6 +8,7 @@ pub(crate) mod campaign;
 pub(crate) mod connectivity;
 pub(crate) mod failover;
 pub(crate) mod heartbeat;
+pub(crate) mod stall_watch;
 pub(crate) mod step_aside;
 pub(crate) mod transfer;
 pub(crate) mod voter;

@@ -42,7 +42,7 @@ impl StepAside {
         if reports.keys().all(|id| voters.contains(id)) || !status.get().is_leader() {
             return;
         }
-        tracing::warn!("this member's storage is damaged or full; giving up leadership");
+        tracing::warn!("this member's storage is damaged, full or stalled; giving up leadership");
         let deadline = Instant::now() + timing.transfer_timeout();
         if let Err(error) = self.transfer.move_to_best_except(voters, deadline).await {
             tracing::warn!(%error, "leadership transfer was not confirmed");

@@ -22,6 +22,7 @@ pub(crate) async fn replay(log: &mut LogStore, state_machine: &mut StateMachine)
         result = state_machine.apply(Box::pin(entries)).await;
     }
     state_machine.end_replay();
+    log.load_incarnations(state_machine.last().next_index()).await?;
     match result {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
             tracing::warn!(%error, "starting before the whole committed log is applied");

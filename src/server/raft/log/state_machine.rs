@@ -4,7 +4,7 @@
 //! proposals, and requesting a checkpoint if one is due. An entry that takes long or reads the disk is applied on
 //! another thread, so that no heartbeat waits for it.
 //!
-//! An entry waits if it needs a damaged value, or if values pile up in memory on a member that has stepped aside. The
+//! An entry waits if a damaged value decides it, or if values pile up in memory on a member that has stepped aside. The
 //! member keeps voting and appending meanwhile.
 //!
 //! An entry that adopts a build waits until its files have been fetched. If the peers have released them, the member
@@ -20,7 +20,7 @@ use std::time::Duration;
 use futures::{Stream, StreamExt};
 use kvorum_core::membership::Member;
 use kvorum_core::types::{LogIndex, MemberId, Revision, Term};
-use kvorum_state::apply::{Applier, Checkpoint, Envelope, Outcome, ProposalId, Rejection, State};
+use kvorum_state::apply::{Applier, Checkpoint, Command, Envelope, Outcome, ProposalId, Rejection, State};
 use kvorum_state::engine::{REPAIR_FEATURE_LEVEL, Received};
 use kvorum_state::mvcc::Event;
 use kvorum_state::standby::{BuildId, Import, Phase};
@@ -43,6 +43,7 @@ use crate::node::exit::ExitSignals;
 use crate::node::fitness::{ApplyWait, FitnessCell};
 use crate::node::leader_commit::LeaderCommit;
 use crate::node::levels::LevelStore;
+use crate::node::running_time::RunningClock;
 use crate::pending::applied::AppliedIndex;
 use crate::pending::proposals::{Proposals, Proposed, Response};
 use crate::resources::capacity::Capacity;
@@ -90,6 +91,7 @@ pub(crate) struct ApplyContext {
     pub wal_pressure: Arc<WalPressure>,
     pub exit: Arc<ExitSignals>,
     pub fitness: FitnessCell,
+    pub running: RunningClock,
     pub stop: CancellationToken,
     pub metrics: Metrics,
     pub host: Host,
@@ -221,6 +223,7 @@ impl StateMachine {
         }
         let SnapshotMeta { last_log_id, last_membership } = meta.unwrap_or_default();
         context.applied.advance(client_index(last_log_id));
+        context.running.set(&context.state.timeline());
         context.applied_membership.send_replace(last_membership.clone());
         let apply_seconds = context.metrics.server.apply_seconds();
         let mut machine = Self {
@@ -269,7 +272,9 @@ impl StateMachine {
     }
 
     fn resume(&self) {
-        self.context.fitness.update(|fitness| fitness.apply_wait = None);
+        self.context
+            .fitness
+            .update(|fitness| (fitness.apply_wait, fitness.is_applying_long_entry) = (None, false));
     }
 
     /// Gives the applier the files for the entry at `index`, or else sets [`Self::ahead`].
@@ -322,7 +327,8 @@ impl StateMachine {
         term: Term,
         mut decoded: Decoded,
     ) -> io::Result<Result<Outcome, Rejection>> {
-        let may_wait = self.repairs_damage;
+        let (may_wait, is_long) = (self.repairs_damage, self.worker()?.applier.is_long(&decoded.0.command));
+        self.context.fitness.update(|fitness| fitness.is_applying_long_entry = is_long);
         loop {
             let attempt = move |worker: &mut Worker| match may_wait && !worker.can_read_values(&decoded.0) {
                 true => ControlFlow::Continue(decoded),
@@ -405,6 +411,7 @@ impl StateMachine {
                 return Ok(());
             }
         }
+        let is_stamp = matches!(envelope.command, Command::Stamp(_));
         let outcome = if self.worker()?.may_block(&envelope) {
             // A small entry can copy a large value.
             self.unflushed_bytes = self.unflushed_bytes.max(FLUSH_BYTES);
@@ -420,6 +427,9 @@ impl StateMachine {
             let damage = self.context.engine.segments().damaged().pop();
             damage.inspect(|(_, damage)| self.context.engine.segments().record_fault(damage));
             return Err(self.context.engine.fault());
+        }
+        if is_stamp {
+            self.context.running.set(&self.context.state.timeline());
         }
         if id.origin == self.context.me {
             let response = match outcome {
@@ -595,6 +605,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         installing.set(0);
         restored?;
         self.ahead = None;
+        self.context.running.set(&self.context.state.timeline());
         self.resume();
         self.last = meta.last_log_id;
         self.membership = meta.last_membership.clone();

@@ -26,6 +26,7 @@ use super::sync_gate::SyncGate;
 use crate::codec;
 use crate::host::Host;
 use crate::node::election_timer::ElectionTimer;
+use crate::node::incarnations::Incarnations;
 use crate::node::levels::LevelStore;
 use crate::node::vote::LatestVote;
 use crate::node::vote_floor::VoteFloor;
@@ -42,6 +43,8 @@ const DAMAGED_READ_PAUSE: Duration = Duration::from_millis(50);
 
 /// The level from which a vote record may hold the vote floor.
 const VOTE_FLOOR_LEVEL: FeatureLevel = FeatureLevel(2);
+/// The level from which the WAL has a watermark, and its files end in `.kvwal`.
+const WATERMARK_LEVEL: FeatureLevel = FeatureLevel(4);
 
 /// The log. Its clones serve as readers, and share the latest vote.
 #[derive(Clone)]
@@ -95,7 +98,7 @@ impl CommitHint {
     }
 }
 
-/// Writes the vote and the vote floor, which share one record.
+/// Writes the vote, the vote floor and the incarnation, which share one record.
 #[derive(Clone)]
 pub(crate) struct VoteStore {
     wal: Wal,
@@ -103,17 +106,31 @@ pub(crate) struct VoteStore {
     pub latest: LatestVote,
     pub floor: VoteFloor,
     stored_floor: VoteFloor,
+    pub incarnations: Incarnations,
 }
 
 impl VoteStore {
     fn open(wal: Wal, recovered: &Recovered, levels: LevelStore) -> io::Result<Self> {
-        let (vote, floor) = recovered.vote.clone().map(codec::get_vote_record).transpose()?.unzip();
-        let [floor, stored_floor] = [floor.flatten(); 2].map(VoteFloor::new);
-        Ok(Self { wal, levels, latest: LatestVote::new(vote), floor, stored_floor })
+        let record = recovered.vote.clone().map(codec::get_vote_record).transpose()?;
+        let (vote, floor, own) =
+            record.map(|(vote, floor, own)| (Some(vote), floor, own)).unwrap_or_default();
+        let ([floor, stored_floor], incarnations) = ([floor; 2].map(VoteFloor::new), Incarnations::default());
+        incarnations.set_own(own);
+        Ok(Self { wal, levels, latest: LatestVote::new(vote), floor, stored_floor, incarnations })
+    }
+
+    /// Makes this directory's incarnation durable. The directory must be marked with its feature level.
+    pub(crate) async fn save_incarnation(&self, own: codec::OwnIncarnation) -> io::Result<()> {
+        self.incarnations.set_own(own);
+        self.save(&self.latest.get().ok_or_else(|| io::Error::other("this member has no vote yet"))?).await
     }
 
     async fn save(&self, vote: &Vote) -> io::Result<()> {
-        write(&self.wal, vec![Record::Vote(codec::vote_record(vote, self.stored_floor.get()))]).await
+        write(
+            &self.wal,
+            vec![Record::Vote(codec::vote_record(vote, self.stored_floor.get(), self.incarnations.own()))],
+        )
+        .await
     }
 
     /// Makes the floor durable, unless a log that ends with `last` reaches it.
@@ -143,6 +160,9 @@ impl LogStore {
             bytes.clone().map(|mut bytes| codec::get_position(&mut bytes)).transpose()
         };
         let purged = position(&recovered.purged.as_ref().map(|(_, position)| position.clone()))?;
+        if levels.get().stored >= WATERMARK_LEVEL {
+            wal.upgrade();
+        }
         Ok(Self {
             host,
             commit_hint: CommitHint::new(wal.clone()),
@@ -160,6 +180,21 @@ impl LogStore {
     /// Makes openraft assume at its start that only the entries up to `last` are committed.
     pub(super) fn forget_commits_after(&mut self, last: Option<LogId>) {
         self.committed = last;
+    }
+
+    fn record_incarnation(&self, entry: &Entry) {
+        if let Some(incarnation) = codec::incarnation_in(&entry.payload) {
+            self.votes.incarnations.record_entry(entry.log_id.index, incarnation);
+        }
+    }
+
+    /// Finds the incarnations in the entries from `start` on, which are not applied yet.
+    pub(super) async fn load_incarnations(&self, mut start: u64) -> io::Result<()> {
+        while let entries @ [.., last] = &self.read(start, u64::MAX).await?[..] {
+            entries.iter().for_each(|entry| self.record_incarnation(entry));
+            start = last.log_id.index + 1;
+        }
+        Ok(())
     }
 
     /// Reads about [`READ_BYTES`] of entries. The disk is read on another thread, so that heartbeats continue.
@@ -297,17 +332,23 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let entries = entries.into_iter();
         let mut records = Vec::with_capacity(entries.size_hint().0 + 1);
         records.extend(self.commit_hint.take());
+        let mut first = None;
         for entry in entries {
             if let Some(level) = codec::raised_level(&entry.payload)? {
                 let levels = self.levels.clone();
                 self.host.spawn_blocking(move || levels.raise(level)).await??;
             }
+            self.record_incarnation(&entry);
+            first.get_or_insert(entry.log_id.index);
             records.push(record(&entry));
         }
         // The data directory is marked by now, so no older release opens this WAL.
         let level = self.levels.get().stored;
         if std::mem::replace(&mut self.compression_level, level) < level && level >= COMPRESSION_FEATURE_LEVEL
         {
+            if level >= WATERMARK_LEVEL {
+                self.wal.upgrade();
+            }
             // From that level on, the proposer has already tried.
             self.wal.start_compressing(if level < codec::PACKED_LEVEL {
                 codec::compressible_values
@@ -320,6 +361,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             _ => 0,
         };
         let sync_gate = self.sync_gate.clone();
+        first.inspect(|first| sync_gate.on_append(*first, last));
         let may_sync_inline = records.len() <= INLINE_SYNC_RECORDS_MAX && !sync_gate.needs_followers();
         let done = move |result| sync_gate.on_local_sync(last, result, callback);
         if may_sync_inline {
@@ -331,6 +373,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        self.votes.incarnations.truncate_after(last.map(|last| last.index));
         // Wait for the sync. A snapshot that is installed next may be on another disk, and could become durable first.
         write(&self.wal, vec![Record::TruncateAfter(last.map(|last| last.index))]).await
     }

@@ -23,11 +23,21 @@ struct State {
     acknowledged: Option<u64>,
     /// The latest notification, which supersedes earlier ones.
     held: Option<IOFlushed<TypeConfig>>,
+    /// The first and the last entry that are appended but not synced.
+    unsynced: Option<(u64, u64)>,
 }
 
 impl SyncGate {
     pub(crate) fn needs_followers(&self) -> bool {
         self.0.lock().needs_followers
+    }
+
+    pub(crate) fn on_append(&self, first: u64, last: u64) {
+        self.0.lock().unsynced.get_or_insert((first, last)).1 = last;
+    }
+
+    pub(crate) fn first_unsynced(&self) -> Option<u64> {
+        self.0.lock().unsynced.map(|(first, _)| first)
     }
 
     /// Reports the result of syncing the log through this index.
@@ -38,6 +48,8 @@ impl SyncGate {
         callback: IOFlushed<TypeConfig>,
     ) {
         let mut state = self.0.lock();
+        state.unsynced =
+            state.unsynced.filter(|(_, last)| *last > through).map(|(_, last)| (through + 1, last));
         if result.is_ok() && state.needs_followers && state.acknowledged < Some(through) {
             state.held = Some(callback);
             return;

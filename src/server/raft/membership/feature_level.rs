@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use kvorum_core::feature::{FeatureLevel, MemberLevels};
 use kvorum_core::types::{MemberId, Term};
-use kvorum_state::apply::{Command, Envelope, History, ProposalId, State};
+use kvorum_state::apply::{Command, History, State};
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::{Mutex, oneshot};
 use tokio::time::{Instant, sleep, timeout};
@@ -80,8 +80,8 @@ impl LevelNegotiation {
 
     async fn assign_history(&self, term: Term) -> bool {
         let history = NonZeroU64::new(self.host.random()).unwrap_or(NonZeroU64::MIN);
-        let envelope = Envelope { id: ProposalId::default(), command: Command::AssignHistory(history) };
-        self.append(term, codec::proposal(&envelope.encode())).await
+
+        self.append(term, codec::leader_proposal(Command::AssignHistory(history))).await
     }
 
     async fn raise_level(&self, term: Term) -> bool {
@@ -99,7 +99,7 @@ impl LevelNegotiation {
 
     /// Appends an entry to this leader's log, and returns whether it was applied in time. A new leader refuses writes
     /// until a quorum has responded, so this may take several attempts.
-    async fn append(&self, term: Term, entry: Proposal) -> bool {
+    pub(super) async fn append(&self, term: Term, entry: Proposal) -> bool {
         let leader = CommittedLeaderId::new(RaftTerm(term.0));
         let (responder, finished) = oneshot::channel();
         let responder = ResponseCallback::new(move |result| drop(responder.send(result)));

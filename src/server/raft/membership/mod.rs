@@ -7,4 +7,5 @@ pub(crate) mod bootstrap;
 pub(crate) mod change;
 pub(crate) mod feature_level;
 pub(crate) mod message;
+pub(crate) mod moving;
 pub(crate) mod promotion;

@@ -51,6 +51,14 @@ impl ExitSignals {
         }
     }
 
+    /// Records that the leader's log differs from this member's committed log, at a client index.
+    pub(crate) fn set_diverged(&self, index: u64) {
+        let _ = self.diverged.set(format!(
+            "the leader's log conflicts with committed entry {index} of this member, so a majority has lost \
+             acknowledged writes; keep this data directory, which may hold their only copy"
+        ));
+    }
+
     /// Records a fault, unless there is one already.
     pub(crate) fn fail(&self, reason: String) {
         self.fault.send_if_modified(|fault| {

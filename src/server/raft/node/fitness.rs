@@ -1,4 +1,4 @@
-//! Whether this member's storage is fit to lead: it has no damage, and no other program has filled its volume.
+//! Whether this member's storage is fit to lead: it has no damage, has not stepped aside and is not stuck.
 //!
 //! An unfit member still votes and appends as far as its WAL allows. It hands the leadership over, and campaigns only
 //! after the fit members have had their chance.
@@ -19,14 +19,20 @@ pub(crate) struct Fitness {
     pub is_damaged: bool,
     /// A volume is down to its reserve, for whatever reason.
     pub lacks_space: bool,
-    /// Another program has filled a volume, and the other voters continue without this member.
+    /// A volume is full, and the other voters continue without this member.
     pub has_stepped_aside: bool,
     pub apply_wait: Option<ApplyWait>,
+    pub is_applying_long_entry: bool,
+    /// It stands still behind another voter (see [`super::stall`]).
+    pub is_stuck: bool,
 }
 
 impl Fitness {
     pub(crate) fn is_fit(&self) -> bool {
-        !self.is_damaged && !self.has_stepped_aside && self.apply_wait != Some(ApplyWait::Files)
+        !self.is_damaged
+            && !self.is_stuck
+            && !self.has_stepped_aside
+            && self.apply_wait != Some(ApplyWait::Files)
     }
 }
 

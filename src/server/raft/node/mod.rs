@@ -4,9 +4,12 @@
 pub(crate) mod election_timer;
 pub(crate) mod exit;
 pub(crate) mod fitness;
+pub(crate) mod incarnations;
 pub(crate) mod leader_commit;
 pub(crate) mod levels;
 pub(crate) mod lineage;
+pub(crate) mod running_time;
+pub(crate) mod stall;
 pub(crate) mod status;
 pub(crate) mod tasks;
 pub(crate) mod vote;

@@ -25,6 +25,11 @@ impl RaftFiles {
         Self { fs: Arc::new(ReadOnly), ..Self::on_disk(wal, snap) }
     }
 
+    /// Returns whether there is a checkpoint file, intact or not.
+    pub fn has_checkpoint(&self) -> io::Result<bool> {
+        Ok(!self.checkpoints().read_fronts(0)?.is_empty())
+    }
+
     pub(super) fn checkpoints(&self) -> Checkpoints {
         Checkpoints::existing_on(Arc::clone(&self.fs), &self.snap)
     }

@@ -18,7 +18,6 @@ use std::sync::Arc;
 use kvorum_core::recovery::LogId;
 use kvorum_core::types::MemberId;
 use kvorum_state::apply::{Command, Envelope, ProposalId};
-use kvorum_state::engine;
 use kvorum_storage::fs::Fs;
 use kvorum_storage::wal::{Entry, Look, Record};
 
@@ -55,11 +54,16 @@ impl RaftFiles {
     /// See [`begin_anew`].
     pub fn force_new_cluster(&self, anew: &Anew) -> io::Result<()> {
         let checkpoints = self.checkpoints();
-        let file = engine::newest_intact(&checkpoints)?;
+        let (file, _) = salvage::Salvage::find(self)?;
         let checkpoint = file.as_ref().map(checkpoint::meta).transpose()?;
         salvage::repair(&self.fs, &self.wal, checkpoint.as_ref(), anew.last)?;
         // This must follow the repair, because an older checkpoint is current only together with the log.
         checkpoints.drop_newer(file.map(|file| file.position))?;
+        // The values have just been verified, and no peer is left to replace damaged ones.
+        let segments = checkpoints.open_segments(None)?;
+        if segments.is_suspect()? {
+            segments.set_suspect(false)?;
+        }
         rewrite_wal(Arc::clone(&self.fs), &self.wal, checkpoint.unwrap_or_default(), anew)
     }
 }

@@ -80,6 +80,12 @@ impl RaftFiles {
                 if problems.is_empty() && salvage::has_gap(&log.recovered, stored.end_of_checkpoint()) {
                     problems.push(format!("{} in {}", salvage::NO_CHECKPOINT, wal.display()));
                 }
+                if problems.is_empty() {
+                    let (last_log_id, last_membership) = stored.checkpoint.clone().unwrap_or_default();
+                    let checked =
+                        salvage::check_end(&log.recovered, &SnapshotMeta { last_log_id, last_membership });
+                    problems.extend(checked.err().map(|error| error.to_string()));
+                }
                 if let Err(error) = stored.load(&log) {
                     problems.push(format!("log in {}: {error}", wal.display()));
                 }
@@ -97,8 +103,10 @@ impl RaftFiles {
                 revision.inspect_err(|error| tracing::warn!(%error, "failed to compute the revision")).ok();
             return Position { checksum: CHECKSUM_OK.to_owned(), revision, ..stored.position() };
         }
-        let salvaged = Salvage::find(self)
-            .and_then(|salvaged| salvaged.map(|salvaged| salvaged.stored_log()).transpose());
+        let salvaged = Salvage::find(self).and_then(|(_, salvaged)| {
+            problems.extend(salvaged.as_ref().and_then(Salvage::describe_dropped));
+            salvaged.map(|salvaged| salvaged.stored_log()).transpose()
+        });
         let salvageable = matches!(salvaged, Ok(Some(_)));
         match salvaged {
             Ok(Some(salvaged)) => stored = salvaged,
@@ -135,18 +143,27 @@ impl StoredLog {
     }
 
     pub(crate) fn load(&mut self, log: &Look) -> io::Result<()> {
+        self.load_before(log, u64::MAX)
+    }
+
+    /// Leaves out the entries from openraft's index `end` on.
+    pub(crate) fn load_before(&mut self, log: &Look, end: u64) -> io::Result<()> {
         let position = |bytes: &Bytes| codec::get_position(&mut bytes.clone());
         let recovered = &log.recovered;
         self.terms = terms(log.terms());
+        self.terms.retain(|first| first.index.0 <= end);
         let purged = recovered.purged.as_ref().map(|(_, purged)| position(purged)).transpose()?;
-        let last = recovered.last.zip(recovered.last_term).map(|(index, term)| codec::position(term, index));
+        let last = recovered
+            .last
+            .zip(self.terms.last())
+            .map(|(index, first)| codec::position(first.term.0, index.min(end - 1)));
         self.last = last.max(purged);
         self.committed = recovered.committed.as_ref().map(position).transpose()?;
         if let Some(vote) = &recovered.vote {
             self.vote_term = codec::get_vote(&mut vote.clone())?.leader_id.term.0;
         }
-        self.membership = last_membership(log, u64::MAX)?;
-        self.committed_membership = last_membership(log, client_index(self.committed))?;
+        self.membership = last_membership(log, end)?;
+        self.committed_membership = last_membership(log, client_index(self.committed).min(end))?;
         Ok(())
     }
 

@@ -122,6 +122,8 @@ fn is_change(command: &Command) -> bool {
             | Command::SetClusterVersion(_)
             | Command::RaiseFeatureLevel(_)
             | Command::AssignHistory(_)
+            | Command::Stamp(_)
+            | Command::Incarnate(_)
             | Command::Lease(LeaseCommand::Renew { .. } | LeaseCommand::Tick { .. })
     )
 }

@@ -1,17 +1,24 @@
 //! Finds the usable part of a damaged data directory: the newest intact checkpoint, or else the first entry, and the
 //! log that follows it without a gap. Damage to entries that the checkpoint covers loses nothing.
+//!
+//! If a checkpoint with damaged values reaches further, it is used instead. Those keys stay unreadable, and the log ends
+//! before the first entry that compares or copies one of them.
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
 use kvorum_core::recovery;
+use kvorum_core::types::LogIndex;
 use kvorum_state::engine;
+use kvorum_storage::UnsupportedVersion;
+use kvorum_storage::checkpoint::CheckpointFile;
 use kvorum_storage::fs::Fs;
-use kvorum_storage::wal::{Look, Record, Recovered, Wal};
+use kvorum_storage::wal::{self, Look, Record, Recovered, Wal};
 
 use super::files::RaftFiles;
 use super::position::StoredLog;
+use super::stopped::{StoppedLog, Undecidable};
 use crate::codec::{self, invalid_data};
 use crate::log::checkpoint;
 use crate::types::{self, LogId, SnapshotMeta};
@@ -23,13 +30,43 @@ pub(crate) struct Salvage {
     checkpoint: Option<SnapshotMeta>,
     /// Has no entries if none follow the checkpoint.
     log: Look,
+    /// The first entry that a damaged value decides. It is dropped with all after it.
+    undecidable: Option<LogIndex>,
 }
 
 impl Salvage {
-    /// Like [`Salvage::find_on`], with the newest intact checkpoint.
-    pub(crate) fn find(files: &RaftFiles) -> io::Result<Option<Salvage>> {
-        let file = engine::newest_intact(&files.checkpoints())?;
-        Salvage::find_on(&*files.fs, &files.wal, file.as_ref().map(checkpoint::meta).transpose()?)
+    /// Returns the checkpoint from which the log reaches furthest, and that part of the data.
+    pub(crate) fn find(files: &RaftFiles) -> io::Result<(Option<CheckpointFile>, Option<Salvage>)> {
+        let checkpoints = files.checkpoints();
+        let after = |file: &Option<CheckpointFile>| {
+            Salvage::find_on(&*files.fs, &files.wal, file.as_ref().map(checkpoint::meta).transpose()?)
+        };
+        let (intact, servable) =
+            (engine::newest_intact(&checkpoints)?, engine::newest_servable(&checkpoints)?);
+        let best = after(&intact)?;
+        if servable != intact
+            && let Some(Salvage { checkpoint, log, .. }) = after(&servable)?
+        {
+            let end = LogIndex(log.recovered.last.map_or(0, |last| last + 1));
+            let stopped = StoppedLog { checkpoints, checkpoint: servable, log };
+            let undecidable =
+                stopped.replay(end).err().map(io::Error::downcast::<Undecidable>).transpose()?;
+            let damaged =
+                Salvage { checkpoint, log: stopped.log, undecidable: undecidable.map(|entry| entry.0) };
+            let reach = |salvage: &Salvage| salvage.stored_log().map(|log| log.position().last_index);
+            if Some(reach(&damaged)?) > best.as_ref().map(reach).transpose()? {
+                return Ok((stopped.checkpoint, Some(damaged)));
+            }
+        }
+        Ok((intact, best))
+    }
+
+    /// Names the readable entries that a recovery drops, if there are any.
+    pub(crate) fn describe_dropped(&self) -> Option<String> {
+        let (first, last) = (self.undecidable?, self.log.recovered.last? + 1);
+        Some(format!(
+            "entry {first} compares or copies a damaged value, so a recovery drops entries {first} to {last}"
+        ))
     }
 
     /// Returns `None` if no part of the log continues from the checkpoint or starts at the first entry. Changes
@@ -40,14 +77,17 @@ impl Salvage {
         checkpoint: Option<SnapshotMeta>,
     ) -> io::Result<Option<Salvage>> {
         let base = checkpoint.as_ref().and_then(|checkpoint| checkpoint.last_log_id);
-        let pieces = Look::pieces(fs, wal)?;
+        let pieces = Look::pieces(fs, wal).map_err(|source| match UnsupportedVersion::find(&source) {
+            Some(_) => source,
+            None => wal::Error::Io { folder: wal.to_owned(), source }.into(),
+        })?;
         let longest = pieces.into_iter().filter(|piece| continues_from(piece, base)).max_by_key(last);
-        Ok(longest.map(|log| Salvage { checkpoint, log }))
+        Ok(longest.map(|log| Salvage { checkpoint, log, undecidable: None }))
     }
 
     pub(crate) fn stored_log(&self) -> io::Result<StoredLog> {
         let mut stored = StoredLog::after(self.checkpoint.clone());
-        stored.load(&self.log)?;
+        stored.load_before(&self.log, self.undecidable.map_or(u64::MAX, |index| index.0 - 1))?;
         Ok(stored)
     }
 
@@ -85,7 +125,7 @@ pub(crate) fn repair(
     let damage = log.damage.as_ref().map(|damage| format!("{damage}; ")).unwrap_or_default();
     let checkpoint = checkpoint.cloned();
     let salvage = match is_intact {
-        true => Some(Salvage { checkpoint, log }),
+        true => Some(Salvage { checkpoint, log, undecidable: None }),
         false => Salvage::find_on(&**fs, wal, checkpoint)?,
     };
     let salvage = salvage.ok_or_else(|| invalid_data(format!("{damage}{NOTHING_LEFT}")))?;
@@ -109,6 +149,27 @@ pub(crate) const NO_CHECKPOINT: &str = "the checkpoint that precedes the WAL is 
 /// Returns whether entries are missing between the checkpoint and the log. The log alone cannot show that.
 pub(crate) fn has_gap(log: &Recovered, checkpoint: Option<LogId>) -> bool {
     log.purged.as_ref().is_some_and(|(through, _)| *through >= next(checkpoint))
+}
+
+/// Fails if the log ends before an entry that it must have held. This needs no watermark, so it covers the directories of
+/// earlier releases too.
+pub(crate) fn check_end(log: &Recovered, checkpoint: &SnapshotMeta) -> io::Result<()> {
+    let end = log.last.max(log.purged.as_ref().map(|(through, _)| *through)).map_or(0, |last| last + 1);
+    let (saved, hint) = (
+        next(checkpoint.last_log_id),
+        log.committed.clone().map(|mut hint| codec::get_position(&mut hint)).transpose()?,
+    );
+    // A member with peers can apply an entry before it has synced it, or get it in a snapshot.
+    let is_alone = checkpoint.last_membership.nodes().count() == 1;
+    let committed = match next(hint) {
+        hinted if hinted > end.max(saved) => hinted,
+        // A restored member has no log before its first start, and a new one none before its first snapshot.
+        _ if is_alone && log.last.is_some() && saved > end => saved,
+        _ => return Ok(()),
+    };
+    Err(invalid_data(format!(
+        "the WAL ends at entry {end}, but entry {committed} was committed; a WAL file is missing or cut"
+    )))
 }
 
 /// Returns the index of the entry after `base`.

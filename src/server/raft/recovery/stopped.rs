@@ -36,11 +36,16 @@ impl MissingFiles {
     }
 }
 
+/// An entry compares or copies a damaged value, so its outcome cannot be decided.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot read a value for entry {0}")]
+pub(super) struct Undecidable(pub LogIndex);
+
 /// The newest checkpoint of a stopped member and the log that continues it.
 pub struct StoppedLog {
-    checkpoints: Checkpoints,
-    checkpoint: Option<CheckpointFile>,
-    log: Look,
+    pub(super) checkpoints: Checkpoints,
+    pub(super) checkpoint: Option<CheckpointFile>,
+    pub(super) log: Look,
 }
 
 impl StoppedLog {
@@ -57,6 +62,7 @@ impl StoppedLog {
             return Err(codec::invalid_data(damage.to_string()));
         }
         let meta = checkpoint.as_ref().map(checkpoint::meta).transpose()?;
+        salvage::check_end(&log.recovered, &meta.clone().unwrap_or_default())?;
         if salvage::has_gap(&log.recovered, meta.and_then(|meta| meta.last_log_id)) {
             return Err(codec::invalid_data(salvage::NO_CHECKPOINT.to_owned()));
         }
@@ -98,9 +104,7 @@ impl StoppedLog {
                         }
                         let applied = applier.apply(index, term, envelope, &|| false);
                         if matches!(applied.outcome, Err(Rejection::Storage)) {
-                            return Err(codec::invalid_data(format!(
-                                "cannot read a value for entry {index}"
-                            )));
+                            return Err(io::Error::new(io::ErrorKind::InvalidData, Undecidable(index)));
                         }
                     }
                 }

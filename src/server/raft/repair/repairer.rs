@@ -4,8 +4,9 @@
 //!
 //! - An entry waits for a record that the peers have compacted since. Only their whole state can get the member past
 //!   that entry, and the next start fetches it.
-//! - A member without peers has a record that an entry waits for, or that is still in its WAL. The next start rebuilds
-//!   what the WAL holds, or else refuses the data.
+//! - A member without peers has a damaged record that is still in its WAL. The next start rebuilds it.
+//!
+//! A value that no member has stays damaged until a client replaces the key and compacts. The other keys are served.
 
 use std::io;
 use std::sync::Arc;
@@ -159,19 +160,37 @@ impl Repairer {
                 self.save_checkpoint().await?;
             }
         }
-        let Some((revision, _)) = lacking.newest else { return self.save_checkpoint().await.map(drop) };
+        let Some(record @ (revision, _)) = lacking.newest else {
+            return self.save_checkpoint().await.map(drop);
+        };
         // A learner that is joining has no values yet.
         let members = self.dialer.state.members();
         let is_alone =
             members.iter().all(|member| member.id == self.dialer.identity.me || !member.has_started());
         let needs_restart = match is_alone {
-            true => self.is_apply_waiting() || revision > self.engine.saved_revision(),
+            true => revision > self.engine.saved_revision(),
             false => self.is_apply_waiting() && lacking.is_gone,
         };
         if needs_restart {
             self.engine.segments().record_fault(&segment.description);
         }
-        Err(io::Error::other(format!("no peer has supplied the value of revision {revision}")))
+        // The entries that have read the value must not be replayed after a restart.
+        if !needs_restart
+            && self.engine.saved_revision() < self.report.first_failure(self.dialer.state.store().revision())
+        {
+            self.save_checkpoint().await?;
+        }
+        let key = self.dialer.state.store().key_of(record).unwrap_or_default();
+        let advice = match self.is_apply_waiting() {
+            true => {
+                "a committed write waits for it. If no member has it, stop all members and run kvorumctl recover plan"
+            }
+            false => "if no member has it, put or delete the key, and compact",
+        };
+        let key = String::from_utf8_lossy(&key);
+        Err(io::Error::other(format!(
+            "no peer has supplied the value of revision {revision}, key {key:?}; {advice}"
+        )))
     }
 
     /// Moves the chunks whose values can be read or fetched, and returns whether there were any.

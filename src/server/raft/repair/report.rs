@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kvorum_core::types::Revision;
 use kvorum_telemetry::metrics::Metrics;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -48,6 +49,7 @@ pub(crate) struct RepairReport {
 struct State {
     pending: BTreeMap<Damaged, String>,
     stalled_since: Option<Instant>,
+    first_failure: Option<Revision>,
     repairs: u64,
     last_repaired: String,
 }
@@ -76,8 +78,14 @@ impl RepairReport {
         if state.pending.insert(what, damage.to_owned()).is_none() {
             tracing::warn!(kind = what.kind(), damage, "found damaged data");
             state.stalled_since.get_or_insert_with(Instant::now);
+            state.first_failure = None;
             self.publish(&state);
         }
+    }
+
+    /// Records a failed repair. Returns the store's revision at the first one since damage was last found.
+    pub(super) fn first_failure(&self, now: Revision) -> Revision {
+        *self.state.lock().first_failure.get_or_insert(now)
     }
 
     pub(super) fn repaired(&self, what: Damaged) {

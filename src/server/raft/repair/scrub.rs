@@ -20,6 +20,7 @@ const STEP_BYTES_MAX: u64 = 8 << 20;
 const STEP_BYTES_MIN: u64 = 32 << 10;
 /// A pass takes at least as long as reading this much, so that a small store is left alone most of the time.
 const PASS_BYTES_MIN: u64 = 128 << 20;
+const NAME_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 pub(crate) struct Scrubber {
@@ -35,11 +36,28 @@ pub(crate) struct Scrubber {
 impl Scrubber {
     /// Runs until the member stops.
     pub(crate) async fn run(self) {
+        tokio::join!(self.read_files(), self.check_names());
+    }
+
+    /// A pass can take hours, and a member that stops without its WAL cannot start again.
+    async fn check_names(&self) {
+        loop {
+            sleep_until(self.engine.host.next_tick(NAME_CHECK_INTERVAL)).await;
+            let wal = self.wal.clone();
+            if self.state.feature_level() >= REPAIR_FEATURE_LEVEL
+                && let Ok(Err(error)) = self.engine.host.spawn_blocking(move || wal.check_names()).await
+            {
+                tracing::warn!(%error, "cannot check the files of the WAL");
+            }
+        }
+    }
+
+    async fn read_files(&self) {
         loop {
             sleep_until(self.engine.host.next_tick(PAUSE_MIN)).await;
             if self.state.feature_level() >= REPAIR_FEATURE_LEVEL {
                 let bytes =
-                    self.scrub_checkpoint().await + self.scrub_segments().await + self.scrub_wal().await;
+                    self.scrub_checkpoint().await + self.scrub_wal().await + self.scrub_segments().await;
                 self.metrics.repair.scrubs.inc();
                 sleep(self.duration_of(PASS_BYTES_MIN.saturating_sub(bytes))).await;
             }

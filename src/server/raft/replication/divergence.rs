@@ -2,6 +2,12 @@
 //!
 //! Raft rules this out unless a majority has lost acknowledged entries, as when their volumes are restored from
 //! older snapshots. openraft assumes that committed entries match, so the member would serve diverged data.
+//!
+//! This check compares the terms in each append, and works at every feature level. A rolled-back majority can use a
+//! term again, so from level 4 the handshake also compares leadership IDs ([`crate::transport::leaderships`]).
+//!
+//! **Invariants.** Only committed entries are compared, so an uncommitted tail is still overwritten. After a verdict,
+//! no entry reaches openraft, and the daemon stores the verdict before it reports it.
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
@@ -15,11 +21,7 @@ pub(crate) fn detect(raft: &Raft, exit: &ExitSignals, request: &AppendEntriesReq
     let committed = raft.data_metrics().borrow_watched().local_committed;
     let leader_log = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
     if let Some(conflict) = committed.and_then(|committed| find_conflict(committed, leader_log)) {
-        let _ = exit.diverged.set(format!(
-            "the leader's log conflicts with committed entry {} of this member, so a majority has lost \
-             acknowledged writes; keep this data directory, which may hold their only copy",
-            conflict.index + 1
-        ));
+        exit.set_diverged(conflict.index + 1);
     }
     exit.diverged.initialized()
 }

@@ -53,7 +53,7 @@ pub(crate) struct Client {
 
 /// The link that a client's appends use.
 enum AppendRoute {
-    Streamed(AppendLink),
+    Streamed(Box<AppendLink>),
     /// Heartbeats, which must not wait behind entries.
     OnControl,
 }
@@ -78,7 +78,7 @@ impl RaftNetworkFactory<TypeConfig> for ClientFactory {
 
     async fn new_client(&mut self, target: MemberId, member: &Member) -> Client {
         self.0.client(target, member, |peer| {
-            AppendRoute::Streamed(AppendLink::new(Arc::clone(&self.0.appends), peer))
+            AppendRoute::Streamed(Box::new(AppendLink::new(Arc::clone(&self.0.appends), peer)))
         })
     }
 
@@ -163,9 +163,10 @@ impl RaftNetworkV2<TypeConfig> for Client {
     async fn vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let own_last = request.last_log_id;
+        let option = RPCOption::new(self.network.appends.timing.vote_timeout());
         match self.request(Request::Vote(request), &option).await? {
             Reply::Vote(response) => {
                 // Let the member with the longer log campaign first.

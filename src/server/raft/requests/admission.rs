@@ -5,13 +5,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_state::apply::{Command, State};
-use tokio::sync::OwnedSemaphorePermit;
+use kvorum_state::mvcc::KeyRange;
+use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::time::{Instant, sleep};
 
 use crate::codec::{self, invalid_data};
 use crate::error::Error;
 use crate::log::{Raft, RaftExt};
 use crate::membership::feature_level::LevelNegotiation;
-use crate::node::fitness::{ApplyWait, FitnessCell};
+use crate::node::fitness::FitnessCell;
+use crate::node::stall::Stall;
 use crate::pending::applied::AppliedIndex;
 use crate::resources::capacity::CapacityCheck;
 use crate::resources::flow_control::FlowControl;
@@ -29,15 +32,38 @@ pub(crate) struct Admission {
     pub capacity: Arc<CapacityCheck>,
     pub wal_pressure: Arc<WalPressure>,
     pub fitness: FitnessCell,
+    pub stall: watch::Receiver<Option<Stall>>,
 }
 
 impl Admission {
-    /// Fails if this member has stepped aside and its log stands still. A request would only time out.
+    /// Fails if this member has stalled. A request would only time out.
     pub(crate) fn require_progress(&self) -> Result<(), Error> {
-        let fitness = self.fitness.get();
-        let is_stalled =
-            || fitness.apply_wait == Some(ApplyWait::Space) || self.flow_control.wal.is_waiting_for_space();
-        if fitness.has_stepped_aside && is_stalled() { Err(Error::SteppedAside) } else { Ok(()) }
+        match *self.stall.borrow() {
+            None => Ok(()),
+            Some(_) if self.fitness.get().has_stepped_aside => Err(Error::SteppedAside),
+            Some(_) => Err(Error::Stalled),
+        }
+    }
+
+    /// Fails if a value in `ranges` is damaged and not repaired soon. Once committed, the entry would have to wait for that
+    /// value, and all later entries with it.
+    async fn require_readable(&self, ranges: Arc<[KeyRange]>) -> Result<(), Error> {
+        let FlowControl { timing, reads, host, .. } = &self.flow_control;
+        let mut deadline = None;
+        loop {
+            let (store, ranges) = (self.state.store().clone(), Arc::clone(&ranges));
+            let found =
+                host.spawn_blocking(move || ranges.iter().find_map(|range| store.find_unreadable(range)));
+            let Some(key) = found.await.map_err(|_| Error::Stopped)? else { return Ok(()) };
+            if Instant::now() >= *deadline.get_or_insert(Instant::now() + 2 * timing.election) {
+                return Err(Error::DamagedValue {
+                    key: String::from_utf8_lossy(&key[..key.len().min(256)]).into(),
+                });
+            }
+            sleep(timing.heartbeat).await;
+            // The key may have a new value that this member has not applied.
+            reads.wait().await?;
+        }
     }
 
     /// Checks the feature level and this member's resources. The permit must be held until the proposal completes.
@@ -47,6 +73,10 @@ impl Admission {
             // A new or restarted cluster may be about to reach the level.
             Box::pin(self.negotiation.wait_until_settled()).await;
             self.negotiation.require(command)?;
+        }
+        let deciding = command.deciding_keys();
+        if !deciding.iter().all(|range| self.state.store().is_readable_now(range)) {
+            Box::pin(self.require_readable(deciding.into())).await?;
         }
         let permit = self.flow_control.admit(command).await?;
         if command.may_put() {

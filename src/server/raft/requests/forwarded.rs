@@ -9,15 +9,14 @@ use kvorum_core::types::MemberId;
 use tokio::sync::mpsc;
 
 use super::admission::Admission;
-use super::submit;
-use crate::log::Raft;
+use super::appender::Appender;
 use crate::transport::frame::{FrameReader, FrameWriter};
 use crate::transport::message::{Propose, Refused};
 use crate::transport::peers::Peers;
 use crate::types::Proposal;
 
 pub(crate) struct ForwardReceiver {
-    pub raft: Raft,
+    pub appender: Arc<Appender>,
     pub admission: Arc<Admission>,
     pub peers: Arc<Peers>,
 }
@@ -52,7 +51,7 @@ impl ForwardReceiver {
                             let _ = refuse.send((term, sequence));
                         };
                         match self.admission.check_forwarded(&proposal) {
-                            Ok(()) => submit::append(&self.raft, term, Proposal(proposal), on_refused).await?,
+                            Ok(()) => self.appender.append(term, Proposal(proposal), on_refused).await?,
                             Err(error) => {
                                 // The follower retries until its request times out.
                                 if !std::mem::replace(&mut has_warned, true) {

@@ -8,6 +8,7 @@
 //! A read waits in [`crate::pending::reads`] for one round of `read_index`, and then for the applied index.
 
 pub(crate) mod admission;
+pub(crate) mod appender;
 pub(crate) mod forwarded;
 pub(crate) mod leadership;
 pub(crate) mod read_index;

@@ -6,6 +6,9 @@
 //! | Space that another program has taken | Raised only if no quorum can have space | Any member sees a quorum with space |
 //!
 //! Any member may end an alarm of the second kind, because the member that raised it may be unable to apply entries.
+//!
+//! Only a voter that keeps up speaks for the cluster. On any other member, a lack of space is of the second kind, and a
+//! lack of memory raises nothing. The leader ends the alarm of a member that has dropped out since it raised it.
 
 use kvorum_core::types::MemberId;
 use kvorum_state::apply::{AlarmCause, Command};
@@ -37,10 +40,17 @@ pub(super) struct Facts<'a> {
     pub is_raised: bool,
     pub causes: &'a [(MemberId, AlarmCause)],
     pub survey: Survey,
+    /// The members with an alarm that are learners, have stalled or are long gone. Only the leader lists them.
+    pub dropped_out: &'a [MemberId],
+}
+
+/// Returns the cause that a learner, or a member that is behind, may give for its shortage.
+pub(super) fn local_cause(cause: AlarmCause) -> Option<AlarmCause> {
+    (cause != AlarmCause::Memory).then_some(AlarmCause::FilledVolumes)
 }
 
 pub(super) fn decide(facts: &Facts<'_>) -> Vec<Command> {
-    let Facts { me, shortage, has_margin, is_raised, causes, survey } = *facts;
+    let Facts { me, shortage, has_margin, is_raised, causes, survey, dropped_out } = *facts;
     let wanted = shortage.filter(|cause| *cause != AlarmCause::FilledVolumes || survey.rules_out_quorum());
     let own = causes.iter().find(|(member, _)| *member == me).map(|(_, cause)| *cause);
     let must_change = match (wanted, own) {
@@ -50,7 +60,9 @@ pub(super) fn decide(facts: &Facts<'_>) -> Vec<Command> {
         (None, Some(_)) => has_margin || shortage.is_some(),
     };
     let ended = causes.iter().filter(|(member, cause)| {
-        *cause == AlarmCause::FilledVolumes && survey.has_quorum() && !(must_change && *member == me)
+        (*cause == AlarmCause::FilledVolumes || dropped_out.contains(member))
+            && survey.has_quorum()
+            && !(must_change && *member == me)
     });
     let ended = ended.map(|(member, _)| Command::SetShortage { member: *member, cause: None });
     must_change
@@ -73,7 +85,15 @@ mod tests {
         let causes: Vec<_> = causes.iter().map(|(id, cause)| (MemberId(*id), *cause)).collect();
         let survey = Survey { voters: 3, with_space: space.0, without_space: space.1 };
         let is_raised = causes.iter().any(|(id, _)| *id == MemberId(1));
-        let facts = Facts { me: MemberId(1), shortage, has_margin: true, is_raised, causes: &causes, survey };
+        let facts = Facts {
+            dropped_out: &[],
+            me: MemberId(1),
+            shortage,
+            has_margin: true,
+            is_raised,
+            causes: &causes,
+            survey,
+        };
         let change = |command| match command {
             Command::SetShortage { member, cause } => (member.0, cause),
             other => panic!("{other:?}"),
@@ -107,9 +127,37 @@ mod tests {
     fn an_alarm_stays_without_a_margin_or_without_a_cause() {
         let (me, survey) = (MemberId(1), Survey::default());
         let causes = [(me, Disk)];
-        let near = Facts { me, shortage: None, has_margin: false, is_raised: true, causes: &causes, survey };
+        let near = Facts {
+            dropped_out: &[],
+            me,
+            shortage: None,
+            has_margin: false,
+            is_raised: true,
+            causes: &causes,
+            survey,
+        };
         assert_eq!(decide(&near), []);
         assert_eq!(decide(&Facts { causes: &[], has_margin: true, ..near }), []);
         assert_eq!(decide(&Facts { causes: &[], shortage: Some(Disk), ..near }), []);
+    }
+
+    #[test]
+    fn the_alarm_of_a_member_that_has_dropped_out_ends_if_a_quorum_has_space() {
+        let other = MemberId(9);
+        let ends = |dropped_out: &[MemberId], with_space| {
+            let (causes, survey) =
+                (&[(other, AlarmCause::Disk)], Survey { voters: 3, with_space, without_space: 0 });
+            let facts = Facts {
+                me: MemberId(1),
+                shortage: None,
+                has_margin: true,
+                is_raised: false,
+                causes,
+                survey,
+                dropped_out,
+            };
+            decide(&facts) == [Command::SetShortage { member: other, cause: None }]
+        };
+        assert_eq!([ends(&[other], 2), ends(&[other], 1), ends(&[], 2)], [true, false, false]);
     }
 }

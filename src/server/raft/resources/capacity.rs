@@ -2,8 +2,10 @@
 //!
 //! Every member checks itself, because a follower must store what other members accept. The alarm stops puts in the
 //! whole cluster, while deletes, compaction and defragmentation use the reserve that is left. If another program
-//! has filled the volume, the member steps aside instead ([`super::neighbours`], [`super::alarm`]).
+//! has filled the volume, or the member is a learner or behind, it steps aside instead
+//! ([`super::neighbours`], [`super::alarm`]).
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -20,7 +22,7 @@ use kvorum_storage::wal::Wal;
 use kvorum_telemetry::metrics::Metrics;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::alarm::{self, Survey};
 use super::engine::AsyncEngine;
@@ -30,8 +32,10 @@ use super::wal_pressure::WalPressure;
 use crate::error::Error;
 use crate::host::Host;
 use crate::node::fitness::FitnessCell;
+use crate::node::status::StatusCell;
 use crate::pending::proposals::Proposals;
 use crate::pending::reads::Reads;
+use crate::timing::Timing;
 use crate::transport::peers::Peers;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -242,6 +246,10 @@ pub(crate) struct CapacityCheck {
     pub metrics: Metrics,
     pub host: Host,
     pub neighbours: Mutex<Neighbours>,
+    pub timing: Timing,
+    pub status: StatusCell,
+    /// Since when each other member with an alarm has not responded to this leader.
+    pub silent_since: Mutex<BTreeMap<MemberId, Instant>>,
     pub last_survey: tokio::sync::Mutex<Option<(Instant, Survey)>>,
 }
 
@@ -284,7 +292,7 @@ impl CapacityCheck {
             let is_raised = self.state.alarms().contains(&alarm);
             Some(self.state.store().size_in_use_in_bytes()).filter(|size| *size > quota && !is_raised)
         };
-        if excess_size().is_none() {
+        if excess_size().is_none() || !self.is_voter(self.me) {
             return Ok(());
         }
         // A member that is catching up may be replaying data that was compacted later.
@@ -341,29 +349,39 @@ impl CapacityCheck {
         let has_causes = || self.state.feature_level() >= AlarmCause::FEATURE_LEVEL;
         let (mut commands, mut steps_aside) = (Vec::new(), false);
         if has_causes() {
-            let needs_survey =
-                measured.is_filled || causes.iter().any(|(_, cause)| *cause == AlarmCause::FilledVolumes);
+            let mut shortage = measured.cause();
+            if shortage.is_some() && !measured.is_filled && !self.keeps_up(is_raised).await {
+                shortage = shortage.and_then(alarm::local_cause);
+            }
+            let (is_local, dropped_out) =
+                (shortage == Some(AlarmCause::FilledVolumes), self.find_dropped_out(&causes).await);
+            let needs_survey = is_local
+                || !dropped_out.is_empty()
+                || causes.iter().any(|(_, cause)| *cause == AlarmCause::FilledVolumes);
             let survey = if needs_survey { self.survey(lacks_space).await } else { Survey::default() };
-            let (shortage, has_margin) = (measured.cause(), measured.has_margin);
+
             commands = alarm::decide(&alarm::Facts {
                 me: self.me,
                 shortage,
-                has_margin,
+                has_margin: measured.has_margin,
+                dropped_out: &dropped_out,
                 is_raised,
                 causes: &causes,
                 survey,
             });
-            steps_aside = measured.is_filled && !survey.rules_out_quorum();
+            steps_aside = is_local && !survey.rules_out_quorum();
         } else if measured.shortage.is_some() && !is_raised {
             self.capacity.is_exhausted.store(true, Ordering::Relaxed);
             // A member that is joining does not know the level yet.
             self.reads.wait().await?;
-            commands.extend((!has_causes()).then_some(Command::RaiseAlarm(alarm)));
+            commands.extend((!has_causes() && self.is_voter(self.me)).then_some(Command::RaiseAlarm(alarm)));
         }
         self.set_stepped_aside(steps_aside);
         let shortage = measured.shortage.filter(|_| !steps_aside);
         let was_exhausted = self.capacity.is_exhausted.swap(shortage.is_some(), Ordering::Relaxed);
-        if let Some(shortage) = shortage.as_ref().filter(|_| !was_exhausted || !is_raised) {
+        if let Some(shortage) =
+            shortage.as_ref().filter(|_| !commands.is_empty() && (!was_exhausted || !is_raised))
+        {
             shortage.log();
         }
         for command in commands {
@@ -375,11 +393,48 @@ impl CapacityCheck {
         Ok(shortage)
     }
 
+    fn is_voter(&self, id: MemberId) -> bool {
+        self.state.members().voters().any(|voter| voter.id == id)
+    }
+
+    /// Returns whether this member is a voter that applies new entries, so that it could also end its alarm.
+    async fn keeps_up(&self, is_raised: bool) -> bool {
+        self.is_voter(self.me)
+            && !self.fitness.get().is_stuck
+            && (is_raised
+                || self.status.get().is_leader()
+                || timeout(self.timing.election, self.reads.wait()).await == Ok(Ok(())))
+    }
+
+    /// See [`alarm::Facts::dropped_out`].
+    async fn find_dropped_out(&self, causes: &[(MemberId, AlarmCause)]) -> Vec<MemberId> {
+        let mut members: Vec<MemberId> = causes
+            .iter()
+            .map(|(id, _)| *id)
+            .filter(|id| *id != self.me && self.status.get().is_leader())
+            .collect();
+        let reports = self.peers.ask_fitness(members.clone()).await;
+        let mut silent_since = self.silent_since.lock();
+        silent_since.retain(|id, _| members.contains(id) && !reports.contains_key(id));
+        members.retain(|id| match reports.get(id) {
+            // Kvorum 0.4 reports no progress, and would raise its alarm again.
+            Some(report) => {
+                report.progress.is_some_and(|progress| progress.has_stalled || !self.is_voter(*id))
+            }
+            None => {
+                silent_since.entry(*id).or_insert_with(Instant::now).elapsed() >= self.timing.store_timeout()
+            }
+        });
+        members
+    }
+
     fn set_stepped_aside(&self, steps_aside: bool) {
         let previous = self.fitness.update(|fitness| fitness.has_stepped_aside = steps_aside);
         self.metrics.capacity.disk_stepped_aside.set(steps_aside.into());
         match (previous.has_stepped_aside, steps_aside) {
-            (false, true) => tracing::warn!("another program has filled the volume; stepping aside"),
+            (false, true) => {
+                tracing::warn!("the volume is full, but a quorum may have space; stepping aside")
+            }
             (true, false) if !previous.lacks_space => {
                 tracing::info!("the volume has free space again; returning")
             }

@@ -37,7 +37,7 @@ impl CheckpointFetch {
             start.recovered.purged.clone().map(|(_, mut position)| codec::get_position(&mut position));
         let levels = LevelStore::new(start.feature_levels.clone());
         Some(Self(Fetch {
-            dialer: Arc::new(dialer(start, host, levels, Applier::new().state())),
+            dialer: Arc::new(dialer(start, host, levels, Applier::new().state(), None)),
             wal: start.wal.clone(),
             purged: purged.transpose().ok()?,
             checkpoints: start.checkpoints.clone(),

@@ -57,6 +57,9 @@ async fn close_when_stopped(parts: &Parts) {
     if let Err(error) = parts.monitor.commit_hint.sync().await {
         tracing::warn!(%error, "failed to save the commit index");
     }
+    if let Err(error) = parts.wal.sync_watermark() {
+        tracing::warn!(%error, "failed to record the end of the WAL");
+    }
     parts.peers.close();
     parts.proposals.stop();
     parts.reads.stop();

@@ -23,6 +23,7 @@ use crate::election::campaign::Campaigner;
 use crate::election::connectivity::ConnectivityCheck;
 use crate::election::failover::Failover;
 use crate::election::heartbeat::Heartbeats;
+use crate::election::stall_watch::StallWatch;
 use crate::election::step_aside::StepAside;
 use crate::election::transfer::LeaderTransfer;
 use crate::election::voter::Voter;
@@ -32,7 +33,6 @@ use crate::host::Host;
 use crate::lease::batch::{LeaseClient, QueryQueue};
 use crate::lease::leader::LeaseLeader;
 use crate::lease::timers::LeaseTimers;
-use crate::log::Raft;
 use crate::log::builds::BuildCleanup;
 use crate::log::reclaim::Reclaimer;
 use crate::log::replay::replay;
@@ -40,8 +40,10 @@ use crate::log::retention::Retention;
 use crate::log::state_machine::{ApplyContext, StateMachine};
 use crate::log::store::{CommitHint, LogStore, VoteStore};
 use crate::log::sync_gate::SyncGate;
+use crate::log::{Raft, checkpoint};
 use crate::membership::change::MembershipChanges;
 use crate::membership::feature_level::LevelNegotiation;
+use crate::membership::moving::Moves;
 use crate::membership::promotion;
 use crate::monitor::Monitor;
 use crate::node::election_timer::{ElectionTimer, LeaderContact};
@@ -49,6 +51,8 @@ use crate::node::exit::ExitSignals;
 use crate::node::fitness::FitnessCell;
 use crate::node::leader_commit::LeaderCommit;
 use crate::node::levels::LevelStore;
+use crate::node::running_time::RunningClock;
+use crate::node::stall::Stall;
 use crate::node::status::StatusCell;
 use crate::node::tasks::Tasks;
 use crate::peer_server::{ControlService, PeerServer};
@@ -67,6 +71,7 @@ use crate::replication::lag::LagPolicy;
 use crate::replication::network::{ClientFactory, Network};
 use crate::replication::snapshot::{SnapshotReceiver, SnapshotSender};
 use crate::requests::admission::Admission;
+use crate::requests::appender::Appender;
 use crate::requests::forwarded::ForwardReceiver;
 use crate::requests::leadership::LeadershipCheck;
 use crate::requests::read_index::ReadIndex;
@@ -83,6 +88,7 @@ use crate::transport::accept::Acceptor;
 use crate::transport::control::ControlContext;
 use crate::transport::dial::{Dialer, Identity};
 use crate::transport::forward::ForwardContext;
+use crate::transport::leaderships::Leaderships;
 use crate::transport::peers::Peers;
 use crate::transport::twin;
 use crate::types::{StoredMembership, client_index};
@@ -143,12 +149,30 @@ pub(crate) fn open_storage(
     if salvage::has_gap(&start.recovered, state_machine.last()) {
         return Err(StartError::Checkpoint(codec::invalid_data(salvage::NO_CHECKPOINT.to_owned())));
     }
+    let saved = builder.engine.latest().map(|saved| checkpoint::meta(&saved.file)).transpose();
+    salvage::check_end(&start.recovered, &saved.map_err(StartError::Checkpoint)?.unwrap_or_default())
+        .map_err(StartError::Log)?;
     format::check_entries(client_index(state_machine.last()), |range, bytes| start.wal.read(range, bytes))
         .map_err(StartError::Log)?;
     Ok((builder, log, state_machine))
 }
 
-pub(super) fn dialer(start: &Start, host: Host, levels: LevelStore, state: State) -> Dialer {
+/// Without `votes`, the dialer is good only for repair links.
+pub(super) fn dialer(
+    start: &Start,
+    host: Host,
+    levels: LevelStore,
+    state: State,
+    votes: Option<&VoteStore>,
+) -> Dialer {
+    let (latest_vote, incarnations) =
+        votes.map(|votes| (votes.latest.clone(), votes.incarnations.clone())).unwrap_or_default();
+    let leaderships = Leaderships {
+        state: state.clone(),
+        status: StatusCell::new(start.me),
+        latest_vote,
+        wal: start.wal.clone(),
+    };
     let identity = Identity {
         me: start.me,
         cluster: start.cluster,
@@ -169,6 +193,9 @@ pub(super) fn dialer(start: &Start, host: Host, levels: LevelStore, state: State
         metrics: start.metrics.clone(),
         host,
         own_address_checked: CancellationToken::new(),
+        placement: watch::Sender::default(),
+        incarnations,
+        leaderships,
     }
 }
 
@@ -186,6 +213,8 @@ pub(crate) struct Builder {
     exit: Arc<ExitSignals>,
     status: StatusCell,
     fitness: FitnessCell,
+    stall: watch::Sender<Option<Stall>>,
+    running: RunningClock,
     votes: VoteStore,
     election_timer: ElectionTimer,
     leader_contact: LeaderContact,
@@ -225,10 +254,11 @@ impl Builder {
     ) -> Self {
         let Start { me, timing, .. } = *start;
         let (state, metrics) = (start.applier.state(), start.metrics.clone());
-        let status = StatusCell::new(me);
+        let dialer = Arc::new(dialer(start, host.clone(), levels, state.clone(), Some(&log.votes)));
+        let status = dialer.leaderships.status.clone();
         let (tasks, engine) = (Tasks::new(host.clone()), AsyncEngine::new(engine, host.clone()));
         let proposals = Arc::new(Proposals::new(me, status.clone(), waker.clone(), host.random()));
-        let dialer = Arc::new(dialer(start, host, levels, state.clone()));
+
         let (identity, exit) = (dialer.identity.clone(), dialer.exit.clone());
         let control = ControlContext { timing, dialer: dialer.clone(), wall_clock: start.wall_clock.clone() };
         let forward = ForwardContext {
@@ -255,6 +285,8 @@ impl Builder {
             votes: log.votes.clone(),
             election_timer: log.election_timer.clone(),
             fitness: FitnessCell::default(),
+            stall: watch::Sender::default(),
+            running: RunningClock::default(),
             leader_contact: LeaderContact::default(),
             leader_commit: LeaderCommit::default(),
             change_lock: Arc::default(),
@@ -291,6 +323,7 @@ impl Builder {
     fn apply_context(&self) -> ApplyContext {
         ApplyContext {
             me: self.me,
+            running: self.running.clone(),
             transfers: self.transfers.clone(),
             wal_budget: self.wal.budget_bytes(),
             levels: self.identity.levels.clone(),
@@ -434,6 +467,9 @@ impl Builder {
             metrics: self.metrics.clone(),
             host: self.tasks.host.clone(),
             neighbours: Default::default(),
+            timing: self.timing,
+            status: self.status.clone(),
+            silent_since: Default::default(),
             last_survey: Default::default(),
         });
         let window = Window::new(self.capacity.resources.memory_bytes, self.wal.budget_bytes());
@@ -453,6 +489,7 @@ impl Builder {
             negotiation: negotiation.clone(),
             flow_control,
             capacity,
+            stall: self.stall.subscribe(),
             wal_pressure: self.wal_pressure.clone(),
             fitness: self.fitness.clone(),
         }
@@ -482,6 +519,7 @@ impl Builder {
 
     fn monitor(&self, raft: &Raft) -> Monitor {
         Monitor {
+            running: self.running.clone(),
             host: self.tasks.host.clone(),
             me: self.me,
             timing: self.timing,
@@ -535,6 +573,18 @@ impl Builder {
         }
     }
 
+    fn appender(&self, raft: &Raft) -> Appender {
+        Appender {
+            raft: raft.clone(),
+            state: self.state.clone(),
+            process_id: self.identity.process_id,
+            wall_clock: self.wall_clock.clone(),
+            running: self.running.clone(),
+            stamped: Default::default(),
+            stamping: Mutex::default(),
+        }
+    }
+
     fn peer_server(
         &self,
         raft: &Raft,
@@ -574,6 +624,16 @@ impl Builder {
             read_index: Arc::new(self.read_index(raft)),
             changes: changes.clone(),
             leases: leases.clone(),
+            stall: Arc::new(StallWatch {
+                transfer: changes.transfer.clone(),
+                dialer: self.dialer.clone(),
+                sync_gate: self.sync_gate.clone(),
+                vote_floor: self.votes.floor.clone(),
+                applied: self.applied.clone(),
+                proposals: self.proposals.clone(),
+                fitness: self.fitness.clone(),
+                verdict: self.stall.clone(),
+            }),
             fitness: self.fitness.clone(),
         };
         PeerServer {
@@ -589,6 +649,7 @@ impl Builder {
             },
             state: self.state.clone(),
             applied_membership: self.applied_membership.clone(),
+            wal: self.wal.clone(),
             follower,
             snapshots: SnapshotReceiver {
                 transfers: self.transfers.clone(),
@@ -598,8 +659,14 @@ impl Builder {
                 wall_clock: self.wall_clock.clone(),
                 host: self.tasks.host.clone(),
             },
+            moves: Arc::new(Moves {
+                dialer: self.dialer.clone(),
+                votes: self.votes.clone(),
+                reads: self.reads.clone(),
+                negotiation: admission.negotiation.clone(),
+            }),
             forwarded: ForwardReceiver {
-                raft: raft.clone(),
+                appender: Arc::new(self.appender(raft)),
                 admission: admission.clone(),
                 peers: self.peers.clone(),
             },
@@ -622,12 +689,11 @@ impl Builder {
             raft: raft.clone(),
             election_timer: self.election_timer.clone(),
             peers: self.peers.clone(),
-            transfer: parts.transfer.clone(),
             tasks: self.tasks.clone(),
         };
         let submitter = Submitter {
             me: self.me,
-            raft: raft.clone(),
+            appender: parts.server.forwarded.appender.clone(),
             status: self.status.clone(),
             proposals: self.proposals.clone(),
             peers: self.peers.clone(),
@@ -637,22 +703,26 @@ impl Builder {
             election_timeout: self.timing.election,
             pre_vote,
             raft: raft.clone(),
+            placement: self.dialer.placement.subscribe(),
             timer: self.election_timer.clone(),
             vote_floor: self.votes.floor.clone(),
             fitness: self.fitness.clone(),
             leader_contact: self.leader_contact.clone(),
             host: self.tasks.host.clone(),
         };
+        tasks.spawn(parts.server.moves.clone().start());
         tasks.spawn(twin::watch_own_address(self.dialer.clone()));
         tasks.spawn(parts.monitor.clone().run());
         tasks.spawn(heartbeats.run());
         tasks.spawn(ConnectivityCheck { state: parts.state.clone(), transfer: parts.transfer.clone() }.run());
+        tasks.spawn(submitter.appender.clone().stamp_elections(self.status.clone()));
         tasks.spawn(submitter.run());
         tasks.spawn(control.read_index.clone().run());
         // These two run on the callers' runtime, where waking a caller is cheap.
         let (callers, reads) = (callers.host.as_ref().unwrap_or(&tasks.host), self.reads.clone());
         tasks.spawn_on(callers, async move { reads.request_rounds().await });
         callers.spawn(parts.leases.clone().send_batches(callers.clone()));
+        tasks.spawn_on(callers, control.stall.clone().run());
         tasks.spawn(parts.leases.leader.clone().expire_leases());
         tasks.spawn(parts.leases.leader.clone().commit_ticks());
         tasks.spawn(control.failover.clone().run());

@@ -230,7 +230,7 @@ async fn roll_back_a_voter(mut cluster: TestCluster, restarts: bool) {
             entries: Vec::new(),
             leader_commit: None,
         };
-        handle.parts.raft.append_entries(heartbeat).await.unwrap().unwrap_err();
+        handle.parts.raft.append_entries(heartbeat).await.unwrap().unwrap();
         cluster.crash(rolled_back).await;
         cluster.start(rolled_back);
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::MemberId;
-use kvorum_state::apply::State;
+use kvorum_state::apply::{INCARNATION_FEATURE_LEVEL, State};
 use kvorum_telemetry::metrics::{Metrics, PeerMetrics};
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -61,14 +61,39 @@ impl Acceptor {
         let (mut welcome, lineage) = (self.check(&hello), &self.identity.lineage);
         let is_probe = hello.process.is_some_and(|process| process.is_probe);
         let is_away = address::is_dialer_away(&self.state.members(), &hello);
+        if welcome == Welcome::Accepted {
+            // A probe goes only to a registered address.
+            self.dialer.placement.send_modify(|own| {
+                own.is_waiting &= !is_probe;
+                own.is_unreached &= own.is_waiting;
+            });
+        }
+        // These two links cannot affect a quorum.
+        let counts = !is_probe && !matches!(hello.link, Link::Move | Link::Repair);
         if welcome == Welcome::Accepted && !is_probe {
             timeout(self.timing.dial_timeout(), self.dialer.until_cleared()).await?;
+            let is_current = self.dialer.is_current(hello.from, hello.claims.incarnation);
             if is_away {
                 welcome = self.check_unregistered(&hello).await;
+            }
+            if welcome == Welcome::Accepted
+                && counts
+                && (!is_current || (is_away && self.is_unconfirmed(&hello)))
+            {
+                welcome = Welcome::NeedsIncarnation;
             }
         }
         if welcome == Welcome::Accepted && !lineage.admit(&self.host, hello.directories.clone()).await? {
             welcome = Welcome::OtherRestore;
+        }
+        if welcome == Welcome::Accepted
+            && let Some(conflict) =
+                self.dialer.leaderships.find_conflict(hello.from, &hello.claims.leaderships)
+        {
+            welcome = Welcome::Diverged;
+            if conflict.must_withdraw {
+                self.dialer.exit.set_diverged(conflict.index.0);
+            }
         }
         if welcome == Welcome::Accepted && is_probe && is_away {
             welcome = Welcome::Unregistered;
@@ -79,7 +104,8 @@ impl Acceptor {
         }
         let mut out = BytesMut::new();
         let (levels, process_id) = (self.identity.levels.get(), Some(self.identity.process_id));
-        Greeting { welcome, levels, directories: lineage.get(), process_id }.put(&mut out);
+        let incarnation = self.dialer.incarnations.own().number;
+        Greeting { welcome, levels, directories: lineage.get(), process_id, incarnation }.put(&mut out);
         writer.write_all_buf(&mut out).await?;
         writer.flush().await?;
         if welcome != Welcome::Accepted {
@@ -97,9 +123,20 @@ impl Acceptor {
             Some(peer) => peer.metrics.clone(),
             None => self.metrics.network.peer(self.identity.me, hello.from),
         };
+        if counts {
+            reader = self.dialer.while_current(reader, hello.from, hello.claims.incarnation);
+        }
         let reader = reader.counted_by(metrics.received_bytes.clone());
         let writer = FrameWriter::new(writer).counted_by(metrics.sent_bytes.clone());
         Ok(Some(Accepted { hello, is_away, reader, writer, metrics }))
+    }
+
+    /// Returns whether a dialer at another address has not asked for an incarnation, because its directory predates the
+    /// feature level or the member's current URLs.
+    fn is_unconfirmed(&self, hello: &Hello) -> bool {
+        let has_checked = hello.levels.stored >= INCARNATION_FEATURE_LEVEL
+            && hello.process.is_some_and(|process| process.is_away);
+        self.state.feature_level() >= INCARNATION_FEATURE_LEVEL && !has_checked && !hello.claims.is_confirmed
     }
 
     /// Decides about a dialer that is not at its registered address.

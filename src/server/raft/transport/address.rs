@@ -23,6 +23,19 @@ pub(crate) struct Process {
     pub is_probe: bool,
 }
 
+/// Whether this process may count for a quorum where it runs (see [`crate::membership::moving`]).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Placement {
+    /// It has started away from its registered address, and opens no link yet.
+    pub is_waiting: bool,
+    /// A peer has demanded a new incarnation.
+    pub is_refused: bool,
+    /// No member has dialed it yet, so it may be a copy with the flags of its original. It does not campaign.
+    pub is_unreached: bool,
+    /// It has a new incarnation, or a peer has found it at its registered address.
+    pub is_confirmed: bool,
+}
+
 /// Returns whether the lists share a host and port. The scheme changes when a member turns TLS on or off.
 pub(crate) fn shares_address(listed: &[String], advertised: &[String]) -> bool {
     let parse = |urls: &[String]| urls.iter().flat_map(|url| HostUrl::parse(url)).collect::<Vec<_>>();
@@ -86,6 +99,7 @@ mod tests {
                 is_probe: false,
             });
             let hello = Hello {
+                claims: Default::default(),
                 cluster: 1,
                 from: MemberId(1),
                 to: MemberId(2),

@@ -17,16 +17,19 @@ use kvorum_core::types::{ClusterId, MemberId};
 use kvorum_state::apply::State;
 use kvorum_telemetry::metrics::{Metrics, PeerMetrics};
 use kvorum_tls::Connector;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::address::{self, Process};
-use super::frame::{FrameReader, FrameWriter};
-use super::message::{Greeting, Hello, Link, PREFACE, Welcome};
+use super::address::{self, Placement, Process};
+use super::frame::{FrameReader, FrameWriter, superseded};
+use super::leaderships::Leaderships;
+use super::message::{Claims, Greeting, Hello, Link, PREFACE, Welcome};
 use super::peer::Peer;
 use super::resolver::Names;
 use crate::host::{Host, PeerStream};
 use crate::node::exit::ExitSignals;
+use crate::node::incarnations::Incarnations;
 use crate::node::levels::LevelStore;
 use crate::node::lineage::Lineage;
 use crate::timing::Timing;
@@ -67,6 +70,9 @@ pub(crate) struct Dialer {
     pub host: Host,
     /// Cancelled once this process has looked for its twin. No link opens before that, in either direction.
     pub own_address_checked: CancellationToken,
+    pub placement: watch::Sender<Placement>,
+    pub incarnations: Incarnations,
+    pub leaderships: Leaderships,
 }
 
 /// The response to a probe.
@@ -84,9 +90,24 @@ impl Dialer {
     /// Waits until this process may open or accept a link. A copy waits forever.
     pub(super) async fn until_cleared(&self) {
         self.own_address_checked.cancelled().await;
+        // This cannot fail, because `self` holds the sender.
+        let _ = self.placement.subscribe().wait_for(|placement| !placement.is_waiting).await;
         if self.exit.copied.initialized() {
             std::future::pending().await
         }
+    }
+
+    /// Returns whether a process that presents this incarnation counts as `member`.
+    pub(super) fn is_current(&self, member: MemberId, number: u64) -> bool {
+        self.incarnations.record_presented(member, number);
+        let own = if member == self.identity.me { self.incarnations.own().number } else { 0 };
+        number >= own.max(self.incarnations.required(&self.state, member))
+    }
+
+    /// Makes a link end when its peer no longer counts.
+    pub(super) fn while_current(&self, reader: FrameReader, member: MemberId, number: u64) -> FrameReader {
+        let (incarnations, state) = (self.incarnations.clone(), self.state.clone());
+        reader.only_while(move || number >= incarnations.required(&state, member))
     }
 
     pub(super) fn registered_urls(&self, peer: &Peer) -> Vec<String> {
@@ -98,9 +119,10 @@ impl Dialer {
         let probe = |url: HostUrl| async move {
             // Kvorum 0.3 knows no probes, but a forward link that is closed at once has no effect on it.
             let (greeting, ..) = self.greet_url(&url, self.hello(member, Link::Forward, true)).await.ok()?;
-            let Greeting { welcome, process_id, .. } = greeting;
+            let Greeting { welcome, process_id, incarnation, .. } = greeting;
             let lists_dialer = welcome == Welcome::Accepted && process_id.is_some();
-            let is_member = matches!(welcome, Welcome::Accepted | Welcome::Unregistered);
+            let is_member = matches!(welcome, Welcome::Accepted | Welcome::Unregistered)
+                && self.is_current(member, incarnation);
             is_member.then_some(Probed { url, process_id, lists_dialer })
         };
         let probes: FuturesUnordered<_> =
@@ -134,7 +156,9 @@ impl Dialer {
     }
 
     pub(crate) async fn dial(&self, peer: &Peer, link: Link) -> io::Result<Connection> {
-        self.until_cleared().await;
+        if link != Link::Move {
+            self.until_cleared().await;
+        }
         let started = Instant::now();
         let result = self.dial_urls(peer, link).await;
         if matches!(link, Link::Append | Link::Snapshot) {
@@ -220,7 +244,13 @@ impl Dialer {
     }
 
     async fn handshake(&self, peer: &Peer, link: Link, stream: PeerStream) -> io::Result<Connection> {
-        self.admit(greet(stream, self.hello(peer.id, link, false), Some(&peer.metrics)).await?).await
+        let (greeting, reader, writer) =
+            greet(stream, self.hello(peer.id, link, false), Some(&peer.metrics)).await?;
+        if greeting.welcome == Welcome::Accepted && !self.is_current(peer.id, greeting.incarnation) {
+            return Err(superseded());
+        }
+        let reader = self.while_current(reader, peer.id, greeting.incarnation);
+        self.admit((greeting, reader, writer)).await
     }
 
     fn hello(&self, to: MemberId, link: Link, is_probe: bool) -> Hello {
@@ -230,12 +260,28 @@ impl Dialer {
         let process =
             Some(Process { id: process_id, list_index, is_away: self.is_away(), is_strict, is_probe });
         let (levels, directories) = (levels.get(), lineage.get());
-        Hello { cluster: cluster.0, from: me, to, link, epoch, levels, peer_urls, directories, process }
+        let claims = Claims {
+            incarnation: self.incarnations.own().number,
+            is_confirmed: self.placement.borrow().is_confirmed,
+            leaderships: if is_probe { Vec::new() } else { self.leaderships.present(link, process_id) },
+        };
+        Hello {
+            cluster: cluster.0,
+            from: me,
+            to,
+            link,
+            epoch,
+            levels,
+            peer_urls,
+            directories,
+            process,
+            claims,
+        }
     }
 
     async fn admit(&self, (greeting, reader, writer): Greeted) -> io::Result<Connection> {
         let refused = |why: &str| Err(io::Error::new(io::ErrorKind::ConnectionRefused, why.to_owned()));
-        let Greeting { welcome, levels: peer_levels, directories, process_id } = greeting;
+        let Greeting { welcome, levels: peer_levels, directories, process_id, .. } = greeting;
         let levels = self.identity.levels.get();
         match welcome {
             // Kvorum 0.1 accepts every level, so the dialer checks too.
@@ -265,6 +311,14 @@ impl Dialer {
                 refused("this member has been removed from the cluster")
             }
             Welcome::Unregistered => Err(self.unregistered()),
+            Welcome::NeedsIncarnation => {
+                self.placement.send_modify(|placement| placement.is_refused = true);
+                refused("the peer does not count this data directory at this address yet")
+            }
+            Welcome::Diverged => Err(io::Error::new(
+                io::ErrorKind::Unsupported,
+                "the peer and this member have committed different entries at one index",
+            )),
             Welcome::Copy => {
                 self.exit.set_copied("a peer has found the member running at its registered address");
                 refused("this member is a copy")
@@ -272,7 +326,7 @@ impl Dialer {
         }
     }
 
-    fn is_away(&self) -> bool {
+    pub(crate) fn is_away(&self) -> bool {
         address::is_away(&self.state.members(), self.identity.me, &self.identity.peer_urls)
     }
 

@@ -38,6 +38,7 @@ pub(crate) struct FrameReader<R = ReadHalf<PeerStream>> {
     from: R,
     buffer: BytesMut,
     received_bytes: Option<IntCounter>,
+    is_current: Option<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
 /// The sending half of a connection. Dropping it closes that direction.
@@ -77,12 +78,17 @@ impl Drop for FrameWriter {
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
     pub(crate) fn new(from: R) -> Self {
-        Self { from, buffer: BytesMut::new(), received_bytes: None }
+        Self { from, buffer: BytesMut::new(), received_bytes: None, is_current: None }
     }
 
     /// Counts the bytes that are received from now on.
     pub(crate) fn counted_by(self, received_bytes: IntCounter) -> Self {
         Self { received_bytes: Some(received_bytes), ..self }
+    }
+
+    /// Fails in place of the first frame that arrives after another directory has taken the peer's place.
+    pub(crate) fn only_while(self, is_current: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        Self { is_current: Some(Box::new(is_current)), ..self }
     }
 
     /// Returns the next frame.
@@ -136,11 +142,18 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         if self.buffer.len() < 4 + length {
             return Ok(None);
         }
+        if self.is_current.as_ref().is_some_and(|is_current| !is_current()) {
+            return Err(superseded());
+        }
         self.buffer.advance(4);
         let mut body = self.buffer.split_to(length).freeze();
         let (kind, id) = (body.get_u8(), body.get_u64_le());
         Ok(Some(Frame { kind, id, body }))
     }
+}
+
+pub(super) fn superseded() -> io::Error {
+    io::Error::new(io::ErrorKind::ConnectionRefused, "the member has moved to another data directory")
 }
 
 /// Appends a frame whose body is what `fill` writes.

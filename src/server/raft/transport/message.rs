@@ -9,6 +9,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kvorum_core::feature::{FeatureLevel, MemberLevels};
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::MemberId;
+use kvorum_state::timeline;
 use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
@@ -49,6 +50,8 @@ pub(crate) enum Link {
     Forward = 4,
     /// Records or files that a member lacks (see [`super::repair_message`]).
     Repair = 5,
+    /// A request for a new incarnation (see [`super::move_message`]).
+    Move = 6,
 }
 
 /// The first frame on every connection, after the preface.
@@ -67,6 +70,17 @@ pub(crate) struct Hello {
     pub directories: Directories,
     /// Kvorum 0.3 sends none, and ignores ours as trailing bytes.
     pub process: Option<Process>,
+    /// Empty below feature level 4. It then takes no bytes.
+    pub claims: Claims,
+}
+
+/// What a dialer states about its directory.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Claims {
+    pub incarnation: u64,
+    /// As [`super::address::Placement::is_confirmed`].
+    pub is_confirmed: bool,
+    pub leaderships: Vec<timeline::Leadership>,
 }
 
 /// The response to [`Hello`].
@@ -77,6 +91,8 @@ pub(crate) struct Greeting {
     pub directories: Directories,
     /// As [`Process::id`].
     pub process_id: Option<u64>,
+    /// 0 takes no bytes.
+    pub incarnation: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,6 +112,10 @@ pub(crate) enum Welcome {
     Unregistered = 7,
     /// Another process runs as the dialer, at its registered address.
     Copy = 8,
+    /// The dialer counts only with a new incarnation. This and the next response need feature level 4.
+    NeedsIncarnation = 9,
+    /// The two members have committed different entries at one index.
+    Diverged = 10,
 }
 
 /// A leader and its term.
@@ -110,6 +130,15 @@ pub(crate) struct Leadership {
 pub(crate) struct PeerFitness {
     pub is_fit: bool,
     pub lacks_space: bool,
+    /// Kvorum 0.4 sends none, and ignores ours as trailing bytes.
+    pub progress: Option<Progress>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Progress {
+    /// The client index up to which the member has both synced and applied its log.
+    pub position: u64,
+    pub has_stalled: bool,
 }
 
 #[derive(Debug)]
@@ -185,6 +214,7 @@ pub(super) mod kind {
     pub(crate) const FITNESS: u8 = 26;
     pub(crate) const REPAIR: u8 = 27;
     pub(crate) const RECORDS: u8 = 28;
+    pub(crate) const MOVE: u8 = 29;
     pub(crate) const PROPOSE: u8 = 20;
     pub(crate) const REFUSED: u8 = 21;
     pub(crate) const SNAPSHOT_HEAD: u8 = 30;
@@ -215,6 +245,9 @@ impl Hello {
             codec::put_bytes(body, self.peer_urls.join(",").as_bytes());
             put_directories(body, &self.directories, self.process.is_some());
             self.process.inspect(|process| put_process(body, process));
+            if self.claims != Claims::default() {
+                put_claims(body, &self.claims);
+            }
         });
     }
 
@@ -230,12 +263,14 @@ impl Hello {
             3 => Link::Snapshot,
             4 => Link::Forward,
             5 => Link::Repair,
-            other => return Err(invalid_data(format!("link {other} is unknown; links 1 to 5 are known"))),
+            6 => Link::Move,
+            other => return Err(invalid_data(format!("link {other} is unknown; links 1 to 6 are known"))),
         };
         let epoch = get_epoch(body)?;
         let (levels, peer_urls, directories) = (get_levels(body)?, get_urls(body)?, get_directories(body)?);
         let process = body.has_remaining().then(|| get_process(body)).transpose()?;
-        Ok(Self { cluster, from, to, link, epoch, levels, peer_urls, directories, process })
+        let claims = if body.is_empty() { Claims::default() } else { get_claims(body)? };
+        Ok(Self { cluster, from, to, link, epoch, levels, peer_urls, directories, process, claims })
     }
 }
 
@@ -281,6 +316,36 @@ fn get_process(body: &mut Bytes) -> io::Result<Process> {
     Ok(Process { id, list_index, is_away: flag()?, is_strict: flag()?, is_probe: flag()? })
 }
 
+fn put_claims(body: &mut BytesMut, claims: &Claims) {
+    body.put_u64_le(claims.incarnation);
+    body.put_u8(claims.is_confirmed.into());
+    body.put_u32_le(claims.leaderships.len() as u32);
+    let fields =
+        claims.leaderships.iter().flat_map(|row| [row.id, row.term, row.first_index, row.last_index]);
+    fields.for_each(|field| body.put_u64_le(field));
+}
+
+fn get_claims(body: &mut Bytes) -> io::Result<Claims> {
+    const COUNT_MAX: usize = timeline::LEADERSHIPS_MAX + 1;
+    let (incarnation, is_confirmed, count) = (get_u64(body)?, get_u8(body)? != 0, get_u32(body)? as usize);
+    if count > COUNT_MAX {
+        return Err(invalid_data(format!(
+            "the handshake lists {count} leaderships; the limit is {COUNT_MAX}"
+        )));
+    }
+    let mut next = || get_u64(body);
+    let row = |_| {
+        Ok(timeline::Leadership {
+            id: next()?,
+            term: next()?,
+            first_index: next()?,
+            last_index: next()?,
+            revisions: None,
+        })
+    };
+    Ok(Claims { incarnation, is_confirmed, leaderships: (0..count).map(row).collect::<io::Result<_>>()? })
+}
+
 /// An empty list is left out if nothing follows it.
 fn put_directories(body: &mut BytesMut, directories: &Directories, is_followed: bool) {
     if !directories.is_empty() || is_followed {
@@ -311,6 +376,9 @@ impl Greeting {
             put_levels(body, self.levels);
             put_directories(body, &self.directories, self.process_id.is_some());
             self.process_id.inspect(|id| body.put_u64_le(*id));
+            if self.incarnation > 0 {
+                body.put_u64_le(self.incarnation);
+            }
         });
     }
 
@@ -329,11 +397,14 @@ impl Greeting {
             6 => Welcome::OtherRestore,
             7 => Welcome::Unregistered,
             8 => Welcome::Copy,
+            9 => Welcome::NeedsIncarnation,
+            10 => Welcome::Diverged,
             other => return Err(invalid_data(format!("unknown handshake response {other}"))),
         };
         let (levels, directories) = (get_levels(body)?, get_directories(body)?);
         let process_id = body.has_remaining().then(|| get_u64(body)).transpose()?;
-        Ok(Self { welcome, levels, directories, process_id })
+        let incarnation = if body.is_empty() { 0 } else { get_u64(body)? };
+        Ok(Self { welcome, levels, directories, process_id, incarnation })
     }
 }
 
@@ -424,6 +495,10 @@ impl Reply {
             }),
             Self::Fitness(fitness) => put_frame(to, kind::FITNESS, id, |body| {
                 body.put_slice(&[fitness.is_fit, fitness.lacks_space].map(u8::from));
+                if let Some(progress) = fitness.progress {
+                    body.put_u64_le(progress.position);
+                    body.put_u8(progress.has_stalled.into());
+                }
             }),
             Self::Pong(clock) => put_frame(to, kind::PING, id, |body| body.put_i64_le(*clock)),
             Self::Snapshot(vote) => put_frame(to, kind::SNAPSHOT, id, |body| codec::put_vote(body, vote)),
@@ -456,7 +531,12 @@ impl Reply {
                 Self::Reachable(members.collect::<io::Result<_>>()?)
             }
             kind::FITNESS => {
-                Self::Fitness(PeerFitness { is_fit: get_u8(body)? != 0, lacks_space: get_u8(body)? != 0 })
+                let (is_fit, lacks_space) = (get_u8(body)? != 0, get_u8(body)? != 0);
+                let progress = match body.is_empty() {
+                    true => None,
+                    false => Some(Progress { position: get_u64(body)?, has_stalled: get_u8(body)? != 0 }),
+                };
+                Self::Fitness(PeerFitness { is_fit, lacks_space, progress })
             }
             kind::PING => Self::Pong(get_u64(body)?.cast_signed()),
             kind::SNAPSHOT => Self::Snapshot(codec::get_vote(body)?),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures::future::join_all;
 use kvorum_core::membership::Member;
 use kvorum_core::types::MemberId;
+use kvorum_state::engine::REPAIR_FEATURE_LEVEL;
 use kvorum_telemetry::metrics::Metrics;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -101,13 +102,17 @@ impl Peers {
             .collect()
     }
 
-    /// Returns the fitness of those of `members` that respond in time. It needs feature level 3.
+    /// Returns the fitness of those of `members` that respond in time.
     pub(crate) async fn ask_fitness(
         &self,
         members: impl IntoIterator<Item = MemberId>,
     ) -> BTreeMap<MemberId, PeerFitness> {
         let ask = |id| async move {
             let peer = self.get(id).filter(|peer| peer.control.is_up())?;
+            // Such a release does not know the request, and exits if its storage is unfit.
+            if peer.levels()?.supported < REPAIR_FEATURE_LEVEL {
+                return Some((id, PeerFitness { is_fit: true, lacks_space: false, progress: None }));
+            }
             match peer.control.request(Request::Fitness, self.control.timing.election).await {
                 Ok(Reply::Fitness(fitness)) => Some((id, fitness)),
                 _ => None,

@@ -8,7 +8,7 @@
 //!   connected. If another process responds, it closes the links and tells the dialer in the next handshake.
 //!
 //! A verdict always rests on a probe that began while the suspect was running. An old connection is no evidence: the
-//! member may have died there and restarted elsewhere since.
+//! member may have died there and restarted elsewhere since. A process with a superseded incarnation is no twin.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ pub(crate) async fn watch_own_address(dialer: Arc<Dialer>) {
             continue;
         };
         let is_away = address::is_away(&members, identity.me, &identity.peer_urls);
-        let probe = dialer.probe(identity.me, urls);
+        let (probe, incarnation) = (dialer.probe(identity.me, urls), dialer.incarnations.own());
         // A restarted Pod's own name may not resolve yet, which must not delay its return.
         let wait = if is_away { timing.dial_timeout() } else { 2 * timing.heartbeat };
         let found = tokio::select! {
@@ -49,12 +49,18 @@ pub(crate) async fn watch_own_address(dialer: Arc<Dialer>) {
                 std::future::pending().await
             } => never,
         };
+        // Only the peers can tell whether a pending request has been committed.
+        let may_have_superseded =
+            || dialer.incarnations.own().pending.is_some() || dialer.incarnations.own() != incarnation;
         match found {
             Some(found) if found.process_id == Some(identity.process_id) => {
                 (confirmed, failures) = (urls.clone(), 0)
             }
             Some(twin)
-                if !is_away || !(twin.lists_dialer || is_listed_by_others(&dialer, &members).await) =>
+                if !is_away
+                    || !(twin.lists_dialer
+                        || may_have_superseded()
+                        || is_listed_by_others(&dialer, &members).await) =>
             {
                 return dialer.exit.set_copied(&format!("the member is running at {}", twin.url));
             }
@@ -70,7 +76,7 @@ pub(crate) async fn watch_own_address(dialer: Arc<Dialer>) {
 
 /// Returns whether another member has a newer list, with this process's address. A directory that was moved before
 /// `member update` does not know of the update, and the process at its old address is then the copy.
-async fn is_listed_by_others(dialer: &Dialer, members: &Members) -> bool {
+pub(crate) async fn is_listed_by_others(dialer: &Dialer, members: &Members) -> bool {
     let others = members.iter().filter(|member| member.id != dialer.identity.me);
     let mut probes = Vec::new();
     for member in others {
@@ -80,7 +86,7 @@ async fn is_listed_by_others(dialer: &Dialer, members: &Members) -> bool {
 }
 
 /// Probes the registered address of `peer` once. Returns whether the process `id` is there, if any responds.
-pub(super) async fn check_peer(dialer: &Dialer, peer: &Peer, id: Option<u64>) -> Option<bool> {
+pub(crate) async fn check_peer(dialer: &Dialer, peer: &Peer, id: Option<u64>) -> Option<bool> {
     let urls = dialer.registered_urls(peer);
     let Probed { url, process_id: found, .. } =
         timeout(dialer.timing.dial_timeout(), dialer.probe(peer.id, &urls)).await.ok()??;

@@ -19,8 +19,9 @@ use super::proposals::Proposals;
 use super::state::{Cluster, State};
 use crate::auth::{AuthCommand, Policy};
 use crate::lease::{LeaseCommand, TTL_MAX};
-use crate::mvcc::{BlockList, Event, IsAwaited, KeyRange, LeaseChange, SOON_DONE_KEYS, WriteTxn};
+use crate::mvcc::{BlockList, Event, IsAwaited, LeaseChange, SOON_DONE_KEYS, WriteTxn};
 use crate::standby::{self, BuildId, Import, Mode, Phase, Refusal, Step};
+use crate::timeline::Timeline;
 
 /// A command is long if it copies more users and roles than this, or checks more lease keys.
 const MAX_INLINE_AUTH_STEPS: usize = 1000;
@@ -39,7 +40,6 @@ pub struct Applied {
 /// The state machine. Owned by the thread that applies; readers hold [`State`].
 pub struct Applier {
     state: State,
-    proposals: Proposals,
     /// For the next entry.
     files: Option<BlockList>,
 }
@@ -53,7 +53,7 @@ impl Default for Applier {
 impl Applier {
     /// An empty store at revision 1, and nobody in the cluster.
     pub fn new() -> Self {
-        Applier { state: State::new(), proposals: Proposals::default(), files: None }
+        Applier { state: State::new(), files: None }
     }
 
     /// A handle for readers; it stays valid across [`Applier::restore`].
@@ -94,16 +94,14 @@ impl Applier {
         }
     }
 
-    /// Returns whether the stored values that a command needs can be read. May wait for the disk.
+    /// Returns whether the stored values that decide a command can be read. May wait for the disk. A value that only the
+    /// response needs does not count, whether or not it is awaited.
     #[doc(hidden)]
-    pub fn can_read_values(&self, command: &Command, is_awaited: IsAwaited<'_>) -> bool {
+    pub fn can_read_values(&self, command: &Command, _is_awaited: IsAwaited<'_>) -> bool {
         let store = self.state.store();
         match command.without_identity() {
-            Command::Put(op) if op.reads_value(is_awaited) => {
-                store.can_read_range(&KeyRange::One(op.key.clone()))
-            }
-            Command::DeleteRange(op) if op.prev_kv && is_awaited() => store.can_read_range(&op.range),
-            Command::Txn(op) => store.can_read_txn(op, is_awaited),
+            Command::Put(op) => store.can_decide_put(op),
+            Command::Txn(op) => command.deciding_keys().is_empty() || store.can_decide_txn(op),
             _ => true,
         }
     }
@@ -128,8 +126,10 @@ impl Applier {
         envelope: Envelope,
         is_awaited: IsAwaited<'_>,
     ) -> Applied {
-        self.begin(index);
-        let result = match self.admit(&envelope) {
+        let state = self.state.clone();
+        let mut applying = state.lock_applying();
+        self.begin(index, term);
+        let result = match self.admit(&mut applying.proposals, &envelope) {
             Ok(()) if self.files.is_none() && self.needed_build(&envelope.command).is_some() => {
                 Err(Rejection::Storage)
             }
@@ -139,6 +139,8 @@ impl Applier {
         self.files = None;
         if !matches!(result, Err(Rejection::Storage)) {
             self.state.set_applied(index, term);
+        } else {
+            applying.is_torn = true;
         }
         let (outcome, revision, events) = match result {
             Ok(done) => (Ok(done.outcome), done.revision, done.events),
@@ -149,14 +151,16 @@ impl Applier {
 
     /// An entry without a command was applied: only the position moves.
     pub fn apply_blank(&mut self, index: LogIndex, term: Term) {
-        self.begin(index);
+        let _applying = self.state.lock_applying();
+        self.begin(index, term);
         self.state.set_applied(index, term);
     }
 
     /// A membership entry was applied: `members` is the whole membership now. What is known of a member
     /// already, its name and URLs, is kept; its role is taken from the list.
     pub fn apply_membership(&mut self, index: LogIndex, term: Term, members: Vec<Member>) {
-        self.begin(index);
+        let _applying = self.state.lock_applying();
+        self.begin(index, term);
         self.change_members(|list| {
             list.replace(index, members);
             Ok::<_, Rejection>(())
@@ -167,16 +171,7 @@ impl Applier {
 
     /// A consistent view of everything at this position; cheap to take, to be written by another thread.
     pub fn checkpoint(&self) -> Checkpoint {
-        let (index, term) = self.state.applied();
-        Checkpoint {
-            index,
-            term,
-            cluster: self.state.cluster(),
-            proposals: self.proposals.clone(),
-            leases: self.state.leases().without_keys(),
-            auth: self.state.auth(),
-            space: self.state.store().freeze(),
-        }
+        self.state.freeze(&self.state.lock_applying())
     }
 
     /// Replaces everything by what a checkpoint holds. Reads all of it before anything is replaced.
@@ -189,6 +184,9 @@ impl Applier {
     }
 
     pub(crate) fn install(&mut self, restored: Restored) {
+        let mut applying = self.state.lock_applying();
+        // A reader takes the revision first, and must not find an older timeline afterwards.
+        self.state.set_timeline(restored.timeline);
         if let Some(import) = &restored.cluster.import {
             self.state.enter_session(import);
         }
@@ -203,16 +201,20 @@ impl Applier {
         *self.state.leases_mut() = leases;
         self.state.set_cluster(restored.cluster);
         self.state.set_applied(restored.index, restored.term);
-        self.proposals = restored.proposals;
+        (applying.proposals, applying.is_torn) = (restored.proposals, false);
     }
 
-    fn begin(&self, index: LogIndex) {
-        let (applied, _) = self.state.applied();
+    fn begin(&self, index: LogIndex, term: Term) {
+        let (applied, last_term) = self.state.applied();
         assert!(index > applied, "entry {index} is applied after entry {applied}");
+        if term != last_term {
+            let revision = self.state.store().revision();
+            self.state.update_timeline(|timeline| timeline.begin_term(index, term, revision));
+        }
     }
 
-    fn admit(&mut self, envelope: &Envelope) -> Result<(), Rejection> {
-        if !self.proposals.admit(envelope.id) {
+    fn admit(&self, proposals: &mut Proposals, envelope: &Envelope) -> Result<(), Rejection> {
+        if !proposals.admit(envelope.id) {
             return Err(Rejection::AlreadyApplied);
         }
         let cluster = self.state.cluster();
@@ -303,6 +305,19 @@ impl Applier {
                 }
                 Outcome::Applied
             })),
+            Command::Stamp(stamp) => {
+                let (revision, compacted) =
+                    (self.state.store().revision(), self.state.store().compacted_revision());
+                self.state.update_timeline(|timeline| {
+                    timeline.compact(compacted);
+                    timeline.stamp(index, term, revision, &stamp);
+                });
+                Ok(Done { outcome: Outcome::Applied, revision, events: Vec::new() })
+            }
+            Command::Incarnate(incarnation) => Ok(self.alter(|cluster| {
+                cluster.incarnate(incarnation);
+                Outcome::Applied
+            })),
             Command::SetClusterVersion(version) => Ok(self.alter(|cluster| {
                 cluster.version = Some(version);
                 Outcome::Applied
@@ -347,9 +362,16 @@ impl Applier {
 
     fn execute_standby(&mut self, index: LogIndex, step: Step) -> Result<Done, Rejection> {
         let before = self.state.cluster().import.as_ref().map(|import| (import.phase, import.epoch()));
+        let revision_before = self.state.store().revision();
         let (import, events) =
             standby::apply(&self.state, index, step.0, &self.files.take().unwrap_or_default())?;
         let has_begun = import.session == index.0;
+        let revision = self.state.store().revision();
+        if has_begun || before.is_some_and(|(phase, _)| phase == Phase::Loading) {
+            self.state.update_timeline(|timeline| timeline.note_load(revision));
+        } else if revision != revision_before {
+            self.state.update_timeline(Timeline::note_replay);
+        }
         let done = self.alter(|cluster| {
             if has_begun {
                 // The data that filled the disk is gone. A member that is still full raises its alarm again.
@@ -389,6 +411,7 @@ impl Applier {
         let mut txn = self.state.store().write().on_lease_changes(&move_keys);
         let outcome = change(&mut txn)?;
         let outcome = match txn.is_response_truncated() {
+            true if txn.is_response_unreadable() => Outcome::ResponseUnreadable { revision: txn.revision() },
             true => Outcome::ResponseTooLarge { revision: txn.revision() },
             false => outcome,
         };

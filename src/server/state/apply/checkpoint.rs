@@ -2,15 +2,16 @@
 //!
 //! ```text
 //! checkpoint = "KVORUMCP", u32 version, section position, section cluster, section proposals,
-//!              sections leases and auth (since version 2), section upload (if the import has one), key space
+//!              sections leases and auth (since version 2), section timeline (since version 5),
+//!              section upload (if the import has one), key space
 //! key space  = sections records or packed (any number), section end | section manifest (since version 2)
 //! section    = u8 tag, u64 length of content, content, u32 CRC-32C of tag, length and content
 //!
 //! 1 position   u64 applied index, u64 its term, i64 revision, i64 compacted revision,
 //!              u64 number of hashes, each: u32 hash, i64 compacted revision, i64 hashed revision
 //! 2 cluster    JSON: {"members":{"members":[..],"removed":[..],"changed_at":n},"alarms":[..],"version":".."},
-//!              "import" if one has begun (`standby::Import`), since version 3 "history" (`apply::history`), and
-//!              since version 4 "alarm_causes" (`apply::alarms`)
+//!              "import" if one has begun (`standby::Import`), since version 3 "history" (`apply::history`),
+//!              since version 4 "alarm_causes" (`apply::alarms`), and since version 5 "incarnations"
 //! 3 proposals  u64 number of origins, each: u64 member, u64 number of runs, each: u64 highest sequence,
 //!              256 times u64 bits of applied sequences (`apply::proposals`)
 //! 4 records    a piece of the revision log: whole records in order (`mvcc::record`)
@@ -20,6 +21,7 @@
 //! 8 manifest   the blocks in this member's segments (`mvcc::manifest`); never sent to a peer
 //! 9 upload     the received bytes of an unfinished `kvorumpb.Step`
 //! 10 packed    (since version 3) a records section with compressed values (`kvorum_storage::compression`)
+//! 11 timeline  leaderships and times, as a protobuf message (`timeline`)
 //! ```
 //! Fixed integers are little-endian. Nothing follows the key space.
 //!
@@ -44,6 +46,7 @@ use crate::lease::LeaseTable;
 use crate::mvcc::transfer::Origin;
 use crate::mvcc::{BlockList, Frozen, HashKv, Manifest, Rebuilt, pack_piece};
 use crate::standby::Phase;
+use crate::timeline::Timeline;
 
 const MAGIC: &[u8; 8] = b"KVORUMCP";
 const LATEST_VERSION: u32 = FeatureLevel::LATEST.0 + 1;
@@ -63,6 +66,7 @@ enum Tag {
     Manifest = 8,
     Upload = 9,
     Packed = 10,
+    Timeline = 11,
 }
 
 impl Tag {
@@ -77,6 +81,7 @@ impl Tag {
             Tag::Auth => "auth",
             Tag::Manifest => "manifest",
             Tag::Upload => "upload",
+            Tag::Timeline => "timeline",
             Tag::Packed => "packed records",
         }
     }
@@ -90,6 +95,7 @@ pub struct Checkpoint {
     pub(super) proposals: Proposals,
     pub(super) leases: LeaseTable,
     pub(super) auth: Arc<AuthStore>,
+    pub(super) timeline: Arc<Timeline>,
     pub(crate) space: Frozen,
 }
 
@@ -143,6 +149,9 @@ impl Checkpoint {
             write_section(out, Tag::Leases, &self.leases.encode())?;
             write_section(out, Tag::Auth, &self.auth.export().encode_to_vec())?;
         }
+        if self.cluster.feature_level >= Timeline::FEATURE_LEVEL {
+            write_section(out, Tag::Timeline, &self.timeline.encode_to_vec())?;
+        }
         if let Some(upload) = self.cluster.import.as_ref().and_then(|import| import.upload.as_ref()) {
             write_section(out, Tag::Upload, &upload.parts.concat())?;
         }
@@ -173,6 +182,7 @@ impl Checkpoint {
         }
         [Tag::Proposals, Tag::Leases, Tag::Auth]
             .into_iter()
+            .chain((cluster.feature_level >= Timeline::FEATURE_LEVEL).then_some(Tag::Timeline))
             .chain(cluster.import.and_then(|import| import.upload).map(|_| Tag::Upload))
             .try_for_each(|tag| input.read_section(tag).map(drop))?;
         Ok(input.read_array(Tag::Records.name())? == [Tag::Manifest as u8])
@@ -270,6 +280,7 @@ pub(crate) struct Restored {
     pub(super) proposals: Proposals,
     pub(super) leases: LeaseTable,
     pub(super) auth: AuthStore,
+    pub(super) timeline: Arc<Timeline>,
     pub(super) space: Rebuilt,
     pub(crate) has_manifest: bool,
 }
@@ -283,12 +294,17 @@ impl Restored {
             proposals: self.proposals.clone(),
             leases: self.leases.without_keys(),
             auth: Arc::new(self.auth.clone()),
+            timeline: Arc::clone(&self.timeline),
             space: self.space.freeze(),
         }
     }
 
     pub(crate) fn feature_level(&self) -> FeatureLevel {
         self.cluster.feature_level
+    }
+
+    pub(crate) fn has_one_member(&self) -> bool {
+        self.cluster.members.iter().filter(|member| member.has_started()).count() == 1
     }
 
     /// Like [`Self::read`], but refuses trailing data.
@@ -335,6 +351,12 @@ impl Restored {
                 .map(AuthStore::import)
                 .map_err(|error| content(Tag::Auth, error.to_string()))?;
         }
+        let mut timeline = Arc::default();
+        if cluster.feature_level >= Timeline::FEATURE_LEVEL {
+            timeline = Timeline::decode(input.read_section(Tag::Timeline)?)
+                .map(Arc::new)
+                .map_err(|error| content(Tag::Timeline, error.to_string()))?;
+        }
         if let Some(upload) = cluster.import.as_mut().and_then(|import| import.upload.as_mut()) {
             upload.parts = vec![input.read_section(Tag::Upload)?];
         }
@@ -344,7 +366,7 @@ impl Restored {
         if cluster.feature_level >= COMPRESSION_FEATURE_LEVEL {
             space.start_compressing();
         }
-        Ok(Restored { index, term, cluster, proposals, leases, auth, space, has_manifest: false })
+        Ok(Restored { index, term, cluster, proposals, leases, auth, timeline, space, has_manifest: false })
     }
 }
 

@@ -108,6 +108,8 @@ fn to_proto(command: &Command) -> envelope::Command {
             member: member.0,
             cause: cause.map_or(0, |cause| cause as u32),
         }),
+        Command::Stamp(stamp) => envelope::Command::Stamp(*stamp),
+        Command::Incarnate(incarnation) => envelope::Command::Incarnation(*incarnation),
         Command::Lease(command) => lease_to_proto(command),
         Command::Auth(command) => {
             envelope::Command::Auth(proto::AuthChange { auth_command: Some((**command).clone()) })
@@ -174,6 +176,8 @@ fn from_proto(command: envelope::Command) -> Result<Command, DecodeError> {
                 _ => Some(AlarmCause::from_number(cause).ok_or_else(|| unknown("alarm cause", cause))?),
             },
         },
+        envelope::Command::Stamp(stamp) => Command::Stamp(stamp),
+        envelope::Command::Incarnation(incarnation) => Command::Incarnate(incarnation),
         envelope::Command::Auth(change) => {
             Command::Auth(Box::new(change.auth_command.ok_or_else(|| missing("auth command"))?))
         }

@@ -11,10 +11,12 @@ use kvorum_core::types::{MemberId, Revision};
 
 use super::alarms::AlarmCause;
 use super::history::History;
+use super::incarnations::{INCARNATION_FEATURE_LEVEL, Incarnation};
 use crate::auth::{self, AuthCommand, Identity};
 use crate::lease::LeaseCommand;
-use crate::mvcc::{DeleteOp, Op, PutOp, TxnOp};
+use crate::mvcc::{CompareTarget, DeleteOp, KeyRange, Op, PutOp, TxnOp};
 use crate::standby::Step;
+use crate::timeline::{Stamp, Timeline};
 
 /// Identity of a proposal: who proposed it, and that member's own counter.
 /// It lets the origin recognise the answer, and keeps a proposal from being applied twice: each start of a member
@@ -72,6 +74,10 @@ pub enum Command {
         member: MemberId,
         cause: Option<AlarmCause>,
     },
+    #[doc(hidden)]
+    Stamp(Stamp),
+    #[doc(hidden)]
+    Incarnate(Incarnation),
     /// A client's command, which is applied only if the user still has permission. It cannot be nested.
     AsUser {
         identity: Identity,
@@ -96,6 +102,8 @@ impl Command {
             Command::Auth(command) => auth::command_name(command),
             Command::Standby(step) => step.name(),
             Command::AssignHistory(_) => "AssignHistory",
+            Command::Stamp(_) => "Stamp",
+            Command::Incarnate(_) => "Incarnate",
             Command::AsUser { command, .. } => command.name(),
         }
     }
@@ -116,6 +124,29 @@ impl Command {
             Command::Standby(step) => step.may_put(),
             Command::AsUser { command, .. } => command.may_put(),
             _ => false,
+        }
+    }
+
+    /// Returns whether the command can add a revision.
+    #[doc(hidden)]
+    pub fn may_add_revision(&self) -> bool {
+        match self.without_identity() {
+            Command::Put(_)
+            | Command::DeleteRange(_)
+            | Command::Txn(_)
+            | Command::Lease(LeaseCommand::Revoke(_) | LeaseCommand::Expire { .. }) => true,
+            Command::Standby(step) => step.may_put(),
+            _ => false,
+        }
+    }
+
+    /// Returns the keys whose stored values any branch compares or copies.
+    #[doc(hidden)]
+    pub fn deciding_keys(&self) -> Vec<KeyRange> {
+        match self.without_identity() {
+            Command::Put(op) => copied_key(op),
+            Command::Txn(op) => deciding_keys(op),
+            _ => Vec::new(),
         }
     }
 
@@ -147,10 +178,26 @@ impl Command {
             Command::Lease(_) | Command::Auth(_) => FeatureLevel(1),
             Command::Standby(step) => step.feature_level(),
             Command::AssignHistory(_) => History::FEATURE_LEVEL,
+            Command::Stamp(_) => Timeline::FEATURE_LEVEL,
+            Command::Incarnate(_) => INCARNATION_FEATURE_LEVEL,
             Command::SetShortage { .. } => AlarmCause::FEATURE_LEVEL,
             Command::AsUser { command, .. } => command.feature_level().max(FeatureLevel(1)),
         }
     }
+}
+
+fn copied_key(op: &PutOp) -> Vec<KeyRange> {
+    Vec::from_iter(op.ignore_value.then(|| KeyRange::One(op.key.clone())))
+}
+
+fn deciding_keys(op: &TxnOp) -> Vec<KeyRange> {
+    let compared = op.compares.iter().filter(|compare| matches!(compare.target, CompareTarget::Value(_)));
+    let in_steps = op.success.iter().chain(&op.failure).flat_map(|step| match step {
+        Op::Put(op) => copied_key(op),
+        Op::Txn(op) => deciding_keys(op),
+        Op::Range(_) | Op::Delete(_) => Vec::new(),
+    });
+    compared.map(|compare| compare.range.clone()).chain(in_steps).collect()
 }
 
 fn txn_puts(op: &TxnOp, matches: fn(&PutOp) -> bool) -> bool {

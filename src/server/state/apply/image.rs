@@ -130,6 +130,7 @@ impl Image {
             proposals: Proposals::default(),
             leases: self.leases,
             auth: Arc::new(self.auth),
+            timeline: Arc::default(),
             space: self.store.freeze(),
         }
     }

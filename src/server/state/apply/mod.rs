@@ -12,6 +12,7 @@ mod state;
 mod checkpoint;
 mod history;
 mod image;
+mod incarnations;
 
 #[doc(hidden)]
 pub use alarms::AlarmCause;
@@ -23,6 +24,8 @@ pub use command::{Command, DecodeError, Envelope, ProposalId};
 pub use history::History;
 #[doc(hidden)]
 pub use image::{Image, ImageBuilder};
+#[doc(hidden)]
+pub use incarnations::{INCARNATION_FEATURE_LEVEL, Incarnation};
 pub use outcome::{Outcome, Rejection};
 #[doc(hidden)]
 pub use proposals::WINDOW as PROPOSAL_WINDOW;

@@ -44,6 +44,11 @@ pub enum Outcome {
     ResponseTooLarge {
         revision: Revision,
     },
+    /// A write was applied, but a value for its response is damaged on the member that proposed it.
+    #[doc(hidden)]
+    ResponseUnreadable {
+        revision: Revision,
+    },
 }
 
 /// Why a command changed nothing. Answered to the client; the same on every member.

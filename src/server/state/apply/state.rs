@@ -1,5 +1,6 @@
 //! What readers see of the replicated state.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -7,17 +8,20 @@ use arc_swap::ArcSwap;
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::{Alarm, Alarms, Members};
 use kvorum_core::types::{LeaseId, LogIndex, MemberId, Term};
-use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use prost::Message;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::alarms::AlarmCause;
+use super::checkpoint::Checkpoint;
 use super::history::History;
+use super::proposals::Proposals;
 use crate::auth::{AuthStore, Enforcement, Sessions};
 use crate::lease::LeaseTable;
 use crate::mvcc::transfer::Origin;
 use crate::mvcc::{Leases, Store};
 use crate::standby::{ClientAccess, Import, Mode, Phase, Route, Seal};
+use crate::timeline::Timeline;
 
 /// The level from which the WAL, the segments and snapshots may hold compressed values.
 pub const COMPRESSION_FEATURE_LEVEL: FeatureLevel = FeatureLevel(2);
@@ -36,6 +40,9 @@ pub(super) struct Cluster {
     pub(super) import: Option<Import>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) history: Option<History>,
+    /// The number and the ID, by member.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) incarnations: BTreeMap<u64, (u64, u64)>,
     /// A checkpoint stores this in its version number.
     #[serde(skip)]
     pub(super) feature_level: FeatureLevel,
@@ -71,7 +78,17 @@ pub struct State {
     shared: Arc<Shared>,
 }
 
+/// What only the applier changes. It holds the lock throughout each entry.
+#[derive(Default)]
+pub(super) struct Applying {
+    pub(super) proposals: Proposals,
+    /// A failed read has left an entry half applied.
+    pub(super) is_torn: bool,
+}
+
 struct Shared {
+    applying: Mutex<Applying>,
+    timeline: Mutex<Arc<Timeline>>,
     store: Store,
     leases: RwLock<LeaseTable>,
     auth: ArcSwap<AuthStore>,
@@ -86,6 +103,8 @@ struct Shared {
 impl State {
     pub(super) fn new() -> Self {
         let shared = Shared {
+            applying: Mutex::default(),
+            timeline: Mutex::default(),
             store: Store::new(),
             leases: RwLock::default(),
             auth: ArcSwap::default(),
@@ -180,6 +199,35 @@ impl State {
         *self.shared.applied.lock()
     }
 
+    pub(super) fn lock_applying(&self) -> MutexGuard<'_, Applying> {
+        self.shared.applying.lock()
+    }
+
+    pub(super) fn freeze(&self, applying: &Applying) -> Checkpoint {
+        let (index, term) = self.applied();
+        Checkpoint {
+            index,
+            term,
+            cluster: self.cluster(),
+            proposals: applying.proposals.clone(),
+            leases: self.leases().without_keys(),
+            auth: self.auth(),
+            timeline: self.timeline(),
+            space: self.store().freeze(),
+        }
+    }
+
+    /// Has no effect below the timeline's feature level, whose checkpoints could not store it.
+    pub(super) fn update_timeline(&self, change: impl FnOnce(&mut Timeline)) {
+        if self.feature_level() >= Timeline::FEATURE_LEVEL {
+            change(Arc::make_mut(&mut self.shared.timeline.lock()));
+        }
+    }
+
+    pub(super) fn set_timeline(&self, timeline: Arc<Timeline>) {
+        *self.shared.timeline.lock() = timeline;
+    }
+
     pub(super) fn cluster(&self) -> Arc<Cluster> {
         self.shared.cluster.load_full()
     }
@@ -207,6 +255,16 @@ impl State {
 
 #[doc(hidden)]
 impl State {
+    /// Returns a consistent view, or `None` after a storage fault. Blocks while an entry is being applied.
+    pub fn checkpoint(&self) -> Option<Checkpoint> {
+        let applying = self.lock_applying();
+        (!applying.is_torn).then(|| self.freeze(&applying))
+    }
+
+    pub fn timeline(&self) -> Arc<Timeline> {
+        Arc::clone(&self.shared.timeline.lock())
+    }
+
     pub fn import(&self) -> Option<Import> {
         self.shared.cluster.load().import.clone()
     }

@@ -168,6 +168,8 @@ fn is_internal(command: &Command) -> bool {
         | Command::SetClusterVersion(_)
         | Command::BumpRevision { .. }
         | Command::RaiseFeatureLevel(_)
+        | Command::Stamp(_)
+        | Command::Incarnate(_)
         | Command::AssignHistory(_) => true,
     }
 }

@@ -33,7 +33,7 @@ pub use repair::{DamagedSegment, REPAIR_FEATURE_LEVEL, Replacement, salvage_memb
 #[doc(hidden)]
 pub use transfer::{Progress, Receiver, Seed, TRANSFER_FEATURE_LEVEL, TransferReport};
 #[doc(hidden)]
-pub use verify::{load_build, load_copy};
+pub use verify::{load_build, load_copy, newest_servable};
 pub use verify::{newest_intact, verify};
 
 use self::pins::Pins;
@@ -90,7 +90,7 @@ impl Engine {
         let file = checkpoints.latest()?;
         checkpoints.sync()?;
         if segments.is_suspect()? {
-            file.iter().try_for_each(|file| verify(&checkpoints, file))?;
+            file.iter().try_for_each(|file| verify::verify_at_start(&checkpoints, file))?;
             segments.set_suspect(false)?;
         }
         let (mut latest, mut uses_segments) = (None, false);

@@ -5,6 +5,7 @@ use std::io;
 use kvorum_storage::Checkpoints;
 use kvorum_storage::checkpoint::CheckpointFile;
 
+use super::REPAIR_FEATURE_LEVEL;
 use super::pins::Pin;
 use crate::apply::{Applier, Checkpoint, Restored};
 use crate::mvcc::BlockList;
@@ -38,4 +39,22 @@ pub fn load_build(checkpoints: &Checkpoints, build: &BuildId) -> io::Result<Opti
 /// Returns the newest checkpoint whose file and values are intact.
 pub fn newest_intact(checkpoints: &Checkpoints) -> io::Result<Option<CheckpointFile>> {
     checkpoints.newest_passing(|file| verify(checkpoints, file))
+}
+
+/// Returns the newest checkpoint from which a member can serve the keys whose values are intact.
+pub fn newest_servable(checkpoints: &Checkpoints) -> io::Result<Option<CheckpointFile>> {
+    checkpoints.newest_passing(|file| match load_copy(checkpoints, file)?.state().feature_level() {
+        level if level >= REPAIR_FEATURE_LEVEL => Ok(()),
+        _ => verify(checkpoints, file),
+    })
+}
+
+/// Like [`verify`], but passes a member that tolerates damaged values and has no peer from which to fetch a state.
+pub(super) fn verify_at_start(checkpoints: &Checkpoints, file: &CheckpointFile) -> io::Result<()> {
+    let front = Restored::read_front(&mut checkpoints.read(file)?)?;
+    if front.feature_level() >= REPAIR_FEATURE_LEVEL && front.has_one_member() {
+        Ok(())
+    } else {
+        verify(checkpoints, file)
+    }
 }

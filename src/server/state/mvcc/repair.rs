@@ -66,6 +66,19 @@ impl Store {
         found
     }
 
+    /// Returns the key of a record, which is in memory even if its value is damaged.
+    #[doc(hidden)]
+    pub fn key_of(&self, id: RecordId) -> Option<Bytes> {
+        let mut chunk = 0;
+        loop {
+            let part = self.read().log.part(chunk, id.0, id.0)?;
+            if let Some((_, head, _)) = part.records().find(|(_, head, _)| id_of(head) == id) {
+                return Some(Bytes::copy_from_slice(fields(&head).key));
+            }
+            chunk = part.chunk + 1;
+        }
+    }
+
     /// Copies a chunk's live records to the active segment, and takes unreadable values from `fetched`. If that lacks
     /// any, it changes nothing and returns their IDs.
     pub(crate) fn repair_chunk(

@@ -59,6 +59,7 @@ pub(crate) struct WriteTxn<'a> {
     copied_bytes: usize,
     /// The memory that the response may still take. `None` once it has needed more.
     response_bytes_left: Option<usize>,
+    is_response_unreadable: bool,
 }
 
 impl<'a> WriteTxn<'a> {
@@ -76,6 +77,7 @@ impl<'a> WriteTxn<'a> {
             lease_changes: Vec::new(),
             on_lease_changes: &drop,
             copied_bytes: 0,
+            is_response_unreadable: false,
             response_bytes_left: Some(store.response_bytes_max()),
         }
     }
@@ -123,9 +125,24 @@ impl<'a> WriteTxn<'a> {
         (revision, self.events.finish())
     }
 
-    /// Returns whether the response has lost data to its limit. The write itself is complete.
+    /// Returns whether the response has lost data to its limit or to damage. The write itself is complete.
     pub(crate) fn is_response_truncated(&self) -> bool {
         self.response_bytes_left.is_none()
+    }
+
+    pub(crate) fn is_response_unreadable(&self) -> bool {
+        self.is_response_unreadable
+    }
+
+    /// Gives up the response if a read that only it needs has met damage.
+    fn for_response<T: Default>(&mut self, read: Result<T, Error>) -> Result<T, Error> {
+        match read {
+            Err(Error::Storage) => {
+                (self.response_bytes_left, self.is_response_unreadable) = (None, true);
+                Ok(T::default())
+            }
+            read => read,
+        }
     }
 
     /// Counts key-values of these sizes into the response, and returns whether it still fits.
@@ -158,7 +175,8 @@ impl<'a> WriteTxn<'a> {
 
     pub(crate) fn put(&mut self, op: &PutOp, is_awaited: IsAwaited<'_>) -> Result<PutResult, Error> {
         let wants_previous = op.prev_kv && is_awaited() && !self.is_response_truncated();
-        let previous_kv = if wants_previous || op.ignore_value { self.get(&op.key)? } else { None };
+        let read = if wants_previous || op.ignore_value { self.get(&op.key) } else { Ok(None) };
+        let previous_kv = if op.ignore_value { read } else { self.for_response(read) }?;
         let main = self.next();
         let position = self.space.index.find(&op.key, &self.space.log);
         let newest = position.ok().map(|position| self.space.index.newest_at(position));
@@ -222,7 +240,8 @@ impl<'a> WriteTxn<'a> {
                 if !self.fits_response(previous.iter().map(data_len)) {
                     previous.clear();
                 }
-                let prev_kvs = self.unlocked(|| Entry::load(&previous))?;
+                let read = self.unlocked(|| Entry::load(&previous));
+                let prev_kvs = self.for_response(read)?;
                 return Ok(DeleteResult { revision: self.revision(), deleted, prev_kvs });
             }
             self.end_slice();
@@ -275,7 +294,7 @@ impl<'a> WriteTxn<'a> {
         }
         match range::range(&mut ResponseView(self), op, Count::All) {
             Err(_) if self.is_response_truncated() => Ok(omitted),
-            result => result,
+            result => self.for_response(result),
         }
     }
 

@@ -306,9 +306,13 @@ impl<'a> Build<'a> {
                 "Free space below which NOSPACE is raised.",
                 &["volume"],
             ),
+            stalled: self.gauge(
+                "kvorum_server_stalled",
+                "1 while the member stands still behind a quorum, and refuses clients.",
+            ),
             disk_stepped_aside: self.gauge(
                 "kvorum_disk_stepped_aside",
-                "1 while another program has filled the member's volume.",
+                "1 while the member's volume is full, and the others continue without it.",
             ),
         }
     }

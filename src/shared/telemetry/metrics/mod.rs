@@ -211,6 +211,7 @@ pub struct Capacity {
     pub disk_segment_bytes: IntGauge,
     #[doc(hidden)]
     pub disk_stepped_aside: IntGauge,
+    pub stalled: IntGauge,
 }
 
 /// `kvorum_storage_*`: the scrub, and the repair of damaged files.

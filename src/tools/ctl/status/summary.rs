@@ -417,13 +417,14 @@ fn judge_response(probe: &Probe, lag: Option<u64>) -> (State, Option<String>) {
     match (&probe.state, &probe.read) {
         (Some(state), _) if !is_running(state) => (State::Unhealthy, Some(state.summary())),
         (Some(state), _) if state.stepped_aside => {
-            (State::SteppedAside, Some("another program has filled its volume".to_owned()))
+            (State::SteppedAside, Some("its volume is full".to_owned()))
         }
         (Some(MemberState { repair: Some(repair), .. }), _) if !repair.damage.is_empty() => {
             let message =
                 format!("is repairing, without progress for {} s: {}", repair.stalled_seconds, repair.damage);
             (State::Repairing, Some(message))
         }
+        (Some(MemberState { blocked: Some(reason), .. }), _) => (State::Unhealthy, Some(reason.clone())),
         _ if probe.leader_id().is_none() => (State::NoLeader, None),
         _ if lag > Some(IN_SYNC_LAG_MAX) => (State::CatchingUp, None),
         // A standby refuses reads by design.

@@ -53,7 +53,7 @@ type Log map[uint64]entry
 // Read returns all entries that remain in the segments of a data directory, including purged ones.
 // The log is empty if the directory is not Kvorum's.
 func Read(dataDir string) (Log, error) {
-	segments, err := filepath.Glob(filepath.Join(dataDir, "member/wal/*.log"))
+	segments, err := filepath.Glob(filepath.Join(dataDir, "member/wal/*.kvwal"))
 	if err != nil {
 		return nil, err
 	}

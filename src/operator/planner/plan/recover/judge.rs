@@ -382,7 +382,9 @@ fn evident<'a>(observed: &'a Observed, name: &MemberName, id: &str) -> Fate<'a> 
         }
         // The original of a copy may still run, so only the user can declare that member lost.
         Some(
-            Answer::Unfit { fault: DiskFault::Copied, .. } | Answer::Held { .. } | Answer::Silent { .. },
+            Answer::Unfit { fault: DiskFault::Copied | DiskFault::Diverged, .. }
+            | Answer::Held { .. }
+            | Answer::Silent { .. },
         )
         | None => {}
     }

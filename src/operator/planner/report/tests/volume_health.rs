@@ -183,6 +183,18 @@ fn a_copied_volume_is_replaced_only_on_request() {
 }
 
 #[test]
+fn a_volume_with_writes_that_the_cluster_has_lost_is_kept() {
+    let mut observed = cluster(&[2], &[2]);
+    observed.answers.insert(
+        name(2),
+        Answer::Unfit { fault: DiskFault::Diverged, detail: "why".to_owned(), position: None },
+    );
+    assert_eq!(plan_after_an_hour(&mut observed).step, Step::Nothing);
+    assert!(message(&observed, ConditionType::Degraded).contains("keeps the volume of db-2: why"));
+    assert!(told_of(&observed).status.manual_action.unwrap().contains("save the writes"));
+}
+
+#[test]
 fn a_voter_without_data_is_shown_and_does_not_count() {
     let mut observed = cluster(&[2], &[2, 3, 9]);
     for answer in observed.answers.values_mut() {

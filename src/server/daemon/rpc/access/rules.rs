@@ -109,7 +109,7 @@ rule!([pb::HashKvRequest, pb::SnapshotRequest] {
 
 rule!([
     pb::DefragmentRequest, pb::HashRequest, pb::MoveLeaderRequest,
-    kvorumpb::ActivityRequest, kvorumpb::PrefixesRequest,
+    kvorumpb::ActivityRequest, kvorumpb::PrefixesRequest, kvorumpb::TimelineRequest,
 ] {
     fn freshness(&self) -> Freshness {
         Freshness::CurrentIfPossible

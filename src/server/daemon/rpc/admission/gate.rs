@@ -99,13 +99,21 @@ impl Gate {
     }
 
     /// Resolves when the server must end a stream that it has admitted.
-    pub(in crate::rpc) fn interrupt(&self, requires_leader: bool) -> impl Future<Output = Status> + use<> {
+    pub(in crate::rpc) fn interrupt(
+        &self,
+        kind: Kind,
+        requires_leader: bool,
+    ) -> impl Future<Output = Status> + use<> {
+        let mut stall = self.handle.stall();
         let (leader_lost, draining) = (self.leader_lost.lock().clone(), self.draining.clone());
         async move {
             tokio::select! {
                 biased;
                 () = draining.cancelled() => status::stopped(),
                 () = leader_lost.cancelled(), if requires_leader => status::no_leader(),
+                Ok(_) = stall.wait_for(Option::is_some), if kind != Kind::Snapshot => {
+                    status::of_raft(kvorum_raft::Error::Stalled)
+                }
             }
         }
     }

@@ -13,6 +13,7 @@ use tonic::{Code, Status};
 
 use super::requests;
 use super::session::Session;
+use crate::rpc::dispatch::Kind;
 use crate::rpc::{parse, status};
 
 /// The TTL of the lease that a contender gets if it names none, as in etcd.
@@ -59,6 +60,7 @@ impl Contender {
             true => Ok(header),
             false => tokio::select! {
                 acquired = self.wait_for_turn(&key) => acquired,
+                status = self.session.backend.dispatcher.admission.gate.interrupt(Kind::Read, false) => Err(status),
                 () = client.closed() => return self.withdraw(&key).await,
             },
         };

@@ -1,20 +1,23 @@
-//! Do the members hold the same data? All are asked for the hash of their history up to one revision, and
-//! what a majority of the voters holds is right.
+//! Compares the hashes of the members' histories, to find a member whose state differs although its log agrees.
 //!
-//! Two ways to act on it. etcd's (`--corrupt-check-time`, the gate CompactHashCheck): the leader raises the
-//! alarm CORRUPT, and nobody serves until a person has helped. Ours (`--kvorum-corruption-check-time`): the
-//! leader tells the member that differs to look at itself; one that finds itself in the minority steps out
-//! (`Withdrawal`), and the majority that it differs from goes on. A member believes nobody but its own
-//! look, and looks twice.
+//! Logs that differ are another case. Raft finds those by their terms and leadership IDs, and the minority then keeps its
+//! data, because it holds writes that the majority has lost. Here the majority is right.
+//!
+//! | Flag | If a member differs |
+//! |---|---|
+//! | `--corrupt-check-time`, or the gate `CompactHashCheck` | The leader raises the CORRUPT alarm, as in etcd |
+//! | `--kvorum-corruption-check-time` | The leader asks that member to check itself, and it withdraws |
+//!
+//! **Invariants.** A member withdraws only after two rounds of its own. Each begins with a read index, which a member
+//! whose leadership IDs conflict with the leader's cannot get. So its intact data is never marked as corrupt.
 
-mod judge;
+mod verdict;
 mod routes;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use judge::{Data, Question, Said, Verdict, describe, judge};
 use kvorum_client::{Agreement, Client, Compared, Names, Timeouts};
 use kvorum_core::clock::Clock;
 use kvorum_core::membership::{Alarm, AlarmKind, Member};
@@ -25,6 +28,7 @@ use kvorum_state::apply::{Command, State};
 use kvorum_telemetry::metrics::Metrics;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use verdict::{Data, HashRequest, Report, Verdict, describe, judge};
 
 pub(super) use routes::peer as peer_routes;
 
@@ -34,12 +38,12 @@ const HASH_TIMEOUT: Duration = Duration::from_secs(60);
 /// A lagging member gets two election timeouts to apply the entries in question, and at least this long.
 const CATCH_UP_MIN: Duration = Duration::from_secs(2);
 /// How often a lagging member checks its progress.
-const CATCH_UP_LOOK: Duration = Duration::from_millis(10);
+const CATCH_UP_POLL: Duration = Duration::from_millis(10);
 
 /// A new leader compares this soon at the latest, so that what its predecessor had found is known again.
 const FIRST_AFTER: Duration = Duration::from_secs(30);
 
-/// Rounds that are made until every member has told something; lag and compactions pass.
+/// A round is repeated if lag or a compaction keeps a member from reporting.
 const ROUNDS_MAX: usize = 3;
 
 /// A member's part in the comparison. Cheap to clone.
@@ -54,39 +58,39 @@ pub(super) struct Checker {
     pub(super) election: Duration,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) metrics: Metrics,
-    pub(super) notes: Arc<Notes>,
+    pub(super) notes: Arc<Findings>,
 }
 
 /// What a member remembers of it while it runs.
 #[derive(Default)]
-pub(super) struct Notes {
+pub(super) struct Findings {
     /// The last comparison that this member made as the leader.
     compared: Mutex<Option<Compared>>,
-    /// Rung when somebody found this member's data to differ.
+    /// Notified when the leader has found this member's data to differ.
     look: Notify,
 }
 
-/// This member's data differ from what a majority holds: why it must not go on.
+/// Why this member must stop: its data differs from the majority's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Withdrawal(pub(super) String);
 
 /// All members' answers to one question.
 struct Round {
-    question: Question,
-    said: Vec<Said>,
+    request: HashRequest,
+    reports: Vec<Report>,
 }
 
 impl Round {
     fn verdict(&self) -> Verdict {
-        judge(&self.said)
+        judge(&self.reports)
     }
 
     fn is_complete(&self) -> bool {
-        self.said.iter().all(|said| said.data.is_some())
+        self.reports.iter().all(|report| report.data.is_some())
     }
 
     fn describe(&self) -> String {
-        describe(self.question, &self.said)
+        describe(self.request, &self.reports)
     }
 }
 
@@ -95,27 +99,27 @@ impl Checker {
         Client::connect_to_peer(self.names.clone(), self.tls.clone(), peer_urls, self.timeouts()).ok()
     }
 
-    /// What was last found, for whoever asks; only a leader knows.
+    /// Returns the result of the last comparison, if this member leads.
     pub(super) fn compared(&self) -> Option<Compared> {
         if self.raft.status().is_leader() { self.notes.compared.lock().clone() } else { None }
     }
 
-    fn look_soon(&self) {
+    fn request_check(&self) {
         self.notes.look.notify_one();
     }
 
-    /// Compares every `period` while this member leads, and looks at itself when it is told to. Ends when
-    /// this member has to step out.
+    /// Compares every `period` while this member leads, and when the leader asks for it. Returns if this member
+    /// must withdraw.
     pub(super) async fn guard(&self, period: Duration) -> Withdrawal {
         let mut led = false;
         loop {
             let pause = if led { period } else { period.min(FIRST_AFTER) };
-            let told = tokio::select! {
+            let is_requested = tokio::select! {
                 () = self.clock.sleep(pause) => false,
                 () = self.notes.look.notified() => true,
             };
             led = self.raft.status().is_leader();
-            if !(led || told) {
+            if !(led || is_requested) {
                 continue;
             }
             let Some(round) = self.compare().await else { continue };
@@ -125,12 +129,12 @@ impl Checker {
                     return withdrawal;
                 }
             } else if led {
-                self.tell(&differing).await;
+                self.request_checks(&differing).await;
             }
         }
     }
 
-    /// A second look, at what is there now.
+    /// Runs the second round.
     async fn confirm(&self) -> Option<Withdrawal> {
         let round = self.compare().await?;
         let Verdict::Differ(differing) = round.verdict() else { return None };
@@ -143,7 +147,7 @@ impl Checker {
         })
     }
 
-    /// Raises etcd's alarm for whoever differs; every `period` while this member leads.
+    /// Raises etcd's alarm for the members that differ, every `period` while this member leads.
     pub(super) async fn alarm_every(&self, period: Duration) {
         loop {
             self.clock.sleep(period).await;
@@ -166,7 +170,7 @@ impl Checker {
         }
     }
 
-    /// Two rounds have to say so. With no majority the alarm names nobody, as in etcd.
+    /// Two rounds must agree. Without a majority, the alarm names no member, as in etcd.
     async fn alarm(&self) {
         let Some(first) = self.compare().await else { return };
         if matches!(first.verdict(), Verdict::Agree | Verdict::Unknown) {
@@ -174,14 +178,14 @@ impl Checker {
             return;
         }
         let Some(second) = self.compare().await else { return };
-        let accused = match (first.verdict(), second.verdict()) {
+        let differing = match (first.verdict(), second.verdict()) {
             (Verdict::Differ(before), Verdict::Differ(now)) => {
                 now.into_iter().filter(|member| before.contains(member)).collect()
             }
             (_, Verdict::NoMajority) => vec![MemberId(0)],
             (_, _) => Vec::new(),
         };
-        for member in accused {
+        for member in differing {
             let raised = Command::RaiseAlarm(Alarm { member, kind: AlarmKind::Corrupt });
             if let Err(error) = self.raft.propose(raised).await {
                 tracing::warn!(%error, %member, "failed to raise the CORRUPT alarm");
@@ -192,8 +196,9 @@ impl Checker {
     /// Before anything is served: why this member must not, in etcd's words.
     pub(super) async fn initial(&self) -> Result<(), String> {
         tracing::info!(local_member_id = %self.me, "starting initial corruption check");
-        let question = Question { revision: self.state.store().revision(), applied: self.state.applied().0 };
-        let round = self.ask_all(question).await;
+        let request =
+            HashRequest { revision: self.state.store().revision(), applied: self.state.applied().0 };
+        let round = self.ask_all(request).await;
         let differs = match round.verdict() {
             Verdict::Differ(differing) => differing.contains(&self.me),
             Verdict::NoMajority => true,
@@ -207,7 +212,7 @@ impl Checker {
         Ok(())
     }
 
-    /// Rounds until everybody has told, and the last of them; none when there is no leader to ask after.
+    /// Returns the first conclusive round or else the last, or `None` without a leader.
     async fn compare(&self) -> Option<Round> {
         let mut last = None;
         for _ in 0..ROUNDS_MAX {
@@ -229,27 +234,27 @@ impl Checker {
             let (started_at, revision) = (self.state.applied().0, store.revision());
             // The revision is committed, so the read index covers its entry.
             self.raft.read_index().await?;
-            let question = Question { revision, applied: self.state.applied().0 };
+            let request = HashRequest { revision, applied: self.state.applied().0 };
             // If an import has begun meanwhile, the revision may belong to the discarded history.
             if store.import_session() <= started_at.0 {
-                return Ok(self.ask_all(question).await);
+                return Ok(self.ask_all(request).await);
             }
         }
     }
 
-    async fn ask_all(&self, question: Question) -> Round {
+    async fn ask_all(&self, request: HashRequest) -> Round {
         let members = self.state.members().to_vec();
-        let said = join_all(members.iter().map(|member| self.ask(member, question))).await;
-        Round { question, said }
+        let reports = join_all(members.iter().map(|member| self.ask(member, request))).await;
+        Round { request, reports }
     }
 
-    async fn ask(&self, member: &Member, question: Question) -> Said {
+    async fn ask(&self, member: &Member, request: HashRequest) -> Report {
         let data = match member.id == self.me {
-            true => self.own(question).await,
-            false => self.theirs(member, question).await,
+            true => self.own(request).await,
+            false => self.peer_data(member, request).await,
         };
-        let called = if member.name.is_empty() { member.id.to_string() } else { member.name.clone() };
-        Said { member: member.id, called, votes: !member.is_learner, data }
+        let name = if member.name.is_empty() { member.id.to_string() } else { member.name.clone() };
+        Report { member: member.id, name, is_voter: !member.is_learner, data }
     }
 
     fn timeouts(&self) -> Timeouts {
@@ -260,24 +265,22 @@ impl Checker {
         }
     }
 
-    async fn theirs(&self, member: &Member, question: Question) -> Option<Data> {
+    async fn peer_data(&self, member: &Member, request: HashRequest) -> Option<Data> {
         let client = self.client(&member.peer_urls)?;
-        let answer = client.http_get(&routes::path(question)).await.ok()?;
+        let answer = client.http_get(&routes::path(request)).await.ok()?;
         if answer.is_success() { serde_json::from_slice(&answer.body).ok()? } else { None }
     }
 
     /// What this member holds.
-    async fn own(&self, question: Question) -> Option<Data> {
-        let applied = self.applied_soon(question.applied).await;
-        let session = self.state.comparable_session(question.applied)?;
+    async fn own(&self, request: HashRequest) -> Option<Data> {
+        let applied = self.applied_soon(request.applied).await;
+        let session = self.state.comparable_session(request.applied)?;
         let store = self.state.store().clone();
-        let hash = run_hash(move || store.hash_anew(question.revision)).await.ok()?;
+        let hash = run_hash(move || store.hash_anew(request.revision)).await.ok()?;
         match hash {
             _ if self.state.store().import_session() != session => None,
             Ok((hash, _)) => Some(Data::Hash { hash: hash.hash, compacted: hash.compact_revision }),
-            Err(kvorum_state::mvcc::Error::FutureRevision) if applied >= question.applied => {
-                Some(Data::Short)
-            }
+            Err(kvorum_state::mvcc::Error::FutureRevision) if applied >= request.applied => Some(Data::Short),
             Err(_) => None,
         }
     }
@@ -290,20 +293,20 @@ impl Checker {
             if applied >= wanted || self.clock.now() - begun > CATCH_UP_MIN.max(2 * self.election) {
                 return applied;
             }
-            self.clock.sleep(CATCH_UP_LOOK).await;
+            self.clock.sleep(CATCH_UP_POLL).await;
         }
     }
 
-    async fn tell(&self, differing: &[MemberId]) {
+    async fn request_checks(&self, differing: &[MemberId]) {
         let members = self.state.members();
-        let told = differing.iter().filter_map(|id| members.get(*id)).map(|member| async move {
+        let requests = differing.iter().filter_map(|id| members.get(*id)).map(|member| async move {
             let client = self.client(&member.peer_urls)?;
-            client.http_post(routes::LOOK_PATH).await.ok()
+            client.http_post(routes::CHECK_PATH).await.ok()
         });
-        join_all(told).await;
+        join_all(requests).await;
     }
 
-    /// For logs, metrics and whoever looks after the members.
+    /// Publishes a round in the log, the metrics and the status.
     fn note(&self, round: &Round) {
         let verdict = round.verdict();
         let own = &self.metrics.own;
@@ -319,14 +322,14 @@ impl Checker {
             Verdict::Agree => Agreement::Agree,
             Verdict::Differ(_) => Agreement::Differ,
             Verdict::NoMajority => Agreement::NoMajority,
-            // It takes nothing back.
+            // The previous result stands.
             Verdict::Unknown => return,
         };
         let detail = if agreement == Agreement::Agree { String::new() } else { round.describe() };
         if !detail.is_empty() {
             tracing::error!(found = detail, "found a data hash mismatch between members");
         }
-        let Revision(revision) = round.question.revision;
+        let Revision(revision) = round.request.revision;
         *self.notes.compared.lock() = Some(Compared { agreement, revision, detail });
     }
 }

@@ -13,19 +13,19 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::Checker;
-use super::judge::{Data, Question};
+use super::verdict::{Data, HashRequest};
 
-pub(super) const LOOK_PATH: &str = "/kvorum/data/look";
+pub(super) const CHECK_PATH: &str = "/kvorum/data/look";
 
 /// Where a member is asked.
-pub(super) fn path(question: Question) -> String {
-    format!("/kvorum/data/{}/{}", question.revision, question.applied)
+pub(super) fn path(request: HashRequest) -> String {
+    format!("/kvorum/data/{}/{}", request.revision, request.applied)
 }
 
 pub(in crate::server) fn peer(checker: Checker) -> Router {
     Router::new()
         .route("/kvorum/data/{revision}/{applied}", get(data))
-        .route(LOOK_PATH, post(look))
+        .route(CHECK_PATH, post(look))
         .route("/members/hashkv", any(hash_kv))
         .with_state(checker)
 }
@@ -34,12 +34,12 @@ async fn data(
     State(checker): State<Checker>,
     Path((revision, applied)): Path<(i64, u64)>,
 ) -> Json<Option<Data>> {
-    Json(checker.own(Question { revision: Revision(revision), applied: LogIndex(applied) }).await)
+    Json(checker.own(HashRequest { revision: Revision(revision), applied: LogIndex(applied) }).await)
 }
 
-/// Somebody found this member's data to differ. What counts is what it finds itself.
+/// Makes this member run its own comparison. The caller's finding has no other effect.
 async fn look(State(checker): State<Checker>) -> Response {
-    checker.look_soon();
+    checker.request_check();
     plain(StatusCode::OK, "looking\n")
 }
 

@@ -10,7 +10,7 @@ use super::compression::count_deltas;
 use super::for_each_point;
 use super::member::{Member, checkpoints, files};
 use super::workload::{Step, apply, put, read_all, version};
-use crate::apply::{COMPRESSION_FEATURE_LEVEL, Command, Rejection};
+use crate::apply::{COMPRESSION_FEATURE_LEVEL, Command, Outcome, Rejection};
 use crate::engine::newest_intact;
 use crate::mvcc::{KeyRange, PutOp};
 
@@ -59,7 +59,10 @@ const READERS: [(&str, Reader); 8] = [
 
 fn overwrite(member: &mut Member, op: fn(u64) -> PutOp) -> Option<String> {
     let keys = member.applier.state().store().key_count();
-    let outcomes = (0..keys).map(|key| apply(&mut member.applier, Command::Put(op(key))));
+    let outcomes = (0..keys).map(|key| match apply(&mut member.applier, Command::Put(op(key))) {
+        Ok(Outcome::ResponseUnreadable { .. }) => Err(Rejection::Storage),
+        outcome => outcome,
+    });
     show(outcomes.collect::<Result<Vec<_>, _>>().inspect_err(|error| assert_eq!(*error, Rejection::Storage)))
 }
 

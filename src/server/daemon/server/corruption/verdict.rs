@@ -1,8 +1,7 @@
-//! What the members' answers to one question mean; pure.
+//! Decides what one round of hashes means. Does no I/O.
 //!
-//! What always holds: nobody is said to differ but from what a majority of the voters holds, so whoever is
-//! said to differ can be done without. Silence, lag, and a history that is compacted elsewhere are never a
-//! difference.
+//! **Invariants.** A member differs only from a majority of the voters, so the cluster can do without it. Silence, lag and
+//! another compaction revision are never a difference.
 
 use std::fmt;
 
@@ -11,10 +10,10 @@ use serde::{Deserialize, Serialize};
 
 /// What every member is asked for: the same for all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Question {
+pub(super) struct HashRequest {
     /// The hash of history up to here.
     pub(super) revision: Revision,
-    /// Whoever has applied the log up to here has come to that revision, if its data are as they should be.
+    /// An intact member reaches that revision by this index.
     pub(super) applied: LogIndex,
 }
 
@@ -28,27 +27,27 @@ pub(super) enum Data {
     Short,
 }
 
-/// A member and what it said.
+/// One member's response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Said {
+pub(super) struct Report {
     pub(super) member: MemberId,
-    /// For people.
-    pub(super) called: String,
-    pub(super) votes: bool,
-    /// Nothing: it did not answer, lags behind, or has let that history go.
+
+    pub(super) name: String,
+    pub(super) is_voter: bool,
+    /// `None` if it did not respond, lags or has compacted that revision.
     pub(super) data: Option<Data>,
 }
 
 /// What a round found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// A majority of the voters holds the same, and nobody is known to hold something else.
+    /// A majority of the voters holds the same, and no member is known to hold something else.
     Agree,
     /// A majority of the voters holds the same, and these members hold something else.
     Differ(Vec<MemberId>),
     /// Members differ, and no majority tells who is right.
     NoMajority,
-    /// Too few have told anything that can be compared.
+    /// Too few have reported anything that can be compared.
     Unknown,
 }
 
@@ -74,17 +73,18 @@ impl fmt::Display for Data {
     }
 }
 
-/// Judges one round; `said` holds every member of the list, answered or not.
-pub(super) fn judge(said: &[Said]) -> Verdict {
-    let voters = said.iter().filter(|said| said.votes).count();
-    let told: Vec<Data> = said.iter().filter_map(|said| said.data).collect();
-    match held_by_majority(said, voters) {
+/// Judges one round; `reports` has every member of the list, answered or not.
+pub(super) fn judge(reports: &[Report]) -> Verdict {
+    let voters = reports.iter().filter(|report| report.is_voter).count();
+    let known: Vec<Data> = reports.iter().filter_map(|report| report.data).collect();
+    match held_by_majority(reports, voters) {
         Some(right) => {
-            let differs = |said: &&Said| said.data.is_some_and(|data| data.contradicts(right));
-            let differing: Vec<MemberId> = said.iter().filter(differs).map(|said| said.member).collect();
+            let differs = |report: &&Report| report.data.is_some_and(|data| data.contradicts(right));
+            let differing: Vec<MemberId> =
+                reports.iter().filter(differs).map(|report| report.member).collect();
             if differing.is_empty() { Verdict::Agree } else { Verdict::Differ(differing) }
         }
-        None if told.iter().any(|one| told.iter().any(|other| one.contradicts(*other))) => {
+        None if known.iter().any(|one| known.iter().any(|other| one.contradicts(*other))) => {
             Verdict::NoMajority
         }
         None => Verdict::Unknown,
@@ -92,18 +92,19 @@ pub(super) fn judge(said: &[Said]) -> Verdict {
 }
 
 /// What more than half of the voters hold.
-fn held_by_majority(said: &[Said], voters: usize) -> Option<Data> {
-    let holds = |data: &Data| said.iter().filter(|said| said.votes && said.data == Some(*data)).count();
-    said.iter().filter_map(|said| said.data).find(|data| holds(data) > voters / 2)
+fn held_by_majority(reports: &[Report], voters: usize) -> Option<Data> {
+    let holds =
+        |data: &Data| reports.iter().filter(|report| report.is_voter && report.data == Some(*data)).count();
+    reports.iter().filter_map(|report| report.data).find(|data| holds(data) > voters / 2)
 }
 
 /// Who holds what at the revision, in one line for people.
-pub(super) fn describe(question: Question, said: &[Said]) -> String {
-    let told = said.iter().map(|said| match said.data {
-        Some(data) => format!("{} has {data}", said.called),
-        None => format!("{} did not respond", said.called),
+pub(super) fn describe(request: HashRequest, reports: &[Report]) -> String {
+    let known = reports.iter().map(|report| match report.data {
+        Some(data) => format!("{} has {data}", report.name),
+        None => format!("{} did not respond", report.name),
     });
-    format!("at revision {}: {}", question.revision, told.collect::<Vec<_>>().join(", "))
+    format!("at revision {}: {}", request.revision, known.collect::<Vec<_>>().join(", "))
 }
 
 #[cfg(test)]
@@ -117,14 +118,14 @@ mod tests {
     const A_COMPACTED: Option<Data> = Some(Data::Hash { hash: 0xd, compacted: Revision(7) });
     const SHORT: Option<Data> = Some(Data::Short);
 
-    fn said(voters: &[Option<Data>], learners: &[Option<Data>]) -> Vec<Said> {
+    fn reports(voters: &[Option<Data>], learners: &[Option<Data>]) -> Vec<Report> {
         let voters = voters.iter().map(|data| (*data, true));
         let all = voters.chain(learners.iter().map(|data| (*data, false)));
-        let said = |(at, (data, votes)): (usize, (Option<Data>, bool))| {
+        let reports = |(at, (data, is_voter)): (usize, (Option<Data>, bool))| {
             let member = MemberId(at as u64 + 1);
-            Said { member, called: format!("m{}", member.0), votes, data }
+            Report { member, name: format!("m{}", member.0), is_voter, data }
         };
-        all.enumerate().map(said).collect()
+        all.enumerate().map(reports).collect()
     }
 
     fn differ(members: &[u64]) -> Verdict {
@@ -143,7 +144,7 @@ mod tests {
             // It has come farther than the log leads.
             (&[A, SHORT, SHORT], differ(&[1])),
         ] {
-            assert_eq!(judge(&said(voters, &[])), verdict, "{voters:?}");
+            assert_eq!(judge(&reports(voters, &[])), verdict, "{voters:?}");
         }
     }
 
@@ -152,7 +153,7 @@ mod tests {
         for voters in
             [&[A, B][..], &[A, B, None], &[A, B, C], &[A, A, B, B], &[A, A, B, B, None], &[A, SHORT]]
         {
-            assert_eq!(judge(&said(voters, &[])), Verdict::NoMajority, "{voters:?}");
+            assert_eq!(judge(&reports(voters, &[])), Verdict::NoMajority, "{voters:?}");
         }
     }
 
@@ -168,15 +169,15 @@ mod tests {
             // One of them is lost to comparison, the other differs.
             (&[A, A, A, A_COMPACTED, B], differ(&[5])),
         ] {
-            assert_eq!(judge(&said(voters, &[])), verdict, "{voters:?}");
+            assert_eq!(judge(&reports(voters, &[])), verdict, "{voters:?}");
         }
     }
 
     #[test]
     fn learners_are_judged_and_do_not_judge() {
-        assert_eq!(judge(&said(&[A, A, None], &[B])), differ(&[4]));
-        assert_eq!(judge(&said(&[A, None, None], &[A, A])), Verdict::Unknown);
-        assert_eq!(judge(&said(&[A, None], &[B, B, B])), Verdict::NoMajority);
+        assert_eq!(judge(&reports(&[A, A, None], &[B])), differ(&[4]));
+        assert_eq!(judge(&reports(&[A, None, None], &[A, A])), Verdict::Unknown);
+        assert_eq!(judge(&reports(&[A, None], &[B, B, B])), Verdict::NoMajority);
     }
 
     /// Whoever is named can be done without: the majority that is left has told so itself.
@@ -187,11 +188,12 @@ mod tests {
             for number in 0..kinds.len().pow(size) {
                 let pick = |at: u32| kinds[number / kinds.len().pow(at) % kinds.len()];
                 let voters: Vec<Option<Data>> = (0..size).map(pick).collect();
-                let said = said(&voters, &[]);
-                let Verdict::Differ(named) = judge(&said) else { continue };
-                let left: Vec<_> = said.iter().filter(|said| !named.contains(&said.member)).collect();
-                let agree = |data: Option<Data>| left.iter().filter(|said| said.data == data).count();
-                let most = left.iter().filter(|said| said.data.is_some()).map(|said| agree(said.data)).max();
+                let reports = reports(&voters, &[]);
+                let Verdict::Differ(named) = judge(&reports) else { continue };
+                let left: Vec<_> = reports.iter().filter(|report| !named.contains(&report.member)).collect();
+                let agree = |data: Option<Data>| left.iter().filter(|report| report.data == data).count();
+                let most =
+                    left.iter().filter(|report| report.data.is_some()).map(|report| agree(report.data)).max();
                 assert!(most.is_some_and(|most| most > voters.len() / 2), "{voters:?}");
             }
         }
@@ -199,9 +201,9 @@ mod tests {
 
     #[test]
     fn a_line_says_who_holds_what() {
-        let question = Question { revision: Revision(17), applied: LogIndex(20) };
+        let request = HashRequest { revision: Revision(17), applied: LogIndex(20) };
         assert_eq!(
-            describe(question, &said(&[A, None, SHORT], &[])),
+            describe(request, &reports(&[A, None, SHORT], &[])),
             "at revision 17: m1 has hash 0000000a, m2 did not respond, m3 has not reached that revision"
         );
     }

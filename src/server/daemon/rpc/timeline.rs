@@ -1,0 +1,39 @@
+//! The Timeline service, which tells tools which leadership wrote each revision, and when.
+
+use std::sync::Arc;
+
+use kvorum_proto::kvorumpb as pb;
+use kvorum_raft::Error;
+use kvorum_state::timeline;
+use tonic::Status;
+
+use super::consensus::Consensus;
+use super::dispatch::Call;
+use super::header::Headers;
+use super::status;
+
+pub(super) struct Timeline {
+    pub(super) headers: Headers,
+    pub(super) consensus: Consensus,
+}
+
+impl Timeline {
+    pub(super) async fn get(
+        self: Arc<Self>,
+        _: Call<pb::TimelineRequest>,
+    ) -> Result<pb::TimelineResponse, Status> {
+        self.consensus.read_index().await?;
+        let state = &self.headers.state;
+        let (needed, current) = (timeline::Timeline::FEATURE_LEVEL, state.feature_level());
+        if current < needed {
+            return Err(status::of_raft(Error::FeatureLevelTooLow { what: "Timeline", needed, current }));
+        }
+        let (revision, (applied, _), timeline) =
+            (state.store().revision(), state.applied(), state.timeline());
+        Ok(pb::TimelineResponse {
+            header: self.headers.at(revision),
+            leaderships: timeline.leaderships(applied, revision),
+            times: timeline.times(revision),
+        })
+    }
+}

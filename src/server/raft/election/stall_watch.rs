@@ -1,0 +1,147 @@
+//! Gathers the evidence for [`crate::node::stall`], and publishes the verdict.
+//!
+//! A follower may sync on the Raft thread, so a hung disk can block that thread and all its links. This task therefore
+//! runs on the callers' runtime, and dials its own connections. It does so only while the member makes no progress.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use futures::future::join_all;
+use kvorum_core::feature::FeatureLevel;
+use kvorum_core::types::MemberId;
+use openraft::async_runtime::WatchReceiver;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::transfer::LeaderTransfer;
+use crate::error::Error;
+use crate::log::RaftExt;
+use crate::log::sync_gate::SyncGate;
+use crate::node::fitness::FitnessCell;
+use crate::node::stall::{Stall, Standstill, reached_by};
+use crate::node::vote_floor::VoteFloor;
+use crate::pending::applied::AppliedIndex;
+use crate::pending::proposals::{Proposals, Timeouts};
+use crate::transport::dial::{Connection, Dialer};
+use crate::transport::message::{Link, Progress, Reply, Request};
+use crate::types::client_index;
+
+/// A peer that supports this level reports its [`Progress`].
+const LEVEL: FeatureLevel = FeatureLevel(4);
+
+pub(crate) struct StallWatch {
+    pub transfer: Arc<LeaderTransfer>,
+    pub dialer: Arc<Dialer>,
+    pub sync_gate: SyncGate,
+    pub vote_floor: VoteFloor,
+    pub applied: Arc<AppliedIndex>,
+    pub proposals: Arc<Proposals>,
+    pub fitness: FitnessCell,
+    pub verdict: watch::Sender<Option<Stall>>,
+}
+
+impl StallWatch {
+    pub(crate) fn progress(&self) -> Progress {
+        let position = self.applied.index().min(self.sync_gate.first_unsynced().unwrap_or(u64::MAX));
+        Progress { position, has_stalled: self.verdict.borrow().is_some() }
+    }
+
+    /// Runs until the member stops.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let LeaderTransfer { timing, raft, status, .. } = &*self.transfer;
+        let (mut stuck, mut stalled) = (Standstill::default(), Standstill::default());
+        let (mut links, mut last_position) = (BTreeMap::new(), 0);
+        loop {
+            let position = self.progress().position;
+            let known = client_index(raft.last_log_id()).max(client_index(self.vote_floor.get()));
+            let has_work = position < known
+                || self.sync_gate.first_unsynced().is_some()
+                || status.get().leader.is_none();
+            let has_moved = std::mem::replace(&mut last_position, position) != position;
+            if (has_work && !has_moved) || self.fitness.get().is_stuck {
+                let reports = self.ask_voters(&mut links).await;
+                let (now, own, fitness) = (Instant::now(), self.progress().position, self.fitness.get());
+                // A slower machine finishes a long entry later than its peers.
+                let is_busy = fitness.is_applying_long_entry && fitness.apply_wait.is_none();
+                let limit = if is_busy { timing.store_timeout() } else { timing.stall_timeout() };
+                let best = reports.iter().copied().max().max(self.unsynced_end());
+                let has_stalled =
+                    stalled.observe(now, own, reached_by(raft.voters().len() / 2 + 1, reports), limit);
+                let is_stuck = stuck.observe(now, own, best, limit) || has_stalled;
+                self.fitness.update(|fitness| fitness.is_stuck = is_stuck);
+                self.publish(has_stalled.then(|| self.cause(own)));
+            } else {
+                links.clear();
+            }
+            sleep(if has_work { timing.ping_interval() } else { timing.election }).await;
+        }
+    }
+
+    /// Returns the positions of the other voters that respond.
+    async fn ask_voters(&self, links: &mut BTreeMap<MemberId, Connection>) -> Vec<u64> {
+        let ask = |voter| timeout(self.transfer.timing.dial_timeout(), self.ask(voter, links.remove(&voter)));
+        let replies = join_all(self.transfer.raft.voters().into_iter().map(ask)).await;
+        let positions;
+        (positions, *links) = replies.into_iter().flatten().flatten().unzip();
+        positions
+    }
+
+    async fn ask(&self, voter: MemberId, link: Option<Connection>) -> Option<(u64, (MemberId, Connection))> {
+        let peer = self.transfer.peers.get(voter)?;
+        let mut link = match link {
+            Some(link) => link,
+            None if peer.levels()?.supported >= LEVEL => self.dialer.dial(&peer, Link::Control).await.ok()?,
+            None => return None,
+        };
+        let mut out = BytesMut::new();
+        Request::Fitness.put(0, &mut out);
+        link.writer.send(&mut out).await.ok()?;
+        let Ok(Reply::Fitness(fitness)) = Reply::get(link.reader.next().await.ok()?) else { return None };
+        Some((fitness.progress?.position, (voter, link)))
+    }
+
+    /// Returns the end of a leader's log while it waits for its WAL. Its followers may need entries from that disk, and
+    /// then never get ahead.
+    fn unsynced_end(&self) -> Option<u64> {
+        let LeaderTransfer { raft, status, .. } = &*self.transfer;
+        self.sync_gate.first_unsynced().filter(|_| status.get().is_leader())?;
+        Some(client_index(raft.last_log_id()))
+    }
+
+    fn cause(&self, own: u64) -> Stall {
+        let committed = client_index(self.transfer.raft.data_metrics().borrow_watched().local_committed);
+        if self.sync_gate.first_unsynced() == Some(own) || self.dialer.leaderships.wal.is_waiting_for_space()
+        {
+            Stall::Wal
+        } else if committed > own {
+            Stall::Apply
+        } else {
+            Stall::Replication
+        }
+    }
+
+    fn publish(&self, verdict: Option<Stall>) {
+        if self.verdict.send_if_modified(|current| std::mem::replace(current, verdict) != verdict) {
+            self.dialer.metrics.capacity.stalled.set(verdict.is_some().into());
+            match verdict {
+                Some(cause) => {
+                    tracing::warn!(%cause, "this member has stalled; sending its clients to the others")
+                }
+                None => tracing::info!("this member accepts clients again"),
+            }
+        }
+        if verdict.is_some() {
+            self.end_requests();
+        }
+    }
+
+    /// Fails the waiting requests, which a blocked Raft thread would never time out.
+    fn end_requests(&self) {
+        let (LeaderTransfer { timing, reads, .. }, now) = (&*self.transfer, Instant::now());
+        let timeouts = Timeouts { request: timing.election, link_lost: timing.election, leader_term: None };
+        self.proposals.expire(now, timeouts, |_| Error::Timeout);
+        self.applied.expire(now + timing.request_timeout());
+        reads.take_round().readers.into_iter().for_each(|reader| drop(reader.send(Err(Error::Stalled))));
+    }
+}

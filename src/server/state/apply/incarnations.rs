@@ -1,0 +1,28 @@
+//! The current incarnation of each member that has run away from its registered address.
+
+use kvorum_core::feature::FeatureLevel;
+use kvorum_core::types::MemberId;
+pub use kvorum_proto::command::Incarnation;
+
+use super::state::{Cluster, State};
+
+pub const INCARNATION_FEATURE_LEVEL: FeatureLevel = FeatureLevel(4);
+
+impl Cluster {
+    /// Of two requests for one number, the first takes effect.
+    pub(super) fn incarnate(&mut self, Incarnation { member, number, id }: Incarnation) {
+        let is_newer = self.incarnations.get(&member).is_none_or(|(current, _)| *current < number);
+        if is_newer && self.feature_level >= INCARNATION_FEATURE_LEVEL {
+            self.incarnations.insert(member, (number, id));
+        }
+        self.incarnations.retain(|member, _| self.members.get(MemberId(*member)).is_some());
+    }
+}
+
+impl State {
+    /// Returns `None` for a member that has never moved.
+    #[doc(hidden)]
+    pub fn incarnation(&self, MemberId(member): MemberId) -> Option<Incarnation> {
+        self.cluster().incarnations.get(&member).map(|&(number, id)| Incarnation { member, number, id })
+    }
+}
