@@ -69,7 +69,7 @@ fn a_stopped_member_that_lacks_any_one_file_returns_whole_or_says_so() {
             let path = &newest_files(member)[&kind];
             fs::copy(path, &aside).and_then(|_| fs::remove_file(path)).unwrap();
             member.start();
-            if matches!(kind, FileKind::Wal | FileKind::Owner | FileKind::Identity) {
+            if matches!(kind, FileKind::Wal | FileKind::Identity) {
                 assert!(refusal(member).await.contains("missing"), "{kind:?}");
                 clients.assert_served(2).await;
                 member.stop().await;
@@ -107,6 +107,35 @@ fn a_running_member_that_loses_a_file_of_every_kind_can_restart() {
         member.kill();
         cluster.start().await;
         cluster.assert_equal_stores().await;
+    });
+}
+
+#[test]
+fn a_sole_member_repairs_a_deleted_wal_directory_while_it_runs_and_is_recovered_if_it_was_stopped() {
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster =
+            Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).await;
+        cluster.put("key", "value").await;
+        let member = &mut cluster.members[0];
+        let wal = member.data_dir.join("member/wal");
+        fs::remove_dir_all(&wal).unwrap();
+        until("the repair", WAIT_TIMEOUT, async || {
+            let repair = member.state().await?.repair.unwrap_or_default();
+            holds(repair.repairs > 0 && repair.damage.is_empty(), repair)
+        })
+        .await;
+        member.kill();
+        member.start();
+        member.ready().await;
+
+        member.stop().await;
+        fs::remove_dir_all(&wal).unwrap();
+        member.start();
+        assert!(refusal(member).await.contains("run kvorumctl recover plan"));
+        member.stop().await;
+        assert!(by_hand(member).contains("its WAL is missing"));
+        cluster.start().await;
+        assert_eq!(cluster.client().range(&crate::range_request("key")).await.unwrap().count, 1);
     });
 }
 

@@ -101,6 +101,13 @@ impl Bootstrapper {
         if !matches!(action, StartAction::Start(_)) {
             self.refuse_newer_data().await;
         }
+        let files = self.local.directory.raft_files();
+        if document.is_none()
+            && owner.is_none()
+            && kvorum_storage::wal::exists(&*files.fs, &files.wal).unwrap_or(false)
+        {
+            self.quarantine("the directory has a WAL, but identity.json and owner.json are missing").await;
+        }
         match action {
             StartAction::Start(_) => {
                 if let Some(reason) =

@@ -284,5 +284,6 @@ fn after(held: &[Held], source: &Held) -> String {
             others.join(", ")
         );
     }
-    text + "then add the other members again, with new names and empty directories\n"
+    text + "then add the other members again, with new names and empty directories\n\
+            make sure that no old member restarts: a majority of them would run as a second cluster\n"
 }

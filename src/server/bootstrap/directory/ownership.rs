@@ -10,7 +10,7 @@ pub(crate) fn find_mismatch(
     let Some(document) = document else {
         return Some(format!(
             "the WAL belongs to member {}, but identity.json is missing, so the data directory was lost. \
-             Remove the member and add it again with empty directories",
+             If the cluster has a quorum, replace the member. Otherwise keep all files",
             owner?.member
         ));
     };
@@ -24,9 +24,9 @@ pub(crate) fn find_mismatch(
             document.me, owner.member
         )),
         (Stage::Member { .. }, None) => Some(format!(
-            "member {} has started before, but its WAL is missing. If the WAL is in another \
-             directory, set --wal-dir. Otherwise remove the member and add it again with empty \
-             directories",
+            "member {} has started before, but its WAL is missing or has no owner.json. If the WAL is in another \
+             directory, set --wal-dir. Otherwise replace the member if the cluster has a quorum, or else keep this \
+             directory and run kvorumctl recover plan",
             document.me
         )),
         (Stage::Restored { .. }, Some(owner)) if *owner != document.owner() => Some(

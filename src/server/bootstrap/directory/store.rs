@@ -52,6 +52,7 @@ pub(crate) struct MemberDirectory {
     allowed_level: FeatureLevel,
     /// `--force-new-cluster`. A first start counts as having applied it.
     is_forced: bool,
+    is_manual_recovery: bool,
     /// The position from the last inspection of the stopped member's files.
     on_disk: RwLock<Position>,
     document: Mutex<Option<IdentityFile>>,
@@ -72,6 +73,7 @@ impl MemberDirectory {
             newer: needs.map(NewerData::readable_since).map(OnceLock::from).unwrap_or_default(),
             allowed_level: FeatureLevel::LATEST,
             is_forced: false,
+            is_manual_recovery: false,
             on_disk: RwLock::default(),
             document: Mutex::new(document),
         })
@@ -180,9 +182,18 @@ impl MemberDirectory {
         self.document.lock().clone()
     }
 
+    /// Returns whose WAL this is. One that is inside the member's directory and has a watermark needs no `owner.json`.
     pub(crate) fn owner(&self) -> Result<Option<DirectoryOwner>, DiskError> {
         let path = self.files.wal.join(OWNER_FILE);
-        self.host.read_json(&path).map_err(|source| DiskError::new(&path, source))
+        let stored = self.host.read_json(&path);
+        if !matches!(stored, Ok(Some(_)))
+            && self.layout.wal_dir.is_none()
+            && kvorum_storage::wal::has_watermark(&*self.files.fs, &self.files.wal).unwrap_or(false)
+            && let Some(document) = self.document().filter(IdentityFile::has_started)
+        {
+            return Ok(Some(document.owner()));
+        }
+        stored.map_err(|source| DiskError::new(&path, source))
     }
 
     /// Writes `owner.json`. It must precede the identity that makes this a member, so that a crash between the two
@@ -234,17 +245,34 @@ impl MemberDirectory {
     /// Marks the position as damaged if the files do not belong together. A missing WAL would look empty.
     fn with_mismatch(&self, position: Position) -> Position {
         match self.mismatch() {
+            Some(reason) if self.may_salvage_unowned() && position.last_index > 0 => {
+                let salvageable = position.salvageable || position.is_whole();
+                Position { checksum: reason, salvageable, revision: None, ..position }
+            }
             Some(reason) if position.is_whole() => Position { checksum: reason, ..position },
             Some(_) => Position { salvageable: false, ..position },
             None => position,
         }
     }
 
+    /// Lets a recovery use what is left if the WAL directory has lost its owner. The user sees that in the plan.
+    pub(crate) fn for_manual_recovery(self) -> Self {
+        Self { is_manual_recovery: true, ..self }
+    }
+
+    pub(crate) fn may_salvage_unowned(&self) -> bool {
+        self.is_manual_recovery
+            && matches!(self.owner(), Ok(None))
+            && self
+                .document()
+                .is_some_and(|document| document.has_started() && document.quarantine_reason().is_none())
+    }
+
     /// Returns why no member can start on this directory, whatever its log holds.
     pub(crate) fn why_unusable(&self) -> Option<String> {
         let has_started = self.document().is_some_and(|document| document.has_started());
         let unstarted = (!has_started).then(|| "no member has started on this data directory".to_owned());
-        self.mismatch().or(unstarted)
+        self.mismatch().filter(|_| !self.may_salvage_unowned()).or(unstarted)
     }
 
     /// Returns why the files are unusable, if some are missing or belong to another member.

@@ -37,7 +37,8 @@ impl OfflineDirectory {
         wal_dir: Option<&Path>,
     ) -> Result<OfflineDirectory, OfflineError> {
         let data = host.open_directory(data_dir, wal_dir)?;
-        let directory = MemberDirectory::open(&host, data.layout()).map_err(Error::from)?;
+        let directory =
+            MemberDirectory::open(&host, data.layout()).map_err(Error::from)?.for_manual_recovery();
         directory.check_formats().map_err(Error::from)?;
         Ok(OfflineDirectory { host, directory, _data: data })
     }

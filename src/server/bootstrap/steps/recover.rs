@@ -116,6 +116,9 @@ fn finish(
     let Token { ref epoch, member, last, bump, .. } = pending.token;
     let anew = Anew { me: member, last, term: pending.term, bump };
     directory.force_new_cluster(&anew).map_err(StartError::Recovery)?;
+    if directory.may_salvage_unowned() {
+        directory.claim_wal(document.owner())?;
+    }
     directory.replace(IdentityFile { recovery: None, ..document })?;
     tracing::warn!(%epoch, %last, bump, "forced a new cluster from this member's data; all other members are removed");
     Ok(())

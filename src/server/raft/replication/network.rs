@@ -201,11 +201,16 @@ impl RaftNetworkV2<TypeConfig> for Client {
             let error = io::Error::other("cannot send a snapshot that is not installed");
             return Err(NetworkError::new(&error).into());
         };
+        let (snapshots, started) = (&self.network.snapshots, tokio::time::Instant::now());
         let sent = tokio::select! {
             closed = cancel => return Err(closed.into()),
-            sent = self.network.snapshots.send(&self.peer, vote, saved) => sent,
+            sent = snapshots.send(&self.peer, vote, saved) => sent,
         };
         sent.map(SnapshotResponse::new).map_err(|error| {
+            if error.kind() == io::ErrorKind::InvalidData && !snapshots.engine.segments().damaged().is_empty()
+            {
+                self.peer.on_unreadable_snapshot(started, snapshots.timing.link_timeout());
+            }
             // An unreachable peer has already been reported.
             if self.peer.control.is_up() {
                 tracing::warn!(peer = %self.peer.id, %error, "snapshot was not installed");

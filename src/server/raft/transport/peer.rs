@@ -75,6 +75,8 @@ struct Health {
     probes: Probes,
     /// From the start of the first to the end of the last of consecutive failed dials for entries or snapshots.
     failed_replication_dials: Option<Range<Instant>>,
+    /// The same for snapshots that damage in this member's files has ended.
+    failed_snapshots: Option<Range<Instant>>,
     has_logged_outage: bool,
     has_logged_incompatible: bool,
     /// The time of the last clock drift warning.
@@ -207,12 +209,20 @@ impl Peer {
         }
     }
 
-    /// Returns whether those dials have been failing for `limit`, although the control link is up.
+    pub(crate) fn on_unreadable_snapshot(&self, started: Instant, limit: Duration) {
+        let failed = &mut self.health.lock().failed_snapshots;
+        let earlier = failed.take().filter(|earlier| started < earlier.end + limit);
+        *failed = Some(earlier.map_or(started, |earlier| earlier.start)..Instant::now());
+    }
+
+    /// Returns whether those dials or snapshots have been failing for `limit`, although the control link is up.
     pub(crate) fn is_replication_blocked(&self, limit: Duration) -> bool {
-        let failed = &self.health.lock().failed_replication_dials;
-        failed
-            .as_ref()
-            .is_some_and(|failed| failed.end - failed.start >= limit && failed.end.elapsed() < limit)
+        let health = self.health.lock();
+        health
+            .failed_replication_dials
+            .iter()
+            .chain(&health.failed_snapshots)
+            .any(|failed| failed.end - failed.start >= limit && failed.end.elapsed() < limit)
     }
 
     pub(crate) fn on_pong(&self, measurement: &Measurement) {

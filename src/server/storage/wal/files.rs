@@ -55,6 +55,11 @@ pub fn exists(fs: &dyn Fs, directory: &Path) -> io::Result<bool> {
     Ok(!files(fs, directory)?.sequences.is_empty())
 }
 
+/// Returns whether opening the WAL would detect the loss of any segment.
+pub fn has_watermark(fs: &dyn Fs, directory: &Path) -> io::Result<bool> {
+    Ok(files(fs, directory)?.watermark.is_some())
+}
+
 /// The part of the log that is known to have been durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Watermark {

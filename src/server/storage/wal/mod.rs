@@ -41,9 +41,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-#[doc(hidden)]
-pub use self::files::exists;
 pub(crate) use self::files::is_own_file;
+#[doc(hidden)]
+pub use self::files::{exists, has_watermark};
 use self::index::Index;
 #[doc(hidden)]
 pub use self::queue::Batcher;

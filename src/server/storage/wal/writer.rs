@@ -418,6 +418,12 @@ impl Writer {
         if !current.is_full(&self.options) && Some(header.sequence) > damaged {
             return Ok(());
         }
+        // The directory may have been deleted with its files. If its parent is gone too, the user has moved the member.
+        if let Some(parent) = self.folder.parent().filter(|_| damaged.is_some())
+            && self.fs.list(parent).is_ok_and(|names| !names.is_empty())
+        {
+            self.fs.create_folder(&self.folder)?;
+        }
         if !current.is_ended {
             let mut end = Vec::new();
             header.push_batch(&mut end, current.offset, self.durable);

@@ -170,7 +170,7 @@ impl fmt::Display for LossRisk {
             }
             Self::OtherVolumes { members } => write!(
                 f,
-                "the volumes of {} were replaced after the membership was recorded and may be old copies",
+                "the volumes of {} were replaced, copied or shut out by their cluster, so they may lack its latest writes",
                 listing(members)
             ),
             Self::LostLife { plan } => write!(

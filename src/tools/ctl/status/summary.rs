@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 use kvorum_client::{MemberState, ServerState, StandbyPhase};
+use kvorum_core::reason::ReasonCode;
 use kvorum_core::types::MemberId;
 use serde::Serialize;
 
@@ -198,7 +199,9 @@ impl Summary {
             Phase::Unavailable
         } else if self.has_alarm("NOSPACE") {
             Phase::ReadOnly
-        } else if self.members.iter().all(|member| member.state.is_ready()) {
+        } else if self.members.iter().all(|member| member.state.is_ready())
+            && of_earlier_epochs(probes.iter().copied()).is_empty()
+        {
             Phase::Running
         } else {
             Phase::Degraded
@@ -280,6 +283,13 @@ impl Summary {
         let down = down.join(", ");
         let [cut_off, full, damaged] = [State::NoLeader, State::SteppedAside, State::Repairing]
             .map(|state| self.names(|member| member.state == state));
+        let reporting = |matches: fn(&MemberState) -> bool| {
+            let probes = || survey.probes.iter().filter(|probe| probe.state.as_ref().is_some_and(matches));
+            self.names(|member| probes().any(|probe| probe.member_id().as_ref() == Some(&member.id)))
+        };
+        let diverged = reporting(|state| state.reason_code == Some(ReasonCode::DataDiverged));
+        let blocked = reporting(|state| state.blocked.is_some());
+        let unfenced = of_earlier_epochs(survey.probes.iter().filter(|probe| !is_foreign(survey, probe)));
         let pending = self.action_for_pending_votes().filter(|_| self.leader.is_none());
         Some(match self.phase {
             Phase::Unreachable if survey.probes.iter().any(|probe| probe.is_denied) => {
@@ -288,6 +298,14 @@ impl Summary {
             Phase::Unreachable => {
                 "Check --endpoints and the TLS flags, and that the members are running.".to_owned()
             }
+            _ if !unfenced.is_empty() => format!(
+                "Stop {unfenced} for good. A recovery has excluded those members, and they may accept writes of their \
+                 own (docs/recovery.md#epochs-and-fencing)."
+            ),
+            _ if !diverged.is_empty() => format!(
+                "Keep the data directory of {diverged}, and choose which writes to keep \
+                 (docs/recovery.md#ways-to-lose-a-disk)."
+            ),
             _ if self.has_alarm("CORRUPT") => {
                 "Replace the member that the CORRUPT alarm names (docs/operations/data-differ.md).".to_owned()
             }
@@ -296,6 +314,7 @@ impl Summary {
                     "Free space on the volume of {full}, which then returns (docs/operations/disk-full.md)."
                 )
             }
+            _ if !blocked.is_empty() => format!("Follow the warning above for {blocked}."),
             _ if pending.is_some() => return pending,
             _ if self.leader.is_none() && up < quorum && up > 0 => format!(
                 "A leader needs {quorum} voters. Start {} of: {down}. If they are lost for good, stop the others and \
@@ -333,6 +352,16 @@ const CERTIFICATE_EXPIRY: &str = "kvorum_tls_certificate_expiry_timestamp_second
 
 fn is_foreign(survey: &Survey, probe: &Probe) -> bool {
     probe.cluster_id().is_some_and(|id| Some(id) != survey.cluster_id)
+}
+
+/// Lists the endpoints that still run in an epoch which another has left.
+fn of_earlier_epochs<'a>(probes: impl Iterator<Item = &'a Probe>) -> String {
+    let epoch = |probe: &Probe| {
+        Some(probe.state.as_ref().filter(|state| is_running(state))?.position.epoch.counter())
+    };
+    let running = Vec::from_iter(probes.filter_map(|probe| Some((epoch(probe)?, &*probe.url))));
+    let newest = running.iter().map(|(epoch, _)| *epoch).max();
+    Vec::from_iter(running.iter().filter(|(epoch, _)| Some(*epoch) < newest).map(|(_, url)| *url)).join(", ")
 }
 
 fn is_running(state: &MemberState) -> bool {

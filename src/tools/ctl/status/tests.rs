@@ -171,6 +171,24 @@ fn a_member_that_has_stepped_aside_needs_free_space() {
     assert!(summary.action.unwrap().starts_with("Free space on the volume of m3"));
 }
 
+#[test]
+fn the_action_never_discards_an_only_copy_or_overlooks_a_second_cluster() {
+    let action = |change: fn(&mut MemberState)| {
+        let summary = summarize(|survey| change(survey.probes[2].state.as_mut().unwrap()));
+        assert_eq!(summary.phase, Phase::Degraded);
+        summary.action.unwrap()
+    };
+    let diverged = action(|state| {
+        (state.state, state.reason_code) =
+            (ServerState::Safe, Some(kvorum_core::reason::ReasonCode::DataDiverged))
+    });
+    assert!(diverged.starts_with("Keep the data directory of m3"), "{diverged}");
+    assert_eq!(action(|state| state.blocked = Some("why".into())), "Follow the warning above for m3.");
+    assert!(
+        action(|state| state.position.epoch = "1-7f3c".parse().unwrap()).contains("A recovery has excluded")
+    );
+}
+
 /// m3 was added as a voter, and has not published its name.
 fn add_voter(survey: &mut Survey) {
     let added = &mut survey.list.as_mut().unwrap()[2];

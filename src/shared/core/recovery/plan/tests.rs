@@ -130,7 +130,9 @@ fn lossless_is_not_said_when_the_membership_is_in_doubt() {
         said(&Evidence { unrecorded: names(), ..good.clone() })
             .contains("outside the recorded membership: db-7, db-9")
     );
-    assert!(said(&Evidence { other_volumes: names(), ..good.clone() }).contains("may be old copies"));
+    assert!(
+        said(&Evidence { other_volumes: names(), ..good.clone() }).contains("may lack its latest writes")
+    );
     let refused = BTreeSet::from(["db-1 did not begin anew".to_owned()]);
     assert!(said(&Evidence { refused, ..good.clone() }).contains("db-1 did not begin anew"));
     // Recovered by hand meanwhile, and grown again.
