@@ -228,7 +228,7 @@ fn disks_that_were_put_in_the_place_of_others_are_no_proof() {
         }
     };
     assert_eq!(why("pv-1"), "Lossless");
-    assert!(why("pv-2").contains("may be old copies"), "{}", why("pv-2"));
+    assert!(why("pv-2").contains("may lack its latest writes"), "{}", why("pv-2"));
 }
 
 #[test]
