@@ -1352,6 +1352,18 @@ spec:
                 - lastRevision
                 - lastTime
                 type: object
+              retries:
+                description: How many times the last due backup has been created again after it failed.
+                format: int32
+                maximum: 2147483647.0
+                minimum: -2147483648.0
+                nullable: true
+                type: integer
+              retryTime:
+                description: When the failed backup is created again, unless the next one is due first.
+                format: date-time
+                nullable: true
+                type: string
               unrelatedHistories:
                 description: Histories in the store that the cluster does not continue, as last reported by a backup or the archiver. Absent until one of them has checked the store.
                 nullable: true

@@ -2822,6 +2822,20 @@ spec:
                 - lastRevision
                 - lastTime
                 type: object
+              retries:
+                description: How many times the last due backup has been created again
+                  after it failed.
+                format: int32
+                maximum: 2147483647
+                minimum: -2147483648
+                nullable: true
+                type: integer
+              retryTime:
+                description: When the failed backup is created again, unless the next
+                  one is due first.
+                format: date-time
+                nullable: true
+                type: string
               unrelatedHistories:
                 description: Histories in the store that the cluster does not continue,
                   as last reported by a backup or the archiver. Absent until one of
@@ -3166,6 +3180,17 @@ spec:
                   retention: "0"
                 description: Automatic compaction of key history. Disabled by default.
                 properties:
+                  minRetention:
+                    description: If set, members compact early when history fills
+                      75% of the quota, the disk or the memory, and keep at least
+                      this much. It has the format of `retention`, and must not exceed
+                      it. Needs feature level 4. Disabled by default. Changing it
+                      triggers a rolling update.
+                    maxLength: 32
+                    minLength: 1
+                    nullable: true
+                    pattern: ^([0-9]+|([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$
+                    type: string
                   mode:
                     default: Periodic
                     description: '`Periodic` (default) retains history for a duration.
@@ -3193,6 +3218,16 @@ spec:
                     as 10000'''
                   reason: FieldValueInvalid
                   rule: self.mode != 'Revision' || self.retention.matches('^[0-9]+$')
+                - fieldPath: .minRetention
+                  messageExpression: '''spec.autoCompaction.minRetention is '' + self.minRetention
+                    + '': must have the unit of spec.autoCompaction.retention and
+                    be at most that, which is '' + self.retention'
+                  reason: FieldValueInvalid
+                  rule: '!has(self.minRetention) || (self.mode == ''Revision'' ? self.minRetention.matches(''^[0-9]+$'')
+                    && self.retention.matches(''^[0-9]+$'') && double(self.minRetention)
+                    <= double(self.retention) : duration(self.minRetention + (self.minRetention.matches(''^[0-9]+$'')
+                    ? ''h'' : '''')) <= duration(self.retention + (self.retention.matches(''^[0-9]+$'')
+                    ? ''h'' : '''')))'
               bootstrap:
                 default:
                   static: {}
@@ -4621,6 +4656,27 @@ spec:
                 minLength: 1
                 nullable: true
                 type: string
+              leader:
+                description: Zones in which the leader should run. By default, any
+                  member may lead.
+                nullable: true
+                properties:
+                  preferredZones:
+                    description: Zones in which the leader should run, best first,
+                      as in the node label `topology.kubernetes.io/zone`. The operator
+                      transfers the leadership only after the cluster has been ready
+                      for a minute. Changing it does not restart Pods.
+                    items:
+                      maxLength: 63
+                      minLength: 1
+                      type: string
+                    maxItems: 9
+                    minItems: 1
+                    type: array
+                required:
+                - preferredZones
+                type: object
+                x-kubernetes-map-type: atomic
               membership:
                 default: Managed
                 description: Who may add, remove, promote and update members. `Managed`
@@ -8816,6 +8872,12 @@ spec:
                   size: 5Gi
                 description: Persistent storage. Each member has one PVC.
                 properties:
+                  allowShrink:
+                    description: Allows a `size` below that of the PVCs. The operator
+                      then replaces the members one at a time, if the data takes less
+                      than 70% of the new quota. It cannot be combined with `autoGrow`.
+                      Defaults to false. Changing it does not restart Pods.
+                    type: boolean
                   annotations:
                     additionalProperties:
                       type: string
@@ -8945,11 +9007,11 @@ spec:
                   size:
                     default: 5Gi
                     description: Size of each PVC, as a quantity such as `8Gi`. Defaults
-                      to `5Gi`. Must be at least `64Mi` and at least `status.provisionedSize`.
-                      An increase expands existing PVCs if the StorageClass allows
-                      it, and otherwise applies only to new members. Expanding a volume
-                      smaller than 4.5Gi triggers a rolling update, which raises the
-                      space quota.
+                      to `5Gi`. Must be at least `64Mi` and at least `status.provisionedSize`,
+                      unless `allowShrink` is set. An increase expands existing PVCs
+                      if the StorageClass allows it, and otherwise applies only to
+                      new members. Expanding a volume smaller than 4.5Gi triggers
+                      a rolling update, which raises the space quota.
                     maxLength: 20
                     minLength: 1
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
@@ -8967,6 +9029,9 @@ spec:
                     self.size])'
                   rule: '!has(self.autoGrow) || quantity(self.autoGrow.maxSize).compareTo(quantity(self.size))
                     >= 0'
+                - messageExpression: '''spec.storage.allowShrink is true: remove it,
+                    or remove spec.storage.autoGrow until the volumes have shrunk'''
+                  rule: '!has(self.autoGrow) || !has(self.allowShrink) || !self.allowShrink'
                 - messageExpression: '''spec.storage.quota is %s: must be at most
                     half of spec.storage.size (%s), because a volume also holds a
                     snapshot''.format([self.quota, self.size])'
@@ -9395,6 +9460,59 @@ spec:
                     maxLength: 20
                     nullable: true
                     type: string
+                type: object
+              capacity:
+                description: Use of the tightest of the space quota, the disk and
+                  the memory. Absent below 1%, and before Kvorum 0.5.
+                nullable: true
+                properties:
+                  fullTime:
+                    description: When the first limit is reached at that rate. Set
+                      if `trend` is `Growing`.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  historyPercent:
+                    description: Percentage of the limit that history takes, which
+                      a compaction frees. Live keys take the rest of `usedPercent`.
+                    format: int32
+                    maximum: 2147483647
+                    minimum: -2147483648
+                    type: integer
+                  limit:
+                    description: '`Quota` is the space quota, `Disk` the usable space
+                      of the volume, and `Memory` the key index''s share of the memory
+                      limit.'
+                    enum:
+                    - Quota
+                    - Disk
+                    - Memory
+                    type: string
+                  limitBytes:
+                    description: Size of the limit, in bytes.
+                    format: int64
+                    type: integer
+                  trend:
+                    description: '`Growing` if a limit is less than a year away at
+                      the rate of the last ten minutes, `Steady` if none is, and `Unknown`
+                      in the members'' first minute.'
+                    enum:
+                    - Unknown
+                    - Steady
+                    - Growing
+                    type: string
+                  usedPercent:
+                    description: Percentage of the limit in use.
+                    format: int32
+                    maximum: 2147483647
+                    minimum: -2147483648
+                    type: integer
+                required:
+                - historyPercent
+                - limit
+                - limitBytes
+                - trend
+                - usedPercent
                 type: object
               clusterId:
                 description: Cluster ID in hexadecimal. Set when bootstrap completes.
@@ -9882,6 +10000,25 @@ spec:
                 maxLength: 253
                 nullable: true
                 type: string
+              leaderMove:
+                description: The last transfer of the leadership for `spec.leader.preferredZones`.
+                nullable: true
+                properties:
+                  delaySeconds:
+                    description: Seconds until the next transfer is allowed. It doubles
+                      while the leadership keeps leaving the zone.
+                    format: int32
+                    maximum: 2147483647
+                    minimum: -2147483648
+                    type: integer
+                  time:
+                    description: When the operator requested it.
+                    format: date-time
+                    type: string
+                required:
+                - delaySeconds
+                - time
+                type: object
               manualAction:
                 description: What you must do before the operator can continue. Absent
                   if the operator is not waiting for you.
@@ -10333,6 +10470,31 @@ spec:
                 maximum: 2147483647
                 minimum: -2147483648
                 type: integer
+              nextStep:
+                description: What you should do next. It also covers problems that
+                  do not stop the operator, such as a limit that is nearly reached.
+                  Absent if there is nothing to do.
+                nullable: true
+                properties:
+                  action:
+                    description: Kind of step in CamelCase, such as `ConfirmRecovery`.
+                      Later releases may add kinds.
+                    maxLength: 64
+                    type: string
+                  message:
+                    description: What to do.
+                    maxLength: 1024
+                    type: string
+                  runbook:
+                    description: Page of the manual that describes the step, as a
+                      path in Kvorum's repository.
+                    maxLength: 256
+                    type: string
+                required:
+                - action
+                - message
+                - runbook
+                type: object
               observedGeneration:
                 default: 0
                 description: Generation of the spec that this status describes; -1
@@ -11158,9 +11320,11 @@ spec:
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
         - fieldPath: .spec.storage.size
           messageExpression: '''spec.storage.size is %s: volumes cannot shrink; use
-            %s or more''.format([self.spec.storage.size, oldSelf.status.provisionedSize])'
+            %s or more, or set spec.storage.allowShrink to replace them''.format([self.spec.storage.size,
+            oldSelf.status.provisionedSize])'
           rule: '!has(oldSelf.status) || !has(oldSelf.status.provisionedSize) || self.spec.storage.size
-            == oldSelf.spec.storage.size || quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.provisionedSize))
+            == oldSelf.spec.storage.size || has(self.spec.storage.allowShrink) &&
+            self.spec.storage.allowShrink || quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.provisionedSize))
             >= 0'
         - messageExpression: '''spec.featureLevel is 0: spec.auth needs level 1; remove
             the field'''
@@ -11567,6 +11731,15 @@ spec:
               drop:
               - ALL
             readOnlyRootFilesystem: true
+      tolerations:
+        - effect: NoExecute
+          key: node.kubernetes.io/unreachable
+          operator: Exists
+          tolerationSeconds: 5
+        - effect: NoExecute
+          key: node.kubernetes.io/not-ready
+          operator: Exists
+          tolerationSeconds: 5
 
 ---
 # Source: kvorum-operator/templates/admission.yaml
@@ -11629,6 +11802,40 @@ spec:
         ', which has spec.deletionProtection: true: set that field to false on either resource to delete the schedule'
       message: "the cluster has spec.deletionProtection: true: set that field to false on either resource to delete the schedule"
       reason: Forbidden
+---
+# Source: kvorum-operator/templates/admission.yaml
+# Deleting a namespace would otherwise delete the PVCs of a protected cluster, and keep only the resource.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: kvorum-operator-volume-protection
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
+    app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.5.0
+spec:
+  # PVCs outlive the CRD, and must stay deletable without it.
+  failurePolicy: Ignore
+  paramKind:
+    apiVersion: kvorum.dev/v1alpha1
+    kind: KvorumCluster
+  matchConstraints:
+    objectSelector:
+      matchExpressions:
+      - {key: kvorum.dev/cluster, operator: Exists}
+    resourceRules:
+    - apiGroups: [""]
+      apiVersions: [v1]
+      operations: [DELETE]
+      resources: [persistentvolumeclaims]
+  validations:
+  - expression: >-
+      namespaceObject.status.phase != 'Terminating' || params.metadata.name != oldObject.metadata.labels['kvorum.dev/cluster'] ||
+      !(has(params.spec) && has(params.spec.deletionProtection) && params.spec.deletionProtection)
+    message: "its KvorumCluster has spec.deletionProtection: true: set that field to false to delete the data with the namespace"
+    reason: Forbidden
 ---
 # Source: kvorum-operator/templates/admission.yaml
 # In YAML, a key whose lines were deleted is null, and Kubernetes treats null as a removal. A server-side apply stores the
@@ -11760,6 +11967,24 @@ spec:
   policyName: kvorum-operator-schedule-protection
   validationActions: [Deny]
   # Selects every cluster in the schedule's namespace.
+  paramRef:
+    selector: {}
+    parameterNotFoundAction: Allow
+---
+# Source: kvorum-operator/templates/admission.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: kvorum-operator-volume-protection
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
+    app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.5.0
+spec:
+  policyName: kvorum-operator-volume-protection
+  validationActions: [Deny]
   paramRef:
     selector: {}
     parameterNotFoundAction: Allow

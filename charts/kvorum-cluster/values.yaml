@@ -46,6 +46,11 @@ autoCompaction:
   mode: Periodic
   # "0" keeps all history
   retention: "0"
+  # If set, history is compacted early, down to this, before it fills the quota, the disk or the memory.
+  minRetention: ""
+
+# For example: {preferredZones: [eu-west-1a]}
+leader: null
 
 corruptionCheck:
   # Interval between data hash comparisons. 0 disables them.
@@ -59,6 +64,8 @@ storage:
   quota: ""
   # Grow the PVCs and the quota before they fill, such as {maxSize: 20Gi}. Off if null.
   autoGrow: null
+  # Allows a smaller size, which replaces the members one at a time.
+  allowShrink: false
   # For the PVCs.
   labels: {}
   annotations: {}

@@ -119,6 +119,7 @@ podLabels: {}
 podAnnotations: {}
 priorityClassName: ""
 nodeSelector: {}
+# The operator leaves a node that is not ready or unreachable after 5 s, unless you list those taints here.
 tolerations: []
 affinity: {}
 topologySpreadConstraints: []

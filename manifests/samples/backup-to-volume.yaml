@@ -5,6 +5,8 @@ metadata:
   name: backup-to-volume
 spec:
   replicas: 3
+  autoCompaction:
+    retention: 8h
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim

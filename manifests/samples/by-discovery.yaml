@@ -5,6 +5,8 @@ metadata:
   name: by-discovery
 spec:
   replicas: 3
+  autoCompaction:
+    retention: 8h
   bootstrap:
     discovery:
       # The operator runs the service until bootstrap completes. Alternatives:

@@ -5,6 +5,8 @@ metadata:
   name: by-dns-records
 spec:
   replicas: 3
+  autoCompaction:
+    retention: 8h
   bootstrap:
     srv:
       # Use the records of the headless Service. To use your own records instead:

@@ -4,6 +4,8 @@ kind: KvorumCluster
 metadata:
   name: cert-manager
 spec:
+  autoCompaction:
+    retention: 8h
   tls:
     certManager:
       issuerRef:

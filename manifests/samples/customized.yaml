@@ -4,6 +4,8 @@ kind: KvorumCluster
 metadata:
   name: customized
 spec:
+  autoCompaction:
+    retention: 8h
   service:
     # This exposes the cluster on every node. Add tls and auth unless the network is trusted.
     type: NodePort

@@ -4,6 +4,8 @@ kind: KvorumCluster
 metadata:
   name: migrated
 spec:
+  autoCompaction:
+    retention: 8h
   tls: {}
   bootstrap:
     migrate:

@@ -5,3 +5,5 @@ metadata:
   name: one-member
 spec:
   replicas: 1
+  autoCompaction:
+    retention: 8h

@@ -4,5 +4,7 @@ kind: KvorumCluster
 metadata:
   name: openshift
 spec:
+  autoCompaction:
+    retention: 8h
   pod:
     securityContext: {}

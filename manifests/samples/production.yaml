@@ -33,6 +33,8 @@ spec:
   autoCompaction:
     mode: Periodic
     retention: 8h
+    # Keep less history if it would fill the quota, the disk or the memory.
+    minRetention: 5m
   storage:
     size: 10Gi
     quota: 3Gi

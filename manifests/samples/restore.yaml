@@ -4,6 +4,8 @@ kind: KvorumCluster
 metadata:
   name: restored
 spec:
+  autoCompaction:
+    retention: 8h
   tls: {}
   auth: {}
   # The data must fit, so keep these at least as large as in the cluster that was backed up.

@@ -7,3 +7,5 @@ metadata:
   name: three-members
 spec:
   replicas: 3
+  autoCompaction:
+    retention: 8h

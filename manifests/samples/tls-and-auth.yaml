@@ -4,5 +4,7 @@ kind: KvorumCluster
 metadata:
   name: tls-and-auth
 spec:
+  autoCompaction:
+    retention: 8h
   tls: {}
   auth: {}

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use kvorum::proto::etcdserverpb::RangeRequest;
-use kvorum::proto::kvorumpb::{RevisionRange, TimelineRequest};
+use kvorum::proto::kvorumpb::{HoldRequest, RevisionRange, TimelineRequest};
 use kvorum::reason::ReasonCode;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::kvorum_test;
@@ -117,5 +117,46 @@ fn the_only_copy_of_writes_that_a_majority_has_lost_stays_out_through_restarts()
         intact.start();
         intact.ready().await;
         assert_eq!(intact.client().range(&range_request("key")).await.unwrap().kvs[0].value, "only here");
+    });
+}
+
+#[test]
+fn early_compaction_spares_a_reader_of_any_member_until_the_quota_is_nearly_full() {
+    kvorum_test(LIMIT, async |ctx| {
+        let flags = [
+            "--quota-backend-bytes=10000000",
+            "--auto-compaction-mode=revision",
+            "--auto-compaction-retention=1000",
+            "--kvorum-auto-compaction-min-retention=5",
+        ];
+        let cluster = Cluster::start_new(
+            ctx,
+            ClusterConfig { flags: flags.map(String::from).into(), ..ClusterConfig::default() },
+        )
+        .await;
+        // Each put takes 1% of the quota.
+        let value = "x".repeat(100_000);
+        let is_readable = async |revision| {
+            cluster.client().range(&RangeRequest { revision, ..range_request("key") }).await.is_ok()
+        };
+        let fill_and_wait = async |puts, revision| {
+            let hold = async || {
+                cluster.members[2].client().call(&HoldRequest { reader: 7, revision: 10 }).await.unwrap()
+            };
+            for _ in 0..puts {
+                hold().await;
+                cluster.put("key", &value).await;
+            }
+            until("the compaction", WAIT_TIMEOUT, async || {
+                hold().await;
+                holds(!is_readable(revision).await, revision)
+            })
+            .await;
+        };
+        fill_and_wait(87, 9).await;
+        assert!(is_readable(10).await, "the reader was passed although there is room");
+        fill_and_wait(15, 10).await;
+        assert!(is_readable(70).await, "more history was dropped than the quota requires");
+        assert_eq!(cluster.client().alarms().await.unwrap().alarms, []);
     });
 }

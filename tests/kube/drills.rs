@@ -15,7 +15,7 @@ use crate::scenes::{condition, text};
 const VERIFIED: &str = "RestoreVerified";
 
 /// Requests a drill, and returns the status when it has ended with `reason`.
-fn drill(db: &Cluster, schedule: &Resource, request: &str, reason: &str) -> Result<Value> {
+pub(crate) fn drill(db: &Cluster, schedule: &Resource, request: &str, reason: &str) -> Result<Value> {
     let annotation = format!("kvorum.dev/drill-request={request}");
     db.bench.kubectl(&["annotate", "kvbs", db.name, "--overwrite", &annotation])?;
     schedule.wait_until(&format!("the drill {request:?} ends with {reason}"), |schedule| {

@@ -1,4 +1,4 @@
-//! `spec.storage.autoGrow`.
+//! Volumes that grow and shrink.
 
 use std::process::Stdio;
 
@@ -91,4 +91,38 @@ fn expand_volumes(bench: &Bench, db: &Cluster) -> Result<()> {
         bench.kubectl(&["patch", "pvc", claim, "--subresource=status", "--patch", &grown])?;
     }
     Ok(())
+}
+
+/// An expansion that needs a restart gets one. The volume then shrinks, but only with the opt-in.
+pub(crate) fn restart_and_shrink(bench: &'static Bench) -> Result<()> {
+    let db = Cluster::create(bench, "resized", "{replicas: 1, storage: {size: 10Gi}}")?;
+    db.wait_ready(1)?;
+    db.etcdctl(&["put", "key", "value"])?;
+    let (pods, created) =
+        (db.uids("pods")?, bench.api.get("pods", "resized-0")?["metadata"]["creationTimestamp"].take());
+    db.patch("{storage: {size: 20Gi}}")?;
+    let report = |status: Value| {
+        bench.kubectl(&[
+            "patch",
+            "pvc",
+            "resized-0",
+            "--subresource=status",
+            "--patch",
+            &json!({ "status": status }).to_string(),
+        ])
+    };
+    report(
+        json!({ "conditions": [{ "type": "FileSystemResizePending", "status": "True", "lastTransitionTime": created }] }),
+    )?;
+    bench.wait("the member restarts", STEP * 3, || Ok(db.uids("pods")? != pods))?;
+    report(json!({ "conditions": null, "capacity": { "storage": "20Gi" } }))?;
+    db.wait_ready(1)?;
+
+    ensure!(db.patch("{storage: {size: 1Gi}}").is_err(), "a smaller size needs no opt-in");
+    db.patch("{storage: {size: 1Gi, allowShrink: true}}")?;
+    db.wait_ready(1)?;
+    let status = db.get()?["status"].take();
+    ensure!(status["leader"] == "resized-1" && status["provisionedSize"] == "1Gi", "{status}");
+    ensure!(db.etcdctl(&["get", "key", "--print-value-only"])? == "value\n", "the key is gone");
+    db.delete()
 }

@@ -5,6 +5,8 @@
 
 #![expect(clippy::disallowed_methods, reason = "scenarios block their own threads while they wait")]
 
+mod adoption;
+mod aging;
 mod api;
 mod archiver;
 mod auth;

@@ -56,3 +56,39 @@ fn wait_for_placement(db: &Cluster, reason: &str) -> Result<()> {
         Ok(true)
     })
 }
+
+/// The leadership moves to a preferred zone, without a restart or a Warning.
+pub(crate) fn leader_zone(bench: &'static Bench) -> Result<()> {
+    let db = Cluster::create(bench, "zoned", "{}")?;
+    db.wait_ready(3)?;
+    let (status, pods) = (db.get()?["status"].take(), db.uids("pods")?);
+    let follower = &status["members"][usize::from(status["leader"] == "zoned-0")];
+    bench.kubectl(&["label", "node", &text(&follower["node"]), &format!("{ZONE}=near")])?;
+    db.patch("{leader: {preferredZones: [near]}}")?;
+    bench.wait("the leader runs in the zone", STEP * 2, || {
+        Ok(db.get()?["status"]["leader"] == follower["name"])
+    })?;
+    ensure!(db.uids("pods")? == pods && db.warnings()?.is_empty(), "{:?}", db.warnings()?);
+    bench.kubectl(&["label", "nodes", "--all", &format!("{ZONE}-")])?;
+    db.delete()
+}
+
+/// The operator of the default install acts again long before Kubernetes' default toleration of 300 s has ended.
+pub(crate) fn operator_node_lost(bench: &'static Bench) -> Result<()> {
+    let db = Cluster::create(bench, "unattended", "{}")?;
+    db.wait_ready(3)?;
+    let node =
+        bench.kubectl(&["-n", "kvorum-system", "get", "pods", "-o", "jsonpath={.items[0].spec.nodeName}"])?;
+    let power = |verb: &str| {
+        bench.run(std::process::Command::new(bench.path("tests/kube/node.sh")).args([verb, &node]))
+    };
+    let start = std::time::Instant::now();
+    power("stop")?;
+    bench.wait("an operator reports the lost member", STEP * 3, || {
+        Ok(db.get()?["status"]["readyMembers"] == "2/3")
+    })?;
+    bench.say(format!("an operator acted after {:.0?}", start.elapsed()));
+    power("start")?;
+    db.wait_ready(3)?;
+    db.delete()
+}

@@ -14,28 +14,39 @@ use crate::scenes::{STEP, condition, endpoint};
 
 const NAME: &str = "production";
 
-/// Applies the sample with only its backup store changed.
-pub(crate) fn sample(bench: &'static Bench) -> Result<()> {
+/// Applies the sample with the test's backup store, and waits until it archives. `edit` may change the cluster.
+pub(crate) fn apply(bench: &'static Bench, edit: impl Fn(&str) -> String) -> Result<(Cluster, ObjectStore)> {
     let store = Handle::current().block_on(ObjectStore::start())?;
     bench.apply(&store.secret(NAMESPACE).to_string())?;
     let sample = fs::read_to_string(bench.path("manifests/samples/production.yaml"))?;
     let (cluster, schedule) = sample.split_once("---\n").context("the sample has two documents")?;
     let mut schedule: Value = serde_yaml::from_str(schedule)?;
     schedule["spec"]["store"] = store.spec(NAME);
-    bench.apply(&format!("{cluster}---\n{schedule}"))?;
+    bench.apply(&format!("{}---\n{schedule}", edit(cluster)))?;
     let db = Cluster { bench, name: NAME };
     db.wait_ready(3)?;
-    bench.api.get("networkpolicies", "production-members")?;
-    check_application(bench)?;
+
     bench.wait("a backup has succeeded and changes are archived", STEP * 3, || {
         let schedule = bench.api.get("kvorumbackupschedules", NAME)?;
         let (status, archiving) = (&schedule["status"], condition(&schedule, "Archiving"));
         ensure!(status["lastSuccessfulBackup"].is_string() && archiving["status"] == "True", "{status}");
         Ok(true)
     })?;
+    Ok((db, store))
+}
+
+pub(crate) fn sample(bench: &'static Bench) -> Result<()> {
+    let (db, _store) = apply(bench, str::to_owned)?;
+    bench.api.get("networkpolicies", "production-members")?;
+    check_application(bench)?;
     let admitted = bench.api.list("pods", "kvorum.dev/helper-for=production")?;
     ensure!(!admitted.is_empty(), "the archiver lacks the label that the NetworkPolicy admits");
     crate::operators::wait_until_idle(bench)?;
+    delete(db)
+}
+
+pub(crate) fn delete(db: Cluster) -> Result<()> {
+    let bench = db.bench;
 
     bench.kubectl(&[
         "patch",
@@ -49,8 +60,8 @@ pub(crate) fn sample(bench: &'static Bench) -> Result<()> {
     db.delete()
 }
 
-/// Connects with the two Secrets that the page names.
-fn check_application(bench: &Bench) -> Result<()> {
+/// Returns the files of the two Secrets that the page names.
+pub(crate) fn credentials(bench: &Bench) -> Result<tempfile::TempDir> {
     let directory = tempfile::tempdir()?;
     for name in ["production-client-tls", "production-user-app"] {
         let secret: Secret = serde_json::from_value(bench.api.get("secrets", name)?)?;
@@ -58,6 +69,11 @@ fn check_application(bench: &Bench) -> Result<()> {
             fs::write(directory.path().join(key), value.0)?;
         }
     }
+    Ok(directory)
+}
+
+fn check_application(bench: &Bench) -> Result<()> {
+    let directory = credentials(bench)?;
     let password = fs::read_to_string(directory.path().join("password"))?;
     let endpoint = endpoint(bench, NAME)?.replace("http:", "https:");
     let put = |key: &str| {

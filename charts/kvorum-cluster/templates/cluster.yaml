@@ -15,7 +15,7 @@ spec:
   {{- end }}
   {{- end }}
   {{- /* "with" would skip {}, which enables a feature with its defaults. */}}
-  {{- range $field := list "tls" "auth" "networkPolicy" "service" "headlessService" }}
+  {{- range $field := list "tls" "auth" "networkPolicy" "service" "headlessService" "leader" }}
   {{- if kindIs "map" (index $.Values $field) }}
   {{- pick $.Values $field | toYaml | nindent 2 }}
   {{- end }}
@@ -34,11 +34,14 @@ spec:
   autoCompaction:
     mode: {{ .Values.autoCompaction.mode }}
     retention: {{ .Values.autoCompaction.retention | quote }}
+    {{- with .Values.autoCompaction.minRetention }}
+    minRetention: {{ quote . }}
+    {{- end }}
   corruptionCheck:
     {{- toYaml .Values.corruptionCheck | nindent 4 }}
   storage:
     size: {{ .Values.storage.size | quote }}
-    {{- range $field, $value := pick .Values.storage "className" "quota" "labels" "annotations" }}
+    {{- range $field, $value := pick .Values.storage "className" "quota" "allowShrink" "labels" "annotations" }}
     {{- if $value }}
     {{- dict $field $value | toYaml | nindent 4 }}
     {{- end }}

@@ -151,7 +151,7 @@ operator cannot take over each other's Secret, so the one that created it keeps 
 serviceAccountName: {{ index . 1 }}
 imagePullSecrets: {{ include "kvorum-etcd.pullSecrets" $root }}
 nodeSelector: {{ $operator.nodeSelector | default $root.Values.nodeSelector | default dict | toJson }}
-tolerations: {{ $operator.tolerations | default $root.Values.tolerations | default list | toJson }}
+tolerations: {{ $operator.tolerations | default $root.Values.tolerations | include "kvorum-etcd.operatorTolerations" }}
 {{- with $root.Values.priorityClassName }}
 priorityClassName: {{ toJson . }}
 {{- end }}
@@ -172,4 +172,15 @@ containers:
       readOnlyRootFilesystem: true
       capabilities: {drop: [ALL]}
     {{- index . 2 | toYaml | nindent 4 }}
+{{- end -}}
+
+{{/* Adds a short toleration of a lost node to a list of tolerations, unless the list has its own. The default is 300 s. */}}
+{{- define "kvorum-etcd.operatorTolerations" -}}
+{{- $all := . | default list -}}
+{{- range $key := list "node.kubernetes.io/not-ready" "node.kubernetes.io/unreachable" -}}
+{{- if not (contains $key (toJson $all)) -}}
+{{- $all = prepend $all (dict "key" $key "operator" "Exists" "effect" "NoExecute" "tolerationSeconds" 5) -}}
+{{- end -}}
+{{- end -}}
+{{- toJson $all -}}
 {{- end -}}

@@ -63,3 +63,14 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- printf "%s:%s" $image.repository (default (index . 1) $image.tag) -}}
 {{- end -}}
 {{- end -}}
+
+{{/* Adds a short toleration of a lost node to a list of tolerations, unless the list has its own. The default is 300 s. */}}
+{{- define "kvorum.tolerations" -}}
+{{- $all := . | default list -}}
+{{- range $key := list "node.kubernetes.io/not-ready" "node.kubernetes.io/unreachable" -}}
+{{- if not (contains $key (toJson $all)) -}}
+{{- $all = prepend $all (dict "key" $key "operator" "Exists" "effect" "NoExecute" "tolerationSeconds" 5) -}}
+{{- end -}}
+{{- end -}}
+{{- toYaml $all -}}
+{{- end -}}

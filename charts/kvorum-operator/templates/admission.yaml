@@ -74,6 +74,48 @@ spec:
     selector: {}
     parameterNotFoundAction: Allow
 ---
+# Deleting a namespace would otherwise delete the PVCs of a protected cluster, and keep only the resource.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ include "kvorum.fullname" . }}-volume-protection
+  labels:
+    {{- include "kvorum.labels" . | nindent 4 }}
+spec:
+  # PVCs outlive the CRD, and must stay deletable without it.
+  failurePolicy: Ignore
+  paramKind:
+    apiVersion: kvorum.dev/v1alpha1
+    kind: KvorumCluster
+  matchConstraints:
+    objectSelector:
+      matchExpressions:
+      - {key: kvorum.dev/cluster, operator: Exists}
+    resourceRules:
+    - apiGroups: [""]
+      apiVersions: [v1]
+      operations: [DELETE]
+      resources: [persistentvolumeclaims]
+  validations:
+  - expression: >-
+      namespaceObject.status.phase != 'Terminating' || params.metadata.name != oldObject.metadata.labels['kvorum.dev/cluster'] ||
+      !(has(params.spec) && has(params.spec.deletionProtection) && params.spec.deletionProtection)
+    message: "its KvorumCluster has spec.deletionProtection: true: set that field to false to delete the data with the namespace"
+    reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ include "kvorum.fullname" . }}-volume-protection
+  labels:
+    {{- include "kvorum.labels" . | nindent 4 }}
+spec:
+  policyName: {{ include "kvorum.fullname" . }}-volume-protection
+  validationActions: [Deny]
+  paramRef:
+    selector: {}
+    parameterNotFoundAction: Allow
+---
 # In YAML, a key whose lines were deleted is null, and Kubernetes treats null as a removal. A server-side apply stores the
 # null. A client-side apply removes the section, and shows the null only in its copy of the manifest.
 apiVersion: admissionregistration.k8s.io/v1

@@ -86,7 +86,7 @@ pub(crate) fn add_rules(root: &mut JSONSchemaProps) {
         (&[][..], vec![shrink_rule()]),
         (&[], auth_rules()),
         (&[], source_rules()),
-        (&["spec", "storage"], vec![growth_rule()]),
+        (&["spec", "storage"], vec![growth_rule(), direction_rule()]),
         (&["spec", "storage", "size"], vec![minimum_size_rule()]),
         (&["spec", "pod", "extraArgs"], flag_rules(RESERVED_FLAGS, RESERVED_HINT)),
         (&["spec", "pod", "extraArgs"], flag_rules(TLS_FLAGS, TLS_HINT)),
@@ -132,11 +132,19 @@ fn shrink_rule() -> ValidationRule {
     let rule = rule(
         "!has(oldSelf.status) || !has(oldSelf.status.provisionedSize) \
          || self.spec.storage.size == oldSelf.spec.storage.size \
+         || has(self.spec.storage.allowShrink) && self.spec.storage.allowShrink \
          || quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.provisionedSize)) >= 0",
-        "'spec.storage.size is %s: volumes cannot shrink; use %s or more'\
-         .format([self.spec.storage.size, oldSelf.status.provisionedSize])",
+        "'spec.storage.size is %s: volumes cannot shrink; use %s or more, or set spec.storage.allowShrink to \
+         replace them'.format([self.spec.storage.size, oldSelf.status.provisionedSize])",
     );
     ValidationRule { field_path: Some(".spec.storage.size".to_owned()), ..rule }
+}
+
+fn direction_rule() -> ValidationRule {
+    rule(
+        "!has(self.autoGrow) || !has(self.allowShrink) || !self.allowShrink",
+        "'spec.storage.allowShrink is true: remove it, or remove spec.storage.autoGrow until the volumes have shrunk'",
+    )
 }
 
 fn growth_rule() -> ValidationRule {

@@ -185,6 +185,14 @@ pub struct KvorumBackupScheduleStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failure: Option<BackupFailure>,
 
+    /// How many times the last due backup has been created again after it failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retries: Option<i32>,
+
+    /// When the failed backup is created again, unless the next one is due first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry_time: Option<Time>,
+
     /// Name of the KvorumBackup in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub active_backup: Option<String>,

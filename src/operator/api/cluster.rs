@@ -97,6 +97,10 @@ pub struct KvorumClusterSpec {
     #[serde(default)]
     pub timing: Timing,
 
+    /// Zones in which the leader should run. By default, any member may lead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader: Option<crate::LeaderSettings>,
+
     /// Number of applied entries after which a member saves a checkpoint and truncates its Raft log. Lower
     /// values shorten startup but write more to disk. Defaults to 10000. Changing it triggers a rolling
     /// update.
@@ -246,6 +250,10 @@ pub enum TimingMode {
     .message(Message::Expression("'spec.autoCompaction.retention is ' + self.retention + ': with mode Revision it must be a number of revisions, such as 10000'".into()))
     .reason(Reason::FieldValueInvalid)
     .field_path(".retention"))]
+#[x_kube(validation = Rule::new("!has(self.minRetention) || (self.mode == 'Revision' ? self.minRetention.matches('^[0-9]+$') && self.retention.matches('^[0-9]+$') && double(self.minRetention) <= double(self.retention) : duration(self.minRetention + (self.minRetention.matches('^[0-9]+$') ? 'h' : '')) <= duration(self.retention + (self.retention.matches('^[0-9]+$') ? 'h' : '')))")
+    .message(Message::Expression("'spec.autoCompaction.minRetention is ' + self.minRetention + ': must have the unit of spec.autoCompaction.retention and be at most that, which is ' + self.retention".into()))
+    .reason(Reason::FieldValueInvalid)
+    .field_path(".minRetention"))]
 pub struct AutoCompaction {
     /// `Periodic` (default) retains history for a duration. `Revision` retains a number of revisions.
     /// Changing it triggers a rolling update.
@@ -258,6 +266,13 @@ pub struct AutoCompaction {
     #[serde(default = "default_retention")]
     #[schemars(length(min = 1, max = 32), regex(pattern = r"^([0-9]+|([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$"))]
     pub retention: String,
+
+    /// If set, members compact early when history fills 75% of the quota, the disk or the memory, and keep at least
+    /// this much. It has the format of `retention`, and must not exceed it. Needs feature level 4. Disabled by default.
+    /// Changing it triggers a rolling update.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 32), regex(pattern = r"^([0-9]+|([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$"))]
+    pub min_retention: Option<String>,
 }
 
 /// Unit of `spec.autoCompaction.retention`.
@@ -284,7 +299,8 @@ pub struct CorruptionCheck {
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
     /// Size of each PVC, as a quantity such as `8Gi`. Defaults to `5Gi`. Must be at least `64Mi` and at least
-    /// `status.provisionedSize`. An increase expands existing PVCs if the StorageClass allows it, and otherwise
+    /// `status.provisionedSize`, unless `allowShrink` is set.
+    /// An increase expands existing PVCs if the StorageClass allows it, and otherwise
     /// applies only to new members. Expanding a volume smaller than 4.5Gi triggers a rolling update, which
     /// raises the space quota.
     #[serde(default = "default_storage_size")]
@@ -314,6 +330,12 @@ pub struct Storage {
     /// the NOSPACE alarm once there is space. Disabled by default. Each growth triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auto_grow: Option<crate::AutoGrow>,
+
+    /// Allows a `size` below that of the PVCs. The operator then replaces the members one at a time, if the data takes
+    /// less than 70% of the new quota. It cannot be combined with `autoGrow`. Defaults to false. Changing it does not
+    /// restart Pods.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_shrink: bool,
 
     /// Extra labels of the members' PVCs. The operator's labels take precedence. Changing it does not restart
     /// Pods.
@@ -521,6 +543,7 @@ impl Default for KvorumClusterSpec {
             image: None,
             feature_level: None,
             timing: Timing::default(),
+            leader: None,
             snapshot_count: default_snapshot_count(),
             auto_compaction: AutoCompaction::default(),
             corruption_check: CorruptionCheck::default(),
@@ -556,7 +579,7 @@ impl Default for Timing {
 
 impl Default for AutoCompaction {
     fn default() -> Self {
-        Self { mode: AutoCompactionMode::default(), retention: default_retention() }
+        Self { mode: AutoCompactionMode::default(), retention: default_retention(), min_retention: None }
     }
 }
 
@@ -573,6 +596,7 @@ impl Default for Storage {
             class_name: None,
             quota: None,
             auto_grow: None,
+            allow_shrink: false,
             labels: BTreeMap::new(),
             annotations: BTreeMap::new(),
             retention: Retention::default(),

@@ -332,6 +332,12 @@ pub enum ConditionReason {
     CopiedVolumes,
     /// The cluster is nearly full, and `spec.storage.autoGrow` cannot add space.
     StorageLimitReached,
+    /// The data has nearly filled a member's volume.
+    DiskNearlyFull,
+    /// The key index has nearly filled its share of a member's memory limit.
+    MemoryNearlyFull,
+    /// History will fill the cluster, because `spec.autoCompaction` is not set.
+    CompactionDisabled,
 }
 
 /// Returns the JSON schema of the reasons that this release writes, for the API reference.

@@ -165,6 +165,19 @@ pub struct KvorumClusterStatus {
     #[schemars(length(max = 1024))]
     pub manual_action: Option<String>,
 
+    /// What you should do next. It also covers problems that do not stop the operator, such as a limit that is nearly
+    /// reached. Absent if there is nothing to do.
+    #[serde(default, deserialize_with = "none_if_unknown", skip_serializing_if = "Option::is_none")]
+    pub next_step: Option<crate::NextStep>,
+
+    /// Use of the tightest of the space quota, the disk and the memory. Absent below 1%, and before Kvorum 0.5.
+    #[serde(default, deserialize_with = "none_if_unknown", skip_serializing_if = "Option::is_none")]
+    pub capacity: Option<crate::CapacityStatus>,
+
+    /// The last transfer of the leadership for `spec.leader.preferredZones`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_move: Option<crate::LeaderMove>,
+
     /// A decision that the operator leaves to you. Absent if there is none.
     #[serde(default, deserialize_with = "none_if_unknown", skip_serializing_if = "Option::is_none")]
     pub pending_confirmation: Option<PendingConfirmation>,

@@ -101,6 +101,7 @@ pub fn environment(spec: &KvorumClusterSpec) -> Vec<EnvVar> {
     let has_own_urls = spec.bootstrap.srv.as_ref().is_none_or(|srv| srv.domain.is_none());
     let settings = [
         ("kvorum-max-feature-level", spec.feature_level.map(|level| level.to_string())),
+        ("kvorum-auto-compaction-min-retention", spec.auto_compaction.min_retention.clone()),
         ("kvorum-strict-peer-urls", has_own_urls.then(|| "true".to_owned())),
     ];
     let unset = settings.into_iter().filter(|(flag, value)| value.is_some() && !names(spec, &[flag]));

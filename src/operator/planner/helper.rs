@@ -70,6 +70,8 @@ pub type Failure = Cause<HelperReason>;
 pub enum HelperReason {
     /// `kvorumctl` reported the failure.
     Transfer(FailureReason),
+    /// The data does not fit a space quota of this many bytes.
+    QuotaTooSmall(u64),
     PodFailed,
     PodCannotStart,
     Unschedulable,
@@ -85,6 +87,7 @@ impl fmt::Display for HelperReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Transfer(reason) => reason.fmt(f),
+            Self::QuotaTooSmall(_) => FailureReason::ImportRefused.fmt(f),
             Self::OomKilled => f.write_str("OOMKilled"),
             other => write!(f, "{other:?}"),
         }
@@ -168,9 +171,16 @@ pub fn result_state(text: &str) -> Option<JobState> {
     Some(match serde_json::from_str::<Outcome<IgnoredAny>>(text).ok()? {
         Outcome::Succeeded(_) => JobState::Succeeded(text.to_owned()),
         Outcome::Failed(error) => {
-            JobState::Failed(Failure { reason: HelperReason::Transfer(error.reason), message: error.message })
+            let quota = error.quota_bytes.or_else(|| quota_in_legacy_message(&error.message));
+            let reason = quota.map_or(HelperReason::Transfer(error.reason), HelperReason::QuotaTooSmall);
+            JobState::Failed(Failure { reason, message: error.message })
         }
     })
+}
+
+/// `kvorumctl` 0.4 has no field for the quota, and clusters keep their image when the operator is upgraded.
+fn quota_in_legacy_message(message: &str) -> Option<u64> {
+    message.split_once("but the space quota is ")?.1.split(';').next()?.parse().ok()
 }
 
 /// An object that must exist before a helper Pod can start.

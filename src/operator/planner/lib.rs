@@ -14,10 +14,15 @@ pub mod settings;
 pub mod observed;
 mod feature;
 pub mod timing;
+
+mod resize;
 #[doc(hidden)]
 pub mod tls;
 pub mod validate;
 pub mod refusal;
+
+#[doc(hidden)]
+pub mod advice;
 pub mod reason;
 pub mod step;
 pub mod arguments;

@@ -6,7 +6,8 @@ use jiff::Timestamp;
 
 use super::names::{MemberName, REPLACE};
 pub use super::refusal::Refusal;
-use kvorum_api::ConditionReason;
+use crate::advice::Advice;
+use kvorum_api::{ConditionReason, NextAction};
 use kvorum_core::recovery;
 use kvorum_core::types::{ClusterId, Release};
 
@@ -42,9 +43,9 @@ pub enum Reason {
     DataLost { members: Vec<String>, voters: usize },
     /// Nobody needs the discovery service any more.
     DiscoveryOver,
-    /// Disks of an earlier cluster of this name are there and make up the whole of it.
+    /// A quorum of the volumes of a previous cluster with this name exists.
     Adopt { members: usize },
-    /// Disks of an earlier cluster are there and do not make up the whole of it.
+    /// A PVC with a member's name holds no member's data.
     ForeignDisks { detail: String },
     /// Objects around the members are not what they should be.
     Drift,
@@ -130,6 +131,18 @@ pub enum Reason {
     /// The member is listed at the address of the cluster that it was copied from.
     #[doc(hidden)]
     PeerUrlDiffers { member: MemberName },
+    /// A PVC that the operator cannot identify by its annotations is being read.
+    #[doc(hidden)]
+    InspectingVolume { member: MemberName },
+    /// The member migrates to a smaller PVC.
+    #[doc(hidden)]
+    VolumeTooLarge { member: MemberName, size: String },
+    /// The leader runs outside the best of `spec.leader.preferredZones`.
+    #[doc(hidden)]
+    PreferredZone { zone: String },
+    /// All voters run, none leads, and the spec has another timing.
+    #[doc(hidden)]
+    NoLeaderWithOldTiming,
 }
 
 /// Why a change of settings is not carried on.
@@ -222,8 +235,12 @@ pub enum WaitingOn {
     Retry { at: Timestamp, what: String },
     /// The disk has to be gone.
     DiskLeaving { member: MemberName },
-    /// A person has to do something.
-    Person { what: String },
+    /// The user must act. `what` is the text of the advice.
+    Person {
+        what: String,
+        #[doc(hidden)]
+        advice: Advice,
+    },
     /// A damaged member is repairing its files.
     #[doc(hidden)]
     Repair { member: MemberName },
@@ -272,10 +289,7 @@ impl fmt::Display for Reason {
             ),
             Self::DiscoveryOver => f.write_str("bootstrap is complete"),
             Self::Adopt { members } => {
-                write!(
-                    f,
-                    "adopting the volumes of all {members} members of a previous cluster with this name"
-                )
+                write!(f, "adopting the volumes of {members} members of a previous cluster with this name")
             }
             Self::ForeignDisks { detail } => f.write_str(detail),
             Self::TlsChanged { enable: true } => f.write_str("enabling TLS"),
@@ -296,6 +310,12 @@ impl fmt::Display for Reason {
                 "the volumes are copies from {origin}; no member serves, because it could reach that cluster"
             ),
             Self::PeerUrlDiffers { member } => write!(f, "{member} is listed at another cluster's address"),
+            Self::InspectingVolume { member } => write!(f, "inspecting the existing volume {member}"),
+            Self::VolumeTooLarge { member, size } => write!(f, "migrating {member} to a volume of {size}"),
+            Self::PreferredZone { zone } => write!(f, "spec.leader.preferredZones prefers zone {zone}"),
+            Self::NoLeaderWithOldTiming => {
+                f.write_str("no leader is elected: applying spec.timing to one member at a time")
+            }
             Self::Drift => f.write_str("owned resources are out of date"),
             Self::QuorumLost { healthy, voters } => {
                 write!(
@@ -370,11 +390,17 @@ impl fmt::Display for Reason {
     }
 }
 
+impl From<Advice> for WaitingOn {
+    fn from(advice: Advice) -> Self {
+        Self::Person { what: advice.to_string(), advice }
+    }
+}
+
 impl WaitingOn {
     /// Returns what the user must do, if only the user can end the wait.
     pub(crate) fn manual_action(&self) -> Option<String> {
         match self {
-            Self::Person { what } => Some(what.clone()),
+            Self::Person { what, .. } => Some(what.clone()),
             Self::Retry { at, what } => Some(format!("{what}; next retry at {}", at.strftime(TO_THE_SECOND))),
             _ => None,
         }
@@ -511,7 +537,7 @@ impl Halt {
 
     /// Returns the manual action that ends the halt, if one is required.
     pub(crate) fn manual_action(&self) -> Option<WaitingOn> {
-        self.way_out().map(|what| WaitingOn::Person { what })
+        self.way_out().map(|message| Advice::Reported { action: NextAction::FixUpdate, message }.into())
     }
 
     /// Returns the reason that the conditions report.

@@ -128,6 +128,12 @@ pub enum Way {
 }
 
 impl Launch {
+    /// Returns the annotations to write before the Pod starts. An unidentified volume gets none.
+    #[doc(hidden)]
+    pub fn mark_to_write(&self) -> Option<&DiskMark> {
+        Some(&self.mark).filter(|mark| !self.hold || mark.cluster_id.is_some())
+    }
+
     /// The value of `--initial-cluster`.
     pub fn initial_cluster_flag(&self) -> String {
         self.initial_cluster.iter().map(|(name, url)| format!("{name}={url}")).collect::<Vec<_>>().join(",")

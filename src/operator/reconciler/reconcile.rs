@@ -332,6 +332,11 @@ impl<P: Platform> Reconciler<P> {
             | Step::UpdatePeerUrl { .. }
             | Step::MoveLeader { .. }
             | Step::Remove { .. } => self.members.change(step, observed).await,
+            Step::Start(launch)
+                if let Some(older) = validated.with_settings(&launch.settings).map(Box::new) =>
+            {
+                self.platform.perform(step, &older, observed, found).await
+            }
             Step::Grant { grants } => {
                 // The grant is recorded first, so that a restarted operator knows which data directory has it.
                 self.platform.perform(step, validated, observed, found).await?;

@@ -62,11 +62,13 @@ async fn scan(leader: Client) -> Result<Vec<PrefixUsage>, Error> {
     Ok(response.largest.iter().take(PREFIXES_MAX).map(describe).collect())
 }
 
-/// Disarms every member's NOSPACE alarm, and leaves all other alarms.
+/// Disarms the NOSPACE alarms that the operator manages.
 pub(crate) async fn disarm(members: &Members, observed: &Observed) -> Result<(), Error> {
     let leader = members.leader(observed)?;
     for alarm in leader.alarms().await?.alarms.iter().filter(|alarm| alarm.alarm() == AlarmType::Nospace) {
-        leader.disarm(alarm).await?;
+        if crate::space::may_disarm(observed, kvorum_core::types::MemberId(alarm.member_id)) {
+            leader.disarm(alarm).await?;
+        }
     }
     Ok(())
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kvorum_core::membership::{Change, Member};
 use kvorum_core::recovery::Position;
+use kvorum_core::space::Usage;
 use kvorum_core::types::{LeaseId, MemberId, Revision};
 use kvorum_state::apply::{Checkpoint, Command, State};
 use kvorum_storage::wal::Wal;
@@ -26,6 +27,7 @@ use crate::membership::feature_level::LevelNegotiation;
 use crate::membership::message::Condition;
 use crate::monitor::Monitor;
 use crate::node::exit::ExitSignals;
+use crate::node::holds::Needed;
 use crate::node::stall::Stall;
 use crate::node::status::{Status, StatusCell};
 use crate::node::tasks::Tasks;
@@ -308,6 +310,37 @@ impl Handle {
         let (running, revision) = (self.parts.monitor.running.read(), self.parts.state.store().revision());
         let then = (running.at_stamp + running.since_stamp).checked_sub(age)?;
         self.parts.state.timeline().revision_at(then.as_millis().try_into().ok()?, revision)
+    }
+
+    /// Returns the use of this member's quota, disk and memory.
+    #[doc(hidden)]
+    pub fn limits(&self) -> Vec<Usage> {
+        self.parts.admission.capacity.limits(tokio::time::Instant::now())
+    }
+
+    /// Records that a reader needs the history from `revision` on.
+    #[doc(hidden)]
+    pub fn hold_history(&self, reader: u64, revision: Revision) {
+        self.parts.admission.capacity.capacity.holds.lock().renew(
+            reader,
+            revision,
+            tokio::time::Instant::now(),
+        );
+    }
+
+    /// Asks all voters which history their readers need. Learners serve none.
+    #[doc(hidden)]
+    pub async fn needed_history(&self) -> Needed {
+        let (me, state) = (self.status().me, &self.parts.state);
+        let others: Vec<_> = state.members().voters().map(|voter| voter.id).filter(|id| *id != me).collect();
+        let reports = self.parts.peers.ask_fitness(others.clone()).await;
+        let (holds, compacted) =
+            (&self.parts.admission.capacity.capacity.holds, state.store().compacted_revision());
+        let own = holds.lock().needed(compacted, tokio::time::Instant::now());
+        others
+            .iter()
+            .map(|id| reports.get(id).map_or(Needed::UNKNOWN, |report| report.needed))
+            .fold(own, Needed::and)
     }
 
     /// Returns whether this member's volume is full, and the other voters continue without it.

@@ -52,6 +52,8 @@ pub use self::import_queue::ImportQueue;
 pub use self::lease::batch::TimeToLive;
 pub use self::log::state_machine::OnApplied;
 pub use self::membership::message::Condition;
+#[doc(hidden)]
+pub use self::node::holds::Needed;
 pub use self::node::levels::FeatureLevels;
 #[doc(hidden)]
 pub use self::node::lineage::{Directories, Lineage};

@@ -12,6 +12,7 @@ use futures::{FutureExt, StreamExt};
 use kvorum_core::clock::WallClock;
 use kvorum_core::types::MemberId;
 use kvorum_state::apply::State;
+use kvorum_state::mvcc::Store;
 use kvorum_storage::wal::Wal;
 use kvorum_telemetry::metrics::PeerMetrics;
 use tokio::sync::watch;
@@ -31,6 +32,7 @@ use crate::replication::follower::Follower;
 use crate::replication::snapshot::SnapshotReceiver;
 use crate::requests::forwarded::ForwardReceiver;
 use crate::requests::read_index::ReadIndex;
+use crate::resources::capacity::Capacity;
 use crate::transport::accept::{Accepted, Acceptor};
 use crate::transport::frame::{FrameReader, FrameWriter};
 use crate::transport::message::{Hello, Link, PeerFitness, Reply, Request};
@@ -54,6 +56,8 @@ pub(crate) struct PeerServer {
 
 /// The handlers of control requests.
 pub(crate) struct ControlService {
+    pub capacity: Arc<Capacity>,
+    pub store: Store,
     pub raft: Raft,
     pub wall_clock: WallClock,
     pub follower: Arc<Follower>,
@@ -198,6 +202,11 @@ impl ControlService {
                     is_fit: own.is_fit(),
                     lacks_space: own.lacks_space,
                     progress: Some(self.stall.progress()),
+                    needed: self
+                        .capacity
+                        .holds
+                        .lock()
+                        .needed(self.store.compacted_revision(), tokio::time::Instant::now()),
                 })
             }
             Request::Ping => Reply::Pong(self.wall_clock.micros()),

@@ -5,9 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use http::Method;
+use http_body_util::{BodyExt, Limited};
 use serde::Deserialize;
+use tower::ServiceExt;
 
 use super::error::Error;
+use super::http_client::RESPONSE_BYTES_MAX;
 use super::{Client, Endpoint};
 
 /// An HTTP answer, whatever its code.
@@ -77,6 +80,22 @@ impl Client {
     #[doc(hidden)]
     pub async fn http_post(&self, path: &str) -> Result<HttpAnswer, Error> {
         self.http_at(self.next_endpoint(), Method::POST, path).await
+    }
+
+    /// Sends a GET request on the gRPC connection. Returns `None` unless it succeeds.
+    pub(super) async fn http2_get(&self, endpoint: &Endpoint, path: &str) -> Option<Bytes> {
+        let mut request = http::Request::get(path).body(tonic::body::Body::empty()).ok()?;
+        self.add_credential(request.headers_mut());
+        let exchange = async {
+            let response = endpoint
+                .channel()
+                .oneshot(request)
+                .await
+                .ok()
+                .filter(|response| response.status().is_success())?;
+            Some(Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await.ok()?.to_bytes())
+        };
+        tokio::time::timeout(self.timeouts.call, exchange.boxed()).await.ok()?
     }
 
     pub(super) async fn http_at(

@@ -26,7 +26,7 @@ use super::names::Names;
 use super::tls::{Protocol, TlsSource};
 
 /// The largest response body that is read.
-const RESPONSE_BYTES_MAX: usize = 8 << 20;
+pub(super) const RESPONSE_BYTES_MAX: usize = 8 << 20;
 
 /// The timeout for resolving a name. A resolver may spend over a second on each search domain.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(15);

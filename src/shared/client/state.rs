@@ -66,6 +66,14 @@ pub struct MemberState {
     /// Why a running member cannot serve clients, and what to do. Absent while it only waits for the leader's data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blocked: Option<String>,
+    /// The use of each limit that the member has. Absent before Kvorum 0.5.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub limits: Vec<kvorum_core::space::Usage>,
+    /// The hexadecimal IDs of the members whose NOSPACE alarm the space quota has raised, from feature level 4.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub quota_alarms: Vec<String>,
 }
 
 /// The damage that a member has found in its own files, and its repairs.
@@ -260,6 +268,8 @@ impl Waiting {
     }
 }
 
+const PATH: &str = "/kvorum/state";
+
 impl Client {
     /// `/kvorum/state`; only members of ours have it.
     #[doc(hidden)]
@@ -267,8 +277,18 @@ impl Client {
         self.state_at(self.next_endpoint()).await
     }
 
+    /// Like [`Self::state`], for a member that has just responded over gRPC. It reuses that connection if it can, which
+    /// saves a TLS handshake.
+    #[doc(hidden)]
+    pub async fn state_while_connected(&self) -> Result<MemberState, Error> {
+        let endpoint = self.next_endpoint();
+        match self.http2_get(endpoint, PATH).await.and_then(|body| serde_json::from_slice(&body).ok()) {
+            Some(state) => Ok(state),
+            None => self.state_at(endpoint).await,
+        }
+    }
+
     pub(super) async fn state_at(&self, endpoint: &Endpoint) -> Result<MemberState, Error> {
-        const PATH: &str = "/kvorum/state";
         let answer = self.http_at(endpoint, Method::GET, PATH).await?;
         let fail =
             |reason: String| Error::Http { endpoint: endpoint.text().to_owned(), path: PATH.into(), reason };

@@ -108,4 +108,5 @@ unary_requests!("Usage", kvorumpb, {
 
 unary_requests!("Timeline", kvorumpb, {
     Get(TimelineRequest) -> TimelineResponse, Safe;
+    Hold(HoldRequest) -> HoldResponse, Safe;
 });

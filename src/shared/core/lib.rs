@@ -15,4 +15,6 @@ pub mod membership;
 pub mod read_time;
 pub mod recovery;
 #[doc(hidden)]
+pub mod space;
+#[doc(hidden)]
 pub mod transfer;

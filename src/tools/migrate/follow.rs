@@ -204,7 +204,7 @@ impl Follower<'_> {
             }
             let now = Instant::now();
             if pacing.remaining(now).is_zero() {
-                let loaded = self.load_snapshot(&member, head.cluster_id, intent).await;
+                let loaded = self.load_snapshot(&member, head, intent).await;
                 pacing.record(now, Instant::now());
                 return loaded.map(|(import, position)| (import, position, head));
             }
@@ -268,10 +268,13 @@ impl Follower<'_> {
     async fn load_snapshot(
         &self,
         member: &Client,
-        cluster_id: u64,
+        head: Position,
         intent: Intent,
     ) -> Result<(Import, Position), Stop> {
+        let cluster_id = head.cluster_id;
         let Migration { target, scratch_dir, .. } = self.migration;
+        // The replay starts at the revision of the snapshot, which may take long to load.
+        let _hold = kvorum_transfer::Hold::new(member, head.revision);
         let file = source::download(member, scratch_dir, self.enter(MigrationPhase::Downloading)).await?;
         let protection = Protection::of(member).await?;
         let allow_reads = self.options.allow_reads || !protection.has_users;

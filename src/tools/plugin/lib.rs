@@ -6,6 +6,7 @@
 mod appliers;
 mod backup;
 mod cli;
+mod clone;
 mod completion;
 mod confirm;
 mod ctl;

@@ -97,14 +97,17 @@ pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
         // Falling back silently could publish protected data without TLS or auth.
         const HINT: &str = "no cluster to copy the settings from; use --like=CLUSTER or --defaults";
         let name = args.like.clone().or(origin).context(HINT)?;
-        template = session.get::<KvorumCluster>(&name).await.context(HINT)?.spec;
-        output::note(format!("Using the settings of {name}, except service and deletionProtection."));
+        let original = session.get::<KvorumCluster>(&name).await.context(HINT)?.spec;
+        let (spec, dropped) = crate::clone::clone_spec(original, &name, &args.name);
+        let except =
+            if dropped.is_empty() { String::new() } else { format!(", except {}", dropped.join(", ")) };
+        output::note(format!("Using the settings of {name}{except}."));
+        template = spec;
     }
     args.create.run(session, KvorumCluster::new(&args.name, new_spec(&args, template)), progress).await
 }
 
-/// Leaves out the settings that refer to the old cluster's members, addresses or state.
-fn new_spec(args: &Args, mut spec: KvorumClusterSpec) -> KvorumClusterSpec {
+fn new_spec(args: &Args, spec: KvorumClusterSpec) -> KvorumClusterSpec {
     let restore = RestoreBootstrap {
         backup: args.backup.clone().map(|name| SourceReference { name }),
         schedule: args.schedule.clone().map(|name| SourceReference { name }),
@@ -116,17 +119,9 @@ fn new_spec(args: &Args, mut spec: KvorumClusterSpec) -> KvorumClusterSpec {
         to_time: args.to_time.map(|time| time.to_string()),
         ..RestoreBootstrap::default()
     };
-    (spec.recovery.source, spec.recovery.restore) = (None, None);
-    spec.recovery.treat_as_lost.clear();
     KvorumClusterSpec {
         replicas: args.replicas.unwrap_or(spec.replicas),
         bootstrap: Bootstrap { restore: Some(restore), ..Bootstrap::default() },
-        service: Default::default(),
-        feature_level: None,
-        // A failed restore must be easy to delete.
-        deletion_protection: false,
-        paused: false,
-        hibernate: false,
         ..spec
     }
 }
@@ -188,7 +183,8 @@ mod tests {
         let new = "{tls: {}, auth: {}, replicas: 5, \
                    bootstrap: {static: {}, restore: {schedule: {name: daily}, history: '00112233aabbccdd', \
                    toTime: '2026-03-01T09:30:00Z'}}}";
-        assert_eq!(new_spec(&args, serde_yaml::from_str(old).unwrap()), serde_yaml::from_str(new).unwrap());
+        let (spec, _) = crate::clone::clone_spec(serde_yaml::from_str(old).unwrap(), "db", "new");
+        assert_eq!(new_spec(&args, spec), serde_yaml::from_str(new).unwrap());
     }
 
     #[test]

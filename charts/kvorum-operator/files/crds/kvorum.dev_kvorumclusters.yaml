@@ -228,6 +228,13 @@ spec:
                   retention: '0'
                 description: Automatic compaction of key history. Disabled by default.
                 properties:
+                  minRetention:
+                    description: If set, members compact early when history fills 75% of the quota, the disk or the memory, and keep at least this much. It has the format of `retention`, and must not exceed it. Needs feature level 4. Disabled by default. Changing it triggers a rolling update.
+                    maxLength: 32
+                    minLength: 1
+                    nullable: true
+                    pattern: ^([0-9]+|([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$
+                    type: string
                   mode:
                     default: Periodic
                     description: '`Periodic` (default) retains history for a duration. `Revision` retains a number of revisions. Changing it triggers a rolling update.'
@@ -248,6 +255,10 @@ spec:
                   messageExpression: '''spec.autoCompaction.retention is '' + self.retention + '': with mode Revision it must be a number of revisions, such as 10000'''
                   reason: FieldValueInvalid
                   rule: self.mode != 'Revision' || self.retention.matches('^[0-9]+$')
+                - fieldPath: .minRetention
+                  messageExpression: '''spec.autoCompaction.minRetention is '' + self.minRetention + '': must have the unit of spec.autoCompaction.retention and be at most that, which is '' + self.retention'
+                  reason: FieldValueInvalid
+                  rule: '!has(self.minRetention) || (self.mode == ''Revision'' ? self.minRetention.matches(''^[0-9]+$'') && self.retention.matches(''^[0-9]+$'') && double(self.minRetention) <= double(self.retention) : duration(self.minRetention + (self.minRetention.matches(''^[0-9]+$'') ? ''h'' : '''')) <= duration(self.retention + (self.retention.matches(''^[0-9]+$'') ? ''h'' : '''')))'
               bootstrap:
                 default:
                   static: {}
@@ -1437,6 +1448,23 @@ spec:
                 minLength: 1
                 nullable: true
                 type: string
+              leader:
+                description: Zones in which the leader should run. By default, any member may lead.
+                nullable: true
+                properties:
+                  preferredZones:
+                    description: Zones in which the leader should run, best first, as in the node label `topology.kubernetes.io/zone`. The operator transfers the leadership only after the cluster has been ready for a minute. Changing it does not restart Pods.
+                    items:
+                      maxLength: 63
+                      minLength: 1
+                      type: string
+                    maxItems: 9
+                    minItems: 1
+                    type: array
+                required:
+                - preferredZones
+                type: object
+                x-kubernetes-map-type: atomic
               membership:
                 default: Managed
                 description: Who may add, remove, promote and update members. `Managed` (default) allows only the operator, which is required for a `Lossless` recovery verdict. `Open` allows any client, as etcd does; the operator leaves members it did not create alone. Changing it triggers a rolling update.
@@ -5317,6 +5345,9 @@ spec:
                   size: 5Gi
                 description: Persistent storage. Each member has one PVC.
                 properties:
+                  allowShrink:
+                    description: Allows a `size` below that of the PVCs. The operator then replaces the members one at a time, if the data takes less than 70% of the new quota. It cannot be combined with `autoGrow`. Defaults to false. Changing it does not restart Pods.
+                    type: boolean
                   annotations:
                     additionalProperties:
                       type: string
@@ -5411,7 +5442,7 @@ spec:
                     type: object
                   size:
                     default: 5Gi
-                    description: Size of each PVC, as a quantity such as `8Gi`. Defaults to `5Gi`. Must be at least `64Mi` and at least `status.provisionedSize`. An increase expands existing PVCs if the StorageClass allows it, and otherwise applies only to new members. Expanding a volume smaller than 4.5Gi triggers a rolling update, which raises the space quota.
+                    description: Size of each PVC, as a quantity such as `8Gi`. Defaults to `5Gi`. Must be at least `64Mi` and at least `status.provisionedSize`, unless `allowShrink` is set. An increase expands existing PVCs if the StorageClass allows it, and otherwise applies only to new members. Expanding a volume smaller than 4.5Gi triggers a rolling update, which raises the space quota.
                     maxLength: 20
                     minLength: 1
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
@@ -5424,6 +5455,8 @@ spec:
                 x-kubernetes-validations:
                 - messageExpression: '''spec.storage.autoGrow.maxSize is %s: must be at least spec.storage.size, which is %s''.format([self.autoGrow.maxSize, self.size])'
                   rule: '!has(self.autoGrow) || quantity(self.autoGrow.maxSize).compareTo(quantity(self.size)) >= 0'
+                - messageExpression: '''spec.storage.allowShrink is true: remove it, or remove spec.storage.autoGrow until the volumes have shrunk'''
+                  rule: '!has(self.autoGrow) || !has(self.allowShrink) || !self.allowShrink'
                 - messageExpression: '''spec.storage.quota is %s: must be at most half of spec.storage.size (%s), because a volume also holds a snapshot''.format([self.quota, self.size])'
                   rule: '!has(self.quota) || !isQuantity(self.quota) || quantity(self.quota).add(quantity(self.quota)).compareTo(quantity(self.size)) <= 0'
               timing:
@@ -5760,6 +5793,52 @@ spec:
                     maxLength: 20
                     nullable: true
                     type: string
+                type: object
+              capacity:
+                description: Use of the tightest of the space quota, the disk and the memory. Absent below 1%, and before Kvorum 0.5.
+                nullable: true
+                properties:
+                  fullTime:
+                    description: When the first limit is reached at that rate. Set if `trend` is `Growing`.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  historyPercent:
+                    description: Percentage of the limit that history takes, which a compaction frees. Live keys take the rest of `usedPercent`.
+                    format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    type: integer
+                  limit:
+                    description: '`Quota` is the space quota, `Disk` the usable space of the volume, and `Memory` the key index''s share of the memory limit.'
+                    enum:
+                    - Quota
+                    - Disk
+                    - Memory
+                    type: string
+                  limitBytes:
+                    description: Size of the limit, in bytes.
+                    format: int64
+                    type: integer
+                  trend:
+                    description: '`Growing` if a limit is less than a year away at the rate of the last ten minutes, `Steady` if none is, and `Unknown` in the members'' first minute.'
+                    enum:
+                    - Unknown
+                    - Steady
+                    - Growing
+                    type: string
+                  usedPercent:
+                    description: Percentage of the limit in use.
+                    format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    type: integer
+                required:
+                - historyPercent
+                - limit
+                - limitBytes
+                - trend
+                - usedPercent
                 type: object
               clusterId:
                 description: Cluster ID in hexadecimal. Set when bootstrap completes. A restore in place changes it.
@@ -6190,6 +6269,24 @@ spec:
                 maxLength: 253
                 nullable: true
                 type: string
+              leaderMove:
+                description: The last transfer of the leadership for `spec.leader.preferredZones`.
+                nullable: true
+                properties:
+                  delaySeconds:
+                    description: Seconds until the next transfer is allowed. It doubles while the leadership keeps leaving the zone.
+                    format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    type: integer
+                  time:
+                    description: When the operator requested it.
+                    format: date-time
+                    type: string
+                required:
+                - delaySeconds
+                - time
+                type: object
               manualAction:
                 description: What you must do before the operator can continue. Absent if the operator is not waiting for you.
                 maxLength: 1024
@@ -6587,6 +6684,27 @@ spec:
                 maximum: 2147483647.0
                 minimum: -2147483648.0
                 type: integer
+              nextStep:
+                description: What you should do next. It also covers problems that do not stop the operator, such as a limit that is nearly reached. Absent if there is nothing to do.
+                nullable: true
+                properties:
+                  action:
+                    description: Kind of step in CamelCase, such as `ConfirmRecovery`. Later releases may add kinds.
+                    maxLength: 64
+                    type: string
+                  message:
+                    description: What to do.
+                    maxLength: 1024
+                    type: string
+                  runbook:
+                    description: Page of the manual that describes the step, as a path in Kvorum's repository.
+                    maxLength: 256
+                    type: string
+                required:
+                - action
+                - message
+                - runbook
+                type: object
               observedGeneration:
                 default: 0
                 description: Generation of the spec that this status describes; -1 before the first reconcile.
@@ -7337,8 +7455,8 @@ spec:
           reason: FieldValueInvalid
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
         - fieldPath: .spec.storage.size
-          messageExpression: '''spec.storage.size is %s: volumes cannot shrink; use %s or more''.format([self.spec.storage.size, oldSelf.status.provisionedSize])'
-          rule: '!has(oldSelf.status) || !has(oldSelf.status.provisionedSize) || self.spec.storage.size == oldSelf.spec.storage.size || quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.provisionedSize)) >= 0'
+          messageExpression: '''spec.storage.size is %s: volumes cannot shrink; use %s or more, or set spec.storage.allowShrink to replace them''.format([self.spec.storage.size, oldSelf.status.provisionedSize])'
+          rule: '!has(oldSelf.status) || !has(oldSelf.status.provisionedSize) || self.spec.storage.size == oldSelf.spec.storage.size || has(self.spec.storage.allowShrink) && self.spec.storage.allowShrink || quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.provisionedSize)) >= 0'
         - messageExpression: '''spec.featureLevel is 0: spec.auth needs level 1; remove the field'''
           optionalOldSelf: true
           rule: oldSelf.hasValue() || !(has(self.spec.auth) && has(self.spec.featureLevel) && self.spec.featureLevel == 0)

@@ -24,7 +24,7 @@ use crate::job::{self, Request, Run};
 
 pub(super) const SUCCEEDED: &str = "Succeeded";
 pub(super) const PRUNED: &str = "Pruned";
-const SUSPECT: &str = "BackupSuspect";
+pub(super) const SUSPECT: &str = "BackupSuspect";
 const NOT_ENCRYPTED: &str = "NotEncrypted";
 const STARTING: &str = "Starting";
 const RUNNING: &str = "Running";

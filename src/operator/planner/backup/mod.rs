@@ -107,7 +107,13 @@ impl ClusterState {
             matches!(available.reason, ConditionReason::NotFormed | ConditionReason::Rolling)
         });
         let has = |kind, reason| is_true(kind) && find(kind).is_some_and(|found| found.reason == reason);
-        if is_true(ConditionType::Available) {
+        // A cluster that forwards to the source of a migration is available, but has no data of its own yet.
+        let is_importing = cluster.spec.bootstrap.migrate.is_some()
+            && status
+                .and_then(|status| status.migration.as_ref())
+                .is_some_and(|migration| migration.import.completion_time.is_none())
+            && !is_true(ConditionType::DataImported);
+        if is_true(ConditionType::Available) && !is_importing {
             if has(ConditionType::DataDiffers, ConditionReason::NoMajority) {
                 Self::Suspect(format!("the members of KvorumCluster {name} hold different data"))
             } else if has(ConditionType::Degraded, ConditionReason::CorruptAlarm) {

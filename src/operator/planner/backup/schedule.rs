@@ -1,12 +1,13 @@
 //! Decides when a schedule creates and deletes `KvorumBackup` resources.
 //!
 //! A scheduled time stays due until a backup starts after it. Runs that were missed during an outage, a
-//! suspension or a slow backup therefore collapse into one.
+//! suspension or a slow backup therefore collapse into one. A failed backup is created again after a growing delay,
+//! until one succeeds or the next is due.
 
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{Resource, ResourceExt};
 use kvorum_api::{
@@ -35,6 +36,9 @@ pub const SUSPENDED: &str = "Suspended";
 
 /// How often the cached cluster and the archiver are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+const RETRY_DELAY_MIN: SignedDuration = SignedDuration::from_secs(30);
+const RETRY_DELAY_MAX: SignedDuration = SignedDuration::from_mins(30);
 
 pub struct ObservedSchedule<'a> {
     pub schedule: &'a KvorumBackupSchedule,
@@ -73,6 +77,8 @@ pub fn plan(observed: &ObservedSchedule) -> SchedulePlan {
     let history = History::new(observed.backups);
     history.summarize(&mut plan.status);
     plan.delete_backups = history.expired(schedule);
+    plan.status.retry_time = None;
+    plan.status.retries = plan.status.retries.filter(|_| plan.status.last_failure.is_some());
 
     let cron = check_store("spec.store", &spec.store)
         .and_then(|()| ZonedCron::parse(&spec.schedule, &spec.time_zone));
@@ -141,7 +147,9 @@ impl SchedulePlan {
             return self.start(schedule, now, now);
         }
         let since = last_run.unwrap_or_else(|| creation_time(schedule));
-        let Some(due) = cron.latest(now).filter(|due| *due > since) else { return };
+        let Some(due) = cron.latest(now).filter(|due| *due > since) else {
+            return self.retry_if_failed(schedule, now);
+        };
         self.status.last_schedule_time = Some(Time(now));
         let name = timestamped(&schedule.name_any(), due);
         match schedule.spec.starting_deadline_seconds {
@@ -156,6 +164,26 @@ impl SchedulePlan {
         }
     }
 
+    /// A suspect backup is stored, and another would be no better.
+    fn retry_if_failed(&mut self, schedule: &KvorumBackupSchedule, now: Timestamp) {
+        let Some(failure) =
+            self.status.last_failure.as_ref().filter(|failure| failure.reason != super::attempt::SUSPECT)
+        else {
+            return;
+        };
+        let retries = self.status.retries.unwrap_or(0);
+        // The last start counts too, because the cache may not have its resource yet.
+        let since =
+            self.status.last_schedule_time.as_ref().map_or(failure.time.0, |time| time.0.max(failure.time.0));
+        let due = since + (RETRY_DELAY_MIN * (1 << retries.clamp(0, 16))).min(RETRY_DELAY_MAX);
+        if now < due {
+            self.status.retry_time = Some(Time(due));
+        } else {
+            self.start(schedule, now, now);
+            self.status.retries = Some(retries.saturating_add(1));
+        }
+    }
+
     fn start(&mut self, schedule: &KvorumBackupSchedule, due: Timestamp, now: Timestamp) {
         let name = timestamped(&schedule.name_any(), due);
         let mut backup = KvorumBackup::new(&name, backup_spec(schedule));
@@ -166,6 +194,7 @@ impl SchedulePlan {
             .annotations_mut()
             .insert(SCHEDULE_GENERATION.to_owned(), self.status.observed_generation.to_string());
         self.create_backup = Some(backup);
+        self.status.retries = None;
         self.events.push(Cause::new("BackupCreated", format!("Created KvorumBackup {name}")).event(false));
         self.status.active_backup = Some(name);
         self.status.last_schedule_time = Some(Time(now));

@@ -149,6 +149,7 @@ pub fn failure(reason: ConditionReason, message: impl AsRef<str>) -> ImportFailu
 pub fn job_failure(cause: &Failure) -> ImportFailure {
     let reason = match cause.reason {
         HelperReason::Transfer(reason) => transfer_reason(reason),
+        HelperReason::QuotaTooSmall(_) => transfer_reason(FailureReason::ImportRefused),
         HelperReason::VolumeNotFound => ConditionReason::SourceNotFound,
         _ => ConditionReason::ImportFailed,
     };

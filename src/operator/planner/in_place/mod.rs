@@ -145,6 +145,9 @@ fn advance(observed: &Observed, current: &CurrentRestore, actions: &mut Vec<Acti
         InPlacePhase::Verifying | InPlacePhase::Stopping if !is_confirmed => canceled(),
         InPlacePhase::Verifying => verify(observed, current, actions)
             .unwrap_or_else(|cause| Next::End(InPlaceResult::Refused, cause)),
+        InPlacePhase::Stopping if let Some(cause) = crate::plan::unproven_settings(observed) => {
+            Next::End(InPlaceResult::Refused, cause)
+        }
         InPlacePhase::Stopping if observed.processes.is_empty() && has_no_jobs(observed) => {
             Next::Continue(CurrentRestore {
                 phase: InPlacePhase::Restoring,
@@ -210,6 +213,19 @@ fn verify(observed: &Observed, current: CurrentRestore, actions: &mut Vec<Action
                 .or_else(|| check::lacks_key(&verified))
                 .or_else(|| check::exceeds_quota(observed, &verified, admission))
                 .map_or(Ok(()), Err)?;
+            if let Some(cause) = crate::plan::unproven_settings(observed) {
+                // A rolling update that makes progress soon settles the question.
+                let is_stuck = observed
+                    .status
+                    .conditions
+                    .iter()
+                    .any(|found| found.reason == ConditionReason::MemberCannotStart);
+                return if is_stuck || observed.now >= deadline {
+                    Err(cause)
+                } else {
+                    Ok(Next::Continue(current))
+                };
+            }
             return Ok(Next::Continue(CurrentRestore {
                 phase: InPlacePhase::Stopping,
                 verified_revision: Some(verified.revision),

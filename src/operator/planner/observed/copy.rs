@@ -34,8 +34,9 @@ impl Observed {
 
     /// Returns where the cluster was copied from, if all volumes of its latest epoch are copies.
     pub(crate) fn copy_origin(&self) -> Option<&str> {
+        let cluster = self.cluster_id()?;
         let marks = || self.disks.iter().filter_map(|(name, disk)| Some((name, disk.mark.as_ref()?)));
-        let marks = || marks().filter(|(_, mark)| !mark.retired && mark.cluster_id.is_some());
+        let marks = || marks().filter(|(_, mark)| !mark.retired && mark.cluster_id == Some(cluster));
         let latest = marks().map(|(_, mark)| mark.epoch.counter()).max()?;
         let latest = marks().filter(|(_, mark)| mark.epoch.counter() == latest);
         latest.map(|(name, _)| self.foreign_origin(name)).reduce(Option::and)?

@@ -230,3 +230,12 @@ impl Measured {
         }
     }
 }
+
+/// What a member reports about its quota, disk and memory.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MemberSpace {
+    pub limits: Vec<kvorum_core::space::Usage>,
+    /// The members whose NOSPACE alarm the quota has raised.
+    pub quota_alarms: Vec<MemberId>,
+}

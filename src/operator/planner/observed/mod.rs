@@ -11,6 +11,7 @@ mod discovery;
 pub(crate) mod import;
 mod member;
 mod pod;
+pub(crate) mod previous;
 pub(crate) mod roster;
 pub(crate) mod tls;
 mod topology;
@@ -34,15 +35,17 @@ pub use self::backups::{BackupSource, Backups, RestorePoint, Schedule};
 use self::connection::ConnectionView;
 pub use self::discovery::{Registry, Service, TokenState};
 use self::import::ImportView;
-#[doc(hidden)]
-pub use self::member::VolumeHealth;
 pub use self::member::{
     Agreement, Answer, Compared, DiskFault, Guard, Links, Listed, Measured, MemberList, Stand, Told, Unborn,
 };
+#[doc(hidden)]
+pub use self::member::{MemberSpace, VolumeHealth};
 pub use self::pod::{Process, ProcessState};
 use self::tls::TlsView;
 #[doc(hidden)]
 pub use self::topology::{Avoid, Nodes, Topology};
+#[doc(hidden)]
+pub use self::volume::DeclaredStorage;
 pub use self::volume::{Claim, Disk, DiskMark, DiskState, Growth, Node};
 use crate::names::{Addressing, MemberName, with_scheme};
 
@@ -97,6 +100,10 @@ pub struct Observed {
     #[doc(hidden)]
     pub replaced_disks: BTreeMap<MemberName, Disk>,
 
+    /// The sizes that the platform derives from the stored `spec.storage`. `None` if it has no PVCs.
+    #[doc(hidden)]
+    pub declared_storage: Option<DeclaredStorage>,
+
     // From the members.
     /// The response of each member that has an address.
     pub answers: BTreeMap<MemberName, Answer>,
@@ -111,6 +118,9 @@ pub struct Observed {
     /// The volume health of each running member that reported it. Such a member may be silent over gRPC.
     #[doc(hidden)]
     pub volume_health: BTreeMap<MemberName, VolumeHealth>,
+    /// The limits of each member that reported them.
+    #[doc(hidden)]
+    pub space: BTreeMap<MemberName, MemberSpace>,
     /// The result of the leader's last corruption check, if it has run one.
     pub compared: Option<Compared>,
     /// The prefixes that take the most space, if the cluster is at its storage limit and they were read.
@@ -192,6 +202,8 @@ impl Observed {
             schedules: Ok(Vec::new()),
             largest_prefixes: Default::default(),
             replaced_disks: Default::default(),
+            declared_storage: None,
+            space: Default::default(),
             answers: Default::default(),
             links: Default::default(),
             measured: Default::default(),
@@ -306,8 +318,13 @@ impl Observed {
     pub fn cluster_id(&self) -> Option<ClusterId> {
         let reported = self.told().map(|(_, status)| status.cluster).next();
         let published = || self.status.cluster_id.as_deref().and_then(|id| id.parse().ok());
-        let annotated = || self.active_marks().find_map(|mark| mark.cluster_id);
-        reported.or_else(published).or_else(annotated)
+        let annotated = || {
+            self.active_marks()
+                .filter(|mark| mark.cluster_id.is_some())
+                .min_by_key(|mark| mark.owner != self.cluster.uid)?
+                .cluster_id
+        };
+        reported.or_else(|| self.chosen_cluster()).or_else(published).or_else(annotated)
     }
 
     fn active_marks(&self) -> impl Iterator<Item = &DiskMark> {
@@ -360,9 +377,17 @@ impl Observed {
         }
         let plan = self.status.recovery.as_ref().and_then(|recovery| recovery.plan.as_ref());
         let started = plan.filter(|plan| plan.begun.is_some()).map(|plan| &plan.epoch);
-        let published = started.into_iter().chain(&self.status.epoch).filter_map(|epoch| epoch.parse().ok());
+        let is_other = self.chosen_cluster().is_some_and(|id| self.status.cluster_id != Some(id.to_string()));
+        let published = started
+            .into_iter()
+            .chain(&self.status.epoch)
+            .filter(|_| !is_other)
+            .filter_map(|epoch| epoch.parse().ok());
         // The PVCs come last, so they decide between two epochs with the same counter.
-        let all = published.chain(self.active_marks().map(|mark| mark.epoch.clone()));
+        let cluster = self.cluster_id();
+        let all = published.chain(
+            self.active_marks().filter(|mark| mark.cluster_id == cluster).map(|mark| mark.epoch.clone()),
+        );
         all.max_by_key(Epoch::counter).unwrap_or_default()
     }
 

@@ -25,7 +25,7 @@ pub struct Process {
     pub node: Option<String>,
     /// When the Pod was created, if known. Container restarts do not change it.
     pub created: Option<jiff::Timestamp>,
-    /// The volume has grown since the Pod was created, and a new Pod would get a larger backend quota.
+    /// The volume has grown since the Pod was created, and a new Pod would get a larger quota or file system.
     pub quota_outdated: bool,
     /// Why a sidecar keeps the Pod unready although the server runs.
     pub sidecar_failure: Option<String>,

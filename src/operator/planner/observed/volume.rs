@@ -35,6 +35,21 @@ pub struct Claim {
     pub requested_bytes: u64,
     /// Whether the PVC is or was bound to a volume. If not, it contains no data.
     pub ever_bound: bool,
+    /// The size of its volume, once it is bound.
+    #[doc(hidden)]
+    pub capacity_bytes: Option<u64>,
+    /// The size that a shrink requested, before an admission webhook could round it up.
+    #[doc(hidden)]
+    pub shrunk_to_bytes: Option<u64>,
+}
+
+/// `spec.storage` before automatic growth.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DeclaredStorage {
+    pub size_bytes: u64,
+    /// The space quota that a volume of this size gets if the spec names none.
+    pub default_quota_bytes: u64,
 }
 
 /// The state of a volume expansion.

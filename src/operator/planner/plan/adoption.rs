@@ -1,62 +1,120 @@
-//! Adopts the volumes of a deleted cluster with the same name.
+//! Identifies existing volumes whose annotations name no cluster, such as those behind hand-made PVCs.
 //!
-//! Adoption needs the volumes of all voters. An incomplete set blocks bootstrap, because it may contain data.
+//! A member in inspect-only mode reads each one. It serves no client and contacts no peer. The result is written on the
+//! PVC, after which `observed::previous` decides how the volumes may be used.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
+use kvorum_api::{NextAction, OperationKind};
+use kvorum_core::recovery::Position;
+
+use super::action::{act, wait};
+use super::{health, restart};
+use crate::advice::Advice;
 use crate::names::MemberName;
-use crate::observed::{DiskMark, Observed};
+use crate::observed::previous::UNKNOWN_OWNER;
+use crate::observed::{Answer, DiskMark, Observed};
+use crate::reason::{Reason, WaitingOn};
+use crate::step::{Launch, Plan, Step, Surroundings};
+use crate::validate::Validated;
 
-/// The marks of an earlier cluster of this name whose disks are all there.
-pub(super) fn adoptable(observed: &Observed) -> Option<Vec<(&MemberName, &DiskMark)>> {
-    let marks: Vec<_> = earlier(observed);
-    let (_, first) = marks.first()?;
-    let whole = |mark: &DiskMark| {
-        mark.cluster_id.is_some()
-            && mark.cluster_id == first.cluster_id
-            && mark.voters.iter().all(|ordinal| marks.iter().any(|(name, _)| name.ordinal() == *ordinal))
-    };
-    marks.iter().all(|(_, mark)| whole(mark)).then_some(marks)
-}
+const OPERATION: OperationKind = OperationKind::Recover;
 
-/// Why the disks that are there hinder a new cluster.
-pub(super) fn foreign_disks(observed: &Observed) -> Option<String> {
-    if let Some((name, _)) = observed.disks.iter().find(|(_, disk)| disk.mark.is_none()) {
-        return Some(format!("volume {name} already exists and was not created by the operator"));
-    }
-    if earlier(observed).is_empty() || adoptable(observed).is_some() {
+/// Returns `None` once all volumes are identified.
+pub(super) fn inspect(validated: &Validated, observed: &Observed) -> Option<Plan> {
+    if observed.owns_data() || observed.list().is_some() {
         return None;
     }
-    let marks = earlier(observed);
-    if let Some((name, _)) = marks.iter().find(|(_, mark)| mark.cluster_id.is_none()) {
-        return Some(format!(
-            "the volume of {name} belongs to a previous cluster with this name and may contain data"
-        ));
+    // A volume that got a bootstrap grant may hold data, although its cluster ID was never recorded.
+    let is_unidentified = |mark: &DiskMark| {
+        mark.owner != observed.cluster.uid
+            && !mark.retired
+            && mark.cluster_id.is_none()
+            && mark.leave.is_some()
+    };
+    let volumes = observed.disks.iter().filter(|(_, disk)| disk.mark.as_ref().is_none_or(is_unidentified));
+    let (mut marks, mut plans) = (BTreeMap::new(), Vec::new());
+    for (name, disk) in volumes {
+        match identify(validated, observed, name).filter(|_| !disk.is_leaving()) {
+            Some(mark) => drop(marks.insert(name.clone(), mark)),
+            None => plans.push(read(validated, observed, name)),
+        }
     }
-    let missing: BTreeSet<_> = marks
-        .iter()
-        .flat_map(|(_, mark)| mark.voters.iter())
-        .filter(|ordinal| !marks.iter().any(|(name, _)| name.ordinal() == **ordinal))
-        .map(|ordinal| observed.member(*ordinal).to_string())
-        .collect();
-    if missing.is_empty() {
-        return Some("found volumes of more than one previous cluster with this name".to_owned());
-    }
-    let missing: Vec<_> = missing.into_iter().collect();
-    Some(format!(
-        "found volumes of a previous cluster with this name, but those of {} are missing",
-        missing.join(", ")
-    ))
+    plans.into_iter().min_by_key(|plan| plan.step == Step::Nothing).or_else(|| {
+        let reason = Reason::InspectingVolume { member: marks.keys().next()?.clone() };
+        let drifted = marks.keys().map(|name| format!("annotations of PVC {name}")).collect();
+        let surroundings = Surroundings { marks, ..Surroundings::default() };
+        Some(act(Step::Apply { surroundings, drifted }, reason, OPERATION, None))
+    })
 }
 
-/// One that no cluster was formed on and that never had leave for it holds nothing, and is of no account.
-fn earlier(observed: &Observed) -> Vec<(&MemberName, &DiskMark)> {
-    let marks = observed.disks.iter().filter_map(|(name, disk)| Some((name, disk.mark.as_ref()?)));
-    let counts = |mark: &DiskMark| mark.cluster_id.is_some() || mark.leave.is_some();
-    marks.filter(|(_, mark)| mark.owner != observed.cluster.uid && !mark.retired && counts(mark)).collect()
+fn read(validated: &Validated, observed: &Observed, name: &MemberName) -> Plan {
+    let (member, is_leaving) = (name.clone(), observed.disks[name].is_leaving());
+    let reason = Reason::InspectingVolume { member: member.clone() };
+    let waiting_on = match observed.processes.get(name) {
+        Some(process) if process.state.is_stopping() => WaitingOn::Stopping { members: vec![member] },
+        Some(process)
+            if is_leaving
+                || !process.holds
+                || process.state.is_over()
+                || process.settings != validated.settings =>
+        {
+            return act(Step::Stop { member }, reason, OPERATION, Some(name));
+        }
+        None if is_leaving => WaitingOn::DiskLeaving { member },
+        None => {
+            let mark = DiskMark { cluster_id: None, ..DiskMark::unknown(observed) };
+            let launch = Launch { hold: true, ..restart::resume(validated, observed, name, &mark) };
+            return act(Step::Start(launch), reason, OPERATION, Some(name));
+        }
+        Some(_) => match observed.answers.get(name) {
+            Some(Answer::Held { position, .. }) if position.is_whole() => return refuse_empty(member),
+            Some(Answer::Unborn(_)) => return refuse_empty(member),
+            Some(Answer::Held { position, .. }) => report_unreadable(name, &position.checksum),
+            Some(Answer::Unfit { detail, .. }) => report_unreadable(name, detail),
+            Some(Answer::TooOld { needs }) => {
+                report_unreadable(name, &format!("it needs Kvorum {needs} in spec.image"))
+            }
+            _ => health::slow_start(observed, name).unwrap_or(WaitingOn::Starting { members: vec![member] }),
+        },
+    };
+    wait(reason, Some(waiting_on), Some(OPERATION), Some(name))
 }
 
-/// Adoption is under way as long as a disk carries the mark of its earlier owner.
-pub(super) fn adopting(observed: &Observed) -> bool {
-    observed.status.cluster_id.is_none() && !earlier(observed).is_empty()
+fn refuse_empty(member: MemberName) -> Plan {
+    let detail = format!("volume {member} already exists and holds no member's data");
+    wait(Reason::ForeignDisks { detail }, Some(Advice::RemoveVolume { member }.into()), None, None)
+}
+
+fn report_unreadable(member: &MemberName, cause: &str) -> WaitingOn {
+    let message =
+        format!("volume {member} cannot be read: {cause}; fix that, or save its files and delete the PVC");
+    Advice::Reported { action: NextAction::FixPod, message }.into()
+}
+
+fn position<'a>(observed: &'a Observed, name: &MemberName) -> Option<&'a Position> {
+    match observed.answers.get(name)? {
+        Answer::Unfit { position, .. } => position.as_deref(),
+        _ => observed.position_of(name),
+    }
+}
+
+/// Each volume names only itself as a voter, because the names of the other voters are not known.
+fn identify(validated: &Validated, observed: &Observed, name: &MemberName) -> Option<DiskMark> {
+    let position = position(observed, name)?;
+    Some(DiskMark {
+        owner: UNKNOWN_OWNER.to_owned(),
+        cluster_id: Some(position.cluster_id.parse().ok()?),
+        member_id: Some(position.member_id.parse().ok()?),
+        voters: [name.ordinal()].into(),
+        epoch: position.epoch.clone(),
+        tls: validated.settings.tls().mode,
+        ..DiskMark::unknown(observed)
+    })
+}
+
+/// Returns how many volumes the next sync adopts.
+pub(super) fn adopting(observed: &Observed) -> Option<usize> {
+    Some(observed.previous_volumes().len())
+        .filter(|count| *count > 0 && observed.adoption_obstacle().is_none())
 }

@@ -1,7 +1,7 @@
 //! Compares PVCs with `spec.storage`.
 //!
 //! The class of a PVC is immutable and its size cannot shrink. A PVC that never bound contains no data, so it is
-//! deleted and recreated. A member on a bound PVC of another class migrates to a new one; see `removal`.
+//! deleted and recreated. A member whose bound PVC has another class, or is to shrink, migrates; see `removal`.
 
 use kvorum_api::{OperationKind, RetentionPolicy};
 
@@ -28,7 +28,8 @@ fn is_outdated(validated: &Validated, claim: &Claim) -> bool {
     let storage = &validated.spec.storage;
     let class_removed = storage.class_name.is_none() && claim.requested_class.is_some();
     // Kubernetes rounds fractional quantities.
-    let resized = bytes(&storage.size).is_some_and(|size| (size as u64).abs_diff(claim.requested_bytes) > 1);
+    let resized =
+        bytes(validated.claim_size()).is_some_and(|size| (size as u64).abs_diff(claim.requested_bytes) > 1);
     class_removed || resized || has_other_class(validated, claim)
 }
 

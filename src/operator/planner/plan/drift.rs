@@ -19,10 +19,7 @@ pub(super) fn plan(validated: &Validated, observed: &Observed, drifted: &[String
         return None;
     }
     let step = Step::Apply { surroundings: surroundings(validated, observed), drifted: drifted.to_vec() };
-    let reason = match adoption::adopting(observed) {
-        true => Reason::Adopt { members: observed.disks.len() },
-        false => Reason::Drift,
-    };
+    let reason = adoption::adopting(observed).map_or(Reason::Drift, |members| Reason::Adopt { members });
     Some(act(step, reason, OperationKind::Maintain, None))
 }
 
@@ -93,10 +90,14 @@ fn marks(validated: &Validated, observed: &Observed) -> BTreeMap<MemberName, Dis
             in_its_life.or_else(|| counts(mark).then(|| mark.clone())).map(|mark| (name, mark))
         });
         let cluster_id = observed.cluster_id();
+        // All adopted volumes get the newest membership, so that replaced members do not count as lost voters.
+        let adopted = adoption::adopting(observed)
+            .and(observed.previous_memberships().into_iter().max_by_key(|voters| voters.len()));
         let kept = kept.map(|(name, mark)| {
             let quarantined = mark.quarantined.or(given_up);
             let origin = observed.reported_origin(&mark).or(mark.origin.clone());
-            (name.clone(), DiskMark { owner: validated.uid.clone(), cluster_id, quarantined, origin, ..mark })
+            let (owner, voters) = (observed.owner_to_record(&mark), adopted.unwrap_or(&mark.voters).clone());
+            (name.clone(), DiskMark { owner, voters, cluster_id, quarantined, origin, ..mark })
         });
         return kept.collect();
     };
@@ -126,7 +127,15 @@ fn in_its_life(observed: &Observed, name: &MemberName, mark: &DiskMark) -> Optio
     let voters = position.config.voters.iter().filter_map(|id| observed.name_by_id(id.parse().ok()?));
     let voters = voters.map(|name| name.ordinal()).collect();
     let epoch = position.epoch.clone();
-    (ours && !mark.retired).then(|| DiskMark { epoch, voters, token: None, ..mark.clone() })
+    // A manual recovery is the user's consent to use the volume.
+    let owner = if epoch.counter() > mark.epoch.counter() { &observed.cluster.uid } else { &mark.owner };
+    (ours && !mark.retired && mark.cluster_id == observed.cluster_id()).then(|| DiskMark {
+        owner: owner.clone(),
+        epoch,
+        voters,
+        token: None,
+        ..mark.clone()
+    })
 }
 
 /// What is to stand on the disk of a listed member that stays.

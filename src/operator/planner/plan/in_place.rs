@@ -6,7 +6,9 @@ use kvorum_api::{InPlacePhase, OperationKind};
 
 use super::action::{act, wait};
 use super::{claims, health, restart};
+use crate::advice::Advice;
 use crate::names::MemberName;
+use crate::observed::roster::Roster;
 use crate::observed::{DiskMark, Observed};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Launch, Plan, Step};
@@ -24,7 +26,9 @@ pub(super) fn plan(observed: &Observed) -> Option<Plan> {
         observed.processes.keys().filter(|name| i64::from(name.ordinal()) < first).cloned().collect();
     match current.phase {
         InPlacePhase::Verifying => None,
-        InPlacePhase::Stopping if observed.is_restore_withdrawn() => {
+        InPlacePhase::Stopping
+            if observed.is_restore_withdrawn() || unproven_settings(observed).is_some() =>
+        {
             Some(wait(Reason::RevertingRestore, None, Some(OPERATION), None))
         }
         InPlacePhase::Stopping => Some(fence(observed, old)),
@@ -54,12 +58,7 @@ fn fence(observed: &Observed, old: Vec<MemberName>) -> Plan {
         since.is_some_and(|since| observed.now.duration_since(since) >= STOP_TIMEOUT)
     };
     let waiting_on = match stopping.iter().find(is_overdue) {
-        Some(name) => Some(WaitingOn::Person {
-            what: format!(
-                "Pod {name} has not stopped and may still serve; power off its node, then taint the node with \
-                 node.kubernetes.io/out-of-service or delete it"
-            ),
-        }),
+        Some(name) => Some(Advice::FenceNode { member: name.clone() }.into()),
         None => (!stopping.is_empty()).then_some(WaitingOn::Stopping { members: stopping }),
     };
     wait(reason, waiting_on, Some(OPERATION), None)
@@ -73,4 +72,21 @@ fn revert(observed: &Observed) -> Plan {
         members.filter_map(|name| claims::discard(observed, name, Reason::RevertingRestore, OPERATION));
     let next = plans.min_by_key(|plan| plan.step == Step::Nothing);
     next.unwrap_or_else(|| wait(Reason::RevertingRestore, None, Some(OPERATION), None))
+}
+
+/// Returns a message if the cluster serves, but no member has shown that the current settings can.
+///
+/// The old members would return with those settings too, so a restore that stopped them would have no way back.
+pub(crate) fn unproven_settings(observed: &Observed) -> Option<String> {
+    let (roster, settings) = (Roster::of(observed)?, crate::validate::as_valid(observed).settings);
+    let mut updated =
+        roster.seats.iter().filter(|seat| seat.process.is_some_and(|pod| pod.settings == settings));
+    if updated.any(|seat| seat.healthy()) {
+        return None;
+    }
+    let fields = roster.seats.iter().find(|seat| seat.healthy())?.outdated(&settings).join(", ");
+    Some(format!(
+        "no member serves with the new {fields}, so new members may not start; wait for the rolling update, or \
+         revert the spec"
+    ))
 }

@@ -22,6 +22,8 @@ mod hibernate;
 mod in_place;
 mod initial_members;
 mod lockout;
+mod leader_zone;
+mod retime;
 mod quarantine;
 mod recover;
 mod removal;
@@ -39,6 +41,8 @@ pub use dry_run::{halt_on_rejection, launch_to_check};
 pub(super) use health::unreachable_since;
 #[doc(hidden)]
 pub use in_place::new_member_launch;
+pub(super) use in_place::unproven_settings;
+pub(super) use leader_zone::{leader_move, leader_zone_problem};
 pub(super) use quarantine::{Kept, kept};
 pub(super) use recover::compare_with_backups;
 #[doc(hidden)]
@@ -104,6 +108,9 @@ fn plan_members(validated: &Validated, observed: &Observed, failed: &[Step]) -> 
         return plan;
     }
     let Some(roster) = Roster::of(observed) else {
+        if let Some(plan) = retime::plan(validated, observed) {
+            return plan;
+        }
         let plan = hibernate::woken(observed, recover::plan(validated, observed));
         return recover::explain(validated, observed, halt::explain(validated, observed, plan));
     };
@@ -125,7 +132,10 @@ fn plan_changes(validated: &Validated, roster: &Roster<'_>) -> Plan {
         .or_else(|| tls::update_peer_url(validated, roster))
         .or_else(|| quarantine::plan(validated, roster))
         .or_else(|| rollout::later(validated, roster))
-        .unwrap_or_else(|| restart::check_health(validated, roster))
+        .unwrap_or_else(|| {
+            let health = restart::check_health(validated, roster);
+            leader_zone::plan(roster).filter(|_| health.reason == Reason::AsSpecified).unwrap_or(health)
+        })
 }
 
 /// Returns `cleanup`, unless it has just failed and there is other work.

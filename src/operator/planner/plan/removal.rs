@@ -15,6 +15,7 @@ use crate::observed::roster::{Roster, Seat};
 use crate::observed::{Avoid, Process};
 use crate::placement::{Placement, Risk};
 use crate::reason::{Reason, WaitingOn};
+use crate::resize;
 use crate::step::{Plan, Step};
 use crate::validate::Validated;
 
@@ -30,7 +31,7 @@ pub(super) fn target_size(validated: &Validated, roster: &Roster<'_>) -> usize {
 }
 
 /// Returns the voter that the user asked to replace, or else a healthy voter whose node is being drained, or else
-/// a voter in another storage class, or else a misplaced one.
+/// a voter on an outdated PVC, or else a misplaced one.
 pub(super) fn migrating_member<'r, 'o>(
     validated: &Validated,
     roster: &'r Roster<'o>,
@@ -42,7 +43,7 @@ pub(super) fn migrating_member<'r, 'o>(
     asked
         .filter(|seat| !seat.listed.learner)
         .or_else(driven)
-        .or_else(|| next_in_other_class(validated, roster))
+        .or_else(|| next_on_outdated_claim(validated, roster))
         .or_else(|| misplaced_member(validated, roster).map(|misplaced| misplaced.seat))
 }
 
@@ -96,15 +97,17 @@ pub(crate) fn is_move_stuck(validated: &Validated, roster: &Roster<'_>) -> bool 
         && misplaced_member(validated, roster).is_some()
 }
 
-/// Returns the next voter to migrate to the storage class in the spec. The leader goes last.
-pub(super) fn next_in_other_class<'r, 'o>(
+/// Returns the next voter to migrate to the storage class or the smaller size in the spec. The leader goes last.
+pub(super) fn next_on_outdated_claim<'r, 'o>(
     validated: &Validated,
     roster: &'r Roster<'o>,
 ) -> Option<&'r Seat<'o>> {
     let outdated = roster.voting_seats().filter(|seat| {
-        seat.disk
-            .and_then(|disk| disk.claim.as_ref())
-            .is_some_and(|claim| claims::has_other_class(validated, claim))
+        seat.disk.and_then(|disk| disk.claim.as_ref()).is_some_and(|claim| {
+            claims::has_other_class(validated, claim)
+                || (resize::is_too_large(roster.observed, claim)
+                    && resize::shrink_blocker(roster.observed).is_none())
+        })
     });
     outdated.min_by_key(|seat| (seat.healthy(), roster.is_leader(seat.listed.id)))
 }

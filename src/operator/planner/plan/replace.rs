@@ -9,7 +9,8 @@ use kvorum_api::{OnDrain, OperationKind};
 use super::action::{act, wait};
 use super::health::{self, Health};
 use super::{removal, safety};
-use crate::names::{MemberName, REPLACE};
+use crate::advice::{Advice, VolumeProblem};
+use crate::names::MemberName;
 use crate::observed::roster::{Roster, Seat};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
@@ -160,12 +161,11 @@ pub(super) fn return_of(validated: &Validated, roster: &Roster<'_>) -> Option<Wa
     roster.seats.iter().find_map(|seat| match health::classify(roster, seat) {
         Health::Drained { node } => Some(WaitingOn::Node { member: seat.name.clone(), node }),
         Health::Copied => {
-            let first = match roster.observed.diverged_volume(&seat.name) {
-                Some(_) => "save the writes that only this volume holds",
-                None => "check that no second cluster uses copies of these volumes",
-            };
-            let what = format!("{first}, then annotate the resource with {REPLACE}={}", seat.name);
-            Some(WaitingOn::Person { what })
+            let volume = roster
+                .observed
+                .diverged_volume(&seat.name)
+                .map_or(VolumeProblem::Copied, |_| VolumeProblem::Diverged);
+            Some(Advice::ReplaceMember { member: seat.name.clone(), volume }.into())
         }
         _ if !replaces => None,
         Health::Unreachable { since } if roster.observed.now.duration_since(since) > RESTARTED_WITHIN => {

@@ -9,7 +9,8 @@ use kvorum_api::{OperationKind, RetentionPolicy};
 use super::action::{act, idle, wait};
 use super::health::{self, Health};
 use super::{claims, drift, removal, replace, safety};
-use crate::names::{MemberName, REPLACE};
+use crate::advice::{Advice, VolumeProblem};
+use crate::names::MemberName;
 use crate::observed::roster::{Roster, Seat, outdated};
 use crate::observed::{Answer, Disk, DiskMark, Observed, Process, ProcessState};
 use crate::reason::{Reason, WaitingOn};
@@ -230,8 +231,9 @@ pub(super) fn resume(
             (name.to_string(), validated.settings.tls().mode.url(&observed.addressing.peer_url(&name)))
         })
         .collect();
-    let launch = joining(validated, name, all, DiskMark { owner: validated.uid.clone(), ..mark.clone() });
-    Launch { hold: observed.copy_origin().is_some(), ..launch }
+    let launch =
+        joining(validated, name, all, DiskMark { owner: observed.owner_to_record(mark), ..mark.clone() });
+    Launch { hold: observed.is_fenced(), ..launch }
 }
 
 /// Any start but a founder's.
@@ -320,12 +322,9 @@ fn may_be_listed(roster: &Roster<'_>, name: &MemberName) -> bool {
 /// Nothing is to be done: is all well?
 pub(super) fn check_health(validated: &Validated, roster: &Roster<'_>) -> Plan {
     if let Some(seat) = roster.seats.iter().find(|seat| seat.disk.is_none() && seat.listed.started()) {
-        let what = format!(
-            "restore the volume of {}, or annotate the resource with {REPLACE}={}",
-            seat.name, seat.name
-        );
+        let advice = Advice::ReplaceMember { member: seat.name.clone(), volume: VolumeProblem::Missing };
         let reason = Reason::DiskMissing { member: seat.name.clone() };
-        return wait(reason, Some(WaitingOn::Person { what }), None, Some(&seat.name));
+        return wait(reason, Some(advice.into()), None, Some(&seat.name));
     }
     if !roster.foreign.is_empty() {
         return idle(Reason::ForeignMembers { names: roster.foreign_names() });

@@ -1,67 +1,76 @@
-//! May this be done now? Every voluntary step asks here first.
+//! The preconditions of every step that changes the membership or stops a member.
 //!
-//! The rule: before the step one more voter than a quorum is healthy, so that an accident in the
-//! middle of it costs nothing; after the step the healthy voters are a quorum of the next set.
-//! Three exemptions, without which some clusters could never be changed: clusters of one and two
-//! have no voter to spare; a step that takes away only what is broken spends nothing; and a
-//! learner has no vote.
+//! The cluster has `n` voters, of which `h` are healthy, and `q(n) = n / 2 + 1`.
 //!
-//! And nothing is done of one's own accord while members hold different data and nobody can tell who is
-//! right: a new member would copy what may be wrong, and a member that leaves may be the one to decide.
+//! | Step | Requires | Why that is enough |
+//! |---|---|---|
+//! | Add a learner | `h >= q(n + 1)`, or `n = 1` | The quorum does not change, and the promotion can commit later |
+//! | Promote it | `h + 1 >= q(n + 1)` | `h` rises by one, and the quorum by at most one |
+//! | Remove a healthy voter | `h >= q(n) + 1` | The others are a quorum of both configurations |
+//! | Remove an unhealthy voter | `h >= q(n - 1)` | `h` does not change |
+//! | Stop a healthy voter | `h >= q(n) + 1` | The others are a quorum |
+//! | Stop an unhealthy voter | `h >= q(n)` | `h` does not change |
+//! | Remove or stop a learner | Nothing | It has no vote |
 //!
-//! The servers ask the same again, of the voters that have been connected to the leader for some
-//! seconds. Asking them earlier is asking to be refused, so that is waited for, too.
+//! One or two voters have none to spare, so they need `h = n` instead of `q(n) + 1`. A restart interrupts such a cluster.
+//!
+//! These checks protect availability. Consistency does not depend on them: the leader repeats etcd's strict
+//! reconfiguration check, and refuses a change that was planned on an older membership. The leader counts only voters
+//! that have been connected for five seconds, so the operator waits for that too.
+//!
+//! Three further rules protect data:
+//!
+//! - While the members' data differs and no majority agrees, no voter joins or leaves, and no healthy one stops.
+//! - An intact voter stays while another repairs itself from it.
+//! - A Pod whose PVC is terminating is not stopped if the remaining volumes would be fewer than a quorum.
+//!
+//! Each `against_*` function returns what the step must wait for, or `None` if the step is safe.
 
 use kvorum_api::OperationKind;
 
-use crate::names::{MemberName, REPLACE};
+use crate::advice::{Advice, VolumeProblem};
+use crate::names::MemberName;
 use crate::observed::Disk;
 use crate::observed::roster::{Roster, Seat};
 use crate::reason::WaitingOn;
 
-/// Voters that have to agree.
 pub(crate) fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// Why no learner may be added now. It takes nothing away, and whoever waited until all others serve would
-/// leave the cluster weak for as long: a majority of the next set is enough, with the new one as one that is
-/// down, as the servers count it. Of a single voter they ask nothing.
+/// Does not wait for all voters, because that would keep a weakened cluster from being repaired.
 pub(super) fn against_adding(roster: &Roster<'_>) -> Option<WaitingOn> {
     let voters = roster.voters();
     let needed = if voters > 1 { quorum(voters + 1) } else { 1 };
-    undecided(roster)
-        .or_else(|| (roster.healthy_voters() < needed).then(|| missing(roster, needed)))
-        .or_else(|| unsettled(roster, needed))
+    require_agreed_data(roster)
+        .or_else(|| (roster.healthy_voters() < needed).then(|| wait_for_voters(roster, needed)))
+        .or_else(|| require_stable_connections(roster, needed))
 }
 
-/// Why this learner may not be promoted now. No voter has to be to spare: one that serves adds to
-/// those that do at least what it adds to a quorum, so that as many may fail afterwards as before.
 pub(super) fn against_promoting(roster: &Roster<'_>, learner: &Seat<'_>) -> Option<WaitingOn> {
     let after = quorum(roster.voters() + 1);
     let healthy_after = roster.healthy_voters() + usize::from(learner.healthy());
-    undecided(roster).or_else(|| (healthy_after < after).then(|| missing(roster, after)))
+    require_agreed_data(roster).or_else(|| (healthy_after < after).then(|| wait_for_voters(roster, after)))
 }
 
-/// Why this member may not be removed now.
 pub(super) fn against_removing(roster: &Roster<'_>, member: &Seat<'_>) -> Option<WaitingOn> {
     if member.listed.learner {
         return None;
     }
     let after = quorum(roster.voters() - 1);
     let healthy_after = roster.healthy_voters() - usize::from(member.healthy());
-    let spare = if member.healthy() { spare_missing(roster) } else { None };
+    let spare = if member.healthy() { require_spare_voter(roster) } else { None };
     let counts = roster.is_leader(member.listed.id) || roster.has_link(member.listed.id);
-    // What the servers need besides the one that leaves; one that is down leaves without a question.
-    let refused = || if counts { unsettled(roster, (roster.voters() - 1) / 2 + 2) } else { None };
-    undecided(roster)
+    // The leader checks only the removal of a connected member, and counts that member.
+    let refused =
+        || if counts { require_stable_connections(roster, (roster.voters() - 1) / 2 + 2) } else { None };
+    require_agreed_data(roster)
         .or(spare)
         .or_else(|| needed_for_repair(roster, member))
-        .or_else(|| (healthy_after < after).then(|| missing(roster, after)))
+        .or_else(|| (healthy_after < after).then(|| wait_for_voters(roster, after)))
         .or_else(refused)
 }
 
-/// Why this member's running process may not be stopped now.
 pub(super) fn against_stopping(roster: &Roster<'_>, member: &Seat<'_>) -> Option<WaitingOn> {
     if member.listed.learner {
         return None;
@@ -71,13 +80,14 @@ pub(super) fn against_stopping(roster: &Roster<'_>, member: &Seat<'_>) -> Option
     }
     if !member.healthy() {
         let needed = quorum(roster.voters());
-        return (roster.healthy_voters() < needed).then(|| missing(roster, needed));
+        return (roster.healthy_voters() < needed).then(|| wait_for_voters(roster, needed));
     }
-    undecided(roster).or_else(|| spare_missing(roster)).or_else(|| needed_for_repair(roster, member))
+    require_agreed_data(roster)
+        .or_else(|| require_spare_voter(roster))
+        .or_else(|| needed_for_repair(roster, member))
 }
 
-/// Why those must not be stopped, whoever asks for it: a disk that is being deleted is gone as soon as its member
-/// has stopped, and without so many no majority would ever come back.
+/// Kubernetes deletes a terminating PVC as soon as its Pod has stopped.
 pub(super) fn against_losing_disks(
     roster: &Roster<'_>,
     is_stopped: impl Fn(&Seat<'_>) -> bool,
@@ -85,39 +95,26 @@ pub(super) fn against_losing_disks(
     let goes = |seat: &&Seat<'_>| seat.disk.is_none_or(Disk::is_leaving);
     let member = &roster.voting_seats().filter(goes).find(|seat| is_stopped(seat))?.name;
     let left = roster.voters() - roster.voting_seats().filter(goes).count();
-    (left < quorum(roster.voters())).then(|| WaitingOn::Person {
-        what: format!(
-            "annotate the resource with {REPLACE}={member}; its PVC is Terminating and will be deleted \
-             when it stops"
-        ),
-    })
+    (left < quorum(roster.voters()))
+        .then(|| Advice::ReplaceMember { member: member.clone(), volume: VolumeProblem::Terminating }.into())
 }
 
-/// Whose data are right is for a person to find out, who then has the others moved.
-fn undecided(roster: &Roster<'_>) -> Option<WaitingOn> {
+/// A new member could copy the wrong data, and a removed one could hold the right data. The user decides by asking
+/// for a replacement.
+fn require_agreed_data(roster: &Roster<'_>) -> Option<WaitingOn> {
     let observed = roster.observed;
     let replacing =
         || observed.status.operation.as_ref().is_some_and(|last| last.kind == OperationKind::Replace);
     // A member that is down leaves before another takes its place.
     let decided = |asked: MemberName| roster.seat(&asked).is_some() || replacing();
     let decided = observed.asked_to_move().is_some_and(decided);
-    (observed.data_are_disputed() && !decided).then(|| WaitingOn::Person {
-        what: format!(
-            "determine which members have the correct data (see condition DataDiffers), then annotate \
-             the resource with {REPLACE}=MEMBER for one that does not"
-        ),
-    })
+    (observed.data_are_disputed() && !decided).then(|| Advice::ChooseData.into())
 }
 
 /// Returns the manual action for an active CORRUPT alarm. Disputed data has its own, which comes first.
 pub(super) fn corrupt_alarm(roster: &Roster<'_>) -> Option<WaitingOn> {
     let is_active = roster.seats.iter().filter_map(|seat| seat.told).any(|told| told.healthy && told.corrupt);
-    (is_active && !roster.observed.data_are_disputed()).then(|| WaitingOn::Person {
-        what: format!(
-            "replace any corrupt member with {REPLACE}=MEMBER, then clear the CORRUPT alarm with etcdctl \
-             alarm disarm, unless a promoted standby has raised it"
-        ),
-    })
+    (is_active && !roster.observed.data_are_disputed()).then(|| Advice::DisarmCorruptAlarm.into())
 }
 
 /// An intact member stays while a voter is damaged, because that voter repairs itself from it.
@@ -126,20 +123,20 @@ fn needed_for_repair(roster: &Roster<'_>, member: &Seat<'_>) -> Option<WaitingOn
     (member.healthy() && !member.is_damaged()).then(|| WaitingOn::Repair { member: damaged.name.clone() })
 }
 
-fn spare_missing(roster: &Roster<'_>) -> Option<WaitingOn> {
+fn require_spare_voter(roster: &Roster<'_>) -> Option<WaitingOn> {
     let voters = roster.voters();
     let needed = if voters <= 2 { voters } else { quorum(voters) + 1 };
-    (roster.healthy_voters() < needed).then(|| missing(roster, needed))
+    (roster.healthy_voters() < needed).then(|| wait_for_voters(roster, needed))
 }
 
-/// Why the servers would refuse a change for which so many settled voters are needed.
-fn unsettled(roster: &Roster<'_>, needed: usize) -> Option<WaitingOn> {
+/// Mirrors the leader's strict reconfiguration check.
+fn require_stable_connections(roster: &Roster<'_>, needed: usize) -> Option<WaitingOn> {
     let counted = roster.settled_voters()?;
     let others = roster.voting_seats().filter(|seat| !counted.contains(&seat.listed.id));
     let members = others.map(|seat| seat.name.clone()).collect();
     (counted.len() < needed).then_some(WaitingOn::Settled { members, counted: counted.len(), needed })
 }
 
-fn missing(roster: &Roster<'_>, needed: usize) -> WaitingOn {
+fn wait_for_voters(roster: &Roster<'_>, needed: usize) -> WaitingOn {
     WaitingOn::Health { members: roster.unhealthy_voters(), healthy: roster.healthy_voters(), needed }
 }

@@ -10,7 +10,7 @@ use kvorum_api::OperationKind;
 
 use super::action::{act, wait};
 use super::removal::{
-    migrating_member, misplaced_member, next_in_other_class, remove_first, serves_clients, target_size,
+    migrating_member, misplaced_member, next_on_outdated_claim, remove_first, serves_clients, target_size,
     transfer_leadership,
 };
 use super::{health, replace, rollout, safety};
@@ -18,6 +18,7 @@ use crate::names::MemberName;
 use crate::observed::ProcessState;
 use crate::observed::roster::{Roster, Seat};
 use crate::reason::{Reason, WaitingOn};
+use crate::resize;
 use crate::step::{Plan, Step};
 use crate::validate::Validated;
 
@@ -63,9 +64,16 @@ fn mistaken_leader<'r, 'o>(roster: &'r Roster<'o>) -> Option<&'r Seat<'o>> {
 fn why_moving(validated: &Validated, roster: &Roster<'_>, seat: &Seat<'_>) -> Reason {
     let member = seat.name.clone();
     let is_asked = roster.observed.asked_to_move().as_ref() == Some(&member);
-    let changes_class = next_in_other_class(validated, roster).is_some_and(|next| next.name == member);
+    let shrinks = seat
+        .disk
+        .and_then(|disk| disk.claim.as_ref())
+        .is_some_and(|claim| resize::is_too_large(roster.observed, claim));
+    let changes_claim = next_on_outdated_claim(validated, roster).is_some_and(|next| next.name == member);
     match (validated.spec.storage.class_name.clone(), health::driven_from(roster, seat)) {
-        (Some(class), _) if changes_class && !is_asked => Reason::StorageClassChanged { member, class },
+        _ if changes_claim && shrinks && !is_asked => {
+            Reason::VolumeTooLarge { member, size: validated.claim_size().to_owned() }
+        }
+        (Some(class), _) if changes_claim && !is_asked => Reason::StorageClassChanged { member, class },
         (_, Some(node)) if !is_asked => Reason::NodeDrained { member, node: node.to_owned() },
         _ => match misplaced_member(validated, roster).filter(|_| !is_asked) {
             Some(misplaced) => Reason::Misplaced { member, domain: misplaced.risk.to_string() },

@@ -313,16 +313,8 @@ fn of_members(roster: &Roster<'_>, plan: &Plan, is_restarting: bool) -> Verdict 
         is_restarting || matches!(plan.operation, Some(OperationKind::Roll | OperationKind::Hibernate));
     if unhealthy.is_empty() || on_purpose {
         let is_full = roster.seats.iter().any(|seat| seat.told.is_some_and(|told| told.no_space));
-        let last_step = match roster.observed.spec.storage.auto_grow {
-            Some(_) => "and the operator disarms",
-            None => "then disarm",
-        };
-        let message = format!(
-            "the cluster rejects puts because a member has reached its space quota, volume size or memory \
-             limit: compact and defragment, or raise that limit, {last_step} the NOSPACE alarm"
-        );
         return match is_full {
-            true => degraded(ConditionReason::NoSpace, message),
+            true => degraded(ConditionReason::NoSpace, super::storage::describe_alarm(roster.observed)),
             false => nothing_wrong(),
         };
     }

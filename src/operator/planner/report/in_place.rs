@@ -12,6 +12,8 @@ use crate::observed::Observed;
 use crate::reason::Reason;
 use crate::step::Plan;
 
+pub(super) const FIELD: &str = "spec.recovery.restore";
+
 /// The default bump of a restore is ten times this, so it exceeds what the floor rounds off.
 const REVISION_FLOOR_STEP: i64 = 100_000_000;
 
@@ -80,7 +82,7 @@ pub(super) fn pending(observed: &Observed, restore: &InPlaceRestoreStatus) -> Op
         restore.confirmation.as_ref()?
     );
     Some(PendingChange {
-        field: "spec.recovery.restore".to_owned(),
+        field: FIELD.to_owned(),
         wanted: "\"a restore in place\"".to_owned(),
         members: Vec::new(),
         because: Some(because),
@@ -135,6 +137,7 @@ pub(super) fn apply(
         kvorum_version: None,
         feature_level: None,
         storage: None,
+        capacity: None,
         ..status
     }
 }

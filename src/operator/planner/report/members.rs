@@ -200,7 +200,11 @@ pub(super) fn provisioned_size(observed: &Observed) -> Option<String> {
     let disks = observed.processes.keys().filter_map(|name| observed.disks.get(name));
     let reached = disks.filter_map(|disk| {
         let claim = disk.claim.as_ref().filter(|claim| claim.ever_bound)?;
-        Some(disk.smaller.is_none() && claim.requested_bytes >= bytes(size)? as u64)
+        Some(
+            disk.smaller.is_none()
+                && !crate::resize::is_too_large(observed, claim)
+                && claim.requested_bytes >= bytes(size)? as u64,
+        )
     });
     match reached.reduce(|all, reached| all && reached) {
         Some(true) => Some(size.clone()),
@@ -241,13 +245,32 @@ pub(super) fn pending_changes(validated: &Validated, observed: &Observed) -> Vec
         }
     }
     for (name, disk) in &observed.disks {
+        let is_too_large = |claim| crate::resize::is_too_large(observed, claim);
+        if observed.processes.contains_key(name) && disk.claim.as_ref().is_some_and(is_too_large) {
+            let (size, because) =
+                (format!("{:?}", validated.spec.storage.size), crate::resize::shrink_blocker(observed));
+            changes.entry(("spec.storage.size", size, because)).or_default().push(name.to_string());
+        }
         let Some(growth) = &disk.smaller else { continue };
         let because = match growth {
+            // The replacement's PVC is expanded once it is bound.
+            _ if disk.claim.as_ref().is_some_and(|claim| !claim.ever_bound)
+                && validated.proven_size.is_some() =>
+            {
+                None
+            }
             Growth::Growing => None,
             Growth::Refused(why) => Some(why.clone()),
         };
         let size = format!("{:?}", validated.spec.storage.size);
         changes.entry(("spec.storage.size", size, because)).or_default().push(name.to_string());
+    }
+    if let Some((leader, why)) =
+        validated.spec.leader.as_ref().zip(crate::plan::leader_zone_problem(observed))
+    {
+        changes
+            .entry(("spec.leader.preferredZones", format!("{:?}", leader.preferred_zones), Some(why)))
+            .or_default();
     }
     let on_drain = validated.spec.replacement.on_drain;
     if let Some(why) = observed.nodes_hidden.clone().filter(|_| on_drain != OnDrain::default()) {

@@ -2,6 +2,8 @@
 //! cluster causes no writes.
 
 mod conditions;
+mod capacity;
+mod next_step;
 mod copy;
 mod data;
 mod diagnosis;
@@ -42,6 +44,7 @@ use super::plan::founding;
 use super::reason::{Reason, TO_THE_SECOND, WaitingOn};
 use super::step::{Plan, Step};
 use super::timing;
+use crate::reason::RecoveryStage;
 
 /// The status and the event that a reconcile publishes.
 #[derive(Clone, Debug, PartialEq)]
@@ -102,7 +105,8 @@ impl Report {
             self.status.pending_changes.iter().filter(|change| !previous.pending_changes.contains(change));
         warnings.extend(changes.filter_map(|change| {
             let note = format!("cannot apply {}: {}", change.field, change.because.as_ref()?);
-            Some(Event { warning: true, reason: "ChangeBlocked".to_owned(), note })
+            // Asking for a confirmation is the first step of every restore in place. A refusal has its own event.
+            Some(Event { warning: change.field != in_place::FIELD, reason: "ChangeBlocked".to_owned(), note })
         }));
         warnings
     }
@@ -212,12 +216,17 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
         replaced: replaced(observed, roster.as_ref(), outcome),
         quarantined: members::quarantined(observed),
         in_place_restore: None,
+        next_step: None,
+        capacity: capacity::status(observed).filter(|_| !discarded),
+        leader_move: crate::plan::leader_move(observed, outcome.plan()),
         revision_floor: in_place::revision_floor(observed),
         rebalance_retry_time: placement::retry_time(observed, roster.as_ref(), outcome),
         members,
         conditions,
     };
-    let status = in_place::apply(observed, transfers.in_place.status.clone(), status);
+    let mut status = in_place::apply(observed, transfers.in_place.status.clone(), status);
+    status.next_step =
+        next_step::advice(&status, outcome.plan(), observed.now).map(|advice| advice.to_status());
     let status = defer_next_ordinal(status, &observed.status);
     let is_quiet = outcome.plan().is_some_and(|plan| rollout::is_quiet_wait(plan, is_restarting));
     let event = event(observed, &status, outcome).filter(|event| event.warning || !is_quiet);
@@ -365,13 +374,32 @@ fn event(observed: &Observed, status: &KvorumClusterStatus, outcome: Outcome<'_>
         let (reason, note) = match &plan.step {
             Step::Nothing if halted => ("Halted".to_owned(), format!("{}{waits}", plan.reason)),
             Step::Nothing => ("Waiting".to_owned(), format!("{}{waits}", plan.reason)),
+            step @ Step::Hibernate { .. } if plan.reason != Reason::Hibernated => {
+                ("Stop".to_owned(), format!("{step}: {}{waits}", plan.reason))
+            }
             step => (step.kind().to_owned(), format!("{step}: {}{waits}", plan.reason)),
         };
         let needs_user = matches!(plan.waiting_on, Some(WaitingOn::Person { .. } | WaitingOn::Retry { .. }));
         // The servers routinely refuse a membership change until their connections are stable.
         let failed =
             matches!(outcome, Outcome::Planned { failed: Some(_), .. }) && !plan.step.changes_membership();
-        return Some(Event { warning: halted || needs_user || failed, reason, note });
+        let is_damage = matches!(
+            plan.reason,
+            Reason::MemberFailed { .. }
+                | Reason::ProcessEnded { .. }
+                | Reason::FounderNodeGone { .. }
+                | Reason::BeginAgain { .. }
+                | Reason::BeginEmpty { .. }
+                | Reason::Recover { stage: RecoveryStage::Begun { .. }, .. }
+        );
+        return Some(Event { warning: halted || needs_user || failed || is_damage, reason, note });
+    }
+    if let Some(Plan { step, reason: reason @ Reason::PreferredZone { .. }, .. }) = outcome.plan() {
+        return Some(Event {
+            warning: false,
+            reason: step.kind().to_owned(),
+            note: format!("{step}: {reason}"),
+        });
     }
     let ready = |status: &KvorumClusterStatus| {
         let condition = status.conditions.iter().find(|condition| condition.kind == ConditionType::Ready);

@@ -43,6 +43,15 @@ pub(super) fn condition(
     };
     Some(match (placement.risk(), &observed.topology) {
         (_, Topology::Pending) => return previous.map(Verdict::from),
+        // The members that are about to leave are not a lasting risk.
+        (Some(_), _)
+            if outcome
+                .plan()
+                .is_some_and(|plan| plan.operation == Some(kvorum_api::OperationKind::ScaleIn))
+                && roster.voters() > size =>
+        {
+            return previous.map(Verdict::from);
+        }
         (Some(risk), _) => at_risk(roster, &risk, outcome),
         (None, Topology::Unreadable(cause)) => Verdict::new(
             Unknown,

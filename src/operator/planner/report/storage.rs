@@ -1,7 +1,10 @@
 //! Use of the space quota. Both the size and the warning have hysteresis, to keep status writes rare.
 
-use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, KvorumClusterStatus, StorageStatus};
+use kvorum_api::{
+    CapacityLimit, ConditionReason, ConditionStatus, ConditionType, KvorumClusterStatus, StorageStatus,
+};
 
+use super::capacity;
 use crate::condition::{Event, Verdict};
 use crate::observed::Observed;
 use crate::space;
@@ -33,9 +36,14 @@ pub(super) fn usage(observed: &Observed) -> Option<StorageStatus> {
 /// Returns the QuotaPressure condition. Its message has no current figure, so it causes only one event.
 pub(super) fn quota_pressure(observed: &Observed) -> Verdict {
     let was_raised = observed.status.conditions.iter().any(|condition| {
-        condition.kind == ConditionType::QuotaPressure && condition.status == ConditionStatus::True
+        condition.kind == ConditionType::QuotaPressure
+            && condition.status == ConditionStatus::True
+            && condition.reason != ConditionReason::CompactionDisabled
     });
     let threshold = if was_raised { CLEAR_BELOW_PERCENT } else { WARN_AT_PERCENT };
+    if let Some(verdict) = capacity::pressure(observed, threshold) {
+        return verdict;
+    }
     match (usage(observed).filter(|usage| usage.used_percent >= threshold), space::limit(observed)) {
         (Some(usage), Some(limit)) => {
             let message = format!(
@@ -53,6 +61,13 @@ pub(super) fn quota_pressure(observed: &Observed) -> Verdict {
             );
             Verdict::new(ConditionStatus::True, ConditionReason::QuotaNearlyFull, message)
         }
+        (Some(usage), None) if let Some(remedy) = capacity::remedy(observed) => {
+            let message = format!(
+                "the data has reached {WARN_AT_PERCENT}% of the {} MiB space quota, and puts fail at 100%: {remedy}",
+                usage.quota_bytes >> 20
+            );
+            Verdict::new(ConditionStatus::True, ConditionReason::QuotaNearlyFull, message)
+        }
         (Some(usage), None) => {
             let message = format!(
                 "the data has reached {WARN_AT_PERCENT}% of the {} MiB space quota, and puts fail at 100%: compact \
@@ -63,9 +78,9 @@ pub(super) fn quota_pressure(observed: &Observed) -> Verdict {
             );
             Verdict::new(ConditionStatus::True, ConditionReason::QuotaNearlyFull, message)
         }
-        (None, _) => {
+        (None, _) => capacity::uncompacted(observed).unwrap_or_else(|| {
             Verdict::new(ConditionStatus::False, ConditionReason::Settled, "no quota pressure detected")
-        }
+        }),
     }
 }
 
@@ -93,4 +108,22 @@ pub(super) fn events(previous: &KvorumClusterStatus, status: &KvorumClusterStatu
         event(true, "LargestPrefixes", format!("the cluster cannot grow; the largest prefixes are {sizes}"))
     });
     [grown, disarmed, largest].into_iter().flatten().collect()
+}
+
+/// Explains an active NOSPACE alarm.
+pub(super) fn describe_alarm(observed: &Observed) -> String {
+    let last_step = if space::manages_alarm(observed) { "and the operator disarms" } else { "then disarm" };
+    let full = capacity::status(observed).filter(|capacity| capacity.used_percent >= WARN_AT_PERCENT);
+    let Some((full, remedy)) = full.zip(capacity::remedy(observed)) else {
+        return format!(
+            "the cluster rejects puts because a member has reached its space quota, volume size or memory \
+             limit: compact and defragment, or raise that limit, {last_step} the NOSPACE alarm"
+        );
+    };
+    let (limit, end) = match full.limit {
+        CapacityLimit::Quota => ("space quota", format!(", {last_step} the NOSPACE alarm")),
+        CapacityLimit::Disk => ("volume size", String::new()),
+        CapacityLimit::Memory => ("memory limit", String::new()),
+    };
+    format!("the cluster rejects puts because a member has reached its {limit}: {remedy}{end}")
 }

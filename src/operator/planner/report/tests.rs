@@ -104,7 +104,7 @@ pub(crate) fn look(silent: &[u32]) -> Observed {
     }
 }
 
-fn told_of(observed: &Observed) -> Report {
+pub(crate) fn told_of(observed: &Observed) -> Report {
     let validated = validate(observed).expect("the spec is valid");
     let plan = plan(&validated, observed, &[]);
     report(observed, Outcome::Planned { validated: &validated, plan: &plan, failed: None, refused: false })

@@ -18,6 +18,7 @@ const TLS: &str = "spec.tls";
 const HEARTBEAT: &str = "spec.timing.heartbeatIntervalMs";
 const ELECTION: &str = "spec.timing.electionTimeoutMs";
 
+const QUOTA: &str = "spec.storage.quota";
 const MEMBERSHIP: &str = "spec.membership";
 
 const AUDIT_LOG: &str = "spec.auditLog";
@@ -85,7 +86,7 @@ impl Settings {
             &plain_interval.interval_seconds,
         );
         settings.put(TLS, &TlsSettings::of(spec.tls.as_ref()), &TlsSettings::default());
-        settings.put("spec.storage.quota", &spec.storage.quota, &plain.storage.quota);
+        settings.put(QUOTA, &spec.storage.quota, &plain.storage.quota);
         let forward = spec.bootstrap.migrate.as_ref().filter(|migrate| migrate.forward);
         let source = forward.map(|migrate| (&migrate.endpoints, &migrate.tls, &migrate.credentials_secret));
         settings.put(FORWARD, &source, &None);
@@ -142,6 +143,42 @@ impl Settings {
             election_timeout_ms: read(ELECTION).unwrap_or(plain.election_timeout_ms),
             ..plain
         }
+    }
+
+    pub(crate) fn with_timing_of(mut self, other: &Settings) -> Self {
+        for field in [HEARTBEAT, ELECTION] {
+            self.0.remove(field);
+            self.0.extend(other.0.get(field).map(|value| (field.to_owned(), value.clone())));
+        }
+        self
+    }
+
+    pub(crate) fn quota(&self) -> Option<String> {
+        serde_json::from_str(self.0.get(QUOTA)?).ok()
+    }
+
+    /// Returns `spec` with the values of these settings. TLS, credentials and the audit log are left alone, because
+    /// Pods take them from the settings.
+    pub(crate) fn apply_to(&self, spec: &KvorumClusterSpec) -> Option<KvorumClusterSpec> {
+        let (mut document, current) = (serde_json::json!({ "spec": spec }), Self::of(spec));
+        for (field, value) in self.differences(&current) {
+            if [TLS, CREDENTIALS, AUDIT_LOG, FORWARD].contains(&field) {
+                continue;
+            }
+            let (parents, name) = field.rsplit_once('.')?;
+            let parent = parents
+                .split('.')
+                .try_fold(&mut document, |value, key| {
+                    Some(value.as_object_mut()?.entry(key).or_insert(serde_json::json!({})))
+                })?
+                .as_object_mut()?;
+            match serde_json::from_str(value).ok()? {
+                serde_json::Value::Null => parent.remove(name),
+                value => parent.insert(name.to_owned(), value),
+            };
+        }
+        document["metadata"] = serde_json::json!({});
+        Some(kvorum_api::KvorumCluster::from_json(document).ok()?.spec)
     }
 
     /// Returns who may change the membership.

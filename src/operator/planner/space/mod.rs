@@ -10,8 +10,12 @@ mod tests;
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{AutoGrowStatus, KvorumClusterStatus, Storage};
+use kvorum_core::space::{Limit, Usage};
+use kvorum_core::types::MemberId;
 
 use crate::arguments::names;
+use crate::helper::{HelperReason, JobState};
+use crate::import::JobKind;
 use crate::observed::{Growth, Observed, Told};
 use crate::validate::bytes;
 
@@ -28,10 +32,11 @@ const MIB: f64 = (1 << 20) as f64;
 
 /// Replaces the size and the quota with those that the cluster has grown to.
 ///
-/// `capacity` is that of the smallest PVC in use, and `requested` the largest request. They stand in for a lost status.
+/// `capacity` is that of the smallest PVC in use, and `requested` the largest request of a bound PVC.
+/// They stand in for a lost status.
 pub fn apply(storage: &mut Storage, status: Option<&KvorumClusterStatus>, requested: f64, capacity: f64) {
     let grown = status.and_then(|status| status.auto_grow.clone()).unwrap_or_default();
-    let Some(declared) = bytes(&storage.size) else { return };
+    let Some(declared) = bytes(&storage.size).filter(|_| !storage.allow_shrink) else { return };
     let (quota, recorded) = (amount(&storage.quota), amount(&grown.size));
     // A lower limit withdraws a growth that the PVCs have not accepted yet.
     let is_withdrawn = grown.next_quota.is_some() && recorded > max_size(storage) && requested > 0.0;
@@ -82,22 +87,26 @@ pub fn decide(observed: &Observed) -> Decision {
     if observed.list().is_none() || observed.spec.paused || observed.deleting {
         return Decision { status, disarm: false };
     }
-    if status.next_quota.is_some() && amount(&status.size) > bytes(&observed.spec.storage.size) {
+    if observed.spec.storage.allow_shrink {
+        (status.size, status.quota, status.next_quota) = (None, None, None);
+    } else if status.next_quota.is_some() && amount(&status.size) > bytes(&observed.spec.storage.size) {
         (status.size, status.next_quota) = (Some(observed.spec.storage.size.clone()), None);
     } else if have_volumes_grown(observed) {
         status.quota = status.next_quota.take().or(status.quota);
     }
-    if observed.spec.storage.auto_grow.is_none() {
-        return Decision { status, disarm: false };
-    }
-    if (is_filled(observed, GROW_AT_PERCENT) || is_too_small_for_restore(observed))
+    let grows = observed.spec.storage.auto_grow.is_some();
+    let lacks_disk = limits(observed)
+        .any(|usage| usage.limit == Limit::Disk && usage.percent().cast_signed() >= GROW_AT_PERCENT);
+    if grows
+        && (is_filled(observed, GROW_AT_PERCENT) || lacks_disk || is_too_small_for_restore(observed))
         && has_settled(observed)
         && let Ok((size, quota)) = next_step(observed)
     {
         status.quota.clone_from(&observed.spec.storage.quota);
         (status.size, status.next_quota) = (Some(quantity(size)), Some(quantity(quota)));
     }
-    let is_full = is_filled(observed, FULL_PERCENT);
+    let is_full = is_filled(observed, FULL_PERCENT)
+        || limits(observed).any(|usage| usage.percent().cast_signed() >= FULL_PERCENT);
     status.disarm_time = status.disarm_time.filter(|_| !is_full);
     let is_due = status
         .disarm_time
@@ -105,12 +114,37 @@ pub fn decide(observed: &Observed) -> Decision {
         .is_none_or(|time| observed.now.duration_since(time.0).abs() >= DISARM_INTERVAL);
     // A member that is restarting may still have the old quota.
     let all_respond = observed.processes.keys().all(|name| observed.told_by(name).is_some());
-    let has_alarm = members(observed).any(|member| member.no_space);
+    let has_alarm = members(observed).any(|member| member.no_space) && manages_alarm(observed);
     let disarm = has_alarm && !is_full && is_due && (all_respond || has_settled(observed));
     if disarm {
         status.disarm_time = Some(Time(observed.now));
     }
     Decision { status, disarm }
+}
+
+/// Returns whether the operator disarms an active NOSPACE alarm once there is room.
+pub(crate) fn manages_alarm(observed: &Observed) -> bool {
+    observed.spec.storage.auto_grow.is_some()
+        || observed.space.values().any(|space| !space.quota_alarms.is_empty())
+}
+
+/// Returns whether the operator may disarm this member's alarm. Without `autoGrow`, the quota must have raised it.
+pub fn may_disarm(observed: &Observed, member: MemberId) -> bool {
+    observed.spec.storage.auto_grow.is_some()
+        || observed.space.values().any(|space| space.quota_alarms.contains(&member))
+}
+
+/// Returns the limits of the members that can stop the cluster's writes. A local shortage is reported elsewhere.
+pub(crate) fn limits(observed: &Observed) -> impl Iterator<Item = Usage> {
+    let counts = |name| {
+        observed.told_by(name).is_some_and(|member| !member.learner)
+            && observed.volume_health.get(name).is_none_or(|health| !health.stepped_aside)
+    };
+    observed
+        .space
+        .iter()
+        .filter(move |(name, _)| counts(*name))
+        .flat_map(|(_, space)| space.limits.iter().copied())
 }
 
 fn members(observed: &Observed) -> impl Iterator<Item = &Told> {
@@ -126,13 +160,10 @@ fn is_filled(observed: &Observed, percent: i64) -> bool {
 /// Returns whether the members could not take a restore because of their current quota. A manifest does not have
 /// the quota to which the original cluster had grown.
 fn is_too_small_for_restore(observed: &Observed) -> bool {
-    let import = observed.status.restore.as_ref();
-    let failure = import.and_then(|import| import.last_failure.as_ref()).filter(|_| observed.awaits_import());
-    let refused_at = failure.and_then(|failure| {
-        let (_, rest) = failure.message.split_once("but the space quota is ")?;
-        rest.split(|digit: char| !digit.is_ascii_digit()).next()?.parse::<i64>().ok()
-    });
-    members(observed).any(|member| Some(member.quota_bytes) == refused_at)
+    let job = observed.job(JobKind::Restore).filter(|_| observed.awaits_import());
+    let Some(JobState::Failed(failure)) = job.map(|job| &job.state) else { return false };
+    members(observed)
+        .any(|member| failure.reason == HelperReason::QuotaTooSmall(member.quota_bytes.unsigned_abs()))
 }
 
 /// Returns the size to which the volumes are growing.
@@ -188,6 +219,8 @@ fn refusal(observed: &Observed) -> Option<&str> {
 /// Returns why `autoGrow` can add no more space, once the last growth is in effect or cannot take effect.
 pub(crate) fn limit(observed: &Observed) -> Option<String> {
     observed.spec.storage.auto_grow.as_ref()?;
+    // Without a response, the quota is unknown.
+    members(observed).next()?;
     let is_final = has_settled(observed)
         || refusal(observed).is_some()
         || names(&observed.spec, &["quota-backend-bytes"]);

@@ -32,7 +32,14 @@ fn set(observed: &mut Observed, change: impl Fn(&mut Told)) {
 }
 
 fn set_volumes(observed: &mut Observed, growth: Option<Growth>) {
-    let claim = Claim { class: None, requested_class: None, requested_bytes: 0, ever_bound: true };
+    let claim = Claim {
+        capacity_bytes: None,
+        shrunk_to_bytes: None,
+        class: None,
+        requested_class: None,
+        requested_bytes: 0,
+        ever_bound: true,
+    };
     observed
         .disks
         .values_mut()
@@ -166,8 +173,17 @@ fn a_restore_that_exceeds_the_current_quota_grows_the_cluster() {
         observed.spec.bootstrap =
             serde_json::from_value(json!({ "restore": { "directory": "/b" } })).unwrap();
         let message = format!("it needs {} bytes, but the space quota is {refused_at}; raise it", 3 * GIB);
-        let last_failure = Some(crate::import::failure(ConditionReason::ImportFailed, message));
-        observed.status.restore = Some(kvorum_api::ImportStatus { last_failure, ..Default::default() });
+        let [state, of_0_4] = [
+            json!({ "reason": "ImportRefused", "message": "", "quotaBytes": refused_at }),
+            json!({ "reason": "ImportRefused", "message": message }),
+        ]
+        .map(|error| crate::helper::result_state(&json!({ "failed": error }).to_string()).unwrap());
+        assert!(
+            matches!((&state, of_0_4), (JobState::Failed(new), JobState::Failed(old)) if new.reason == old.reason)
+        );
+        let job = crate::helper::Job { key: String::new(), state, since: observed.now, address: None };
+        observed.import.jobs = Some([(JobKind::Restore, job)].into());
+        observed.status.restore = Some(Default::default());
         assert_eq!(decide(observed).status.size.as_deref(), size);
     }
 }

@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use super::observed::{Identity, Observed};
 use super::settings::Settings;
 use super::timing;
+use crate::resize;
 
 /// Resources that are known to be valid, as JSON. Every reconcile validates its resource, and CEL compiles its
 /// regular expressions on each evaluation.
@@ -38,6 +39,24 @@ pub struct Validated {
     pub settings: Settings,
     /// The spec itself, with the timing that holds now, for what only a platform needs.
     pub spec: KvorumClusterSpec,
+    /// The size of a new PVC while a resize is not known to work.
+    #[doc(hidden)]
+    pub proven_size: Option<String>,
+}
+
+impl Validated {
+    /// Returns the size of a new PVC.
+    #[doc(hidden)]
+    pub fn claim_size(&self) -> &str {
+        self.proven_size.as_ref().unwrap_or(&self.spec.storage.size)
+    }
+
+    /// Returns the spec from which to build a Pod that keeps older settings, or `None` if it has the current ones.
+    #[doc(hidden)]
+    pub fn with_settings(&self, settings: &Settings) -> Option<Self> {
+        let spec = (*settings != self.settings).then(|| settings.apply_to(&self.spec))??;
+        Some(Self { settings: settings.clone(), spec, ..self.clone() })
+    }
 }
 
 /// Why a spec cannot be carried out: field, value, and what would be right.
@@ -78,7 +97,11 @@ pub fn spec_errors(observed: &Observed) -> Vec<String> {
 pub(super) fn as_valid(observed: &Observed) -> Validated {
     let Identity { name, namespace, uid } = &observed.cluster;
     let spec = &observed.spec;
-    let spec = &KvorumClusterSpec { timing: timing::staged(observed), ..spec.clone() };
+    let spec = &KvorumClusterSpec {
+        timing: timing::staged(observed),
+        storage: resize::staged(observed),
+        ..spec.clone()
+    };
     Validated {
         name: name.clone(),
         namespace: namespace.clone(),
@@ -91,6 +114,7 @@ pub(super) fn as_valid(observed: &Observed) -> Validated {
             .with_audit_log(crate::feature::is_audit_log_active(observed))
             .with_credentials(crate::auth::members_need_credentials(observed)),
         spec: spec.clone(),
+        proven_size: resize::proven_size(observed),
     }
 }
 

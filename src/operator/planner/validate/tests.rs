@@ -342,7 +342,12 @@ fn size_can_be_reverted_down_to_the_provisioned_size() {
     old["status"] = json!({ "provisionedSize": "1Gi" });
     let check = |size| super::rules::evaluate(&sized(size), Some(&old));
     assert_eq!(check("1Gi"), [""; 0]);
-    assert_eq!(check("1G"), ["spec.storage.size is 1G: volumes cannot shrink; use 1Gi or more"]);
+    assert_eq!(
+        check("1G"),
+        [
+            "spec.storage.size is 1G: volumes cannot shrink; use 1Gi or more, or set spec.storage.allowShrink to replace them"
+        ]
+    );
 }
 
 #[test]

@@ -17,6 +17,9 @@ use crate::validate::Validated;
 /// Records `spec.storage.className` on a new PVC, to distinguish an explicit class from the default one.
 pub(crate) const REQUESTED_CLASS: &str = "kvorum.dev/requested-storage-class";
 
+/// Records the size that a shrink requested, so that a webhook that rounds it up causes no endless replacements.
+pub(crate) const SHRUNK_TO: &str = "kvorum.dev/shrunk-to";
+
 /// With label tracking, Argo CD prunes ownerless objects whose instance label matches an Application's name.
 const ARGO_CD_OPTIONS: [(&str, &[&str]); 2] = [
     ("argocd.argoproj.io/sync-options", &["Prune=false", "Delete=false"]),
@@ -34,14 +37,21 @@ pub(crate) fn prune_protection(annotations: &BTreeMap<String, String>) -> BTreeM
     updates.collect()
 }
 
+pub(crate) fn claim_labels(cluster: &str, member: &MemberName) -> BTreeMap<String, String> {
+    let mut labels = labels(cluster);
+    labels.insert(MEMBER_LABEL.to_owned(), member.to_string());
+    labels
+}
+
 /// A claim named like its member. It has no owner: what deletes the resource must not delete data.
 pub fn claim(validated: &Validated, member: &MemberName, mark: &DiskMark) -> PersistentVolumeClaim {
     let storage = &validated.spec.storage;
-    let mut labels = labels(&validated.name);
-    labels.insert(MEMBER_LABEL.to_owned(), member.to_string());
+    let labels = claim_labels(&validated.name, member);
     let mut annotations = annotations_of(mark);
     annotations.extend(prune_protection(&annotations));
     annotations.extend(storage.class_name.clone().map(|class| (REQUESTED_CLASS.to_owned(), class)));
+    annotations
+        .extend(storage.allow_shrink.then(|| (SHRUNK_TO.to_owned(), validated.claim_size().to_owned())));
     let mut metadata = ObjectMeta {
         name: Some(member.to_string()),
         namespace: Some(validated.namespace.clone()),
@@ -56,7 +66,7 @@ pub fn claim(validated: &Validated, member: &MemberName, mark: &DiskMark) -> Per
             access_modes: Some(vec!["ReadWriteOnce".to_owned()]),
             storage_class_name: storage.class_name.clone(),
             resources: Some(VolumeResourceRequirements {
-                requests: Some([("storage".to_owned(), Quantity(storage.size.clone()))].into()),
+                requests: Some([("storage".to_owned(), Quantity(validated.claim_size().to_owned()))].into()),
                 limits: None,
             }),
             ..PersistentVolumeClaimSpec::default()

@@ -34,7 +34,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, 
 
 pub use budget::budget;
 pub use claim::claim;
-pub(crate) use claim::{REQUESTED_CLASS, prune_protection};
+pub(crate) use claim::{REQUESTED_CLASS, SHRUNK_TO, claim_labels, prune_protection};
 pub(crate) use customize::{ZONE, container_security_context, pod_security_context};
 pub use discovery::{discovery_pod, discovery_service};
 pub use kvorum_planner::names::{
@@ -44,7 +44,9 @@ pub use marks::{MarkError, annotations_of, every_annotation_of, mark_of};
 pub(crate) use network_policy::network_policies;
 pub(crate) use pod::pod_with_quota;
 pub use pod::{HOLDS, Image, LED_AWAY_SINCE, SETTINGS, USER, led_away_since, pod};
-pub(crate) use quota::{SERVER_DEFAULT, Values, is_quota_outdated, quota_bytes, usable_bytes};
+pub(crate) use quota::{
+    SERVER_DEFAULT, Values, default_quota_bytes, is_quota_outdated, quota_bytes, usable_bytes,
+};
 pub(crate) use services::{ALIAS_LABEL, alias_services};
 pub use services::{client_service, headless_service};
 pub(crate) use tls::secret_volume;

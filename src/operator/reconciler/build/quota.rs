@@ -54,6 +54,10 @@ pub(crate) fn quota_bytes(disk: f64, values: Values) -> Option<u64> {
     (quota != SERVER_DEFAULT).then_some(quota)
 }
 
+pub(crate) fn default_quota_bytes(disk: f64, values: Values) -> u64 {
+    quota_bytes(disk, values).unwrap_or(SERVER_DEFAULT)
+}
+
 /// Returns the quota that every operator release has set. Raising it would restart Pods on an operator upgrade.
 fn base_quota(disk: f64) -> u64 {
     (((disk - GIB / 2.0) / 2.0).max(disk / 4.0) as u64).min(SERVER_DEFAULT)

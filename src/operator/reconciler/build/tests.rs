@@ -12,6 +12,7 @@ use crate::step::{Birth, Launch, Way};
 
 fn validated(spec: KvorumClusterSpec) -> Validated {
     Validated {
+        proven_size: None,
         name: "db".into(),
         namespace: "prod".into(),
         uid: "0f8c".into(),

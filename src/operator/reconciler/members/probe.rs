@@ -13,7 +13,7 @@ use super::clients::{Members, QUERY_TIMEOUT};
 use super::state;
 use crate::auth::AuthView;
 use crate::names::MemberName;
-use crate::observed::{Answer, Compared, Guard, Links, Measured, Observed, Told, VolumeHealth};
+use crate::observed::{Answer, Compared, Guard, Links, Measured, MemberSpace, Observed, Told, VolumeHealth};
 use crate::tls::TlsView;
 
 /// Timeout for asking a member that is not serving for its release and volume health. It is short because the member may hang.
@@ -29,6 +29,7 @@ pub(crate) struct Probe {
     releases: BTreeMap<MemberName, Release>,
     guards: BTreeMap<MemberId, Guard>,
     volume_health: BTreeMap<MemberName, VolumeHealth>,
+    space: BTreeMap<MemberName, MemberSpace>,
     /// The members that confirmed the operator's credential.
     accepted_by: BTreeSet<MemberName>,
     /// The members that require auth.
@@ -50,6 +51,7 @@ impl Probe {
             releases: self.releases,
             guards: self.guards,
             volume_health: self.volume_health,
+            space: self.space,
             auth: AuthView {
                 accepted_by: self.accepted_by,
                 required_by: self.required_by,
@@ -76,6 +78,8 @@ impl Probe {
         status.epoch = Some(state.position.epoch.clone());
         status.feature_level = state::applied_level(state);
         status.levels = Some(state.member_levels);
+        let quota_alarms = state.quota_alarms.iter().filter_map(|id| id.parse().ok()).collect();
+        self.space.insert(name.clone(), MemberSpace { limits: state.limits.clone(), quota_alarms });
         let id = status.member;
         // A follower that has stepped aside may still serve reads, but it acknowledges no write.
         if state.stepped_aside && status.leader != Some(id) {
@@ -159,7 +163,11 @@ impl Members {
                 && let Some(Ok(client)) = urls.get(name).map(|url| self.client(url))
             {
                 requests.push(async move {
-                    Some((name.clone(), timeout(limit, client.state()).await.ok()?.ok()?))
+                    let state = match response {
+                        Answer::Told(_) => timeout(limit, client.state_while_connected()).await,
+                        _ => timeout(limit, client.state()).await,
+                    };
+                    Some((name.clone(), state.ok()?.ok()?))
                 });
             }
         }

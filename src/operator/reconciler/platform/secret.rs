@@ -36,7 +36,8 @@ impl std::fmt::Debug for Secret {
 }
 
 pub(super) fn name_conflict(kind: &str, name: &str) -> PlatformError {
-    let cause = "it already exists and does not belong to this cluster; delete or rename it";
+    let cause = "it already exists and does not belong to this cluster; choose another name, or remove it if \
+                 nothing uses it";
     PlatformError::new(format!("write {kind} {name}"), cause)
 }
 

@@ -34,6 +34,10 @@ pub struct MemberStatus {
     pub stepped_aside: bool,
     #[doc(hidden)]
     pub blocked: Option<String>,
+    #[doc(hidden)]
+    pub limits: Vec<kvorum_core::space::Usage>,
+    #[doc(hidden)]
+    pub quota_alarms: Vec<MemberId>,
     /// The cluster's feature level, as far as this member has applied the log.
     pub feature_level: FeatureLevel,
 }
@@ -70,6 +74,8 @@ pub(crate) fn running(
         repair: standing.repair.clone(),
         stepped_aside: standing.stepped_aside,
         blocked: standing.blocked.clone(),
+        limits: standing.limits.clone(),
+        quota_alarms: standing.quota_alarms.iter().map(MemberId::to_string).collect(),
         ..MemberState::starting("")
     };
     if standing.is_removed {

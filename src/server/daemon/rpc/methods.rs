@@ -236,6 +236,7 @@ service! {
 service! {
     Timeline: timeline_server::{Timeline, TimelineServer};
     Unary "Get" get(kvorumpb::TimelineRequest) -> kvorumpb::TimelineResponse, read;
+    Unary "Hold" hold(kvorumpb::HoldRequest) -> kvorumpb::HoldResponse, read;
 }
 
 service! {

@@ -44,7 +44,10 @@ impl Quota {
                 hint = "kvorumctl top shows the largest prefixes",
                 "space quota exceeded; raising alarm"
             );
-            self.handle.propose(Command::RaiseAlarm(alarm)).await.map_err(status::of_raft)?;
+            self.handle
+                .propose(Command::raise_quota_alarm(self.me, self.state.feature_level()))
+                .await
+                .map_err(status::of_raft)?;
         }
         Err(status::of_rejection(Rejection::NoSpace))
     }

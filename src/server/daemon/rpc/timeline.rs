@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kvorum_core::types::Revision;
 use kvorum_proto::kvorumpb as pb;
 use kvorum_raft::Error;
 use kvorum_state::timeline;
@@ -18,6 +19,18 @@ pub(super) struct Timeline {
 }
 
 impl Timeline {
+    pub(super) async fn hold(
+        self: Arc<Self>,
+        call: Call<pb::HoldRequest>,
+    ) -> Result<pb::HoldResponse, Status> {
+        let pb::HoldRequest { reader, revision } = call.message;
+        if revision < 1 {
+            return Err(Status::invalid_argument(format!("revision is {revision}; use 1 or more")));
+        }
+        self.consensus.handle.hold_history(reader, Revision(revision));
+        Ok(pb::HoldResponse { header: self.headers.now() })
+    }
+
     pub(super) async fn get(
         self: Arc<Self>,
         _: Call<pb::TimelineRequest>,

@@ -97,6 +97,9 @@ pub struct Config {
     pub api_threads: usize,
     /// None: history is never compacted by itself.
     pub auto_compaction: Option<AutoCompaction>,
+    /// The history that stays if a limit is near.
+    #[doc(hidden)]
+    pub min_retention: Option<AutoCompaction>,
     pub watch_progress_notify_interval: Duration,
     pub keepalive: Keepalive,
     pub socket: SocketOptions,
@@ -344,7 +347,8 @@ fn build(settings: &Settings) -> Result<Config, String> {
         quota_backend_bytes: settings.int("quota-backend-bytes"),
         memory_bytes: memory_limit::resolve(settings.int("kvorum-memory-limit-bytes"))?,
         api_threads: api_threads(settings)?,
-        auto_compaction: auto_compaction(settings)?,
+        auto_compaction: retention(settings, "auto-compaction-retention")?,
+        min_retention: min_retention(settings)?,
         watch_progress_notify_interval: settings
             .duration("watch-progress-notify-interval")
             .positive()
@@ -775,9 +779,24 @@ fn name_servers(settings: &Settings) -> Result<Vec<SocketAddr>, String> {
     settings.list("kvorum-name-servers").iter().map(parse).collect()
 }
 
-fn auto_compaction(settings: &Settings) -> Result<Option<AutoCompaction>, String> {
+fn min_retention(settings: &Settings) -> Result<Option<AutoCompaction>, String> {
+    use AutoCompaction::{Periodic, Revision};
+    const FLAG: &str = "kvorum-auto-compaction-min-retention";
+    let text = settings.text(FLAG);
+    match (retention(settings, FLAG), retention(settings, "auto-compaction-retention")?) {
+        (Ok(None), _) if !text.starts_with('-') => Ok(None),
+        (Ok(Some(Periodic(floor))), Some(Periodic(usual))) if floor <= usual => Ok(Some(Periodic(floor))),
+        (Ok(Some(Revision(floor))), Some(Revision(usual))) if floor <= usual => Ok(Some(Revision(floor))),
+        _ => Err(format!(
+            "--{FLAG}={text}: use a value from 0 to --auto-compaction-retention, which is {:?}",
+            settings.text("auto-compaction-retention")
+        )),
+    }
+}
+
+fn retention(settings: &Settings, flag: &str) -> Result<Option<AutoCompaction>, String> {
     let mode = settings.text("auto-compaction-mode");
-    let retention = match settings.text("auto-compaction-retention") {
+    let retention = match settings.text(flag) {
         text if text.is_empty() => "0".to_owned(),
         text => text,
     };

@@ -23,7 +23,7 @@ use super::corruption::{Checker, Withdrawal};
 use super::facts::count_events;
 use super::run::{Ended, Error};
 use super::startup::StartFailure;
-use super::{compactor, publish, systemd};
+use super::{compactor, early_compaction, publish, systemd};
 
 /// The events of one write may take this part of the memory limit.
 const EVENT_MEMORY_DIVISOR: u64 = 128;
@@ -178,6 +178,8 @@ impl Member {
             }),
             repair: repair_state(raft.repair_status()),
             stepped_aside: raft.has_stepped_aside(),
+            limits: raft.limits(),
+            quota_alarms: state.quota_alarms(),
             blocked: raft.move_advice().or_else(|| {
                 let stall = raft.stall().borrow().filter(|stall| *stall != raft::Stall::Replication)?;
                 Some(format!("the member has stalled: {stall}"))
@@ -280,7 +282,10 @@ impl Member {
     /// Runs auto-compaction, if it is enabled.
     async fn compact(&self, config: &Config) -> Infallible {
         if let Some(mode) = config.auto_compaction {
-            compactor::run(mode, self.raft.clone(), self.state.clone(), Arc::clone(&self.clock)).await;
+            tokio::join!(
+                compactor::run(mode, self.raft.clone(), self.state.clone(), Arc::clone(&self.clock)),
+                early_compaction::run(config.min_retention, &self.raft, &self.state, &*self.clock)
+            );
         }
         std::future::pending().await
     }

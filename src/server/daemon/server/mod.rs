@@ -16,6 +16,7 @@
 mod api_threads;
 mod coalesce;
 mod compactor;
+mod early_compaction;
 pub mod config;
 mod connection;
 mod corruption;

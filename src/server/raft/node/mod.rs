@@ -7,6 +7,7 @@ pub(crate) mod fitness;
 pub(crate) mod incarnations;
 pub(crate) mod leader_commit;
 pub(crate) mod levels;
+pub(crate) mod holds;
 pub(crate) mod lineage;
 pub(crate) mod running_time;
 pub(crate) mod stall;

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use kvorum_core::membership::{Alarm, AlarmKind};
+use kvorum_core::space::{Forecast, Limit, Usage, scale};
 use kvorum_core::types::MemberId;
 use kvorum_state::apply::{AlarmCause, Command, Rejection, State};
 use kvorum_state::engine::Reclaim;
@@ -27,11 +28,13 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::alarm::{self, Survey};
 use super::engine::AsyncEngine;
 use super::flush::Flusher;
+use super::growth::Growth;
 use super::neighbours::{History, Sample};
 use super::wal_pressure::WalPressure;
 use crate::error::Error;
 use crate::host::Host;
 use crate::node::fitness::FitnessCell;
+use crate::node::holds::Holds;
 use crate::node::status::StatusCell;
 use crate::pending::proposals::Proposals;
 use crate::pending::reads::Reads;
@@ -65,6 +68,10 @@ pub(crate) struct Capacity {
     is_exhausted: AtomicBool,
     is_space_low: AtomicBool,
     is_memory_wasted: AtomicBool,
+    /// The size that the segments may reach, as of the last check.
+    disk_limit: Mutex<Option<u64>>,
+    growth: Mutex<Growth>,
+    pub holds: Mutex<Holds>,
 }
 
 impl Capacity {
@@ -270,6 +277,41 @@ impl CapacityCheck {
         IndexMemory { dead_bytes: if is_flushing { store.dead_index_bytes() } else { 0 }, ..index }
     }
 
+    /// Returns the use of each limit, and records it for the forecast.
+    pub(crate) fn limits(&self, now: Instant) -> Vec<Usage> {
+        let (store, index, resources) = (self.state.store(), self.index_memory(), &self.capacity.resources);
+        let (in_use, history) = (store.size_in_use_in_bytes(), store.history_size_in_bytes());
+        // Segments are compressed, and contain garbage.
+        let on_disk = |bytes| scale(self.disk_bytes(), bytes, store.size_in_bytes());
+        let in_memory = index.bytes.saturating_sub(index.dead_bytes);
+        let limits = [
+            (Limit::Quota, resources.quota_bytes, in_use, history),
+            (Limit::Disk, *self.capacity.disk_limit.lock(), on_disk(in_use), on_disk(history)),
+            (
+                Limit::Memory,
+                resources.memory_bytes.map(|_| index.alarm_bytes),
+                in_memory,
+                store.history_bytes(),
+            ),
+        ];
+        let usages = limits.into_iter().filter_map(|(limit, limit_bytes, used_bytes, history)| {
+            let history_bytes = history.min(used_bytes);
+            Some(Usage {
+                limit,
+                limit_bytes: limit_bytes?,
+                used_bytes,
+                history_bytes,
+                forecast: Forecast::Unknown,
+            })
+        });
+        usages.map(|usage| self.capacity.growth.lock().record(usage, now)).collect()
+    }
+
+    /// Includes the values that are about to be flushed.
+    fn disk_bytes(&self) -> u64 {
+        self.engine.segments().bytes() + self.state.store().unwritten_bytes()
+    }
+
     /// Checks the member's resources until it stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let mut size = self.state.store().size_in_use_in_bytes();
@@ -304,7 +346,10 @@ impl CapacityCheck {
             hint = "kvorumctl top shows the largest prefixes",
             "space quota exceeded; raising alarm"
         );
-        self.proposals.propose_internal(Command::RaiseAlarm(alarm)).await.map(drop)
+        self.proposals
+            .propose_internal(Command::raise_quota_alarm(self.me, self.state.feature_level()))
+            .await
+            .map(drop)
     }
 
     /// Refuses a put before it is proposed. A put that is refused only when it is applied still fills the WAL.
@@ -470,6 +515,9 @@ impl CapacityCheck {
             .inspect_err(|error| tracing::warn!(%error, "cannot check the free disk space"))
             .ok();
         let (index, metrics) = (self.index_memory(), &self.metrics.capacity);
+        let sized = volume.filter(|volume| volume.free != u64::MAX);
+        *self.capacity.disk_limit.lock() = sized.map(|volume| self.disk_bytes() + volume.slack());
+        self.limits(now);
         metrics.index_bytes.set(gauge(index.bytes));
         metrics.disk_segment_bytes.set(gauge(self.engine.segments().bytes()));
         self.capacity.is_memory_wasted.store(index.is_wasted(), Ordering::Relaxed);

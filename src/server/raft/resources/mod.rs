@@ -9,3 +9,4 @@ pub(crate) mod flow_control;
 pub(crate) mod flush;
 pub(crate) mod neighbours;
 pub(crate) mod wal_pressure;
+mod growth;

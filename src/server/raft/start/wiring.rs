@@ -611,6 +611,8 @@ impl Builder {
             stop: self.tasks.stop.clone(),
         });
         let control = ControlService {
+            capacity: self.capacity.clone(),
+            store: self.state.store().clone(),
             raft: raft.clone(),
             wall_clock: self.wall_clock.clone(),
             follower: follower.clone(),

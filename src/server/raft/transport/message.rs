@@ -8,7 +8,7 @@ use std::io;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kvorum_core::feature::{FeatureLevel, MemberLevels};
 use kvorum_core::recovery::Epoch;
-use kvorum_core::types::MemberId;
+use kvorum_core::types::{MemberId, Revision};
 use kvorum_state::timeline;
 use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
@@ -19,6 +19,7 @@ use super::address::Process;
 use super::frame::{Frame, put_frame};
 use super::lease_message::{LeaseReply, LeaseRequest};
 use crate::codec::{self, get_u8, get_u32, get_u64, invalid_data};
+use crate::node::holds::Needed;
 use crate::node::lineage::Directories;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
@@ -132,6 +133,8 @@ pub(crate) struct PeerFitness {
     pub lacks_space: bool,
     /// Kvorum 0.4 sends none, and ignores ours as trailing bytes.
     pub progress: Option<Progress>,
+    /// It is sent only after `progress`.
+    pub needed: Needed,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -498,6 +501,8 @@ impl Reply {
                 if let Some(progress) = fitness.progress {
                     body.put_u64_le(progress.position);
                     body.put_u8(progress.has_stalled.into());
+                    body.put_i64_le(fitness.needed.oldest.map_or(0, |revision| revision.0));
+                    body.put_u8(fitness.needed.is_incomplete.into());
                 }
             }),
             Self::Pong(clock) => put_frame(to, kind::PING, id, |body| body.put_i64_le(*clock)),
@@ -536,7 +541,15 @@ impl Reply {
                     true => None,
                     false => Some(Progress { position: get_u64(body)?, has_stalled: get_u8(body)? != 0 }),
                 };
-                Self::Fitness(PeerFitness { is_fit, lacks_space, progress })
+                let needed = match body.is_empty() {
+                    true => Needed::UNKNOWN,
+                    false => Needed {
+                        oldest: Some(Revision(get_u64(body)?.cast_signed()))
+                            .filter(|revision| revision.0 != 0),
+                        is_incomplete: get_u8(body)? != 0,
+                    },
+                };
+                Self::Fitness(PeerFitness { is_fit, lacks_space, progress, needed })
             }
             kind::PING => Self::Pong(get_u64(body)?.cast_signed()),
             kind::SNAPSHOT => Self::Snapshot(codec::get_vote(body)?),

@@ -16,6 +16,7 @@ use super::control::{Control, ControlContext};
 use super::forward::{Forward, ForwardContext};
 use super::message::{PeerFitness, Reply, Request};
 use super::peer::{Peer, PeerState};
+use crate::node::holds::Needed;
 use crate::node::tasks::Tasks;
 use crate::types::Membership;
 
@@ -111,7 +112,10 @@ impl Peers {
             let peer = self.get(id).filter(|peer| peer.control.is_up())?;
             // Such a release does not know the request, and exits if its storage is unfit.
             if peer.levels()?.supported < REPAIR_FEATURE_LEVEL {
-                return Some((id, PeerFitness { is_fit: true, lacks_space: false, progress: None }));
+                return Some((
+                    id,
+                    PeerFitness { is_fit: true, lacks_space: false, progress: None, needed: Needed::UNKNOWN },
+                ));
             }
             match peer.control.request(Request::Fitness, self.control.timing.election).await {
                 Ok(Reply::Fitness(fitness)) => Some((id, fitness)),

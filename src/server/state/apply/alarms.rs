@@ -1,8 +1,9 @@
 //! The causes of NOSPACE alarms.
 //!
-//! An alarm without a cause behaves as in etcd: it stays until a client disarms it. That is the alarm of the space
-//! quota, and the one that a client raises. An alarm with a cause ends when the shortage does, or when its member is
-//! removed. It never replaces an alarm without a cause.
+//! An alarm without a cause behaves as in etcd: it stays until a client disarms it. So does the alarm of the
+//! space quota, whose cause is recorded from level 4 so that the operator can tell it from one that a client has raised.
+//! An alarm with any other cause ends when the shortage does, or when its member is removed.
+//! It never replaces a lasting alarm.
 
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::{Alarm, AlarmKind};
@@ -19,14 +20,20 @@ pub enum AlarmCause {
     Memory = 2,
     /// Another program has filled the member's volume, and too few other voters have space.
     FilledVolumes = 3,
+    Quota = 4,
 }
 
 impl AlarmCause {
     /// The level from which alarms have causes.
     pub const FEATURE_LEVEL: FeatureLevel = FeatureLevel(3);
 
+    /// The level from which the quota is recorded as a cause.
+    pub(super) const QUOTA_LEVEL: FeatureLevel = FeatureLevel(4);
+
     pub(super) fn from_number(number: u32) -> Option<Self> {
-        [Self::Disk, Self::Memory, Self::FilledVolumes].into_iter().find(|cause| *cause as u32 == number)
+        [Self::Disk, Self::Memory, Self::FilledVolumes, Self::Quota]
+            .into_iter()
+            .find(|cause| *cause as u32 == number)
     }
 }
 
@@ -48,7 +55,7 @@ impl Cluster {
     /// Raises the member's alarm with a cause, or clears it if `cause` is `None`.
     pub(super) fn set_shortage(&mut self, member: MemberId, cause: Option<AlarmCause>) {
         let alarm = Alarm { member, kind: AlarmKind::NoSpace };
-        if self.take_cause(member) {
+        if !self.alarm_causes.contains(&(member, AlarmCause::Quota)) && self.take_cause(member) {
             self.alarms.clear(member, Some(alarm.kind));
         }
         let may_raise = self.feature_level >= AlarmCause::FEATURE_LEVEL
@@ -71,10 +78,14 @@ impl Cluster {
 
     /// Returns the alarms that only a client can disarm.
     pub(super) fn lasting_alarms(&self) -> Vec<Alarm> {
-        let has_cause = |alarm: &Alarm| {
-            alarm.kind == AlarmKind::NoSpace && self.alarm_causes.iter().any(|(id, _)| *id == alarm.member)
+        let ends_by_itself = |alarm: &Alarm| {
+            alarm.kind == AlarmKind::NoSpace
+                && self
+                    .alarm_causes
+                    .iter()
+                    .any(|(id, cause)| *id == alarm.member && *cause != AlarmCause::Quota)
         };
-        self.alarms.to_vec().into_iter().filter(|alarm| !has_cause(alarm)).collect()
+        self.alarms.to_vec().into_iter().filter(|alarm| !ends_by_itself(alarm)).collect()
     }
 
     /// Returns whether the member's alarm had a cause.
@@ -139,5 +150,19 @@ mod tests {
             cluster.end_shortages_of_removed();
             assert_eq!(cluster.lasting_alarms(), [ALARM]);
         }
+    }
+
+    #[test]
+    fn the_alarm_of_the_quota_lasts_and_becomes_the_clients_if_one_raises_it() {
+        let mut full = cluster();
+        full.set_shortage(ALARM.member, Some(AlarmCause::Quota));
+        for cause in [Some(AlarmCause::Disk), None] {
+            full.set_shortage(ALARM.member, cause);
+            assert_eq!(full.alarm_causes, [(ALARM.member, AlarmCause::Quota)]);
+            assert_eq!(full.lasting_alarms(), [ALARM]);
+        }
+        full.raise_alarm(ALARM);
+        full.set_shortage(ALARM.member, Some(AlarmCause::Quota));
+        assert_eq!(full.alarm_causes, []);
     }
 }

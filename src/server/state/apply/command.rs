@@ -86,6 +86,15 @@ pub enum Command {
 }
 
 impl Command {
+    /// Returns the command that raises the alarm of a member's space quota at this feature level.
+    #[doc(hidden)]
+    pub fn raise_quota_alarm(member: MemberId, level: FeatureLevel) -> Self {
+        match level >= AlarmCause::QUOTA_LEVEL {
+            true => Self::SetShortage { member, cause: Some(AlarmCause::Quota) },
+            false => Self::RaiseAlarm(Alarm { member, kind: AlarmKind::NoSpace }),
+        }
+    }
+
     /// As etcd's metrics call it, where it has it.
     pub fn name(&self) -> &'static str {
         match self {
@@ -180,6 +189,7 @@ impl Command {
             Command::AssignHistory(_) => History::FEATURE_LEVEL,
             Command::Stamp(_) => Timeline::FEATURE_LEVEL,
             Command::Incarnate(_) => INCARNATION_FEATURE_LEVEL,
+            Command::SetShortage { cause: Some(AlarmCause::Quota), .. } => AlarmCause::QUOTA_LEVEL,
             Command::SetShortage { .. } => AlarmCause::FEATURE_LEVEL,
             Command::AsUser { command, .. } => command.feature_level().max(FeatureLevel(1)),
         }

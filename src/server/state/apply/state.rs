@@ -181,7 +181,20 @@ impl State {
     /// Returns the causes of the NOSPACE alarms that end by themselves.
     #[doc(hidden)]
     pub fn alarm_causes(&self) -> Vec<(MemberId, AlarmCause)> {
-        self.shared.cluster.load().alarm_causes.clone()
+        let cluster = self.shared.cluster.load();
+        cluster.alarm_causes.iter().copied().filter(|(_, cause)| *cause != AlarmCause::Quota).collect()
+    }
+
+    /// Returns the members whose NOSPACE alarm the space quota is known to have raised.
+    #[doc(hidden)]
+    pub fn quota_alarms(&self) -> Vec<MemberId> {
+        let cluster = self.shared.cluster.load();
+        cluster
+            .alarm_causes
+            .iter()
+            .filter(|(_, cause)| *cause == AlarmCause::Quota)
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     /// The version that all members speak, such as "3.7.0"; None until it was first agreed on.

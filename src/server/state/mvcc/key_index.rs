@@ -91,6 +91,8 @@ pub(super) struct KeyIndex {
     versions: u64,
     /// The length of the keys of all changes but the last of each key.
     superseded_key_bytes: u64,
+    /// The size of the last record of each key that exists.
+    pub(super) current_bytes: u64,
 }
 
 #[derive(Debug, Default)]
@@ -209,6 +211,7 @@ impl KeyIndex {
         log: &Log,
     ) {
         self.versions += 1;
+        self.current_bytes += log.put_bytes(version.place.location());
         self.keys += u64::from(position.is_err());
         let position = match position {
             Ok(position) => position,
@@ -218,6 +221,7 @@ impl KeyIndex {
             }
         };
         self.superseded_key_bytes += key.len() as u64;
+        self.current_bytes -= log.put_bytes(self.newest_at(position).location());
         self.slots.clear_live_count(position);
         match self.slots.get(position).unpack() {
             Unpacked::Many(number) => self.histories.lists[number].push_back(version),

@@ -269,6 +269,12 @@ impl Log {
         parse(&block.map_or(&self.open.heads[..], |block| &block.heads)[at.offset()..])
     }
 
+    /// Returns the size of a record with its value, or 0 for a tombstone.
+    pub(super) fn put_bytes(&self, at: Location) -> u64 {
+        let head = self.record(at);
+        if head.tombstone { 0 } else { (head.len + ValueRef::of(&head).range().len()) as u64 }
+    }
+
     pub(super) fn key(&self, at: Location) -> &[u8] {
         self.record(at).key().expect("a record of the revision log has a key")
     }

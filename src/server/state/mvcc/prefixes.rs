@@ -204,6 +204,15 @@ mod tests {
     }
 
     #[test]
+    fn the_size_of_the_history_equals_that_of_a_scan() {
+        let store = Store::new();
+        for step in 0..200 {
+            write(&store, &format!("key{}", step % 7), (step % 5 != 0).then_some(step * 13));
+            assert_eq!(store.history_size_in_bytes(), store.prefix_sizes(b"", 1, 1).total.history_bytes);
+        }
+    }
+
+    #[test]
     fn a_key_belongs_to_its_longest_prefix_within_the_depth() {
         for (key, skip, depth, group) in [
             ("/registry/pods/default/web", 0, 2, "/registry/pods/"),

@@ -261,6 +261,13 @@ impl Store {
         self.read().index.history_bytes()
     }
 
+    /// Returns the part of [`Store::size_in_use_in_bytes`] that earlier values and tombstones take.
+    #[doc(hidden)]
+    pub fn history_size_in_bytes(&self) -> u64 {
+        let space = self.read();
+        space.log.live_bytes().saturating_sub(space.index.current_bytes)
+    }
+
     pub(crate) fn last_large_write(&self) -> Revision {
         self.read().last_large_write
     }
@@ -303,7 +310,8 @@ impl Store {
     }
 
     /// Returns whether a compaction is still being carried out.
-    pub(crate) fn is_compacting(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_compacting(&self) -> bool {
         !self.read().trims.is_empty()
     }
 

@@ -45,12 +45,16 @@ pub enum Outcome<T> {
 pub struct TransferError {
     pub reason: FailureReason,
     pub message: String,
+    /// The space quota that is too small for the data, if that is the cause.
+    #[doc(hidden)]
+    #[serde(rename = "quotaBytes", default, skip_serializing_if = "Option::is_none")]
+    pub quota_bytes: Option<u64>,
 }
 
 impl TransferError {
     /// Shortens the message to one bounded line.
     pub fn new(reason: FailureReason, message: impl fmt::Display) -> Self {
-        Self { reason, message: bounded_line(&message.to_string(), MESSAGE_BYTES_MAX) }
+        Self { reason, message: bounded_line(&message.to_string(), MESSAGE_BYTES_MAX), quota_bytes: None }
     }
 }
 

@@ -265,11 +265,13 @@ impl Restore<'_> {
             "the data does not fit: it needs {needed} bytes, but the space quota is {quota}; raise \
              --quota-backend-bytes"
         );
-        Err(if self.options.bump.keeps_history() {
+        let mut error = if self.options.bump.keeps_history() {
             replay::history_does_not_fit(cause)
         } else {
             Reason::ImportRefused.error(cause)
-        })
+        };
+        error.quota_bytes = Some(quota);
+        Err(error)
     }
 }
 

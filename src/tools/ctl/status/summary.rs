@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::{SignedDuration, Timestamp};
 use kvorum_client::{MemberState, ServerState, StandbyPhase};
 use kvorum_core::reason::ReasonCode;
+use kvorum_core::space::{Limit, Usage};
 use kvorum_core::types::MemberId;
 use serde::Serialize;
 
@@ -246,6 +247,16 @@ impl Summary {
             warnings.push(
                 "Writes stop at the quota. Compact, delete keys or raise --quota-backend-bytes.".to_owned(),
             );
+        }
+        let limits =
+            probes.iter().filter_map(|probe| probe.state.as_ref()).flat_map(|state| state.limits.clone());
+        let tightest = Usage::tightest(limits.filter(|usage| usage.limit != Limit::Quota));
+        if let Some(usage) = tightest.filter(|usage| usage.percent().cast_signed() >= QUOTA_WARNING_PERCENT) {
+            let (limit, percent, history) = (usage.limit, usage.percent(), usage.history_percent());
+            warnings.push(format!(
+                "A member has filled {percent}% of its {limit}, {history}% with history. Compact, delete keys or raise \
+                 that limit."
+));
         }
         if let Some(time) = self.certificate_expiry.filter(|time| time.duration_since(now) < EXPIRY_WARNING) {
             warnings.push(format!("A member's certificate or CA {}. Renew it.", screen::expiry(time, now)));

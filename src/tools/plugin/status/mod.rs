@@ -1,5 +1,7 @@
 //! `status`: gathers the resource, its backups and the members' metrics, and shows them on one screen.
 
+mod headline;
+mod probe;
 mod screen;
 mod summary;
 
@@ -9,10 +11,11 @@ use anyhow::Result;
 use console::Term;
 use futures::future::join_all;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::{Api, ResourceExt};
-use kvorum_api::{KvorumCluster, MemberHealth, MemberStatus};
+use kvorum_api::{KvorumCluster, MemberStatus};
 
+use self::probe::{Operator, Probe};
 pub(crate) use self::screen::render;
 use self::summary::{Sample, Summary};
 use crate::cli::Target;
@@ -69,8 +72,9 @@ pub(crate) async fn gather(session: &Session, cluster: &KvorumCluster) -> Summar
     let samples = join_all(members.iter().map(|member| sample(session, member)));
     let backups =
         futures::future::try_join(backup::schedules_of(session, &name), backup::backups_of(session, &name));
-    let (samples, backups) = tokio::join!(samples, backups);
+    let (samples, backups, operator) = tokio::join!(samples, backups, Operator::probe(session, cluster));
     let mut summary = Summary::new(cluster, &samples);
+    summary.apply_probes(operator, cluster.spec.replicas);
     match backups {
         Ok((schedules, backups)) => summary.add_backups(&schedules, &backups),
         Err(error) => summary.warnings.push(format!("Backups are not shown: {}", describe(&error))),
@@ -80,12 +84,15 @@ pub(crate) async fn gather(session: &Session, cluster: &KvorumCluster) -> Summar
 }
 
 async fn sample(session: &Session, member: &MemberStatus) -> Sample {
-    let Some(node) = &member.node else { return Sample::default() };
-    let nodes = Api::<Node>::all(session.client.clone());
-    let (node, metrics) = tokio::join!(nodes.get_metadata(node), forward::metrics(session, &member.name));
+    let (nodes, pods) = (Api::<Node>::all(session.client.clone()), session.api::<Pod>());
+    let node = async { nodes.get_metadata(member.node.as_ref()?).await.ok() };
+    let (node, pod, metrics) =
+        tokio::join!(node, pods.get_opt(&member.name), forward::metrics(session, &member.name));
+    let probe = Probe::of(metrics.as_deref().ok(), &pod);
     Sample {
-        zone: node.ok().and_then(|node| node.labels().get("topology.kubernetes.io/zone").cloned()),
-        error: metrics.as_ref().err().filter(|_| member.health == MemberHealth::Healthy).map(describe),
+        probe,
+        zone: node.and_then(|node| node.labels().get("topology.kubernetes.io/zone").cloned()),
+        error: metrics.as_ref().err().filter(|_| probe == Probe::Unreachable).map(describe),
         metrics: metrics.unwrap_or_default(),
     }
 }

@@ -2,10 +2,11 @@
 
 use console::{Style, style};
 use jiff::Timestamp;
-use kvorum_api::SwitchMode;
+use kvorum_api::{CapacityLimit, CapacityStatus, CapacityTrend, SwitchMode};
 use kvorum_api::{MemberHealth, MemberRole, MemberState, Phase, RecoverableWindow};
 use kvorum_ctl::screen::{NO_ACTION, Screen, expiry, storage};
 
+use super::probe::Probe;
 use super::summary::{Backups, Drill, Member, Summary};
 use crate::output::{self, bytes, relative};
 use crate::restore::describe_point;
@@ -29,6 +30,7 @@ pub(crate) fn render(summary: &Summary, now: Timestamp, width: usize) -> String 
     let facts = [
         ("Endpoint", summary.endpoints.first().cloned()),
         ("Storage", summary.size_bytes.map(|size| storage(size, summary.quota_bytes))),
+        ("Capacity", summary.capacity.as_ref().map(|found| capacity(found, now))),
         ("TLS", turned_off("tls").or_else(|| Some(certificates(summary, now)))),
         ("Auth", turned_off("auth").or_else(|| Some(auth.to_owned()))),
         ("Network", turned_off("networkPolicy").map(|text| format!("policy {text}"))),
@@ -39,6 +41,8 @@ pub(crate) fn render(summary: &Summary, now: Timestamp, width: usize) -> String 
         ("Gaps", window.and_then(gaps)),
         ("Drill", summary.backups.as_ref().and_then(|found| drills(&found.drills, now))),
     ];
+    let runbook = summary.runbook.as_ref().map(|page| format!(" (see {page})")).unwrap_or_default();
+    let action = summary.action.as_ref().map(|action| format!("{action}{runbook}"));
     let screen = Screen {
         title: title(summary),
         facts: &facts,
@@ -46,7 +50,7 @@ pub(crate) fn render(summary: &Summary, now: Timestamp, width: usize) -> String 
         members: summary.members.iter().map(|member| row(member, summary.leader.is_some(), now)).collect(),
         operation: summary.operation.as_deref(),
         warnings: &summary.warnings,
-        action: summary.action.as_deref(),
+        action: action.as_deref(),
     };
     screen.render(width)
 }
@@ -74,13 +78,36 @@ fn title(summary: &Summary) -> String {
         _ => Style::new().yellow(),
     };
     let name = style(format!("{}/{}", summary.namespace, summary.name)).bold();
+    if summary.unverified {
+        let unknown = style("Unknown").yellow().bold();
+        return format!("{name}: {unknown}, cannot reach the members from here (last reported: {phase:?})");
+    }
     let mut parts = vec![format!("{name}: {:?}", color.bold().apply_to(phase))];
     parts.extend(summary.ready_members.iter().map(|ready| format!("{ready} members ready")));
     parts.extend(summary.leader.is_none().then(|| "no leader".to_owned()));
+    let unreached = summary.members.iter().filter(|member| member.probe == Probe::Unreachable).count();
+    parts.extend((unreached > 0).then(|| format!("{unreached} not reached from here")));
     parts.extend(
         summary.kvorum_version.iter().map(|version| format!("Kvorum {}", output::printable(version))),
     );
     parts.join(", ")
+}
+
+fn capacity(capacity: &CapacityStatus, now: Timestamp) -> String {
+    let CapacityStatus { used_percent, history_percent, .. } = capacity;
+    let limit = match capacity.limit {
+        CapacityLimit::Quota => "quota",
+        CapacityLimit::Disk => "disk",
+        CapacityLimit::Memory => "index memory",
+    };
+    let trend = match (&capacity.full_time, capacity.trend) {
+        (Some(time), _) if time.0 > now => format!("full {} at this rate", relative(time.0, now)),
+        (_, CapacityTrend::Growing) => "about full at this rate".to_owned(),
+        (_, CapacityTrend::Steady) => "steady".to_owned(),
+        (_, CapacityTrend::Unknown) => "rate not known yet".to_owned(),
+    };
+    let live = used_percent - history_percent;
+    format!("{used_percent}% of the {limit} ({history_percent}% history, {live}% live keys), {trend}")
 }
 
 fn certificates(summary: &Summary, now: Timestamp) -> String {
@@ -142,8 +169,13 @@ fn gaps(window: &RecoverableWindow) -> Option<String> {
     Some(newest.chain(older).collect::<Vec<_>>().join(", "))
 }
 
-fn row(Member { status, zone, lag, size_bytes }: &Member, has_leader: bool, now: Timestamp) -> [String; 7] {
+fn row(
+    Member { status, probe, zone, lag, size_bytes }: &Member,
+    has_leader: bool,
+    now: Timestamp,
+) -> [String; 7] {
     let role = match status.role {
+        MemberRole::Voter if *probe != Probe::Serving && !status.vote_pending => style("voter"),
         _ if status.leader => style("leader").bold(),
         MemberRole::Voter if status.vote_pending => style("no vote yet").yellow(),
         MemberRole::Voter => style(if has_leader { "follower" } else { "voter" }),
@@ -160,6 +192,9 @@ fn row(Member { status, zone, lag, size_bytes }: &Member, has_leader: bool, now:
         (MemberState::Starting, _) => style("starting").yellow(),
         (_, MemberHealth::Unknown) => style("unreachable").red(),
         (_, MemberHealth::Unhealthy) => style("unhealthy").red(),
+        _ if *probe == Probe::Down => style("down").red(),
+        _ if *probe == Probe::NoLeader => style("no leader").red(),
+        _ if *probe == Probe::Unreachable => style("not reached").yellow(),
         (MemberState::CatchingUp, _) => style("catching up").yellow(),
         (MemberState::InStep, _) => style("in sync").green(),
     };
@@ -284,6 +319,7 @@ mod tests {
     fn lag_is_relative_to_the_newest_member_and_empty_columns_are_hidden() {
         let samples = ["1e3", "993", "0"].map(|applied| Sample {
             metrics: format!("etcd_server_proposals_applied_total {applied}\n"),
+            probe: crate::status::probe::Probe::Serving,
             ..Sample::default()
         });
         let mut summary = Summary::new(&fixture::cluster(), &samples);

@@ -3,17 +3,18 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
-use kvorum_api::SwitchStatus;
 use kvorum_api::{
     BackupPhase, CertificateStatus, Condition, ConditionReason, ConditionStatus, ConditionType,
     DisabledProtection, DrillStatus, ImportPhase, ImportStatus, KvorumBackup, KvorumBackupSchedule,
     KvorumCluster, KvorumClusterStatus, MemberStatus, PendingConfirmation, Phase, RecoverableWindow,
 };
+use kvorum_api::{CapacityStatus, NextAction, SwitchStatus};
 use kvorum_planner::backup::archive::ARCHIVING;
 use kvorum_planner::backup::schedule::SUSPENDED;
 use kvorum_planner::backup::{CLUSTER_HIBERNATED, adoption, unrelated};
 use serde::Serialize;
 
+use super::probe::{Operator, Probe};
 use crate::appliers::FIELD_MANAGER;
 use crate::session::{activity, condition, copied_volumes, status_of, user_error};
 
@@ -23,6 +24,10 @@ pub(crate) struct Summary {
     pub name: String,
     pub namespace: String,
     pub phase: Option<Phase>,
+    /// Too few members were reached to check `phase` and `ready_members`, which are then the operator's last report.
+    pub unverified: bool,
+    pub operator: Operator,
+    pub capacity: Option<CapacityStatus>,
     pub ready_members: Option<String>,
     pub leader: Option<String>,
     pub kvorum_version: Option<String>,
@@ -50,6 +55,7 @@ pub(crate) struct Summary {
     pub warnings: Vec<String>,
     /// What the user must do before the operator can continue.
     pub action: Option<String>,
+    pub runbook: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pending_confirmation: Option<PendingConfirmation>,
 }
@@ -59,6 +65,7 @@ pub(crate) struct Summary {
 pub(crate) struct Member {
     #[serde(flatten)]
     pub status: MemberStatus,
+    pub probe: Probe,
     pub zone: Option<String>,
     /// Log entries that the most advanced member has applied and this one has not.
     pub lag: Option<i64>,
@@ -87,7 +94,8 @@ pub(crate) struct Drill {
 pub(super) struct Sample {
     pub zone: Option<String>,
     pub metrics: String,
-    /// Why a healthy member has no metrics.
+    pub probe: Probe,
+    /// Why the member is unreachable.
     pub error: Option<String>,
 }
 
@@ -113,6 +121,7 @@ impl Summary {
         let members = status.members.into_iter().zip(samples).map(|(status, sample)| Member {
             status,
             zone: sample.zone.clone(),
+            probe: sample.probe,
             lag: applied(sample).map(|index| newest - index),
             size_bytes: size(sample),
         });
@@ -121,6 +130,8 @@ impl Summary {
             name: cluster.name_any(),
             namespace: cluster.namespace().unwrap_or_default(),
             phase: status.phase,
+            capacity: status.capacity,
+            runbook: status.next_step.as_ref().map(|step| step.runbook.clone()),
             ready_members: status.ready_members,
             leader: status.leader,
             kvorum_version: status.kvorum_version,
@@ -141,7 +152,7 @@ impl Summary {
                 .and_then(|found| found.lag_revisions),
             restore: status.restore.filter(|restore| restore.phase == ImportPhase::Completed),
             members: members.collect(),
-            operation: if action.is_some() {
+            operation: if action.is_some() && (status.manual_action.is_some() || status.next_step.is_none()) {
                 status
                     .operation
                     .map(|operation| operation.reason)
@@ -166,7 +177,7 @@ impl Summary {
             .filter(|found| is_problem(found) && !repeats_operation(cluster, found))
             .for_each(|found| summary.warn(&found.message));
         if let Some(error) = samples.iter().find_map(|sample| sample.error.as_ref()) {
-            summary.warn(&format!("Lag and size are incomplete: {error}"));
+            summary.warn(&format!("Cannot check all members from here: {error}"));
         }
         summary
     }
@@ -350,6 +361,16 @@ fn repeats_operation(cluster: &KvorumCluster, condition: &Condition) -> bool {
 fn action(cluster: &KvorumCluster) -> Option<String> {
     let status = status_of(cluster);
     let target = format!("{} -n {}", cluster.name_any(), cluster.namespace().unwrap_or_default());
+    match status.next_step.as_ref().map(|step| (step.action, &step.message)) {
+        Some((NextAction::ConfirmRecovery, message)) if copied_volumes(cluster).is_none() => {
+            return Some(format!(
+                "Review the recovery plan: kubectl kvorum recover {target}. Without the plugin: {message}"
+            ));
+        }
+        // The plugin has commands for these, and an operator before 0.5 reports no step.
+        Some((NextAction::ConfirmRecovery | NextAction::Confirm, _)) | None => {}
+        Some((_, message)) => return Some(message.clone()),
+    }
     if status
         .recovery
         .as_ref()

@@ -26,6 +26,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use assembler::Assembler;
 
+use crate::Hold;
+
 /// The lowest key. As a range end, it means that the range has no end.
 pub const ZERO: Bytes = Bytes::from_static(b"\0");
 
@@ -113,6 +115,7 @@ fn is_denial(text: &str) -> bool {
 
 pub struct Feed {
     updates: mpsc::Receiver<Result<Update, FeedError>>,
+    hold: Hold,
     _task: AbortOnDropHandle<()>,
 }
 
@@ -127,12 +130,23 @@ impl Feed {
             needs_fragments: false,
         };
         let members = client.clone().patient(false).each().collect();
-        Feed { updates, _task: AbortOnDropHandle::new(tokio::spawn(watcher.run(members))) }
+        Feed {
+            updates,
+            hold: Hold::new(client, position.revision),
+            _task: AbortOnDropHandle::new(tokio::spawn(watcher.run(members))),
+        }
     }
 
     /// Waits for the next update. It is cancel-safe. After an error, every call returns that error.
     pub async fn next(&mut self) -> Result<Update, FeedError> {
-        self.updates.recv().await.expect("the watch task runs until the feed is dropped")
+        let update = self.updates.recv().await.expect("the watch task runs until the feed is dropped");
+        // The caller has processed all earlier changes, and may compare the last of them after a reconnect.
+        if let Ok(Update::Changes { changes, .. }) = &update
+            && let Some(first) = changes.first()
+        {
+            self.hold.advance(first.revision - 1);
+        }
+        update
     }
 }
 

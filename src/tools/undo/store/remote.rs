@@ -99,7 +99,7 @@ impl Session {
                 frame::KEEPALIVE => {}
                 frame::REPLY => outcome = Some(Ok(serde_json::from_slice(&payload).map_err(broken)?)),
                 frame::FAILURE => {
-                    let TransferError { reason, message } =
+                    let TransferError { reason, message, .. } =
                         serde_json::from_slice(&payload).map_err(broken)?;
                     outcome = Some(Err(reason.error(message)));
                 }

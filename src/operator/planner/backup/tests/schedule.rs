@@ -111,9 +111,9 @@ fn failures_never_displace_the_last_success_and_stay_visible() {
         db.step(&format!("{hour}:00:00"));
         db.finish(&format!("{hour}:01:00"), phase);
     }
-    assert_eq!(db.step("14:02:00"), "1200 1400");
+    assert_eq!(db.step("14:01:10"), "1200 1400");
     db.backups.clear();
-    assert_eq!([db.step("14:03:00"), db.ready()], ["", "False TimedOut"]);
+    assert_eq!([db.step("14:01:20"), db.ready()], ["", "False TimedOut"]);
     db.step("15:00:00");
     db.finish("15:01:00", "Succeeded");
     assert_eq!([db.step("15:02:00"), db.ready()], ["1500", "True Scheduled"]);
@@ -213,9 +213,9 @@ fn a_corrected_store_is_tried_at_once() {
     for (phase, expected) in [("Pending", "1035"), ("Running", "1030"), ("Failed", "1030 1035")] {
         let mut db = Fixture::new(json!({}));
         db.step("10:30:00");
-        db.finish("10:31:00", phase);
+        db.finish("10:34:50", phase);
         db.schedule.spec.store.credentials_secret = Some("corrected".into());
-        assert_eq!(db.step("10:34:00"), "1030", "the generation is unchanged");
+        assert_eq!(db.step("10:34:55"), "1030", "the generation is unchanged");
         db.schedule.metadata.generation = Some(2);
         assert_eq!(db.step("10:35:00"), expected);
     }
@@ -258,4 +258,20 @@ fn a_cluster_that_is_starting_raises_no_warning() {
         });
         assert_eq!(backup.events.iter().any(|event| event.warning), warns, "{expected}");
     }
+}
+
+#[test]
+fn a_failed_backup_is_created_again_after_a_growing_delay_until_one_succeeds() {
+    let mut db = Fixture::new(json!({}));
+    db.step("10:30:00");
+    db.finish("10:31:00", "Failed");
+    assert_eq!(
+        [db.step("10:31:29"), db.step("10:31:30"), db.ready()],
+        ["1030", "1030 1031", "False TimedOut"]
+    );
+    db.finish("10:32:00", "Failed");
+    assert!(db.step("10:32:59").ends_with("1031") && db.step("10:33:00").ends_with("1033"));
+    db.finish("10:34:00", "Succeeded");
+    assert!(db.step("10:59:00").ends_with("1033"));
+    assert_eq!(db.ready(), "True Scheduled");
 }

@@ -16,8 +16,9 @@ pub(crate) use attempt::founding;
 
 use self::attempt::{Attempt, lost_after_grant};
 use super::action::{act, wait};
-use super::adoption::{adoptable, foreign_disks};
+use super::adoption;
 use super::{drift, health, safety};
+use crate::advice::Advice;
 use crate::names::MemberName;
 use crate::observed::{DiskMark, Observed, Process, ProcessState, Stand};
 use crate::reason::{Reason, WaitingOn};
@@ -36,27 +37,19 @@ const CHECK_STARTING_AFTER: Duration = Duration::from_secs(2);
 const COMES_WITHIN: jiff::SignedDuration = jiff::SignedDuration::from_secs(60);
 
 pub(super) fn plan(validated: &Validated, observed: &Observed, drifted: &[String]) -> Option<Plan> {
-    if let Some(detail) = split_identity(observed) {
-        let what = "decide which cluster to keep, and stop the members of the other".to_owned();
-        let person = Some(WaitingOn::Person { what });
-        return Some(wait(Reason::SplitIdentity { detail }, person, None, None));
+    let split = split_identity(observed).map(|detail| (detail, Advice::ChooseCluster));
+    if let Some((detail, advice)) =
+        split.or_else(|| Some((two_clusters(observed)?, Advice::ChooseOldOrRestored)))
+    {
+        return Some(wait(Reason::SplitIdentity { detail }, Some(advice.into()), None, None));
     }
-    if let Some(detail) = two_clusters(observed) {
-        let what = "keep the new members only if they have served clients; delete the PVCs of the other cluster, \
-             and then its Pods";
-        let person = Some(WaitingOn::Person { what: what.to_owned() });
-        return Some(wait(Reason::SplitIdentity { detail }, person, None, None));
-    }
-    // A copy does not need all of its volumes.
-    if formed(observed) || observed.copy_origin().is_some() {
+    if validated.spec.hibernate {
         return None;
     }
-    if let Some(detail) = foreign_disks(observed) {
-        let what = "delete those volumes, or restore the missing ones".to_owned();
-        let person = Some(WaitingOn::Person { what });
-        return Some(wait(Reason::ForeignDisks { detail }, person, None, None));
+    if let Some(plan) = adoption::inspect(validated, observed) {
+        return Some(plan);
     }
-    if adoptable(observed).is_some() || validated.spec.hibernate {
+    if formed(observed) {
         return None;
     }
     Some(form(validated, observed, drifted))
@@ -91,8 +84,8 @@ fn form(validated: &Validated, observed: &Observed, drifted: &[String]) -> Plan 
 fn founding_hindered(validated: &Validated, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let lost = lost_after_grant(observed, &attempt.names);
     if lost.len() >= safety::quorum(attempt.names.len()) {
-        let what = "if the data is not needed, delete the KvorumCluster and its volumes, then recreate it";
-        let person = Some(WaitingOn::Person { what: what.to_owned() });
+        let advice = Advice::RecreateCluster;
+        let person = Some(advice.into());
         return Some(wait(
             Reason::FoundingDiskLost { members: lost },
             person,
@@ -261,13 +254,9 @@ pub(super) fn discovery_over(observed: &Observed) -> Option<Plan> {
     stays.then(|| act(Step::EndDiscovery, Reason::DiscoveryOver, OperationKind::Form, None))
 }
 
-/// By anything that remembers: the status, a disk of ours, a member.
+/// Returns whether the status, a member or a volume has a cluster ID. The volume may be that of a previous resource.
 fn formed(observed: &Observed) -> bool {
-    let ours =
-        |mark: &DiskMark| mark.owner == observed.cluster.uid && mark.cluster_id.is_some() && !mark.retired;
-    observed.status.cluster_id.is_some()
-        || observed.told().next().is_some()
-        || observed.disks.values().filter_map(|disk| disk.mark.as_ref()).any(ours)
+    observed.status.cluster_id.is_some() || observed.cluster_id().is_some()
 }
 
 fn split_identity(observed: &Observed) -> Option<String> {

@@ -7,6 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use kvorum_api::{ConditionStatus, ConditionType, OperationKind};
 
 use super::attempt::Attempt;
+use crate::advice::Advice;
 use crate::names::MemberName;
 use crate::observed::{Answer, Observed, Stand, TokenState, Unborn};
 use crate::plan::action::{act, wait};
@@ -46,9 +47,9 @@ pub(super) fn plan(validated: &Validated, observed: &Observed, attempt: &Attempt
     let name = attempt.names.iter().find(refused)?;
     let (refusal, why) = why(observed, name)?;
     let reason = Reason::FoundingRefused { refusal, detail: format!("{name} cannot bootstrap: {why}") };
-    let what = refusal.way_out(attempt.names.len());
+    let advice = Advice::FixBootstrap { refusal, size: attempt.names.len() };
     if !refusal.may_pass() {
-        let person = WaitingOn::Person { what };
+        let person = advice.into();
         return Some(seldom(wait(reason, Some(person), Some(OperationKind::Form), Some(name))));
     }
     let at = since(observed, refusal).saturating_add(RETRY_AFTER).unwrap_or(Timestamp::MAX);
@@ -56,7 +57,7 @@ pub(super) fn plan(validated: &Validated, observed: &Observed, attempt: &Attempt
         let step = Step::Stop { member: name.clone() };
         return Some(act(step, reason, OperationKind::Form, Some(name)));
     }
-    let retry = Some(WaitingOn::Retry { at, what });
+    let retry = Some(WaitingOn::Retry { at, what: advice.to_string() });
     Some(seldom(wait(reason, retry, Some(OperationKind::Form), Some(name))))
 }
 
@@ -95,7 +96,7 @@ pub(super) fn by_the_registry(observed: &Observed, attempt: &Attempt) -> Option<
             (Refusal::TokenUnknown, format!("discovery token {place} was not found: its size is not set"))
         }
     };
-    let person = WaitingOn::Person { what: refusal.way_out(size) };
+    let person = Advice::FixBootstrap { refusal, size }.into();
     let reason = Reason::FoundingRefused { refusal, detail };
     Some(seldom(wait(reason, Some(person), Some(OperationKind::Form), None)))
 }

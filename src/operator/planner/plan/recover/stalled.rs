@@ -1,13 +1,14 @@
 //! Tells the user what to do if a wait during quorum loss does not end by itself.
 
-use super::judge::{Members, Window, response_timeout};
+use super::classify::{Members, Window, response_timeout};
+use crate::advice::Advice;
 use crate::observed::Observed;
 use crate::reason::{Reason, RecoveryStage, WaitingOn};
 use crate::step::{Plan, Step};
 use crate::validate::Validated;
 
 /// Replaces an overdue wait for members with the manual action that ends it.
-pub(in crate::plan) fn explain(validated: &Validated, observed: &Observed, plan: Plan) -> Plan {
+pub(crate) fn explain(validated: &Validated, observed: &Observed, plan: Plan) -> Plan {
     let waits_for_members = matches!(
         plan.reason,
         Reason::QuorumLost { .. } | Reason::Recover { stage: RecoveryStage::Holding, .. }
@@ -22,12 +23,10 @@ pub(in crate::plan) fn explain(validated: &Validated, observed: &Observed, plan:
         Some(WaitingOn::Starting { .. } | WaitingOn::Quorum) => String::new(),
         _ => return plan,
     };
-    let unknown = Members::of(validated, observed).unknown().join(", ");
-    let what = match unknown.is_empty() {
-        true => format!("check the members' logs and the network between their peer ports{cause}"),
-        false => format!(
-            "bring {unknown} back{cause}, or list permanently lost members in spec.recovery.treatAsLost"
-        ),
+    let members = Members::of(validated, observed).unknown();
+    let advice = match members.is_empty() {
+        true => Advice::RestoreElection { cause },
+        false => Advice::ReturnMembers { members, cause },
     };
-    Plan { waiting_on: Some(WaitingOn::Person { what }), ..plan }
+    Plan { waiting_on: Some(advice.into()), ..plan }
 }

@@ -37,6 +37,8 @@ impl Namespace {
         let storage = &self.world.spec.storage;
         let requested_bytes = bytes(&storage.size).unwrap() as u64;
         let claim = Claim {
+            capacity_bytes: None,
+            shrunk_to_bytes: None,
             class: storage.class_name.clone().or(Some("default".to_owned())),
             requested_class: storage.class_name.clone(),
             requested_bytes,

@@ -226,3 +226,12 @@ fn quorum_loss() {
         explore_quorum_loss(2, policy, FAULT_RACE);
     }
 }
+
+#[test]
+fn recreated_on_some_of_its_volumes() {
+    for fates in ["kkl", "kll", "hkl"] {
+        let mut world = under_writes(3, RecoveryPolicy::Automatic);
+        world.recreate(fates);
+        explore_from(world, Scope::Lost, Budget { faults: 0, edits: 0, races: 1 });
+    }
+}

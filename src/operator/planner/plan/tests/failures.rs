@@ -668,7 +668,7 @@ fn nobody_is_stopped_without_whose_disk_no_majority_would_come_back() {
         assert_eq!(world.processes[&name].state, ProcessState::Running);
         let plan = world.pass(1.0, true);
         let asks =
-            matches!(&plan.waiting_on, Some(WaitingOn::Person { what }) if what.contains("replace=db-0"));
+            matches!(&plan.waiting_on, Some(WaitingOn::Person { what, .. }) if what.contains("replace=db-0"));
         assert!(asks, "{}: {:?}", plan.reason, plan.waiting_on);
 
         world.spec.hibernate = false;

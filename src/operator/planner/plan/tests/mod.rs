@@ -1,5 +1,6 @@
 //! The planner in stories, and against a model of the world.
 
+mod advice;
 mod begun;
 mod births;
 mod by_hand;

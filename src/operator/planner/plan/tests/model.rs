@@ -10,6 +10,8 @@ mod pass;
 mod perform;
 mod rest;
 mod shared;
+mod user;
+mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -104,6 +106,13 @@ pub(super) struct World {
     pub(super) broken: Option<Settings>,
     /// ... or it runs and says nothing.
     pub(super) hangs: bool,
+    /// Or its Pod fits on no node.
+    pub(super) is_unschedulable: bool,
+    /// The disks are so slow that a candidate needs this election timeout.
+    pub(super) election_ms_min: i32,
+    /// If set, members have PVCs, and no volume is or can become larger than this.
+    pub(super) volume_bytes_max: Option<u64>,
+    pub(super) used_bytes: i64,
     /// What a process made with these settings is; of 0.1 any other.
     pub(super) releases: Vec<(Settings, Release)>,
     /// The oldest that understands what is on the disks.
@@ -151,6 +160,9 @@ pub(super) struct WorldDisk {
     /// Another one under the same name has another number.
     made: u32,
     pub(super) mark: DiskMark,
+    /// Whether the PVC has `mark`. A hand-made one does not.
+    pub(super) is_marked: bool,
+    pub(super) requested_bytes: u64,
     /// The identity that is on it.
     data: Option<MemberId>,
     /// A wiped disk has another life.
@@ -166,6 +178,7 @@ pub(super) struct WorldProcess {
     made: u32,
     pub(super) state: ProcessState,
     tried_again: bool,
+    created: Option<jiff::Timestamp>,
     pub(super) settings: Settings,
     pub(super) holds: bool,
     token: Option<String>,
@@ -215,6 +228,10 @@ impl World {
             readable: BTreeMap::new(),
             broken: None,
             hangs: false,
+            is_unschedulable: false,
+            election_ms_min: 0,
+            volume_bytes_max: None,
+            used_bytes: 0,
             releases: Vec::new(),
             needs: Release::default(),
             feature_level: FeatureLevel::BASE,
@@ -328,7 +345,13 @@ impl World {
     }
 
     pub(super) fn quorate(&self) -> bool {
-        !self.list.is_empty() && self.serving_voters() >= quorum(self.voters())
+        let can_win = |pod: &WorldProcess| {
+            pod.state == ProcessState::Running
+                && pod.settings.timing().election_timeout_ms >= self.election_ms_min
+        };
+        !self.list.is_empty()
+            && self.serving_voters() >= quorum(self.voters())
+            && (self.election_ms_min == 0 || self.processes.values().any(can_win))
     }
 
     // --- what is done to it ---
@@ -368,13 +391,16 @@ impl World {
     /// Whatever can go on with the member goes on by one move. `false` when there is nothing.
     pub(super) fn advance(&mut self, member: &MemberName) -> bool {
         let disk = self.disks.get(member).map(|disk| disk.state);
-        let has_place = self.node(member) == Node::Usable && disk.is_some_and(|disk| disk != DiskState::Lost);
+        let has_place = self.node(member) == Node::Usable
+            && self.disks.get(member).is_some_and(|disk| self.is_bound(disk))
+            && disk.is_some_and(|disk| disk != DiskState::Lost);
         let is_broken = self.processes.get(member).is_some_and(|process| self.is_broken(process));
         let is_too_old = self.processes.get(member).is_some_and(|process| self.is_too_old(process));
         let state = self.processes.get(member).map(|process| process.state.clone());
         self.tell(|| format!("{member} goes on from {state:?}"));
         let Some(process) = self.processes.get_mut(member) else { return false };
         match &process.state {
+            ProcessState::Starting { .. } if is_broken && self.is_unschedulable => return false,
             ProcessState::Starting { .. } | ProcessState::Running if is_broken && !self.hangs => {
                 process.state = ProcessState::Failing { detail: "ImagePullBackOff".to_owned() };
             }

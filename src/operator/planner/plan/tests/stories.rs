@@ -300,7 +300,7 @@ fn a_cluster_made_again_takes_over_all_its_disks() {
     world.uid = "uid-2".to_owned();
     let story = world.settle();
     assert!(
-        story[0].ends_with("adopting the volumes of all 3 members of a previous cluster with this name"),
+        story[0].ends_with("adopting the volumes of 3 members of a previous cluster with this name"),
         "{story:?}"
     );
     world.assert_at_rest();
@@ -308,7 +308,7 @@ fn a_cluster_made_again_takes_over_all_its_disks() {
 }
 
 #[test]
-fn a_cluster_made_again_over_some_of_its_disks_is_refused() {
+fn a_recreated_cluster_adopts_a_quorum_and_replaces_the_missing_member() {
     let mut world = World::settled(3);
     world.processes.clear();
     world.status = Default::default();
@@ -316,11 +316,9 @@ fn a_cluster_made_again_over_some_of_its_disks_is_refused() {
     let missing = world.name(1);
     world.disks.remove(&missing);
     let story = world.settle();
-    told(&story, "waits for manual action: delete those volumes, or restore the missing ones");
-    let ready =
-        world.status.conditions.iter().find(|held| held.message.contains("but those of db-1 are missing"));
-    assert!(ready.is_some(), "{:?}", world.status.conditions);
-    assert_eq!(world.status.phase, Some(Phase::Refused));
+    assert!(story.iter().any(|line| line.starts_with("remove member db-1")), "{story:?}");
+    assert!(world.epoch.is_first());
+    world.assert_at_rest();
 }
 
 #[test]

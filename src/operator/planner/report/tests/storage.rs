@@ -1,6 +1,9 @@
 //! The reported size and the warning before the space quota is reached.
 
+use kvorum_core::space::{Forecast, Limit, Usage};
+
 use super::*;
+use crate::observed::MemberSpace;
 
 #[test]
 fn size_and_warning_change_only_beyond_their_margins() {
@@ -32,4 +35,45 @@ fn size_and_warning_change_only_beyond_their_margins() {
     }
     observed.answers.clear();
     assert_eq!(told_of(&observed).status.storage, observed.status.storage);
+}
+
+fn filled(limit: Limit, used_bytes: u64, history_bytes: u64, forecast: Forecast) -> Observed {
+    let mut observed = look(&[]);
+    let usage = Usage { limit, limit_bytes: 100, used_bytes, history_bytes, forecast };
+    let limits = vec![Usage { limit: Limit::Quota, limit_bytes: 10_000, ..usage }, usage];
+    observed.space.insert(observed.member(1), MemberSpace { limits, quota_alarms: Vec::new() });
+    observed
+}
+
+#[test]
+fn the_advice_fits_the_tightest_limit_and_what_fills_it() {
+    let (steady, soon) = (Forecast::Steady, Forecast::FullInSeconds(86_400));
+    for (limit, used, history, forecast, retention, advice) in [
+        (Limit::Memory, 85, 80, steady, "8h", Some("limits.memory, or set spec.autoCompaction.minRetention")),
+        (Limit::Disk, 85, 5, steady, "8h", Some("live keys take most of it, so raise spec.storage.size")),
+        (Limit::Memory, 15, 12, soon, "0", Some("kubectl patch kvc db -n prod")),
+        (Limit::Quota, 55, 52, steady, "0s", Some("kubectl patch kvc db -n prod")),
+        (Limit::Memory, 15, 12, steady, "0", None),
+        (Limit::Memory, 70, 65, soon, "8h", None),
+    ] {
+        let mut observed = filled(limit, used, history, forecast);
+        observed.spec.auto_compaction.retention = retention.to_owned();
+        let status = told_of(&observed).status;
+        assert_eq!(status.capacity.unwrap().full_time.is_some(), forecast == soon);
+        let message = status.next_step.map(|step| step.message);
+        assert_eq!(message.is_some(), advice.is_some(), "{message:?}");
+        assert!(message.iter().zip(advice).all(|(message, advice)| message.contains(advice)), "{message:?}");
+    }
+}
+
+#[test]
+fn without_auto_grow_only_the_alarm_of_the_quota_is_disarmed_and_only_with_room() {
+    for (is_of_quota, used, disarms) in [(true, 50, true), (true, 95, false), (false, 50, false)] {
+        let mut observed = filled(Limit::Memory, used, 0, Forecast::Steady);
+        let name = observed.member(1);
+        let Some(Answer::Told(member)) = observed.answers.get_mut(&name) else { unreachable!() };
+        member.no_space = true;
+        observed.space.get_mut(&name).unwrap().quota_alarms.extend(is_of_quota.then_some(member.member));
+        assert_eq!(crate::space::decide(&observed).disarm, disarms);
+    }
 }

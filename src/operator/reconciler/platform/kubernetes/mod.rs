@@ -112,6 +112,7 @@ pub struct Kubernetes {
 /// The Kubernetes objects of one observation.
 #[derive(Clone, Debug)]
 pub struct Found {
+    declared_storage: Option<crate::observed::DeclaredStorage>,
     /// The time of the observation.
     now: Timestamp,
     cluster: KvorumCluster,

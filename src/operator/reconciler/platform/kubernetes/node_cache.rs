@@ -33,7 +33,7 @@ impl NodeCache {
 
     /// Returns the nodes that the cluster's members run on or could move to.
     pub(super) fn topology(&self, client: Client, observed: &Observed) -> Topology {
-        if observed.spec.replicas < 3 {
+        if observed.spec.replicas < 3 && observed.spec.leader.is_none() {
             return Topology::Irrelevant;
         }
         self.start(client);

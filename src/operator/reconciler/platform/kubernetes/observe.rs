@@ -4,6 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 
+use super::volumes::OfflineResize;
 use super::{Found, causes, orphan, sidecars, volumes};
 use crate::build::{
     CLUSTER_LABEL, DISCOVERY, HOLDS, MEMBER, REQUESTED_CLASS, SETTINGS, addressing, led_away_since, mark_of,
@@ -13,7 +14,7 @@ use crate::names::{
     discovery_name,
 };
 use crate::observed::{
-    Claim, Confirmed, Disk, DiskState, Identity, Observed, Process, ProcessState, Registry, Service,
+    Claim, Confirmed, Disk, DiskState, Growth, Identity, Observed, Process, ProcessState, Registry, Service,
 };
 use crate::platform::{PlatformError, last_error};
 use crate::pod_status::{self, ContainerState};
@@ -47,6 +48,7 @@ pub(super) fn observed(found: &Found) -> Result<Observed, PlatformError> {
         nodes: found.topology.nodes.clone(),
         nodes_hidden: found.topology.forbidden.clone().or_else(|| found.classes.forbidden.clone()),
         refused: found.refused.clone(),
+        declared_storage: found.declared_storage,
         to_move: cluster.annotations().get(REPLACE).map(|member| member.trim().to_owned()),
         registry: registry(found),
         confirmed: Confirmed {
@@ -86,7 +88,13 @@ fn disk(found: &Found, name: &MemberName, claim: &PersistentVolumeClaim) -> Resu
         false if is_lost => DiskState::Lost,
         false => DiskState::Usable,
     };
-    let smaller = volumes::growth(&found.classes, claim, &found.cluster.spec);
+    let resize = found.pods.get(name).and_then(|pod| volumes::offline_resize(claim, pod, found.now));
+    let smaller = match volumes::growth(&found.classes, claim, &found.cluster.spec) {
+        Some(Growth::Growing) if resize == Some(OfflineResize::RestartFailed) => Some(Growth::Refused(
+            "a restart of the Pod has not resized its file system; see the PVC's events".to_owned(),
+        )),
+        growth => growth,
+    };
     Ok(Disk {
         state,
         // A retired volume is not expanded.
@@ -100,6 +108,11 @@ fn disk(found: &Found, name: &MemberName, claim: &PersistentVolumeClaim) -> Resu
                 .unwrap_or_default() as u64,
             requested_class: claim.annotations().get(REQUESTED_CLASS).cloned(),
             ever_bound: volumes::was_bound(claim),
+            capacity_bytes: volumes::capacity(claim).map(|size| size as u64),
+            shrunk_to_bytes: claim
+                .annotations()
+                .get(crate::build::SHRUNK_TO)
+                .and_then(|size| Some(bytes(size)? as u64)),
         }),
         mark,
     })
@@ -108,8 +121,10 @@ fn disk(found: &Found, name: &MemberName, claim: &PersistentVolumeClaim) -> Resu
 /// Describes a member's Pod, including the facts that depend on its PVC.
 fn member_process(found: &Found, name: &MemberName, pod: &Pod, owner: &str) -> Process {
     let (mut process, claim) = (process_at(found.now, pod, owner), found.claims.get(name));
-    process.quota_outdated =
-        claim.is_some_and(|claim| volumes::needs_larger_quota(pod, claim, &found.cluster.spec));
+    process.quota_outdated = claim.is_some_and(|claim| {
+        volumes::needs_larger_quota(pod, claim, &found.cluster.spec)
+            || volumes::offline_resize(claim, pod, found.now) == Some(OfflineResize::NeedsRestart)
+    });
     if process.state.is_starting()
         && process.node.is_none()
         && let Some(detail) = causes::unscheduled(pod, claim, &found.classes)

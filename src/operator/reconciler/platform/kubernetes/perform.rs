@@ -26,7 +26,9 @@ use crate::validate::{Validated, bytes};
 
 /// An object of ours stands under a name that somebody else took.
 #[derive(Debug, thiserror::Error)]
-#[error("{object} already exists and does not belong to this cluster; delete or rename it")]
+#[error(
+    "{object} already exists and does not belong to this cluster; remove it only if nothing uses it, and otherwise choose another name"
+)]
 struct Taken {
     object: String,
 }
@@ -185,7 +187,7 @@ impl Kubernetes {
             Drift::Size { member, size } => match found.claims.get(&member) {
                 Some(claim) => {
                     let patch = json!({
-                        "metadata": { "uid": claim.uid() },
+                        "metadata": { "uid": claim.uid(), "annotations": { build::SHRUNK_TO: null } },
                         "spec": { "resources": { "requests": { "storage": size } } },
                     });
                     let name = claim.name_any();
@@ -204,6 +206,7 @@ impl Kubernetes {
     ) -> Result<(), PlatformError> {
         let member = &launch.member;
         match found.claims.get(member) {
+            Some(_) if launch.mark_to_write().is_none() => {}
             Some(_) => self.mark(found, member, &launch.mark).await?,
             None => {
                 let claim = build::claim(validated, member, &launch.mark);
@@ -222,8 +225,10 @@ impl Kubernetes {
 
     /// Builds a member's Pod for the actual size of its volume, which may be smaller than the spec's.
     pub(super) fn build_pod(&self, validated: &Validated, found: &Found, launch: &Launch) -> Pod {
-        let requested = bytes(&validated.spec.storage.size);
-        let capacity = found.claims.get(&launch.member).and_then(size).or(requested);
+        let new_size = bytes(validated.claim_size());
+        let requested =
+            bytes(&validated.spec.storage.size).zip(new_size).map(|(desired, new)| desired.max(new));
+        let capacity = found.claims.get(&launch.member).and_then(size).or(new_size);
         let disk = capacity.map(|capacity| build::usable_bytes(capacity, requested.unwrap_or(capacity)));
         let values = build::Values::of(&found.cluster, &self.image.name);
         let quota = disk.and_then(|disk| build::quota_bytes(disk, values));
@@ -264,11 +269,14 @@ impl Kubernetes {
             return Ok(());
         }
         // Of the version that was looked at: nobody is to put back what another operator has written since.
-        let patch = json!({ "metadata": {
+        let mut patch = json!({ "metadata": {
             "uid": claim.uid(),
             "resourceVersion": claim.resource_version(),
             "annotations": every_annotation_of(mark),
         } });
+        if !claim.labels().contains_key(CLUSTER_LABEL) {
+            patch["metadata"]["labels"] = json!(build::claim_labels(&self.name, member));
+        }
         let doing = format!("annotate PVC {member}");
         self.patch::<PersistentVolumeClaim>(&claim.name_any(), &Patch::Merge(&patch), doing).await
     }

@@ -6,13 +6,15 @@ use std::sync::atomic::Ordering;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt;
+use kube::api::ListParams;
 use kvorum_api::KvorumCluster;
 
 use super::cache::Freshness;
 use super::{Found, Kubernetes, Object, failed, volumes};
-use crate::names::{MemberName, discovery_name};
+use crate::names::{CLUSTER_LABEL, MemberName, discovery_name};
+use crate::observed::DeclaredStorage;
 use crate::platform::PlatformError;
-use crate::space;
+use crate::{build, space};
 
 /// The annotation with the leader election Lease, as `NAMESPACE/NAME`, of the operator that manages a resource.
 pub(crate) const MANAGED_BY: &str = "kvorum.dev/managed-by";
@@ -40,10 +42,20 @@ impl Kubernetes {
             self.server.invalidate::<PersistentVolumeClaim>(self.scope());
             self.server.invalidate::<Service>(self.scope());
         }
-        let Dependents { pods, claims, services, budgets } = self.dependents(Freshness::Watched).await?;
+        let Dependents { pods, mut claims, services, budgets } = self.dependents(Freshness::Watched).await?;
+        claims.extend(Box::pin(self.hand_made_claims(&cluster, &claims)).await?);
         let in_use = volumes::in_use(&claims);
-        let requested = in_use.values().filter_map(|claim| volumes::requested(claim)).fold(0.0, f64::max);
+        let bound = in_use.values().filter(|claim| volumes::was_bound(claim));
+        let requested = bound.filter_map(|claim| volumes::requested(claim)).fold(0.0, f64::max);
         let capacity = in_use.values().filter_map(|claim| volumes::size(claim)).fold(requested, f64::min);
+        let declared_storage =
+            crate::validate::bytes(&cluster.spec.storage.size).map(|size| DeclaredStorage {
+                size_bytes: size as u64,
+                default_quota_bytes: build::default_quota_bytes(
+                    size,
+                    build::Values::of(&cluster, &self.image.name),
+                ),
+            });
         space::apply(&mut cluster.spec.storage, cluster.status.as_ref(), requested, capacity);
         let topology = self.read_volume_nodes(&cluster, &pods, &in_use).await?;
         let classes = self.read_classes(&cluster, &pods, &in_use).await?;
@@ -53,6 +65,7 @@ impl Kubernetes {
             now: self.server.clock.now(),
             topology,
             classes,
+            declared_storage,
             policies: self.read_policies(&cluster).await,
             slices: self.read_slices(&cluster).await,
             refused: self.refused_objects.standing(),
@@ -66,8 +79,13 @@ impl Kubernetes {
 
     /// Compares `found` with recent lists, which also updates the cache.
     pub(super) async fn matches_api_server(&self, found: &Found) -> Result<bool, PlatformError> {
-        let (cluster, listed) =
+        let (cluster, mut listed) =
             tokio::try_join!(self.cluster(Freshness::Listed), self.dependents(Freshness::Listed))?;
+        // Hand-made PVCs are not cached.
+        let hand_made = found.claims.iter().filter(|(_, claim)| !claim.labels().contains_key(CLUSTER_LABEL));
+        for (name, claim) in hand_made {
+            listed.claims.entry(name.clone()).or_insert_with(|| claim.clone());
+        }
         Ok(cluster.resource_version() == found.cluster.resource_version()
             && have_same_versions(&listed.pods, &found.pods)
             && have_same_versions(&listed.claims, &found.claims)
@@ -82,6 +100,21 @@ impl Kubernetes {
             return Err(PlatformError::new("read the KvorumCluster", "this operator no longer manages it"));
         }
         Ok(cluster)
+    }
+
+    /// Returns the unlabeled PVCs that may hold a member's data. It makes a request only until the cluster has its own.
+    async fn hand_made_claims(
+        &self,
+        cluster: &KvorumCluster,
+        labeled: &BTreeMap<MemberName, PersistentVolumeClaim>,
+    ) -> Result<BTreeMap<MemberName, PersistentVolumeClaim>, PlatformError> {
+        let mut marks = labeled.values().filter_map(|claim| build::mark_of(claim.annotations()).ok()?);
+        if marks.any(|mark| Some(&mark.owner) == cluster.metadata.uid.as_ref()) {
+            return Ok(BTreeMap::new());
+        }
+        let unlabeled = ListParams::default().labels(&format!("!{CLUSTER_LABEL}"));
+        let claims = self.api().list(&unlabeled).await.map_err(|error| failed("list PVCs", error))?;
+        Ok(self.by_member(claims.into_iter().filter(volumes::may_hold_member).collect()))
     }
 
     async fn dependents(&self, freshness: Freshness) -> Result<Dependents, PlatformError> {

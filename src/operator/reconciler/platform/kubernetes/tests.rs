@@ -18,6 +18,7 @@ const UID: &str = "0f8c";
 pub(super) fn validated() -> Validated {
     let spec = KvorumClusterSpec::default();
     Validated {
+        proven_size: None,
         name: "db".into(),
         namespace: "prod".into(),
         uid: UID.into(),
@@ -77,6 +78,7 @@ pub(super) fn settled() -> (Found, Surroundings) {
     let mut cluster = KvorumCluster::new("db", KvorumClusterSpec::default());
     cluster.metadata.uid = Some(UID.into());
     let found = Found {
+        declared_storage: None,
         now: Timestamp::now(),
         cluster,
         pods: (0..3).map(|ordinal| (member(ordinal), pod(ordinal))).collect(),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::ResourceExt;
@@ -14,6 +15,9 @@ use crate::validate::bytes;
 
 /// The PVC conditions that report a failed expansion.
 const RESIZE_FAILED: &[&str] = &["ControllerResizeError", "NodeResizeError"];
+
+/// A driver with online expansion resizes the file system at the kubelet's next sync.
+const ONLINE_RESIZE_TIME: SignedDuration = SignedDuration::from_mins(2);
 
 pub(super) type Claims<'a> = BTreeMap<&'a MemberName, &'a PersistentVolumeClaim>;
 
@@ -58,7 +62,7 @@ pub(super) fn size(claim: &PersistentVolumeClaim) -> Option<f64> {
     capacity(claim).or_else(|| requested(claim))
 }
 
-fn capacity(claim: &PersistentVolumeClaim) -> Option<f64> {
+pub(super) fn capacity(claim: &PersistentVolumeClaim) -> Option<f64> {
     bytes(&claim.status.as_ref()?.capacity.as_ref()?.get("storage")?.0)
 }
 
@@ -137,4 +141,38 @@ fn expansion_error(claim: &PersistentVolumeClaim) -> Option<String> {
     let failed =
         conditions.find(|found| RESIZE_FAILED.contains(&found.type_.as_str()) && found.status == "True")?;
     Some(failed.message.clone().unwrap_or_else(|| failed.type_.clone()))
+}
+
+/// Returns whether an unlabeled PVC has contents, and nothing shows that it belongs to another application.
+pub(super) fn may_hold_member(claim: &PersistentVolumeClaim) -> bool {
+    let has_contents = was_bound(claim) || claim.spec.as_ref().is_some_and(|spec| spec.data_source.is_some());
+    let has_app = ["app", "app.kubernetes.io/name"].iter().any(|label| claim.labels().contains_key(*label));
+    has_contents && !has_app && claim.owner_references().is_empty()
+}
+
+/// The state of an expansion whose file system the kubelet has not resized under a running Pod.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum OfflineResize {
+    NeedsRestart,
+    /// The Pod is newer than the expansion, so another restart would not help.
+    RestartFailed,
+}
+
+pub(super) fn offline_resize(
+    claim: &PersistentVolumeClaim,
+    pod: &Pod,
+    now: Timestamp,
+) -> Option<OfflineResize> {
+    let mut conditions = claim.status.as_ref()?.conditions.iter().flatten();
+    let pending =
+        conditions.find(|found| found.type_ == "FileSystemResizePending" && found.status == "True")?;
+    let since = pending
+        .last_transition_time
+        .as_ref()
+        .map(|time| time.0)
+        .filter(|time| now.duration_since(*time) >= ONLINE_RESIZE_TIME)?;
+    match pod.creation_timestamp()?.0 <= since {
+        true => Some(OfflineResize::NeedsRestart),
+        false => crate::pod_status::condition(pod, "Ready", true).map(|_| OfflineResize::RestartFailed),
+    }
 }

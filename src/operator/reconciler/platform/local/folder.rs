@@ -160,9 +160,9 @@ impl Folder {
         Ok(disks)
     }
 
-    pub(super) fn make_disk(&self, member: &MemberName, mark: &DiskMark) -> io::Result<()> {
+    pub(super) fn make_disk(&self, member: &MemberName, mark: Option<&DiskMark>) -> io::Result<()> {
         fs::create_dir_all(self.member(member))?;
-        self.write_mark(member, mark)
+        mark.map_or(Ok(()), |mark| self.write_mark(member, mark))
     }
 
     pub(super) fn write_mark(&self, member: &MemberName, mark: &DiskMark) -> io::Result<()> {

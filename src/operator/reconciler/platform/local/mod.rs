@@ -71,7 +71,7 @@ impl Local {
     fn start(&self, validated: &Validated, launch: &Launch) -> Result<(), PlatformError> {
         let member = &launch.member;
         self.folder
-            .make_disk(member, &launch.mark)
+            .make_disk(member, launch.mark_to_write())
             .map_err(|error| failed("create the data directory of", member, error))?;
         let place = Place {
             data: self.folder.data(&member.to_string()).display().to_string(),

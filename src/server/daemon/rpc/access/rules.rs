@@ -97,7 +97,7 @@ rule!([pb::MemberListRequest, pb::StatusRequest] {
     }
 });
 
-rule!([pb::HashKvRequest, pb::SnapshotRequest] {
+rule!([pb::HashKvRequest, pb::SnapshotRequest, kvorumpb::HoldRequest] {
     fn allows_backup(&self) -> bool {
         true
     }

@@ -51,7 +51,7 @@ availability! {
         lock::LockRequest, lock::UnlockRequest,
         election::CampaignRequest, election::ProclaimRequest, election::LeaderRequest, election::ResignRequest,
     ];
-    Inspection: [kvorumpb::ActivityRequest, kvorumpb::PrefixesRequest, kvorumpb::TimelineRequest];
+    Inspection: [kvorumpb::ActivityRequest, kvorumpb::PrefixesRequest, kvorumpb::TimelineRequest, kvorumpb::HoldRequest];
     Export: [pb::SnapshotRequest, kvorumpb::ExportAuthRequest];
     Always: [
         health::HealthCheckRequest, health::HealthListRequest,

@@ -176,7 +176,7 @@ describe!([
     pb::AuthStatusRequest, pb::AuthUserGetRequest, pb::AuthUserListRequest,
     pb::AuthRoleGetRequest, pb::AuthRoleListRequest,
     kvorumpb::StatusRequest, kvorumpb::ScanRequest, kvorumpb::InspectRequest,
-    kvorumpb::ActivityRequest, kvorumpb::PrefixesRequest, kvorumpb::TimelineRequest,
+    kvorumpb::ActivityRequest, kvorumpb::PrefixesRequest, kvorumpb::TimelineRequest, kvorumpb::HoldRequest,
     health::HealthCheckRequest, health::HealthListRequest,
 ] {
     const AUDITED: bool = false;

@@ -26,6 +26,13 @@ pub(super) const CLUSTERING: &[Flag] = &[
     Flag::text("auto-compaction-mode", "periodic")
         .range("periodic or revision")
         .help("Whether --auto-compaction-retention is a duration or a number of revisions."),
+    Flag::text("kvorum-auto-compaction-min-retention", "0")
+        .releases(Releases::Kvorum)
+        .range("as --auto-compaction-retention, and at most that; 0 disables it")
+        .help(
+            "Compact early, down to this retention, if history fills 75% of the quota, the disk or the memory. \
+             Needs feature level 4.",
+        ),
     Flag::uint("max-learners", "1")
         .releases(Releases::Since36)
         .help("Maximum number of learners in the cluster."),

@@ -151,6 +151,11 @@ impl World {
 
     fn put_disk(&self, ranks: &Ranks, name: &MemberName, disk: &WorldDisk, next: u32, key: &mut Key) {
         let mark = &disk.mark;
+        key.put((
+            disk.is_marked,
+            mark.owner == self.uid,
+            mark.owner == crate::observed::previous::UNKNOWN_OWNER,
+        ));
         // With those that are gone: as long as they stand there, there is something to do.
         let mut voters: Vec<_> = mark.voters.iter().map(|ordinal| ranks.ordinal(*ordinal)).collect();
         voters.sort_unstable();
@@ -213,7 +218,11 @@ impl World {
         key.put((status.cluster_id.is_some(), kind.map(|kind| discriminant(&kind))));
         let told = status.epoch.as_ref().and_then(|told| told.parse::<Epoch>().ok());
         let told = told.map(|told| (told == self.epoch, told.counter().cmp(&self.epoch.counter())));
-        key.put((told, self.asked()));
+        // The user can fix a Pod only by reverting a broken spec.
+        key.put((
+            told,
+            self.asked().filter(|action| *action != kvorum_api::NextAction::FixPod || self.broken.is_some()),
+        ));
         let leave = status.founding.iter().flat_map(|founding| &founding.leave).map(|leave| {
             let disk = MemberName::parse("db", &leave.member).and_then(|name| self.disks.get(&name));
             (ranks.named(&leave.member), disk.map(|disk| disk.life == leave.disk))

@@ -55,7 +55,7 @@ impl Log {
         parts.chain([self.last, other.last]).min().unwrap_or_default()
     }
 
-    pub(super) fn holds_all_of(&self, other: &Log) -> bool {
+    pub(in crate::plan::tests) fn holds_all_of(&self, other: &Log) -> bool {
         self.common(other) == other.last
     }
 

@@ -80,7 +80,7 @@ impl World {
         let processes = self.processes.iter().map(|(name, process)| {
             let running = process.state == ProcessState::Running;
             let process = Process {
-                created: None,
+                created: process.created,
                 quota_outdated: false,
                 sidecar_failure: None,
                 state: process.state.clone(),
@@ -97,14 +97,16 @@ impl World {
         });
         let sees = self.nodes_hidden.is_none();
         let disks = self.disks.iter().map(|(name, disk)| {
-            let usable = Disk::usable(Some(disk.mark.clone()));
+            let usable = Disk::usable(disk.is_marked.then(|| disk.mark.clone()));
             (name.clone(), Disk { node: sees.then(|| node_of(name)), state: disk.state, ..usable })
         });
         let nodes = self.disks.keys().filter(|_| sees).map(|name| (node_of(name), self.node(name)));
         let serving = self.processes.iter().filter(|(_, process)| process.state == ProcessState::Running);
         let answers = serving.map(|(name, _)| (name.clone(), self.answer(name)));
-        Observed {
+        let mut observed = Observed {
             schedules: Ok(Vec::new()),
+            declared_storage: None,
+            space: Default::default(),
             largest_prefixes: None,
             backups: Default::default(),
             replaced_disks: Default::default(),
@@ -138,7 +140,10 @@ impl World {
             tls: Default::default(),
             auth: Default::default(),
             connection_secrets: Default::default(),
-        }
+        };
+        self.observe_volumes(&mut observed);
+        self.observe_verification(&mut observed);
+        observed
     }
 
     fn releases(&self) -> BTreeMap<MemberName, Release> {

@@ -2,30 +2,13 @@
 //! operator asks them to. What must never be: two lives of a cluster that can both decide, and an
 //! acknowledged write that is given up unsaid.
 
-use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, RecoveryVerdict};
+use kvorum_api::RecoveryVerdict;
 use kvorum_core::recovery::{self, CHECKSUM_OK, Epoch, Known, Survivor, Token};
 
 use super::{World, WorldDisk};
 use crate::names::MemberName;
 use crate::observed::{DiskState, Listed, Node, Observed};
 use crate::plan::safety::quorum;
-
-/// What the status asks of people.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Asked {
-    /// To give up what is lost, all of it.
-    GiveUp,
-    /// To agree to the plan.
-    Agree,
-    /// To name those who do not come back.
-    Name,
-    /// To see to it that old members cannot run any more.
-    Fence,
-    /// To recover by hand.
-    Recover,
-    /// To go on without the one that was to begin the cluster anew.
-    Forget,
-}
 
 impl World {
     /// The server's own rule: once, and only on the very disk that the token is for, as it was when that was
@@ -128,7 +111,7 @@ impl World {
         let is_over = begun.is_some_and(|last| lost.iter().any(|listed| listed.name == last.source));
         let (lost, voters) = (lost.len(), self.voters());
         assert!(
-            (is_later && is_over) || voters - lost < quorum(voters),
+            seen.adoption_obstacle().is_some() || (is_later && is_over) || voters - lost < quorum(voters),
             "{lost} of {voters} are lost, and the others are given up"
         );
     }
@@ -184,78 +167,5 @@ impl World {
         let old = self.disks.get(&name).filter(|disk| disk.data == Some(listed.id) && disk.epoch == *epoch);
         let process = self.processes.get(&name).filter(|process| !process.holds && !process.refuses);
         old.is_some() && process.is_some() && !self.unfit.contains(&name)
-    }
-
-    /// What the status asks of people, as far as a recovery goes.
-    pub(super) fn asked(&self) -> Option<Asked> {
-        let holds = |kind| {
-            let mut held = self.status.conditions.iter().filter(|held| held.status == ConditionStatus::True);
-            held.find(|held| held.kind == kind).map(|held| held.reason)
-        };
-        let plan = self.status.recovery.as_ref().and_then(|recovery| recovery.plan.as_ref());
-        let source =
-            plan.filter(|plan| plan.begun.is_some()).and_then(|plan| MemberName::parse("db", &plan.source));
-        let is_gone = source.is_some_and(|source| self.node(&source) == Node::Gone);
-        match holds(ConditionType::Recovery) {
-            Some(ConditionReason::Rebuilding) if is_gone => Some(Asked::Forget),
-            Some(ConditionReason::Fencing) => Some(Asked::Fence),
-            _ if holds(ConditionType::DataLost).is_some() => Some(Asked::GiveUp),
-            Some(ConditionReason::AwaitingConfirmation) => Some(Asked::Agree),
-            Some(ConditionReason::AwaitingUnknown) => Some(Asked::Name),
-            Some(ConditionReason::ManualOnly | ConditionReason::RecoveryRefused) => Some(Asked::Recover),
-            _ => None,
-        }
-    }
-
-    /// Told which process does not stop, people take its node away, and Kubernetes collects what was there.
-    fn take_dead_away(&mut self) -> bool {
-        let (count, stuck) = (self.processes.len(), self.stuck.clone());
-        self.processes.retain(|name, process| !(process.state.is_stopping() && stuck.contains(name)));
-        self.processes.len() < count
-    }
-
-    /// Whoever is merely out of reach is brought back where a majority is missing.
-    fn bring_back(&mut self) -> bool {
-        let away = self.cut_off.clone();
-        let missed = !self.quorate() && !away.is_empty();
-        away.iter().filter(|_| missed).for_each(|member| _ = self.come_back(member));
-        missed
-    }
-
-    /// A person does what the status asks for. `false` when it asks for nothing.
-    pub(in crate::plan::tests) fn help(&mut self) -> bool {
-        let unusable = |node: &Node| matches!(node, Node::Cordoned | Node::Emptied);
-        let nodes = self.nodes.len();
-        self.nodes.retain(|_, node| !unusable(node));
-        match self.asked() {
-            Some(Asked::GiveUp) => {
-                let cluster = self.status.cluster_id.clone();
-                let given_up = cluster.is_some() && cluster != self.confirmed.empty;
-                self.confirmed.empty = cluster.or(self.confirmed.empty.take());
-                given_up || self.take_dead_away()
-            }
-            Some(Asked::Agree) => {
-                let plan = self.status.recovery.as_ref().and_then(|recovery| recovery.plan.as_ref());
-                let plan = plan.map(|plan| plan.id.clone());
-                plan.is_some() && std::mem::replace(&mut self.confirmed.plan, plan.clone()) != plan
-            }
-            Some(Asked::Name) => {
-                let away: Vec<_> = self.cut_off.iter().map(ToString::to_string).collect();
-                let named = &mut self.spec.recovery.treat_as_lost;
-                std::mem::replace(named, away.clone()) != away
-            }
-            Some(Asked::Fence) => {
-                let (count, away) = (self.processes.len(), self.cut_off.clone());
-                self.processes.retain(|name, _| !away.contains(name));
-                self.processes.len() < count
-            }
-            Some(Asked::Recover) => self.recover_by_hand(),
-            Some(Asked::Forget) => {
-                let plan = self.status.recovery.as_ref().and_then(|recovery| recovery.plan.as_ref());
-                let source = plan.and_then(|plan| MemberName::parse("db", &plan.source));
-                source.is_some_and(|source| self.disks.remove(&source).is_some())
-            }
-            None => self.take_dead_away() || self.bring_back() || self.nodes.len() < nodes,
-        }
     }
 }

@@ -44,7 +44,9 @@ impl World {
 
     pub(in crate::plan::tests) fn decide(&mut self) -> Decision {
         let look = self.look();
-        self.decide_on(look)
+        let decision = self.decide_on(look);
+        self.assert_harmless(&decision.plan);
+        decision
     }
 
     fn decide_on(&self, look: Look) -> Decision {

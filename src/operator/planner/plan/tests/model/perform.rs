@@ -127,28 +127,32 @@ impl World {
     /// `false` when the disk that was found is gone, or somebody else has marked it since.
     fn mark(&mut self, member: &MemberName, mark: &DiskMark, found: &Found) -> bool {
         let Some(seen) = found.disks.get(member) else { return true };
-        if seen.mark == *mark {
+        if seen.is_marked && seen.mark == *mark {
             return true;
         }
         let is_as_seen = self.has_disk(member, found) && self.disks[member].mark == seen.mark;
         let disk = self.disks.get_mut(member).filter(|_| is_as_seen);
-        disk.map(|disk| disk.mark = mark.clone()).is_some()
+        disk.map(|disk| (disk.mark, disk.is_marked) = (mark.clone(), true)).is_some()
     }
 
     /// Marks the one that was found, even if it has gone since, and makes one where none was.
     fn make_disk(&mut self, launch: &Launch, found: &Found) -> bool {
         let member = &launch.member;
         if found.disks.contains_key(member) {
-            return self.mark(member, &launch.mark, found);
+            return launch.mark_to_write().is_none_or(|mark| self.mark(member, mark, found));
         }
         if let Some(held) = self.disks.get(member) {
             return held.mark == launch.mark;
         }
         let (made, life, mark) = (self.count(), self.fresh_life(), launch.mark.clone());
         let (log, epoch, state) = (self.log.clone(), self.epoch.clone(), DiskState::Usable);
+        let requested_bytes = self.new_claim_bytes();
         // It is made where there is room.
         self.nodes.remove(member);
-        self.disks.insert(member.clone(), WorldDisk { made, mark, data: None, life, epoch, log, state });
+        self.disks.insert(
+            member.clone(),
+            WorldDisk { made, mark, is_marked: true, requested_bytes, data: None, life, epoch, log, state },
+        );
         true
     }
 
@@ -163,6 +167,8 @@ impl World {
             made: self.count(),
             state: ProcessState::Starting { detail: "it has no node yet".to_owned() },
             tried_again: false,
+            // The state keys of the explorations do not cover the age of a Pod.
+            created: self.volume_bytes_max.map(|_| self.now),
             settings: launch.settings.clone(),
             holds: launch.hold,
             token: launch.mark.token.clone().filter(|_| !launch.hold),

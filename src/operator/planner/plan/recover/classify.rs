@@ -1,5 +1,7 @@
-//! Who is left of the members, when nobody vouches for a list of them. Only what is seen counts:
-//! whoever merely does not answer may come back.
+//! Classifies the members of a cluster without a quorum.
+//!
+//! A member is lost only on evidence: its volume or node is gone, it reports damage, or the user says so. A member that
+//! does not respond may be partitioned from the operator alone, so it counts as one that may return.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +11,7 @@ use kvorum_core::recovery::{Epoch, Known, LogId, Position, Recorded, Survivor};
 use kvorum_core::types::{LogIndex, Term};
 
 use super::super::safety::quorum;
-use super::record::{is_later_than_told, is_managed, may_not_sync};
+use super::record::{has_epoch_changed, is_managed, may_not_sync};
 use crate::names::MemberName;
 use crate::observed::{Answer, DiskFault, DiskMark, Observed, ProcessState};
 use crate::validate::Validated;
@@ -20,85 +22,83 @@ pub(super) fn response_timeout(observed: &Observed) -> SignedDuration {
     SignedDuration::from_secs(30).saturating_add(observed.read_time())
 }
 
-/// How a member stands.
+/// What is known of a member.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Fate<'a> {
-    /// It runs and takes part, as far as it can, or will do so with a later release; with its position if it told it.
+    /// It runs, or would with a later release. Contains its position if it reported one.
     Running(Option<&'a Position>),
-    /// It runs only to say where its disk stands.
+    /// It runs in inspect-only mode.
     Held(&'a Position),
-    /// Its disk is gone, or another one stands in its place, or nothing of it can be read.
+    /// Its volume is missing, empty, replaced or unreadable.
     Lost,
-    /// Its disk was given up, whoever may run on it yet or come back on it.
-    GivenUp,
-    /// Its disk cannot be read as it was written, but for the part that this tells of.
+    /// Its volume is retired.
+    Retired,
+    /// Its log is readable only up to this position.
     Damaged(&'a Position),
-    /// Its disk can be used on this node only, and the node is gone.
+    /// Its volume is bound to a node that is gone.
     NodeGone,
-    /// A person knows that it does not come back.
+    /// `spec.recovery.treatAsLost` lists it.
     TreatedAsLost,
-    /// It has a disk and is on its way to run.
-    Coming,
-    /// Nobody knows.
+    /// It has a volume, and its Pod is starting.
+    Starting,
+    /// It does not respond.
     Unknown,
 }
 
 impl Fate<'_> {
-    /// It is known not to come back, by what is seen or by a person.
+    /// Returns whether the member will never vote again.
     pub(super) fn is_lost(&self) -> bool {
         match self {
-            Fate::Lost | Fate::GivenUp | Fate::Damaged(_) | Fate::NodeGone | Fate::TreatedAsLost => true,
-            Fate::Running(_) | Fate::Held(_) | Fate::Coming | Fate::Unknown => false,
+            Fate::Lost | Fate::Retired | Fate::Damaged(_) | Fate::NodeGone | Fate::TreatedAsLost => true,
+            Fate::Running(_) | Fate::Held(_) | Fate::Starting | Fate::Unknown => false,
         }
     }
 
-    /// The cluster can begin anew from a part of its disk.
+    /// Returns whether the readable part of its log can be the source.
     fn is_salvageable(&self) -> bool {
         matches!(self, Fate::Damaged(position) if position.salvageable)
     }
 }
 
-/// One member of the cluster as it was.
+/// A member of the last known membership.
 #[derive(Clone, Debug)]
-pub(super) struct Judged<'a> {
-    /// `None` for one that the operator did not make.
+pub(super) struct Classified<'a> {
+    /// `None` for an unmanaged member.
     pub(super) name: Option<MemberName>,
-    /// What people call it.
-    pub(super) called: String,
-    /// In hex; empty when nobody remembers it.
+    pub(super) display_name: String,
+    /// In hexadecimal, or empty if it is unknown.
     pub(super) id: String,
     pub(super) votes: bool,
     pub(super) fate: Fate<'a>,
 }
 
-/// All members of the cluster as it was, voters first.
+/// The last known membership, voters first.
 #[derive(Clone, Debug)]
 pub(super) struct Members<'a> {
-    pub(super) all: Vec<Judged<'a>>,
-    /// What was written down of them while a majority served.
+    pub(super) all: Vec<Classified<'a>>,
+    /// The membership that the status recorded while there was a quorum.
     recorded: Option<&'a RecordedMembership>,
-    /// The one that a person wants the cluster to begin from.
+    /// `spec.recovery.source`.
     named: Option<String>,
-    /// All volumes are copies, so they cannot form a quorum.
+    /// The volumes are or may be copies, so they must not form a quorum.
     is_copy: bool,
 }
 
-/// What is remembered of a member: its name if the operator made it, what people call it, its identity, and
-/// whether it votes.
+/// A member's name if the operator manages it, its display name, its ID, and whether it votes.
 type Remembered = (Option<MemberName>, String, String, bool);
 
 impl<'a> Members<'a> {
-    /// As they were recorded while a majority served; else, and where a disk is in a later life than was recorded, as
-    /// the disks remember them. If no whole disk is left of the last life of the cluster, those whose disks are of the
-    /// one before, where these were not given up yet.
+    /// Takes the membership from the status, or from the PVCs if the status has none or one of an older epoch. If the
+    /// latest epoch has no intact volume, it falls back to the volumes of the previous epoch.
     pub(super) fn of(validated: &Validated, observed: &'a Observed) -> Self {
         let members = |remembered, recorded| Members {
-            all: judged(validated, observed, remembered),
+            all: classified(validated, observed, remembered),
             recorded,
             named: validated.spec.recovery.source.clone(),
-            is_copy: observed.copy_origin().is_some(),
+            is_copy: observed.copy_origin().is_some()
+                || observed.adoption_obstacle().is_some_and(|obstacle| obstacle.doubts_volumes()),
         };
-        if is_later_than_told(observed) {
+        if has_epoch_changed(observed) {
             let later = marked_members(observed, BTreeSet::new(), |mark| observed.is_in_use(mark));
             if !later.is_empty() {
                 return members(later, None);
@@ -110,8 +110,9 @@ impl<'a> Members<'a> {
             None => marked_members(observed, last_voters(observed), |mark| observed.is_in_use(mark)),
         };
         let last = members(last, recorded);
-        let is_named =
-            |member: &Judged<'_>| member.fate.is_salvageable() && last.named.as_ref() == Some(&member.called);
+        let is_named = |member: &Classified<'_>| {
+            member.fate.is_salvageable() && last.named.as_ref() == Some(&member.display_name)
+        };
         if !last.all_lost() || last.all.iter().any(is_named) {
             return last;
         }
@@ -121,7 +122,7 @@ impl<'a> Members<'a> {
         if is_better && !earlier.all.is_empty() { earlier } else { last }
     }
 
-    pub(super) fn voters(&self) -> impl Iterator<Item = &Judged<'a>> {
+    pub(super) fn voters(&self) -> impl Iterator<Item = &Classified<'a>> {
         self.all.iter().filter(|member| member.votes)
     }
 
@@ -129,59 +130,57 @@ impl<'a> Members<'a> {
         self.voters().filter(|voter| wanted(&voter.fate)).count()
     }
 
-    /// Whether those that are left could still be a majority, if whoever is not known to be lost
-    /// came back.
-    pub(super) fn majority_may_return(&self) -> bool {
+    /// Returns whether the voters that are not lost are a quorum.
+    pub(super) fn quorum_may_return(&self) -> bool {
         let lost = self.count(Fate::is_lost);
         self.voters().count() - lost >= quorum(self.voters().count())
     }
 
-    /// Whether those that are there are a majority, if they are let.
-    pub(super) fn majority_is_there(&self) -> bool {
-        let there = self.count(|fate| matches!(fate, Fate::Running(_) | Fate::Held(_) | Fate::Coming));
+    /// Returns whether the voters that respond or are starting are a quorum.
+    pub(super) fn quorum_is_present(&self) -> bool {
+        let there = self.count(|fate| matches!(fate, Fate::Running(_) | Fate::Held(_) | Fate::Starting));
         there >= quorum(self.voters().count())
     }
 
-    /// No whole disk of any member is left, as far as is known.
+    /// Returns whether no intact volume is left.
     pub(super) fn all_lost(&self) -> bool {
         !self.all.is_empty() && self.all.iter().all(|member| member.fate.is_lost())
     }
 
-    /// Nor one of which a part can be read that a cluster could begin from.
+    /// Returns whether not even a partly readable volume is left.
     pub(super) fn nothing_left(&self) -> bool {
         self.all_lost() && !self.all.iter().any(|member| member.fate.is_salvageable())
     }
 
     pub(super) fn lost(&self) -> Vec<String> {
-        self.voters().filter(|voter| voter.fate.is_lost()).map(|member| member.called.clone()).collect()
+        self.voters().filter(|voter| voter.fate.is_lost()).map(|member| member.display_name.clone()).collect()
     }
 
-    /// Those of whom nobody knows whether they come back.
+    /// Returns the voters that have neither responded nor been lost.
     pub(super) fn unknown(&self) -> Vec<String> {
-        let unknown = |member: &&Judged<'_>| matches!(member.fate, Fate::Unknown | Fate::Coming);
-        self.voters().filter(unknown).map(|member| member.called.clone()).collect()
+        let unknown = |member: &&Classified<'_>| matches!(member.fate, Fate::Unknown | Fate::Starting);
+        self.voters().filter(unknown).map(|member| member.display_name.clone()).collect()
     }
 
-    /// Another life of the cluster was begun after the one that the disks of all who are left are of. They
-    /// could bring that back only as if the later one had never been.
-    pub(super) fn are_of_earlier_life(&self, observed: &Observed) -> bool {
+    /// Returns whether all remaining volumes predate the latest epoch. Restarting them would silently undo that
+    /// epoch.
+    pub(super) fn are_of_earlier_epoch(&self, observed: &Observed) -> bool {
         let left = self.all.iter().filter(|member| !member.fate.is_lost());
         let marks = left.filter_map(|member| observed.disks.get(member.name.as_ref()?)?.mark.as_ref());
         let mut marks = marks.peekable();
         marks.peek().is_some() && marks.all(|mark| observed.is_of_earlier_life(mark))
     }
 
-    /// The disks whose position is known, what can be read of damaged ones included. Those of an earlier life
-    /// count only where none of a later one is whole, or where none is whole at all and none of a later one can be
-    /// begun from; and never where a person names one of a later life.
+    /// Returns the inspected volumes of one epoch: the latest that has an intact volume, or else a partly readable
+    /// one. `spec.recovery.source` can choose a later epoch.
     pub(super) fn survivors(&self) -> Vec<Survivor> {
         let positioned = self.all.iter().filter_map(|member| match member.fate {
-            // One that never came to the cluster has nothing of it.
+            // A member that never joined has no data.
             Fate::Held(position) | Fate::Running(Some(position)) | Fate::Damaged(position)
                 if !position.cluster_id.is_empty() =>
             {
                 let position = Position { copied: position.copied || self.is_copy, ..position.clone() };
-                Some(Survivor { name: member.called.clone(), position })
+                Some(Survivor { name: member.display_name.clone(), position })
             }
             _ => None,
         });
@@ -195,19 +194,19 @@ impl<'a> Members<'a> {
         all
     }
 
-    /// Who was to begin the cluster anew and did not, with the reason.
+    /// Returns the errors of the sources that refused their token.
     fn refused(&self, observed: &Observed) -> BTreeSet<String> {
         let refused =
             self.all.iter().filter_map(|member| match observed.answers.get(member.name.as_ref()?)? {
                 Answer::Held { refused: Some(why), .. } => {
-                    Some(format!("{} refused to rebuild the cluster: {why}", member.called))
+                    Some(format!("{} refused to rebuild the cluster: {why}", member.display_name))
                 }
                 _ => None,
             });
         refused.collect()
     }
 
-    /// What is known beside the disks of the survivors.
+    /// Returns the facts for the verdict that the survivors' logs do not contain.
     pub(super) fn known(&self, validated: &Validated, observed: &Observed, survivors: &[Survivor]) -> Known {
         let membership = self.recorded;
         let recorded = membership.map(|recorded| Recorded {
@@ -229,7 +228,7 @@ impl<'a> Members<'a> {
             unrecorded: membership.map(|recorded| unrecorded(recorded, observed)).unwrap_or_default(),
             outdated_record: membership.is_some_and(|recorded| is_outdated(recorded, observed)),
             other_volumes: membership.map(|recorded| other_volumes(recorded, observed)).unwrap_or_default(),
-            unknown: ids(|fate| matches!(fate, Fate::Unknown | Fate::Coming | Fate::Running(None))),
+            unknown: ids(|fate| matches!(fate, Fate::Unknown | Fate::Starting | Fate::Running(None))),
             treated_as_lost: ids(|fate| matches!(fate, Fate::TreatedAsLost)),
             source: self.named.clone(),
             epoch: observed.epoch(),
@@ -241,7 +240,7 @@ impl<'a> Members<'a> {
     }
 }
 
-/// Damaged disks of a later life than that of the survivors: a person may rather have what can be read of one.
+/// Returns the damaged volumes of a later epoch than the survivors', which the user may prefer.
 fn later(survivors: &[Survivor], observed: &Observed) -> Vec<Survivor> {
     let Some(Survivor { position: left, .. }) = survivors.first() else { return Vec::new() };
     let damaged = observed.answers.iter().filter_map(|(name, answer)| match answer {
@@ -258,7 +257,7 @@ fn later(survivors: &[Survivor], observed: &Observed) -> Vec<Survivor> {
     damaged.filter(|survivor| is_later(&survivor.position)).collect()
 }
 
-/// Disks in use of members that are not among those recorded.
+/// Returns the volumes in use whose members the record lacks.
 fn unrecorded(recorded: &RecordedMembership, observed: &Observed) -> BTreeSet<String> {
     let known: BTreeSet<_> =
         recorded.voters.iter().chain(&recorded.learners).map(|member| &*member.name).collect();
@@ -269,15 +268,14 @@ fn unrecorded(recorded: &RecordedMembership, observed: &Observed) -> BTreeSet<St
     in_use.map(|(name, _)| name.to_string()).filter(|name| !known.contains(name.as_str())).collect()
 }
 
-/// A mark is written after the status of the same look: one that knows of later members tells that the
-/// record is an older one, brought back.
+/// PVCs are annotated after the status is written. If one knows of later members, the status comes from a backup.
 fn is_outdated(recorded: &RecordedMembership, observed: &Observed) -> bool {
     let marks = observed.disks.values().filter_map(|disk| disk.mark.as_ref());
     let latest = marks.filter(|mark| observed.is_in_use(mark)).map(|mark| mark.next_ordinal).max();
     latest.is_some_and(|latest| latest > u32::try_from(recorded.next_ordinal).unwrap_or_default())
 }
 
-/// Disks that are on something else than when they were recorded, or of which either is not known.
+/// Returns the members whose PersistentVolume is not the recorded one.
 fn other_volumes(recorded: &RecordedMembership, observed: &Observed) -> BTreeSet<String> {
     let held = recorded.voters.iter().filter_map(|member| {
         let name = MemberName::parse(&observed.cluster.name, &member.name)?;
@@ -292,19 +290,18 @@ fn recorded_members(recorded: &RecordedMembership, observed: &Observed) -> Vec<R
     let all = voters.chain(recorded.learners.iter().map(|member| (member, false)));
     let named = all.map(|(member, votes)| {
         let name = MemberName::parse(&observed.cluster.name, &member.name);
-        let called = if member.name.is_empty() { member.id.clone() } else { member.name.clone() };
-        (name, called, member.id.clone(), votes)
+        let display_name = if member.name.is_empty() { member.id.clone() } else { member.name.clone() };
+        (name, display_name, member.id.clone(), votes)
     });
     named.collect()
 }
 
-/// The voters by the last status.
 fn last_voters(observed: &Observed) -> BTreeSet<MemberName> {
     let told = observed.status.members.iter().filter(|member| member.role == MemberRole::Voter);
     told.filter_map(|member| MemberName::parse(&observed.cluster.name, &member.name)).collect()
 }
 
-/// These voters, and those by the marks of disks that `belong`.
+/// Returns `voters`, and the members that the annotations of the selected PVCs name.
 fn marked_members(
     observed: &Observed,
     mut voters: BTreeSet<MemberName>,
@@ -317,47 +314,54 @@ fn marked_members(
         .filter(|(_, mark)| belong(mark))
         .collect();
     voters.extend(marks.values().flat_map(|mark| &mark.voters).map(|ordinal| observed.member(*ordinal)));
-    let voters = voters.into_iter().map(|name| {
+    // A learner's volume may be the only one that is left of a previous resource.
+    let learners = marks.keys().filter(|name| !voters.contains(name) && observed.is_fenced());
+    let members = voters.iter().chain(learners.copied()).map(|name| {
         let id = marks.get(&name).and_then(|mark| mark.member_id).map(|id| id.to_string());
-        (Some(name.clone()), name.to_string(), id.unwrap_or_default(), true)
+        (Some(name.clone()), name.to_string(), id.unwrap_or_default(), voters.contains(name))
     });
-    voters.collect()
+    members.collect()
 }
 
-fn judged<'a>(validated: &Validated, observed: &'a Observed, members: Vec<Remembered>) -> Vec<Judged<'a>> {
-    let judged = members.into_iter().map(|(name, called, id, votes)| {
+fn classified<'a>(
+    validated: &Validated,
+    observed: &'a Observed,
+    members: Vec<Remembered>,
+) -> Vec<Classified<'a>> {
+    let classified = members.into_iter().map(|(name, display_name, id, votes)| {
         let fate = match &name {
             Some(name) => fate(validated, observed, name, &id),
-            None if treated_as_lost(validated, &called) => Fate::TreatedAsLost,
-            // The operator did not make it.
+            None if treated_as_lost(validated, &display_name) => Fate::TreatedAsLost,
             None => Fate::Unknown,
         };
-        Judged { name, called, id, votes, fate }
+        Classified { name, display_name, id, votes, fate }
     });
-    judged.collect()
+    classified.collect()
 }
 
-fn treated_as_lost(validated: &Validated, called: &str) -> bool {
-    validated.spec.recovery.treat_as_lost.iter().any(|named| named == called)
+fn treated_as_lost(validated: &Validated, display_name: &str) -> bool {
+    validated.spec.recovery.treat_as_lost.iter().any(|named| named == display_name)
 }
 
 fn fate<'a>(validated: &Validated, observed: &'a Observed, name: &MemberName, id: &str) -> Fate<'a> {
-    let fate = evident(observed, name, id);
+    let fate = classify_by_evidence(observed, name, id);
     match fate {
-        // Whoever answers is not lost, whatever a person thought.
-        Fate::Unknown | Fate::Coming if treated_as_lost(validated, &name.to_string()) => Fate::TreatedAsLost,
+        // A response overrides the list.
+        Fate::Unknown | Fate::Starting if treated_as_lost(validated, &name.to_string()) => {
+            Fate::TreatedAsLost
+        }
         fate => fate,
     }
 }
 
-fn evident<'a>(observed: &'a Observed, name: &MemberName, id: &str) -> Fate<'a> {
+fn classify_by_evidence<'a>(observed: &'a Observed, name: &MemberName, id: &str) -> Fate<'a> {
     let same = |position: &Position| id.is_empty() || position.member_id == id;
     let disk = observed.disks.get(name);
     if disk.and_then(|disk| disk.mark.as_ref()).is_some_and(|mark| mark.retired) {
-        return Fate::GivenUp;
+        return Fate::Retired;
     }
     match observed.answers.get(name) {
-        // Nothing was ever written on it: of a learner that had yet to start, or to get the log, no more is to be had.
+        // The volume of a learner that never received the log is empty.
         Some(Answer::Held { position, .. })
             if position.member_id.is_empty() || (position.is_whole() && position.last_index == 0) =>
         {
@@ -373,7 +377,7 @@ fn evident<'a>(observed: &'a Observed, name: &MemberName, id: &str) -> Fate<'a> 
             return Fate::Damaged(position);
         }
         Some(Answer::Unfit { fault: DiskFault::Lost | DiskFault::Corrupt, .. }) => return Fate::Lost,
-        // A founder that has yet to hear that the cluster is formed is on the disk that got leave.
+        // An initial member on the volume that got its grant may not have heard of the bootstrap yet.
         Some(Answer::Unborn(unborn)) => {
             let leave = disk.and_then(|disk| disk.mark.as_ref()?.leave.as_ref());
             if leave.is_none() || unborn.disk.as_ref() != leave {
@@ -394,19 +398,18 @@ fn evident<'a>(observed: &'a Observed, name: &MemberName, id: &str) -> Fate<'a> 
     }
     let state = observed.processes.get(name).map(|process| &process.state);
     if disk.is_leaving() {
-        // It stays only as long as a process has it, and nothing starts on it again.
+        // No new Pod can mount a terminating PVC.
         return if state.is_none_or(ProcessState::is_over) { Fate::Lost } else { Fate::Unknown };
     }
     match state {
         None | Some(ProcessState::Ended { .. } | ProcessState::Starting { .. } | ProcessState::Stopping) => {
-            Fate::Coming
+            Fate::Starting
         }
-        // It does not answer.
         Some(ProcessState::Running | ProcessState::Failing { .. }) => Fate::Unknown,
     }
 }
 
-/// How long a majority is to have been away before members are judged.
+/// The middle and the end of `spec.recovery.detectionWindowSeconds`.
 pub(super) struct Window {
     pub(super) half: Timestamp,
     pub(super) end: Timestamp,

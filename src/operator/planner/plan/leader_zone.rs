@@ -1,0 +1,109 @@
+//! Moves the leadership to `spec.leader.preferredZones`.
+//!
+//! This is the last of all work, and needs a cluster that has been ready for a minute. If the leadership keeps leaving
+//! the zone, the delay between transfers doubles from five minutes to a day.
+
+use jiff::SignedDuration;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kvorum_api::{ConditionStatus, ConditionType, LeaderMove};
+
+use super::action::idle;
+use crate::observed::roster::{Roster, Seat};
+use crate::observed::{Observed, Process, Topology};
+use crate::reason::Reason;
+use crate::step::{Plan, Step};
+
+const READY_FOR: SignedDuration = SignedDuration::from_mins(1);
+const DELAY_SECONDS_MIN: i32 = 300;
+const DELAY_SECONDS_MAX: i32 = 86_400;
+/// The delay starts again if no transfer was needed for this long after it had passed.
+const STABLE_SECONDS: i64 = 3_600;
+
+/// The transfer is not an operation, so the cluster stays ready.
+pub(super) fn plan(roster: &Roster<'_>) -> Option<Plan> {
+    let (observed, leader) = (roster.observed, roster.leader()?);
+    let zones = &observed.spec.leader.as_ref()?.preferred_zones;
+    let ready = observed.status.conditions.iter().find(|condition| condition.kind == ConditionType::Ready)?;
+    let is_stable =
+        ready.status == ConditionStatus::True && observed.now >= ready.last_transition_time.0 + READY_FOR;
+    if !is_stable
+        || observed.status.leader_move.as_ref().is_some_and(|last| seconds_since_due(observed, last) < 0)
+    {
+        return None;
+    }
+    let is_in =
+        |seat: &Seat<'_>, zone| seat.process.and_then(|process| zone_of(observed, process)) == Some(zone);
+    zones.iter().take_while(|zone| !is_in(leader, *zone)).find_map(|zone| {
+        let others = roster.seats.iter().filter(|seat| !is_in(seat, zone)).map(|seat| seat.name.clone());
+        let to = roster.successor(&others.collect::<Vec<_>>())?;
+        let step = Step::MoveLeader { from: leader.name.clone(), to: to.name.clone(), to_id: to.listed.id };
+        Some(Plan { step, ..idle(Reason::PreferredZone { zone: zone.clone() }) })
+    })
+}
+
+/// Returns `status.leaderMove`. It is published before the transfer, so a failed one also counts.
+pub(crate) fn leader_move(observed: &Observed, plan: Option<&Plan>) -> Option<LeaderMove> {
+    let last = observed.spec.leader.as_ref().and(observed.status.leader_move.clone());
+    if !matches!(plan, Some(Plan { reason: Reason::PreferredZone { .. }, .. })) {
+        return last;
+    }
+    let recent = last.filter(|last| seconds_since_due(observed, last) < STABLE_SECONDS);
+    let doubled = recent.map_or(0, |last| last.delay_seconds.saturating_mul(2));
+    Some(LeaderMove {
+        time: Time(observed.now),
+        delay_seconds: doubled.clamp(DELAY_SECONDS_MIN, DELAY_SECONDS_MAX),
+    })
+}
+
+/// Returns why no member can lead from a preferred zone.
+pub(crate) fn leader_zone_problem(observed: &Observed) -> Option<String> {
+    let preferred = &observed.spec.leader.as_ref()?.preferred_zones;
+    if let Topology::Unreadable(cause) = &observed.topology {
+        return Some(cause.clone());
+    }
+    let placed = observed.processes.values().filter(|process| process.node.is_some());
+    let is_complete = observed.topology != Topology::Pending
+        && placed.clone().count() >= observed.spec.replicas.try_into().ok()?;
+    let zones: Vec<_> = placed.filter_map(|process| zone_of(observed, process)).collect();
+    (is_complete && !zones.iter().any(|zone| preferred.contains(zone)))
+        .then(|| format!("no member runs there; the members' zones are {zones:?}"))
+}
+
+fn zone_of<'a>(observed: &'a Observed, process: &Process) -> Option<&'a String> {
+    let Topology::Known(nodes) = &observed.topology else { return None };
+    nodes.zones.get(process.node.as_ref()?)
+}
+
+fn seconds_since_due(observed: &Observed, last: &LeaderMove) -> i64 {
+    observed.now.duration_since(last.time.0).as_secs() - i64::from(last.delay_seconds)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::observed::Nodes;
+    use crate::report::tests::{look, told_of};
+
+    /// Returns the minutes at which the operator asks for a transfer, if the leadership always returns to db-0.
+    fn transfers(mut observed: Observed, preferred: &str) -> Vec<i32> {
+        observed.spec.leader = serde_yaml::from_str(&format!("preferredZones: {preferred}")).unwrap();
+        let mut nodes = Nodes::default();
+        for (name, process) in &mut observed.processes {
+            process.node = Some(name.to_string());
+            nodes.zones.insert(name.to_string(), format!("z{}", name.ordinal()));
+        }
+        observed.topology = Topology::Known(nodes);
+        Vec::from_iter((0..120).filter(|_| {
+            let report = told_of(&observed);
+            (observed.status, observed.now) = (report.status, observed.now + SignedDuration::from_mins(1));
+            report.event.is_some_and(|event| event.note.contains("from db-0 to db-2") && !event.warning)
+        }))
+    }
+
+    #[test]
+    fn the_preference_backs_off_and_yields_to_health() {
+        assert_eq!(transfers(look(&[]), "[z9, z2, z0]"), [1, 6, 16, 36, 76]);
+        assert!(transfers(look(&[]), "[z9, z0, z2]").is_empty());
+        assert!(transfers(look(&[1]), "[z2]").is_empty());
+    }
+}

@@ -1,0 +1,62 @@
+//! Decides whether a plan may run: by `spec.recovery.policy` if it is lossless, and otherwise by confirmation of its ID.
+
+use jiff::{SignedDuration, Timestamp};
+use kvorum_api::{NewerSource, RecoveryPolicy};
+use kvorum_core::recovery::{self, Verdict};
+
+use super::backups::compare_with_backups;
+use super::classify::Members;
+use super::fence::fence;
+use super::stage::wait_at;
+use crate::advice::Advice;
+use crate::observed::Observed;
+use crate::reason::RecoveryStage;
+use crate::step::Plan;
+use crate::validate::Validated;
+
+/// The span over which `spec.recovery.maxAutomaticPerHour` counts.
+const HOUR: SignedDuration = SignedDuration::from_hours(1);
+
+pub(super) fn approve(
+    validated: &Validated,
+    observed: &Observed,
+    members: &Members<'_>,
+    plan: recovery::Plan,
+) -> Plan {
+    let policy = validated.spec.recovery.policy;
+    if policy == RecoveryPolicy::Manual {
+        let advice = Advice::RecoverManually;
+        return wait_at(members, RecoveryStage::Manual, advice.into(), Some(plan));
+    }
+    let confirmed = observed.confirmed.plan.as_deref() == Some(plan.id.as_str());
+    let newer_backup =
+        compare_with_backups(observed, &plan).filter(|compared| compared.newer == NewerSource::Backup);
+    // A newer backup disproves the verdict, as it would after a disk has dropped synced writes.
+    let is_automatic = policy == RecoveryPolicy::Automatic
+        && plan.verdict == Verdict::Lossless
+        && newer_backup.is_none()
+        && !observed.is_fenced();
+    let may_begin = confirmed || (is_automatic && in_budget(validated, observed));
+    if !may_begin {
+        let caveat = match (newer_backup, observed.adoption_obstacle()) {
+            _ if observed.copy_origin().is_some() => Some("to make this an independent cluster".to_owned()),
+            (Some(compared), _) => {
+                Some(format!("{}; to recover from {} anyway", compared.message, plan.source.name))
+            }
+            (None, obstacle) => {
+                obstacle.map(|obstacle| format!("{obstacle}; to recover from {}", plan.source.name))
+            }
+        };
+        let advice = Advice::ConfirmRecovery { plan: plan.id.to_string(), caveat };
+        return wait_at(members, RecoveryStage::Planned, advice.into(), Some(plan));
+    }
+    fence(observed, members, plan, !confirmed)
+}
+
+/// Returns whether `spec.recovery.maxAutomaticPerHour` allows another recovery.
+fn in_budget(validated: &Validated, observed: &Observed) -> bool {
+    let history = observed.status.recovery.iter().flat_map(|status| &status.history);
+    let lately = |at: Timestamp| observed.now.duration_since(at) < HOUR;
+    let spent = history.filter(|done| done.automatic && lately(done.at.0)).count();
+    spent < usize::try_from(validated.spec.recovery.max_automatic_per_hour).unwrap_or_default()
+}

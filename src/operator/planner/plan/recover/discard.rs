@@ -1,0 +1,39 @@
+//! Handles the loss of all volumes. An empty cluster starts only if the user confirms the ID of the lost one.
+
+use kvorum_api::{OperationKind, RetentionPolicy};
+
+use super::backups;
+use super::classify::Members;
+use crate::advice::Advice;
+use crate::observed::Observed;
+use crate::plan::action::{act, wait};
+use crate::reason::{Reason, WaitingOn};
+use crate::step::{Plan, Step};
+
+/// After the confirmation, quarantines the volumes and stops the Pods, so that a new cluster can bootstrap.
+pub(super) fn discard_if_confirmed(observed: &Observed, members: &Members<'_>) -> Plan {
+    let data_lost = || Reason::DataLost { members: members.lost(), voters: members.voters().count() };
+    let Some(cluster) = observed.cluster_id() else {
+        return wait(data_lost(), Some(WaitingOn::Answers), None, None);
+    };
+    if !observed.is_data_loss_confirmed() {
+        let advice = Advice::RestoreOrDiscard { cluster, restore: backups::restore_advice(observed) };
+        return wait(data_lost(), Some(advice.into()), Some(OperationKind::Recover), None);
+    }
+    let reason = Reason::BeginEmpty { cluster };
+    let kind = OperationKind::Recover;
+    let left = observed.disks.iter().find(|(_, disk)| disk.mark.as_ref().is_some_and(|mark| !mark.retired));
+    if let Some((name, _)) = left {
+        let policy = RetentionPolicy::Retain;
+        return act(Step::ReleaseDisk { member: name.clone(), policy }, reason, kind, Some(name));
+    }
+    let running = observed.processes.iter().find(|(_, process)| !process.state.is_stopping());
+    if let Some((name, _)) = running {
+        return act(Step::Stop { member: name.clone() }, reason, kind, Some(name));
+    }
+    if !observed.processes.is_empty() {
+        let members = observed.processes.keys().cloned().collect();
+        return wait(reason, Some(WaitingOn::Stopping { members }), Some(kind), None);
+    }
+    wait(reason, None, Some(kind), None)
+}

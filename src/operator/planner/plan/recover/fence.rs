@@ -1,0 +1,66 @@
+//! Ensures that the old epoch has no quorum before the new one begins.
+
+use kvorum_api::OperationKind;
+use kvorum_core::recovery;
+
+use super::classify::{Classified, Fate, Members};
+use super::stage::{is_terminating, recovery_reason, wait_at, wait_for_saved_source};
+use crate::advice::Advice;
+use crate::names::MemberName;
+use crate::observed::{Answer, Observed, Process};
+use crate::plan::action::act;
+use crate::plan::safety::quorum;
+use crate::reason::RecoveryStage;
+use crate::step::{Plan, Step};
+
+/// Stops every old voter that can be stopped. If the rest are no quorum, it stops the source, which starts the
+/// rebuild.
+pub(super) fn fence(
+    observed: &Observed,
+    members: &Members<'_>,
+    plan: recovery::Plan,
+    automatic: bool,
+) -> Plan {
+    let source = MemberName::parse(&observed.cluster.name, &plan.source.name);
+    let Some(source) = source else {
+        let advice = Advice::ChooseManagedSource;
+        return wait_at(members, RecoveryStage::Planned, advice.into(), Some(plan));
+    };
+    if is_terminating(observed, &source) {
+        return wait_at(members, RecoveryStage::Planned, wait_for_saved_source(&source), Some(plan));
+    }
+    let unfenced: Vec<_> = members.voters().filter(|voter| may_vote(observed, voter)).collect();
+    let stoppable = |voter: &&&Classified<'_>| {
+        let name = voter.name.as_ref().filter(|name| !is_terminating(observed, name));
+        let process = name.and_then(|name| observed.processes.get(name));
+        process.is_some_and(|process| !process.state.is_stopping())
+    };
+    let fencing = |plan| recovery_reason(members, RecoveryStage::Fencing, Some(plan));
+    if let Some(name) = unfenced.iter().find(stoppable).and_then(|voter| voter.name.clone()) {
+        let stop = Step::Stop { member: name.clone() };
+        return act(stop, fencing(plan), OperationKind::Recover, Some(&name));
+    }
+    if unfenced.len() >= quorum(members.voters().count()) {
+        let names: Vec<_> = unfenced.iter().map(|voter| voter.display_name.clone()).collect();
+        let advice = Advice::FenceMembers { members: names };
+        return wait_at(members, RecoveryStage::Fencing, advice.into(), Some(plan));
+    }
+    let reason = recovery_reason(members, RecoveryStage::Begun { automatic }, Some(plan));
+    act(Step::Stop { member: source.clone() }, reason, OperationKind::Recover, Some(&source))
+}
+
+/// Returns whether the member may vote in the old epoch, now or after a partition ends.
+fn may_vote(observed: &Observed, voter: &Classified<'_>) -> bool {
+    // Only the user can know that an unmanaged member is gone.
+    let Some(name) = &voter.name else { return voter.fate != Fate::TreatedAsLost };
+    // These members report that they do not vote.
+    let steps_out = match observed.answers.get(name) {
+        Some(Answer::Held { .. } | Answer::Unfit { .. }) => true,
+        Some(Answer::Unborn(_)) => voter.fate == Fate::Lost,
+        Some(Answer::Told(_) | Answer::TooOld { .. } | Answer::Silent { .. }) | None => false,
+    };
+    // A Pod on a lost node may still run until Kubernetes removes it. Without a Pod, only the operator could start
+    // the member again.
+    let may_run = |process: &Process| !process.holds && !process.state.is_over();
+    !steps_out && observed.processes.get(name).is_some_and(may_run)
+}

@@ -1,0 +1,65 @@
+//! Restarts the survivors in inspect-only mode, in which they report their log and contact no peer.
+
+use jiff::Timestamp;
+use kvorum_api::{OperationKind, RecoveryPolicy};
+
+use super::classify::{Fate, Members, response_timeout};
+use super::stage::{recovery_reason, wait_at};
+use crate::observed::{Observed, Process, ProcessState};
+use crate::plan::action::act;
+use crate::plan::restart;
+use crate::reason::{RecoveryStage, WaitingOn};
+use crate::step::{Launch, Plan, Step};
+use crate::validate::Validated;
+
+/// Returns `None` once every survivor has reported its position, or once the time is up and a source exists. With the
+/// policy `Manual`, it stops no running member.
+pub(super) fn inspect(
+    validated: &Validated,
+    observed: &Observed,
+    members: &Members<'_>,
+    from: Timestamp,
+) -> Option<Plan> {
+    let is_manual = validated.spec.recovery.policy == RecoveryPolicy::Manual;
+    let late = from.saturating_add(response_timeout(observed)).unwrap_or(Timestamp::MAX);
+    let is_early =
+        observed.now < late || !members.survivors().iter().any(|left| left.position.can_be_source());
+    let (mut coming, mut retry) = (Vec::new(), None);
+    for member in &members.all {
+        let Some(name) = member.name.as_ref() else { continue };
+        let has_reported = match member.fate {
+            Fate::Held(_) => true,
+            Fate::Running(position) => is_manual && position.is_some(),
+            _ => member.fate.is_lost(),
+        };
+        if has_reported {
+            continue;
+        }
+        let Some(disk) = observed.disks.get(name).filter(|disk| !disk.is_leaving()) else { continue };
+        let Some(mark) = disk.mark.as_ref() else { continue };
+        let reason = || recovery_reason(members, RecoveryStage::Holding, None);
+        // Outdated settings may keep an inspection from starting.
+        let is_in_the_way = |process: &Process| {
+            if process.holds { process.settings != validated.settings } else { !is_manual }
+        };
+        match observed.processes.get(name) {
+            Some(process) if process.state.is_stopping() => coming.push(name.clone()),
+            None | Some(Process { state: ProcessState::Ended { .. }, .. }) => {
+                let launch = Launch { hold: true, ..restart::resume(validated, observed, name, mark) };
+                let start = act(Step::Start(launch), reason(), OperationKind::Recover, Some(name));
+                if !observed.start_failures.contains_key(name) {
+                    return Some(start);
+                }
+                retry.get_or_insert(start);
+            }
+            Some(process) if is_in_the_way(process) => {
+                let stop = Step::Stop { member: name.clone() };
+                return Some(act(stop, reason(), OperationKind::Recover, Some(name)));
+            }
+            Some(_) if is_early => coming.push(name.clone()),
+            Some(_) => {}
+        }
+    }
+    let waiting_on = WaitingOn::Starting { members: coming.clone() };
+    retry.or_else(|| (!coming.is_empty()).then(|| wait_at(members, RecoveryStage::Holding, waiting_on, None)))
+}

@@ -1,0 +1,42 @@
+//! Restarts the members while a quorum may still return.
+
+use kvorum_api::OperationKind;
+
+use super::classify::{Fate, Members};
+use super::stage::{is_terminating, wait_at, wait_for_saved_source};
+use crate::advice::Advice;
+use crate::observed::Observed;
+use crate::plan::action::{act, wait};
+use crate::plan::restart;
+use crate::reason::{Reason, RecoveryStage};
+use crate::step::{Plan, Step};
+use crate::validate::Validated;
+
+/// Restarts all members, and releases those in inspect-only mode once they could form a quorum.
+pub(super) fn revive(validated: &Validated, observed: &Observed, members: &Members<'_>) -> Plan {
+    if members.quorum_is_present() {
+        let held = members.all.iter().filter(|member| matches!(member.fate, Fate::Held(_)));
+        let held = held.filter_map(|member| member.name.clone());
+        if let Some(name) = held.min_by_key(|name| is_terminating(observed, name)) {
+            let reason = Reason::HoldOver { member: name.clone() };
+            if is_terminating(observed, &name) {
+                return wait(
+                    reason,
+                    Some(wait_for_saved_source(&name)),
+                    Some(OperationKind::Restore),
+                    Some(&name),
+                );
+            }
+            let stop = Step::Stop { member: name.clone() };
+            return act(stop, reason, OperationKind::Restore, Some(&name));
+        }
+    }
+    let plan = restart::without_list(validated, observed);
+    let lost = members.lost();
+    let unknown = members.unknown();
+    if plan.step != Step::Nothing || lost.is_empty() || unknown.is_empty() || members.quorum_is_present() {
+        return plan;
+    }
+    let advice = Advice::ReturnMembers { members: unknown.clone(), cause: String::new() };
+    wait_at(members, RecoveryStage::Unknown { members: unknown }, advice.into(), None)
+}

@@ -1,0 +1,96 @@
+//! Applies a new `spec.timing` to a cluster that elects no leader with the old one.
+//!
+//! A rolling update needs a quorum, so it could never deliver this fix. A restart without a quorum is safe only if every
+//! voter responds and reports no leader: then no client is being served. Members restart one at a time and keep all
+//! their other settings, because no member could prove that those work. Once a leader is elected, `rollout` continues.
+
+use jiff::SignedDuration;
+use kvorum_api::OperationKind;
+
+use super::action::{act, wait};
+use super::{recover, restart};
+use crate::names::MemberName;
+use crate::observed::{DiskMark, Observed, Process, ProcessState};
+use crate::reason::{Reason, WaitingOn};
+use crate::step::{Launch, Plan, Step};
+use crate::validate::Validated;
+
+/// A shorter outage may be an ordinary election.
+const OUTAGE_MIN: SignedDuration = SignedDuration::from_secs(15);
+/// How many election timeouts a restarted member gets before the next one stops.
+const ELECTIONS: i64 = 3;
+/// After this time, a member that has not returned is handled like any other.
+const RESTART_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
+const OPERATION: OperationKind = OperationKind::Roll;
+const REASON: Reason = Reason::NoLeaderWithOldTiming;
+
+pub(super) fn plan(validated: &Validated, observed: &Observed) -> Option<Plan> {
+    let recovery = observed.status.recovery.as_ref()?;
+    let due = recovery.since.as_ref()?.0 + OUTAGE_MIN;
+    if observed.now < due
+        || recover::is_under_way(observed)
+        || observed.told().any(|(_, member)| member.leader.is_some())
+    {
+        return None;
+    }
+    let voters = recovery.membership.as_ref()?.voters.iter();
+    let voters: Vec<_> =
+        voters.map(|voter| MemberName::parse(&observed.cluster.name, &voter.name)).collect::<Option<_>>()?;
+    let silent: Vec<_> = voters.iter().filter(|name| observed.told_by(name).is_none()).collect();
+    // An update that began with a quorum started before the outage.
+    let restarting = observed.status.operation.as_ref().filter(|operation| {
+        operation.kind == OPERATION && operation.started_at.as_ref().is_some_and(|time| time.0 >= due)
+    });
+    match silent[..] {
+        [] => stop_next(validated, observed, &voters),
+        [name] if restarting?.member == Some(name.to_string()) => start(validated, observed, name),
+        _ => None,
+    }
+}
+
+fn stop_next(validated: &Validated, observed: &Observed, voters: &[MemberName]) -> Option<Plan> {
+    let timing = validated.settings.timing();
+    let is_outdated =
+        |name: &&MemberName| observed.processes.get(name).is_some_and(|pod| pod.settings.timing() != timing);
+    let member = voters.iter().filter(is_outdated).find(|name| restartable(observed, name).is_some())?;
+    let grace = SignedDuration::from_millis(ELECTIONS * i64::from(timing.election_timeout_ms));
+    let is_campaigning = |pod: &Process| {
+        pod.settings.timing() == timing && pod.created.is_some_and(|time| observed.now < time + grace)
+    };
+    Some(match observed.processes.values().any(is_campaigning) {
+        // Another kind of operation gives the next restart its own start time.
+        true => wait(REASON, Some(WaitingOn::Leader), Some(OperationKind::Restore), None),
+        false => act(Step::Stop { member: member.clone() }, REASON, OPERATION, Some(member)),
+    })
+}
+
+fn start(validated: &Validated, observed: &Observed, name: &MemberName) -> Option<Plan> {
+    let (mark, members) = (restartable(observed, name)?, vec![name.clone()]);
+    let Some(process) = observed.processes.get(name) else {
+        // If an earlier update stopped halfway, the older settings are those that have served.
+        let peers = observed.told().filter_map(|(peer, _)| observed.processes.get(peer));
+        let settings = peers.map(|peer| peer.settings.clone().with_timing_of(&validated.settings));
+        let settings = settings.min_by_key(|settings| *settings == validated.settings)?;
+        let launch = Launch { settings, ..restart::resume(validated, observed, name, mark) };
+        return (!observed.start_failures.contains_key(name))
+            .then(|| act(Step::Start(launch), REASON, OPERATION, Some(name)));
+    };
+    let is_in_time = |time| observed.now.duration_since(time) < RESTART_TIMEOUT + observed.read_time();
+    let waiting_on = match process.state {
+        ProcessState::Stopping if is_in_time(observed.status.operation.as_ref()?.started_at.as_ref()?.0) => {
+            WaitingOn::Stopping { members }
+        }
+        ProcessState::Starting { .. } | ProcessState::Running if process.created.is_some_and(is_in_time) => {
+            WaitingOn::Starting { members }
+        }
+        _ => return None,
+    };
+    Some(wait(REASON, Some(waiting_on), Some(OPERATION), Some(name)))
+}
+
+/// Returns the annotations of the member's volume, if a new Pod could mount it.
+fn restartable<'a>(observed: &'a Observed, name: &MemberName) -> Option<&'a DiskMark> {
+    let disk = observed.disks.get(name)?;
+    let is_usable = !disk.is_leaving() && !observed.is_gone(disk) && observed.closed_node_of(disk).is_none();
+    disk.mark.as_ref().filter(|mark| is_usable && observed.is_in_use(mark))
+}

@@ -1,0 +1,72 @@
+//! PVCs on volumes that cannot be expanded, and a resource that is created again on some of them.
+
+use super::{World, WorldDisk};
+use crate::observed::{Answer, Claim, DeclaredStorage, Growth, Observed};
+use crate::validate::{as_valid, bytes};
+
+fn parse(size: &str) -> u64 {
+    bytes(size).unwrap() as u64
+}
+
+impl World {
+    pub(super) fn is_bound(&self, disk: &WorldDisk) -> bool {
+        self.volume_bytes_max.is_none_or(|max| disk.requested_bytes <= max)
+    }
+
+    pub(super) fn new_claim_bytes(&self) -> u64 {
+        self.volume_bytes_max.map_or(0, |_| parse(as_valid(&self.observe()).claim_size()))
+    }
+
+    /// Adds what the Kubernetes platform reports. The default quota is a quarter of the volume.
+    pub(super) fn observe_volumes(&self, observed: &mut Observed) {
+        if self.volume_bytes_max.is_none() {
+            return;
+        }
+        let size_bytes = parse(&self.spec.storage.size);
+        observed.declared_storage = Some(DeclaredStorage { size_bytes, default_quota_bytes: size_bytes / 4 });
+        let bound = self.disks.values().filter(|disk| self.is_bound(disk) && !disk.mark.retired);
+        let largest = bound.map(|disk| disk.requested_bytes).max().unwrap_or(0) as f64;
+        crate::space::apply(&mut observed.spec.storage, Some(&self.status), largest, largest);
+        for (name, disk) in &mut observed.disks {
+            let (requested_bytes, ever_bound) =
+                (self.disks[name].requested_bytes, self.is_bound(&self.disks[name]));
+            let capacity_bytes = ever_bound.then_some(requested_bytes);
+            disk.claim = Some(Claim {
+                class: None,
+                requested_class: None,
+                requested_bytes,
+                ever_bound,
+                capacity_bytes,
+                shrunk_to_bytes: None,
+            });
+            let is_smaller =
+                requested_bytes < parse(&observed.spec.storage.size) && !self.disks[name].mark.retired;
+            disk.smaller =
+                is_smaller.then(|| Growth::Refused("the class does not allow expansion".to_owned()));
+            if let Some(Answer::Told(member)) = observed.answers.get_mut(name) {
+                let quota =
+                    self.processes[name].settings.quota().map_or(requested_bytes / 4, |quota| parse(&quota));
+                (member.used_bytes, member.quota_bytes) = (self.used_bytes, quota.cast_signed());
+                assert!(member.used_bytes < member.quota_bytes, "{name} got a quota that stops all puts");
+            }
+        }
+    }
+
+    /// Deletes the resource and creates it again. Each letter is the fate of one PVC: kept, lost, or hand-made.
+    pub(in crate::plan::tests) fn recreate(&mut self, fates: &str) {
+        (self.uid, self.status) = (format!("{}+", self.uid), Default::default());
+        self.processes.clear();
+        let mut fates = fates.chars();
+        self.disks.retain(|_, disk| {
+            let fate = fates.next();
+            disk.is_marked = fate != Some('h');
+            fate != Some('l')
+        });
+        if !self.disks.values().any(|disk| disk.is_marked) {
+            // Nothing records the names of the lost members. The new epoch keeps them apart from their successors.
+            let last = self.disks.keys().map(|name| name.ordinal()).max();
+            self.used.retain(|ordinal| Some(*ordinal) <= last);
+        }
+        self.connect();
+    }
+}

@@ -1,0 +1,135 @@
+//! `status.capacity`, and the warnings about the disk, the memory and history that is never compacted.
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kvorum_api::{CapacityLimit, CapacityStatus, CapacityTrend, ConditionReason, ConditionStatus};
+use kvorum_core::space::{Forecast, Limit, Usage};
+
+use crate::arguments::names;
+use crate::backup::whole_seconds;
+use crate::condition::Verdict;
+use crate::observed::Observed;
+use crate::space;
+
+/// Without compaction, this much history is worth a warning at any rate of growth.
+const HISTORY_PERCENT_HIGH: i32 = 50;
+/// This much is if a limit is less than [`WARN_BEFORE`] away. Less may be all that a client leaves between its own
+/// compactions.
+const HISTORY_PERCENT_LOW: i32 = 10;
+const WARN_BEFORE: SignedDuration = SignedDuration::from_hours(7 * 24);
+
+/// The last status stays while it is close, or while no member responds, so that a steady cluster causes no writes.
+pub(super) fn status(observed: &Observed) -> Option<CapacityStatus> {
+    let last = observed.status.capacity.clone();
+    let Some(usage) = Usage::tightest(space::limits(observed)) else {
+        return last.filter(|_| observed.told().next().is_none());
+    };
+    let seconds = space::limits(observed).filter_map(|usage| match usage.forecast {
+        Forecast::FullInSeconds(seconds) => Some(SignedDuration::from_secs(seconds.try_into().ok()?)),
+        Forecast::Steady | Forecast::Unknown => None,
+    });
+    let full_time =
+        seconds.min().and_then(|left| whole_seconds(observed.now).checked_add(left).ok()).map(Time);
+    let current = CapacityStatus {
+        limit: match usage.limit {
+            Limit::Quota => CapacityLimit::Quota,
+            Limit::Disk => CapacityLimit::Disk,
+            Limit::Memory => CapacityLimit::Memory,
+        },
+        limit_bytes: usage.limit_bytes.try_into().unwrap_or(i64::MAX),
+        used_percent: usage.percent().try_into().unwrap_or(i32::MAX),
+        history_percent: usage.history_percent().try_into().unwrap_or(i32::MAX),
+        trend: match full_time {
+            Some(_) => CapacityTrend::Growing,
+            None if space::limits(observed).all(|usage| usage.forecast == Forecast::Unknown) => {
+                CapacityTrend::Unknown
+            }
+            None => CapacityTrend::Steady,
+        },
+        full_time,
+    };
+    let current = Some(current).filter(|current| current.used_percent > 0)?;
+    last.filter(|last| is_close(last, &current, observed.now)).or(Some(current))
+}
+
+fn is_close(last: &CapacityStatus, current: &CapacityStatus, now: Timestamp) -> bool {
+    let [before, left] = [last, current].map(|status| {
+        status.full_time.as_ref().map_or(0, |time| time.0.duration_since(now).as_secs().max(60))
+    });
+    (last.limit, last.trend) == (current.limit, current.trend)
+        && last.limit_bytes.abs_diff(current.limit_bytes) <= current.limit_bytes.unsigned_abs() / 10
+        && last.used_percent.abs_diff(current.used_percent) < 2
+        && last.history_percent.abs_diff(current.history_percent) < 2
+        && before.abs_diff(left) <= left.unsigned_abs() / 2
+}
+
+/// Returns the warning about a disk or memory that is `threshold` percent full.
+pub(super) fn pressure(observed: &Observed, threshold: i32) -> Option<Verdict> {
+    let capacity = status(observed).filter(|capacity| capacity.used_percent >= threshold)?;
+    let (reason, problem) = match capacity.limit {
+        CapacityLimit::Quota => return None,
+        CapacityLimit::Disk => {
+            (ConditionReason::DiskNearlyFull, "the data has nearly filled a member's volume")
+        }
+        CapacityLimit::Memory => (
+            ConditionReason::MemoryNearlyFull,
+            "the key index has nearly filled its share of the memory limit",
+        ),
+    };
+    Some(Verdict::new(
+        ConditionStatus::True,
+        reason,
+        format!("{problem}, and puts fail when it is full: {}", remedy(observed)?),
+    ))
+}
+
+/// Returns the warning about history that nothing compacts.
+pub(super) fn uncompacted(observed: &Observed) -> Option<Verdict> {
+    let capacity = status(observed).filter(|_| !compacts(observed) && !observed.awaits_import())?;
+    let was_raised =
+        observed.status.conditions.iter().any(|found| found.reason == ConditionReason::CompactionDisabled);
+    let is_near = capacity.full_time.is_some_and(|time| time.0 < observed.now + WARN_BEFORE);
+    let threshold = if was_raised || is_near { HISTORY_PERCENT_LOW } else { HISTORY_PERCENT_HIGH };
+    let message = format!(
+        "history is filling the cluster, and puts fail when it is full: {}",
+        enable_compaction(observed)
+    );
+    (capacity.history_percent >= threshold)
+        .then(|| Verdict::new(ConditionStatus::True, ConditionReason::CompactionDisabled, message))
+}
+
+/// Returns what helps against the tightest limit, by what fills it.
+pub(super) fn remedy(observed: &Observed) -> Option<String> {
+    let capacity = status(observed)?;
+    let raise = match capacity.limit {
+        CapacityLimit::Quota => "raise spec.storage.quota and spec.storage.size",
+        CapacityLimit::Disk => "raise spec.storage.size",
+        CapacityLimit::Memory => "raise spec.pod.resources.limits.memory",
+    };
+    let (name, policy) = (&observed.cluster.name, &observed.spec.auto_compaction);
+    Some(if observed.awaits_import() {
+        raise.to_owned()
+    } else if capacity.history_percent < capacity.used_percent / 3 {
+        format!(
+            "live keys take most of it, so {raise}, or delete keys and compact; `kubectl kvorum top {name}` lists them"
+        )
+    } else if !compacts(observed) {
+        format!("history fills it, so {raise}, or {}", enable_compaction(observed))
+    } else if policy.min_retention.is_some() {
+        format!("history fills it, so {raise}, or lower spec.autoCompaction.minRetention")
+    } else {
+        format!("history fills it, so {raise}, or set spec.autoCompaction.minRetention")
+    })
+}
+
+fn compacts(observed: &Observed) -> bool {
+    observed.spec.auto_compaction.retention.contains(|digit| matches!(digit, '1'..='9'))
+        || names(&observed.spec, &["auto-compaction-retention"])
+}
+
+fn enable_compaction(observed: &Observed) -> String {
+    const PATCH: &str =
+        r#"{"spec":{"autoCompaction":{"mode":"Periodic","retention":"8h","minRetention":"5m"}}}"#;
+    let (name, namespace) = (&observed.cluster.name, &observed.cluster.namespace);
+    format!("discard old revisions with `kubectl patch kvc {name} -n {namespace} --type=merge -p '{PATCH}'`")
+}
