@@ -117,5 +117,6 @@ fn decode_permission(permission: Permission) -> Option<(KeyRange, KeyAccess)> {
         permission::Type::Write => KeyAccess::Write,
         permission::Type::Readwrite => KeyAccess::ReadWrite,
     };
-    Some((KeyRange { key: permission.key.into(), end: permission.range_end.into() }, access))
+    // The keys are copied, because they would otherwise keep the whole response buffer in the cache.
+    Some((KeyRange { key: permission.key.to_vec(), end: permission.range_end.to_vec() }, access))
 }

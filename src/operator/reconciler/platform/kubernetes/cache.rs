@@ -277,7 +277,7 @@ fn is_within(time: Option<Instant>, age: Duration, now: Instant) -> bool {
 
 /// Copies the object without `managedFields`. The copy also lacks the spare capacity that deserialization leaves in
 /// lists, which is more than half of a Pod.
-fn compact<K: Object>(object: &K) -> Box<K> {
+pub(super) fn compact<K: kube::Resource + Clone>(object: &K) -> Box<K> {
     let mut object = Box::new(object.clone());
     object.meta_mut().managed_fields = None;
     object

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::broadcast::{self, error::RecvError};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::cache::compact;
 use super::watch::watch;
 
 /// A Secret that is not read for this long is freed.
@@ -123,7 +124,8 @@ impl SecretCache {
         name: &str,
     ) -> kube::Result<Option<Secret>> {
         let slot = self.entries.lock().slot((namespace, cluster), name, Instant::now());
-        slot.get_or_try_init(|| self.api.get_opt(name)).await.cloned()
+        let read = || async { Ok(self.api.get_opt(name).await?.map(|secret| *compact(&secret))) };
+        slot.get_or_try_init(read).await.cloned()
     }
 
     pub(super) fn evict(&self, name: &str) {
