@@ -66,7 +66,9 @@ check_programs() {
 
 make_network() {
   local number
-  ip link add "$bridge" type bridge
+  # Without a fixed address, the bridge takes the lowest one of its ports. A node that joins or leaves could then cut the
+  # others off until their ARP entries expire.
+  ip link add "$bridge" address 02:00:c6:12:00:01 type bridge
   ip address add "$control_address/24" dev "$bridge"
   ip link set "$bridge" up
   # Until a node leads to Services: what is sent to one must never leave this machine.
