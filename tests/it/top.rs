@@ -219,3 +219,16 @@ fn watch_events_count_for_their_client_and_viewers_share_a_window() {
         assert!(!member.log_text().contains("\"Activity\""), "a window is no slow request");
     });
 }
+
+#[test]
+fn a_member_is_reached_at_the_given_endpoint_if_its_advertised_url_is_useless() {
+    kvorum_test(LIMIT, async |ctx| {
+        let [own, unused] = std::array::from_fn(|_| kvorum_testkit::address::Address::claim());
+        let (url, own) = (own.client_url(), [own]);
+        let mut cluster = Cluster::prepare_at(ctx, ClusterConfig::default(), &own);
+        cluster.members[0].flags.push(format!("--advertise-client-urls={}", unused.client_url()));
+        cluster.start().await;
+        let (code, out, err) = top(&url, "").await;
+        assert!(code == Some(0) && !out.contains("MISSING"), "{out}{err}");
+    });
+}

@@ -88,6 +88,7 @@ const STANDALONE: &[(&str, &str, Standalone)] = &[
     ("backups", "backup-without-crds", crate::backups::without_crds),
     ("ci", "production", crate::production::sample),
     ("ci", "plugin", crate::plugin::commands),
+    ("ci", "plugin-connections", crate::connections::like_kubectl),
     ("ci", "alert-rules", crate::monitoring::rules),
     ("ci", "audit-log", crate::auth::audit_log),
     ("platform", "monitoring", crate::monitoring::scrape),

@@ -15,6 +15,7 @@ mod bench;
 mod births;
 mod catalog;
 mod cluster;
+mod connections;
 mod copies;
 mod disasters;
 mod drills;

@@ -62,6 +62,7 @@ const RULES: &[Rule] = &[
             "server/daemon/rpc/access/options.rs",
             "server/daemon/rpc/memory/pressure.rs",
             "server/daemon/server/",
+            "shared/client/names/",
             "shared/tls/",
             "tools/",
             "shared/telemetry/",

@@ -3,7 +3,7 @@
 #
 #   install.sh test         what `make test` runs: the sets etcd, helm and nextest (needs root if git or openssl is missing)
 #   install.sh nextest      cargo-nextest
-#   install.sh etcd         etcd 3.7 and 3.5, x509-chains, age, zstd, and discovery.etcd.io if apt has it
+#   install.sh etcd         etcd 3.7 and 3.5, x509-chains, go-lookup, age, zstd, and discovery.etcd.io if apt has it
 #   install.sh kube         Kubernetes, CoreDNS, Helm 3 and 4, and Debian's container packages (needs root)
 #   install.sh all          etcd, kube, SeaweedFS and Prometheus (the default)
 #   install.sh stores       SeaweedFS for S3, and Azurite for Azure (needs root if npm or curl is missing)
@@ -61,7 +61,7 @@ main() {
   rm -rf "$cache"/.[a-z]*
 
   case $wanted in test | etcd | all) command -v curl >/dev/null || apt_install curl ;; esac
-  case $wanted in test | etcd | all) install_parts etcd etcd-3.5 x509-chains; install_optional discovery ;; esac
+  case $wanted in test | etcd | all) install_parts etcd etcd-3.5 x509-chains go-lookup; install_optional discovery ;; esac
   case $wanted in test | etcd | all | age) install_parts zstd; install_go_program age ;; esac
   case $wanted in kube | all) install_packages; install_parts kube coredns; install_go_program helm helm3 ;; esac
   case $wanted in

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use kube::Config;
-use kube::config::{KubeConfigOptions, Kubeconfig};
+use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
 
 #[derive(clap::Args)]
 #[command(next_help_heading = "kubectl options")]
@@ -60,10 +60,21 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(crate) async fn config(&self) -> Result<Config> {
-        let mut config =
-            self.load().await.context("cannot load the kubeconfig; set KUBECONFIG or --kubeconfig")?;
+        let load =
+            async || self.load().await.context("cannot load the kubeconfig; set KUBECONFIG or --kubeconfig");
+        let mut config = load().await?;
+        if self.token.is_none()
+            && config.auth_info.auth_provider.as_ref().is_some_and(|provider| provider.name == "oidc")
+        {
+            self.refresh_oidc_token().await;
+            config = load().await?;
+        }
         if let Some(server) = &self.server {
             config.cluster_url = server.parse().with_context(|| format!("--server={server} is not a URL"))?;
+        }
+        if config.proxy_url.is_none() {
+            config.proxy_url =
+                crate::proxy::from_environment(&config.cluster_url, |name| std::env::var(name).ok())?;
         }
         if let Some(namespace) = &self.namespace {
             config.default_namespace = crate::session::check_name(namespace)?.to_owned();
@@ -91,20 +102,65 @@ impl Connection {
         Ok(config)
     }
 
-    async fn load(&self) -> Result<Config> {
+    /// Lets kubectl refresh the token, because kubectl also stores the new refresh token. An issuer may revoke the old one.
+    async fn refresh_oidc_token(&self) {
+        let mut kubectl = tokio::process::Command::new("kubectl");
+        kubectl.args(["get", "--raw=/version", "--request-timeout=30s"]);
+        let path = self.kubeconfig.as_ref().map(|path| path.display().to_string());
+        let flags = [
+            ("kubeconfig", &path),
+            ("context", &self.context),
+            ("cluster", &self.kube_cluster),
+            ("user", &self.user),
+            ("server", &self.server),
+        ];
+        kubectl.args(flags.iter().filter_map(|(flag, value)| Some(format!("--{flag}={}", value.as_ref()?))));
+        if !kubectl.output().await.is_ok_and(|output| output.status.success()) {
+            crate::output::note(
+                "warning: `kubectl get --raw=/version` failed, so the OIDC token may have expired",
+            );
+        }
+    }
+
+    /// The result has only the kubeconfig's own proxy, to which `NO_PROXY` does not apply.
+    async fn select(&self, kubeconfig: Kubeconfig) -> Result<Config> {
+        let context = self.context.as_ref().or(kubeconfig.current_context.as_ref());
+        let context = kubeconfig.contexts.iter().find(|named| Some(&named.name) == context);
+        let name = self.kube_cluster.as_ref().or_else(|| Some(&context?.context.as_ref()?.cluster));
+        let cluster = kubeconfig.clusters.iter().find(|named| Some(&named.name) == name);
+        let proxy =
+            cluster.and_then(|named| named.cluster.as_ref()?.proxy_url.clone()).filter(|url| !url.is_empty());
         let options = KubeConfigOptions {
             context: self.context.clone(),
             cluster: self.kube_cluster.clone(),
             user: self.user.clone(),
         };
+        let mut config = match Config::from_custom_kubeconfig(kubeconfig, &options).await {
+            Err(KubeconfigError::ParseNoProxy(_)) => {
+                return Err(crate::proxy::restart_with_valid_exemptions());
+            }
+            loaded => loaded?,
+        };
+        config.proxy_url = proxy.map(|url| url.parse()).transpose()?;
+        Ok(config)
+    }
+
+    async fn load(&self) -> Result<Config> {
         if let Some(path) = &self.kubeconfig {
-            return Ok(Config::from_custom_kubeconfig(Kubeconfig::read_from(path)?, &options).await?);
+            return self.select(Kubeconfig::read_from(path)?).await;
         }
-        match (Kubeconfig::read(), &self.server) {
-            (Ok(kubeconfig), _) => Ok(Config::from_custom_kubeconfig(kubeconfig, &options).await?),
+        match (read_merged(), &self.server) {
+            (Ok(kubeconfig), _) => self.select(kubeconfig).await,
             (Err(error), _) if self.context.is_some() => Err(error.into()),
             (Err(_), Some(server)) => Ok(Config::new(server.parse()?)),
             (Err(error), None) => Config::incluster().map_err(|_| error.into()),
         }
     }
+}
+
+/// Merges the files of `KUBECONFIG`. Like kubectl, it skips those that do not exist.
+fn read_merged() -> Result<Kubeconfig, KubeconfigError> {
+    let list = std::env::var_os("KUBECONFIG").unwrap_or_default();
+    let files = std::env::split_paths(&list).filter(|path| path.exists()).map(Kubeconfig::read_from);
+    files.reduce(|first, next| first?.merge(next?)).unwrap_or_else(Kubeconfig::read)
 }

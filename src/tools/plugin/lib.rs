@@ -22,6 +22,7 @@ mod output;
 mod past;
 mod promote;
 mod reader;
+mod proxy;
 mod recover;
 mod redact;
 mod report;

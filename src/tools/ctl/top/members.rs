@@ -1,6 +1,6 @@
 //! Asks every member for its traffic. Each member in the list yields a response or the reason why there is none.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -26,6 +26,8 @@ pub(super) struct Members {
     /// How long a member may take beyond the window.
     timeout: Duration,
     list: Vec<Member>,
+    /// The member that last responded at each of `--endpoints`, which may be a tunnel or a published port.
+    given: BTreeMap<String, u64>,
     /// By URL. They keep their connections between samples.
     clients: HashMap<String, Client>,
 }
@@ -43,7 +45,10 @@ impl Missing {
 
     fn of(error: &Error) -> Missing {
         let is_denied = matches!(error.code(), Some(Code::PermissionDenied | Code::Unauthenticated))
-            || error.text() == Some("etcdserver: user name is empty");
+            || matches!(
+                error.text(),
+                Some("etcdserver: user name is empty" | "etcdserver: user name not found")
+            );
         let reason = match (error, error.code()) {
             (Error::Deadline { .. }, _) | (_, Some(Code::DeadlineExceeded)) => {
                 "no response in time".to_owned()
@@ -55,7 +60,10 @@ impl Missing {
     }
 
     fn into_failure(self) -> Failure {
-        Failure::failed(format!("{}; top needs a user with the root role", self.reason.escape_debug()))
+        Failure::failed(format!(
+            "{}; top needs a user with the root role; log in with --user",
+            self.reason.escape_debug()
+        ))
     }
 }
 
@@ -67,7 +75,25 @@ impl Members {
             Err(error) if Missing::of(&error).is_denied => return Err(Missing::of(&error).into_failure()),
             Err(error) => return Err(error.into()),
         };
-        Ok(Members { cluster, cluster_id, timeout, list, clients: HashMap::new() })
+        let members =
+            Members { cluster, cluster_id, timeout, list, given: BTreeMap::new(), clients: HashMap::new() };
+        Ok(Members { given: members.identify_endpoints(timeout).await, ..members })
+    }
+
+    async fn identify_endpoints(&self, limit: Duration) -> BTreeMap<String, u64> {
+        let identify = async |client: Client| {
+            let client = client.patient(false).with_call_timeout(limit);
+            let header = client.members(Consistency::Serializable).await.ok()?.header;
+            self.is_own(header).then_some((client.endpoints().collect(), header?.member_id))
+        };
+        join_all(self.cluster.each().map(identify)).await.into_iter().flatten().collect()
+    }
+
+    /// As in `status`, a given endpoint goes before the advertised URLs.
+    fn urls<'a>(&'a self, member: &'a Member) -> impl Iterator<Item = &'a String> {
+        let given =
+            self.given.iter().filter(|(url, id)| **id == member.id && !member.client_ur_ls.contains(url));
+        given.map(|(url, _)| url).chain(&member.client_ur_ls)
     }
 
     /// Samples all members at once, and refreshes the list for the next time. Fails if the user lacks the rights.
@@ -76,7 +102,8 @@ impl Members {
         let request = ActivityRequest { window_ms: window.as_millis() as u32 };
         let results = join_all(self.list.iter().map(|member| self.ask(member, request)));
         let refresh = tokio::time::timeout(window, self.cluster.members(Consistency::Serializable));
-        let (results, refreshed) = tokio::join!(results, refresh);
+        let (results, refreshed, given) = tokio::join!(results, refresh, self.identify_endpoints(window));
+        self.given.extend(given);
         let is_any_served = results.iter().any(Result::is_ok);
         let mut samples = Vec::new();
         for (member, result) in self.list.iter().zip(results) {
@@ -102,7 +129,7 @@ impl Members {
     fn update_clients(&mut self, window: Duration) {
         let timeout = window.saturating_add(self.timeout);
         let mut known = std::mem::take(&mut self.clients);
-        for url in self.list.iter().flat_map(|member| &member.client_ur_ls) {
+        for url in Vec::from_iter(self.list.iter().flat_map(|member| self.urls(member)).cloned()).iter() {
             if let Some(client) = known.remove(url).or_else(|| self.cluster.only(url).ok()) {
                 self.clients.insert(url.clone(), client.patient(false).with_call_timeout(timeout));
             }
@@ -116,7 +143,7 @@ impl Members {
         request: ActivityRequest,
     ) -> Result<(ActivityResponse, Client), Missing> {
         let mut missing = Missing::because("it has not published a usable client URL");
-        for (url, client) in member.client_ur_ls.iter().filter_map(|url| self.clients.get_key_value(url)) {
+        for (url, client) in self.urls(member).filter_map(|url| self.clients.get_key_value(url)) {
             missing = match client.call(&request).await {
                 Ok(response) if !self.is_own(response.header) => {
                     Missing::because(format!("{url} leads to another cluster"))

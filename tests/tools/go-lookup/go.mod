@@ -1,0 +1,3 @@
+module kvorum.dev/tests/tools/go-lookup
+
+go 1.26.0
