@@ -3847,8 +3847,8 @@ spec:
                     x-kubernetes-map-type: atomic
                   transferPod:
                     description: Settings for the Pods that run `restore` or `migrate`.
-                      Defaults to the `pod` of the referenced backup or schedule.
-                      Changing it restarts the transfer, but no member.
+                      Each field defaults to the `pod` of the referenced backup or
+                      schedule. Changing it restarts the transfer, but no member.
                     nullable: true
                     properties:
                       affinity:

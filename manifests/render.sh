@@ -10,28 +10,39 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 chart=$root/charts/kvorum-operator
 install=$root/manifests/install.yaml
 
+# Each copy and its original. A chart reads only its own files, and a Flux GitRepository omits symbolic links.
+declare -A copies=(
+  ["$chart/files/crds"]=$root/crds
+  ["$root/charts/kvorum-etcd/crds"]=$root/crds
+  ["$root/charts/kvorum-etcd/files/crd-downgrade-policy.yaml"]=$chart/files/crd-downgrade-policy.yaml
+  ["$root/charts/kvorum-etcd/templates/_rules.tpl"]=$chart/templates/_rules.tpl
+)
+
 main() {
   PATH=${KVORUM_TOOLS_BIN:-$HOME/.cache/kvorum-tools/bin}:$PATH
   case ${1:-} in
     "")
-      copy_crds
+      copy_files
       render >"$install.new"
       mv "$install.new" "$install"
       ;;
     --check)
       render | diff --unified "$install" - || fail "manifests/install.yaml is stale: run manifests/render.sh"
-      diff --recursive "$root/crds" "$chart/files/crds" || fail "the chart's CRDs are stale: run manifests/render.sh"
+      for copy in "${!copies[@]}"; do
+        diff --recursive --no-dereference "${copies[$copy]}" "$copy" || fail "$copy is stale: run manifests/render.sh"
+      done
       ;;
     --print) chart=${2:?--print needs a chart} render ;;
     *) fail "usage: render.sh [--check | --print CHART]" ;;
   esac
 }
 
-# A chart can only read files within it.
-copy_crds() {
-  mkdir -p "$chart/files/crds"
-  rm -f "$chart/files/crds"/*.yaml
-  cp "$root/crds"/*.yaml "$chart/files/crds/"
+copy_files() {
+  local copy
+  for copy in "${!copies[@]}"; do
+    rm -rf "$copy"
+    cp -R "${copies[$copy]}" "$copy"
+  done
 }
 
 # Helm does not manage these objects, so they get none of its labels and annotations.

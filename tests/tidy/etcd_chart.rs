@@ -381,3 +381,17 @@ fn the_service_selects_the_old_etcd_until_the_cut_over() {
         assert_eq!(*source, json!(["http://app-etcd-0.app-etcd-headless.123.svc.cluster.local:2379"]));
     }
 }
+
+#[test]
+fn on_openshift_the_platform_assigns_the_ids_and_permits_member_names() {
+    for (mode, has_ids) in [("", false), ("auto", false), ("disabled", true)] {
+        let mut helm = Command::new(kvorum_testkit::tools::tool("helm"));
+        helm.arg("template").arg(root().join("charts/kvorum-etcd"));
+        helm.args(["--kube-version=1.33.0", "--api-versions=security.openshift.io/v1"]);
+        helm.arg("--set=podSecurityContext.fsGroup=1001,containerSecurityContext.runAsUser=1001");
+        helm.arg(format!("--set=global.compatibility.openshift.adaptSecurityContext={mode}"));
+        let text = String::from_utf8(helm.output().unwrap().stdout).unwrap();
+        assert!(text.contains("endpointslices/restricted"), "{mode}");
+        assert_eq!(["runAsUser", "fsGroup"].map(|id| text.contains(id)), [has_ids; 2], "{mode}");
+    }
+}

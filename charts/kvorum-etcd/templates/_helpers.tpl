@@ -158,7 +158,7 @@ priorityClassName: {{ toJson . }}
 securityContext:
   runAsNonRoot: true
   seccompProfile: {type: RuntimeDefault}
-  {{- if ne (toJson ($root.Values.podSecurityContext).enabled) "false" }}
+  {{- if and (ne (toJson ($root.Values.podSecurityContext).enabled) "false") (not (include "kvorum-etcd.platformAssignsIds" $root)) }}
   runAsUser: 65532
   runAsGroup: 65532
   {{- end }}
@@ -183,4 +183,10 @@ containers:
 {{- end -}}
 {{- end -}}
 {{- toJson $all -}}
+{{- end -}}
+
+{{/* Prints "true" if Pods must name no user or group, as on OpenShift. */}}
+{{- define "kvorum-etcd.platformAssignsIds" -}}
+{{- $mode := (((.Values.global).compatibility).openshift).adaptSecurityContext | default "auto" | toString -}}
+{{- if or (eq $mode "force") (and (eq $mode "auto") (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}true{{ end -}}
 {{- end -}}

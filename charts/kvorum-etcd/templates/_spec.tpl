@@ -70,6 +70,11 @@ one line per problem. The context comes from kvorum-etcd.load.
   {{- $ids := dict "runAsUser" 65532 "runAsGroup" 65532 "fsGroup" 65532 -}}
   {{- include "kvorum-etcd.put" (list $spec "pod.securityContext" (mergeOverwrite $ids (omit $context "enabled"))) -}}
 {{- end -}}
+{{- if include "kvorum-etcd.platformAssignsIds" $root -}}
+  {{- $pod := $spec.pod | default dict -}}
+  {{- $_ := set $spec "pod" (set $pod "securityContext" (omit ($pod.securityContext | default dict) "runAsUser" "runAsGroup" "fsGroup")) -}}
+  {{- with $pod.containerSecurityContext }}{{ $_ = set $pod "containerSecurityContext" (omit . "runAsUser" "runAsGroup") }}{{ end -}}
+{{- end -}}
 {{- if eq (toString $v.podAntiAffinityPreset) "hard" -}}
   {{- $members := dict "matchLabels" (dict "kvorum.dev/cluster" (include "kvorum-etcd.cluster" $root)) -}}
   {{- $terms := (($v.affinity).podAntiAffinity).requiredDuringSchedulingIgnoredDuringExecution | default list -}}

@@ -1,4 +1,4 @@
-{{/* The operator's permissions. The chart kvorum-etcd links to this file. */}}
+{{/* The operator's permissions. manifests/render.sh copies this file from kvorum-operator to kvorum-etcd. */}}
 
 {{/* Minimum permissions in each watched namespace. */}}
 {{- define "kvorum.rules" -}}
@@ -41,6 +41,11 @@
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices]
   verbs: [create, patch, delete]
+{{- if .Capabilities.APIVersions.Has "security.openshift.io/v1" }}
+- apiGroups: [discovery.k8s.io]
+  resources: [endpointslices/restricted]
+  verbs: [create]
+{{- end }}
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]
   verbs: [get, list, watch, create, patch, delete]

@@ -42,7 +42,7 @@ pub struct Bootstrap {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub migrate: Option<crate::MigrateBootstrap>,
 
-    /// Settings for the Pods that run `restore` or `migrate`. Defaults to the `pod` of the referenced backup or
+    /// Settings for the Pods that run `restore` or `migrate`. Each field defaults to the `pod` of the referenced backup or
     /// schedule. Changing it restarts the transfer, but no member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transfer_pod: Option<crate::HelperPodSettings>,

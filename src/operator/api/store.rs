@@ -216,6 +216,29 @@ pub struct HelperPodSettings {
 }
 
 impl HelperPodSettings {
+    /// Takes each unset field from `defaults`. Labels, annotations and variables are merged by name, because any of them
+    /// may carry a workload identity.
+    #[doc(hidden)]
+    pub fn or(self, mut defaults: Self) -> Self {
+        defaults.env.retain(|default| self.env.iter().all(|own| own.name != default.name));
+        Self {
+            image: self.image.or(defaults.image),
+            resources: self.resources.or(defaults.resources),
+            node_selector: if self.node_selector.is_empty() {
+                defaults.node_selector
+            } else {
+                self.node_selector
+            },
+            tolerations: if self.tolerations.is_empty() { defaults.tolerations } else { self.tolerations },
+            affinity: self.affinity.or(defaults.affinity),
+            priority_class_name: self.priority_class_name.or(defaults.priority_class_name),
+            labels: defaults.labels.into_iter().chain(self.labels).collect(),
+            annotations: defaults.annotations.into_iter().chain(self.annotations).collect(),
+            service_account_name: self.service_account_name.or(defaults.service_account_name),
+            env: defaults.env.into_iter().chain(self.env).collect(),
+        }
+    }
+
     /// Returns whether no field is set.
     pub fn is_default(&self) -> bool {
         *self == Self::default()

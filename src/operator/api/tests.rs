@@ -109,3 +109,15 @@ fn the_defaults_of_the_schema_do_not_change_a_spec() {
     assert_eq!(spec["pod"]["labels"], json!({}));
     assert_eq!(serde_json::from_value::<KvorumClusterSpec>(spec).unwrap(), before);
 }
+
+#[test]
+fn a_transfer_pod_keeps_the_identity_of_its_schedule() {
+    let parse = |text| serde_yaml::from_str::<crate::HelperPodSettings>(text).unwrap();
+    let schedule = parse("{serviceAccountName: s3, image: a, labels: {id: a}, env: [{name: A}, {name: B}]}");
+    assert_eq!(
+        parse("{image: b, labels: {team: b}, env: [{name: B, value: b}]}").or(schedule),
+        parse(
+            "{serviceAccountName: s3, image: b, labels: {id: a, team: b}, env: [{name: A}, {name: B, value: b}]}"
+        )
+    );
+}

@@ -134,6 +134,12 @@ pub enum Reason {
     /// A PVC that the operator cannot identify by its annotations is being read.
     #[doc(hidden)]
     InspectingVolume { member: MemberName },
+    /// Velero is filling the member's volume.
+    #[doc(hidden)]
+    FileRestore { member: MemberName },
+    /// A copied Pod could join its original once Velero has filled its volume.
+    #[doc(hidden)]
+    UnsafeFileRestore { origin: String },
     /// The member migrates to a smaller PVC.
     #[doc(hidden)]
     VolumeTooLarge { member: MemberName, size: String },
@@ -310,6 +316,12 @@ impl fmt::Display for Reason {
                 "the volumes are copies from {origin}; no member serves, because it could reach that cluster"
             ),
             Self::PeerUrlDiffers { member } => write!(f, "{member} is listed at another cluster's address"),
+            Self::FileRestore { member } => write!(f, "Velero is restoring the files of {member}"),
+            Self::UnsafeFileRestore { origin } => write!(
+                f,
+                "the Pods that Velero is restoring lack strict peer URLs and could join {origin}; their volumes \
+                 stay incomplete, so restore a KvorumBackup instead"
+            ),
             Self::InspectingVolume { member } => write!(f, "inspecting the existing volume {member}"),
             Self::VolumeTooLarge { member, size } => write!(f, "migrating {member} to a volume of {size}"),
             Self::PreferredZone { zone } => write!(f, "spec.leader.preferredZones prefers zone {zone}"),

@@ -719,7 +719,7 @@ spec:
                     type: object
                     x-kubernetes-map-type: atomic
                   transferPod:
-                    description: Settings for the Pods that run `restore` or `migrate`. Defaults to the `pod` of the referenced backup or schedule. Changing it restarts the transfer, but no member.
+                    description: Settings for the Pods that run `restore` or `migrate`. Each field defaults to the `pod` of the referenced backup or schedule. Changing it restarts the transfer, but no member.
                     nullable: true
                     properties:
                       affinity:

@@ -40,7 +40,7 @@ pub use self::member::{
 };
 #[doc(hidden)]
 pub use self::member::{MemberSpace, VolumeHealth};
-pub use self::pod::{Process, ProcessState};
+pub use self::pod::{FileRestore, Process, ProcessState};
 use self::tls::TlsView;
 #[doc(hidden)]
 pub use self::topology::{Avoid, Nodes, Topology};

@@ -12,15 +12,21 @@ use crate::reason::Reason;
 use crate::step::{Plan, Step};
 use crate::validate::Validated;
 
-/// Stops the Pods that were copied with the volumes.
+/// Stops the Pods that were copied with the volumes. One that Velero is filling may stay if it cannot join its original.
 pub(super) fn stop_members(observed: &Observed) -> Option<Plan> {
     let origin = observed.copy_origin()?.to_owned();
     let running = observed.processes.iter().filter(|(name, process)| {
-        !process.holds && !process.state.is_stopping() && observed.foreign_origin(name).is_some()
+        !process.holds
+            && !process.file_restore.is_some_and(|restore| restore.has_strict_peer_urls)
+            && !process.state.is_stopping()
+            && observed.foreign_origin(name).is_some()
     });
     let members: Vec<_> = running.map(|(name, _)| name.clone()).collect();
-    (!members.is_empty())
-        .then(|| act(Step::Hibernate { members }, Reason::Copied { origin }, OperationKind::Recover, None))
+    let reason = match members.iter().any(|name| observed.processes[name].file_restore.is_some()) {
+        true => Reason::UnsafeFileRestore { origin },
+        false => Reason::Copied { origin },
+    };
+    (!members.is_empty()).then(|| act(Step::Hibernate { members }, reason, OperationKind::Recover, None))
 }
 
 /// Updates the URL of a sole member before another joins, which would look for it in the original.

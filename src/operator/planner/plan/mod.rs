@@ -16,6 +16,7 @@ mod claims;
 mod copy;
 mod drift;
 mod dry_run;
+mod file_restore;
 mod halt;
 mod health;
 mod hibernate;
@@ -77,7 +78,10 @@ pub fn plan_after_failures(
     if let Some(plan) = first.or_else(|| copy::stop_members(observed)).or_else(|| in_place::plan(observed)) {
         return plan;
     }
-    tls::guard(validated, observed, plan_cluster(validated, observed, drifted, failed))
+    file_restore::guard(
+        observed,
+        tls::guard(validated, observed, plan_cluster(validated, observed, drifted, failed)),
+    )
 }
 
 fn plan_cluster(validated: &Validated, observed: &Observed, drifted: &[String], failed: &[Step]) -> Plan {

@@ -179,6 +179,9 @@ fn recreate(
     process: Option<&Process>,
     launch: impl Fn() -> Launch,
 ) -> Option<Plan> {
+    if process.is_some_and(|pod| pod.file_restore.is_some()) {
+        return None;
+    }
     let start = |reason| act(Step::Start(launch()), reason, OperationKind::Restore, Some(name));
     let Some(process) = process else {
         return Some(start(Reason::MemberWithoutProcess { member: name.clone() }));

@@ -23,6 +23,9 @@ pub(super) fn adjust(
         _ => return verdict,
     };
     let mut message = Reason::Copied { origin: origin.to_owned() }.to_string();
+    if matches!(plan.reason, Reason::FileRestore { .. } | Reason::UnsafeFileRestore { .. }) {
+        message += &format!("; {}", plan.reason);
+    }
     let action = plan.waiting_on.as_ref().and_then(|waiting_on| waiting_on.manual_action());
     message.extend(action.map(|action| format!("; {action}")));
     if observed.spec.bootstrap.migrate.is_some() {

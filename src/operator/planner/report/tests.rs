@@ -73,6 +73,7 @@ pub(crate) fn look(silent: &[u32]) -> Observed {
         created: None,
         quota_outdated: false,
         sidecar_failure: None,
+        file_restore: None,
         settings: Settings::default(),
         holds: false,
         ask_at: Some(addressing.client_url(name)),

@@ -15,6 +15,8 @@ pub use formats::quantity as bytes;
 use kvorum_api::{KvorumCluster, KvorumClusterSpec, KvorumClusterStatus, Retention};
 use parking_lot::Mutex;
 
+#[doc(hidden)]
+pub use self::manifest::empty_protections;
 use super::observed::{Identity, Observed};
 use super::settings::Settings;
 use super::timing;

@@ -80,3 +80,23 @@ fn the_advice_after_a_disaster_names_an_archive_that_lost_its_status() {
         assert!(advice.contains(&format!("--in-place {expected}")), "{advice}");
     }
 }
+
+#[test]
+fn pods_that_velero_is_filling_stay_unless_they_could_join_their_original() {
+    for (origin, has_strict_peer_urls) in [("staging/db", true), ("staging/db", false), ("prod/db", false)] {
+        let mut observed = copied(origin, 3);
+        observed.spec.snapshot_count += 1;
+        observed.answers.clear();
+        for pod in observed.processes.values_mut() {
+            pod.state = ProcessState::Starting { detail: String::new() };
+            pod.file_restore = Some(crate::observed::FileRestore { has_strict_peer_urls });
+        }
+        for _ in 0..3 {
+            let plan = plan(&validate(&observed).unwrap(), &observed, &[]);
+            assert_eq!(plan.step == Step::Nothing, has_strict_peer_urls || origin == "prod/db", "{plan:?}");
+            assert!(plan.reason.to_string().contains("Velero"), "{plan:?}");
+            observed.status = told_of(&observed).status;
+            observed.now += jiff::SignedDuration::from_hours(1);
+        }
+    }
+}

@@ -83,6 +83,7 @@ async fn handshake_error(members: &Members, url: &str) -> Option<String> {
         created: None,
         quota_outdated: false,
         sidecar_failure: None,
+        file_restore: None,
     };
     cluster.observed.processes.insert(member.clone(), process);
     members.survey(&mut cluster.observed).await;

@@ -59,7 +59,7 @@ impl Kubernetes {
             Some(restore) => self.resolve_source(restore, request.kind, field).await?,
             None => (migration_access(&bootstrap), HelperPodSettings::default()),
         };
-        let settings = bootstrap.transfer_pod.as_ref().unwrap_or(&defaults);
+        let settings = &bootstrap.transfer_pod.clone().unwrap_or_default().or(defaults);
         Ok(import_pod(observed, request, source, settings, &self.image_of(&found.cluster)))
     }
 

@@ -147,6 +147,7 @@ pub(super) fn process(pod: &Pod, owner: &str) -> Process {
         created: pod.creation_timestamp().map(|created| created.0),
         quota_outdated: false,
         sidecar_failure: sidecars::unready_sidecar(pod).filter(|_| state == ProcessState::Running),
+        file_restore: sidecars::file_restore(pod).filter(|_| !state.is_stopping() && !state.is_over()),
         tried_again: own_container(pod)
             .is_some_and(|container| pod_status::is_unready_since_restart(pod, container)),
         settings: settings_of(pod),

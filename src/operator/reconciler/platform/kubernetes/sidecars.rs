@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use kube::ResourceExt;
 
-use crate::observed::ProcessState;
+use crate::observed::{FileRestore, ProcessState};
 use crate::pod_status::{self, ContainerState};
 
 /// Returns the state of a scheduled Pod that waits for one of these before it can start the server.
@@ -25,6 +25,19 @@ pub(super) fn startup_state(pod: &Pod) -> Option<ProcessState> {
 pub(super) fn unready_sidecar(pod: &Pod) -> Option<String> {
     let container = first_unready(pod)?;
     Some(describe(pod, container, failure(container).as_deref().unwrap_or("is not ready")))
+}
+
+/// Detects Velero's unfinished init container. A Pod that is not scheduled yet has no container status.
+pub(super) fn file_restore(pod: &Pod) -> Option<FileRestore> {
+    let spec = pod.spec.as_ref()?;
+    let helper = spec.init_containers.iter().flatten().find(|container| container.name == "restore-wait")?;
+    let mut statuses = pod.status.iter().flat_map(|status| status.init_container_statuses.iter().flatten());
+    let is_done = statuses.any(|status| status.name == helper.name && status.ready);
+    let mut variables = spec.containers.iter().flat_map(|container| container.env.iter().flatten());
+    let has_strict_peer_urls = variables.any(|variable| {
+        variable.name == "KVORUM_STRICT_PEER_URLS" && variable.value.as_deref() == Some("true")
+    });
+    (!is_done).then_some(FileRestore { has_strict_peer_urls })
 }
 
 /// An init container counts as ready once it has succeeded.
@@ -76,4 +89,28 @@ fn missing_volumes(pod: &Pod) -> Option<String> {
             pod.name_any()
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_an_unfinished_restore_wait_is_a_file_restore() {
+        for (name, ready, expected) in [
+            ("restore-wait", None, true),
+            ("restore-wait", Some(false), true),
+            ("restore-wait", Some(true), false),
+            ("istio-init", None, false),
+        ] {
+            let statuses = Vec::from_iter(ready.map(|ready| json!({ "name": name, "ready": ready })));
+            let pod = json!({ "spec": { "initContainers": [{ "name": name }] }, "status": { "initContainerStatuses": statuses } });
+            assert_eq!(
+                file_restore(&serde_json::from_value(pod).unwrap()),
+                expected.then_some(FileRestore { has_strict_peer_urls: false })
+            );
+        }
+    }
 }

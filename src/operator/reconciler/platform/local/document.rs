@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use kvorum_api::{KvorumCluster, KvorumClusterSpec, KvorumClusterStatus};
 use kvorum_core::yaml::{self, InvalidBytes};
 
-use crate::validate::{Invalid, document_with_status};
+use crate::validate::{Invalid, document_with_status, empty_protections};
 
 /// The watched document.
 pub(super) struct Document {
@@ -53,6 +53,10 @@ impl Document {
         self.seen = read.as_ref().ok().cloned();
         let text = read.map_err(|error| Invalid(vec![format!("cannot read the file: {error}")]))?;
         let cluster = document_with_status(&text, old.map(|(_, spec)| spec), status)?;
+        let empty = empty_protections(&text);
+        if !empty.is_empty() {
+            return Err(Invalid(empty));
+        }
         let name = cluster.metadata.name.as_deref().unwrap_or_default();
         match old {
             Some((held, _)) if held != name => Err(Invalid(vec![format!(
@@ -60,6 +64,25 @@ impl Document {
                  use another --dir"
             )])),
             _ => Ok(cluster),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_protection_without_a_value_is_refused() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let head = "apiVersion: kvorum.dev/v1alpha1\nkind: KvorumCluster\nmetadata: {name: db}\nspec:";
+        for (line, is_refused) in [("auth:", true), ("tls: null", true), ("tls: {}", false)] {
+            std::fs::write(&file, format!("{head}\n  {line}\n")).unwrap();
+            let read = Document::new(file.path()).read(None, &KvorumClusterStatus::default());
+            assert_eq!(
+                read.err().map(|error| error.to_string().contains("has no value")),
+                is_refused.then_some(true)
+            );
         }
     }
 }

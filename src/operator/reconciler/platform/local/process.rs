@@ -103,6 +103,7 @@ impl Processes {
                 created: entry.created,
                 quota_outdated: false,
                 sidecar_failure: None,
+                file_restore: None,
                 state: entry.told(),
                 tried_again: entry.is_tried_again(),
                 settings: entry.settings.clone(),

@@ -83,6 +83,7 @@ impl World {
                 created: process.created,
                 quota_outdated: false,
                 sidecar_failure: None,
+                file_restore: None,
                 state: process.state.clone(),
                 tried_again: process.tried_again,
                 settings: process.settings.clone(),
