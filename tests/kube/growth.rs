@@ -124,5 +124,17 @@ pub(crate) fn restart_and_shrink(bench: &'static Bench) -> Result<()> {
     let status = db.get()?["status"].take();
     ensure!(status["leader"] == "resized-1" && status["provisionedSize"] == "1Gi", "{status}");
     ensure!(db.etcdctl(&["get", "key", "--print-value-only"])? == "value\n", "the key is gone");
+
+    db.patch("{replicas: 3}")?;
+    db.wait_ready(3)?;
+    db.patch("{storage: {size: 512Mi}}")?;
+    bench.wait(
+        "all three have shrunk",
+        STEP * 3,
+        || Ok(db.get()?["status"]["provisionedSize"] == "512Mi"),
+    )?;
+    db.wait_ready(3)?;
+    let warnings = db.warnings()?;
+    ensure!(!warnings.iter().any(|warning| warning.starts_with("QuorumOnOneNode")), "{warnings:?}");
     db.delete()
 }

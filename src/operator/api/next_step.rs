@@ -96,7 +96,7 @@ impl NextAction {
             Self::FixCredentials => "docs/operator/users-and-roles.md",
             Self::FixBootstrap | Self::RecreateCluster => "docs/operations/discovery-fails.md",
             Self::FixSource => "docs/operator/restore.md",
-            Self::FixVolumes => "docs/operator/scale.md#expand-volumes",
+            Self::FixVolumes => "docs/operator/scale.md",
             Self::ChooseCluster | Self::RemoveMembers => "docs/operations/membership-drift.md",
             Self::RemoveVolume => "docs/operator/delete-cluster.md",
             Self::ReplaceMember => "docs/operator/replace-member.md",

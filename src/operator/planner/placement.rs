@@ -94,8 +94,8 @@ impl<'o> Placement<'o> {
                     && (avoid.zones.is_empty() || self.domain(Level::Zone, node).is_some_and(is_in_free_zone))
             })
         };
-        let both = Avoid { nodes: full(Level::Node), zones: full(Level::Zone) };
-        let nodes_only = Avoid { nodes: full(Level::Node), zones: Vec::new() };
+        let both = Avoid { nodes: full(Level::Node), zones: full(Level::Zone), predecessor: None };
+        let nodes_only = Avoid { nodes: full(Level::Node), zones: Vec::new(), predecessor: None };
         [Some(both), (risk.level == Level::Node).then_some(nodes_only)].into_iter().flatten().find(has_room)
     }
 

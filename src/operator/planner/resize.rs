@@ -43,9 +43,16 @@ pub(crate) fn is_too_large(observed: &Observed, claim: &Claim) -> bool {
     })
 }
 
+/// Returns whether a requested shrink has volumes left to replace.
+pub(crate) fn is_shrinking(observed: &Observed) -> bool {
+    claims(observed).any(|claim| is_too_large(observed, claim))
+}
+
 /// Returns why a requested shrink must wait.
 pub(crate) fn shrink_blocker(observed: &Observed) -> Option<String> {
-    claims(observed).find(|claim| is_too_large(observed, claim))?;
+    if !is_shrinking(observed) {
+        return None;
+    }
     let declared = observed.spec.storage.quota.as_deref().and_then(bytes).map(|quota| quota as u64);
     let quota = declared.unwrap_or(observed.declared_storage?.default_quota_bytes);
     let reported = observed.told().map(|(_, member)| member.used_bytes).max();
@@ -53,7 +60,7 @@ pub(crate) fn shrink_blocker(observed: &Observed) -> Option<String> {
         return Some("no member has reported the size of the data".to_owned());
     };
     (used.unsigned_abs() >= quota / 100 * FITS_PERCENT).then(|| format!(
-            "the data would fill {FITS_PERCENT}% or more of the new space quota of {} MiB; compact, delete keys, or \
+            "the data would fill {FITS_PERCENT}% or more of the new space quota of {} MiB; delete keys and compact, or \
              choose a larger size",
             quota / MIB))
 }

@@ -109,7 +109,7 @@ fn explain(cluster: &str, plan: &RecoveryPlan, is_copy: bool, width: usize) -> S
         )));
         lines.extend(plan.why.iter().map(bullet));
         lines.push(paragraph(
-            "The revision will jump forward, so watchers must list again. If the other members can still come \
+            "The revision will jump forward, so watchers must list again. If missing members can still come \
              back, start them instead: that loses nothing.",
         ));
     }

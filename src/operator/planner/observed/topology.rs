@@ -28,4 +28,7 @@ pub struct Nodes {
 pub struct Avoid {
     pub nodes: Vec<String>,
     pub zones: Vec<String>,
+    /// The member that it replaces, whose node and zone are about to become free.
+    #[doc(hidden)]
+    pub predecessor: Option<crate::names::MemberName>,
 }

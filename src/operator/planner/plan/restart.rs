@@ -12,7 +12,7 @@ use super::{claims, drift, removal, replace, safety};
 use crate::advice::{Advice, VolumeProblem};
 use crate::names::MemberName;
 use crate::observed::roster::{Roster, Seat, outdated};
-use crate::observed::{Answer, Disk, DiskMark, Observed, Process, ProcessState};
+use crate::observed::{Answer, Avoid, Disk, DiskMark, Observed, Process, ProcessState};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Birth, Launch, Plan, Step, Way};
 use crate::validate::Validated;
@@ -213,9 +213,11 @@ pub(super) fn join(validated: &Validated, roster: &Roster<'_>, seat: &Seat<'_>) 
     });
     let mark = drift::mark_of(validated, roster, seat);
     let is_new = !seat.listed.started() && seat.disk.is_none_or(claims::is_unbound);
+    let predecessor =
+        removal::migrating_member(validated, roster).filter(|_| is_new).map(|old| old.name.clone());
     let misplaced = removal::misplaced_member(validated, roster).filter(|_| is_new);
     Launch {
-        avoid: misplaced.map(|misplaced| misplaced.avoid).unwrap_or_default(),
+        avoid: misplaced.map_or(Avoid { predecessor, ..Avoid::default() }, |misplaced| misplaced.avoid),
         ..joining(validated, &seat.name, ours.chain(foreign).collect(), mark)
     }
 }

@@ -18,6 +18,9 @@ const HISTORY_PERCENT_HIGH: i32 = 50;
 const HISTORY_PERCENT_LOW: i32 = 10;
 const WARN_BEFORE: SignedDuration = SignedDuration::from_hours(7 * 24);
 
+/// The put that raises NOSPACE does not fit, so a full limit can be below 100%.
+const FULL_PERCENT: u64 = 90;
+
 /// The last status stays while it is close, or while no member responds, so that a steady cluster causes no writes.
 pub(super) fn status(observed: &Observed) -> Option<CapacityStatus> {
     let last = observed.status.capacity.clone();
@@ -28,8 +31,12 @@ pub(super) fn status(observed: &Observed) -> Option<CapacityStatus> {
         Forecast::FullInSeconds(seconds) => Some(SignedDuration::from_secs(seconds.try_into().ok()?)),
         Forecast::Steady | Forecast::Unknown => None,
     });
-    let full_time =
-        seconds.min().and_then(|left| whole_seconds(observed.now).checked_add(left).ok()).map(Time);
+    let is_full = usage.percent() >= FULL_PERCENT && rejects_puts(observed);
+    let full_time = seconds
+        .chain(is_full.then_some(SignedDuration::ZERO))
+        .min()
+        .and_then(|left| whole_seconds(observed.now).checked_add(left).ok())
+        .map(Time);
     let current = CapacityStatus {
         limit: match usage.limit {
             Limit::Quota => CapacityLimit::Quota,
@@ -102,24 +109,46 @@ pub(super) fn uncompacted(observed: &Observed) -> Option<Verdict> {
 pub(super) fn remedy(observed: &Observed) -> Option<String> {
     let capacity = status(observed)?;
     let raise = match capacity.limit {
+        CapacityLimit::Quota | CapacityLimit::Disk if crate::resize::is_shrinking(observed) => {
+            "cancel the shrink by reverting spec.storage.size and spec.storage.quota"
+        }
+        CapacityLimit::Quota if fits_twice(observed, capacity.limit_bytes) => "double spec.storage.quota",
         CapacityLimit::Quota => "raise spec.storage.quota and spec.storage.size",
         CapacityLimit::Disk => "raise spec.storage.size",
         CapacityLimit::Memory => "raise spec.pod.resources.limits.memory",
     };
-    let (name, policy) = (&observed.cluster.name, &observed.spec.auto_compaction);
+    let target = format!("{} -n {}", observed.cluster.name, observed.cluster.namespace);
+    let revision = observed.told().map(|(_, member)| member.revision).max();
     Some(if observed.awaits_import() {
         raise.to_owned()
     } else if capacity.history_percent < capacity.used_percent / 3 {
         format!(
-            "live keys take most of it, so {raise}, or delete keys and compact; `kubectl kvorum top {name}` lists them"
+            "live keys take most of it, so {raise}, or delete keys and compact; `kubectl kvorum top {target}` lists them"
+        )
+    } else if let Some(revision) = revision.filter(|_| rejects_puts(observed)) {
+        // A new compaction policy would help only after its retention.
+        format!(
+            "history fills it, so {raise}, or discard all history with `kubectl kvorum ctl {target} -- compaction {revision}`"
         )
     } else if !compacts(observed) {
         format!("history fills it, so {raise}, or {}", enable_compaction(observed))
-    } else if policy.min_retention.is_some() {
+    } else if observed.spec.auto_compaction.min_retention.is_some() {
         format!("history fills it, so {raise}, or lower spec.autoCompaction.minRetention")
     } else {
         format!("history fills it, so {raise}, or set spec.autoCompaction.minRetention")
     })
+}
+
+fn rejects_puts(observed: &Observed) -> bool {
+    observed.told().any(|(_, member)| member.no_space)
+}
+
+/// Returns whether the volumes are large enough for twice the quota in the spec.
+fn fits_twice(observed: &Observed, quota_bytes: i64) -> bool {
+    observed.spec.storage.quota.is_some()
+        && observed
+            .declared_storage
+            .is_some_and(|volume| quota_bytes.unsigned_abs() <= volume.default_quota_bytes / 2)
 }
 
 fn compacts(observed: &Observed) -> bool {

@@ -203,7 +203,8 @@ pub(super) fn provisioned_size(observed: &Observed) -> Option<String> {
         Some(
             disk.smaller.is_none()
                 && !crate::resize::is_too_large(observed, claim)
-                && claim.requested_bytes >= bytes(size)? as u64,
+                // A shrink may have left a smaller request on a volume that is large enough.
+&& (claim.shrunk_to_bytes.is_some() || claim.requested_bytes >= bytes(size)? as u64),
         )
     });
     match reached.reduce(|all, reached| all && reached) {

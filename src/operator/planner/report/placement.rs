@@ -45,10 +45,7 @@ pub(super) fn condition(
         (_, Topology::Pending) => return previous.map(Verdict::from),
         // The members that are about to leave are not a lasting risk.
         (Some(_), _)
-            if outcome
-                .plan()
-                .is_some_and(|plan| plan.operation == Some(kvorum_api::OperationKind::ScaleIn))
-                && roster.voters() > size =>
+            if outcome.plan().is_some_and(|plan| plan.operation.is_some()) && roster.voters() > size =>
         {
             return previous.map(Verdict::from);
         }

@@ -72,9 +72,10 @@ pub(super) fn quota_pressure(observed: &Observed) -> Verdict {
             let message = format!(
                 "the data has reached {WARN_AT_PERCENT}% of the {} MiB space quota, and puts fail at 100%: compact \
                  the history (spec.autoCompaction), delete keys, or raise spec.storage.quota and spec.storage.size; \
-                 `kubectl kvorum top {}` shows the largest prefixes",
+                 `kubectl kvorum top {} -n {}` shows the largest prefixes",
                 usage.quota_bytes >> 20,
-                observed.cluster.name
+                observed.cluster.name,
+                observed.cluster.namespace
             );
             Verdict::new(ConditionStatus::True, ConditionReason::QuotaNearlyFull, message)
         }
@@ -112,16 +113,20 @@ pub(super) fn events(previous: &KvorumClusterStatus, status: &KvorumClusterStatu
 
 /// Explains an active NOSPACE alarm.
 pub(super) fn describe_alarm(observed: &Observed) -> String {
-    let last_step = if space::manages_alarm(observed) { "and the operator disarms" } else { "then disarm" };
+    let last_step =
+        if space::manages_alarm(observed) { ". The operator then disarms" } else { ", then disarm" };
     let full = capacity::status(observed).filter(|capacity| capacity.used_percent >= WARN_AT_PERCENT);
+    if full.is_none() && space::decide(observed).disarm {
+        return "the cluster rejects puts, but has space again; the operator is about to disarm the NOSPACE alarm".to_owned();
+    }
     let Some((full, remedy)) = full.zip(capacity::remedy(observed)) else {
         return format!(
             "the cluster rejects puts because a member has reached its space quota, volume size or memory \
-             limit: compact and defragment, or raise that limit, {last_step} the NOSPACE alarm"
+             limit: compact and defragment, or raise that limit{last_step} the NOSPACE alarm"
         );
     };
     let (limit, end) = match full.limit {
-        CapacityLimit::Quota => ("space quota", format!(", {last_step} the NOSPACE alarm")),
+        CapacityLimit::Quota => ("space quota", format!("{last_step} the NOSPACE alarm")),
         CapacityLimit::Disk => ("volume size", String::new()),
         CapacityLimit::Memory => ("memory limit", String::new()),
     };

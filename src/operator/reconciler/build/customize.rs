@@ -7,10 +7,12 @@ use k8s_openapi::api::core::v1::{
     PodAntiAffinity, PodSecurityContext, SeccompProfile, SecurityContext, TopologySpreadConstraint,
     WeightedPodAffinityTerm,
 };
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelectorRequirement;
 use kvorum_api::PodSettings;
 
 use super::pod::some_list;
 use super::{CLUSTER_LABEL, USER, match_labels};
+use crate::names::MemberName;
 use crate::observed::Avoid;
 
 const NODE: &str = "kubernetes.io/hostname";
@@ -63,7 +65,11 @@ pub(super) fn spread(cluster: &str, settings: &PodSettings) -> Vec<TopologySprea
 ///
 /// This is not a second spread constraint, because the scheduler scores only nodes that have the keys of all
 /// constraints. Nodes without a zone label would lose the spread across nodes.
-pub(super) fn affinity(cluster: &str, settings: &PodSettings) -> Option<Affinity> {
+pub(super) fn affinity(
+    cluster: &str,
+    settings: &PodSettings,
+    predecessor: Option<&MemberName>,
+) -> Option<Affinity> {
     let mut affinity = settings.affinity.clone().unwrap_or_default();
     if !settings.topology_spread_constraints.is_empty() || affinity.pod_affinity.is_some() {
         return settings.affinity.clone();
@@ -78,15 +84,27 @@ pub(super) fn affinity(cluster: &str, settings: &PodSettings) -> Option<Affinity
     };
     let anti_affinity = affinity.pod_anti_affinity.get_or_insert_with(PodAntiAffinity::default);
     // Sharing a node is worse than sharing a zone.
-    anti_affinity
-        .preferred_during_scheduling_ignored_during_execution
-        .get_or_insert_with(|| vec![avoid(NODE, 100), avoid(ZONE, 50)]);
+    let mut terms = vec![avoid(NODE, 100), avoid(ZONE, 50)];
+    // The members that stay count twice. If every node has a member, the predecessor's node is therefore the best.
+    if let Some(predecessor) = predecessor {
+        let staying = LabelSelectorRequirement {
+            key: super::MEMBER_LABEL.to_owned(),
+            operator: "NotIn".to_owned(),
+            values: Some(vec![predecessor.to_string()]),
+        };
+        for mut term in terms.clone() {
+            term.pod_affinity_term.label_selector.get_or_insert_default().match_expressions =
+                Some(vec![staying.clone()]);
+            terms.push(term);
+        }
+    }
+    anti_affinity.preferred_during_scheduling_ignored_during_execution.get_or_insert(terms);
     Some(affinity)
 }
 
 /// Adds `avoid` to each required term of the node affinity, because the terms are alternatives.
 pub(super) fn avoiding(affinity: Option<Affinity>, avoid: &Avoid) -> Option<Affinity> {
-    if *avoid == Avoid::default() {
+    if avoid.nodes.is_empty() && avoid.zones.is_empty() {
         return affinity;
     }
     let rule = |key: &str, operator: &str, values: &[String]| NodeSelectorRequirement {

@@ -124,7 +124,10 @@ fn pod_spec(validated: &Validated, launch: &Launch, image: &Image, quota: Option
         enable_service_links: Some(false),
         node_selector: some_map(&settings.node_selector),
         tolerations: some_list(&settings.tolerations),
-        affinity: customize::avoiding(customize::affinity(&validated.name, settings), &launch.avoid),
+        affinity: customize::avoiding(
+            customize::affinity(&validated.name, settings, launch.avoid.predecessor.as_ref()),
+            &launch.avoid,
+        ),
         topology_spread_constraints: Some(customize::spread(&validated.name, settings)),
         priority_class_name: settings.priority_class_name.clone(),
         image_pull_secrets: some_list(&settings.image_pull_secrets),

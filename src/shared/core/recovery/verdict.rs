@@ -170,7 +170,7 @@ impl fmt::Display for LossRisk {
             }
             Self::OtherVolumes { members } => write!(
                 f,
-                "the volumes of {} were replaced, copied or shut out by their cluster, so they may lack its latest writes",
+                "the volumes of {} are not known to be the ones that the cluster last used, so they may lack its latest writes",
                 listing(members)
             ),
             Self::LostLife { plan } => write!(

@@ -102,7 +102,7 @@ fn capacity(capacity: &CapacityStatus, now: Timestamp) -> String {
     };
     let trend = match (&capacity.full_time, capacity.trend) {
         (Some(time), _) if time.0 > now => format!("full {} at this rate", relative(time.0, now)),
-        (_, CapacityTrend::Growing) => "about full at this rate".to_owned(),
+        (_, CapacityTrend::Growing) => "full or nearly full".to_owned(),
         (_, CapacityTrend::Steady) => "steady".to_owned(),
         (_, CapacityTrend::Unknown) => "rate not known yet".to_owned(),
     };

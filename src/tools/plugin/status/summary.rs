@@ -216,7 +216,10 @@ impl Summary {
         self.backups = Some(Backups {
             last_name,
             last_time,
-            next_time: statuses().filter_map(|status| status.next_schedule_time).min(),
+            next_time: statuses()
+                .flat_map(|status| [status.next_schedule_time, status.retry_time])
+                .flatten()
+                .min(),
             recoverable_window: statuses()
                 .filter_map(|status| status.recoverable_window)
                 .max_by_key(|window| window.last_time.0),

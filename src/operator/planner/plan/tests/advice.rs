@@ -111,11 +111,13 @@ fn a_quorum_of_an_older_membership_is_not_adopted() {
 fn a_restore_does_not_stop_a_serving_cluster_for_a_spec_that_cannot_run() {
     for seed in 0..3 * SEEDS {
         let mut world = cluster(3);
+        world.default_release = env!("CARGO_PKG_VERSION").parse().unwrap();
+        world.feature_level = kvorum_core::feature::FeatureLevel::LATEST;
         (world.is_unschedulable, world.hangs) = (seed % 3 == 0, seed % 3 == 1);
         world.spec.recovery.restore = serde_yaml::from_str("schedule: {name: daily}").unwrap();
         world.settle();
         break_spec(&mut world);
-        for pass in 0..60 {
+        for pass in 0..80 {
             if pass == seed / 3 {
                 world.spec.recovery.restore.as_mut().unwrap().confirm =
                     world.status.in_place_restore.clone().unwrap().confirmation;
@@ -124,10 +126,9 @@ fn a_restore_does_not_stop_a_serving_cluster_for_a_spec_that_cannot_run() {
             world.advance_all();
             world.wait(5);
         }
-        assert_eq!(
-            world.status.in_place_restore.clone().unwrap().last.unwrap().result,
-            InPlaceResult::Refused
-        );
+        let last = world.status.in_place_restore.clone().unwrap().last.unwrap();
+        assert_eq!(last.result, InPlaceResult::Refused);
+        assert!(last.message.contains("revert the spec"), "{last:?}");
         assert_eq!(run(&mut world, seed, |world| assert!(world.quorate())).len(), 1);
     }
 }

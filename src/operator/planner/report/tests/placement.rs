@@ -86,7 +86,10 @@ fn the_new_member_avoids_full_domains_and_is_given_up_if_it_finds_no_node() {
     add_learner(&mut observed);
     let Step::Start(launch) = step(&observed) else { panic!("{:?}", step(&observed)) };
     let names = |names: [&str; 2]| names.map(str::to_owned).to_vec();
-    assert_eq!(launch.avoid, Avoid { nodes: names(["a1", "b1"]), zones: names(["a", "b"]) });
+    assert_eq!(
+        launch.avoid,
+        Avoid { nodes: names(["a1", "b1"]), zones: names(["a", "b"]), predecessor: None }
+    );
 
     let mut pending = observed.processes[&observed.member(0)].clone();
     pending.state = ProcessState::Starting { detail: "Insufficient memory".to_owned() };
@@ -102,4 +105,13 @@ fn the_new_member_avoids_full_domains_and_is_given_up_if_it_finds_no_node() {
     assert_eq!(step(&later), Step::Nothing);
     later.now += SignedDuration::from_hours(1);
     assert!(matches!(step(&later), Step::AddLearner { .. }));
+}
+
+#[test]
+fn a_successor_may_take_the_node_of_its_predecessor() {
+    let mut observed = cluster(["a1", "b1", "c1"], &["a1", "b1", "c1"]);
+    observed.to_move = Some("db-1".to_owned());
+    add_learner(&mut observed);
+    let Step::Start(launch) = step(&observed) else { panic!("{:?}", step(&observed)) };
+    assert_eq!(launch.avoid, Avoid { predecessor: Some(observed.member(1)), ..Avoid::default() });
 }

@@ -77,3 +77,19 @@ fn without_auto_grow_only_the_alarm_of_the_quota_is_disarmed_and_only_with_room(
         assert_eq!(crate::space::decide(&observed).disarm, disarms);
     }
 }
+
+#[test]
+fn while_puts_fail_the_advice_helps_at_once() {
+    for (used, advice) in [(99, "`kubectl kvorum ctl db -n prod -- compaction 7`"), (20, "about to disarm")] {
+        let mut observed = filled(Limit::Quota, used, used, Forecast::FullInSeconds(3_000));
+        for answer in observed.answers.values_mut() {
+            let Answer::Told(member) = answer else { unreachable!() };
+            (member.no_space, member.revision) = (true, 7);
+            observed.space.values_mut().for_each(|space| space.quota_alarms.push(member.member));
+        }
+        let status = told_of(&observed).status;
+        assert_eq!(status.capacity.unwrap().full_time.unwrap().0 <= observed.now, used == 99);
+        let message = status.next_step.unwrap().message;
+        assert!(message.contains(advice), "{message}");
+    }
+}
