@@ -146,12 +146,17 @@ impl<P: Platform> Context<'_, P> {
     fn check_separation(&self, desired: &Desired, current: Option<&Deployment>) -> Result<(), TlsFault> {
         let bundle = |role| desired.roles.get(&role).or(current.map(|current| current.bundle(role)));
         let Some((client, peer)) = bundle(Role::Client).zip(bundle(Role::Peer)) else { return Ok(()) };
-        let Ok(client) = client.with_ca(&peer.ca).verify(Role::Client.usages(), self.now) else {
-            return Ok(());
-        };
         let observed = self.observed;
         let members = observed.disks.keys().cloned().chain([observed.member(observed.next_ordinal())]);
         let mut hosts = members.map(|member| observed.addressing.host(&member));
+        // The check against the peer CA usually fails, and failures are not cached. Harmless names make it unnecessary.
+        let own = verify_cached(client, Role::Client.usages(), self.now);
+        if own.is_ok_and(|own| !hosts.clone().any(|host| own.names.is_valid_for(&host))) {
+            return Ok(());
+        }
+        let Ok(client) = client.with_ca(&peer.ca).verify(Role::Client.usages(), self.now) else {
+            return Ok(());
+        };
         hosts.find(|host| client.names.is_valid_for(host)).map_or(Ok(()), |host| {
             let secret = self.origin(&Profile::of(Role::Client, observed, &self.spec));
             let problem = format!(
