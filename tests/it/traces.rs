@@ -36,9 +36,10 @@ impl Wanted {
 /// before it takes it, and perhaps that it failed and what it waits for until it tries again; whatever it does
 /// next comes after.
 fn took(told: &str, since: usize, kind: &str) -> bool {
-    // The time comes first.
-    let mut words = told.lines().skip(since).filter_map(|line| line.split_whitespace().nth(1));
-    words.any(|word| word == kind) && words.any(|word| !["!", "Waiting"].contains(&word))
+    // A line has the time, "!" if it is a warning, and the kind.
+    let mut lines = told.lines().skip(since).map(|line| line.split_whitespace().skip(1));
+    lines.any(|mut words| words.find(|word| *word != "!") == Some(kind))
+        && lines.any(|mut words| words.next().is_some_and(|word| !["!", "Waiting"].contains(&word)))
 }
 
 async fn take(local: &mut LocalCluster, wanted: &mut Wanted, what: &Action) {

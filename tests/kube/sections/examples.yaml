@@ -4,7 +4,7 @@ KvorumCluster:
   auth:
     rootPasswordSecretRef: {name: root}
     users: [{name: app}]
-  autoCompaction: {mode: Revision, retention: "1000"}
+  autoCompaction: {mode: Revision, retention: "1000", minRetention: "10"}
   bootstrap:
     static: {}
     transferPod: &helper
@@ -17,6 +17,7 @@ KvorumCluster:
       resources: &resources {limits: {memory: 1Gi}}
   corruptionCheck: {intervalSeconds: 60}
   headlessService: {labels: *map}
+  leader: {preferredZones: [a]}
   networkPolicy: {clients: [{podSelector: {}}]}
   pod:
     affinity: *affinity
