@@ -61,11 +61,12 @@ impl Load {
         Load { clients: (0..writers + writers.div_ceil(2)).map(start).collect(), progress }
     }
 
-    /// Waits until `count` more writes have been acknowledged.
+    /// Waits until `count` more writes have been acknowledged. `timeout` applies to each hundred, so that a long wait
+    /// demands no more speed than a short one.
     pub async fn wait_for_writes(&self, count: u64, timeout: Duration) {
         let goal = self.progress.written.load(Ordering::Relaxed) + count;
         self.progress.goal.store(goal, Ordering::Relaxed);
-        until(&format!("{count} more writes"), timeout, async || {
+        until(&format!("{count} more writes"), timeout * count.div_ceil(100).max(1) as u32, async || {
             let written = self.progress.written.load(Ordering::Relaxed);
             holds(written >= goal, format!("{written} of {goal}"))
         })
