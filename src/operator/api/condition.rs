@@ -134,7 +134,7 @@ pub enum ConditionReason {
     MembershipDrift,
     /// The spec is invalid.
     InvalidSpec,
-    /// An incomplete set of PVCs from an earlier cluster exists.
+    /// A PVC has the name of a member, but holds no member data.
     ForeignDisks,
     /// The discovery service does not know the token.
     DiscoveryTokenUnknown,
