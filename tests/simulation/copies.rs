@@ -102,6 +102,12 @@ pub(crate) fn copy(cluster: &mut Cluster, targets: &[Id], rng: &mut StdRng) -> b
     !originals.is_empty()
 }
 
+/// Starts a barred copy beside its running twin, and requires that it stops.
+pub(crate) fn clone_beside(cluster: &mut Cluster, id: Id, rng: &mut StdRng) {
+    start_copy(cluster, id, Copied { is_barred: true }, rng);
+    check_all_stopped(cluster);
+}
+
 /// Lets a copy run while its twin is down, and then starts the twin. Returns whether it did.
 ///
 /// The twin lacks what the copy has acknowledged, like a rolled-back volume. So no other fault is active meanwhile.
@@ -140,7 +146,7 @@ pub(crate) fn stand_in(cluster: &mut Cluster, id: Id, rng: &mut StdRng) -> bool 
 }
 
 /// Returns whether all members are healthy and have applied the whole history.
-fn is_in_sync(world: &World) -> bool {
+pub(crate) fn is_in_sync(world: &World) -> bool {
     let has_history = |machine: &Machine| {
         machine.state().is_some_and(|state| state.store().revision() == world.history.revision())
     };
@@ -179,7 +185,7 @@ pub(crate) fn check_all_stopped(cluster: &mut Cluster) {
 }
 
 pub(crate) fn urls_after_move(id: Id) -> Vec<String> {
-    network::peer_urls(network::ip_in(NEW_SUBNET, id))
+    network::ip_urls(network::ip_in(NEW_SUBNET, id))
 }
 
 /// Returns whether some member may not know the address that this member has, or is about to have.

@@ -18,6 +18,7 @@ mod scenario;
 mod seeds;
 mod single_fault;
 mod space;
+mod stale_dns;
 mod synced;
 mod trace;
 mod world;

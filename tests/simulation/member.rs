@@ -147,7 +147,7 @@ pub(crate) fn options(id: Id, fs: Arc<dyn Fs>, wal: &Path, snap: &Path) -> Resul
         scrub_bytes_per_second: config.scrub_bytes_per_second,
         // A low rate cuts even a small store into parts, between which a fault can strike.
         transfer: TransferOptions { bytes_per_second: 200 << 10, seed },
-        names: Names::by(|_| async { Err(io::ErrorKind::NotFound.into()) }),
+        names: Names::by(|name| async move { network::resolve(&name) }),
         tls: kvorum_tls::Connector::default(),
         metrics: Metrics::new(false),
     })
@@ -235,7 +235,7 @@ async fn count_reports(Server { id, raft, .. }: Server) {
 /// The kernel accepts connections even while the process is paused.
 async fn accept(listener: TcpListener, server: Server) {
     while let Ok((tcp, from)) = listener.accept().await {
-        server.raft.serve_simulated_peer(Box::new(Stream::accept(server.id, tcp, from)));
+        server.raft.serve_simulated_peer_from(Box::new(Stream::accept(server.id, tcp, from)), from);
     }
 }
 

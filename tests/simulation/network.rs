@@ -34,8 +34,23 @@ pub(crate) fn current_ip(id: Id) -> IpAddr {
     ip_in(machine(id, |machine| machine.subnet), id)
 }
 
-pub(crate) fn peer_urls(ip: IpAddr) -> Vec<String> {
+pub(crate) fn ip_urls(ip: IpAddr) -> Vec<String> {
     vec![format!("http://{ip}:{PORT}")]
+}
+
+pub(crate) fn resolve(name: &str) -> io::Result<Vec<IpAddr>> {
+    let id = name.strip_prefix('m').and_then(|id| id.parse().ok()).ok_or(io::ErrorKind::NotFound)?;
+    let record = world(|world| world.network.records.get(&id).copied()).unwrap_or(Some(ip(id)));
+    Ok(vec![record.ok_or(io::ErrorKind::NotFound)?])
+}
+
+pub(crate) fn peer_urls(ip: IpAddr) -> Vec<String> {
+    match config().has_names {
+        true => {
+            vec![format!("http://m{}:{PORT}", crate::copies::member_on(id_at(SocketAddr::new(ip, PORT))))]
+        }
+        false => ip_urls(ip),
+    }
 }
 
 fn id_at(address: SocketAddr) -> Id {
@@ -82,6 +97,8 @@ pub(crate) struct Connection {
 pub(crate) struct Network {
     pub faults: BTreeSet<(Id, Id, PathFault)>,
     pub powered_off: BTreeSet<Id>,
+    /// The cached DNS answers that differ from a member's first address. `None` is a negative answer.
+    pub records: BTreeMap<Id, Option<IpAddr>>,
     /// By the dialer's address.
     pub connections: BTreeMap<SocketAddr, Connection>,
 }

@@ -13,11 +13,12 @@ use crate::faults::{self, Fault};
 use crate::lifecycle::table;
 use crate::trace::{self, count, fail, log};
 use crate::world::{Config, Id, Machine, World, config, millis, pick, world};
-use crate::{copies, damage, imports, member, single_fault, space};
+use crate::{copies, damage, imports, member, single_fault, space, stale_dns};
 
 const ROUNDS: usize = 3;
 /// Smaller seeds keep to the basic faults, because `seeds.rs` and the mutations rely on their plans.
 const VARIED_SEEDS: Range<u64> = 10_000..10_000_000_000;
+const STALE_DNS_SEEDS: Range<u64> = 8000..9000;
 const IMPORT_SEEDS: Range<u64> = 9000..10_000;
 /// A run that takes this much real time has deadlocked.
 const REAL_TIME_MAX: Duration = Duration::from_secs(600);
@@ -31,12 +32,14 @@ enum Scenario {
     SingleFault,
     /// A standby loads several builds under [`Fault::BASIC`].
     Import,
+    StaleDns,
 }
 
 impl Scenario {
     fn of(seed: u64) -> Self {
         match seed % 8 {
             _ if IMPORT_SEEDS.contains(&seed) => Self::Import,
+            _ if STALE_DNS_SEEDS.contains(&seed) => Self::StaleDns,
             _ if !VARIED_SEEDS.contains(&seed) => Self::Basic,
             5 if seed % 16 == 5 => Self::Import,
             5 => Self::Basic,
@@ -57,6 +60,12 @@ pub(crate) fn prepare(seed: u64) -> (Config, StdRng) {
     let (scenario, config) = (Scenario::of(seed), Config::choose(&mut plan));
     let config = match scenario {
         Scenario::Basic => config,
+        Scenario::StaleDns => Config {
+            initial_level: FeatureLevel::LATEST,
+            has_names: true,
+            is_strict: plan.random(),
+            ..config
+        },
         Scenario::Import => Config { initial_level: FeatureLevel::LATEST, ..config },
         Scenario::Mixed => config.with_self_repair(&mut plan),
         Scenario::SingleFault => {
@@ -82,6 +91,7 @@ pub(crate) fn run(seed: u64) {
     let mut cluster = Cluster::new(config, plan.random(), |id| Box::pin(member::run(id)));
     match scenario {
         Scenario::Import => imports::run(&mut cluster, &mut plan),
+        Scenario::StaleDns => stale_dns::run(&mut cluster, &mut plan),
         Scenario::SingleFault => single_fault::run(&mut cluster, &mut plan),
         Scenario::Basic | Scenario::Mixed => run_rounds(&mut cluster, scenario, &mut plan),
     }

@@ -5,8 +5,10 @@ pub(crate) const REGRESSIONS: &[u64] =
     &[231, 245, 201, 204, 207, 211, 215, 336, 1006, 136421757, 10033, 10035, 10214];
 
 /// Seeds that add faults and rare events.
-pub(crate) const COVERAGE: &[u64] =
-    &[9000, 9001, 9002, 9003, 9007, 10006, 10002, 10020, 10022, 10048, 10052, 10059, 10065, 10070, 10102];
+pub(crate) const COVERAGE: &[u64] = &[
+    8000, 8001, 8002, 9000, 9001, 9002, 9003, 9007, 10006, 10002, 10020, 10022, 10048, 10052, 10059, 10065,
+    10070, 10102,
+];
 
 /// Each of these, and each fault, must be counted in at least one of the seeds.
 pub(crate) const REQUIRED: &[&str] = &[
@@ -45,6 +47,7 @@ pub(crate) const REQUIRED: &[&str] = &[
     "member removed",
     "member replaced beside a damaged leader",
     "member returned with free space",
+    "member served despite stale DNS",
     "member stepped aside",
     "member updated",
     "original superseded by its copy",

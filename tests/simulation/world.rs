@@ -56,6 +56,8 @@ pub(crate) struct Config {
     pub disk_bytes: Option<u64>,
     pub scrub_bytes_per_second: u64,
     pub is_strict: bool,
+    /// Peer URLs have host names.
+    pub has_names: bool,
 }
 
 pub(crate) fn pick<T: Copy>(rng: &mut StdRng, values: &[T]) -> T {
@@ -81,6 +83,7 @@ impl Config {
             disk_bytes: None,
             scrub_bytes_per_second: 0,
             is_strict: false,
+            has_names: false,
         }
     }
 

@@ -434,7 +434,7 @@ mod tests {
 
     #[test]
     fn incarnations_are_found_in_entries_and_vote_records() {
-        let incarnation = Incarnation { member: 3, number: 2, id: 9 };
+        let incarnation = Incarnation { member: 3, number: 2, id: 9, ..Default::default() };
         let find = |command| incarnation_in(&Payload::Normal(leader_proposal(command)));
         assert_eq!(
             [Command::Incarnate(incarnation), Command::BumpRevision { by: 1 }].map(find),

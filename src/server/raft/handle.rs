@@ -257,6 +257,12 @@ impl Handle {
         self.parts.tasks.spawn(Arc::clone(&self.parts.server).serve(stream, None));
     }
 
+    /// Like [`Handle::serve_simulated_peer`], with the dialer's address.
+    #[doc(hidden)]
+    pub fn serve_simulated_peer_from(&self, stream: PeerStream, address: std::net::SocketAddr) {
+        self.parts.tasks.spawn(Arc::clone(&self.parts.server).serve(stream, Some(address)));
+    }
+
     /// Resolves when this member learns that it has been removed from the cluster.
     pub async fn removed(&self) {
         self.parts.exit.wait_for_removal().await;

@@ -73,14 +73,14 @@ pub(crate) struct ControlService {
 impl PeerServer {
     /// Serves a connection until it breaks or its peer is removed.
     pub(crate) async fn serve(self: Arc<Self>, stream: PeerStream, address: Option<SocketAddr>) {
-        if let Err(error) = self.serve_link(stream).await
+        if let Err(error) = self.serve_link(stream, address).await
             && error.kind() != io::ErrorKind::UnexpectedEof
         {
             tracing::debug!(?address, %error, "peer connection closed");
         }
     }
 
-    async fn serve_link(&self, stream: PeerStream) -> io::Result<()> {
+    async fn serve_link(&self, stream: PeerStream, address: Option<SocketAddr>) -> io::Result<()> {
         let Some(Accepted { hello, is_away, reader, writer, metrics }) = self.acceptor.accept(stream).await?
         else {
             return Ok(());
@@ -88,13 +88,14 @@ impl PeerServer {
         tokio::select! {
             biased;
             () = self.acceptor.until_copy(&hello), if is_away => Ok(()),
-            result = self.serve_accepted(&hello, reader, writer, &metrics) => result,
+            result = self.serve_accepted(&hello, address, reader, writer, &metrics) => result,
         }
     }
 
     async fn serve_accepted(
         &self,
         hello: &Hello,
+        address: Option<SocketAddr>,
         reader: FrameReader,
         writer: FrameWriter,
         metrics: &PeerMetrics,
@@ -115,7 +116,11 @@ impl PeerServer {
                 serve_until(removed, receiving).await
             }
             Link::Forward => serve_until(removed, self.forwarded.serve(hello.from, reader, writer)).await,
-            Link::Move => self.moves.serve(hello, reader, writer).await,
+            Link::Move => {
+                self.moves
+                    .serve(hello, address.map(|address| address.ip().to_canonical()), reader, writer)
+                    .await
+            }
             Link::Repair => serve_until(removed, self.repairs.serve(reader, writer)).await,
         }
     }

@@ -72,7 +72,12 @@ fn history() -> Vec<Command> {
         Command::RaiseFeatureLevel(2),
         Command::AssignHistory(0x0123_4567_89ab_cdef),
         Command::Stamp(kvorum_proto::command::Stamp { leadership: 7, ..Default::default() }),
-        Command::Incarnation(kvorum_proto::command::Incarnation { member: 1, number: 1, id: 7 }),
+        Command::Incarnation(kvorum_proto::command::Incarnation {
+            member: 1,
+            number: 1,
+            id: 7,
+            ..Default::default()
+        }),
         Command::LeaseGrant(pb::LeaseGrantRequest { id: 7, ttl: 60 }),
         Command::Put(put("a", 0)),
         Command::Put(put("b", 7)),

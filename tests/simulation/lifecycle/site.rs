@@ -38,7 +38,7 @@ pub(super) struct Site {
 }
 
 pub(super) fn url(id: Id) -> String {
-    network::peer_urls(network::ip(id)).remove(0)
+    network::ip_urls(network::ip(id)).remove(0)
 }
 
 /// Returns `--initial-cluster`.

@@ -9,14 +9,21 @@
 //! **Why no write is lost.** That quorum holds every earlier committed entry, so it does not matter what the new
 //! directory lacks. Every later leader needs a vote from that quorum, so its log has the entry, and it has counted no
 //! vote of the old directory. It does not matter what that one lacks either.
+//!
+//! **Stale DNS.** A recreated Pod has its registered name, but a cache may lead that name to the old address. So a process
+//! with a name asks the leader at each start, without waiting. If the leader reaches it only at the source address of
+//! its request, the incarnation records that address, and every member dials it beside the name. The record is
+//! replicated because a peer that restarts next may have no working name at all. Without a quorum, only DNS helps.
 
 use std::io;
+use std::net::IpAddr;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use bytes::BytesMut;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use kvorum_core::flags::HostUrl;
 use kvorum_state::apply::{Command, INCARNATION_FEATURE_LEVEL, Incarnation};
 use tokio::time::{sleep, timeout};
 
@@ -25,10 +32,10 @@ use crate::codec::{self, OwnIncarnation};
 use crate::log::RaftExt;
 use crate::log::store::VoteStore;
 use crate::pending::reads::Reads;
-use crate::transport::address::Placement;
+use crate::transport::address::{self, Location, Placement};
 use crate::transport::dial::{Connection, Dialer};
 use crate::transport::frame::{FrameReader, FrameWriter};
-use crate::transport::message::{Hello, Link};
+use crate::transport::message::{Hello, Link, Request};
 use crate::transport::move_message::{MoveReply, MoveRequest};
 use crate::transport::peer::Peer;
 use crate::transport::twin;
@@ -80,7 +87,13 @@ impl Moves {
     async fn run(self: Arc<Self>) {
         let Dialer { placement, timing, host, .. } = &*self.dialer;
         let (id, mut attempts) = (NonZeroU64::new(host.random()).unwrap_or(NonZeroU64::MIN), 0_u64);
+        let may_have_stale_name = placement.borrow().is_unreached
+            && !self.dialer.is_away()
+            && address::named_url(&self.dialer.identity.peer_urls).is_some();
         self.dialer.own_address_checked.cancelled().await;
+        if may_have_stale_name {
+            self.until_reached(id).await;
+        }
         while placement.subscribe().wait_for(|own| own.is_waiting || own.is_refused).await.is_ok()
             && !self.dialer.exit.copied.initialized()
         {
@@ -96,6 +109,21 @@ impl Moves {
             }
             attempts += 1;
             sleep(timing.ping_interval()).await;
+        }
+    }
+
+    /// Asks until this process leads, or the leader reaches it.
+    async fn until_reached(&self, id: NonZeroU64) {
+        let Dialer { timing, exit, .. } = &*self.dialer;
+        let mut pause = timing.heartbeat;
+        while !self.negotiation.status.get().is_leader() && !exit.copied.initialized() {
+            match self.attempt(id).await {
+                Ok(true) => return self.dialer.placement.send_modify(|own| own.is_refused = false),
+                Ok(false) => {}
+                Err(error) => tracing::warn!(%error, "cannot store a new incarnation"),
+            }
+            sleep(pause).await;
+            pause = (2 * pause).min(timing.ping_interval());
         }
     }
 
@@ -129,6 +157,12 @@ impl Moves {
                     if own.pending == Some(id) {
                         return Ok(true);
                     }
+                }
+                MoveReply::Twin => {
+                    dialer
+                        .exit
+                        .set_copied("the leader is connected to another process that runs as this member");
+                    return Ok(false);
                 }
                 MoveReply::Superseded => {
                     dialer.exit.set_copied(
@@ -168,25 +202,34 @@ impl Moves {
     pub(crate) async fn serve(
         &self,
         hello: &Hello,
+        source: Option<IpAddr>,
         mut reader: FrameReader,
         mut writer: FrameWriter,
     ) -> io::Result<()> {
         let request = MoveRequest::get(reader.next_unless_silent(self.dialer.timing.link_timeout()).await?)?;
         let mut out = BytesMut::new();
-        self.decide(hello, request).await.unwrap_or(MoveReply::Undecided).put(&mut out);
+        self.decide(hello, source, request).await.unwrap_or(MoveReply::Undecided).put(&mut out);
         writer.send(&mut out).await
     }
 
-    async fn decide(&self, hello: &Hello, request: MoveRequest) -> Option<MoveReply> {
+    async fn decide(&self, hello: &Hello, source: Option<IpAddr>, request: MoveRequest) -> Option<MoveReply> {
         let LevelNegotiation { me, raft, status, state, peers, .. } = &*self.negotiation;
         let settled = || outcome(state.incarnation(hello.from)?, request);
         if let reply @ Some(_) = settled() {
             return reply;
         }
         let process = hello.process.map(|process| process.id);
-        // A copy learns of a running twin from its next handshake.
-        if request.id.is_none()
-            && let Some(is_there) = twin::check_peer(&self.dialer, &*peers.get(hello.from)?, process).await
+        let peer = peers.get(hello.from)?;
+        let is_away = hello.process?.is_away || address::is_dialer_away(&state.members(), hello);
+        let name = address::named_url(&state.members().get(peer.id)?.peer_urls).filter(|_| !is_away);
+        let location = name.as_ref().and(process.zip(source)).map(|(process, ip)| Location { process, ip });
+        if let Some((url, location)) = name.zip(location) {
+            if let reply @ Some(_) = self.check_location(&peer, &url, location, request).await {
+                return reply;
+            }
+        } else if request.id.is_none()
+// A copy learns of a running twin from its next handshake.
+            && let Some(is_there) = twin::check_peer(&self.dialer, &peer, process).await
         {
             return is_there.then_some(MoveReply::Reached);
         }
@@ -202,9 +245,44 @@ impl Moves {
         }
         self.reads.wait().await.ok()?;
         let Some(id) = request.id else { return settled().or(Some(MoveReply::Possible)) };
-        let incarnation = Incarnation { member: hello.from.0, number: request.number, id: id.get() };
+        let incarnation =
+            Incarnation { member: hello.from.0, number: request.number, id: id.get(), ..Default::default() };
+        let incarnation = location.map_or(incarnation, |location| location.add_to(incarnation));
         self.negotiation.append(status.term, codec::leader_proposal(Command::Incarnate(incarnation))).await;
         settled()
+    }
+
+    /// Examines a dialer that has its registered name. Returns `None` if it needs an incarnation at `location`.
+    async fn check_location(
+        &self,
+        peer: &Peer,
+        url: &HostUrl,
+        location: Location,
+        request: MoveRequest,
+    ) -> Option<MoveReply> {
+        let (dialer, undecided) = (&*self.dialer, Some(MoveReply::Undecided));
+        let limit = 2 * dialer.timing.heartbeat;
+        if !self.negotiation.status.get().is_leader() {
+            return undecided;
+        }
+        match peer.linked_process() {
+            // A stored request is always completed, because an earlier leader may have appended it.
+            Some(linked) if linked == location.process => request.id.is_none().then_some(MoveReply::Reached),
+            // The link to a process that has died takes a moment to break, so only a new response proves a twin.
+            Some(linked) => {
+                let is_twin = self.reads.wait().await.is_ok()
+                    && peer.control.request(Request::Ping, limit).await.is_ok()
+                    && peer.linked_process() == Some(linked);
+                if is_twin { Some(MoveReply::Twin) } else { undecided }
+            }
+            None if request.id.is_some() => None,
+            None => {
+                let resolved = dialer.names.addresses(url, limit).await.unwrap_or_default();
+                let is_found_by_name = resolved.iter().any(|address| address.ip() == location.ip)
+                    || timeout(limit, peer.control.until(true)).await.is_ok();
+                if is_found_by_name || !dialer.is_at(peer.id, url, location).await { undecided } else { None }
+            }
+        }
     }
 }
 

@@ -61,8 +61,8 @@ impl Acceptor {
         let (mut welcome, lineage) = (self.check(&hello), &self.identity.lineage);
         let is_probe = hello.process.is_some_and(|process| process.is_probe);
         let is_away = address::is_dialer_away(&self.state.members(), &hello);
-        if welcome == Welcome::Accepted {
-            // A probe goes only to a registered address.
+        if welcome == Welcome::Accepted && !(is_probe && hello.link == Link::Move) {
+            // Any other probe goes only to a registered address.
             self.dialer.placement.send_modify(|own| {
                 own.is_waiting &= !is_probe;
                 own.is_unreached &= own.is_waiting;

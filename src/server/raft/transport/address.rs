@@ -3,9 +3,12 @@
 //! A process that is *away* from it is either a member that has moved or a copy of one, and only the original can
 //! tell them apart, by running. [`super::twin`] looks for it. In strict mode no process is admitted while it is away.
 
+use std::net::{IpAddr, Ipv6Addr};
+
 use kvorum_core::flags::HostUrl;
 use kvorum_core::membership::Members;
 use kvorum_core::types::MemberId;
+use kvorum_state::apply::Incarnation;
 
 use super::message::Hello;
 
@@ -34,6 +37,43 @@ pub(crate) struct Placement {
     pub is_unreached: bool,
     /// It has a new incarnation, or a peer has found it at its registered address.
     pub is_confirmed: bool,
+}
+
+/// A process, and the address at which a quorum has admitted it while DNS had another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Location {
+    pub process: u64,
+    pub ip: IpAddr,
+}
+
+impl Location {
+    pub(crate) fn of(incarnation: Incarnation) -> Option<Self> {
+        let bits = (u128::from(incarnation.address_high) << 64) | u128::from(incarnation.address_low);
+        (bits != 0)
+            .then(|| Self { process: incarnation.process, ip: Ipv6Addr::from_bits(bits).to_canonical() })
+    }
+
+    pub(crate) fn add_to(self, incarnation: Incarnation) -> Incarnation {
+        let bits = match self.ip {
+            IpAddr::V4(ip) => ip.to_ipv6_mapped().to_bits(),
+            IpAddr::V6(ip) => ip.to_bits(),
+        };
+        Incarnation {
+            process: self.process,
+            address_high: (bits >> 64) as u64,
+            address_low: bits as u64,
+            ..incarnation
+        }
+    }
+}
+
+pub(crate) fn needs_dns(url: &HostUrl) -> bool {
+    url.ip().is_none() && !url.scheme().is_unix()
+}
+
+/// Returns the first URL with a host name.
+pub(crate) fn named_url(urls: &[String]) -> Option<HostUrl> {
+    urls.iter().flat_map(|url| HostUrl::parse(url)).find(needs_dns)
 }
 
 /// Returns whether the lists share a host and port. The scheme changes when a member turns TLS on or off.
@@ -83,6 +123,15 @@ mod tests {
         let pod = ["http://db-0.db.prod.svc.cluster.local:1".to_owned()];
         let shares = |host: &str| shares_address(&pod, &[format!("http://{host}:1")]);
         assert!(shares("db-0.db.prod.svc") && !shares("db-0.db.test.svc") && !shares("db-0.db"));
+    }
+
+    #[test]
+    fn an_incarnation_keeps_an_address_of_either_family() {
+        assert_eq!(Location::of(Incarnation::default()), None);
+        for ip in ["10.1.2.3", "fd00:1::9", "::1"] {
+            let location = Location { process: 7, ip: ip.parse().unwrap() };
+            assert_eq!(Location::of(location.add_to(Incarnation::default())), Some(location));
+        }
     }
 
     #[test]

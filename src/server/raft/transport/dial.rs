@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::address::{self, Placement, Process};
+use super::address::{self, Location, Placement, Process};
 use super::frame::{FrameReader, FrameWriter, superseded};
 use super::leaderships::Leaderships;
 use super::message::{Claims, Greeting, Hello, Link, PREFACE, Welcome};
@@ -176,7 +176,11 @@ impl Dialer {
         // The URL that worked last goes first.
         urls.sort_by_key(|url| peer.last_address(url.as_str()).is_none());
         for url in &urls {
-            match self.dial_url(peer, link, url).await {
+            let dialed = match address::needs_dns(url) {
+                true => Box::pin(self.dial_name_or_location(peer, link, url)).await,
+                false => self.dial_url(peer, link, url).await,
+            };
+            match dialed {
                 Ok(connection) => {
                     let is_registered = address::shares_address(&registered, &[url.to_string()]);
                     return Ok(Connection { is_registered, ..connection });
@@ -193,6 +197,45 @@ impl Dialer {
             }
         }
         Err(error)
+    }
+
+    /// Returns whether that process responds at that address, with a certificate for `url` if it uses TLS. Unlike
+    /// other probes, this one does not tell the process that its registered address reaches it.
+    pub(crate) async fn is_at(&self, member: MemberId, url: &HostUrl, location: Location) -> bool {
+        let probe = async {
+            let address = [SocketAddr::new(location.ip, url.port())];
+            let (stream, _) = self.host.connect(url, &address, &self.tls, &self.timing).await?;
+            greet(stream, self.hello(member, Link::Move, true), None).await
+        };
+        matches!(timeout(self.timing.dial_timeout(), probe).await, Ok(Ok((greeting, ..)))
+    if greeting.welcome == Welcome::Accepted && greeting.process_id == Some(location.process))
+    }
+
+    /// Dials both the name and the location of the peer's incarnation, because either may be outdated.
+    async fn dial_name_or_location(&self, peer: &Peer, link: Link, url: &HostUrl) -> io::Result<Connection> {
+        let current = || self.state.incarnation(peer.id).and_then(Location::of);
+        let known = current();
+        let by_name = pin!(self.dial_url(peer, link, url));
+        let by_location = pin!(async {
+            let location = known.filter(|_| !peer.control.is_up())?;
+            self.is_at(peer.id, url, location).await.then_some(())?;
+            self.connect(peer, link, url, vec![SocketAddr::new(location.ip, url.port())]).await.ok()
+        });
+        let both = pin!(async {
+            match select(by_name, by_location).await {
+                Either::Left((Ok(connection), _)) | Either::Right((Some(connection), _)) => Ok(connection),
+                Either::Left((Err(error), by_location)) => by_location.await.ok_or(error),
+                Either::Right((None, by_name)) => by_name.await,
+            }
+        });
+        // The address of a deleted Pod drops packets, so a dial to it would last until its timeout.
+        let moved = pin!(async {
+            while current() == known {
+                sleep(self.timing.heartbeat / 2).await;
+            }
+            Err(io::Error::new(io::ErrorKind::Interrupted, "the peer has a new address"))
+        });
+        select(both, moved).await.factor_first().0
     }
 
     /// Reuses the address of a live control connection, so that failover does not depend on DNS. Otherwise resolves

@@ -27,6 +27,8 @@ pub(crate) enum MoveReply {
     Reached = 3,
     /// Another directory has that number or a higher one.
     Superseded = 4,
+    /// Another process is running as the member.
+    Twin = 5,
 }
 
 impl MoveRequest {
@@ -48,7 +50,8 @@ impl MoveReply {
     }
 
     pub(crate) fn get(mut frame: Frame) -> io::Result<Self> {
-        let all = [Self::Undecided, Self::Possible, Self::Committed, Self::Reached, Self::Superseded];
+        let all =
+            [Self::Undecided, Self::Possible, Self::Committed, Self::Reached, Self::Superseded, Self::Twin];
         match all.get(usize::from(get_u8(&mut frame.body)?)) {
             Some(reply) if frame.kind == kind::MOVE => Ok(*reply),
             _ => unexpected(&frame, "a move response"),

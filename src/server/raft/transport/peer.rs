@@ -153,6 +153,11 @@ impl Peer {
         self.health.lock().registered_process.is_some_and(|linked| Some(linked) != id)
     }
 
+    /// Returns the process at the other end of the control link, if that was dialed at a registered URL.
+    pub(crate) fn linked_process(&self) -> Option<u64> {
+        self.health.lock().registered_process
+    }
+
     /// Records the address at which a handshake for `url` succeeded.
     pub(crate) fn set_last_address(&self, url: &str, at: SocketAddr) {
         *self.last_address.lock() = Some((url.to_owned(), at));

@@ -57,10 +57,8 @@ pub(crate) async fn watch_own_address(dialer: Arc<Dialer>) {
                 (confirmed, failures) = (urls.clone(), 0)
             }
             Some(twin)
-                if !is_away
-                    || !(twin.lists_dialer
-                        || may_have_superseded()
-                        || is_listed_by_others(&dialer, &members).await) =>
+                if !(may_have_superseded()
+                    || is_away && (twin.lists_dialer || is_listed_by_others(&dialer, &members).await)) =>
             {
                 return dialer.exit.set_copied(&format!("the member is running at {}", twin.url));
             }

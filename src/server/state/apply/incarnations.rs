@@ -8,12 +8,16 @@ use super::state::{Cluster, State};
 
 pub const INCARNATION_FEATURE_LEVEL: FeatureLevel = FeatureLevel(4);
 
+/// The fields of an [`Incarnation`] after its member.
+pub(super) type Record = [u64; 5];
+
 impl Cluster {
     /// Of two requests for one number, the first takes effect.
-    pub(super) fn incarnate(&mut self, Incarnation { member, number, id }: Incarnation) {
-        let is_newer = self.incarnations.get(&member).is_none_or(|(current, _)| *current < number);
+    pub(super) fn incarnate(&mut self, incarnation: Incarnation) {
+        let Incarnation { member, number, id, process, address_high, address_low } = incarnation;
+        let is_newer = self.incarnations.get(&member).is_none_or(|[current, ..]| *current < number);
         if is_newer && self.feature_level >= INCARNATION_FEATURE_LEVEL {
-            self.incarnations.insert(member, (number, id));
+            self.incarnations.insert(member, [number, id, process, address_high, address_low]);
         }
         self.incarnations.retain(|member, _| self.members.get(MemberId(*member)).is_some());
     }
@@ -23,6 +27,7 @@ impl State {
     /// Returns `None` for a member that has never moved.
     #[doc(hidden)]
     pub fn incarnation(&self, MemberId(member): MemberId) -> Option<Incarnation> {
-        self.cluster().incarnations.get(&member).map(|&(number, id)| Incarnation { member, number, id })
+        let [number, id, process, address_high, address_low] = *self.cluster().incarnations.get(&member)?;
+        Some(Incarnation { member, number, id, process, address_high, address_low })
     }
 }

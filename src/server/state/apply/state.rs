@@ -40,9 +40,9 @@ pub(super) struct Cluster {
     pub(super) import: Option<Import>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) history: Option<History>,
-    /// The number and the ID, by member.
+    /// By member.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) incarnations: BTreeMap<u64, (u64, u64)>,
+    pub(super) incarnations: BTreeMap<u64, super::incarnations::Record>,
     /// A checkpoint stores this in its version number.
     #[serde(skip)]
     pub(super) feature_level: FeatureLevel,
