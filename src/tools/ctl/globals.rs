@@ -19,10 +19,10 @@ pub(super) struct Globals {
     pub security: Security,
     /// The limit for long transfers: `--command-timeout` if it was set explicitly, and otherwise none.
     pub transfer_timeout: Duration,
-    timeouts: Timeouts,
+    pub timeouts: Timeouts,
     keepalive_time: Duration,
     keepalive_timeout: Duration,
-    names: Names,
+    pub names: Names,
     request_bytes_max: Option<usize>,
     response_bytes_max: Option<usize>,
 }

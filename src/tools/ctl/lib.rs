@@ -19,6 +19,7 @@ mod downgrade;
 mod endpoint;
 mod events;
 mod fail;
+mod first_contact;
 mod globals;
 mod interrupt;
 mod kv;

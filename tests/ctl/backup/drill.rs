@@ -135,7 +135,9 @@ fn a_drill_that_cannot_compare_with_this_cluster_fails() {
         fs::write(&path, manifest).unwrap();
 
         source.kill();
-        store.fails("drill --max-age=1h --command-timeout=1s", Reason::ClusterUnavailable).await;
+        store
+            .fails("drill --max-age=1h --command-timeout=1s --dial-timeout=1s", Reason::ClusterUnavailable)
+            .await;
 
         // The new cluster has the same ID, and has also compacted the backup's revision.
         let source = recreate(source).await;

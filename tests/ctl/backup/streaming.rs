@@ -98,3 +98,19 @@ fn a_cut_or_damaged_stream_leaves_no_backup() {
         }
     });
 }
+
+#[test]
+fn a_command_with_a_result_file_waits_for_its_first_connection() {
+    kvorum_test(LIMIT, async |ctx| {
+        let mut source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
+        source.kill();
+        let start_late = async {
+            let refused = store.stderr("save --name=early").await;
+            assert!(refused.contains("refused"), "{refused}");
+            source.start();
+        };
+        let (saved, ()) = tokio::join!(store.ok("save --name=late"), start_late);
+        assert_eq!(saved["backup"]["name"], "late");
+    });
+}

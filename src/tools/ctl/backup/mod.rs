@@ -21,6 +21,7 @@ pub(super) async fn save(session: Session) -> Result<(), Failure> {
         let (store, warning) = options::store_for_writing(flags)?;
         output::warn(warning.as_slice());
         let store = if request.adopt { store.open()? } else { store.create()? };
+        crate::first_contact::wait(session).await;
         let saved = kvorum_backup::save(&client, &store, request, &progress()).await;
         saved.inspect(|saved| output::warn(&saved.warnings))
     })
@@ -106,6 +107,7 @@ pub(super) async fn delete_history(session: Session) -> Result<(), Failure> {
 pub(super) async fn restore(session: Session) -> Result<(), Failure> {
     run(session, 0, output::restored, async |session| {
         let client = client(session)?;
+        crate::first_contact::wait(session).await;
         let restored = kvorum_backup::restore(&client, &options::restore(&session.flags)?, &progress()).await;
         restored.inspect(|result| output::warn(&result.warnings))
     })
@@ -115,6 +117,7 @@ pub(super) async fn restore(session: Session) -> Result<(), Failure> {
 pub(super) async fn drill(session: Session) -> Result<(), Failure> {
     run(session, 0, output::drilled, async |session| {
         let client = client(session)?;
+        crate::first_contact::wait(session).await;
         let drilled = kvorum_backup::drill(&client, &options::drill(&session.flags)?, &progress()).await;
         drilled.inspect(|drilled| output::warn(&drilled.warnings))
     })

@@ -44,7 +44,13 @@ pub(crate) fn store(flags: &Flags) -> Result<StoreConfig> {
         sse: text("sse"),
         sse_kms_key_id: text("sse-kms-key-id"),
         workload_identity: flags.bool("store-workload-identity"),
-        timeout: flags.duration("store-timeout"),
+        timeout: match flags.has("result-file")
+            && flags.changed("result-file")
+            && !flags.changed("store-timeout")
+        {
+            true => crate::first_contact::TIMEOUT,
+            false => flags.duration("store-timeout"),
+        },
         environment: variables
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
             .collect(),

@@ -71,6 +71,7 @@ async fn perform(
     work: impl Future<Output = Result<MigrationStatus, TransferError>>,
 ) -> Result<MigrationStatus, Failure> {
     let work = async {
+        crate::first_contact::wait(session).await;
         if let Some(deadline) = session.flags.non_empty("start-before") {
             check_deadline(deadline, Timestamp::now())?;
         }
