@@ -58,6 +58,7 @@ service:
     client: ""
   clusterIP: ""
   externalTrafficPolicy: ""
+  ipFamilyPolicy: ""
   loadBalancerClass: ""
   loadBalancerSourceRanges: []
   annotations: {}

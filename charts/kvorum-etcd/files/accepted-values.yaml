@@ -90,6 +90,7 @@ service:
     annotations: ["the operator creates this Service; annotate it with kubectl, and add this path to parentValues"]
   clusterIP: string
   externalTrafficPolicy: ["", Cluster, Local, "use Cluster or Local"]
+  ipFamilyPolicy: ["", SingleStack, PreferDualStack, RequireDualStack, "use SingleStack, PreferDualStack or RequireDualStack"]
   loadBalancerClass: string
   loadBalancerSourceRanges: list
   annotations: map

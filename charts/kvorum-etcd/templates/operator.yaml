@@ -33,7 +33,7 @@ rules:
   {{- /* A namespace's admin may not write EndpointSlices by default, and so cannot grant that. */}}
   {{- $writesSlices := or (ne (toJson (.Values.service.headless).enabled) "false") (toJson .Values.kvorum | contains "memberPrefix") }}
   {{- range include "kvorum.rules" . | fromYamlArray }}
-  {{- if or $writesSlices (not (and (has "discovery.k8s.io" .apiGroups) (has "create" .verbs))) }}
+  {{- if or $writesSlices (not (and (hasPrefix "endpoint" (first .resources)) (has "create" .verbs))) }}
   - {{ toJson . }}
   {{- end }}
   {{- end }}

@@ -11,7 +11,7 @@ apiVersion: v1
 kind: Service
 {{ include "kvorum-etcd.metadata" (list . (include "common.names.fullname" .) $service.annotations) }}
 spec:
-  {{- range $field, $value := pick $service "type" "clusterIP" "externalIPs" "externalTrafficPolicy" "loadBalancerClass" "loadBalancerIP" "loadBalancerSourceRanges" "sessionAffinity" "sessionAffinityConfig" }}
+  {{- range $field, $value := pick $service "type" "clusterIP" "externalIPs" "externalTrafficPolicy" "ipFamilyPolicy" "loadBalancerClass" "loadBalancerIP" "loadBalancerSourceRanges" "sessionAffinity" "sessionAffinityConfig" }}
   {{- if $value }}
   {{ $field }}: {{ toJson $value }}
   {{- end }}

@@ -41,6 +41,9 @@
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices]
   verbs: [create, patch, delete]
+- apiGroups: [""]
+  resources: [endpoints]
+  verbs: [create, patch]
 {{- if .Capabilities.APIVersions.Has "security.openshift.io/v1" }}
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices/restricted]

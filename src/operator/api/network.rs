@@ -35,6 +35,10 @@ pub struct ServiceSettings {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external_traffic_policy: Option<TrafficPolicy>,
 
+    /// IP families of the Service and its aliases. Defaults to `SingleStack`. Changing it does not restart Pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ip_family_policy: Option<IpFamilyPolicy>,
+
     /// Load balancer implementation. Kubernetes accepts a change only together with `type`. Changing it does
     /// not restart Pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -89,10 +93,22 @@ pub enum TrafficPolicy {
     Local,
 }
 
+/// Whether a Service has both an IPv4 and an IPv6 address.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IpFamilyPolicy {
+    SingleStack,
+    PreferDualStack,
+    RequireDualStack,
+}
+
 /// Settings for the headless Service.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct HeadlessServiceSettings {
+    /// IP families of the Service. Defaults to `SingleStack`. Changing it does not restart Pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ip_family_policy: Option<IpFamilyPolicy>,
+
     /// Extra labels of the Service. The operator's labels take precedence. Changing it does not restart Pods.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]

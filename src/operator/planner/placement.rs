@@ -94,8 +94,13 @@ impl<'o> Placement<'o> {
                     && (avoid.zones.is_empty() || self.domain(Level::Zone, node).is_some_and(is_in_free_zone))
             })
         };
-        let both = Avoid { nodes: full(Level::Node), zones: full(Level::Zone), predecessor: None };
-        let nodes_only = Avoid { nodes: full(Level::Node), zones: Vec::new(), predecessor: None };
+        let crowded = self
+            .load(Level::Node, Some(member))
+            .into_values()
+            .filter(|members| members.len() >= self.capacity());
+        let neighbors = crowded.flatten().map(|name| name.to_string()).collect();
+        let nodes_only = Avoid { nodes: full(Level::Node), neighbors, ..Avoid::default() };
+        let both = Avoid { zones: full(Level::Zone), ..nodes_only.clone() };
         [Some(both), (risk.level == Level::Node).then_some(nodes_only)].into_iter().flatten().find(has_room)
     }
 

@@ -19,8 +19,9 @@ use crate::job::policy::CONFIRMED;
 use crate::job::{self, Request, Run};
 use crate::observed::Observed;
 
-/// A job that has not started by then is abandoned, because the source's writers may have resumed.
-const START_TIMEOUT: SignedDuration = SignedDuration::from_secs(120);
+/// A job that has not started by then is abandoned, because the source's writers may have resumed. An autoscaler
+/// may have to add a node first.
+const START_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 
 /// The schema's limit for `status.migration.usedTokens`.
 const USED_TOKENS_MAX: usize = 16;

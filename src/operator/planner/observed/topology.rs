@@ -31,4 +31,7 @@ pub struct Avoid {
     /// The member that it replaces, whose node and zone are about to become free.
     #[doc(hidden)]
     pub predecessor: Option<crate::names::MemberName>,
+    /// The members that stay on `nodes`.
+    #[doc(hidden)]
+    pub neighbors: Vec<String>,
 }

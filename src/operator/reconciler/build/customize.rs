@@ -103,8 +103,22 @@ pub(super) fn affinity(
 }
 
 /// Adds `avoid` to each required term of the node affinity, because the terms are alternatives.
-pub(super) fn avoiding(affinity: Option<Affinity>, avoid: &Avoid) -> Option<Affinity> {
-    if avoid.nodes.is_empty() && avoid.zones.is_empty() {
+///
+/// Karpenter adds no node for a Pod that selects nodes by name, so a node is avoided through its members if they are known.
+pub(super) fn avoiding(mut affinity: Option<Affinity>, avoid: &Avoid) -> Option<Affinity> {
+    if !avoid.neighbors.is_empty() {
+        let neighbors = LabelSelectorRequirement {
+            key: super::MEMBER_LABEL.to_owned(),
+            operator: "In".to_owned(),
+            values: some_list(&avoid.neighbors),
+        };
+        let mut term = PodAffinityTerm { topology_key: NODE.to_owned(), ..PodAffinityTerm::default() };
+        term.label_selector.get_or_insert_default().match_expressions = Some(vec![neighbors]);
+        let anti_affinity = affinity.get_or_insert_default().pod_anti_affinity.get_or_insert_default();
+        anti_affinity.required_during_scheduling_ignored_during_execution.get_or_insert_default().push(term);
+    }
+    let nodes = if avoid.neighbors.is_empty() { avoid.nodes.as_slice() } else { &[] };
+    if nodes.is_empty() && avoid.zones.is_empty() {
         return affinity;
     }
     let rule = |key: &str, operator: &str, values: &[String]| NodeSelectorRequirement {
@@ -123,8 +137,9 @@ pub(super) fn avoiding(affinity: Option<Affinity>, avoid: &Avoid) -> Option<Affi
     }
     for term in terms {
         // A field selector takes only one value.
-        let nodes = avoid.nodes.chunks(1).map(|node| rule("metadata.name", "NotIn", node));
-        term.match_fields.get_or_insert_default().extend(nodes);
+        for node in nodes.chunks(1) {
+            term.match_fields.get_or_insert_default().push(rule("metadata.name", "NotIn", node));
+        }
         if !avoid.zones.is_empty() {
             let zones = [rule(ZONE, "Exists", &[]), rule(ZONE, "NotIn", &avoid.zones)];
             term.match_expressions.get_or_insert_default().extend(zones);
@@ -146,4 +161,25 @@ pub(super) fn add_extras(pod: &mut Pod, settings: &PodSettings) {
     }
     spec.volumes.get_or_insert_default().extend_from_slice(&settings.volumes);
     spec.containers[0].volume_mounts.get_or_insert_default().extend_from_slice(&settings.volume_mounts);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_crowded_node_is_avoided_without_its_name() {
+        let list = |item: &str| vec![item.to_owned()];
+        let avoid = Avoid {
+            nodes: list("node-1"),
+            zones: list("zone-a"),
+            neighbors: list("db-0"),
+            predecessor: None,
+        };
+        let text = serde_json::json!(avoiding(None, &avoid)).to_string();
+        assert_eq!(
+            ["db-0", "zone-a", "node-1", "matchFields"].map(|part| text.contains(part)),
+            [true, true, false, false]
+        );
+    }
 }

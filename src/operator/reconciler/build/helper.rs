@@ -18,6 +18,7 @@ use kvorum_planner::helper::{CONTAINER, PROGRAM, short_hash};
 pub(crate) use kvorum_planner::names::HELPER_LABEL;
 
 use super::access::Access;
+use super::metadata::{DO_NOT_DISRUPT, SAFE_TO_EVICT};
 use super::pod::{Image, port, some_list, some_map};
 use super::{FIELD_MANAGER, container_security_context, map, match_labels, pod_security_context};
 use crate::validate::bytes;
@@ -73,6 +74,12 @@ impl Helper<'_> {
         let mut pod = Pod { metadata, spec: Some(self.spec()), status: None };
         let spec_hash = short_hash(&serde_json::json!(pod).to_string());
         pod.annotations_mut().insert(SPEC_HASH.to_owned(), spec_hash);
+        // An evicted helper starts over, or spends its token. These are not hashed, so an upgrade restarts no helper.
+        if pod.annotations().get(SAFE_TO_EVICT).is_none_or(|value| value != "true") {
+            for (key, value) in [(DO_NOT_DISRUPT, "true"), (SAFE_TO_EVICT, "false")] {
+                pod.annotations_mut().entry(key.to_owned()).or_insert_with(|| value.to_owned());
+            }
+        }
         pod.metadata.name = Some(self.name);
         pod.metadata.owner_references = Some(vec![self.owner]);
         pod

@@ -21,6 +21,9 @@ const LAST_APPLIED: &str = "kvorum.dev/applied-metadata";
 /// Without it, Cluster Autoscaler keeps every node that runs a Pod of a custom controller.
 pub(super) const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 
+/// Keeps Karpenter from evicting a running Pod to consolidate nodes.
+pub(super) const DO_NOT_DISRUPT: &str = "karpenter.sh/do-not-disrupt";
+
 /// Labels and annotations from the spec, without the keys that the operator uses.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -69,11 +72,12 @@ impl CustomMetadata {
 /// Applies `spec.pod.labels` and `spec.pod.annotations`.
 pub(crate) fn update_pod(metadata: &mut ObjectMeta, spec: &KvorumClusterSpec) {
     let mut desired = CustomMetadata::new(spec.pod.labels.clone(), spec.pod.annotations.clone());
-    let is_set_by_others = annotation(metadata, SAFE_TO_EVICT).is_some()
-        && !CustomMetadata::last_applied(metadata).annotations.contains_key(SAFE_TO_EVICT);
     // A smaller cluster is unavailable while a member is evicted.
-    if spec.replicas >= 3 && !is_set_by_others {
-        desired.annotations.entry(SAFE_TO_EVICT.to_owned()).or_insert_with(|| "true".to_owned());
+    let hint = if spec.replicas >= 3 { SAFE_TO_EVICT } else { DO_NOT_DISRUPT };
+    let is_set_by_others = annotation(metadata, hint).is_some()
+        && !CustomMetadata::last_applied(metadata).annotations.contains_key(hint);
+    if !is_set_by_others {
+        desired.annotations.entry(hint.to_owned()).or_insert_with(|| "true".to_owned());
     }
     desired.apply(metadata);
 }

@@ -24,6 +24,12 @@ pub fn headless_service(validated: &Validated) -> Service {
     let spec = ServiceSpec {
         cluster_ip: Some("None".to_owned()),
         publish_not_ready_addresses: Some(true),
+        ip_family_policy: validated
+            .spec
+            .headless_service
+            .as_ref()
+            .and_then(|settings| settings.ip_family_policy)
+            .map(|policy| format!("{policy:?}")),
         selector: Some(map(&[(CLUSTER_LABEL, &validated.name)])),
         ports: Some(vec![
             port(&format!("etcd-client{ssl}"), "client", CLIENT_PORT),
@@ -50,6 +56,7 @@ pub fn client_service(validated: &Validated) -> Service {
             ..port("client", "client", CLIENT_PORT)
         }]),
         external_traffic_policy: settings.external_traffic_policy.map(|policy| format!("{policy:?}")),
+        ip_family_policy: client_families(validated),
         load_balancer_class: settings.load_balancer_class.clone(),
         load_balancer_source_ranges: some_list(&settings.load_balancer_source_ranges),
         ..ServiceSpec::default()
@@ -80,6 +87,7 @@ pub(crate) fn alias_services(validated: &Validated) -> Vec<Service> {
             cluster_ip: is_headless.then(|| "None".to_owned()),
             selector: (!is_headless).then(|| voters(validated)),
             ports: Some(vec![client]),
+            ip_family_policy: client_families(validated),
             ..ServiceSpec::default()
         };
         let mut service = service(alias.name.clone(), validated, spec);
@@ -87,6 +95,10 @@ pub(crate) fn alias_services(validated: &Validated) -> Vec<Service> {
         service
     };
     aliases.map(build).collect()
+}
+
+fn client_families(validated: &Validated) -> Option<String> {
+    Some(format!("{:?}", validated.spec.service.as_ref()?.ip_family_policy?))
 }
 
 fn voters(validated: &Validated) -> BTreeMap<String, String> {

@@ -86,9 +86,22 @@ fn the_new_member_avoids_full_domains_and_is_given_up_if_it_finds_no_node() {
     add_learner(&mut observed);
     let Step::Start(launch) = step(&observed) else { panic!("{:?}", step(&observed)) };
     let names = |names: [&str; 2]| names.map(str::to_owned).to_vec();
+    let neighbors = launch.avoid.neighbors.clone();
+    let node_of = |name: &String| {
+        observed
+            .processes
+            .iter()
+            .find(|(member, _)| member.to_string() == *name)
+            .unwrap()
+            .1
+            .node
+            .clone()
+            .unwrap()
+    };
+    assert_eq!(neighbors.iter().map(node_of).collect::<Vec<_>>(), ["a1", "b1"]);
     assert_eq!(
         launch.avoid,
-        Avoid { nodes: names(["a1", "b1"]), zones: names(["a", "b"]), predecessor: None }
+        Avoid { nodes: names(["a1", "b1"]), zones: names(["a", "b"]), predecessor: None, neighbors }
     );
 
     let mut pending = observed.processes[&observed.member(0)].clone();

@@ -79,9 +79,14 @@ async fn apply(
         && let Some(cluster) = &inputs.cluster
     {
         pod.annotations_mut().extend(inputs.secrets_hash.clone().map(|hash| (SECRETS_HASH.to_owned(), hash)));
-        avoid_lost(&mut pod, &plan.lost_archivers);
-        let spec = &schedule.spec;
-        observed.archiver.rejection = context.create_writer(pod, cluster, &spec.store, &spec.pod).await?;
+        let (spec, mut elsewhere) = (&schedule.spec, pod.clone());
+        avoid_lost(&mut elsewhere, &plan.lost_archivers);
+        observed.archiver.rejection =
+            context.create_writer(elsewhere, cluster, &spec.store, &spec.pod).await?;
+        // GKE Autopilot rejects an anti-affinity on a small Pod.
+        if observed.archiver.rejection.is_some() && !plan.lost_archivers.is_empty() {
+            observed.archiver.rejection = context.create_writer(pod, cluster, &spec.store, &spec.pod).await?;
+        }
     }
     if let Some((start, pod)) = plan.start_drill.as_ref().zip(inputs.desired_drill.clone()) {
         observed.drill.rejection = context.create_pod(&drill_attempt(pod, start)).await?;

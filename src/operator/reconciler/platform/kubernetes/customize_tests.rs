@@ -57,6 +57,7 @@ fn eviction_is_allowed_if_the_cluster_survives_it_and_nothing_forbids_it() {
         let mut metadata = from_value(json!({ "annotations": annotations })).unwrap();
         update_pod(&mut metadata, &with_spec(spec).spec);
         assert_eq!(json!(metadata.annotations)[SAFE_TO_EVICT], expected);
+        assert_eq!(json!(metadata.annotations)["karpenter.sh/do-not-disrupt"] == "true", expected.is_null());
     }
 }
 

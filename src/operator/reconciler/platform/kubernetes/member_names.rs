@@ -17,19 +17,20 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::{ObjectReference, Pod, Service};
+use k8s_openapi::api::core::v1::{Endpoints, ObjectReference, Pod, Service};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
-use kube::ResourceExt;
-use kube::api::{ListParams, Patch};
+use kube::api::{ListParams, Patch, PatchParams};
+use kube::{Api, ResourceExt};
 use kvorum_api::KvorumCluster;
+use serde_json::{Value, json};
 
 use super::aliases::{is_alias, is_headless};
 use super::cache::Freshness;
 use super::observe::belongs_to;
 use super::perform::is_refusal;
 use super::{Found, Kubernetes, Object, failed};
-use crate::build::{ALIAS_LABEL, CLUSTER_LABEL, labels};
+use crate::build::{ALIAS_LABEL, CLUSTER_LABEL, FIELD_MANAGER, labels};
 use crate::names::{CLIENT_PORT, SERVICE_ALIAS};
 use crate::observed::Observed;
 use crate::plan::surroundings;
@@ -114,6 +115,11 @@ impl Kubernetes {
                 found.services.get(alias).is_some_and(|service| is_slice_of(held, service, &self.name))
             };
             let doing = format!("update {resource}");
+            // This goes first, because nothing would repeat it once the slice is current.
+            if let Err(error) = self.write_endpoints(alias, &change).await {
+                result = Err(error);
+                continue;
+            }
             let written = match &change {
                 SliceChange::Create(_) => self.create(slice, format!("EndpointSlice {name}"), is_ours).await,
                 SliceChange::Update(_) => {
@@ -130,6 +136,45 @@ impl Kubernetes {
         }
         result
     }
+
+    /// Copies a slice to the deprecated Endpoints API, which is all that kube-dns reads. A refusal harms no other DNS server.
+    async fn write_endpoints(&self, alias: &str, change: &SliceChange) -> Result<(), PlatformError> {
+        let api = Api::<Endpoints>::namespaced(self.server.client(), &self.namespace);
+        match api
+            .patch_metadata(
+                alias,
+                &PatchParams::apply(FIELD_MANAGER).force(),
+                &Patch::Apply(endpoints(alias, change)),
+            )
+            .await
+        {
+            Err(kube::Error::Api(status)) if matches!(status.code, 400 | 403 | 404 | 422) => {
+                tracing::warn!(
+                    namespace = self.namespace,
+                    alias,
+                    error = status.message,
+                    "cannot write Endpoints, so kube-dns will not resolve the member names"
+                );
+                Ok(())
+            }
+            result => result.map(drop).map_err(|error| failed(format!("update Endpoints {alias}"), error)),
+        }
+    }
+}
+
+fn endpoints(alias: &str, change: &SliceChange) -> Value {
+    let (SliceChange::Create(slice) | SliceChange::Update(slice) | SliceChange::Delete(slice)) = change;
+    let address = |endpoint: &Endpoint| json!({ "ip": endpoint.addresses[0], "hostname": endpoint.hostname });
+    let subsets = match change {
+        SliceChange::Delete(_) => json!([]),
+        _ => {
+            let addresses: Vec<_> = slice.endpoints.iter().flatten().map(address).collect();
+            json!([{ "addresses": addresses, "ports": slice.ports }])
+        }
+    };
+    let labels = json!({ "endpointslice.kubernetes.io/skip-mirror": "true" });
+    let metadata = json!({ "name": alias, "labels": labels, "ownerReferences": slice.owner_references() });
+    json!({ "apiVersion": "v1", "kind": "Endpoints", "metadata": metadata, "subsets": subsets })
 }
 
 /// Compares the live slices with those that the current voters need.
@@ -279,7 +324,6 @@ fn is_current(live: &EndpointSlice, desired: &EndpointSlice) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
 
     use super::super::tests::{member, settled, validated};
     use super::*;
