@@ -42,11 +42,11 @@ SCRIPTS := .ci/run $(wildcard tests/*/*.sh tests/tools/*/*.sh manifests/*.sh man
 
 # The parts of `make test-long`. kube-NAME is a part in tests/kube/catalog.rs, and explore-NAME is a module in
 # src/operator/planner/plan/tests/explore/long.rs. tests/tidy checks that none is missing here.
-KUBE_PARTS    := kube-aging kube-backups kube-mistakes kube-nodes kube-outages kube-platform kube-recovery kube-security kube-upgrade
+KUBE_PARTS    := kube-aging kube-backups kube-flux kube-ipv6 kube-mistakes kube-nodes kube-outages kube-platform kube-policies kube-recovery kube-security kube-upgrade
 EXPLORE_PARTS := explore-small explore-three explore-five explore-five-full explore-nodes \
                  explore-loss-small explore-loss-automatic explore-loss-confirm explore-loss-five
 LONG_PARTS    := upgrade differential conformance examples docs availability faults memory crash migration tenants backups stores \
-                 fault-table switch convert dist arm64 kubeadm fleet simulation patroni subchart timings $(KUBE_PARTS) $(EXPLORE_PARTS)
+                 fault-table switch convert dist arm64 kubeadm fleet simulation patroni subchart threads timings $(KUBE_PARTS) $(EXPLORE_PARTS)
 comma         := ,
 UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
 
@@ -212,6 +212,10 @@ long-memory: build
 	tests/tools/install.sh faults
 	KVORUM_TEST_PROGRAMS=$(dir $(BIN))release $(LONG_TESTS) --test faults -- memory:: disk_full::
 
+# A member has this many API threads by default from 15 cores.
+long-threads:
+	@KVORUM_API_THREADS=8 $(MAKE) long-memory long-faults
+
 long-kube-upgrade:
 	@for release in $(FROM); do $(MAKE) test-kube SCENARIOS=upgrade FROM=$$release || exit; done
 
@@ -361,9 +365,11 @@ test-install: ## run README's commands on an empty Kubernetes (needs root)
 	$(prepare-kube)
 	KVORUM_KUBE_SERVER=$(BIN)/kvorum tests/dist/kubernetes.sh $(TEST_IMAGES) manifest
 
+test-kube: export KVORUM_KUBE_NETWORK = $(filter ipv6 policies,$(SCENARIOS))
 test-kube: ## run the Kubernetes scenarios, or some with SCENARIOS="name ..." (needs root)
 	$(prepare-kube)
 	$(if $(filter upgrade,$(SCENARIOS)),tests/tools/install.sh kvorum-$(lastword $(FROM)))
+	$(foreach tool,$(filter flux policies,$(SCENARIOS)),tests/tools/install.sh $(tool);)
 	KVORUM_UPGRADE_FROM=$(lastword $(FROM)) KVORUM_IMAGES=$(TEST_IMAGES) cargo test $(BUILD) --test kube -- $(SCENARIOS)
 
 # Only test-kube-external may select another cluster, whatever the environment says.

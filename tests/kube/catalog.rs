@@ -117,6 +117,10 @@ const STANDALONE: &[(&str, &str, Standalone)] = &[
     ("platform", "platform-validation", crate::platform::validation),
     ("platform", "platform-fit", crate::platform::fit),
     ("platform", "broken-containers", crate::platform::broken_containers),
+    ("platform", "kube-dns-names", crate::networks::endpoints),
+    ("policies", "policies", crate::networks::policies),
+    ("ipv6", "ipv6", crate::networks::ipv6),
+    ("flux", "flux", crate::flux::from_git),
     ("platform", "helm-scale", crate::platform::helm_scale),
 ];
 
@@ -129,10 +133,13 @@ pub(crate) struct Selection {
 /// This scenario runs alone, because its cluster is created by an earlier operator.
 pub(crate) const UPGRADE: &str = "upgrade";
 
-/// `make figures` selects these by name.
-const BENCHMARKS: &[(&str, Scene)] = &[("figures", figures::figures)];
+/// These need their own Kubernetes or programs.
+const EXCLUSIVE: [&str; 4] = [UPGRADE, "policies", "ipv6", "flux"];
 
-/// Returns the scenarios with the given names or parts. No argument selects all but the upgrade and the benchmarks.
+/// `make figures` selects these by name.
+const BENCHMARKS: &[(&str, Scene)] = &[("figures", figures::figures), ("roll-time", figures::roll_time)];
+
+/// Returns the scenarios with the given names or parts. No argument selects all but the exclusive ones and the benchmarks.
 pub(crate) fn select(arguments: &[String]) -> Result<Selection> {
     let names = SCENARIOS.iter().flat_map(|(part, name, _)| [*part, *name]);
     let names = names.chain(STANDALONE.iter().flat_map(|(part, name, _)| [*part, *name]));
@@ -144,9 +151,11 @@ pub(crate) fn select(arguments: &[String]) -> Result<Selection> {
         );
     }
     let is_named = |name: &str| arguments.iter().any(|argument| argument == name);
-    ensure!(!is_named(UPGRADE) || arguments.len() == 1, "{UPGRADE:?} needs its own cluster: run it alone");
+    for name in EXCLUSIVE {
+        ensure!(!is_named(name) || arguments.len() == 1, "{name:?} needs its own cluster: run it alone");
+    }
     let is_selected = |part: &str, name: &str| {
-        is_named(part) || is_named(name) || (arguments.is_empty() && name != UPGRADE)
+        is_named(part) || is_named(name) || (arguments.is_empty() && !EXCLUSIVE.contains(&name))
     };
     let mut shared = filter(SCENARIOS, is_selected);
     shared.extend(BENCHMARKS.iter().copied().filter(|(name, _)| is_named(name)));

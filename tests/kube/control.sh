@@ -15,7 +15,7 @@ store_server() {
 # It adds --unsafe-no-fsync, which leaves the disk bandwidth to the members under test.
 start_store() {
   [[ -z ${KVORUM_KUBE_STORE:-} ]] || return 0
-  local pki=$state/pki/etcd peer=https://$control_address:2380 metrics=http://$control_address:2381
+  local pki=$state/pki/etcd peer=https://$control_host:2380 metrics=http://$control_host:2381
   launch store "$(store_server)" --unsafe-no-fsync \
     --name=control-plane --data-dir="$state/store" \
     --listen-client-urls="$store" --advertise-client-urls="$store" --listen-metrics-urls="$metrics" \
@@ -88,10 +88,10 @@ start_controllers() {
     --authorization-kubeconfig "$state/pki/scheduler.kubeconfig"
 }
 
-# Caching and lifetimes are those of an ordinary cluster, so that what goes
-# wrong there when addresses change goes wrong here too. Names of the outside
-# do not exist, and the second zone says so at once.
+# Answers are cached for 30 s, also negative ones, as by kube-dns. External names do not exist, and the second zone
+# says so at once.
 start_dns() {
+  local seconds=${KVORUM_KUBE_DNS_CACHE-30}
   cat >"$state/Corefile" <<END
 cluster.local in-addr.arpa ip6.arpa {
     bind $control_address
@@ -101,10 +101,7 @@ cluster.local in-addr.arpa ip6.arpa {
         pods insecure
         ttl 30
     }
-    cache 30 {
-        disable success cluster.local
-        disable denial cluster.local
-    }
+    ${seconds:+cache $seconds}
     loadbalance
 }
 . {

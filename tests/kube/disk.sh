@@ -9,6 +9,7 @@ make_disk() {
   cp "$state/pki/ca.crt" "$disk/etc/ca.crt"
   cp "$state/pki/node-$number.kubeconfig" "$disk/etc/kubelet.kubeconfig"
   cp "$state/pki/kube-proxy.kubeconfig" "$disk/etc/kube-proxy.kubeconfig"
+  [[ $network != policies ]] || cp "$state/kubeconfig" "$disk/etc/admin.kubeconfig"
   echo "nameserver $control_address" >"$disk/etc/resolv.conf"
   containerd_settings >"$disk/etc/containerd.toml"
   cni_settings "$number" >"$disk/etc/cni/kvorum.conflist"
@@ -48,7 +49,7 @@ cni_settings() {
         "type": "host-local",
         "dataDir": "/run/pod-addresses",
         "ranges": [[{"subnet": "$(pod_range "$1")"}]],
-        "routes": [{"dst": "0.0.0.0/0"}]
+        "routes": [{"dst": "$any_range"}]
       }
     },
     {"type": "portmap", "capabilities": {"portMappings": true}}
@@ -68,7 +69,7 @@ authentication:
   x509: {clientCAFile: /var/etc/ca.crt}
 cgroupDriver: cgroupfs
 cgroupRoot: /kvorum-node-$1
-clusterDNS: [$dns_address]
+clusterDNS: ["$dns_address"]
 clusterDomain: cluster.local
 containerRuntimeEndpoint: unix:///run/containerd/containerd.sock
 enforceNodeAllocatable: []
@@ -91,6 +92,7 @@ kube_proxy_settings() {
 apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
 mode: iptables
+bindAddress: "$(node_address "$1")"
 clientConnection: {kubeconfig: /var/etc/kube-proxy.kubeconfig}
 clusterCIDR: $(pod_range "$1")
 detectLocalMode: ClusterCIDR

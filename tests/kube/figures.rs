@@ -82,7 +82,7 @@ pub(crate) fn figures(stage: &Stage) -> Result<()> {
     let (version, cores) = (env!("CARGO_PKG_VERSION"), std::thread::available_parallelism()?);
     let mut table = format!(
         "Measured on Kvorum {version} with `make figures`, on a three-node Kubernetes cluster on one \
-         {cores}-core machine.\n{HEAD}"
+         {cores}-core machine, with a DNS cache of 30 s.\n{HEAD}"
     );
     let mut add = |case: &str, rounds: Vec<Round>| {
         let row = row(case, &rounds);
@@ -101,6 +101,7 @@ pub(crate) fn figures(stage: &Stage) -> Result<()> {
     add("Scale from 5 to 3, removing the leader", within);
     add("Follower Pod deleted, until healthy", rounds(|| lose_pod(stage, &probe, false))?);
     add("Leader Pod deleted, until healthy", rounds(|| lose_pod(stage, &probe, true))?);
+    add("Rolling update of three members", rounds(|| roll(stage))?);
     add("PVC and Pod deleted, until the replacement is promoted", rounds(|| lose_claim(stage, &probe))?);
     add("Baseline: two unrelated Pods start and stop", rounds(|| leave_alone(stage, &probe))?);
     drop(probe);
@@ -183,6 +184,19 @@ fn scale_in(stage: &Stage, probe: &Probe) -> Result<Round> {
     let gaps = Some(probe.gaps());
     timed("the Pods of the others are gone", || Ok(stage.objects("pods")?.len() == 3))?;
     Ok(Round { took, gaps })
+}
+
+/// Measures only the rolling update, to compare values of `KVORUM_KUBE_DNS_CACHE`.
+pub(crate) fn roll_time(stage: &Stage) -> Result<()> {
+    stage.bench.say(row("Rolling update of three members", &rounds(|| roll(stage))?));
+    Ok(())
+}
+
+fn roll(stage: &Stage) -> Result<Round> {
+    let count = stage.bench.api.get("kvorumclusters", stage.name())?["spec"]["snapshotCount"].as_u64();
+    stage
+        .patch(&format!(r#"{{"spec": {{"snapshotCount": {}}}}}"#, count.context("no snapshotCount")? + 1))?;
+    timed("three members are updated", || is_ready(stage.bench, stage.name(), 3)).map(Round::of)
 }
 
 fn lose_pod(stage: &Stage, probe: &Probe, leader: bool) -> Result<Round> {

@@ -9,7 +9,7 @@ make_identities() {
   make_authority
   make_store_certificates
   make_certificate apiserver "/CN=kube-apiserver" \
-    "IP:$control_address,IP:127.0.0.1,IP:198.19.0.1,DNS:localhost,DNS:kubernetes,DNS:kubernetes.default,DNS:kubernetes.default.svc,DNS:kubernetes.default.svc.cluster.local"
+    "IP:$control_address,IP:127.0.0.1,IP:${services}1,DNS:localhost,DNS:kubernetes,DNS:kubernetes.default,DNS:kubernetes.default.svc,DNS:kubernetes.default.svc.cluster.local"
   make_certificate kubelet-client "/CN=kube-apiserver" ""
   openssl genrsa -out "$state/pki/service-accounts.key" 2048 2>/dev/null
 
@@ -77,7 +77,7 @@ current-context: kvorum
 clusters:
   - name: kvorum
     cluster:
-      server: https://$control_address:6443
+      server: https://$control_host:6443
       certificate-authority-data: $(base64 -w 0 "$state/pki/ca.crt")
 contexts:
   - name: kvorum

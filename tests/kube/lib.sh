@@ -7,6 +7,7 @@
 #   198.18.0.11 ..    the nodes, one for each number
 #   198.18.N.0/24     the Pods of node-N
 #   198.19.0.0/16     Services
+# With KVORUM_KUBE_NETWORK=ipv6, the same plan uses the local range fd6b:766f::/32.
 # shellcheck shell=bash
 # shellcheck disable=SC2034  # the names are used by the scripts that source this
 set -euo pipefail
@@ -19,17 +20,26 @@ tools=$cache/bin
 volumes_per_node=${KVORUM_KUBE_VOLUMES:-8}
 
 bridge=kvorum0
-control_address=198.18.0.1
-dns_address=198.19.0.10
-service_range=198.19.0.0/16
-every_range=198.18.0.0/15
+network=${KVORUM_KUBE_NETWORK:-}
+if [[ $network == ipv6 ]]; then
+  family=6 subnet=fd6b:766f:: subnet_bits=64 services=fd6b:766f:ff:: any_range=::/0
+  service_range=$services/112 every_range=$subnet/32 control_host="[${subnet}1]"
+  pod_range() { echo "fd6b:766f:$1::/64"; }
+  add_address() { ip address add "$1/$subnet_bits" dev "$2" nodad; }
+else
+  family=4 subnet=198.18.0. subnet_bits=24 services=198.19.0. any_range=0.0.0.0/0
+  service_range=198.19.0.0/16 every_range=198.18.0.0/15 control_host=${subnet}1
+  pod_range() { echo "198.18.$1.0/24"; }
+  add_address() { ip address add "$1/$subnet_bits" dev "$2"; }
+fi
+control_address=${subnet}1
+dns_address=${services}10
 node_numbers=(1 2 3)
 base_image=localhost/busybox:1
 # Where the API server keeps its objects.
-store=${KVORUM_KUBE_STORE:-https://$control_address:2379}
+store=${KVORUM_KUBE_STORE:-https://$control_host:2379}
 
-node_address() { echo "198.18.0.1$1"; }
-pod_range() { echo "198.18.$1.0/24"; }
+node_address() { echo "${subnet}1$1"; }
 
 kubectl() {
   command "$tools/kubectl" --kubeconfig "$state/kubeconfig" --cache-dir "$state/kubectl-cache" "$@"

@@ -52,13 +52,14 @@ own_network() {
   wait_for 10 "network cable" ip link show eth0
   ip link set lo up
   ip link set eth0 up
-  ip address add "$(node_address "$number")/24" dev eth0
-  ip route add unreachable default
+  add_address "$(node_address "$number")" eth0
+  ip "-$family" route add unreachable default
   ip route add "$every_range" via "$control_address"
   for other in "${node_numbers[@]}"; do
     [[ $other == "$number" ]] || ip route add "$(pod_range "$other")" via "$(node_address "$other")"
   done
   echo 1 >/proc/sys/net/ipv4/ip_forward
+  [[ $family == 4 ]] || echo 1 >/proc/sys/net/ipv6/conf/all/forwarding
 }
 
 start_daemons() {
@@ -69,6 +70,15 @@ start_daemons() {
     --node-ip "$(node_address "$number")" >>"/run/log/$name-kubelet.log" 2>&1 &
   "$tools/kube-proxy" --config /var/etc/kube-proxy.yaml --hostname-override "$name" \
     >>"/run/log/$name-kube-proxy.log" 2>&1 &
+  [[ $network != policies ]] || enforce_policies >>"/run/log/$name-kube-router.log" 2>&1 &
+}
+
+# kube-router exits until the kubelet has registered the node.
+enforce_policies() {
+  until "$tools/kube-router" --kubeconfig /var/etc/admin.kubeconfig --hostname-override "$name" \
+    --run-router=false --run-service-proxy=false --enable-cni=false --service-cluster-ip-range "$service_range"; do
+    sleep 1
+  done
 }
 
 main

@@ -18,7 +18,7 @@ nsenter --net=/dev/fd/3 ip link add "$link" address fe:ff:ff:ff:ff:ff up master 
   type veth peer name eth0 address 02:00:00:00:00:53 netns $$
 ip link set lo up
 ip link set eth0 up
-ip address add "$address/24" dev eth0
+add_address "$address" eth0
 for number in "${node_numbers[@]}"; do
   ip route add "$(pod_range "$number")" via "$(node_address "$number")"
 done

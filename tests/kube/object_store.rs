@@ -10,7 +10,11 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// A free address on the nodes' bridge.
-const ADDRESS: &str = "198.18.0.9";
+fn address() -> std::net::IpAddr {
+    let is_ipv6 = std::env::var("KVORUM_KUBE_NETWORK").is_ok_and(|network| network == "ipv6");
+    if is_ipv6 { [0xfd6b, 0x766f, 0, 0, 0, 0, 0, 9].into() } else { [198, 18, 0, 9].into() }
+}
+
 const PORT: u16 = 8333;
 const BUCKET: &str = "backups";
 const SECRET: &str = "s3-credentials";
@@ -45,7 +49,11 @@ impl ObjectStore {
     pub(crate) async fn resume(&mut self) -> Result<()> {
         let log = self.directory.path().join("log");
         let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kube/object-store.sh"));
-        script.arg(ADDRESS).current_dir(&self.directory).stdout(Stdio::null()).stderr(File::create(&log)?);
+        script
+            .arg(address().to_string())
+            .current_dir(&self.directory)
+            .stdout(Stdio::null())
+            .stderr(File::create(&log)?);
         let server = self.server.insert(script.spawn()?);
         let start = Instant::now();
         loop {
@@ -129,7 +137,7 @@ impl Drop for ObjectStore {
 }
 
 fn endpoint() -> String {
-    format!("http://{ADDRESS}:{PORT}")
+    format!("http://{}", std::net::SocketAddr::new(address(), PORT))
 }
 
 /// Returns whether the request succeeded.

@@ -16,13 +16,23 @@ const NAME: &str = "production";
 
 /// Applies the sample with the test's backup store, and waits until it archives. `edit` may change the cluster.
 pub(crate) fn apply(bench: &'static Bench, edit: impl Fn(&str) -> String) -> Result<(Cluster, ObjectStore)> {
+    let (manifest, store) = prepare(bench, edit)?;
+    bench.apply(&manifest)?;
+    Ok((wait_archiving(bench)?, store))
+}
+
+/// Starts the backup store, and returns the sample's manifest for it.
+pub(crate) fn prepare(bench: &Bench, edit: impl Fn(&str) -> String) -> Result<(String, ObjectStore)> {
     let store = Handle::current().block_on(ObjectStore::start())?;
     bench.apply(&store.secret(NAMESPACE).to_string())?;
     let sample = fs::read_to_string(bench.path("manifests/samples/production.yaml"))?;
     let (cluster, schedule) = sample.split_once("---\n").context("the sample has two documents")?;
     let mut schedule: Value = serde_yaml::from_str(schedule)?;
     schedule["spec"]["store"] = store.spec(NAME);
-    bench.apply(&format!("{}---\n{schedule}", edit(cluster)))?;
+    Ok((format!("{}---\n{}", edit(cluster), serde_yaml::to_string(&schedule)?), store))
+}
+
+pub(crate) fn wait_archiving(bench: &'static Bench) -> Result<Cluster> {
     let db = Cluster { bench, name: NAME };
     db.wait_ready(3)?;
 
@@ -32,7 +42,7 @@ pub(crate) fn apply(bench: &'static Bench, edit: impl Fn(&str) -> String) -> Res
         ensure!(status["lastSuccessfulBackup"].is_string() && archiving["status"] == "True", "{status}");
         Ok(true)
     })?;
-    Ok((db, store))
+    Ok(db)
 }
 
 pub(crate) fn sample(bench: &'static Bench) -> Result<()> {
@@ -43,6 +53,29 @@ pub(crate) fn sample(bench: &'static Bench) -> Result<()> {
     ensure!(!admitted.is_empty(), "the archiver lacks the label that the NetworkPolicy admits");
     crate::operators::wait_until_idle(bench)?;
     delete(db)
+}
+
+/// Takes the sample through a rolling update, which `edit` starts, a replacement, a backup and a restore.
+pub(crate) fn live(db: &Cluster, edit: impl FnOnce() -> Result<()>) -> Result<()> {
+    let (plugin, before) = (crate::plugin::Plugin::install(db.bench)?, db.uids("pods")?);
+    plugin.prints("ctl production -- put key saved", "OK")?;
+    edit()?;
+    db.bench.wait("all Pods are new", STEP * 3, || {
+        Ok(db.uids("pods")?.iter().all(|(name, uid)| before.get(name) != Some(uid)))
+    })?;
+    db.wait_ready(3)?;
+    db.bench.kubectl(&["delete", "pvc/production-1", "pod/production-1"])?;
+    db.bench
+        .wait("the member is replaced", STEP * 3, || Ok(db.uids("pods")?.contains_key("production-3")))?;
+    db.wait_ready(3)?;
+    plugin.run("backup production")?;
+    plugin.prints("ctl production -- del key", "1")?;
+    plugin.prints(
+        "restore production --in-place --schedule=production --to-revision=2 --yes --timeout=6m",
+        "restored revision 2",
+    )?;
+    db.wait_ready(3)?;
+    plugin.prints("ctl production -- get key", "saved")
 }
 
 pub(crate) fn delete(db: Cluster) -> Result<()> {

@@ -30,7 +30,8 @@ main() {
   start_store
   start_apiserver
   start_controllers
-  kubectl apply -f "$here/cluster.yaml" >/dev/null
+  sed "s/198.19.0.10/'$dns_address'/; s/198.18.0.1/'$control_address'/; s/IPv4/IPv$family/" "$here/cluster.yaml" |
+    kubectl apply -f - >/dev/null
   launch volumes "$here/volumes.sh"
   start_dns
   say "starting the nodes"
@@ -69,8 +70,9 @@ make_network() {
   # Without a fixed address, the bridge takes the lowest one of its ports. A node that joins or leaves could then cut the
   # others off until their ARP entries expire.
   ip link add "$bridge" address 02:00:c6:12:00:01 type bridge
-  ip address add "$control_address/24" dev "$bridge"
+  [[ $family == 4 ]] || echo 0 >"/proc/sys/net/ipv6/conf/$bridge/disable_ipv6"
   ip link set "$bridge" up
+  add_address "$control_address" "$bridge"
   # Until a node leads to Services: what is sent to one must never leave this machine.
   ip route add "$service_range" dev "$bridge"
   for number in "${node_numbers[@]}"; do

@@ -31,6 +31,8 @@
 #   install.sh benchmark    etcd's benchmark tool
 #   install.sh perf         Linux's perf (needs root if it is missing)
 #   install.sh cert-manager cert-manager's controllers and CRDs
+#   install.sh flux         Flux's source and kustomize controllers
+#   install.sh policies     kube-router (needs root if ipset is missing)
 #   install.sh go           Go, if this machine's is missing or too old
 #   install.sh kvorum-0.4   the programs of Kvorum 0.4, for the upgrade tests; likewise kvorum-0.1 to kvorum-0.3
 #
@@ -48,7 +50,7 @@ main() {
   case $wanted in
     etcd | kube | all | stores | helm | lint | mutants | faults | conformance | examples | patroni) ;;
     benchmark | perf | cert-manager | prometheus | go | kvorum-0.[1-4] | publish) ;;
-    test | nextest | mdbook | browser | age) ;;
+    test | nextest | mdbook | browser | age | flux | policies) ;;
     kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
   esac
@@ -84,6 +86,8 @@ main() {
     qemu) need_programs qemu-aarch64:qemu-user ip:iproute2 ;;
     perf) need_programs perf:linux-perf ;;
     kubeadm) install_parts kubeadm ;;
+    flux) install_parts flux ;;
+    policies) need_programs ipset; install_parts kube-router ;;
     mdbook) install_parts mdbook ;;
     browser) need_programs chromium chromedriver:chromium-driver curl jq ;;
     faults) command -v strace >/dev/null || apt_install strace; install_parts clientv3-writer ;;
