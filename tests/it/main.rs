@@ -51,6 +51,7 @@ mod timing;
 mod tls;
 mod tls_operator;
 mod top;
+mod tour;
 mod traces;
 mod transfer;
 mod undo_apiserver;

@@ -82,6 +82,10 @@ impl Folder {
         self.cluster.lock().clone()
     }
 
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
     /// From now on `spec` is the one to follow, and `asks` what annotations ask for.
     pub(super) fn accept(&self, spec: KvorumClusterSpec, asks: BTreeMap<String, String>) -> io::Result<()> {
         let mut cluster = self.cluster.lock();

@@ -20,6 +20,7 @@ mod process;
 mod records;
 mod run;
 mod screen;
+mod shell;
 pub(crate) mod secrets;
 
 use std::path::PathBuf;

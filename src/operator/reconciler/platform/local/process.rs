@@ -136,6 +136,11 @@ impl Processes {
         self.entries.lock().get(name).map(Entry::told)
     }
 
+    pub(super) fn pid(&self, name: &str) -> Option<i32> {
+        let State::Running { pid, .. } = self.entries.lock().get(name)?.state else { return None };
+        Some(pid.as_raw_nonzero().get())
+    }
+
     /// Starts the process, unless it runs. Its output goes to its log.
     pub(super) fn start(
         &self,

@@ -16,7 +16,7 @@ use super::folder::{Cluster, Folder, free_base_port};
 use super::process::Processes;
 use super::records::Records;
 use super::screen::{Screen, View};
-use super::{Event, Local, Report};
+use super::{Event, Local, Report, shell};
 use crate::import::JobKind;
 use crate::names::discovery_name;
 use crate::platform::chain;
@@ -130,6 +130,9 @@ async fn stop(processes: &Processes, local: &Local, signals: &mut Signals, scree
     if killed {
         processes.kill_all().await;
     }
+    if let Err(error) = shell::update(local) {
+        screen.say(&warning("Failed", format!("cannot remove leader.pid: {error}")));
+    }
     let how = if killed { "were killed" } else { "have stopped" };
     let note = format!("all members {how}; their data is kept, run the same command to resume");
     screen.say(&Event { warning: false, reason: "Stopped".to_owned(), note });
@@ -139,6 +142,7 @@ async fn stop(processes: &Processes, local: &Local, signals: &mut Signals, scree
 #[derive(Default)]
 struct Teller {
     began: bool,
+    has_suggested: bool,
     failure: Option<String>,
 }
 
@@ -182,7 +186,16 @@ async fn pass(
     match passed {
         Ok(pass) => {
             let failure = pass.failure.as_ref().map(|failure| chain(failure));
-            let news = [teller.at_start(&pass.report), teller.failed(failure)];
+            let unwritten =
+                shell::update(local).err().map(|error| format!("cannot write env.sh or leader.pid: {error}"));
+            let is_running = pass.report.status.phase == Some(kvorum_api::Phase::Running);
+            let suggestion =
+                (is_running && !std::mem::replace(&mut teller.has_suggested, true)).then(|| Event {
+                    warning: false,
+                    reason: "Try next".to_owned(),
+                    note: shell::suggestion(local, document.path()),
+                });
+            let news = [teller.at_start(&pass.report), teller.failed(failure.or(unwritten)), suggestion];
             news.iter().flatten().for_each(|event| screen.say(event));
             pass.check_again_after.min(CHECK_AGAIN_MAX)
         }

@@ -6,7 +6,7 @@
 
 use std::io::{self, IsTerminal, Write};
 
-use kvorum_api::{ConditionType, KvorumClusterStatus, MemberStatus};
+use kvorum_api::{ConditionType, KvorumClusterStatus, MemberHealth, MemberRole, MemberState, MemberStatus};
 
 use crate::names::{Addressing, MemberName};
 use crate::platform::Event;
@@ -55,7 +55,9 @@ impl Screen {
     pub(super) fn say(&mut self, event: &Event) {
         let time = jiff::Zoned::now().strftime("%H:%M:%S");
         let sign = if event.warning { "!" } else { " " };
-        let head = format!("{time} {sign} {:<14} ", event.reason);
+        // Scripts read the released reasons.
+        let label = if self.terminal { plain_label(&event.reason) } else { &event.reason };
+        let head = format!("{time} {sign} {label:<14} ");
         let lines = match self.terminal {
             true => hanging(&head, &event.note, size().columns),
             false => vec![format!("{head}{}", words(&event.note).join(" "))],
@@ -113,6 +115,15 @@ fn over(drawn: usize, history: &[String], table: &[String]) -> String {
     format!("{FRAME_BEGINS}\r{up}{lines}\x1b[J{FRAME_ENDS}")
 }
 
+fn plain_label(reason: &str) -> &str {
+    match reason {
+        "Form" | "Forming" | "Grant" => "Bootstrap",
+        "AsSpecified" => "Ready",
+        "Upkeep" => "Sync",
+        other => other,
+    }
+}
+
 fn size() -> Size {
     let told = rustix::termios::tcgetwinsize(io::stdout()).ok();
     let told = told.filter(|size| size.ws_col > 0 && size.ws_row > 0);
@@ -127,12 +138,12 @@ fn table(view: &View<'_>, columns: usize) -> Vec<String> {
     lines.extend(rows(name, status, addressing, columns));
     let operation = status.operation.as_ref();
     let doing = operation.map_or("idle", |operation| &operation.step);
-    lines.extend(hanging("now    ", doing, columns));
+    lines.extend(hanging("Step   ", doing, columns));
     let ready = status.conditions.iter().find(|held| held.kind == ConditionType::Ready);
     let why = operation.map(|operation| &operation.reason).or(ready.map(|held| &held.message));
-    lines.extend(why.into_iter().flat_map(|why| hanging("why    ", why, columns)));
+    lines.extend(why.into_iter().flat_map(|why| hanging("Reason ", why, columns)));
     let until = operation.and_then(|operation| operation.waiting_on.as_ref());
-    lines.extend(until.into_iter().flat_map(|until| hanging("until  ", until, columns)));
+    lines.extend(until.into_iter().flat_map(|until| hanging("Until  ", until, columns)));
     let problem = problem.map(|problem| format!("ignoring changes to the manifest: {problem}"));
     lines.extend(problem.into_iter().flat_map(|problem| hanging("!      ", &problem, columns)));
     lines
@@ -149,14 +160,14 @@ fn headline(name: &str, status: &KvorumClusterStatus) -> String {
 /// The members, in columns as wide as what stands in them; names that are too long lose their
 /// beginning, which is the cluster's name.
 fn rows(cluster: &str, status: &KvorumClusterStatus, addressing: &Addressing, columns: usize) -> Vec<String> {
-    let header = ["MEMBER", "ROLE", "STATE", "HEALTH", "CLIENTS"].map(str::to_owned);
-    let members = status.members.iter().map(|member| row(cluster, member, addressing));
+    let header = ["MEMBER", "ROLE", "STATE", "ENDPOINT"].map(str::to_owned);
+    let members = status.members.iter().map(|member| row(cluster, status, member, addressing));
     let rows: Vec<_> = std::iter::once(header).chain(members).collect();
-    let mut widths: [usize; 5] =
+    let mut widths: [usize; 4] =
         std::array::from_fn(|at| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or_default());
     let all = widths.iter().sum::<usize>() + 2 * widths.len();
     widths[0] -= (all + 1).saturating_sub(columns).min(widths[0] - 1);
-    let line = |row: &[String; 5]| {
+    let line = |row: &[String; 4]| {
         let cells = row.iter().zip(widths).map(|(cell, width)| format!("  {:<width$}", tail(cell, width)));
         let line: String = cells.collect();
         line.trim_end().chars().take(columns - 1).collect()
@@ -164,15 +175,37 @@ fn rows(cluster: &str, status: &KvorumClusterStatus, addressing: &Addressing, co
     rows.iter().map(line).collect()
 }
 
-fn row(cluster: &str, member: &MemberStatus, addressing: &Addressing) -> [String; 5] {
+/// Uses the words of `kvorumctl status`.
+fn row(
+    cluster: &str,
+    status: &KvorumClusterStatus,
+    member: &MemberStatus,
+    addressing: &Addressing,
+) -> [String; 4] {
     let clients = MemberName::parse(cluster, &member.name).map(|name| addressing.client_url(&name));
     let clients = clients.unwrap_or_default();
+    let role = match member.role {
+        _ if member.leader => "leader",
+        MemberRole::Voter if status.members.iter().any(|other| other.leader) => "follower",
+        MemberRole::Voter => "voter",
+        MemberRole::Learner => "learner",
+        MemberRole::Unlisted => "-",
+    };
+    let state = match (member.state, member.health) {
+        (MemberState::Stopping, _) => "stopping",
+        (MemberState::Stopped, _) => "stopped",
+        (MemberState::Starting, _) => "starting",
+        (_, MemberHealth::Unknown) => "unreachable",
+        (_, MemberHealth::Unhealthy) => "unhealthy",
+        (MemberState::CatchingUp, _) => "catching up",
+        (MemberState::InStep, _) => "in sync",
+    };
+    let has_tls = status.endpoints.iter().any(|url| url.starts_with("https:"));
     [
         member.name.clone(),
-        if member.leader { "Leader".to_owned() } else { format!("{:?}", member.role) },
-        format!("{:?}", member.state),
-        format!("{:?}", member.health),
-        clients.strip_prefix("http://").unwrap_or(&clients).to_owned(),
+        role.to_owned(),
+        state.to_owned(),
+        clients.replace("http://", if has_tls { "https://" } else { "" }),
     ]
 }
 
@@ -222,7 +255,7 @@ fn words(text: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvorum_api::{MemberHealth, MemberRole, MemberState, Operation, OperationKind, Phase};
+    use kvorum_api::{Operation, OperationKind, Phase};
 
     fn member(cluster: &str, ordinal: u32, leader: bool) -> MemberStatus {
         MemberStatus {
@@ -230,7 +263,7 @@ mod tests {
             id: None,
             role: MemberRole::Voter,
             leader,
-            health: MemberHealth::Unhealthy,
+            health: MemberHealth::Healthy,
             state: MemberState::CatchingUp,
             version: Some("3.7.3".to_owned()),
             node: None,
@@ -270,12 +303,12 @@ mod tests {
     fn the_table_says_what_is_done_and_why() {
         let expected = "
 db: Changing, 3/5 members, etcd API 3.7.3, cluster 9319eea9827e0f3a
-  MEMBER  ROLE    STATE       HEALTH     CLIENTS
-  db-0    Voter   CatchingUp  Unhealthy  127.0.0.1:2379
-  db-1    Leader  CatchingUp  Unhealthy  127.0.0.1:2381
-  db-2    Voter   CatchingUp  Unhealthy  127.0.0.1:2383
-now    add db-3 as learner
-why    the cluster has 3 members, spec.replicas is 5";
+  MEMBER  ROLE      STATE        ENDPOINT
+  db-0    follower  catching up  127.0.0.1:2379
+  db-1    leader    catching up  127.0.0.1:2381
+  db-2    follower  catching up  127.0.0.1:2383
+Step   add db-3 as learner
+Reason the cluster has 3 members, spec.replicas is 5";
         assert_eq!(shown("db", None).join("\n"), expected);
     }
 
@@ -286,7 +319,7 @@ why    the cluster has 3 members, spec.replicas is 5";
         for line in &lines {
             assert!(line.chars().count() < 80 && !line.contains(char::is_control), "{line:?}");
         }
-        let leader = lines.iter().find(|line| line.contains("nn-1  Leader")).expect("its row is there");
+        let leader = lines.iter().find(|line| line.contains("nn-1  leader")).expect("its row is there");
         assert!(leader.starts_with("  …") && leader.ends_with(":2381"), "{leader}");
         assert!(lines.last().is_some_and(|line| line.ends_with("[2Jgood")), "{lines:?}");
     }
