@@ -10,7 +10,7 @@
 //! | [`types`], [`reason`] | The IDs, revisions and error codes in the client's signatures | |
 //!
 //! Everything that this documentation does not show is internal. Internal paths that have been released still
-//! compile, but do not use them in new code. docs/reference/rust-api.md has an example.
+//! compile, but do not use them in new code. docs/reference/rust-api.md has examples.
 //!
 //! The features `server`, `operator`, `ctl`, `plugin` and `bench` select the programs to build, and are all on by
 //! default.
@@ -26,8 +26,9 @@ pub mod client {
     pub use kvorum_client::*;
     #[doc(inline)]
     pub use kvorum_client::{
-        Client, Code, Consistency, Error, Health, Identity, KeepAlive, Membership, Names, ResponseStream,
-        Role, Timeouts, Tls, UnaryRequest, User, WatchStream,
+        Client, Code, Consistency, Error, ErrorKind, Health, Identity, KeepAlive, Membership, Names, Pages,
+        ResponseStream, ResumingWatch, Role, ServerKind, Timeouts, Tls, UnaryRequest, User, WatchError,
+        WatchOptions, WatchProgress, WatchStream, WatchUpdate,
     };
 }
 

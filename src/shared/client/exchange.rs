@@ -17,11 +17,11 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::transport::Channel;
 
-use super::Client;
 use super::endpoint::Endpoint;
 use super::erased::{AnyRequest, AnyResponse, ErasedCodec};
 use super::error::{Code, Error};
 use super::state::ServerState;
+use super::{Client, ErrorKind};
 
 /// Attempts of one call that only reads; between rounds over the endpoints lies [`RETRY_AFTER`].
 const ATTEMPTS_MAX: usize = 100;
@@ -200,10 +200,7 @@ impl Client {
                 repeat == Repeat::Safe && attempts < ATTEMPTS_MAX && (self.patient || others_left)
             }
             // A learner refuses what a voter behind the next endpoint may do.
-            Error::Answered { text, .. } if text == "etcdserver: rpc not supported for learner" => {
-                others_left
-            }
-            _ => false,
+            _ => error.kind() == ErrorKind::Learner && others_left,
         }
     }
 
@@ -244,8 +241,7 @@ impl Client {
         let mut error = answered(endpoint, status);
         // The connection may be older than the certificate, and name a user that no longer has access.
         if self.sign_in.is_none()
-            && (status.code() == Code::PermissionDenied
-                || status.message() == "etcdserver: user name not found")
+            && (status.code() == Code::PermissionDenied || error.kind() == ErrorKind::UserNotFound)
         {
             endpoint.reload_identity();
         }

@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::stream::Duplex;
-use super::{Client, Code, Endpoint, Error};
+use super::{Client, Endpoint, Error, ErrorKind};
 
 const PATH: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 const RECONNECT_DELAY: Duration = Duration::from_millis(100);
@@ -27,6 +27,7 @@ const QUEUE_CAPACITY: usize = 16;
 const STREAMS_MAX: usize = 32;
 /// The most unanswered renewals on one stream.
 const PIPELINE_DEPTH: usize = 128;
+const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
 const LEADER_SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Renews a lease in the background until it is dropped.
@@ -173,7 +174,11 @@ impl Renewer {
                 };
                 failures += 1;
                 needs_token = self.client.may_sign_in_again(&error);
-                let may_retry = is_transient(&error) && (self.client.patient || failures < endpoints);
+                // A lost lease costs its keys, so a refusal that may be one member's own is also worth a retry.
+                let is_local =
+                    matches!(error.kind(), ErrorKind::MemoryLimit | ErrorKind::Corrupt | ErrorKind::Other);
+                let may_retry =
+                    (error.may_retry_read() || is_local) && (self.client.patient || failures < endpoints);
                 if !needs_token && !may_retry {
                     return Err(error);
                 }
@@ -196,8 +201,7 @@ impl Renewer {
         let endpoint = endpoint.unwrap_or_else(|| self.client.next_endpoint().clone());
         let unavailable = |text: String| {
             endpoint.note_failed();
-            let endpoint = endpoint.text().to_owned();
-            Error::Answered { endpoint, code: Code::Unavailable, text, reason: None }
+            Error::unavailable(endpoint.text(), text)
         };
         self.last_sent = Instant::now();
         let exchange = async {
@@ -222,10 +226,13 @@ impl Renewer {
     }
 }
 
-/// Returns whether another member, or the same one later, may accept the keep-alive.
-fn is_transient(error: &Error) -> bool {
-    !matches!(
-        error.code(),
-        Some(Code::InvalidArgument | Code::PermissionDenied | Code::Unauthenticated | Code::Unimplemented)
-    )
+/// etcd 3.5 counts a canceled stream as a failed call, which fires its alerts. The stream finishes in the background,
+/// so that the caller does not wait for another round trip.
+impl Drop for Renewer {
+    fn drop(&mut self) {
+        if let (Some((_, stream)), Ok(runtime)) = (self.stream.take(), tokio::runtime::Handle::try_current())
+        {
+            runtime.spawn(async move { timeout(FINISH_TIMEOUT, stream.finish()).await });
+        }
+    }
 }

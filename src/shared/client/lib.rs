@@ -14,8 +14,12 @@ mod http;
 mod http_client;
 mod import_key;
 mod keep_alive;
+mod kind;
 mod last_words;
 mod names;
+mod pages;
+mod resume;
+mod server_kind;
 mod state;
 mod stream;
 mod switch;
@@ -41,7 +45,11 @@ pub use http_client::HttpClient;
 #[doc(hidden)]
 pub use import_key::{ImportKey, KeyHash};
 pub use keep_alive::KeepAlive;
+pub use kind::ErrorKind;
 pub use names::{Names, SrvTarget};
+pub use pages::Pages;
+pub use resume::{ResumingWatch, WatchError, WatchOptions, WatchProgress, WatchUpdate};
+pub use server_kind::ServerKind;
 pub use state::{
     Agreement, Compared, HistoryState, Link, Measured, MemberState, RepairState, ServerState, StandbyPhase,
     StandbyState, Waiting,

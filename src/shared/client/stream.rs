@@ -44,6 +44,13 @@ impl<Q, A> Duplex<Q, A> {
     pub(super) fn send(&self, request: Q) {
         let _ = self.requests.send(request);
     }
+
+    /// Ends the requests, and waits until the server has completed the call.
+    pub(super) async fn finish(self) {
+        let Duplex { requests, mut responses } = self;
+        drop(requests);
+        while let Some(Ok(_)) = responses.next().await {}
+    }
 }
 
 impl Client {

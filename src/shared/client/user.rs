@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 
-use super::Client;
 use super::error::{Code, Error};
 use super::exchange::{Call, Repeat};
+use super::{Client, ErrorKind};
 
 /// A user of etcd.
 #[derive(Clone, PartialEq, Eq)]
@@ -43,15 +43,6 @@ impl Entry {
         Some(Entry::Token(token))
     }
 }
-
-/// The errors for an expired, stale or missing token.
-const SIGN_IN_AGAIN: &[&str] = &[
-    "etcdserver: invalid auth token",
-    "etcdserver: revision of auth store is old",
-    "etcdserver: user name is empty",
-];
-/// The errors for a request without a token, once the server has enabled auth and takes the certificate for the user.
-const CERTIFICATE_REFUSED: &[&str] = &["etcdserver: user name not found", "etcdserver: permission denied"];
 
 impl Client {
     /// A client that calls as this user.
@@ -119,17 +110,25 @@ impl Client {
 
     /// Returns whether a new token may fix the error. The rejected request had no effect, so it can be retried.
     pub(super) fn may_sign_in_again(&self, error: &Error) -> bool {
-        let (Some(sign_in), Some(text)) = (&self.sign_in, error.text()) else { return false };
-        let has_no_token = matches!(*sign_in.entry.lock(), Entry::Free);
-        sign_in.user.is_some()
-            && (SIGN_IN_AGAIN.contains(&text) || has_no_token && CERTIFICATE_REFUSED.contains(&text))
+        self.has_password()
+            && match error.kind() {
+                ErrorKind::InvalidToken | ErrorKind::NoCredentials => true,
+                // Once auth is enabled, the server takes the certificate of a request without a token for its user.
+                ErrorKind::UserNotFound | ErrorKind::PermissionDenied if error.reason().is_none() => {
+                    self.sign_in.as_ref().is_some_and(|sign_in| matches!(*sign_in.entry.lock(), Entry::Free))
+                }
+                _ => false,
+            }
+    }
+
+    pub(super) fn has_password(&self) -> bool {
+        self.sign_in.as_ref().is_some_and(|sign_in| sign_in.user.is_some())
     }
 }
 
 /// Returns whether authentication is disabled, or unsupported as in Kvorum 0.1.
 fn knows_no_users(error: &Error) -> bool {
-    error.text() == Some("etcdserver: authentication is not enabled")
-        || error.code() == Some(Code::Unimplemented)
+    matches!(error.kind(), ErrorKind::AuthDisabled | ErrorKind::Unimplemented)
 }
 
 impl fmt::Debug for User {

@@ -8,8 +8,8 @@ use super::Client;
 use super::error::Error;
 use super::stream::Duplex;
 
-/// An open stream to one member. It ends with the member or its leader; the caller opens it anew from the
-/// revision it has seen last.
+/// An open stream to one member. It ends if the member stops or has no leader. [`Client::resuming_watch`] continues
+/// after that.
 #[derive(Debug)]
 pub struct WatchStream(Duplex<pb::WatchRequest, pb::WatchResponse>);
 

@@ -1,25 +1,18 @@
-//! A single watch that resumes after a lost connection or leader, for `lock`, `elect` and `make-mirror`.
-
-use std::time::Duration;
+//! The events of a key range, for `lock`, `elect` and `make-mirror`.
 
 use bytes::Bytes;
-use kvorum_client::{Client, Code, Error, WatchStream};
+use kvorum_client::{Client, ResumingWatch, WatchError, WatchOptions, WatchUpdate};
 use kvorum_proto::etcdserverpb as pb;
 
-use crate::fail::Failure;
+use crate::fail::{Failure, describe};
 
-const RECONNECT_DELAY: Duration = Duration::from_millis(100);
+pub(super) const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 
-pub(super) struct Events<'a> {
-    client: &'a Client,
-    /// Its start revision is the first one that has not been delivered.
-    request: pb::WatchCreateRequest,
-    stream: Option<WatchStream>,
-}
+pub(super) struct Events(ResumingWatch);
 
-impl<'a> Events<'a> {
+impl Events {
     /// Watches a key range for changes after `revision`.
-    pub(super) fn after(client: &'a Client, (key, range_end): (Bytes, Bytes), revision: i64) -> Events<'a> {
+    pub(super) fn after(client: &Client, (key, range_end): (Bytes, Bytes), revision: i64) -> Events {
         // Progress notifications keep an idle watch ahead of compaction.
         let request = pb::WatchCreateRequest {
             key,
@@ -28,49 +21,41 @@ impl<'a> Events<'a> {
             progress_notify: true,
             ..Default::default()
         };
-        Events { client, request, stream: None }
+        Events(client.resuming_watch(request, WatchOptions::default()))
     }
 
     /// Returns the next response with events, or `None` if the next revision was compacted.
     pub(super) async fn next(&mut self) -> Result<Option<pb::WatchResponse>, Failure> {
         loop {
-            match self.receive().await {
-                Ok(Some(response)) if response.compact_revision != 0 => return Ok(None),
-                Ok(Some(response)) if response.canceled => {
-                    return Err(Failure::failed(format!("watch was canceled ({})", response.cancel_reason)));
+            match self.0.next().await {
+                Ok(WatchUpdate::Events { header, events, .. }) => {
+                    return Ok(Some(pb::WatchResponse {
+                        header: Some(header),
+                        events,
+                        ..Default::default()
+                    }));
                 }
-                Ok(Some(response)) if response.created => {}
-                Ok(Some(response)) => {
-                    let last = response.events.last().and_then(|event| event.kv.as_ref());
-                    let seen = last.map_or(revision(response.header), |kv| kv.mod_revision);
-                    self.request.start_revision = self.request.start_revision.max(seen + 1);
-                    if last.is_some() {
-                        return Ok(Some(response));
-                    }
-                }
-                Err(error) if !is_transient(&error) => return Err(error.into()),
-                Ok(None) | Err(_) => {
-                    self.stream = None;
-                    tokio::time::sleep(RECONNECT_DELAY).await;
+                Ok(_) => {}
+                Err(WatchError::Compacted { .. }) => return Ok(None),
+                Err(WatchError::Failed(error)) => return Err(error.into()),
+                Err(error) => {
+                    return Err(Failure::failed(format!("watch was canceled ({})", cancel_reason(error))));
                 }
             }
         }
     }
+}
 
-    async fn receive(&mut self) -> Result<Option<pb::WatchResponse>, Error> {
-        let stream = match &mut self.stream {
-            Some(stream) => stream,
-            closed => closed.insert(self.client.watch(self.request.clone()).await?),
-        };
-        stream.next().await.transpose()
+/// Returns why a watch ended, in the words of etcd's client.
+pub(super) fn cancel_reason(error: WatchError) -> String {
+    match error {
+        WatchError::Compacted { .. } => COMPACTED.to_owned(),
+        WatchError::Canceled { reason } => reason,
+        WatchError::Failed(error) => describe(&error),
+        error => error.to_string(),
     }
 }
 
 pub(super) fn revision(header: Option<pb::ResponseHeader>) -> i64 {
     header.unwrap_or_default().revision
-}
-
-fn is_transient(error: &Error) -> bool {
-    matches!(error, Error::Unreachable { .. } | Error::Deadline { .. })
-        || matches!(error.code(), Some(Code::Unavailable | Code::Internal))
 }

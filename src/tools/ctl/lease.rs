@@ -8,7 +8,7 @@ use crate::globals::log_line;
 use crate::print::Format;
 use crate::{Session, print, say, text};
 
-pub(super) const NOT_FOUND: &str = "etcdserver: requested lease not found";
+const NOT_FOUND: &str = "etcdserver: requested lease not found";
 
 pub(super) async fn grant(mut session: Session) -> Result<(), Failure> {
     let [ttl] = session.text_args("lease grant command needs TTL argument")?;

@@ -12,13 +12,12 @@ use kvorum_proto::mvccpb::{Event, KeyValue};
 use pb::request_op::Request;
 
 use crate::cli::Flags;
-use crate::events::{Events, revision};
+use crate::events::{COMPACTED, Events};
 use crate::fail::Failure;
 use crate::security::Security;
 use crate::terminal::{Unit, progress_bar};
 use crate::{Session, kv, print};
 
-const KEYS_PER_PAGE: i64 = 1000;
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(mut session: Session) -> Result<(), Failure> {
@@ -68,28 +67,21 @@ impl Mirror {
                 self.written.update(|count| count + txn.success.len());
             }
         }
-        Err(Failure::failed("etcdserver: mvcc: required revision has been compacted"))
+        Err(Failure::failed(COMPACTED))
     }
 
     /// Copies the current keys and returns the revision that it read them at.
     async fn copy(&self) -> Result<i64, Failure> {
-        let mut request = kv::prefix_request(&self.mapping.source_prefix, KEYS_PER_PAGE);
-        loop {
-            let page = self.source.range(&request).await?;
-            if request.revision == 0 {
-                request.revision = revision(page.header);
-                self.progress.set_length(page.count.unsigned_abs());
-            }
+        let mut pages = self.source.pages(kv::prefix_request(&self.mapping.source_prefix, 0));
+        while let Some(page) = pages.next().await? {
+            self.progress.set_length(self.progress.position() + page.count.unsigned_abs());
             for kv in &page.kvs {
                 self.destination.put(&self.mapping.put(kv)).await?;
                 self.written.update(|count| count + 1);
                 self.progress.inc(1);
             }
-            match page.kvs.last() {
-                Some(last) if page.more => request.key = [&last.key[..], kv::ZERO].concat().into(),
-                _ => return Ok(request.revision),
-            }
         }
+        Ok(pages.revision())
     }
 
     async fn report(&self) -> Result<(), Failure> {

@@ -1,17 +1,18 @@
 //! `watch`: open watchers, show what they bring, run a command for each event; go on after a lost connection.
 
-use std::collections::VecDeque;
 use std::io::BufRead;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kvorum_client::{Client, Code, Error, WatchStream};
+use futures::future::select_all;
+use kvorum_client::{Client, Code, Error, ErrorKind, ResumingWatch, WatchError, WatchOptions, WatchUpdate};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::mvccpb::event::EventType;
 use tokio::sync::mpsc;
 
 use super::cli::{self, Flags};
-use super::fail::{Exit, Failure, describe};
+use super::events::cancel_reason;
+use super::fail::{Exit, Failure};
 use super::print::Printer;
 use super::text::lossy;
 use super::{Session, child, kv, print, say, text, txn};
@@ -20,8 +21,6 @@ use super::{Session, child, kv, print, say, text, txn};
 pub(super) const KEY: &str = "ETCDCTL_WATCH_KEY";
 pub(super) const RANGE_END: &str = "ETCDCTL_WATCH_RANGE_END";
 
-/// Between attempts to open the stream again.
-const REOPEN_AFTER: Duration = Duration::from_millis(100);
 /// After a connection was lost, a cluster may be without a leader for so long: it starts again.
 const LEADS_WITHIN: Duration = Duration::from_secs(5);
 
@@ -35,17 +34,15 @@ pub(super) async fn run(mut session: Session) -> Result<(), Failure> {
     }
     if session.flags.bool("interactive") {
         let (client, printer) = session.connect().await?;
-        return converse(Watches::new(client, printer), environment).await;
+        return converse(Watches { client, printer, watchers: Vec::new() }, environment).await;
     }
     let wanted = wanted(&session.flags, &environment).map_err(Failure::bad_args)?;
     let (client, printer) = session.connect().await?;
-    let watcher = watcher(wanted, &session.flags).map_err(Failure::bad_args)?;
-    let mut watches = Watches::new(client, printer);
-    watches.add(watcher);
+    let watcher = watcher(&client, wanted, &session.flags).map_err(Failure::bad_args)?;
+    let mut watches = Watches { client, printer, watchers: vec![watcher] };
     while !watches.watchers.is_empty() {
-        if let Some(response) = watches.next().await? {
-            watches.take(response).await?;
-        }
+        let (index, update) = watches.next().await;
+        watches.take(index, update).await?;
     }
     Err(Failure::new(Exit::Interrupted, "watch is canceled by the server"))
 }
@@ -56,10 +53,8 @@ async fn converse(mut watches: Watches, environment: (String, String)) -> Result
     loop {
         let line = tokio::select! {
             line = lines.recv() => line.unwrap_or_else(|| Err("EOF".to_owned())),
-            next = watches.next() => {
-                if let Some(response) = next? {
-                    watches.take(response).await?;
-                }
+            (index, update) = watches.next() => {
+                watches.take(index, update).await?;
                 continue;
             }
         };
@@ -85,12 +80,12 @@ fn request(watches: &mut Watches, line: &[u8], environment: &(String, String)) -
         b"watch" => {
             let flags = Flags::parse_request(cli::watch_flags(), rest).map_err(Failure::bad_args)?;
             let wanted = wanted(&flags, environment).map_err(Failure::bad_args)?;
-            match watcher(wanted, &flags) {
-                Ok(watcher) => watches.add(watcher),
+            match watcher(&watches.client, wanted, &flags) {
+                Ok(watcher) => watches.watchers.push(watcher),
                 Err(error) => say(&format!("Invalid command {shown} ({error})\n")),
             }
         }
-        b"progress" => watches.progress(),
+        b"progress" => watches.watchers.iter().for_each(|watcher| watcher.watch.request_progress()),
         _ => say(&format!("Invalid command {shown} (only support watch)\n")),
     }
     Ok(())
@@ -148,7 +143,11 @@ fn wanted(flags: &Flags, (key, range_end): &(String, String)) -> Result<Wanted, 
     Ok(Wanted { keys, command: command.to_vec() })
 }
 
-fn watcher(Wanted { keys, command }: Wanted, flags: &Flags) -> Result<Watcher, &'static str> {
+fn watcher(
+    client: &Client,
+    Wanted { keys, command }: Wanted,
+    flags: &Flags,
+) -> Result<Watcher, &'static str> {
     let prefix = flags.bool("prefix");
     let (key, range_end) = match keys.as_slice() {
         [] => return Err(BAD_NUMBER),
@@ -166,197 +165,80 @@ fn watcher(Wanted { keys, command }: Wanted, flags: &Flags) -> Result<Watcher, &
         prev_kv: flags.bool("prev-kv"),
         ..Default::default()
     };
-    Ok(Watcher { request, command, id: None })
+    Ok(Watcher { watch: client.resuming_watch(request, WatchOptions::default()), command, lost_at: None })
 }
 
-/// One watcher. Its request always asks for what has not been seen yet.
 struct Watcher {
-    request: pb::WatchCreateRequest,
+    watch: ResumingWatch,
     command: Vec<Vec<u8>>,
-    /// Known once the server has created it on the stream that is open now.
-    id: Option<i64>,
+    /// When the last connection was lost.
+    lost_at: Option<Instant>,
 }
 
 impl Watcher {
-    /// One that waits for the future goes on waiting for it.
-    fn has_seen(&mut self, revision: i64) {
-        self.request.start_revision = self.request.start_revision.max(revision + 1);
+    /// etcdctl's watch ends if the member has no leader or refuses the stream, although both may pass.
+    fn continues_after(&mut self, error: &Error) -> bool {
+        if error.kind() == ErrorKind::NoLeader {
+            return self.lost_at.is_some_and(|at| at.elapsed() < LEADS_WITHIN);
+        }
+        self.lost_at = Some(Instant::now());
+        matches!(error.code(), None | Some(Code::Unavailable | Code::Internal))
     }
 }
 
-/// All watchers of one stream.
 struct Watches {
     client: Client,
     printer: Printer,
     watchers: Vec<Watcher>,
-    stream: Option<WatchStream>,
-    /// When the last connection was lost.
-    lost_at: Option<Instant>,
-    /// Watchers asked for and not created yet, in the order of the answers to come; positions in `watchers`.
-    asked: VecDeque<usize>,
-    /// Progress was asked for while there was no stream.
-    owes_progress: bool,
 }
 
 impl Watches {
-    fn new(client: Client, printer: Printer) -> Watches {
-        Watches {
-            client,
-            printer,
-            watchers: Vec::new(),
-            stream: None,
-            lost_at: None,
-            asked: VecDeque::new(),
-            owes_progress: false,
-        }
-    }
-
-    fn add(&mut self, watcher: Watcher) {
-        if let Some(stream) = &self.stream {
-            stream.create(watcher.request.clone());
-            self.asked.push_back(self.watchers.len());
-        }
-        self.watchers.push(watcher);
-    }
-
-    fn progress(&mut self) {
-        match &self.stream {
-            Some(stream) => stream.progress(),
-            None => self.owes_progress = true,
-        }
-    }
-
-    /// The next response; none when the stream was opened, lost or ended instead. May be dropped while it waits.
-    async fn next(&mut self) -> Result<Option<pb::WatchResponse>, Failure> {
-        let Some(stream) = &mut self.stream else {
-            self.open().await?;
-            return Ok(None);
-        };
-        match stream.next().await {
-            Some(Ok(response)) => return Ok(Some(response)),
-            Some(Err(error)) if !self.may_come_back(&error) => self.end_all(&error)?,
-            ended => {
-                if !matches!(ended, Some(Err(error)) if has_no_leader(&error)) {
-                    self.lost_at = Some(Instant::now());
-                }
-                self.lost();
-                tokio::time::sleep(REOPEN_AFTER).await;
-            }
-        }
-        Ok(None)
-    }
-
-    /// Whether another stream may go on where this one ended.
-    fn may_come_back(&self, error: &Error) -> bool {
-        let transient = matches!(error.code(), Some(Code::Unavailable | Code::Internal)) || error.is_unsent();
-        let starts_again = self.lost_at.is_some_and(|at| at.elapsed() < LEADS_WITHIN);
-        transient && (starts_again || !has_no_leader(error))
-    }
-
-    async fn open(&mut self) -> Result<(), Failure> {
-        let Some(first) = self.watchers.first() else {
+    /// Returns the next update of any watcher, and that watcher's index. It is cancel-safe.
+    async fn next(&mut self) -> (usize, Result<WatchUpdate, WatchError>) {
+        if self.watchers.is_empty() {
             return std::future::pending().await;
-        };
-        match self.client.watch(first.request.clone()).await {
-            Ok(stream) => {
-                for watcher in &self.watchers[1..] {
-                    stream.create(watcher.request.clone());
-                }
-                if std::mem::take(&mut self.owes_progress) {
-                    stream.progress();
-                }
-                self.asked = (0..self.watchers.len()).collect();
-                self.stream = Some(stream);
-                Ok(())
+        }
+        let (update, index, _) =
+            select_all(self.watchers.iter_mut().map(|watcher| Box::pin(watcher.watch.next()))).await;
+        // The watcher moves to the end, so that a busy one cannot starve the others.
+        self.watchers[index..].rotate_left(1);
+        (self.watchers.len() - 1, update)
+    }
+
+    async fn take(&mut self, index: usize, update: Result<WatchUpdate, WatchError>) -> Result<(), Failure> {
+        let (header, events) = match update {
+            Ok(WatchUpdate::Events { header, events, .. }) => (header, events),
+            Ok(WatchUpdate::Progress { header, .. }) => {
+                print(format!("progress notify: {}\n", header.revision))?;
+                (header, Vec::new())
             }
-            Err(error) if self.may_come_back(&error) => {
-                tokio::time::sleep(REOPEN_AFTER).await;
-                Ok(())
+            Ok(WatchUpdate::Interrupted(error)) if !self.watchers[index].continues_after(&error) => {
+                return self.end(index, error.into());
             }
-            Err(error) => self.end_all(&error),
-        }
-    }
-
-    fn lost(&mut self) {
-        self.stream = None;
-        self.asked.clear();
-        self.watchers.iter_mut().for_each(|watcher| watcher.id = None);
-    }
-
-    async fn take(&mut self, response: pb::WatchResponse) -> Result<(), Failure> {
-        if response.created {
-            return self.created(&response);
-        }
-        let header = response.header.as_ref().map_or(0, |header| header.revision);
-        // A response to all watchers: the progress that was asked for.
-        if response.watch_id == -1 {
-            let created = self.watchers.iter_mut().filter(|watcher| watcher.id.is_some());
-            created.for_each(|watcher| watcher.has_seen(header));
-            return (0..self.watchers.len()).try_for_each(|_| self.show(&response));
-        }
-        let Some(at) = self.watchers.iter().position(|watcher| watcher.id == Some(response.watch_id)) else {
-            return Ok(());
+            Ok(_) => return Ok(()),
+            Err(error) => return self.end(index, error),
         };
-        if response.canceled {
-            self.remove(at);
-            if response.compact_revision == 0 {
-                return Ok(());
-            }
-            say("watch was canceled (etcdserver: mvcc: required revision has been compacted)\n");
-            return self.show(&response);
-        }
-        // Without events it tells progress. What is asked for after a lost connection must not be compacted by then.
-        let last = response.events.last().and_then(|event| event.kv.as_ref());
-        self.watchers[at].has_seen(last.map_or(header, |kv| kv.mod_revision));
-        self.show(&response)?;
-        run_command(&self.watchers[at].command, &response).await
+        let response = pb::WatchResponse { header: Some(header), events, ..Default::default() };
+        print(self.printer.watch(&response)?)?;
+        run_command(&self.watchers[index].command, &response).await
     }
 
-    fn created(&mut self, response: &pb::WatchResponse) -> Result<(), Failure> {
-        let Some(at) = self.asked.pop_front() else {
-            return Ok(());
+    fn end(&mut self, index: usize, error: WatchError) -> Result<(), Failure> {
+        self.watchers.remove(index);
+        let (header, compact_revision) = match &error {
+            WatchError::Compacted { header, compacted, .. } => (*header, *compacted),
+            WatchError::Canceled { reason } if reason.is_empty() => return Ok(()),
+            _ => Default::default(),
         };
-        if response.canceled {
-            self.remove(at);
-            return self.show_end(&response.cancel_reason);
-        }
-        let watcher = &mut self.watchers[at];
-        watcher.id = Some(response.watch_id);
-        if watcher.request.start_revision == 0 {
-            watcher.request.start_revision = response.header.as_ref().map_or(0, |header| header.revision + 1);
-        }
-        Ok(())
+        say(&format!("watch was canceled ({})\n", cancel_reason(error)));
+        let response = pb::WatchResponse {
+            header: Some(header),
+            canceled: true,
+            compact_revision,
+            ..Default::default()
+        };
+        print(self.printer.watch(&response)?)
     }
-
-    fn remove(&mut self, at: usize) {
-        self.watchers.remove(at);
-        self.asked.iter_mut().filter(|asked| **asked > at).for_each(|asked| *asked -= 1);
-    }
-
-    fn end_all(&mut self, error: &Error) -> Result<(), Failure> {
-        self.stream = None;
-        let ended = self.watchers.drain(..).count();
-        (0..ended).try_for_each(|_| self.show_end(&describe(error)))
-    }
-
-    /// The end of a watcher that the server has not put into a response of its own.
-    fn show_end(&self, reason: &str) -> Result<(), Failure> {
-        say(&format!("watch was canceled ({reason})\n"));
-        let header = Some(pb::ResponseHeader::default());
-        print(self.printer.watch(&pb::WatchResponse { header, canceled: true, ..Default::default() })?)
-    }
-
-    fn show(&self, response: &pb::WatchResponse) -> Result<(), Failure> {
-        let revision = response.header.as_ref().map_or(0, |header| header.revision);
-        if response.events.is_empty() && !response.canceled && revision != 0 {
-            print(format!("progress notify: {revision}\n"))?;
-        }
-        print(self.printer.watch(response)?)
-    }
-}
-
-fn has_no_leader(error: &Error) -> bool {
-    error.text() == Some("etcdserver: no leader")
 }
 
 /// Runs the command once for each event, with the event in its environment.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use kvorum_client::{Client, Code};
+use kvorum_client::{Client, ErrorKind};
 use kvorum_proto::kvorumpb::HoldRequest;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -41,7 +41,9 @@ async fn renew(mut members: Vec<Client>, revision: Arc<AtomicI64>) {
         let result = timeout(RENEW_INTERVAL, member.call(&request)).await;
         match result {
             Ok(Ok(_)) => {}
-            Ok(Err(error)) if matches!(error.code(), Some(Code::Unimplemented | Code::PermissionDenied)) => {
+            Ok(Err(error))
+                if matches!(error.kind(), ErrorKind::Unimplemented | ErrorKind::PermissionDenied) =>
+            {
                 sleep(UNSUPPORTED_INTERVAL).await;
             }
             _ => members.rotate_left(1),

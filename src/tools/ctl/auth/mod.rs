@@ -3,6 +3,7 @@
 pub(crate) mod role;
 pub(crate) mod user;
 
+use kvorum_client::ErrorKind;
 use kvorum_proto::etcdserverpb as pb;
 
 use crate::fail::Failure;
@@ -13,7 +14,7 @@ pub(crate) async fn enable(mut session: Session) -> Result<(), Failure> {
     let [] = session.text_args("auth enable command does not accept any arguments")?;
     let (client, _) = session.connect().await?;
     if let Err(error) = client.call(&pb::AuthEnableRequest {}).await {
-        if error.text() != Some("etcdserver: root user does not have root role") {
+        if error.kind() != ErrorKind::RootRoleMissing {
             return Err(error.into());
         }
         client.call(&pb::AuthRoleAddRequest { name: "root".into() }).await?;

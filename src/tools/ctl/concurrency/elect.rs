@@ -58,7 +58,7 @@ async fn observe(client: Client, printer: &Printer, name: &[u8]) -> Result<(), F
 
 /// Prints the leader in `current`, or else the first candidate, and its new proposals until it steps down.
 async fn follow_leader(
-    mut events: Events<'_>,
+    mut events: Events,
     mut current: pb::RangeResponse,
     printer: &Printer,
 ) -> Result<(), Failure> {

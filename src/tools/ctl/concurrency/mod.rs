@@ -10,7 +10,7 @@ pub(crate) mod lock;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_client::{Client, KeepAlive};
+use kvorum_client::{Client, ErrorKind, KeepAlive};
 use kvorum_core::types::LeaseId;
 use kvorum_proto::etcdserverpb as pb;
 use pb::range_request::{SortOrder, SortTarget};
@@ -19,7 +19,7 @@ use crate::events::{Events, revision};
 use crate::fail::Failure;
 use crate::globals::log_line;
 use crate::interrupt::Interrupt;
-use crate::{kv, lease, say};
+use crate::{kv, say};
 
 /// The session TTL of etcd's client, in seconds.
 const DEFAULT_TTL: i64 = 60;
@@ -85,7 +85,7 @@ impl Contender {
             return outcome;
         }
         match self.client.call(&pb::LeaseRevokeRequest { id: self.lease }).await {
-            Err(error) if error.text() != Some(lease::NOT_FOUND) => outcome.and(Err(error.into())),
+            Err(error) if error.kind() != ErrorKind::LeaseNotFound => outcome.and(Err(error.into())),
             _ => outcome,
         }
     }

@@ -1,11 +1,9 @@
 //! Classifies the failures of an import.
 
-use kvorum_client::{Code, Error};
+use kvorum_client::{Error, ErrorKind};
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::transfer::{FailureReason, TransferError};
 use kvorum_snapshot::FileError;
-
-use crate::feed::is_denied;
 
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
@@ -37,35 +35,19 @@ pub enum LoadError {
 impl From<Error> for LoadError {
     fn from(error: Error) -> Self {
         let text = error.to_string();
-        match (error.reason(), error.code()) {
+        match (error.reason(), error.kind()) {
             (Some(ReasonCode::StandbyPromoted), _) => Self::Promoted,
             (Some(ReasonCode::StandbyFenced), _) => Self::Fenced,
             (Some(ReasonCode::StandbyOutOfOrder), _) => Self::OutOfOrder(text),
             (Some(ReasonCode::StandbyNoSpace), _) => Self::NoSpace(text),
             (Some(ReasonCode::StandbySealed), _) => Self::Sealed,
-            (_, Some(Code::Unimplemented)) => {
+            (_, ErrorKind::Unimplemented) => {
                 Self::Refused("it has no standby service; --endpoints must name Kvorum 0.2 or later".into())
             }
-            (_, code) if is_denied(&error) || code == Some(Code::Unauthenticated) => Self::Denied(text),
-            _ if is_transient(&error) => Self::Unavailable(text),
+            (_, kind) if error.is_denied() || kind == ErrorKind::InvalidToken => Self::Denied(text),
+            _ if error.may_retry_read() => Self::Unavailable(text),
             _ => Self::Refused(text),
         }
-    }
-}
-
-fn is_transient(error: &Error) -> bool {
-    // A new cluster raises its feature level shortly after its first election.
-    const TEXTS: [&str; 3] =
-        ["too many requests", "not supported for learner", "needs cluster feature level"];
-    match error {
-        Error::Unreachable { .. } | Error::Deadline { .. } => true,
-        Error::Answered { code, text, .. } => {
-            matches!(
-                code,
-                Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown | Code::Internal
-            ) || TEXTS.iter().any(|transient| text.contains(transient))
-        }
-        _ => false,
     }
 }
 
