@@ -138,3 +138,39 @@ fn clients_learn_that_the_source_was_rolled_back() {
         .await;
     });
 }
+
+#[test]
+fn watchers_that_stop_reading_delay_no_other_client_and_miss_no_event() {
+    test(async |ctx| {
+        let etcd = started_etcd(ctx).await;
+        let (target, migrate, _follower) = follow(ctx, &etcd).await;
+        step(&migrate, "forward").await;
+        let mut paused = Vec::new();
+        for _ in 0..6 {
+            let client = Client::connect([&target.client_url], kvorum_testkit::member::TIMEOUTS).unwrap();
+            let mut watch = client
+                .watch(pb::WatchCreateRequest { key: "key".into(), ..Default::default() })
+                .await
+                .unwrap();
+            assert!(watch.next().await.unwrap().unwrap().created);
+            paused.push(watch);
+        }
+        // This exceeds a client's window and its relay's backlog together.
+        let mut written = Vec::new();
+        for _ in 0..30 {
+            written.push(put(target.client(), "key", vec![0; 500_000]).await);
+        }
+        for (index, watch) in paused.iter_mut().take(2).enumerate() {
+            if index == 1 {
+                step(&migrate, PROMOTE).await;
+            }
+            let mut seen = Vec::new();
+            while seen.len() < written.len() {
+                let response = watch.next().await.unwrap().unwrap();
+                assert!(!response.created && !response.canceled);
+                seen.extend(response.events.iter().map(|event| event.kv.as_ref().unwrap().mod_revision));
+            }
+            assert_eq!(seen, written);
+        }
+    });
+}

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, TryFutureExt};
 use kvorum_client::Client;
 use kvorum_core::types::LeaseId;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::switch_request::Action;
 use kvorum_state::auth::Mode;
 use kvorum_state::standby::Effect;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::{Response, Status};
 
 use super::{Forwarder, Routed, supervisor, to_status, unavailable};
@@ -122,7 +123,11 @@ impl Routed<Lease> {
             return self.local.clone().lease_keep_alive(call).map(confirm).left_stream();
         }
         let caller = call.caller;
-        let renewals = call.message.map(move |request| self.clone().renew(caller.clone(), request));
+        // A client that stops reading must not suspend a renewal, which may hold the lock of the source's check.
+        let renewals = call.message.map(move |request| {
+            AbortOnDropHandle::new(tokio::spawn(self.clone().renew(caller.clone(), request)))
+                .unwrap_or_else(|_| Err(unavailable("the renewal was interrupted")))
+        });
         renewals.buffered(PIPELINED_RENEWALS_MAX).boxed().right_stream()
     }
 

@@ -4,6 +4,7 @@
 //! source as root. `kvorum_state::standby::Switch` describes the modes and why this is safe. A cluster without a
 //! switch in progress has no [`Route`], and its requests go straight to the local handlers.
 
+mod backlog;
 mod kv;
 mod lease;
 mod ledger;
@@ -14,6 +15,7 @@ mod throttle;
 mod watch;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use kvorum_client::Client;
@@ -59,6 +61,8 @@ pub(crate) struct Forwarder {
     leases: LeaseLedger,
     /// Each watch stream at the source holds a clone.
     watch_streams: Arc<()>,
+    /// The sum of the relays' backlogs.
+    backlog_bytes: Arc<AtomicUsize>,
     chunk_bytes: usize,
     quota_bytes: Option<u64>,
 }
@@ -96,6 +100,7 @@ impl Forwarder {
             stalls: Sender::default(),
             leases: LeaseLedger::default(),
             watch_streams: Arc::default(),
+            backlog_bytes: Arc::default(),
             chunk_bytes: limits.request_bytes_max,
             quota_bytes: limits.quota_bytes.try_into().ok(),
         });
@@ -192,6 +197,9 @@ impl Forwarder {
                     Attempt::Done(result) => return offload_if_large(result?, None),
                     Attempt::Retry(cause) => cause,
                 },
+                Destination::Local if self.source.may_have_taken_over() => {
+                    unavailable("an emergency return may have made the source the primary")
+                }
                 Destination::Local => match local().await {
                     result if self.is_local_result_valid(effect, result.as_ref().err()) => return result,
                     _ => held(),

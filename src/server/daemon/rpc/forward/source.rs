@@ -1,7 +1,7 @@
 //! This member's connections to the source. A check finds the members that serve the cluster that was imported.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -28,6 +28,8 @@ const CHECK_AGE_MAX: Duration = Duration::from_secs(3);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(6);
 /// A member of the source gets no requests if it responds this much later than the fastest one.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(300);
+/// How long a restarted member of a promoted cluster holds requests for its first check.
+const FIRST_CHECK_WAIT: Duration = Duration::from_secs(2);
 /// The limit for a forwarded request whose client has set no earlier deadline.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// One response of the source may take this part of the memory limit.
@@ -49,6 +51,8 @@ pub(super) struct Source {
     unusable_since: Mutex<Option<Instant>>,
     /// The epoch in which the source has shown a CORRUPT alarm that is no fence of this cluster.
     corrupt_in: Mutex<Option<u64>>,
+    /// When a request first waited for the first check.
+    first_wait: OnceLock<Instant>,
     /// Locked during a check, so that concurrent requests share it.
     connection: tokio::sync::Mutex<Connection>,
 }
@@ -88,6 +92,7 @@ impl Source {
             failure: Mutex::default(),
             unusable_since: Mutex::default(),
             corrupt_in: Mutex::default(),
+            first_wait: OnceLock::new(),
             connection: tokio::sync::Mutex::default(),
         }
     }
@@ -98,6 +103,18 @@ impl Source {
 
     pub(super) fn is_unchecked(&self) -> bool {
         self.passed.lock().is_none() && self.failure.lock().is_none()
+    }
+
+    /// Returns whether the source has the record of an emergency return, or is about to be asked for the first time.
+    pub(super) fn may_have_taken_over(&self) -> bool {
+        if self.is_configured() && self.is_unchecked() {
+            return self.first_wait.get_or_init(Instant::now).elapsed() < FIRST_CHECK_WAIT;
+        }
+        let Some(record) = self.passed.lock().as_ref().and_then(Check::return_record) else { return false };
+        self.state
+            .import()
+            .and_then(|import| import.first_return_record())
+            .is_some_and(|first| record >= first)
     }
 
     /// Returns whether a request should fail at once. A client that timed out would never see the cause.

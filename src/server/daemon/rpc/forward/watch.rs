@@ -4,6 +4,10 @@
 //! creates the watchers again under the same IDs and hides the responses to that. The client sees one stream without a
 //! gap. Progress requests keep the next revision of an idle watcher ahead of compactions.
 //!
+//! All forwarded calls share the flow-control window of one connection per member of the source, so a stream that is
+//! not read would stop them all. A relay therefore reads in a task of its own. If its client falls behind, it closes the
+//! stream at the source, and creates the watchers again once the client has caught up.
+//!
 //! A local watch gets the source's events through the follower. If that stops, the stream ends, and its client opens
 //! one that is relayed.
 
@@ -18,9 +22,14 @@ use kvorum_core::types::Revision;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_state::standby::{ClientAccess, Effect, Route};
 use pb::watch_request::RequestUnion;
+use prost::Message;
+use tokio::sync::mpsc;
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status};
 
+use super::backlog::{Backlog, Queued};
 use super::{RETRY_INTERVAL, Routed, to_status};
 use crate::rpc::dispatch::{Call, MessageError, RequestStream, ResponseStream, interruptible};
 use crate::rpc::encoding::Outgoing;
@@ -115,15 +124,40 @@ impl Relay {
             failing_since: None,
             next_progress: Instant::now() + PROGRESS_INTERVAL,
         });
-        let parts = stream::unfold(Some(relay), |relay| async move {
-            let mut relay = relay?;
-            Some(match relay.next().await {
-                Ok(Some(response)) => (stream::iter([Ok(Outgoing::Message(response))]).boxed(), Some(relay)),
-                Ok(None) => (relay.continue_locally(), None),
-                Err(status) => (stream::iter([Err(status)]).boxed(), None),
-            })
+        let (sender, mut queue) = mpsc::unbounded_channel();
+        let task = AbortOnDropHandle::new(tokio::spawn(relay.run(sender)));
+        let queued = stream::poll_fn(move |context| queue.poll_recv(context));
+        let rest = stream::once(task).flat_map(|ended| {
+            match ended
+                .unwrap_or_else(|_| Err(Status::unavailable("kvorum: the relay of this watch has stopped")))
+            {
+                Ok(relay) => relay.continue_locally(),
+                Err(status) => stream::iter([Err(status)]).boxed(),
+            }
         });
-        parts.flatten().boxed()
+        queued.map(|(response, _)| Ok(Outgoing::Message(response))).chain(rest).boxed()
+    }
+
+    /// Queues the source's responses until the stream can continue on this member.
+    async fn run(
+        mut self: Box<Self>,
+        queue: mpsc::UnboundedSender<(pb::WatchResponse, Queued)>,
+    ) -> Result<Box<Self>, Status> {
+        let backlog = Backlog::new(self.service.forwarder.backlog_bytes.clone());
+        while let Some(response) = self.next().await? {
+            if backlog.is_full() {
+                // The client's connection runs on this thread, and may only lack its turn.
+                yield_now().await;
+            }
+            let (is_slow, queued) = (backlog.is_full(), backlog.add(response.encoded_len()));
+            // The task is aborted when the receiver is dropped.
+            let _ = queue.send((response, queued));
+            if is_slow {
+                (self.upstream, self.counted) = (None, None);
+                backlog.until_empty().await;
+            }
+        }
+        Ok(self)
     }
 
     /// Returns the next response, or `None` once this member has the watchers' next events.
