@@ -9,5 +9,6 @@ mod follow;
 mod forwarding;
 mod promote;
 mod source_load;
+mod source_members;
 mod switch;
 mod way_back;

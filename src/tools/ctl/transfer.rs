@@ -15,14 +15,20 @@ pub(super) async fn run<T: Serialize>(
     result_file: &str,
     work: impl Future<Output = Result<T, TransferError>>,
 ) -> Result<T, Failure> {
-    let mut interrupt = Interrupt::catch()?.with_hangup()?;
-    // An unwritable file fails before any work, and an earlier result cannot outlive a crash.
-    write_result(result_file, b"")?;
+    let mut interrupt = begin(result_file)?;
     let result = tokio::select! {
         result = work => result,
         () = interrupt.wait() => Err(FailureReason::Interrupted.error("interrupted by a signal")),
     };
     report(result_file, result)
+}
+
+/// Catches signals and empties the result file. The caller ends with [`report`].
+pub(super) fn begin(result_file: &str) -> Result<Interrupt, Failure> {
+    let interrupt = Interrupt::catch()?.with_hangup()?;
+    // An unwritable file fails before any work, and an earlier result cannot outlive a crash.
+    write_result(result_file, b"")?;
+    Ok(interrupt)
 }
 
 /// Writes the result as JSON, unless `result_file` is empty.

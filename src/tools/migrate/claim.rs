@@ -1,6 +1,9 @@
 //! Lets exactly one follower act during a switch. `kvorum_state::standby` keeps the claim.
 //!
 //! A follower renews or takes the claim only while it reaches the source, so one that is cut off gives way.
+//!
+//! A follower that stops in order releases the claim, if no write to the source can still arrive. Its successor then
+//! takes over at once, and has nothing to guard against; see `mirror::doubt`.
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -24,12 +27,22 @@ const BEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// A claim is taken over if its beat stands still for this long.
 const TAKEOVER_AFTER: Duration = Duration::from_secs(4);
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time of a claim that its follower has released.
+const RELEASED: i64 = -1;
 
+#[derive(Default)]
 pub(crate) struct Claimant {
     pub(crate) id: u64,
     is_active: watch::Sender<bool>,
     /// The target has not responded at some time since this was last cleared.
     pub(crate) has_seen_outage: AtomicBool,
+    /// Locked while writes to the source are in flight.
+    pub(crate) writing: tokio::sync::Mutex<()>,
+    /// Locked while a claim is in flight, which would undo a release that it followed.
+    claiming: tokio::sync::Mutex<()>,
+    pub(crate) has_unanswered_write: AtomicBool,
+    /// No write of an earlier follower can still take effect.
+    is_sole_writer: AtomicBool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -52,7 +65,7 @@ fn decide(id: u64, standby: &StandbyStatus, seen: &mut Seen, now: Instant) -> Mo
     let claim = standby.claim().unwrap_or_default();
     seen.take_if(|(beat, _)| *beat != claim.beat);
     let (_, since) = *seen.get_or_insert((claim.beat, now));
-    match [0, id].contains(&claim.follower) || now - since >= TAKEOVER_AFTER {
+    match [0, id].contains(&claim.follower) || claim.time == RELEASED || now - since >= TAKEOVER_AFTER {
         true => Move::Claim { beat: claim.beat },
         false => Move::Wait,
     }
@@ -60,13 +73,41 @@ fn decide(id: u64, standby: &StandbyStatus, seen: &mut Seen, now: Instant) -> Mo
 
 impl Claimant {
     pub(crate) fn new() -> Claimant {
-        let id = rand::random_range(1..=u64::MAX);
-        Claimant { id, is_active: watch::Sender::new(false), has_seen_outage: AtomicBool::new(false) }
+        Claimant { id: rand::random_range(1..=u64::MAX), ..Claimant::default() }
     }
 
     /// Returns whether this follower may write to the source, as of `standby`.
     pub(crate) fn holds(&self, standby: &StandbyStatus) -> bool {
         !has_guards(standby) || standby.claim().is_some_and(|claim| claim.follower == self.id)
+    }
+
+    /// Returns whether a write of this or an earlier follower may still reach the source.
+    pub(crate) fn expects_late_writes(&self, standby: &StandbyStatus) -> bool {
+        self.has_unanswered_write.load(Relaxed)
+            || standby
+                .claim()
+                .is_none_or(|claim| claim.has_changed_hands && !self.is_sole_writer.load(Relaxed))
+    }
+
+    pub(crate) fn rule_out_late_writes(&self) {
+        self.has_unanswered_write.store(false, Relaxed);
+        self.is_sole_writer.store(true, Relaxed);
+    }
+
+    /// The follower must have stopped for good. If this fails, its successor takes over as after a crash.
+    pub(crate) async fn release(&self, migration: &Migration) {
+        let Ok(standby) = migration.target.call(&StatusRequest {}).await else { return };
+        let is_in_doubt = standby.is_mirroring() && self.expects_late_writes(&standby);
+        if has_guards(&standby) && self.holds(&standby) && !is_in_doubt {
+            let action = Some(Action::Claim(Claim { follower: self.id, beat: 0, time: RELEASED }));
+            let request = SwitchRequest { session: standby.session, epoch: 0, action, follower: self.id };
+            let _ = migration.target.call(&request).await;
+        }
+    }
+
+    /// Waits for the requests in flight, and lets no other start until the result is dropped.
+    pub(crate) async fn quiesce(&self) -> impl Sized {
+        (self.writing.lock().await, self.claiming.lock().await)
     }
 
     pub(crate) async fn until_active(&self, is_active: bool) {
@@ -130,6 +171,11 @@ impl Claimant {
         if let Some(copied) = position(standby).filter(|_| !accepts_any_source) {
             Position { revision: 0, ..copied }.check_precedes(head).map_err(source_changed)?;
         }
+        // A takeover succeeds only at this beat, even if its response is lost.
+        if !self.holds(standby) {
+            self.is_sole_writer.store(standby.claim().is_some_and(|claim| claim.time == RELEASED), Relaxed);
+        }
+        let _claiming = self.claiming.lock().await;
         let claim = Claim { follower: self.id, beat, time: Timestamp::now().as_second() };
         let request = SwitchRequest {
             session: standby.session,

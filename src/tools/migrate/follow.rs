@@ -14,16 +14,18 @@ use kvorum_proto::kvorumpb::{Phase, Report, SealKind, StandbyStatus};
 use kvorum_snapshot::Checksum;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::access::Protection;
 use crate::claim::Claimant;
 use crate::direct::DirectWrites;
 use crate::history::Tail;
 use crate::lag::Lag;
+use crate::outage::LeaseKeeper;
 use crate::pacing::Pacing;
 use crate::standby::StandbySync;
 use crate::state::SwitchState;
+use crate::way_back::check_not_lost;
 use crate::{Migration, SOURCE_PREFIX, Stop, describe, final_status, position, source, status};
 use kvorum_transfer::feed::{Position, Update};
 use kvorum_transfer::load::{self, Import, Snapshot, has_guards};
@@ -33,6 +35,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const PROTECTION_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a new cluster may take to raise its feature level.
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a stopping follower waits for its requests in flight, and then for the release of its claim.
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, Default)]
 pub struct FollowOptions {
@@ -81,7 +85,7 @@ pub(crate) fn plan_start(
 
 impl Migration {
     /// Follows the source and publishes the progress to `report`. Returns once the target is promoted and
-    /// there is no way back.
+    /// the migration has ended. Fails if the way back was lost.
     ///
     /// Both clusters must be reachable at the start, so that a wrong address fails. Later outages are retried.
     /// While another follower acts, this one waits to take over.
@@ -90,12 +94,41 @@ impl Migration {
         options: FollowOptions,
         report: &watch::Sender<MigrationStatus>,
     ) -> Result<MigrationStatus, TransferError> {
+        self.follow_until(options, report, std::future::pending()).await
+    }
+
+    /// Like [`Self::follow`]. Once `stop` completes, it hands over to the next follower and fails as interrupted.
+    #[doc(hidden)]
+    pub async fn follow_until(
+        &self,
+        options: FollowOptions,
+        report: &watch::Sender<MigrationStatus>,
+        stop: impl Future<Output = ()>,
+    ) -> Result<MigrationStatus, TransferError> {
+        let claimant = Claimant::new();
+        let stopped = async {
+            stop.await;
+            timeout(STOP_TIMEOUT, claimant.quiesce()).await
+        };
+        tokio::select! {
+            result = Box::pin(self.follow_as(&claimant, options, report)) => return result,
+            _ = stopped => {}
+        }
+        let _ = timeout(STOP_TIMEOUT, claimant.release(self)).await;
+        Err(FailureReason::Interrupted.error("interrupted by a signal"))
+    }
+
+    async fn follow_as(
+        &self,
+        claimant: &Claimant,
+        options: FollowOptions,
+        report: &watch::Sender<MigrationStatus>,
+    ) -> Result<MigrationStatus, TransferError> {
         if status(&self.target, None).await?.phase != MigrationPhase::Promoted {
             source::current_member(&self.source).await?;
         }
-        let (claimant, restarts) = (Claimant::new(), AtomicBool::new(options.restart));
-        let follower =
-            Follower { migration: self, options, report, claimant: &claimant, restarts: &restarts };
+        let (keeper, restarts) = (&LeaseKeeper::default(), &AtomicBool::new(options.restart));
+        let follower = Follower { migration: self, options, report, claimant, keeper, restarts };
         let work = async {
             loop {
                 claimant.until_active(true).await;
@@ -111,6 +144,7 @@ impl Migration {
         tokio::select! {
             result = work => result,
             Err(error) = claimant.run(self, options.restart, report) => Err(error),
+            never = keeper.run(self) => match never {},
         }
     }
 }
@@ -120,6 +154,7 @@ struct Follower<'a> {
     options: FollowOptions,
     report: &'a watch::Sender<MigrationStatus>,
     claimant: &'a Claimant,
+    keeper: &'a LeaseKeeper,
     /// The copy has yet to be discarded.
     restarts: &'a AtomicBool,
 }
@@ -135,11 +170,12 @@ impl Follower<'_> {
                 }
             }
             self.restarts.store(false, Relaxed);
-            migration.keep_way_back(claimant, report).await?;
+            migration.keep_way_back(claimant, self.keeper, report).await?;
             let status = final_status(&migration.target).await?;
             if status.phase == MigrationPhase::Promoted
                 && status.switch.as_ref().is_none_or(|switch| switch.mode == SwitchMode::Finished)
             {
+                status.switch.iter().try_for_each(check_not_lost)?;
                 return Ok(MigrationStatus { snapshots: report.borrow().snapshots, ..status });
             }
         }

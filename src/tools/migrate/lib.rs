@@ -10,6 +10,7 @@
 //! `tests/simulation/switch/` runs this crate against simulated clusters.
 
 mod access;
+mod agreement;
 mod check;
 mod claim;
 mod direct;
@@ -24,6 +25,7 @@ mod keys;
 mod lag;
 mod leases;
 mod mirror;
+mod outage;
 mod pacing;
 mod promote;
 mod rules;
@@ -50,6 +52,7 @@ pub use failover::{FailoverOptions, fail_over};
 pub use follow::FollowOptions;
 pub use forward::stop_forwarding;
 pub use guide::{Console, Question};
+pub use outage::OUTAGE_LIMIT;
 use state::SwitchState;
 pub use switch::SwitchOptions;
 pub use way_back::ReturnOptions;

@@ -42,9 +42,10 @@ pub(crate) async fn head(source: &Client) -> Result<Position, TransferError> {
 /// Returns the first member that serves a linearizable read, which proves that it has every acknowledged write.
 pub(crate) async fn current_member(source: &Client) -> Result<(Client, Position), TransferError> {
     let mut last = Error::NoEndpoint;
-    let probe = |member: Client| async move { (feed::head(&member).await, member) };
+    // The slower probes run to their end, because etcd 3.5 counts a cancelled call as failed, and alerts on that.
+    let probe = |member: Client| tokio::spawn(async move { (feed::head(&member).await, member) });
     let mut probes: FuturesUnordered<_> = source.clone().patient(false).each().map(probe).collect();
-    while let Some((head, member)) = probes.next().await {
+    while let Some(Ok((head, member))) = probes.next().await {
         match head {
             Ok(head) => return Ok((member, head)),
             Err(error) if feed::is_denied(&error) => return Err(denied(error)),

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use kvorum_client::{Client, Consistency};
 use kvorum_core::transfer::migration::MigrationStatus;
-use kvorum_core::transfer::switch::SwitchMode as Mode;
+use kvorum_core::transfer::switch::{SwitchMode as Mode, SwitchStatus};
 use kvorum_core::transfer::{FailureReason, TransferError};
 use kvorum_core::types::MemberId;
 use kvorum_proto::kvorumpb::switch_request::Action;
 use kvorum_proto::kvorumpb::{Drain, Empty, Finish, Phase, Reclaim, StandbyStatus, StatusRequest};
 use tokio::time::{Instant, sleep};
 
+use crate::agreement::Agreement;
 use crate::forward::check_members;
 use crate::state::{SwitchState, refused};
 use crate::{Migration, describe, emergency, fence, leases, position, source, source_changed};
@@ -20,6 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Long enough for a spare or restarted follower to take over.
 const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(15);
+const FINISHED_WITHOUT_SOURCE: &str = "the migration was finished without the source";
 const START_THE_FOLLOWER: &str = "check that `kvorumctl migrate follow` is running";
 
 #[derive(Clone, Copy)]
@@ -102,6 +104,24 @@ impl Migration {
     /// Makes the source the primary again. The target then forwards to it.
     pub async fn return_to_source(&self, options: ReturnOptions) -> Result<MigrationStatus, TransferError> {
         let (import, mut standby) = self.open().await?;
+        let mut uncompared = None;
+        if standby.is_mirroring() {
+            let agreement = self.compare_members(&standby, options.wait).await;
+            standby = import.state().await?;
+            match agreement {
+                Agreement::All => {}
+                Agreement::Partial(names) => uncompared = Some(names),
+                // Another command may have returned meanwhile, which lets the source move ahead.
+                Agreement::Differs(names) if !standby.is_mirroring() => uncompared = Some(names),
+                Agreement::Differs(endpoints) => {
+                    return Err(refused(format!(
+                        "the source's data at {endpoints} differs from the target's; replace those members of the \
+                         source and repeat this; if all members differ, another client has written to the source, \
+                         and there is no way back"
+                    )));
+                }
+            }
+        }
         if standby.mode() == Mode::Mirroring {
             if !options.discards_auth_changes && standby.switch().is_some_and(|switch| switch.auth_changed) {
                 return Err(FailureReason::ConfirmationRequired.error(
@@ -136,7 +156,16 @@ impl Migration {
             };
         }
         match standby.mode() {
-            Mode::Forwarding => Ok(describe(&standby)),
+            Mode::Forwarding => {
+                let mut status = describe(&standby);
+                if let Some((switch, names)) = status.switch.as_mut().zip(uncompared) {
+                    switch.message = Some(format!(
+                        "these members of the source were not compared, because they did not respond at the source \
+                         endpoints: {names}; compare them with `etcdctl endpoint hashkv --cluster`"
+                    ));
+                }
+                Ok(status)
+            }
             Mode::Mirroring => Err(FailureReason::SwitchAborted.error(format!(
                 "the return was aborted, and the target stays the primary: {}",
                 standby.message()
@@ -151,7 +180,7 @@ impl Migration {
         let (import, standby) = self.open().await?;
         // Members keep reading the source if the way back ends with a message.
         let is_marked = standby.mode() != Mode::Locked || self.mark_fence(&import, &standby).await.is_ok();
-        let message = if is_marked { "" } else { "the migration was finished without the source" };
+        let message = if is_marked { "" } else { FINISHED_WITHOUT_SOURCE };
         let mut standby = end_way_back(&import, standby, message).await?;
         if reclaims && standby.phase() == Phase::Promoted {
             standby = self.reclaim(&import, standby).await?;
@@ -247,6 +276,17 @@ pub(crate) async fn end_way_back(
         standby = import.change_mode(standby.epoch(), Action::Finish(finish)).await?;
     }
     Ok(standby)
+}
+
+/// Fails if a finished switch has ended by itself, and not by a command.
+pub(crate) fn check_not_lost(switch: &SwitchStatus) -> Result<(), TransferError> {
+    match switch.message.as_deref().filter(|_| !switch.abandoned && !switch.failed_over) {
+        None | Some(FINISHED_WITHOUT_SOURCE) => Ok(()),
+        Some(cause) => Err(refused(format!(
+            "the way back has ended: {cause}; the target stays the primary, and needs no follower; to go back, \
+             restore a snapshot of it into etcd"
+        ))),
+    }
 }
 
 fn no_way_back(standby: &StandbyStatus) -> TransferError {

@@ -52,6 +52,11 @@ fn a_target_that_returns_after_an_emergency_refuses_clients_and_disarms_its_fenc
         migrate.spawn("finish").assert_fails(ConfirmationRequired, "--reclaim").await;
         assert!(step(&migrate, "finish --reclaim").await.source_locked);
         assert_locked(&etcd).await;
+        assert_eq!(
+            target.client().value("key".into()).await.unwrap(),
+            None,
+            "it served before its first look"
+        );
         assert_eq!(target.client().value("lost".into()).await.unwrap().unwrap(), "value");
     });
 }
@@ -116,5 +121,28 @@ fn a_target_serves_without_its_source_and_yields_to_one_that_has_served_without_
             .await;
         assert_eq!(target.client().value("by-hand".into()).await.unwrap().unwrap(), "value");
         put(etcd.client(), "key", "").await;
+    });
+}
+
+#[test]
+fn the_way_back_outlasts_an_outage_that_is_longer_than_a_lease() {
+    test(async |ctx| {
+        let etcd = started_etcd(ctx).await;
+        let (mut target, migrate, follower) = follow(ctx, &etcd).await;
+        steps(&migrate, &["forward", PROMOTE, MIRROR]).await;
+        target.client().call(&pb::LeaseGrantRequest { id: 1, ttl: 8 }).await.unwrap();
+        target.client().put(&pb::PutRequest { lease: 1, ..put_request("leased", "") }).await.unwrap();
+        follower.wait_for(|status| status.source_revision == Some(3)).await;
+        target.kill();
+
+        // The follower does not renew a lease that it has not mirrored.
+        etcd.client().call(&pb::LeaseGrantRequest { id: 2, ttl: 10 }).await.unwrap();
+        until("the longer lease to expire", WAIT_TIMEOUT, async || {
+            let leases = etcd.client().call(&pb::LeaseLeasesRequest {}).await.unwrap().leases;
+            holds(leases == [pb::LeaseStatus { id: 1 }], leases)
+        })
+        .await;
+        start(&mut target).await;
+        assert_eq!(step(&migrate, "return --timeout=30s").await.mode, SwitchMode::Forwarding);
     });
 }

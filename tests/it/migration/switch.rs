@@ -196,7 +196,8 @@ fn a_foreign_write_ends_the_way_back_and_locks_the_source() {
         // A new follower cannot tell the two writes apart by their revisions.
         drop(follower);
         assert_eq!(put(etcd.client(), "key", "theirs").await, put(target.client(), "key", "ours").await);
-        let switch = migrate.follow("").running.succeed().await.switch.unwrap();
+        migrate.follow("").running.assert_fails(SwitchRefused, "the way back has ended").await;
+        let switch = migrate.status().await.switch.unwrap();
         assert!(switch.source_locked && switch.message.unwrap().contains("another client has written"));
         assert_locked(&etcd).await;
         migrate.spawn("return").assert_fails(SwitchRefused, "the way back has ended").await;

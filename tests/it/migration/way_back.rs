@@ -2,7 +2,7 @@
 
 use kvorum::client::Client;
 use kvorum::proto::etcdserverpb::{self as pb, alarm_request::AlarmAction};
-use kvorum_core::transfer::FailureReason::{SwitchAborted, SwitchRefused};
+use kvorum_core::transfer::FailureReason::{Interrupted, SwitchAborted, SwitchRefused};
 use kvorum_core::transfer::switch::SwitchMode;
 use kvorum_core::types::LeaseId;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
@@ -136,7 +136,8 @@ fn below_feature_level_3_a_compaction_past_the_locked_source_ends_the_way_back()
         let revision = put(target.client(), "key", "").await;
         target.client().compact(&pb::CompactionRequest { revision, physical: false }).await.unwrap();
         migrate.spawn(MIRROR).assert_fails(SwitchRefused, "there is no way back").await;
-        let switch = migrate.follow("").running.succeed().await.switch.unwrap();
+        migrate.follow("").running.assert_fails(SwitchRefused, "the way back has ended").await;
+        let switch = migrate.status().await.switch.unwrap();
         assert!(switch.mode == SwitchMode::Finished && switch.message.unwrap().contains("has compacted"));
         assert_locked(&etcd).await;
     });
@@ -150,28 +151,30 @@ fn a_source_that_is_ahead_ends_the_way_back() {
         steps(&migrate, &["forward", PROMOTE, MIRROR]).await;
         drop(follower);
         put(etcd.client(), "key", "theirs").await;
-        let switch = migrate.follow("").running.succeed().await.switch.unwrap();
+        migrate.follow("").running.assert_fails(SwitchRefused, "the way back has ended").await;
+        let switch = migrate.status().await.switch.unwrap();
         assert!(switch.source_locked && switch.message.unwrap().contains("another client has written"));
     });
 }
 
 #[test]
-fn the_source_refuses_a_late_write_of_an_earlier_follower_after_the_return() {
+fn an_orderly_change_of_follower_compacts_nothing() {
     test(async |ctx| {
         let etcd = started_etcd(ctx).await;
-        let (target, migrate, follower) = follow(ctx, &etcd).await;
-        steps(&migrate, &["forward", PROMOTE, MIRROR]).await;
-        drop(follower);
-        let created = put(target.client(), "key", "").await;
+        let target = forwarder(ctx, &etcd, &[]).await;
+        let migrate = Migrate::new(ctx, &etcd.client_url, std::slice::from_ref(&target));
+        step(&migrate, "switch --yes --clients-cut-off --quiet-period=1s --timeout=30s").await;
+        let follower = migrate.follow("");
+        wait_for_revision(&etcd, put(target.client(), "key", "").await).await;
+        follower.running.process.signal(Signal::TERM);
+        follower.running.assert_fails(Interrupted, "signal").await;
         target.client().delete_range(&delete("key")).await.unwrap();
         let _follower = migrate.follow("");
-        wait_for_revision(&etcd, created + 1).await;
         step(&migrate, "return --timeout=30s").await;
-
-        // Each mirrored transaction begins with this read.
-        let guard = pb::RangeRequest { key: "key".into(), revision: created - 1, ..Default::default() };
-        let error = etcd.client().range(&guard).await.unwrap_err();
-        assert_eq!(error.text(), Some("etcdserver: mvcc: required revision has been compacted"));
+        etcd.client()
+            .range(&pb::RangeRequest { key: "key".into(), revision: 1, ..Default::default() })
+            .await
+            .unwrap();
     });
 }
 

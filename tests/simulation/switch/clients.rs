@@ -102,6 +102,8 @@ pub(crate) async fn write(world: Shared, client: usize) {
         // An early compaction of a restored source would keep the follower from meeting the other history.
         let undone = world.lock().undone.last().and_then(|history| history.keys().next_back().copied());
         let op = if undone.is_none_or(|last| seen > last + 60) && chance(&world, 0.02) {
+            let mut world = world.lock();
+            world.requested_compaction = world.requested_compaction.max(seen);
             Op::Run(Command::Compact { revision: Revision(seen), physical: false })
         } else if undone.is_some_and(|last| last % 2 == 0) {
             // The target cannot tell from a new key's version that it belongs to another history.

@@ -145,6 +145,18 @@ impl Cluster {
         applied.outcome.map_err(to_status)
     }
 
+    /// Returns whether the other members of etcd 3.5 or 3.6 would write what the receiving member has refused. They
+    /// remove the transaction's reads first, except those of nested transactions.
+    pub(crate) fn is_written_by_peers(&self, mut txn: pb::TxnRequest) -> bool {
+        for ops in [&mut txn.success, &mut txn.failure] {
+            ops.retain(|op| !matches!(op.request, Some(pb::request_op::Request::RequestRange(_))));
+        }
+        let mut peer = Cluster::new(self.id);
+        peer.restore(&self.save());
+        peer.apply(Command::Txn(codec::txn_from_proto(txn).unwrap())).is_ok()
+            && peer.revision() != self.revision()
+    }
+
     pub(crate) fn builder(&mut self, id: u64) -> Result<&mut FileBuilder, Refusal> {
         let build = self.state.import().unwrap_or_default().require_build(id)?;
         self.builder.take_if(|(current, _)| *current != id);

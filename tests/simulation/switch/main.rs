@@ -13,7 +13,7 @@ use std::process::ExitCode;
 use kvorum_simulator::{Report, Simulator, Suite};
 
 /// The tests run the first number of seeds, and go on up to the second until each expected event has happened.
-const SEEDS: [u64; 2] = [18, 200];
+const SEEDS: [u64; 2] = [21, 200];
 const EXPECTED: [&str; 10] = [
     "promote succeeded",
     "return succeeded",

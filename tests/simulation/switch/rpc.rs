@@ -244,6 +244,11 @@ fn call(world: &mut World, peer: Peer, method: &str, message: Bytes) -> Result<V
             let alarms = cluster.fences().into_iter().map(describe).collect();
             reply!(world, peer, AlarmResponse { alarms })
         }
+        "Cluster/MemberList" => {
+            let members =
+                (1..=3).map(|id| pb::Member { id, name: format!("m{id}"), ..Default::default() }).collect();
+            reply!(world, peer, MemberListResponse { members })
+        }
         "Auth/AuthStatus" => {
             let auth_revision = cluster.state.auth().revision();
             reply!(world, peer, AuthStatusResponse { enabled: false, auth_revision })
@@ -275,7 +280,9 @@ fn write_txn(world: &mut World, peer: Peer, request: pb::TxnRequest) -> Result<b
             Err(Status::invalid_argument("etcdserver: too many operations"))
         };
     }
-    let result = world.source.apply(Command::Txn(codec::txn_from_proto(request).unwrap()));
+    let result = world.source.apply(Command::Txn(codec::txn_from_proto(request.clone()).unwrap()));
+    let is_split = result.is_err() && world.source.is_written_by_peers(request);
+    world.check(!is_split, "members", |_| format!("only one member refuses a write of {:?}", peer.actor));
     if result.as_ref().is_err_and(|status| status.message().contains("compacted")) {
         world.events.insert("late write refused");
     }

@@ -62,6 +62,8 @@ pub(crate) struct World {
     pub(crate) clients_run: bool,
     /// The user has given up the target, which may lose writes.
     pub(crate) is_emergency: bool,
+    /// The highest compaction that a client has asked for.
+    pub(crate) requested_compaction: i64,
     /// The histories that restores have undone.
     pub(crate) undone: Vec<History>,
     /// Each acknowledged write by its revision, and when it was acknowledged.
@@ -89,6 +91,7 @@ impl World {
             moved: BTreeSet::new(),
             clients_run: true,
             is_emergency: false,
+            requested_compaction: 0,
             undone: Vec::new(),
             acknowledged: BTreeMap::new(),
             holders: BTreeMap::new(),

@@ -1,8 +1,8 @@
 //! Keeps a late request from writing a revision to the source a second time.
 //!
-//! A request is in doubt if it went unanswered, or if an earlier follower may have sent it. Its comparisons refuse it,
-//! unless it creates a key that has been deleted again. So before such a key is deleted, and before clients return, the
-//! source is compacted past the request's revision. That makes its read fail for good; see `rewrite::guard`.
+//! A request is in doubt if it went unanswered, or if a follower that did not stop in order may have sent it. Its
+//! comparisons refuse it, unless it creates a key that has been deleted again. So before such a key is deleted, and before
+//! clients return, the source is compacted past the request's revision. That makes its read fail for good; see `rewrite::guard`.
 
 use std::collections::BTreeSet;
 
@@ -28,6 +28,10 @@ impl Doubt {
     /// Returns the compaction that refuses every request in doubt up to the source's `revision`, if one is needed.
     pub(super) fn compaction(&self, revision: i64) -> Option<i64> {
         Some(self.until.min(revision)).filter(|needed| *needed > self.compacted)
+    }
+
+    pub(super) fn is_settled(&self) -> bool {
+        self.compacted >= self.until
     }
 
     /// Records a compaction while the source is at `revision`.

@@ -29,6 +29,7 @@ pub(crate) use self::write::estimate_capacity;
 use self::write::{IN_FLIGHT_MAX, Pace};
 use crate::claim::Claimant;
 use crate::history::{self, Comparison};
+use crate::outage::LeaseKeeper;
 use crate::source::{self, failure};
 use crate::state::SwitchState;
 use crate::way_back::end_way_back;
@@ -71,6 +72,7 @@ impl Migration {
     pub(crate) async fn keep_way_back(
         &self,
         claimant: &Claimant,
+        keeper: &LeaseKeeper,
         report: &watch::Sender<MigrationStatus>,
     ) -> Result<(), TransferError> {
         let standby = load::status(&self.target).await?;
@@ -79,6 +81,7 @@ impl Migration {
             member: self.source.clone(),
             import: Import::resume(&self.target, &standby).of_follower(claimant.id, &standby),
             claimant,
+            keeper,
             report,
             equal_at: None,
             pace: Pace::default(),
@@ -111,6 +114,7 @@ struct Mirror<'a> {
     member: Client,
     import: Import,
     claimant: &'a Claimant,
+    keeper: &'a LeaseKeeper,
     report: &'a watch::Sender<MigrationStatus>,
     /// The last revision at which the source is known to equal the target. `None` until the first write is possible.
     equal_at: Option<i64>,
@@ -129,6 +133,10 @@ impl Mirror<'_> {
             let (snapshots, error) = (status.snapshots, status.error.take());
             *status = MigrationStatus { snapshots, error, ..describe(&standby) };
         });
+        if !standby.is_mirroring() {
+            // A return ends every doubt.
+            self.claimant.has_unanswered_write.store(false, Relaxed);
+        }
         let has_way_back = standby.mode().has_way_back();
         if !has_way_back && (!standby.needs_lock() || standby.has_failed_over()) {
             return Ok(false);
@@ -209,8 +217,7 @@ impl Mirror<'_> {
         if revision != self.equal_at.unwrap_or(standby.revision) {
             self.compare(revision).await?;
         }
-        let is_first = now.claim().is_some_and(|claim| !claim.has_changed_hands) && self.equal_at.is_none();
-        if !is_first || revision != standby.revision {
+        if self.claimant.expects_late_writes(&now) {
             self.doubt.raise(revision + IN_FLIGHT_MAX as i64);
         }
         self.equal_at = Some(revision);
@@ -261,6 +268,9 @@ impl Mirror<'_> {
                 queue.drain(..written);
                 revision += written as i64;
                 self.equal_at = Some(revision);
+            }
+            if self.doubt.is_settled() {
+                self.claimant.rule_out_late_writes();
             }
             if Instant::now() >= next_check && standby.mode() == Mode::Mirroring {
                 self.check(&standby, revision).await?;

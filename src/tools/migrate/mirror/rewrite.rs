@@ -15,9 +15,9 @@ use pb::request_op::Request;
 
 use kvorum_transfer::feed::Change;
 
-/// The default of `--max-txn-ops`, less the read that [`guard`] adds. A nested transaction shares it with the list
-/// that it is in.
-const OPS_MAX: usize = 127;
+/// The default of `--max-txn-ops`, less the transaction and the read that [`guard`] adds. A nested transaction shares
+/// it with the list that it is in.
+const OPS_MAX: usize = 126;
 const NESTED_OPS: usize = OPS_MAX / 2;
 /// Shorter runs of deletes are not worth a read.
 const RANGE_KEYS_MIN: usize = 8;
@@ -56,11 +56,7 @@ pub(super) async fn rewrite(source: &Client, change: &Change) -> Result<Rewrite,
         }
     }
     if ops.len() > OPS_MAX {
-        let nest = |ops: &[pb::RequestOp]| pb::TxnRequest { success: ops.to_vec(), ..Default::default() };
-        ops = ops
-            .chunks(NESTED_OPS)
-            .map(|ops| pb::RequestOp { request: Some(Request::RequestTxn(nest(ops))) })
-            .collect();
+        ops = ops.chunks(NESTED_OPS).map(nest).collect();
     }
     Ok(Rewrite::Txn(guard(change, ops)))
 }
@@ -101,6 +97,9 @@ pub(super) fn chain<'a>(changes: impl Iterator<Item = &'a Change>) -> Vec<pb::Tx
 ///
 /// No comparison tells a key that was never created from one that was deleted since. So the transaction also reads
 /// at the previous revision, and a compaction past that refuses it for good; see `doubt`.
+///
+/// The read must be nested. Before etcd 3.7, a member that has no client waiting removes a transaction's own reads, and
+/// would apply the writes that the receiving member refuses. Every member of every release runs a nested transaction.
 fn guard(change: &Change, mut success: Vec<pb::RequestOp>) -> pb::TxnRequest {
     let first = &change.events[0];
     let read = pb::RangeRequest {
@@ -109,11 +108,16 @@ fn guard(change: &Change, mut success: Vec<pb::RequestOp>) -> pb::TxnRequest {
         count_only: true,
         ..Default::default()
     };
-    success.insert(0, pb::RequestOp { request: Some(Request::RequestRange(read)) });
+    success.insert(0, nest(&[pb::RequestOp { request: Some(Request::RequestRange(read)) }]));
     let is_older = compare_mod_revision(first, CompareResult::Less, change.revision);
     let exists =
         created_key(change).is_none().then(|| compare_mod_revision(first, CompareResult::Greater, 0));
     pb::TxnRequest { compare: [is_older].into_iter().chain(exists).collect(), success, failure: Vec::new() }
+}
+
+fn nest(ops: &[pb::RequestOp]) -> pb::RequestOp {
+    let txn = pb::TxnRequest { success: ops.to_vec(), ..Default::default() };
+    pb::RequestOp { request: Some(Request::RequestTxn(txn)) }
 }
 
 /// An absent key has revision 0.

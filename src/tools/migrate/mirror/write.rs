@@ -79,11 +79,16 @@ impl Mirror<'_> {
         if self.doubt.count_safe(&changes[..1]) == 0 {
             self.compact(self.doubt.compaction(revision).unwrap_or(0), revision).await?;
         }
+        let claimant = self.claimant;
+        let _writing = claimant.writing.lock().await;
+        // It stays set if this function fails or is cancelled.
+        let had_unanswered = claimant.has_unanswered_write.swap(true, Relaxed);
         let mut written = self.write_chain(&changes[..self.doubt.count_safe(changes)]).await?;
         if written == 0 {
             self.write(&changes[0]).await?;
             written = 1;
         }
+        claimant.has_unanswered_write.store(had_unanswered, Relaxed);
         changes[..written].iter().for_each(|change| self.doubt.record(change));
         Ok(written)
     }
@@ -162,6 +167,7 @@ impl Mirror<'_> {
     }
 
     pub(super) async fn grant(&self, id: i64, ttl: i64) -> Result<(), Break> {
+        self.keeper.record_grant(id);
         match self.member.call(&pb::LeaseGrantRequest { id, ttl }).await {
             Ok(_) => Ok(()),
             Err(error) if error.text() == Some("etcdserver: lease already exists") => Ok(()),

@@ -1,5 +1,7 @@
 //! What the user does, what goes wrong meanwhile, and what must hold at the end.
 
+mod outage;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,6 +42,8 @@ struct Run {
     world: Shared,
     /// Kills a follower or a command.
     kills: Arc<[Notify; 4]>,
+    /// Stops a follower in order.
+    stops: Arc<[Notify; 2]>,
     /// Followers run only while this is true.
     follows: Arc<tokio::sync::watch::Sender<bool>>,
     /// The processes that have said that they promoted nothing.
@@ -49,7 +53,13 @@ struct Run {
 pub(crate) async fn run(seed: u64) -> Shared {
     let world = World::new(seed);
     let follows = Arc::new(tokio::sync::watch::Sender::new(true));
-    let run = Run { world: world.clone(), kills: Arc::default(), follows, deniers: Arc::default() };
+    let run = Run {
+        world: world.clone(),
+        kills: Arc::default(),
+        stops: Arc::default(),
+        follows,
+        deniers: Arc::default(),
+    };
     for client in WRITERS {
         tokio::spawn(clients::write(world.clone(), client));
     }
@@ -61,9 +71,14 @@ pub(crate) async fn run(seed: u64) -> Shared {
     }
     tokio::spawn(clients::watch(world.clone()));
     let user = async {
-        match seed % 6 {
+        match seed % 7 {
             4 => run.restore_the_source().await,
             5 => run.return_in_an_emergency().await,
+            6 => match seed / 7 % 3 {
+                0 => run.outlast_an_outage().await,
+                1 => run.return_past_a_follower().await,
+                _ => run.give_up_during_an_outage().await,
+            },
             // Half of these leave the members' links alone, so that the way back must last.
             _ => run.switch_and_return(seed.is_multiple_of(2)).await,
         }
@@ -117,8 +132,9 @@ impl Run {
             follows.wait_for(|follows| *follows).await.unwrap();
             let ((_, migration), report) =
                 (self.start(Actor::Follower(index)), tokio::sync::watch::Sender::default());
+            let options = FollowOptions { standby, ..Default::default() };
             let result = tokio::select! {
-                result = migration.follow(FollowOptions { standby, ..Default::default() }, &report) => result.err(),
+                result = migration.follow_until(options, &report, self.stops[index].notified()) => result.err(),
                 () = self.kills[index].notified() => None,
                 _ = follows.wait_for(|follows| !*follows) => None,
             };
@@ -129,6 +145,8 @@ impl Run {
                     .events
                     .extend(error.message.contains("restored from a snapshot").then_some("another history"));
                 let is_expected = error.reason.is_transient()
+                    || error.message.contains("the way back has ended")
+                        && world.import().mode() == Mode::Finished
                     || error.message.contains("another process restarted the import")
                     || error.reason == FailureReason::SourceChanged && !world.undone.is_empty();
                 world.check(is_expected, "follower", |_| format!("{error:?}"));
@@ -245,7 +263,7 @@ impl Run {
             pause(&self.world, 1500..7000).await;
             let mut world = self.world.lock();
             let (index, member) = (world.rng.random_range(0..2), world.rng.random_range(0..3));
-            match world.rng.random_range(0..9) {
+            match world.rng.random_range(0..10) {
                 0 => {
                     let victim = world.rng.random_range(0..4);
                     world.log(format!("process {victim} is killed"));
@@ -278,6 +296,10 @@ impl Run {
                 7 => {
                     world.log("the source elects a leader");
                     world.source.elect();
+                }
+                8 => {
+                    world.log(format!("follower {index} is stopped"));
+                    self.stops[index].notify_waiters();
                 }
                 _ => {
                     let name = format!("role-{}", world.rng.random::<u32>());
