@@ -318,6 +318,12 @@ impl Handle {
         self.parts.admission.capacity.limits(tokio::time::Instant::now())
     }
 
+    /// Returns what is left of this member's quota and index memory.
+    #[doc(hidden)]
+    pub fn free_space(&self) -> kvorum_state::tenant::Free {
+        self.parts.admission.capacity.free_space()
+    }
+
     /// Records that a reader needs the history from `revision` on.
     #[doc(hidden)]
     pub fn hold_history(&self, reader: u64, revision: Revision) {

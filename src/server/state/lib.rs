@@ -14,3 +14,5 @@ pub mod standby;
 pub mod watch;
 #[doc(hidden)]
 pub mod timeline;
+#[doc(hidden)]
+pub mod tenant;

@@ -101,6 +101,13 @@ unary_requests!("Standby", kvorumpb, {
     ExportAuth(ExportAuthRequest) -> Auth, Safe;
 });
 
+unary_requests!("Tenants", kvorumpb, {
+    Set(TenantSetRequest) -> TenantSetResponse, Safe;
+    Remove(TenantRemoveRequest) -> TenantRemoveResponse, Never;
+    Get(TenantGetRequest) -> TenantGetResponse, Safe;
+    List(TenantListRequest) -> TenantListResponse, Safe;
+});
+
 unary_requests!("Usage", kvorumpb, {
     Activity(ActivityRequest) -> ActivityResponse, Safe;
     Prefixes(PrefixesRequest) -> PrefixesResponse, Safe;

@@ -17,4 +17,6 @@ pub mod recovery;
 #[doc(hidden)]
 pub mod space;
 #[doc(hidden)]
+pub mod tenant;
+#[doc(hidden)]
 pub mod transfer;

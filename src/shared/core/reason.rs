@@ -92,6 +92,12 @@ pub enum ReasonCode {
     /// The cluster holds a copy of a protected source, and the caller has not shown that it may use it.
     StandbySealed,
 
+    /// The write does not fit a limit of its tenant. It had no effect, and raised no alarm.
+    TenantQuotaExceeded,
+    /// The tenant's settings are invalid, or conflict with the other tenants.
+    TenantInvalid,
+    TenantNotFound,
+
     /// A code from a later release.
     #[serde(other)]
     Unknown,

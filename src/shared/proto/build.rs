@@ -3,7 +3,7 @@
 use std::io::{Error, Result};
 use std::path::PathBuf;
 
-const FILES: [&str; 9] = [
+const FILES: [&str; 10] = [
     "rpc.proto",
     "auth_service.proto",
     "lock.proto",
@@ -11,6 +11,7 @@ const FILES: [&str; 9] = [
     "command.proto",
     "health.proto",
     "standby.proto",
+    "tenant.proto",
     "timeline.proto",
     "usage.proto",
 ];

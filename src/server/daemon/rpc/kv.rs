@@ -24,6 +24,7 @@ use super::memory::pressure;
 use super::quota::{self, Quota};
 use super::range_stream::Cursor;
 use super::reads::{Frames, LazyMessage, Plan, Reads, Reservation, SMALL_BYTES};
+use super::tenant_quota::Write;
 use super::{answer, parse, status};
 
 pub(super) struct Kv {
@@ -104,8 +105,9 @@ impl Kv {
         self: Arc<Self>,
         call: Call<pb::PutRequest>,
     ) -> Result<Response<pb::PutResponse>, Status> {
-        self.quota.admit(quota::cost_of_put(&call.message)).await?;
-        let op = parse::put(call.message).map_err(status::of_invalid)?;
+        let (cost, op) = (quota::cost_of_put(&call.message), parse::put(call.message));
+        let _reserved = self.quota.admit(op.as_ref().ok().map(Write::Put), cost).await?;
+        let op = op.map_err(status::of_invalid)?;
         let reservation = if op.prev_kv { Some(self.admit(Op::Put(op.clone())).await?) } else { None };
         match self.consensus.propose(&call.caller, Command::Put(op)).await? {
             Outcome::Put(result) => {
@@ -139,9 +141,11 @@ impl Kv {
         self: Arc<Self>,
         call: Call<pb::TxnRequest>,
     ) -> Result<Response<pb::TxnResponse>, Status> {
-        self.quota.admit(quota::cost_of_txn(&call.message)).await?;
+        let cost = quota::cost_of_txn(&call.message);
         let is_read_only = parse::txn_is_read_only(&call.message);
-        let op = parse::txn(call.message, self.txn_ops_max).map_err(status::of_invalid)?;
+        let op = parse::txn(call.message, self.txn_ops_max);
+        let _reserved = self.quota.admit(op.as_ref().ok().map(Write::Txn), cost).await?;
+        let op = op.map_err(status::of_invalid)?;
         let (result, reservation) = if is_read_only {
             self.read_txn(op).await?
         } else {

@@ -18,6 +18,7 @@ use super::dispatch::{Call, MessageError, RequestStream};
 use super::header::Headers;
 use super::quota::{self, Quota};
 use super::reads::Reads;
+use super::tenant_quota::Write;
 use super::{Limits, status};
 
 /// The renewals that a stream may always have in flight. Further ones share a budget with the other streams.
@@ -63,7 +64,7 @@ impl Lease {
         self: Arc<Self>,
         call: Call<pb::LeaseGrantRequest>,
     ) -> Result<pb::LeaseGrantResponse, Status> {
-        self.quota.admit(quota::LEASE_COST).await?;
+        let _reserved = self.quota.admit(Some(Write::LeaseGrant(&call.caller)), quota::LEASE_COST).await?;
         let id = if call.message.id == 0 { self.unused_id() } else { LeaseId(call.message.id) };
         let grant = LeaseCommand::Grant { id, ttl: call.message.ttl.max(self.ttl_min) };
         match self.consensus.propose(&call.caller, Command::Lease(grant)).await? {

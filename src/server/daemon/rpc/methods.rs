@@ -12,7 +12,9 @@ use kvorum_proto::etcdserverpb::{
     self as pb, auth_server, cluster_server, kv_server, lease_server, maintenance_server, watch_server,
 };
 use kvorum_proto::health::{self, health_server};
-use kvorum_proto::kvorumpb::{self, StandbyStatus, standby_server, timeline_server, usage_server};
+use kvorum_proto::kvorumpb::{
+    self, StandbyStatus, standby_server, tenants_server, timeline_server, usage_server,
+};
 use kvorum_proto::v3electionpb::{self as election, election_server};
 use kvorum_proto::v3lockpb::{self as lock, lock_server};
 use kvorum_telemetry::metrics::RpcKind;
@@ -34,6 +36,7 @@ use super::maintenance::Maintenance;
 use super::middleware::Routes;
 use super::observe::Describe;
 use super::standby::Standby;
+use super::tenants::Tenants;
 use super::timeline::Timeline;
 use super::usage::Usage;
 use super::watch::Watch;
@@ -228,6 +231,14 @@ service! {
 }
 
 service! {
+    Tenants: tenants_server::{Tenants, TenantsServer};
+    Unary "Set" set(kvorumpb::TenantSetRequest) -> kvorumpb::TenantSetResponse, action;
+    Unary "Remove" remove(kvorumpb::TenantRemoveRequest) -> kvorumpb::TenantRemoveResponse, action;
+    Unary "Get" get(kvorumpb::TenantGetRequest) -> kvorumpb::TenantGetResponse, read;
+    Unary "List" list(kvorumpb::TenantListRequest) -> kvorumpb::TenantListResponse, tenant_list_kind;
+}
+
+service! {
     Usage: usage_server::{Usage, UsageServer};
     Unary "Activity" activity(kvorumpb::ActivityRequest) -> kvorumpb::ActivityResponse, local_read;
     Unary "Prefixes" prefixes(kvorumpb::PrefixesRequest) -> kvorumpb::PrefixesResponse, local_read;
@@ -295,6 +306,10 @@ fn range_kind(request: &pb::RangeRequest) -> Kind {
 
 pub(super) fn txn_kind(request: &pb::TxnRequest) -> Kind {
     if super::parse::txn_is_read_only(request) { Kind::Read } else { Kind::Action }
+}
+
+fn tenant_list_kind(request: &kvorumpb::TenantListRequest) -> Kind {
+    if request.serializable { Kind::Diagnosis } else { Kind::Read }
 }
 
 fn alarm_kind(request: &pb::AlarmRequest) -> Kind {

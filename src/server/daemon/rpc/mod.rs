@@ -37,6 +37,8 @@ mod scheduler;
 mod snapshot;
 mod standby;
 mod status;
+mod tenant_quota;
+mod tenants;
 mod timeline;
 mod usage;
 mod watch;
@@ -91,6 +93,9 @@ use self::reads::Reads;
 use self::scheduler::Lanes;
 use self::snapshot::Snapshots;
 use self::standby::Standby;
+use self::tenant_quota::TenantQuotas;
+use self::tenants::Tenants;
+pub(crate) use self::tenants::refresh_tenant_metrics;
 use self::timeline::Timeline;
 use self::usage::Usage;
 use self::watch::Watch;
@@ -265,6 +270,7 @@ impl Services {
             handle: self.handle.clone(),
             state: self.state.clone(),
             bytes: u64::try_from(limits.quota_bytes).ok(),
+            tenants: TenantQuotas::new(self.state.clone(), self.consensus()),
         };
         let kv = Kv::new(
             self.headers(),
@@ -351,6 +357,8 @@ impl Services {
         };
         Arc::new(usage).register(routes, dispatcher);
         Arc::new(Timeline { headers: self.headers(), consensus: self.consensus() })
+            .register(routes, dispatcher);
+        Arc::new(Tenants { headers: self.headers(), consensus: self.consensus() })
             .register(routes, dispatcher);
         Arc::new(cluster).register(routes, dispatcher);
         Arc::new(maintenance).register(routes, dispatcher);

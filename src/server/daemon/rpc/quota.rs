@@ -1,6 +1,8 @@
 //! The space quota, `--quota-backend-bytes`: a write that would not fit is refused before it is proposed, and the
 //! NOSPACE alarm makes every member refuse writes until somebody clears it (etcd's `v3rpc/quota.go`).
 
+use std::sync::Arc;
+
 use kvorum_core::membership::{Alarm, AlarmKind};
 use kvorum_core::types::MemberId;
 use kvorum_proto::etcdserverpb as pb;
@@ -9,6 +11,7 @@ use kvorum_state::apply::{Command, Rejection, State};
 use tonic::Status;
 
 use super::status;
+use super::tenant_quota::{Reserved, TenantQuotas, Write};
 
 /// What etcd counts for a key beside key and value.
 const KEY_OVERHEAD_BYTES: u64 = 256;
@@ -22,14 +25,30 @@ pub(super) struct Quota {
     pub(super) state: State,
     /// None: no limit.
     pub(super) bytes: Option<u64>,
+    pub(super) tenants: Arc<TenantQuotas>,
 }
 
 impl Quota {
+    /// Checks the limits of a write's tenants, and then the cluster's quota. As in etcd, that also applies to an invalid
+    /// request, for which `write` is `None`.
+    pub(super) async fn admit(
+        &self,
+        write: Option<Write<'_>>,
+        cost: u64,
+    ) -> Result<Option<Reserved<'_>>, Status> {
+        let reserved = match write.filter(|_| cost > 0) {
+            Some(write) => Some(self.tenants.admit(write).await?),
+            None => None,
+        };
+        self.admit_to_cluster(cost).await?;
+        Ok(reserved)
+    }
+
     /// Lets a write of this cost pass, or raises the alarm.
     ///
     /// # Errors
     /// ResourceExhausted when the key space has no room for it; Unavailable when the alarm cannot be raised.
-    pub(super) async fn admit(&self, cost: u64) -> Result<(), Status> {
+    async fn admit_to_cluster(&self, cost: u64) -> Result<(), Status> {
         let Some(bytes) = self.bytes.filter(|_| cost > 0) else { return Ok(()) };
         // Compacted records do not count, because their space is reclaimed in the background.
         let size = self.state.store().size_in_use_in_bytes();

@@ -5,7 +5,7 @@ use kvorum_core::membership::Refusal;
 use kvorum_core::reason::{REASON_HEADER, ReasonCode};
 use kvorum_raft as raft;
 use kvorum_state::apply::Rejection;
-use kvorum_state::{mvcc, standby};
+use kvorum_state::{mvcc, standby, tenant};
 use tonic::{Code, Status};
 
 use super::parse::Invalid;
@@ -195,6 +195,7 @@ pub(super) fn of_rejection(rejection: Rejection) -> Status {
         Rejection::Corrupt => etcdserver(Code::DataLoss, "corrupt cluster"),
         Rejection::Membership(refusal) => of_refusal(refusal),
         Rejection::Standby(refusal) => of_standby(&refusal),
+        Rejection::Tenant(refusal) => of_tenant(refusal),
         // Whoever proposed it has its answer already; nobody waits for this one.
         Rejection::AlreadyApplied => broken("applying a duplicate proposal"),
     }
@@ -214,6 +215,14 @@ pub(super) fn of_refusal(refusal: Refusal) -> Status {
         // etcd's own slip: its table names the client's error value here, which has no code.
         Refusal::NotEnoughStarted => (Code::Unknown, ReasonCode::NotEnoughStarted),
         Refusal::Unhealthy => (Code::Unavailable, ReasonCode::UnhealthyCluster),
+    };
+    with_reason(code, reason, &refusal.to_string())
+}
+
+pub(super) fn of_tenant(refusal: tenant::Refusal) -> Status {
+    let (code, reason) = match refusal {
+        tenant::Refusal::Invalid(_) => (Code::InvalidArgument, ReasonCode::TenantInvalid),
+        tenant::Refusal::NotFound(_) => (Code::NotFound, ReasonCode::TenantNotFound),
     };
     with_reason(code, reason, &refusal.to_string())
 }

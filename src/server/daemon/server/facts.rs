@@ -97,6 +97,7 @@ impl Facts for Running {
         metrics.own.feature_level.set(self.state.feature_level().0.into());
         metrics.auth.revision.set(self.state.auth().revision().cast_signed());
         self.refresh_peers(metrics, status.me);
+        crate::rpc::refresh_tenant_metrics(&self.state, self.raft.free_space(), metrics);
         let store = self.state.store();
         let mvcc = &metrics.mvcc;
         mvcc.db_total_size_bytes.set(store.size_in_bytes() as i64);

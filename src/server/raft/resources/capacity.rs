@@ -16,6 +16,7 @@ use kvorum_core::space::{Forecast, Limit, Usage, scale};
 use kvorum_core::types::MemberId;
 use kvorum_state::apply::{AlarmCause, Command, Rejection, State};
 use kvorum_state::engine::Reclaim;
+use kvorum_state::tenant::Free;
 use kvorum_storage::Ballast;
 use kvorum_storage::fs::Space;
 use kvorum_storage::segments::Segments;
@@ -275,6 +276,15 @@ impl CapacityCheck {
         let index =
             IndexMemory::new(bytes, self.capacity.resources.memory_bytes.unwrap_or(u64::MAX), uses_segments);
         IndexMemory { dead_bytes: if is_flushing { store.dead_index_bytes() } else { 0 }, ..index }
+    }
+
+    pub(crate) fn free_space(&self) -> Free {
+        let Resources { quota_bytes, memory_bytes, .. } = self.capacity.resources;
+        Free {
+            quota_bytes: quota_bytes
+                .map(|quota| quota.saturating_sub(self.state.store().size_in_use_in_bytes())),
+            memory_bytes: memory_bytes.map(|_| self.index_memory().slack()),
+        }
     }
 
     /// Returns the use of each limit, and records it for the forecast.

@@ -21,6 +21,7 @@ use crate::auth::{AuthCommand, Policy};
 use crate::lease::{LeaseCommand, TTL_MAX};
 use crate::mvcc::{BlockList, Event, IsAwaited, LeaseChange, SOON_DONE_KEYS, WriteTxn};
 use crate::standby::{self, BuildId, Import, Mode, Phase, Refusal, Step};
+use crate::tenant::Tenants;
 use crate::timeline::Timeline;
 
 /// A command is long if it copies more users and roles than this, or checks more lease keys.
@@ -253,7 +254,19 @@ impl Applier {
             Command::Lease(command) => self.execute_lease(index, term, command),
             Command::Auth(command) => self.execute_auth(&command),
             Command::Standby(step) => self.execute_standby(index, *step),
-            Command::AsUser { command, .. } => self.execute(index, term, *command, is_awaited),
+            Command::AsUser { identity, command } => {
+                let done = self.execute(index, term, *command, is_awaited)?;
+                if let Outcome::LeaseGranted { id, .. } = done.outcome
+                    && let Some(tenant) = self.state.tenant_of_user(&identity.user)
+                {
+                    self.state.leases_mut().assign(id, tenant.id);
+                }
+                Ok(done)
+            }
+            Command::SetTenant(settings) => {
+                Ok(self.set_tenants(self.state.tenants().with(*settings, index)?))
+            }
+            Command::RemoveTenant(name) => Ok(self.set_tenants(self.state.tenants().without(&name)?)),
             Command::Compact { revision, .. } => {
                 if let Some(import) = standby::defer_compaction(&self.state, revision)? {
                     return Ok(self.alter(|cluster| {
@@ -350,6 +363,13 @@ impl Applier {
             LeaseCommand::Tick { elapsed, .. } => self.state.leases_mut().tick(term, elapsed),
         }
         Ok(Done { outcome, revision, events: Vec::new() })
+    }
+
+    fn set_tenants(&self, tenants: Tenants) -> Done {
+        self.alter(|cluster| {
+            cluster.tenants = Arc::new(tenants);
+            Outcome::Applied
+        })
     }
 
     fn execute_auth(&self, command: &AuthCommand) -> Result<Done, Rejection> {

@@ -11,7 +11,7 @@
 //!              u64 number of hashes, each: u32 hash, i64 compacted revision, i64 hashed revision
 //! 2 cluster    JSON: {"members":{"members":[..],"removed":[..],"changed_at":n},"alarms":[..],"version":".."},
 //!              "import" if one has begun (`standby::Import`), since version 3 "history" (`apply::history`),
-//!              since version 4 "alarm_causes" (`apply::alarms`), and since version 5 "incarnations"
+//!              since version 4 "alarm_causes" (`apply::alarms`), and since version 5 "incarnations" and "tenants"
 //! 3 proposals  u64 number of origins, each: u64 member, u64 number of runs, each: u64 highest sequence,
 //!              256 times u64 bits of applied sequences (`apply::proposals`)
 //! 4 records    a piece of the revision log: whole records in order (`mvcc::record`)

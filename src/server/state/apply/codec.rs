@@ -110,6 +110,8 @@ fn to_proto(command: &Command) -> envelope::Command {
         }),
         Command::Stamp(stamp) => envelope::Command::Stamp(*stamp),
         Command::Incarnate(incarnation) => envelope::Command::Incarnation(*incarnation),
+        Command::SetTenant(settings) => envelope::Command::SetTenant((**settings).clone()),
+        Command::RemoveTenant(name) => envelope::Command::RemoveTenant(name.clone()),
         Command::Lease(command) => lease_to_proto(command),
         Command::Auth(command) => {
             envelope::Command::Auth(proto::AuthChange { auth_command: Some((**command).clone()) })
@@ -178,6 +180,8 @@ fn from_proto(command: envelope::Command) -> Result<Command, DecodeError> {
         },
         envelope::Command::Stamp(stamp) => Command::Stamp(stamp),
         envelope::Command::Incarnation(incarnation) => Command::Incarnate(incarnation),
+        envelope::Command::SetTenant(settings) => Command::SetTenant(Box::new(settings)),
+        envelope::Command::RemoveTenant(name) => Command::RemoveTenant(name),
         envelope::Command::Auth(change) => {
             Command::Auth(Box::new(change.auth_command.ok_or_else(|| missing("auth command"))?))
         }

@@ -78,6 +78,10 @@ pub enum Command {
     Stamp(Stamp),
     #[doc(hidden)]
     Incarnate(Incarnation),
+    #[doc(hidden)]
+    SetTenant(Box<crate::tenant::Settings>),
+    #[doc(hidden)]
+    RemoveTenant(String),
     /// A client's command, which is applied only if the user still has permission. It cannot be nested.
     AsUser {
         identity: Identity,
@@ -113,6 +117,8 @@ impl Command {
             Command::AssignHistory(_) => "AssignHistory",
             Command::Stamp(_) => "Stamp",
             Command::Incarnate(_) => "Incarnate",
+            Command::SetTenant(_) => "SetTenant",
+            Command::RemoveTenant(_) => "RemoveTenant",
             Command::AsUser { command, .. } => command.name(),
         }
     }
@@ -189,6 +195,7 @@ impl Command {
             Command::AssignHistory(_) => History::FEATURE_LEVEL,
             Command::Stamp(_) => Timeline::FEATURE_LEVEL,
             Command::Incarnate(_) => INCARNATION_FEATURE_LEVEL,
+            Command::SetTenant(_) | Command::RemoveTenant(_) => kvorum_core::tenant::FEATURE_LEVEL,
             Command::SetShortage { cause: Some(AlarmCause::Quota), .. } => AlarmCause::QUOTA_LEVEL,
             Command::SetShortage { .. } => AlarmCause::FEATURE_LEVEL,
             Command::AsUser { command, .. } => command.feature_level().max(FeatureLevel(1)),

@@ -84,6 +84,9 @@ pub enum Rejection {
     #[doc(hidden)]
     #[error(transparent)]
     Standby(#[from] standby::Refusal),
+    #[doc(hidden)]
+    #[error(transparent)]
+    Tenant(#[from] crate::tenant::Refusal),
 }
 
 impl From<mvcc::Error> for Rejection {

@@ -21,6 +21,7 @@ use crate::lease::LeaseTable;
 use crate::mvcc::transfer::Origin;
 use crate::mvcc::{Leases, Store};
 use crate::standby::{ClientAccess, Import, Mode, Phase, Route, Seal};
+use crate::tenant::Tenants;
 use crate::timeline::Timeline;
 
 /// The level from which the WAL, the segments and snapshots may hold compressed values.
@@ -43,6 +44,8 @@ pub(super) struct Cluster {
     /// The number and the ID, by member.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) incarnations: BTreeMap<u64, (u64, u64)>,
+    #[serde(default, skip_serializing_if = "Tenants::is_empty", with = "Tenants")]
+    pub(super) tenants: Arc<Tenants>,
     /// A checkpoint stores this in its version number.
     #[serde(skip)]
     pub(super) feature_level: FeatureLevel,
@@ -249,6 +252,9 @@ impl State {
         if cluster.feature_level >= COMPRESSION_FEATURE_LEVEL {
             self.store().start_compressing();
         }
+        if !Arc::ptr_eq(&cluster.tenants, &self.tenants()) {
+            self.store().count_prefixes(cluster.tenants.prefixes());
+        }
         let restrictions = |cluster: &Cluster| {
             let import = cluster.import.as_ref();
             let seal = import.and_then(|import| import.seal).filter(|seal| *seal != Seal::Waived);
@@ -276,6 +282,10 @@ impl State {
 
     pub fn timeline(&self) -> Arc<Timeline> {
         Arc::clone(&self.shared.timeline.lock())
+    }
+
+    pub fn tenants(&self) -> Arc<Tenants> {
+        Arc::clone(&self.shared.cluster.load().tenants)
     }
 
     pub fn import(&self) -> Option<Import> {

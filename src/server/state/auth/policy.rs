@@ -156,7 +156,7 @@ impl<'a> Policy<'a> {
 fn is_internal(command: &Command) -> bool {
     match command {
         Command::Put(_) | Command::DeleteRange(_) | Command::Txn(_) | Command::AsUser { .. } => false,
-        Command::Standby(_) => false,
+        Command::Standby(_) | Command::SetTenant(_) | Command::RemoveTenant(_) => false,
         Command::Lease(command) => command.leader_term().is_some(),
         Command::Auth(command) => matches!(**command, AuthCommand::Login(_)),
         Command::Compact { .. }

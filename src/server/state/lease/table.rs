@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! table = any number of: i64 ID, i64 TTL in seconds, u64 index of the grant, u64 idle milliseconds,
-//!                        u64 term of the last renewal, u8 1 if no tick has followed the grant
+//!                        u64 term of the last renewal, u8 flags, u64 ID of the tenant if it has one
+//! flags = 1 if no tick has followed the grant, plus 2 if the lease has a tenant (since feature level 4)
 //! ```
 //! Integers are little-endian. Keys are not encoded, because each key's record names its lease.
 
@@ -17,10 +18,13 @@ use super::TTL_MAX;
 use crate::mvcc::TOMBSTONE_BYTES;
 
 /// Estimated memory of a lease, with its timer, its copy in a checkpoint and the first node of its key set.
-const LEASE_BYTES: usize = 640;
+pub(crate) const LEASE_BYTES: usize = 640;
 /// The memory that an attached key counts as, beside the key itself. It needs less, but its tombstone takes its place
 /// when the lease ends, and that cannot be refused.
 const KEY_BYTES: usize = TOMBSTONE_BYTES as usize;
+
+const IS_NEW: u8 = 1;
+const HAS_TENANT: u8 = 2;
 
 /// One lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,6 +38,8 @@ pub struct Lease {
     renewed_in: Term,
     /// The next tick may include time from before the grant, so it does not count.
     is_new: bool,
+    /// The ID of the tenant whose user granted the lease.
+    tenant: Option<u64>,
     keys: Arc<BTreeSet<Bytes>>,
 }
 
@@ -64,6 +70,8 @@ pub struct LeaseTable {
     leases: BTreeMap<LeaseId, Lease>,
     /// Estimated memory of all attached keys.
     key_bytes: usize,
+    /// The number of leases, by the ID of their tenant.
+    tenant_counts: BTreeMap<u64, u64>,
 }
 
 impl LeaseTable {
@@ -102,14 +110,39 @@ impl LeaseTable {
         self.leases.insert(id, Lease { ttl, granted_at, is_new: true, ..Lease::default() });
     }
 
+    /// Counts a lease that was just granted for a tenant.
+    pub(crate) fn assign(&mut self, id: LeaseId, tenant: u64) {
+        if let Some(lease) = self.leases.get_mut(&id) {
+            lease.tenant = Some(tenant);
+            *self.tenant_counts.entry(tenant).or_default() += 1;
+        }
+    }
+
+    pub(crate) fn count_of_tenant(&self, tenant: u64) -> u64 {
+        self.tenant_counts.get(&tenant).copied().unwrap_or(0)
+    }
+
     /// Like [`Self::grant`], but an existing lease keeps its keys.
     pub(crate) fn restart(&mut self, id: LeaseId, ttl: i64, granted_at: LogIndex) {
         let lease = self.leases.entry(id).or_default();
-        *lease = Lease { ttl, granted_at, is_new: true, keys: lease.keys(), ..Lease::default() };
+        *lease = Lease {
+            ttl,
+            granted_at,
+            is_new: true,
+            keys: lease.keys(),
+            tenant: lease.tenant,
+            ..Lease::default()
+        };
     }
 
     pub(crate) fn remove(&mut self, id: LeaseId) -> Option<Lease> {
         let lease = self.leases.remove(&id)?;
+        if let Some(tenant) = lease.tenant {
+            match self.count_of_tenant(tenant) {
+                0 | 1 => self.tenant_counts.remove(&tenant),
+                count => self.tenant_counts.insert(tenant, count - 1),
+            };
+        }
         self.key_bytes -= lease.keys.iter().map(|key| KEY_BYTES + key.len()).sum::<usize>();
         Some(lease)
     }
@@ -152,7 +185,7 @@ impl LeaseTable {
     pub(crate) fn without_keys(&self) -> Self {
         let none = Arc::default();
         let leases = self.iter().map(|(id, lease)| (id, Lease { keys: Arc::clone(&none), ..*lease }));
-        Self { leases: leases.collect(), key_bytes: 0 }
+        Self { leases: leases.collect(), key_bytes: 0, tenant_counts: self.tenant_counts.clone() }
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -163,13 +196,14 @@ impl LeaseTable {
             out.put_u64_le(lease.granted_at.0);
             out.put_u64_le(lease.idle_millis);
             out.put_u64_le(lease.renewed_in.0);
-            out.put_u8(lease.is_new.into());
+            out.put_u8(if lease.is_new { IS_NEW } else { 0 } | lease.tenant.map_or(0, |_| HAS_TENANT));
+            lease.tenant.into_iter().for_each(|tenant| out.put_u64_le(tenant));
         }
         out
     }
 
     pub(crate) fn decode(mut data: &[u8]) -> Option<Self> {
-        let mut leases = BTreeMap::new();
+        let mut table = Self::default();
         while !data.is_empty() {
             let id = LeaseId(data.try_get_i64_le().ok()?);
             let lease = Lease {
@@ -177,11 +211,14 @@ impl LeaseTable {
                 granted_at: LogIndex(data.try_get_u64_le().ok()?),
                 idle_millis: data.try_get_u64_le().ok()?,
                 renewed_in: Term(data.try_get_u64_le().ok()?),
-                is_new: data.try_get_u8().ok()? != 0,
-                keys: Arc::default(),
+                ..Lease::default()
             };
-            leases.insert(id, lease);
+            let flags = data.try_get_u8().ok()?;
+            table.leases.insert(id, Lease { is_new: flags & IS_NEW != 0, ..lease });
+            if flags & HAS_TENANT != 0 {
+                table.assign(id, data.try_get_u64_le().ok()?);
+            }
         }
-        Some(Self { leases, key_bytes: 0 })
+        Some(table)
     }
 }

@@ -71,11 +71,11 @@ enum Step {
 
 impl Store {
     /// Carries compactions out as they are decided, until the writer is gone. For a thread of its own;
-    /// without one, records that compaction gave up stay in memory.
+    /// without one, records that compaction gave up stay in memory. It also counts the keys of tenants.
     pub fn trim_until_closed(&self) {
         let mut seen = Some(self.changes());
         while let Some(before) = seen {
-            while self.trim_step() == Step::Worked {}
+            while self.trim_once() {}
             seen = self.wait_for_change(before);
         }
     }
@@ -95,7 +95,7 @@ impl Store {
     /// Takes one step of [`Store::trim_until_closed`] without blocking. Returns whether there was work.
     #[doc(hidden)]
     pub fn trim_once(&self) -> bool {
-        self.trim_step() == Step::Worked
+        self.count_once() | (self.trim_step() == Step::Worked)
     }
 
     /// Carries out the oldest compaction by one chunk.

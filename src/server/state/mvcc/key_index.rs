@@ -19,6 +19,7 @@ use std::ops::Bound;
 
 use kvorum_core::types::Revision;
 
+use super::counters::{Change, Counters};
 use super::estimate::TOMBSTONE_BYTES;
 use super::log::{Location, Log};
 use super::op::KeyRange;
@@ -93,6 +94,7 @@ pub(super) struct KeyIndex {
     superseded_key_bytes: u64,
     /// The size of the last record of each key that exists.
     pub(super) current_bytes: u64,
+    pub(super) counters: Counters,
 }
 
 #[derive(Debug, Default)]
@@ -213,15 +215,19 @@ impl KeyIndex {
         self.versions += 1;
         self.current_bytes += log.put_bytes(version.place.location());
         self.keys += u64::from(position.is_err());
+        let added = (version.place.location(), Change::Added);
         let position = match position {
             Ok(position) => position,
             Err(position) => {
+                self.counters.record(key, &[added], log);
                 let keys = KeysInLog { histories: &self.histories, log };
                 return self.slots.insert(position, key, Slot::only(version.place), &keys);
             }
         };
         self.superseded_key_bytes += key.len() as u64;
-        self.current_bytes -= log.put_bytes(self.newest_at(position).location());
+        let superseded = self.newest_at(position).location();
+        self.current_bytes -= log.put_bytes(superseded);
+        self.counters.record(key, &[added, (superseded, Change::Superseded)], log);
         self.slots.clear_live_count(position);
         match self.slots.get(position).unpack() {
             Unpacked::Many(number) => self.histories.lists[number].push_back(version),
@@ -240,6 +246,7 @@ impl KeyIndex {
         match self.slots.get(position).unpack() {
             Unpacked::Only(place) if place.location() == location => {
                 self.slots.remove(position, key);
+                self.counters.record(key, &[(location, Change::Forgotten)], log);
                 self.keys -= 1;
                 self.versions -= 1;
             }
@@ -248,6 +255,7 @@ impl KeyIndex {
                 let history = &mut self.histories.lists[number];
                 if let Some(i) = index_of(history, location) {
                     history.remove(i);
+                    self.counters.record(key, &[(location, Change::Forgotten)], log);
                     self.superseded_key_bytes -= key.len() as u64;
                     self.versions -= 1;
                 }

@@ -15,6 +15,7 @@ mod recorder;
 mod effort;
 mod estimate;
 mod prefixes;
+mod counters;
 mod events;
 mod hash;
 mod compaction;

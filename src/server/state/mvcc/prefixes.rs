@@ -20,7 +20,7 @@ use super::store::{Space, Store};
 use super::view::View;
 
 /// The records that are visited under one hold of the lock.
-const RECORDS_PER_SLICE: usize = if cfg!(test) { 3 } else { 500 };
+pub(super) const RECORDS_PER_SLICE: usize = if cfg!(test) { 3 } else { 500 };
 /// Only this much of a key decides its group.
 pub const PREFIX_BYTES_MAX: usize = 512;
 
@@ -78,9 +78,10 @@ impl Store {
 }
 
 /// The first record of a slice. One key may have millions, so a slice can end within its history.
-struct Cursor {
-    key: Bytes,
-    revision: Revision,
+#[derive(Clone, Debug)]
+pub(super) struct Cursor {
+    pub(super) key: Bytes,
+    pub(super) revision: Revision,
 }
 
 /// Returns the start of the next slice, if there is one.

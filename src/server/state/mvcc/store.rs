@@ -478,6 +478,7 @@ impl Store {
         // The old space is freed outside the lock.
         self.alter(|space| {
             restored.epoch = space.epoch + 1;
+            restored.index.counters = space.index.counters.restarted();
             std::mem::swap(space, &mut restored);
         });
         self.compaction_decided();

@@ -88,6 +88,30 @@ impl<'a> Build<'a> {
         self.add(Ok(crate::logs::SUPPRESSED.clone()));
     }
 
+    pub(super) fn tenants(&self) -> super::Tenants {
+        let gauges = |name, help| self.float_gauges(name, help, &["tenant"]);
+        let counters = |name, help| self.counters(name, help, &["tenant"]);
+        let wait = Opts::new(
+            "kvorum_tenant_wait_seconds_total",
+            "Time that the tenant's calls waited for its share.",
+        );
+        super::Tenants {
+            live_bytes: gauges("kvorum_tenant_live_bytes", "Size of the tenant's current keys and values."),
+            history_bytes: gauges(
+                "kvorum_tenant_history_bytes",
+                "Size of the tenant's earlier values and tombstones.",
+            ),
+            quota_bytes: gauges("kvorum_tenant_quota_bytes", "The tenant's quota."),
+            history_quota_bytes: gauges("kvorum_tenant_history_quota_bytes", "The tenant's history quota."),
+            keys: gauges("kvorum_tenant_keys", "Keys under the tenant's prefix."),
+            leases: gauges("kvorum_tenant_leases", "Leases that the tenant's users hold."),
+            used_ratio: gauges("kvorum_tenant_used_ratio", "Use of the tenant's tightest limit; 1 is full."),
+            refused: counters("kvorum_tenant_refused_total", "Writes refused at a limit of the tenant."),
+            requests: counters("kvorum_tenant_requests_total", "Calls by the tenant's users."),
+            wait_seconds: self.add(prometheus::CounterVec::new(wait, &["tenant"])),
+        }
+    }
+
     pub(super) fn server(&self) -> Server {
         Server {
             has_leader: self.gauge("etcd_server_has_leader", "1 if this member knows a leader, else 0."),

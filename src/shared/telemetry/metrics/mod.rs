@@ -8,6 +8,7 @@
 mod build;
 mod peer;
 mod rpc;
+mod tenants;
 mod timings;
 
 use std::sync::Arc;
@@ -22,6 +23,8 @@ pub use peer::{PeerMetrics, SnapshotMetrics};
 #[doc(hidden)]
 pub use rpc::{CallContext, code_name};
 pub use rpc::{RpcKind, RpcMetrics};
+#[doc(hidden)]
+pub use tenants::Tenants;
 pub use timings::Timings;
 
 /// A histogram of times.
@@ -57,6 +60,8 @@ pub struct Families {
     pub capacity: Capacity,
     #[doc(hidden)]
     pub repair: Repair,
+    #[doc(hidden)]
+    pub tenants: Tenants,
     pub health: Health,
     pub own: Own,
     grpc: rpc::Families,
@@ -265,6 +270,7 @@ impl Metrics {
             disk: build.disk(),
             capacity: build.capacity(),
             repair: build.repair(),
+            tenants: build.tenants(),
             health: build.health(),
             own: build.own(),
             grpc: rpc::Families::new(&build, extensive),

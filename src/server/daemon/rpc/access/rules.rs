@@ -128,7 +128,7 @@ rule!([
 // Root only.
 rule!([
     pb::DowngradeRequest, kvorumpb::ExportAuthRequest,
-    pb::AuthEnableRequest, pb::AuthDisableRequest,
+    pb::AuthEnableRequest, pb::AuthDisableRequest, kvorumpb::TenantSetRequest, kvorumpb::TenantRemoveRequest,
     pb::AuthUserAddRequest, pb::AuthUserListRequest, pb::AuthUserDeleteRequest,
     pb::AuthUserChangePasswordRequest, pb::AuthUserGrantRoleRequest, pb::AuthUserRevokeRoleRequest,
     pb::AuthRoleAddRequest, pb::AuthRoleListRequest, pb::AuthRoleDeleteRequest,
@@ -270,6 +270,27 @@ impl Guarded for pb::AuthUserGetRequest {
 impl Guarded for pb::AuthRoleGetRequest {
     fn check(&self, policy: &Policy<'_>) -> Result<(), AuthError> {
         policy.require_role_or_root(&self.role)
+    }
+}
+
+impl Guarded for kvorumpb::TenantGetRequest {
+    fn check(&self, policy: &Policy<'_>) -> Result<(), AuthError> {
+        policy.require_role_or_root(&self.name)
+    }
+}
+
+/// A backup lists the tenants to warn that it does not hold their limits.
+impl Guarded for kvorumpb::TenantListRequest {
+    fn check(&self, policy: &Policy<'_>) -> Result<(), AuthError> {
+        if self.permitted_only { policy.require_credentials() } else { policy.require_root() }
+    }
+
+    fn allows_backup(&self) -> bool {
+        true
+    }
+
+    fn freshness(&self) -> Freshness {
+        if self.serializable { Freshness::CurrentIfPossible } else { Freshness::Local }
     }
 }
 

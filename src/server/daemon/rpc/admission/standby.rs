@@ -55,6 +55,8 @@ availability! {
     Export: [pb::SnapshotRequest, kvorumpb::ExportAuthRequest];
     Always: [
         health::HealthCheckRequest, health::HealthListRequest,
+        kvorumpb::TenantSetRequest, kvorumpb::TenantRemoveRequest, kvorumpb::TenantGetRequest,
+        kvorumpb::TenantListRequest,
         pb::MemberAddRequest, pb::MemberRemoveRequest, pb::MemberUpdateRequest, pb::MemberPromoteRequest,
         pb::MemberListRequest, pb::StatusRequest, pb::AlarmRequest, pb::DefragmentRequest, pb::HashRequest,
         pb::HashKvRequest, pb::MoveLeaderRequest, pb::DowngradeRequest,

@@ -92,10 +92,9 @@ mod tests {
     fn every_etcd_method_except_range_stream_has_a_route() {
         let mut missing = Vec::new();
         let pool = find("/v3beta/watch").unwrap().method.parent_pool();
-        for service in pool
-            .services()
-            .filter(|service| !matches!(service.name(), "Health" | "Standby" | "Timeline" | "Usage"))
-        {
+        for service in pool.services().filter(|service| {
+            !matches!(service.name(), "Health" | "Standby" | "Tenants" | "Timeline" | "Usage")
+        }) {
             let unrouted =
                 service.methods().filter(|method| TABLE.values().all(|route| route.method != *method));
             missing.extend(unrouted.map(|method| method.name().to_owned()));

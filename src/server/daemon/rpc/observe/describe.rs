@@ -174,7 +174,7 @@ describe!([
     pb::WatchRequest, pb::LeaseKeepAliveRequest, pb::LeaseTimeToLiveRequest, pb::LeaseLeasesRequest,
     pb::MemberListRequest, pb::StatusRequest, pb::HashRequest, pb::HashKvRequest,
     pb::AuthStatusRequest, pb::AuthUserGetRequest, pb::AuthUserListRequest,
-    pb::AuthRoleGetRequest, pb::AuthRoleListRequest,
+    pb::AuthRoleGetRequest, pb::AuthRoleListRequest, kvorumpb::TenantGetRequest, kvorumpb::TenantListRequest,
     kvorumpb::StatusRequest, kvorumpb::ScanRequest, kvorumpb::InspectRequest,
     kvorumpb::ActivityRequest, kvorumpb::PrefixesRequest, kvorumpb::TimelineRequest, kvorumpb::HoldRequest,
     health::HealthCheckRequest, health::HealthListRequest,
@@ -300,6 +300,18 @@ impl Describe for pb::AuthRoleGrantPermissionRequest {
     }
 }
 
+impl Describe for kvorumpb::TenantSetRequest {
+    fn arguments(&self) -> Value {
+        let tenant = self.tenant.clone().unwrap_or_default();
+        json!({
+            "tenant": printable(&tenant.name),
+            "prefix": printable(&tenant.prefix),
+            "quota-bytes": tenant.quota_bytes,
+            "history-quota-bytes": tenant.history_quota_bytes,
+        })
+    }
+}
+
 impl Describe for kvorumpb::SwitchRequest {
     fn arguments(&self) -> Value {
         use kvorumpb::switch_request::Action;
@@ -346,6 +358,7 @@ arguments! {
     pb::AuthRoleRevokePermissionRequest: |it| {
         "role": printable(&it.role), "key": printable(&it.key), "range-end": printable(&it.range_end)
     };
+    kvorumpb::TenantRemoveRequest: |it| { "tenant": printable(&it.name) };
     kvorumpb::FollowRequest: |it| { "revision": it.revision };
     kvorumpb::AdoptRequest: |it| { "revision": it.revision };
     kvorumpb::CompactRequest: |it| { "revision": it.revision };

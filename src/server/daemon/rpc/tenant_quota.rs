@@ -1,0 +1,143 @@
+//! Checks a write against its tenants' limits before it is proposed. A refusal raises no alarm.
+//!
+//! The usage includes only applied writes, so each admitted write reserves its charge until its call ends. A write that
+//! fits the usage but not the reservations waits for them, because a reserved write may still fail.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kvorum_core::reason::ReasonCode;
+use kvorum_state::apply::State;
+use kvorum_state::mvcc::{PutOp, TxnOp};
+use kvorum_state::tenant::{Charge, Charges, Exceeded, Precision};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tonic::{Code, Status};
+
+use super::access::Caller;
+use super::consensus::Consensus;
+use super::status;
+
+#[derive(Clone, Copy)]
+pub(super) enum Write<'a> {
+    Put(&'a PutOp),
+    Txn(&'a TxnOp),
+    LeaseGrant(&'a Caller),
+}
+
+pub(super) struct TenantQuotas {
+    state: State,
+    consensus: Consensus,
+    in_flight: Mutex<InFlight>,
+    released: Notify,
+}
+
+#[derive(Default)]
+struct InFlight {
+    by_tenant: BTreeMap<u64, Charge>,
+    total: Charge,
+}
+
+impl InFlight {
+    fn merge(&mut self, charges: &Charges, combine: fn(u64, u64) -> u64) {
+        for (tenant, charge) in &charges.0 {
+            self.total.merge(charge, combine);
+            let own = self.by_tenant.entry(tenant.id).or_default();
+            own.merge(charge, combine);
+            // Every write takes memory, so none is left.
+            if own.memory_bytes == 0 {
+                self.by_tenant.remove(&tenant.id);
+            }
+        }
+    }
+}
+
+/// Must be held until the write is applied.
+pub(super) struct Reserved<'a> {
+    quotas: &'a TenantQuotas,
+    charges: Charges,
+}
+
+impl Drop for Reserved<'_> {
+    fn drop(&mut self) {
+        if !self.charges.0.is_empty() {
+            self.quotas.in_flight.lock().merge(&self.charges, u64::saturating_sub);
+            self.quotas.released.notify_waiters();
+        }
+    }
+}
+
+enum Obstacle {
+    Limit(Exceeded),
+    WritesInFlight,
+}
+
+impl TenantQuotas {
+    pub(super) fn new(state: State, consensus: Consensus) -> Arc<Self> {
+        Arc::new(TenantQuotas { state, consensus, in_flight: Mutex::default(), released: Notify::new() })
+    }
+
+    pub(super) async fn admit(&self, write: Write<'_>) -> Result<Reserved<'_>, Status> {
+        if let Ok(reserved) = self.reserve(write, Precision::UpperBound) {
+            return Ok(reserved);
+        }
+        let timeout = self.consensus.handle.request_timeout();
+        Box::pin(tokio::time::timeout(timeout, self.admit_near_limit(write)))
+            .await
+            .map_err(|_| status::of_raft(kvorum_raft::Error::Timeout))?
+    }
+
+    async fn admit_near_limit(&self, write: Write<'_>) -> Result<Reserved<'_>, Status> {
+        let mut has_caught_up = false;
+        loop {
+            let released = self.released.notified();
+            match self.reserve(write, Precision::Exact) {
+                Ok(reserved) => return Ok(reserved),
+                Err(Obstacle::WritesInFlight) => released.await,
+                // The client may just have deleted keys, or raised the quota, through another member.
+                Err(Obstacle::Limit(_)) if !has_caught_up => {
+                    self.consensus.read_index().await?;
+                    has_caught_up = true;
+                }
+                Err(Obstacle::Limit(exceeded)) => {
+                    self.consensus.metrics.tenants.refused.with_label_values(&[&exceeded.tenant]).inc();
+                    // The suffix keeps Go clients from taking it for ErrNoSpace, whose remedy is to disarm an alarm.
+                    let text = format!("mvcc: database space exceeded: {exceeded}");
+                    return Err(status::with_reason(
+                        Code::ResourceExhausted,
+                        ReasonCode::TenantQuotaExceeded,
+                        &text,
+                    ));
+                }
+            }
+        }
+    }
+
+    fn reserve(&self, write: Write<'_>, precision: Precision) -> Result<Reserved<'_>, Obstacle> {
+        let (tenants, store) = (self.state.tenants(), self.state.store());
+        let charges = match write {
+            _ if tenants.is_empty() => Charges::default(),
+            Write::Put(op) => Charges::of_put(&tenants, store, op, precision),
+            Write::Txn(op) => Charges::of_txn(&tenants, store, op, precision),
+            Write::LeaseGrant(caller) => Charges::of_lease(self.state.tenant_of_user(caller.user())),
+        };
+        if !charges.0.is_empty() {
+            // The usage is read under this lock, so that each write is either in it or still reserved.
+            let mut in_flight = self.in_flight.lock();
+            let mut free = self.consensus.handle.free_space();
+            for (tenant, charge) in &charges.0 {
+                let usage = self.state.tenant_usage(tenant);
+                let own = in_flight.by_tenant.get(&tenant.id).copied().unwrap_or_default();
+                let mut others = in_flight.total;
+                others.merge(&own, u64::saturating_sub);
+                if tenant.check(&usage, free.after(&others), &own, charge).is_err() {
+                    let alone = tenant.check(&usage, free, &Charge::default(), charge);
+                    return Err(alone.err().map_or(Obstacle::WritesInFlight, Obstacle::Limit));
+                }
+                free = free.after(charge);
+            }
+            in_flight.merge(&charges, u64::saturating_add);
+        }
+        Ok(Reserved { quotas: self, charges })
+    }
+}

@@ -1,0 +1,44 @@
+//! Tenants: a role, a key prefix and a quota.
+//!
+//! The limits are replicated (`table`), but each member derives the usage itself (`mvcc::counters`). History is trimmed
+//! in the background, so the usage differs between members, and applying an entry must never read it. A member checks a
+//! write before it proposes it instead: `charge` computes what the write adds, and `limits` decides.
+
+mod charge;
+mod limits;
+mod table;
+
+use std::sync::Arc;
+
+pub use charge::{Charge, Charges, Precision};
+pub use limits::{Exceeded, Free, Limit, Usage};
+pub use table::{Refusal, Settings, Tenant, Tenants};
+
+use crate::apply::State;
+use crate::auth::ROOT;
+use crate::lease::LEASE_BYTES;
+
+#[doc(hidden)]
+impl State {
+    /// Returns the first tenant by name whose role the user holds. Root has none, nor has any user while auth is disabled.
+    pub fn tenant_of_user(&self, user: &str) -> Option<Arc<Tenant>> {
+        let tenants = Some(self.tenants()).filter(|tenants| !tenants.is_empty())?;
+        let auth = Some(self.auth()).filter(|auth| auth.is_enabled())?;
+        let roles = auth.roles_of(user).ok().filter(|roles| roles.iter().all(|role| role != ROOT))?;
+        roles.iter().find_map(|role| tenants.get(role)).cloned()
+    }
+
+    /// Returns what a tenant holds on this member.
+    pub fn tenant_usage(&self, tenant: &Tenant) -> Usage {
+        let (counts, is_complete) = self.store().counts(&tenant.prefix);
+        let leases = self.leases().count_of_tenant(tenant.id);
+        Usage {
+            keys: counts.keys,
+            live_bytes: counts.live_bytes,
+            history_bytes: counts.bytes - counts.live_bytes,
+            leases,
+            memory_bytes: counts.memory_bytes + leases * LEASE_BYTES as u64,
+            is_complete,
+        }
+    }
+}
