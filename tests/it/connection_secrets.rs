@@ -25,14 +25,14 @@ use crate::migration::apiserver::ApiServer;
 const LIMIT: Duration = Duration::from_secs(300);
 
 /// What Kamaji's DataStore refers to.
-const DATASTORE: &str = "{name: datastore, user: admin, keys: {endpoints: endpoints, signingCertificate: ca.crt, \
+pub(crate) const DATASTORE: &str = "{name: datastore, user: admin, keys: {endpoints: endpoints, signingCertificate: ca.crt, \
     signingKey: ca.key, certificate: tls.crt, privateKey: tls.key}}";
-const ADMIN: &str = "{name: admin, roles: [root], authentication: Certificate}";
+pub(crate) const ADMIN: &str = "{name: admin, roles: [root], authentication: Certificate}";
 
 type Secret = BTreeMap<String, String>;
 
 /// Reads one version of a Secret, which the operator may replace at any time. It is empty if it does not exist.
-fn secret(local: &LocalCluster, name: &str) -> Secret {
+pub(crate) fn secret(local: &LocalCluster, name: &str) -> Secret {
     let read = || {
         let directory = local.dir.join("secrets").join(name).canonicalize().ok()?;
         let files = fs::read_dir(&directory).ok()?.map(|entry| {
@@ -50,7 +50,7 @@ fn connect(bundle: &Bundle, urls: &str) -> Client {
     Client::connect_to_peer(Names::default(), connector, urls.split(','), timeouts).unwrap()
 }
 
-fn admin(datastore: &Secret) -> Client {
+pub(crate) fn admin(datastore: &Secret) -> Client {
     let [certificate, key, ca] = ["tls.crt", "tls.key", "ca.crt"].map(|key| datastore[key].clone());
     connect(&Bundle { certificate, key, ca }, &datastore["endpoints"])
 }
@@ -70,9 +70,14 @@ fn sign(datastore: &Secret, tenant: &str, hosts: &[&str]) -> Bundle {
 }
 
 /// Creates a user and a role that may use only the prefix `/NAME/`.
-async fn add_tenant(admin: &Client, name: &str) {
+pub(crate) async fn add_tenant(admin: &Client, name: &str) {
     let options = Some(authpb::UserAddOptions { no_password: true });
     admin.call(&pb::AuthUserAddRequest { name: name.into(), options, ..Default::default() }).await.unwrap();
+    add_role(admin, name).await;
+}
+
+/// Gives an existing user a role of its name for the prefix `/NAME/`.
+pub(crate) async fn add_role(admin: &Client, name: &str) {
     admin.call(&pb::AuthRoleAddRequest { name: name.into() }).await.unwrap();
     let perm = Some(authpb::Permission {
         perm_type: authpb::permission::Type::Readwrite.into(),
@@ -178,21 +183,21 @@ fn connection_secrets_follow_passwords_and_ca_rotations() {
 }
 
 /// A hosted control plane, which is restarted whenever its certificate is reissued.
-struct Tenant<'a> {
+pub(crate) struct Tenant<'a> {
     name: &'static str,
-    folder: PathBuf,
-    api: ApiServer<'a>,
-    written: Vec<String>,
+    pub(crate) folder: PathBuf,
+    pub(crate) api: ApiServer<'a>,
+    pub(crate) written: Vec<String>,
 }
 
 impl<'a> Tenant<'a> {
-    fn new(ctx: &'a TestContext, name: &'static str) -> Self {
+    pub(crate) fn new(ctx: &'a TestContext, name: &'static str) -> Self {
         let folder = ctx.dir().join(name);
         fs::create_dir(&folder).unwrap();
         Tenant { name, api: ApiServer::in_folder(ctx, &folder), folder, written: Vec::new() }
     }
 
-    async fn start(&self, datastore: &Secret) -> Process {
+    pub(crate) async fn start(&self, datastore: &Secret) -> Process {
         let Bundle { certificate, key, ca } = sign(datastore, self.name, &[]);
         for (file, contents) in [("etcd.crt", certificate), ("etcd.key", key), ("etcd-ca.crt", ca)] {
             fs::write(self.folder.join(file), contents).unwrap();
@@ -205,7 +210,7 @@ impl<'a> Tenant<'a> {
         self.api.start(&store).await
     }
 
-    async fn write(&mut self) -> Result<(), String> {
+    pub(crate) async fn write(&mut self) -> Result<(), String> {
         let name = format!("{}-{:x}", self.name, rand::random::<u64>());
         self.api.kubectl(&format!("create namespace {name}")).await?;
         self.written.push(name);
@@ -214,7 +219,7 @@ impl<'a> Tenant<'a> {
 }
 
 /// Runs `change` while every write of these tenants must succeed.
-async fn while_writing<T>(tenants: &mut [Tenant<'_>], change: impl Future<Output = T>) -> T {
+pub(crate) async fn while_writing<T>(tenants: &mut [Tenant<'_>], change: impl Future<Output = T>) -> T {
     let is_done = AtomicBool::new(false);
     let writes = async {
         loop {

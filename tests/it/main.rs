@@ -46,6 +46,7 @@ mod scenarios;
 mod snapshot;
 mod srv;
 mod standby;
+mod tenants;
 mod timeline;
 mod timing;
 mod tls;

@@ -3,6 +3,7 @@
 mod backup;
 mod operator;
 mod server;
+mod tenants;
 
 use std::path::PathBuf;
 
@@ -32,6 +33,7 @@ macro_rules! release {
             server::snapshots_are_installed_in_both_directions,
             server::an_old_member_gets_no_data_from_a_raised_cluster_until_it_is_upgraded,
             server::old_and_new_members_bootstrap_a_cluster_together,
+            tenants::a_tenant_is_refused_until_every_member_enforces_it,
             operator::the_new_operator_takes_over_upgrades_and_rolls_back
         ]);
     };

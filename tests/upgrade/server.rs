@@ -16,19 +16,19 @@ use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
 use crate::Old;
 
-const LIMIT: Duration = Duration::from_secs(90);
+pub(crate) const LIMIT: Duration = Duration::from_secs(90);
 
 /// The level from which a cluster has a history ID.
 const HISTORY_LEVEL: FeatureLevel = FeatureLevel(2);
 
 impl Old {
-    fn server(self) -> Server {
+    pub(crate) fn server(self) -> Server {
         Server { path: self.program("kvorum"), is_kvorum: true }
     }
 }
 
 /// A cluster that writes checkpoints often and keeps little of its log.
-async fn cluster_of(ctx: &TestContext, server: Server) -> Cluster {
+pub(crate) async fn cluster_of(ctx: &TestContext, server: Server) -> Cluster {
     let flags = vec!["--snapshot-count=50".to_owned(), "--snapshot-catchup-entries=10".to_owned()];
     Cluster::start_new(ctx, ClusterConfig { server, flags, ..ClusterConfig::default() }).await
 }
@@ -37,7 +37,7 @@ fn has_segments(member: &Member) -> bool {
     !snap_files(&member.data_dir, "segment").is_empty()
 }
 
-async fn restart_with(member: &mut Member, server: Server) {
+pub(crate) async fn restart_with(member: &mut Member, server: Server) {
     member.stop().await;
     member.program = server.path;
     member.start();

@@ -36,6 +36,7 @@ mod session;
 mod snapshot;
 mod status;
 mod stopped;
+mod tenant;
 mod terminal;
 mod text;
 mod top;

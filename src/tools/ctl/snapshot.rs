@@ -15,6 +15,7 @@ use crate::fail::{Exit, Failure, describe, describe_io};
 use crate::globals::{Globals, log_line};
 use crate::interrupt::Interrupt;
 use crate::stopped::Directory;
+use crate::tenant::warnings;
 use crate::terminal::{Unit, progress_bar, progress_callback};
 use crate::{Session, print, say};
 
@@ -38,13 +39,14 @@ pub(super) async fn save(mut session: Session) -> Result<(), Failure> {
         saved.map_err(|_| Failure::failed("context deadline exceeded"))?
     };
     let saved = Interrupt::catch()?.cancels(transfer).await;
-    let version = saved.map_err(|failure| failure.with_exit(Exit::Interrupted))?;
+    let (version, client) = saved.map_err(|failure| failure.with_exit(Exit::Interrupted))?;
     print(format!("Snapshot saved at {}\n", path.display()))?;
+    warnings::after_save(&client).await;
     if version.is_empty() { Ok(()) } else { print(format!("Server version {version}\n")) }
 }
 
-/// Saves a snapshot and returns its storage version. If it fails or is dropped, `path` stays as it was.
-async fn save_to(globals: &Globals, path: &Path) -> Result<String, Failure> {
+/// Saves a snapshot and returns its storage version and the client. If it fails or is dropped, `path` stays as it was.
+async fn save_to(globals: &Globals, path: &Path) -> Result<(String, Client), Failure> {
     if globals.endpoints.len() != 1 {
         let endpoints = globals.endpoints.join(" ");
         return Err(Failure::failed(format!(
@@ -55,7 +57,7 @@ async fn save_to(globals: &Globals, path: &Path) -> Result<String, Failure> {
     let mut file = PartialFile::create(path)?;
     let version = download(&client, &mut file).await?;
     file.verify_and_commit().await?;
-    Ok(version)
+    Ok((version, client))
 }
 
 async fn save_directory(directory: Directory, path: &Path) -> Result<(), Failure> {
@@ -179,6 +181,7 @@ pub(super) fn restore(session: Session) -> Result<(), Failure> {
             RestoreError::BumpFlags => Failure::bad_args(error),
             _ => Failure::failed(error),
         })?;
+    say(&log_line("info", warnings::NOT_RESTORED, &[]));
     say(&log_line(
         "info",
         "restored snapshot",

@@ -43,7 +43,11 @@ impl Directory {
     }
 
     pub(super) fn write_snapshot(&self, file: &File) -> Result<(), Failure> {
-        let written = self.read()?.write_snapshot(&mut BufWriter::with_capacity(BUFFER_BYTES, file));
+        let member = self.read()?;
+        if member.has_tenants() {
+            say(&format!("Warning: {}\n", crate::tenant::warnings::NOT_SAVED));
+        }
+        let written = member.write_snapshot(&mut BufWriter::with_capacity(BUFFER_BYTES, file));
         written.map_err(|error| self.failure("save a snapshot of", &error))
     }
 

@@ -60,6 +60,11 @@ impl StoppedMember {
         Ok(StoppedMember { name: document.name, is_only_voter, uncommitted_entries, applier, _lock: lock })
     }
 
+    #[doc(hidden)]
+    pub fn has_tenants(&self) -> bool {
+        !self.applier.state().tenants().is_empty()
+    }
+
     pub fn revision(&self) -> Revision {
         self.applier.state().store().revision()
     }

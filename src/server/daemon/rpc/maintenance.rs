@@ -158,6 +158,9 @@ impl Maintenance {
         self: Arc<Self>,
         _: Call<pb::SnapshotRequest>,
     ) -> Result<ResponseStream<pb::SnapshotResponse>, Status> {
+        if self.headers.state.tenants().iter().any(|tenant| !tenant.managed) {
+            tracing::warn!("snapshots hold no tenant limits; set them again after a restore");
+        }
         self.snapshots.save().await
     }
 

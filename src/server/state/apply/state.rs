@@ -37,6 +37,8 @@ pub(super) struct Cluster {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) alarm_causes: Vec<(MemberId, AlarmCause)>,
     pub(super) version: Option<String>,
+    #[serde(default, skip_serializing_if = "Tenants::is_empty", with = "Tenants")]
+    pub(super) tenants: Arc<Tenants>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) import: Option<Import>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -44,8 +46,6 @@ pub(super) struct Cluster {
     /// The number and the ID, by member.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) incarnations: BTreeMap<u64, (u64, u64)>,
-    #[serde(default, skip_serializing_if = "Tenants::is_empty", with = "Tenants")]
-    pub(super) tenants: Arc<Tenants>,
     /// A checkpoint stores this in its version number.
     #[serde(skip)]
     pub(super) feature_level: FeatureLevel,

@@ -78,7 +78,7 @@ impl Charges {
             return Charges::default();
         };
         let needs_previous = op.ignore_value || precision == Precision::Exact;
-        let previous_len = needs_previous.then(|| store.value_len(&op.key)).flatten();
+        let previous_len = needs_previous.then(|| store.current_value_len(&op.key)).flatten();
         let value_len = previous_len.filter(|_| op.ignore_value).unwrap_or(op.value.len());
         Charges(vec![(Arc::clone(tenant), Charge::of_put(op.key.len(), value_len, previous_len))])
     }

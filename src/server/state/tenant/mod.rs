@@ -7,6 +7,8 @@
 mod charge;
 mod limits;
 mod table;
+#[cfg(test)]
+pub(crate) mod tests;
 
 use std::sync::Arc;
 

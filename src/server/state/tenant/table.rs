@@ -29,7 +29,8 @@ pub struct Tenant {
     pub prefix: Vec<u8>,
     pub quota_bytes: Option<u64>,
     history_quota_bytes: Option<u64>,
-    managed: bool,
+    /// The operator has set the tenant, and sets it again after a restore.
+    pub managed: bool,
 }
 
 impl Tenant {

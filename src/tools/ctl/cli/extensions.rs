@@ -14,6 +14,7 @@ pub(super) fn all() -> Vec<Command> {
         super::convert::command(),
         status(),
         top(),
+        super::tenant::command(),
         recover(),
         discovery(),
         bench(),

@@ -11,6 +11,7 @@ pub(crate) mod etcdutl;
 mod extensions;
 mod flags;
 mod migrate;
+mod tenant;
 mod undo;
 mod verbs;
 

@@ -8,6 +8,7 @@ mod members;
 mod report;
 mod scan;
 mod screen;
+mod tenants;
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -102,7 +103,7 @@ async fn print_reports(
         let next = Instant::now() + options.interval;
         let samples = members.sample(options.interval.min(WINDOW_MAX)).await?;
         let sizes = scanner.refresh(&samples, (!options.is_once).then_some(SCAN_PATIENCE)).await;
-        let report = Report::new(jiff::Timestamp::now(), &samples, sizes);
+        let report = Report::new(jiff::Timestamp::now(), &samples, sizes, tenants::collect(&samples).await);
         let is_complete = report.complete;
         print(render(report, options, format))?;
         if options.is_once {
@@ -123,7 +124,7 @@ fn render(report: Report, options: &Options, format: Format) -> String {
             let lines = screen::render_within(&report, options.rows, width, height);
             format!("\x1b[H{}\x1b[K\n\x1b[J", lines.join("\x1b[K\n"))
         }
-        None => screen::render(&report, [rows; 3], usize::MAX).join("\n") + "\n\n",
+        None => screen::render(&report, [rows; 4], usize::MAX).join("\n") + "\n\n",
     }
 }
 

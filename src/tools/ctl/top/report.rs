@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use super::members::Sample;
 use super::scan::Scan;
+use crate::tenant::output::Row as TenantRow;
 
 /// The connections that are listed for one client.
 const CONNECTIONS_MAX: usize = 3;
@@ -18,7 +19,7 @@ const CONNECTIONS_MAX: usize = 3;
 #[serde(rename_all = "camelCase")]
 pub(super) struct Report {
     pub(super) time: String,
-    /// Whether all members responded and the prefixes are known.
+    /// Whether all members responded and the prefixes and tenants are known.
     pub(super) complete: bool,
     pub(super) members: Vec<MemberRow>,
     /// `None` if no member responded.
@@ -27,6 +28,10 @@ pub(super) struct Report {
     pub(super) storage: Option<Storage>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) storage_error: Option<String>,
+    /// `None` if they are unknown.
+    pub(super) tenants: Option<Vec<TenantRow>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) tenants_error: Option<String>,
     pub(super) keys: Vec<KeyRow>,
     pub(super) clients: Vec<ClientRow>,
 }
@@ -100,7 +105,12 @@ pub(super) struct PrefixRow {
 }
 
 impl Report {
-    pub(super) fn new(time: Timestamp, samples: &[Sample], scan: Option<&Scan>) -> Report {
+    pub(super) fn new(
+        time: Timestamp,
+        samples: &[Sample],
+        scan: Option<&Scan>,
+        tenants: Result<Vec<TenantRow>, String>,
+    ) -> Report {
         let mut sums = Sums::default();
         samples.iter().filter_map(|sample| sample.activity.as_ref().ok()).for_each(|one| sums.add(one));
         let mut members: Vec<_> = samples.iter().map(member_row).collect();
@@ -108,11 +118,15 @@ impl Report {
         let storage = scan.and_then(storage);
         Report {
             time: format!("{time:.0}"),
-            complete: storage.is_some() && members.iter().all(|member| member.missing.is_none()),
+            complete: storage.is_some()
+                && tenants.is_ok()
+                && members.iter().all(|member| member.missing.is_none()),
             total: members.iter().any(|member| member.missing.is_none()).then(|| Rates::of(&sums.total)),
             members,
             storage,
             storage_error: scan.and_then(|scan| scan.sizes.as_ref().err()).map(printable),
+            tenants_error: tenants.as_ref().err().map(printable),
+            tenants: tenants.ok(),
             keys: sums.key_rows(),
             clients: sums.client_rows(),
         }
@@ -120,6 +134,7 @@ impl Report {
 
     pub(super) fn limited_to(mut self, rows: usize) -> Report {
         self.keys.truncate(rows);
+        self.tenants.iter_mut().for_each(|tenants| tenants.truncate(rows));
         self.clients.truncate(rows);
         self.storage.iter_mut().for_each(|storage| storage.prefixes.truncate(rows));
         self

@@ -1,6 +1,7 @@
 //! Lays a report out as text. All of it is ASCII, so a byte is a column.
 
 use super::report::{ClientRow, KeyRow, PrefixRow, Rates, Report, Storage};
+use crate::tenant::output::Row as TenantRow;
 use crate::text;
 
 const RATE_HEADS: &str = "   REQ/S  WRITE/S     IN/S    OUT/S";
@@ -16,29 +17,38 @@ pub(super) fn render_within(
         report.storage.as_ref().map_or(0, |storage| storage.prefixes.len()),
         report.keys.len(),
         report.clients.len(),
+        report.tenants.as_ref().map_or(0, Vec::len),
     ];
-    let free = height.saturating_sub(render(report, [0; 3], width).len());
-    let mut lines = render(report, rows.map_or_else(|| share(free, wanted), |rows| [rows; 3]), width);
+    let free = height.saturating_sub(render(report, [0; 4], width).len());
+    let mut lines = render(report, rows.map_or_else(|| share(free, wanted), |rows| [rows; 4]), width);
     lines.truncate(height);
     lines
 }
 
 /// Deals out `free` rows in turn, so a short table leaves its space to the others.
-fn share(free: usize, wanted: [usize; 3]) -> [usize; 3] {
-    let rounds = (0..free).flat_map(|round| (0..3).filter(move |table| round < wanted[*table]));
-    let mut rows = [0; 3];
+fn share(free: usize, wanted: [usize; 4]) -> [usize; 4] {
+    let rounds = (0..free).flat_map(|round| (0..4).filter(move |table| round < wanted[*table]));
+    let mut rows = [0; 4];
     rounds.take(free).for_each(|table| rows[table] += 1);
     rows
 }
 
-/// `rows` limits the prefixes, the keys and the clients.
-pub(super) fn render(report: &Report, rows: [usize; 3], width: usize) -> Vec<String> {
+/// `rows` limits the prefixes, the keys, the clients and the tenants.
+pub(super) fn render(report: &Report, rows: [usize; 4], width: usize) -> Vec<String> {
     let mut lines = summary(report);
     lines.push(String::new());
     match (&report.storage, &report.storage_error) {
         (Some(storage), _) => lines.extend(prefixes(storage, rows[0], width)),
         (None, Some(error)) => lines.push(format!("Storage: unknown: {error}")),
         (None, None) => lines.push("Storage: no scan has finished yet".to_owned()),
+    }
+    lines.extend(report.tenants_error.iter().map(|error| format!("Tenants: unknown: {error}")));
+    if let Some(tenants) = report.tenants.as_ref().filter(|tenants| !tenants.is_empty()) {
+        lines.extend([
+            String::new(),
+            "    KEYS     LIVE  HISTORY    QUOTA     USED  REFUSED  TENANT".to_owned(),
+        ]);
+        lines.extend(tenants.iter().take(rows[3]).map(|row| tenant(row, width)));
     }
     lines.extend([String::new(), format!("{RATE_HEADS}  KEY OR RANGE")]);
     lines.extend(report.keys.iter().take(rows[1]).map(|row| fit(rates(&row.rates), &range(row), width)));
@@ -92,6 +102,18 @@ fn prefixes(storage: &Storage, rows: usize, width: usize) -> Vec<String> {
     heads.into_iter().chain(storage.prefixes.iter().take(rows).map(line)).collect()
 }
 
+fn tenant(row: &TenantRow, width: usize) -> String {
+    let cells = [
+        row.keys.map(|keys| keys.to_string()),
+        row.live_bytes.map(text::bytes),
+        row.history_bytes.map(text::bytes),
+        row.quota_bytes.map(text::bytes),
+        row.used_percent.map(|percent| format!("{percent}%")),
+        Some(row.refused.to_string()),
+    ];
+    fit(cells.map(|cell| format!("{:>8}", cell.as_deref().unwrap_or("-"))).join(" "), &row.name, width)
+}
+
 fn range(row: &KeyRow) -> String {
     if row.range_end.is_empty() { row.key.clone() } else { format!("[{}, {})", row.key, row.range_end) }
 }
@@ -134,7 +156,9 @@ fn bytes(rate: f64) -> String {
 #[cfg(test)]
 mod tests {
     use kvorum_core::types::MemberId;
-    use kvorum_proto::kvorumpb::{ActivityResponse, ClientTraffic, KeyTraffic, Traffic};
+    use kvorum_proto::kvorumpb::{
+        ActivityResponse, ClientTraffic, KeyTraffic, Tenant, TenantStatus, Traffic,
+    };
 
     use super::super::members::Sample;
     use super::*;
@@ -159,7 +183,9 @@ mod tests {
             activity,
             client: None,
         });
-        Report::new(jiff::Timestamp::UNIX_EPOCH, &samples, None)
+        let tenant = Some(Tenant { name: text.clone(), prefix: text.into(), ..Tenant::default() });
+        let tenants = vec![TenantRow::new(&TenantStatus { tenant, ..TenantStatus::default() })];
+        Report::new(jiff::Timestamp::UNIX_EPOCH, &samples, None, Ok(tenants))
     }
 
     #[test]
@@ -180,6 +206,6 @@ mod tests {
             assert!(lines.iter().all(|line| line.len() <= width && is_printable(line)), "{lines:#?}");
             assert!(height < 2 || lines[1].starts_with("MISSING m2"), "{lines:#?}");
         }
-        assert_eq!(share(10, [2, 50, 50]), [2, 4, 4]);
+        assert_eq!(share(10, [2, 50, 50, 0]), [2, 4, 4, 0]);
     }
 }

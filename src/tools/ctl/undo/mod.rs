@@ -2,7 +2,7 @@
 
 mod diff;
 mod history;
-mod output;
+pub(crate) mod output;
 mod plan;
 mod run;
 mod socket;

@@ -122,7 +122,7 @@ pub(super) fn value(bytes: &[u8]) -> String {
 }
 
 /// Returns one word for bash and zsh.
-pub(super) fn shell_word(bytes: &[u8]) -> String {
+pub(crate) fn shell_word(bytes: &[u8]) -> String {
     if !bytes.is_empty()
         && bytes.iter().all(|byte| byte.is_ascii_alphanumeric() || b"/_.:,@+-".contains(byte))
     {

@@ -25,7 +25,8 @@ pub(crate) async fn run(session: Session) -> Result<(), Failure> {
         None => None,
     };
     undo.source.release();
-    let (destination, warnings) = (undo.destination.name.clone(), undo.source.warnings.clone());
+    let (destination, mut warnings) = (undo.destination.name.clone(), undo.source.warnings.clone());
+    warnings.extend(crate::tenant::warnings::of_undo(undo.destination_client(), &plan.writes).await);
     let view = View::new(&context, &plan, &destination, &warnings);
     if !context.is_json {
         view.print_plan(confirmed.is_some())?;

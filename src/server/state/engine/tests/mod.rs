@@ -8,6 +8,7 @@ mod corruption;
 mod crash;
 mod member;
 mod repair;
+mod tenants;
 mod transfer;
 mod workload;
 

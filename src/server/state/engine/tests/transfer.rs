@@ -77,10 +77,10 @@ pub(super) fn fetch_leader(engine: &Engine) -> io::Result<Received> {
     Ok(*received.unwrap())
 }
 
-struct Node {
-    fs: Forgetful,
-    engine: Engine,
-    applier: Applier,
+pub(super) struct Node {
+    pub(super) fs: Forgetful,
+    pub(super) engine: Engine,
+    pub(super) applier: Applier,
 }
 
 impl Node {
@@ -97,7 +97,7 @@ impl Node {
     }
 
     /// Returns one of three members, with a checkpoint of two versions of each key.
-    fn with(history: u64, keys: Range<u64>) -> Self {
+    pub(super) fn with(history: u64, keys: Range<u64>) -> Self {
         let mut node = Self::empty();
         let member = |id| membership::Member { id: MemberId(id), ..Default::default() };
         node.applier.apply_membership(LogIndex(1), Term(1), (1..=3).map(member).collect());
@@ -110,7 +110,7 @@ impl Node {
         node
     }
 
-    fn run(&mut self, command: Command) {
+    pub(super) fn run(&mut self, command: Command) {
         apply(&mut self.applier, command).unwrap();
     }
 
@@ -122,11 +122,11 @@ impl Node {
         Digest::of(&self.applier.state())
     }
 
-    fn save(&self) -> io::Result<()> {
+    pub(super) fn save(&self) -> io::Result<()> {
         self.engine.save(position(self.index()), b"", self.applier.checkpoint()).map(drop)
     }
 
-    fn reclaim(&self) {
+    pub(super) fn reclaim(&self) {
         while self.engine.reclaim(Reclaim::Sparse).unwrap() {
             self.save().unwrap();
         }
@@ -140,7 +140,7 @@ impl Node {
         self.engine.segments().bytes()
     }
 
-    fn after_power_loss(&self) -> Self {
+    pub(super) fn after_power_loss(&self) -> Self {
         Self::open(self.fs.copy_synced())
     }
 
@@ -154,7 +154,7 @@ impl Node {
     }
 
     /// Installs the leader's state, and checks that it is equal and durable.
-    fn catch_up(&mut self, leader: &Node, seed: Option<&Forgetful>) -> TransferReport {
+    pub(super) fn catch_up(&mut self, leader: &Node, seed: Option<&Forgetful>) -> TransferReport {
         let seed = seed.map(|fs| Seed(checkpoints(fs).unwrap()));
         let (received, report) = exchange(leader.sender(), &self.engine, seed.as_ref(), Ok).unwrap();
         self.engine.install(position(leader.index()), *received.unwrap(), &mut self.applier).unwrap();
@@ -166,7 +166,7 @@ impl Node {
     }
 
     /// Applies a step as the state machine does.
-    fn step(&mut self, request: Request) -> Result<(), Rejection> {
+    pub(super) fn step(&mut self, request: Request) -> Result<(), Rejection> {
         let (command, index) =
             (Command::Standby(Box::new(standby::Step(request))), LogIndex(self.index() + 1));
         if let Some(files) =
@@ -177,7 +177,7 @@ impl Node {
         apply(&mut self.applier, command).map(drop)
     }
 
-    fn standby() -> Self {
+    pub(super) fn standby() -> Self {
         let mut node = Self::with(1, 0..0);
         node.step(Request::Begin(pb::BeginRequest::default())).unwrap();
         node.prepare();
@@ -191,7 +191,7 @@ impl Node {
     }
 
     /// Builds the files of the current build from the source's records.
-    fn build(&self, source: &Node) -> (BuildId, pb::Adoption) {
+    pub(super) fn build(&self, source: &Node) -> (BuildId, pb::Adoption) {
         let build = self.applier.state().import().unwrap().build.unwrap();
         let (mut builder, mut stream) = (FileBuilder::new(build), Vec::new());
         let visited = source.applier.checkpoint().visit_records(&mut |record| {

@@ -10,9 +10,10 @@ use kvorum_storage::fs_forgetful::Forgetful;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::fixture::{Node, apply, contents, migrate};
-use crate::apply::Applier;
+use super::fixture::{Node, apply, contents, migrate, migrate_to};
+use crate::apply::{Applier, Command};
 use crate::engine::{Engine, Reclaim};
+use crate::tenant::tests::{assert_counters_match, settings};
 
 #[test]
 fn an_import_equals_its_source_even_with_a_snapshot_after_every_entry() {
@@ -31,6 +32,25 @@ fn an_import_equals_its_source_even_with_a_snapshot_after_every_entry() {
         assert_eq!(contents(&member), contents(&source.applier), "seed {seed}");
         assert_eq!(member.state().import(), target.applier.state().import(), "seed {seed}");
     }
+}
+
+#[test]
+fn tenant_counters_equal_a_scan_through_restarted_imports() {
+    let mut compared = 0;
+    for seed in 0..20 {
+        let (random, mut target, mut member) =
+            (&mut StdRng::seed_from_u64(seed), Node::new(), Applier::new());
+        target.run(Command::RaiseFeatureLevel(kvorum_core::tenant::FEATURE_LEVEL));
+        target.run(Command::SetTenant(Box::new(settings("a", ["k", "k1"][seed as usize % 2], Some(1)))));
+        for command in migrate_to(target, random).0.log {
+            apply(&mut member, command).outcome.unwrap();
+            if random.random_ratio(1, 4) {
+                member.state().store().trim_once();
+            }
+            compared += assert_counters_match(&member.state());
+        }
+    }
+    assert!(compared > 500, "{compared}");
 }
 
 /// Starts from the newest checkpoint and applies the rest of the log, with the engine's background work in between.

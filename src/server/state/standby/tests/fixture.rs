@@ -201,7 +201,10 @@ fn to_proto(Event { kind, kv }: Event) -> mvccpb::Event {
 
 /// Abandons one import, promotes another, and revokes a lease on both sides. Returns the target and the source.
 pub(super) fn migrate(random: &mut StdRng) -> (Node, Node) {
-    let mut target = Node::new();
+    migrate_to(Node::new(), random)
+}
+
+pub(super) fn migrate_to(mut target: Node, random: &mut StdRng) -> (Node, Node) {
     target.follow_random_source(random);
     let (session, mut source) = target.follow_random_source(random);
     let leases = [1, 2].map(|id| pb::Lease { id, ttl: 100 }).into();

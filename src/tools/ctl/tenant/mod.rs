@@ -1,0 +1,136 @@
+//! `tenant set`, `get`, `list` and `remove`.
+
+pub(crate) mod output;
+pub(crate) mod warnings;
+
+use std::time::Duration;
+
+use kvorum_client::{Client, Code, Error};
+use kvorum_core::reason::ReasonCode;
+use kvorum_core::tenant::parse_size;
+use kvorum_proto::etcdserverpb::{AuthRoleGetRequest, AuthStatusRequest};
+use kvorum_proto::kvorumpb::{
+    Tenant, TenantGetRequest, TenantListRequest, TenantRemoveRequest, TenantSetRequest, TenantStatus,
+};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use self::output::Row;
+use crate::backup::output::warn;
+use crate::cli::Flags;
+use crate::fail::{Exit, Failure};
+use crate::print::Format;
+use crate::{Session, print, text};
+
+const COUNT_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+pub(super) async fn set(mut session: Session) -> Result<(), Failure> {
+    let [name] = session.text_args("tenant set takes one argument, the name of a role")?;
+    let quota_bytes = size(&session.flags, "quota")?;
+    let history_quota_bytes = size(&session.flags, "history-quota")?;
+    let (client, is_json) = connect(&mut session).await?;
+    let previous = match read(&client, &name).await {
+        Err(error) if error.reason() == Some(ReasonCode::TenantNotFound) => None,
+        result => result.map_err(failure)?.tenant,
+    };
+    let prefix = match &previous {
+        _ if session.flags.changed("prefix") => session.flags.text("prefix").to_owned().into(),
+        Some(previous) => previous.prefix.clone(),
+        None => return Err(Failure::bad_args(format!("tenant {name:?} is new; set its --prefix"))),
+    };
+    let tenant = Tenant { name, prefix, quota_bytes, history_quota_bytes, managed: false };
+    client.call(&TenantSetRequest { tenant: Some(tenant.clone()) }).await.map_err(failure)?;
+
+    // The limits are set, so nothing after this fails the command.
+    let counted = wait_for_count(&client, &tenant.name, session.flags.duration("command-timeout")).await;
+    let status =
+        counted.unwrap_or_else(|| TenantStatus { tenant: Some(tenant.clone()), ..Default::default() });
+    warn(&warnings::of_change(previous.as_ref(), &tenant, status.usage));
+    warn(check_role(&client, &tenant.name).await.as_slice());
+    print_one(&status, is_json)
+}
+
+pub(super) async fn get(mut session: Session) -> Result<(), Failure> {
+    let [name] = session.text_args("tenant get takes one argument, the name of a role")?;
+    let (client, is_json) = connect(&mut session).await?;
+    print_one(&read(&client, &name).await.map_err(failure)?, is_json)
+}
+
+pub(super) async fn list(mut session: Session) -> Result<(), Failure> {
+    let [] = session.text_args("tenant list takes no argument; tenant get shows one tenant")?;
+    let (client, is_json) = connect(&mut session).await?;
+    let tenants = client.call(&TenantListRequest::default()).await.map_err(failure)?.tenants;
+    let rows = Vec::from_iter(tenants.iter().map(Row::new));
+    match (session.flags.bool("commands"), is_json) {
+        (true, true) => Err(Failure::bad_args("set only one of --commands and --write-out=json")),
+        (true, false) => print(output::script(tenants.iter().filter_map(|status| status.tenant.as_ref()))),
+        (false, true) => print(format!("{}\n", json!({ "tenants": rows }))),
+        (false, false) if rows.is_empty() => print("The cluster has no tenants.\n"),
+        (false, false) => print(output::table(&rows)),
+    }
+}
+
+pub(super) async fn remove(mut session: Session) -> Result<(), Failure> {
+    let [name] = session.text_args("tenant remove takes one argument, the name of a role")?;
+    let (client, is_json) = connect(&mut session).await?;
+    let previous = read(&client, &name).await.map_err(failure)?.tenant;
+    client.call(&TenantRemoveRequest { name: name.clone() }).await.map_err(failure)?;
+    warn(previous.as_ref().and_then(warnings::if_managed).as_slice());
+    match is_json {
+        true => print(format!("{}\n", json!({ "removed": name }))),
+        false => print(format!("Removed the limits of tenant {name:?}. Its keys and its role remain.\n")),
+    }
+}
+
+fn size(flags: &Flags, flag: &str) -> Result<Option<u64>, Failure> {
+    let value = flags.text(flag);
+    let parsed = flags.changed(flag).then(|| parse_size(value)).transpose();
+    parsed.map_err(|fix| Failure::bad_args(format!("--{flag}={}: {fix}", text::quote(value.as_bytes()))))
+}
+
+/// Also returns whether to print JSON.
+async fn connect(session: &mut Session) -> Result<(Client, bool), Failure> {
+    let (globals, printer) = session.globals()?;
+    if matches!(printer.format, Format::Fields | Format::Protobuf) {
+        return Err(Failure::new(Exit::BadFeature, "unsupported output format; use simple, table or json"));
+    }
+    Ok((globals.connect().await?, printer.format == Format::Json))
+}
+
+async fn read(client: &Client, name: &str) -> Result<TenantStatus, Error> {
+    Ok(client.call(&TenantGetRequest { name: name.to_owned() }).await?.status.unwrap_or_default())
+}
+
+async fn wait_for_count(client: &Client, name: &str, timeout: Duration) -> Option<TenantStatus> {
+    let started = Instant::now();
+    loop {
+        let status = read(client, name).await.ok()?;
+        if status.usage.is_some() || started.elapsed() >= timeout {
+            return Some(status);
+        }
+        sleep(COUNT_POLL_INTERVAL).await;
+    }
+}
+
+/// Returns a warning if no user can count for the tenant.
+async fn check_role(client: &Client, role: &str) -> Option<String> {
+    let cause = if client.call(&AuthStatusRequest {}).await.ok()?.enabled {
+        let error = client.call(&AuthRoleGetRequest { role: role.to_owned() }).await.err()?;
+        (error.code() == Some(Code::FailedPrecondition)).then(|| format!("role {role:?} does not exist"))?
+    } else {
+        "authentication is disabled".to_owned()
+    };
+    Some(format!("{cause}, so the tenant's keys are counted, but its calls and leases are not"))
+}
+
+fn print_one(status: &TenantStatus, is_json: bool) -> Result<(), Failure> {
+    let row = Row::new(status);
+    print(if is_json { format!("{}\n", json!(row)) } else { output::table(&[row]) })
+}
+
+fn failure(error: Error) -> Failure {
+    match error.code() {
+        Some(Code::Unimplemented) => Failure::failed("tenants need Kvorum 0.5 or later; upgrade all members"),
+        _ => error.into(),
+    }
+}

@@ -1,0 +1,94 @@
+//! A tenant as a table row, as JSON and as a command.
+
+use kvorum_core::tenant::format_size;
+use kvorum_proto::kvorumpb::{Tenant, TenantStatus};
+use serde::Serialize;
+
+use crate::screen;
+use crate::undo::output::shell_word;
+
+/// The JSON form. Its texts are escaped to printable ASCII. The usage is `None` while the member counts the keys.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Row {
+    pub name: String,
+    prefix: String,
+    managed: bool,
+    pub quota_bytes: Option<u64>,
+    history_quota_bytes: Option<u64>,
+    pub keys: Option<u64>,
+    pub live_bytes: Option<u64>,
+    pub history_bytes: Option<u64>,
+    leases: Option<u64>,
+    memory_bytes: Option<u64>,
+    pub used_percent: Option<u64>,
+    tightest_limit: Option<String>,
+    pub refused: u64,
+}
+
+impl Row {
+    pub(crate) fn new(status: &TenantStatus) -> Row {
+        let (tenant, usage) = (status.tenant.clone().unwrap_or_default(), status.usage);
+        let escape = |text: &[u8]| text.escape_ascii().to_string();
+        Row {
+            name: escape(tenant.name.as_bytes()),
+            prefix: escape(&tenant.prefix),
+            managed: tenant.managed,
+            quota_bytes: tenant.quota_bytes,
+            history_quota_bytes: tenant.history_quota_bytes.or(tenant.quota_bytes),
+            keys: usage.map(|usage| usage.keys),
+            live_bytes: usage.map(|usage| usage.live_bytes),
+            history_bytes: usage.map(|usage| usage.history_bytes),
+            leases: usage.map(|usage| usage.leases),
+            memory_bytes: usage.map(|usage| usage.memory_bytes),
+            used_percent: status.used_percent,
+            tightest_limit: status.used_percent.map(|_| escape(status.tightest_limit.as_bytes())),
+            refused: status.refused,
+        }
+    }
+}
+
+pub(super) fn table(rows: &[Row]) -> String {
+    let heads = [
+        "TENANT",
+        "PREFIX",
+        "KEYS",
+        "LIVE",
+        "QUOTA",
+        "HISTORY",
+        "HISTORY QUOTA",
+        "LEASES",
+        "USED",
+        "REFUSED",
+    ];
+    let count = |count: Option<u64>| count.map_or("counting".to_owned(), |count| count.to_string());
+    let size = |bytes: Option<u64>, absent: &str| bytes.map_or(absent.to_owned(), format_size);
+    let cells = rows.iter().map(|row| {
+        let used = row.used_percent.zip(row.tightest_limit.as_ref());
+        [
+            row.name.clone(),
+            row.prefix.clone(),
+            count(row.keys),
+            size(row.live_bytes, "counting"),
+            size(row.quota_bytes, "none"),
+            size(row.history_bytes, "counting"),
+            size(row.history_quota_bytes, "none"),
+            count(row.leases),
+            used.map_or("-".to_owned(), |(percent, limit)| format!("{percent}% ({limit})")),
+            row.refused.to_string(),
+        ]
+    });
+    screen::table(&Vec::from_iter([heads.map(str::to_owned)].into_iter().chain(cells))).join("\n") + "\n"
+}
+
+/// Returns a script that sets these tenants, and passes its arguments to each command.
+pub(super) fn script<'a>(tenants: impl Iterator<Item = &'a Tenant>) -> String {
+    let mut script = "#!/bin/bash\nset -e\n".to_owned();
+    for tenant in tenants {
+        script += &format!("kvorumctl \"$@\" tenant set --prefix={}", shell_word(&tenant.prefix));
+        script.extend(tenant.quota_bytes.map(|bytes| format!(" --quota={bytes}")));
+        script.extend(tenant.history_quota_bytes.map(|bytes| format!(" --history-quota={bytes}")));
+        script += &format!(" -- {}\n", shell_word(tenant.name.as_bytes()));
+    }
+    script
+}

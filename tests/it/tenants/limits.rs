@@ -1,0 +1,183 @@
+//! Each limit, the commands and the access rules.
+
+use futures::future::join_all;
+use kvorum_testkit::context::kvorum_test;
+use serde_json::Value;
+
+use super::*;
+
+#[test]
+fn a_full_tenant_is_refused_alone_and_resumes_after_a_delete() {
+    kvorum_test(LIMIT, async |ctx| {
+        let cluster = start(ctx, 3, &["--quota-backend-bytes=3000000"]).await;
+        let [root, a, b] = enable_auth(&cluster.members[0]).await;
+        set(&root, "a", 1 << 20).await;
+        put(&a, "/a/pod", 5000).await.unwrap();
+        // Together, these writes in flight exceed the cluster's quota.
+        let refusals =
+            join_all((0..80).map(async |writer| fill(&a, &format!("/a/fill/{writer}/"), 1000).await)).await;
+        assert_has(&refusals[0], "etcdserver: mvcc: database space exceeded: tenant \"a\" uses ");
+        assert_has(&refusals[0], "delete keys or raise its quota");
+        let live = usage(&a, "a").await.live_bytes;
+        assert!((990_000..=1 << 20).contains(&live), "{live}");
+
+        set(&root, "a", live).await;
+        let elsewhere = log_in(&cluster.members[1], "a");
+        usage(&elsewhere, "a").await;
+        for client in [&a, &root, &elsewhere] {
+            refusal(put(client, "/a/new", 0).await.unwrap_err());
+        }
+        refusal(put(&a, "/a/pod", 7000).await.unwrap_err());
+        put(&a, "/a/pod", 5100).await.unwrap();
+        assert_eq!(a.value("/a/pod".into()).await.unwrap().unwrap().len(), 5100);
+        put(&b, "/b/key", VALUE_BYTES).await.unwrap();
+        assert_no_alarm(&root).await;
+
+        delete(&a, "/a/fill/").await;
+        put(&elsewhere, "/a/new", VALUE_BYTES).await.unwrap();
+    });
+}
+
+#[test]
+fn history_counts_until_a_compaction() {
+    kvorum_test(LIMIT, async |ctx| {
+        let cluster = start(ctx, 1, &[]).await;
+        let client = &cluster.client();
+        set(client, "a", 500_000).await;
+        put(client, "/a/lease", 500).await.unwrap();
+        assert_has(&fill(client, "/a/", 1).await, "deleting keys frees no history");
+        refusal(
+            client.put(&pb::PutRequest { ignore_value: true, ..put_request("/a/0", "") }).await.unwrap_err(),
+        );
+        let revision = put(client, "/a/lease", 500).await.unwrap();
+        client.compact(&pb::CompactionRequest { revision, physical: true }).await.unwrap();
+        assert_eq!(usage(client, "a").await.history_bytes, 0);
+        put(client, "/a/0", VALUE_BYTES).await.unwrap();
+    });
+}
+
+#[test]
+fn overcommitted_tenants_leave_space_for_the_next() {
+    kvorum_test(LIMIT, async |ctx| {
+        let cluster = start(ctx, 1, &["--quota-backend-bytes=5000000"]).await;
+        let client = &cluster.client();
+        for (name, percents) in [("a", 78..=80), ("b", 15..=17), ("c", 2..=4)] {
+            set(client, name, 1 << 30).await;
+            assert_has(
+                &fill(client, &format!("/{name}/"), 1000).await,
+                "its share of the cluster's space quota",
+            );
+            let percent = usage(client, name).await.live_bytes / 50_000;
+            assert!(percents.contains(&percent), "{name} holds {percent}%");
+        }
+        put(client, "other", 1000).await.unwrap();
+        assert_no_alarm(client).await;
+    });
+}
+
+#[test]
+fn leases_cannot_take_all_memory() {
+    kvorum_test(LIMIT, async |ctx| {
+        let cluster = start(ctx, 1, &["--kvorum-memory-limit-bytes=134217728"]).await;
+        let [root, a, b] = enable_auth(&cluster.members[0]).await;
+        set(&root, "a", 1 << 20).await;
+        // Long keys take most of the 32 MiB of index memory, which saves granting 40,000 leases.
+        for number in 0..30 {
+            put(&root, &format!("{number}{}", "k".repeat(1 << 20)), 0).await.unwrap();
+        }
+        let grant = async |client: &Client, id| client.call(&pb::LeaseGrantRequest { ttl: 3600, id }).await;
+        grant(&a, 1).await.unwrap();
+        let leak = async |_| loop {
+            if let Err(error) = retry(async || grant(&a, 0).await).await {
+                assert_has(&refusal(error), "its share of the index memory");
+                break;
+            }
+        };
+        join_all((0..32).map(leak)).await;
+        let leases = usage(&a, "a").await.leases;
+        assert!(leases > 1000, "{leases}");
+        grant(&b, 0).await.unwrap();
+        put(&b, "/b/key", 100).await.unwrap();
+        assert_eq!(a.keep_alive_once(kvorum::types::LeaseId(1)).await.unwrap().ttl, 3600);
+        a.call(&pb::LeaseRevokeRequest { id: 1 }).await.unwrap();
+        assert_eq!(usage(&a, "a").await.leases, leases - 1);
+        assert_no_alarm(&root).await;
+    });
+}
+
+#[test]
+fn only_root_changes_limits_and_a_user_sees_only_its_own() {
+    kvorum_test(LIMIT, async |ctx| {
+        let member = &start(ctx, 1, &[]).await.members[0];
+        let [root, a, _] = enable_auth(member).await;
+        let run =
+            async |user: &str, line: &str| ctl(member, &format!("--user={user}:pw tenant {line}")).await;
+        put(&a, "/a/key", VALUE_BYTES).await.unwrap();
+        assert_has(&run("root", "set a --prefix=/a/ --quota=1Ki").await.unwrap(), "Kubernetes cannot delete");
+        assert_has(&run("root", "set a").await.unwrap(), "no longer has its quota of 1.0 KiB");
+        assert_has(&run("root", "set typo --prefix=/t/").await.unwrap(), "role \"typo\" does not exist");
+        set(&root, "b", 1 << 20).await;
+        let before = run("root", "list -w json").await.unwrap();
+
+        for line in ["get b", "get missing", "list", "set a --quota=1Gi", "set b", "remove a", "remove b"] {
+            assert_has(&run("a", line).await.unwrap_err(), "permission denied");
+        }
+        let own: Value = serde_json::from_str(&run("a", "get a -w json").await.unwrap()).unwrap();
+        assert_eq!((&own["keys"], &own["quotaBytes"]), (&1.into(), &Value::Null));
+        let permitted =
+            a.call(&kvorumpb::TenantListRequest { permitted_only: true, serializable: true }).await;
+        assert_eq!(
+            Vec::from_iter(permitted.unwrap().tenants.into_iter().map(|it| it.tenant.unwrap().name)),
+            ["a"]
+        );
+
+        for (line, error) in [
+            ("set a --prefix=/b/x", "overlaps prefix \"/b/\" of tenant \"b\""),
+            ("set b --quota=400m", "--quota=\"400m\": use a size"),
+            ("set b --quota=", "--quota=\"\": use a size"),
+            ("set b --prefix=", "prefix has 0 bytes"),
+            ("set b --history-quota=1Gi", "without a quota"),
+            ("set c", "set its --prefix"),
+            ("remove c", "tenant \"c\" does not exist"),
+        ] {
+            assert_has(&run("root", line).await.unwrap_err(), error);
+        }
+        assert_eq!(run("root", "list -w json").await.unwrap(), before);
+        run("root", "remove a").await.unwrap();
+        assert!(a.value("/a/key".into()).await.unwrap().is_some());
+    });
+}
+
+#[test]
+fn top_and_the_metrics_show_a_tenant_until_it_is_removed() {
+    kvorum_test(LIMIT, async |ctx| {
+        let member = &start(ctx, 1, &[]).await.members[0];
+        let [root, a, _] = enable_auth(member).await;
+        set(&root, "a", 125_000).await;
+        fill(&a, "/a/", 1000).await;
+        let top = "--user=root:pw top --once --interval=100ms";
+        assert_has(&ctl(member, top).await.unwrap(), "80%        1  a\n");
+        let report: Value =
+            serde_json::from_str(&ctl(member, &format!("{top} -w json")).await.unwrap()).unwrap();
+        let live = &report["tenants"][0]["liveBytes"];
+        assert_eq!(live, &report["storage"]["total"]["liveBytes"]);
+
+        let scrape = async || member.client().http_get("/metrics").await.unwrap().text();
+        let metrics = scrape().await;
+        let live = live.to_string();
+        for (name, value) in [
+            ("keys", "2"),
+            ("live_bytes", &live),
+            ("history_bytes", "0"),
+            ("quota_bytes", "125000"),
+            ("used_ratio", "0.8"),
+            ("refused_total", "1"),
+            ("requests_total", "3"),
+        ] {
+            let series = format!("kvorum_tenant_{name}{{tenant=\"a\"}} ");
+            assert_eq!(metrics.lines().find_map(|line| line.strip_prefix(&series)), Some(value), "{name}");
+        }
+        root.call(&kvorumpb::TenantRemoveRequest { name: "a".into() }).await.unwrap();
+        assert!(!scrape().await.contains("kvorum_tenant_"));
+    });
+}
