@@ -8,7 +8,7 @@ use kvorum::types::LeaseId;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::kvorum_test;
 
-async fn enable_auth(client: &Client) -> User {
+pub(super) async fn enable_auth(client: &Client) -> User {
     let root = || "root".to_owned();
     client
         .call(&pb::AuthUserAddRequest { name: root(), password: root(), ..Default::default() })

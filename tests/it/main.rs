@@ -9,6 +9,7 @@ mod bootstrap;
 mod certificates;
 mod checkpoint;
 mod client;
+mod client_api;
 mod command_line;
 mod concurrency;
 mod config_files;

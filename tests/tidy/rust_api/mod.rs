@@ -1,12 +1,18 @@
-//! The `kvorum::` paths: the released ones still compile, and so does the manual's example.
+//! The `kvorum::` paths: the released ones still compile, and so do the manual's examples.
 
 #[expect(dead_code, reason = "only compiled")]
+mod errors;
+#[expect(dead_code, reason = "only compiled")]
 mod example;
+#[expect(dead_code, reason = "only compiled")]
+mod list_and_watch;
 mod released;
 
 #[test]
 fn the_manual_shows_the_example_that_compiles() {
-    let (_, example) = include_str!("example.rs").split_once("\n\n").expect("the file has a header");
     let page = std::fs::read_to_string(crate::source::root().join("docs/reference/rust-api.md")).unwrap();
-    assert!(page.contains(example), "docs/reference/rust-api.md must show:\n{example}");
+    for file in [include_str!("example.rs"), include_str!("errors.rs"), include_str!("list_and_watch.rs")] {
+        let (_, example) = file.split_once("\n\n").expect("the file has a header");
+        assert!(page.contains(example), "docs/reference/rust-api.md must show:\n{example}");
+    }
 }

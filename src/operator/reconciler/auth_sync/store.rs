@@ -1,17 +1,13 @@
 //! Reads and changes users and roles through the Auth service.
 
 use kvorum_api::{AuthMethod, AuthUser, KeyAccess};
-use kvorum_client::{Client, Error};
+use kvorum_client::{Client, Error, ErrorKind};
 use kvorum_planner::auth::{Change, KeyRange, Login, MANAGED_ROLE, Store, StoredUser, declared_users};
 use kvorum_proto::authpb::{Permission, UserAddOptions, permission};
 use kvorum_proto::etcdserverpb as pb;
 
 use super::secrets::{Passwords, generate};
 use super::{Version, logins};
-
-// These texts are part of etcd's API.
-const WRONG_PASSWORD: &str = "etcdserver: authentication failed, invalid user ID or password";
-const PASSWORDLESS: &str = "auth: authentication failed, password was given for no password user";
 
 /// If `is_checked`, the logins are known to give the declared results at this version.
 pub(super) async fn read(client: &Client, version: &Version, is_checked: bool) -> Result<Store, Error> {
@@ -51,8 +47,8 @@ async fn try_login(client: &Client, user: &AuthUser, version: &Version) -> Resul
     };
     match client.call(&pb::AuthenticateRequest { name: user.name.clone(), password }).await {
         Ok(_) => Ok(Login::Succeeded),
-        Err(error) if error.text() == Some(WRONG_PASSWORD) => Ok(Login::WrongPassword),
-        Err(error) if error.text() == Some(PASSWORDLESS) => Ok(Login::Passwordless),
+        Err(error) if error.kind() == ErrorKind::WrongPassword => Ok(Login::WrongPassword),
+        Err(error) if error.kind() == ErrorKind::PasswordlessUser => Ok(Login::Passwordless),
         Err(error) => Err(error),
     }
 }

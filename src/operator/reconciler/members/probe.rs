@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
-use kvorum_client::{Client, Consistency, Error, MemberState, ServerState};
+use kvorum_client::{Client, Consistency, Error, ErrorKind, MemberState, ServerState};
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::types::{ClusterId, LogIndex, MemberId, Release};
 use tokio::time::timeout;
@@ -251,6 +251,5 @@ fn silent(detail: impl ToString) -> Answer {
 
 /// Returns whether the member enforces auth and has either other service credentials or none.
 fn is_unauthenticated(error: &Error) -> bool {
-    error.reason() == Some(ReasonCode::CredentialRejected)
-        || error.text() == Some("etcdserver: user name is empty")
+    error.reason() == Some(ReasonCode::CredentialRejected) || error.kind() == ErrorKind::NoCredentials
 }

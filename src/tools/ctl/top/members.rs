@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use futures::future::join_all;
-use kvorum_client::{Client, Code, Consistency, Error};
+use kvorum_client::{Client, Consistency, Error, ErrorKind};
 use kvorum_core::types::MemberId;
 use kvorum_proto::etcdserverpb::{Member, ResponseHeader};
 use kvorum_proto::kvorumpb::{ActivityRequest, ActivityResponse};
@@ -44,16 +44,10 @@ impl Missing {
     }
 
     fn of(error: &Error) -> Missing {
-        let is_denied = matches!(error.code(), Some(Code::PermissionDenied | Code::Unauthenticated))
-            || matches!(
-                error.text(),
-                Some("etcdserver: user name is empty" | "etcdserver: user name not found")
-            );
-        let reason = match (error, error.code()) {
-            (Error::Deadline { .. }, _) | (_, Some(Code::DeadlineExceeded)) => {
-                "no response in time".to_owned()
-            }
-            (_, Some(Code::Unimplemented)) => "it does not run Kvorum 0.3 or later".to_owned(),
+        let is_denied = error.is_denied() || error.kind() == ErrorKind::InvalidToken;
+        let reason = match error.kind() {
+            ErrorKind::Timeout => "no response in time".to_owned(),
+            ErrorKind::Unimplemented => "it does not run Kvorum 0.3 or later".to_owned(),
             _ => describe(error),
         };
         Missing { reason, is_denied }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_client::{self as client, Client, Code, Names};
+use kvorum_client::{self as client, Client, Code, ErrorKind, Names};
 use kvorum_proto::etcdserverpb as pb;
 
 use super::registrations::{self, Entry, OwnEntry, Refusal, Registrations};
@@ -128,24 +128,12 @@ fn members(prefix: &str) -> (Vec<u8>, Vec<u8>) {
     (prefix.as_bytes().to_vec(), end)
 }
 
-/// What a server says to somebody whom it does not know, or who may not do this; in the words of etcd, whose
-/// codes for it are those of wrong requests, too.
-const ACCESS_DENIED: &[&str] = &[
-    "etcdserver: user name is empty",
-    "etcdserver: authentication failed, invalid user ID or password",
-    "etcdserver: permission denied",
-];
-
 /// What waiting does not mend is final.
 fn classify(error: client::Error) -> RegistryError {
-    match (error.text(), error.code()) {
+    match (error.kind(), error.code()) {
         // Somebody changes the users right now.
-        (Some("etcdserver: revision of auth store is old"), _) => {
-            RegistryError::Unreachable(error.to_string())
-        }
-        (Some(text), _) if ACCESS_DENIED.contains(&text) => {
-            RegistryError::Final(Refusal::Denied(text.to_owned()))
-        }
+        (ErrorKind::InvalidToken, _) => RegistryError::Unreachable(error.to_string()),
+        _ if error.is_denied() => RegistryError::Final(Refusal::Denied(error.to_string())),
         (
             _,
             Some(
