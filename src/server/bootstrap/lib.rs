@@ -55,6 +55,8 @@ pub use self::{
     offline::stopped::StoppedMember,
     status::local_member::ServerHooks,
     status::report::MemberStatus,
-    steps::convert::{Opened, UndoError, open_data_dir, undo_conversion},
+    steps::convert::{
+        ConversionVerdict, Opened, UndoError, check_conversion, open_data_dir, undo_conversion,
+    },
     steps::restore::{RestoreError, RestoreOptions, RestoredMember, restore, restore_on},
 };

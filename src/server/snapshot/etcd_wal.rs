@@ -1,4 +1,5 @@
-//! Summarizes an etcd WAL: its owner, the terms of its entries and its votes. Entries are not replayed.
+//! Summarizes an etcd WAL: its owner, the terms of its entries, its votes and its membership changes. Entries are not
+//! replayed.
 //!
 //! ```text
 //! segment = frames, preallocated zeros
@@ -7,13 +8,15 @@
 //! Each record carries the CRC-32C of all record data so far, including that of earlier segments.
 
 use std::io::{self, Read};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use kvorum_core::types::{ClusterId, MemberId};
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
+use crate::etcd_config::{ConfChange, SnapshotMarker};
 use crate::source::FileSource;
 use crate::{Error, FileError};
 
@@ -22,6 +25,10 @@ const ENTRY: i64 = 2;
 const HARD_STATE: i64 = 3;
 const CRC: i64 = 4;
 const SNAPSHOT: i64 = 5;
+
+const CONF_CHANGE_ENTRY: i32 = 1;
+/// A request ID has 16 bits of the member ID, 40 bits of the process's start time in milliseconds, and 8 of a counter.
+const START_TIME_MASK: u64 = (1 << 40) - 1;
 
 #[derive(Message)]
 struct Record {
@@ -60,11 +67,40 @@ struct HardState {
 }
 
 #[derive(Message)]
-struct SnapshotMarker {
+struct Payload {
+    #[prost(int32, tag = "1")]
+    kind: i32,
+    #[prost(bytes = "bytes", tag = "4")]
+    data: Bytes,
+}
+
+/// The request with which a member publishes its name at each start. It is a v2 request up to etcd 3.5.
+#[derive(Message)]
+struct Publication {
     #[prost(uint64, tag = "1")]
-    index: u64,
-    #[prost(uint64, tag = "2")]
-    term: u64,
+    v2_id: u64,
+    #[prost(bytes = "bytes", tag = "3")]
+    v2_path: Bytes,
+    #[prost(message, optional, tag = "100")]
+    header: Option<Identified>,
+    #[prost(message, optional, tag = "1301")]
+    member: Option<Identified>,
+}
+
+#[derive(Message)]
+struct Identified {
+    #[prost(uint64, tag = "1")]
+    id: u64,
+}
+
+impl Publication {
+    /// Returns the request ID if `owner` has published itself.
+    fn request_id(self, MemberId(owner): MemberId) -> Option<u64> {
+        if self.v2_path.is_empty() {
+            return self.member.filter(|member| member.id == owner).and(self.header).map(|header| header.id);
+        }
+        (self.v2_path == format!("/0/members/{owner:x}/attributes")).then_some(self.v2_id)
+    }
 }
 
 /// Consecutive keys with the same value.
@@ -120,6 +156,11 @@ pub struct WalSummary {
     pub entries: Runs,
     /// The ID of the member that the owner voted for, by term.
     pub votes: Runs,
+    /// The membership changes, with their indexes.
+    pub changes: Vec<(u64, ConfChange)>,
+    pub snapshots: Vec<SnapshotMarker>,
+    /// The request ID of the owner's latest publication in the last segment.
+    pub publication: Option<u64>,
     /// The running checksum.
     pub crc: u32,
 }
@@ -128,16 +169,41 @@ impl WalSummary {
     /// Reads the segments, which must be in order.
     pub fn read(segments: &[PathBuf]) -> Result<Self, FileError> {
         let mut summary = Self::default();
-        for path in segments {
-            let mut add = || summary.add_segment(&mut FileSource::open(path)?.reader());
-            add().map_err(|error| error.in_file(path))?;
+        segments.iter().try_for_each(|path| summary.add_file(path))?;
+        Ok(summary)
+    }
+
+    /// Reads the segments of a running etcd. A record that is being written looks damaged, but only once.
+    pub fn read_growing(segments: &[PathBuf]) -> Result<Self, FileError> {
+        let Some((last, full)) = segments.split_last() else { return Ok(Self::default()) };
+        let mut summary = Self::read(full)?;
+        let damage_at = |result: &Result<(), FileError>| match result {
+            Err(FileError { error: Error::WalDamaged { offset, .. }, .. }) => Some(*offset),
+            _ => None,
+        };
+        let (first, second) = (summary.clone().add_file(last), summary.add_file(last));
+        if damage_at(&second).is_none_or(|offset| damage_at(&first) == Some(offset)) {
+            second?;
         }
         Ok(summary)
+    }
+
+    /// Returns whether the last segment shows a run of the owner that began after `time`.
+    pub fn has_started_after(&self, time: SystemTime) -> bool {
+        let (Some(id), Ok(time)) = (self.publication, time.duration_since(UNIX_EPOCH)) else { return false };
+        let later_by = (id >> 8).wrapping_sub(time.as_millis() as u64) & START_TIME_MASK;
+        (1..START_TIME_MASK / 2).contains(&later_by)
+    }
+
+    fn add_file(&mut self, path: &Path) -> Result<(), FileError> {
+        let mut add = || self.add_segment(&mut FileSource::open(path)?.reader());
+        add().map_err(|error| error.in_file(path))
     }
 
     /// Reads the next segment. A torn last record is an error, because it looks the same as a damaged write.
     pub fn add_segment(&mut self, segment: &mut dyn Read) -> Result<(), Error> {
         let mut offset = 0;
+        self.publication = None;
         loop {
             let damaged = move |reason| Error::WalDamaged { offset, reason };
             let head = read_up_to(segment, 8)?;
@@ -166,10 +232,21 @@ impl WalSummary {
         }
     }
 
+    fn add_payload(&mut self, index: u64, Payload { kind, data }: Payload) -> Option<()> {
+        self.changes.truncate(self.changes.partition_point(|(earlier, _)| *earlier < index));
+        if kind == CONF_CHANGE_ENTRY {
+            self.changes.push((index, ConfChange::decode(data).ok()?));
+        } else if let (Ok(request), Some((owner, _))) = (Publication::decode(data), self.owner) {
+            self.publication = request.request_id(owner).or(self.publication);
+        }
+        Some(())
+    }
+
     fn add_record(&mut self, Record { kind, data, .. }: Record) -> Option<()> {
         let (term, index) = match kind {
             ENTRY => {
-                let Entry { term, index } = Entry::decode(data).ok()?;
+                let Entry { term, index } = Entry::decode(data.clone()).ok()?;
+                self.add_payload(index, Payload::decode(data).ok()?)?;
                 self.entries.set(index, term);
                 (term, index)
             }
@@ -182,7 +259,8 @@ impl WalSummary {
                 (term, commit)
             }
             SNAPSHOT => {
-                let SnapshotMarker { term, index } = SnapshotMarker::decode(data).ok()?;
+                let marker @ SnapshotMarker { term, index, .. } = SnapshotMarker::decode(data).ok()?;
+                self.snapshots.push(marker);
                 // A snapshot from the leader replaces the log. The member's own one is at or below the commit index.
                 if index > self.commit && self.entries.get(index) != Some(term) {
                     self.entries = Runs(vec![Run { first: index, last: index, value: term }]);
@@ -222,6 +300,8 @@ fn is_all_zeros(from: &mut dyn Read) -> io::Result<bool> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     /// Returns a segment that continues the checksum `crc` and ends with the given record.
@@ -250,7 +330,7 @@ mod tests {
         let mut crc = 0;
         let first = segment(&mut crc, ENTRY, Entry { term: 2, index: 5 });
         let second = segment(&mut crc, HARD_STATE, HardState { term: 2, vote: 0, commit: 6 });
-        let third = segment(&mut crc, SNAPSHOT, SnapshotMarker { term: 2, index: 9 });
+        let third = segment(&mut crc, SNAPSHOT, SnapshotMarker { term: 2, index: 9, config: None });
         assert_eq!(last_index(&[&first]), Ok(5));
         assert_eq!(last_index(&[&first, &second]), Ok(6));
         assert_eq!(last_index(&[&second, &third]), Ok(9));
@@ -274,11 +354,26 @@ mod tests {
         }
         add(HARD_STATE, HardState { term: 2, vote: 7, commit: 5 }.encode_to_vec());
         add(HARD_STATE, HardState { term: 4, vote: 0, commit: 6 }.encode_to_vec());
-        let own = add(SNAPSHOT, SnapshotMarker { term: 1, index: 3 }.encode_to_vec());
+        let own = add(SNAPSHOT, SnapshotMarker { term: 1, index: 3, config: None }.encode_to_vec());
         assert_eq!([5, 6, 7, 8].map(|index| own.entries.get(index)), [Some(2), Some(2), Some(4), None]);
         assert_eq!((own.votes.get(2), own.votes.get(4), own.commit), (Some(7), None, 6));
-        let received = add(SNAPSHOT, SnapshotMarker { term: 5, index: 7 }.encode_to_vec());
+        let received = add(SNAPSHOT, SnapshotMarker { term: 5, index: 7, config: None }.encode_to_vec());
         assert_eq!((received.entries.get(6), received.entries.end(), received.commit), (None, (7, 5), 7));
+    }
+
+    #[test]
+    fn a_run_that_began_before_the_last_segment_is_not_a_later_run() {
+        let (start, second) = (UNIX_EPOCH + Duration::from_millis(1_800_000_000_123), Duration::from_secs(1));
+        let v2_id = 7 << 48 | (1_800_000_000_123 & START_TIME_MASK) << 8 | 1;
+        let (mut crc, mut wal) = (0, WalSummary::default());
+        let mut publish = |member: u64| {
+            let v2_path = format!("/0/members/{member}/attributes").into();
+            let data = Publication { v2_id, v2_path, ..Default::default() }.encode_to_vec().into();
+            wal.add_segment(&mut &segment(&mut crc, ENTRY, Payload { kind: 0, data })[..]).unwrap();
+            [start - second, start + second].map(|time| wal.has_started_after(time))
+        };
+        assert_eq!(publish(7), [true, false]);
+        assert_eq!(publish(9), [false, false]);
     }
 
     #[test]

@@ -64,12 +64,28 @@ pub struct Applied {
     pub members: Vec<Member>,
     /// The length of the file without its preallocated end.
     pub size_bytes: u64,
+    /// A new cluster has none yet.
+    pub cluster_version: Option<String>,
 }
 
 pub(crate) fn read_applied(source: &dyn Source, progress: Progress<'_>) -> Result<Applied, Error> {
     let mut reader = Reader::open(source, None, progress)?;
     let (_, index) = reader.read_meta()?;
-    Ok(Applied { index, members: reader.read_members()?, size_bytes: reader.database.size() })
+    let mut cluster_version = None;
+    if reader.buckets.contains_key(bucket::CLUSTER.as_bytes()) {
+        reader.scan(bucket::CLUSTER, |key, value| {
+            if key == b"clusterVersion" {
+                cluster_version = Some(String::from_utf8_lossy(value).into_owned());
+            }
+            Ok(())
+        })?;
+    }
+    Ok(Applied {
+        index,
+        members: reader.read_members()?,
+        size_bytes: reader.database.size(),
+        cluster_version,
+    })
 }
 
 /// Returns the revision and [`Snapshot::fingerprint`] without keeping the records. Reads in the order of [`load`].

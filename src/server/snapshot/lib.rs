@@ -6,6 +6,7 @@
 
 mod bbolt;
 mod error;
+pub mod etcd_config;
 pub mod etcd_wal;
 mod export;
 mod file;

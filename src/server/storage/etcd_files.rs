@@ -4,6 +4,7 @@ use std::fs::{File, TryLockError};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::data_dir::wal_path;
 use super::etcd_archive::refuse_interrupted_undo;
@@ -21,7 +22,7 @@ pub struct EtcdFiles {
     pub wal_dir: PathBuf,
     /// Oldest first.
     pub segments: Vec<PathBuf>,
-    /// Whether etcd closed the WAL when it last ran.
+    /// Whether etcd closed the WAL when it last ran. If this is false, see [`Self::closed_by_runs_after`].
     pub is_closed: bool,
     locked_database: File,
 }
@@ -29,16 +30,48 @@ pub struct EtcdFiles {
 impl EtcdFiles {
     /// Returns `None` if there is no database. Fails if etcd is running on it.
     pub fn find(root: &Path, wal_dir: Option<&Path>) -> io::Result<Option<Self>> {
+        Self::open(root, wal_dir, lock)
+    }
+
+    /// Like [`Self::find`], but etcd may be running and changing the files.
+    #[doc(hidden)]
+    pub fn find_unlocked(root: &Path, wal_dir: Option<&Path>) -> io::Result<Option<Self>> {
+        // A directory that the caller may not read is not an empty one.
+        root.join(DATABASE).try_exists()?;
+        Self::open(root, wal_dir, |path| File::open(path))
+    }
+
+    fn open(
+        root: &Path,
+        wal_dir: Option<&Path>,
+        open: fn(&Path) -> io::Result<File>,
+    ) -> io::Result<Option<Self>> {
         refuse_interrupted_undo(root)?;
         let database = root.join(DATABASE);
         if !database.exists() {
             return Ok(None);
         }
-        let locked_database = lock(&database)?;
+        let locked_database = open(&database)?;
         let wal_dir = wal_path(root, wal_dir);
         let segments = segment_names(&wal_dir)?.iter().map(|name| wal_dir.join(name)).collect();
         let is_closed = !Disk::default().list(&wal_dir)?.iter().any(|name| NEXT_SEGMENTS.contains(&&**name));
         Ok(Some(Self { database, wal_dir, segments, is_closed, locked_database }))
+    }
+
+    /// Returns the time when the last segment began, if any run that started later has closed the WAL.
+    ///
+    /// Each run uses `0.tmp` until it begins a segment, so it leaves the `1.tmp` of a killed run in place.
+    #[doc(hidden)]
+    pub fn closed_by_runs_after(&self) -> Option<SystemTime> {
+        let [first, second] = NEXT_SEGMENTS.map(|name| self.wal_dir.join(name));
+        let [.., previous, _] = &self.segments[..] else { return None };
+        let modified = |path: &Path| path.metadata().ok()?.modified().ok();
+        // Preallocating an existing file may keep its time, but the previous segment ended at the same moment.
+        let time = modified(&second)?.max(modified(previous)?);
+        // File times lag the clock by a tick, and a copy may have cut them to whole seconds.
+        let is_coarse = time.duration_since(UNIX_EPOCH).ok()?.subsec_nanos() == 0;
+        let margin = Duration::from_millis(if is_coarse { 2000 } else { 20 });
+        time.checked_add(margin).filter(|_| matches!(first.try_exists(), Ok(false)))
     }
 
     /// Reads a part of the database, even after the file has moved to the archive.

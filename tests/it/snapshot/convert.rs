@@ -581,3 +581,48 @@ fn a_conversion_resumes_after_kills_at_random_moments() {
         }
     });
 }
+
+/// Returns whether a converting member tells its peers that etcd has closed the WAL.
+async fn reports_closed_wal(ctx: &TestContext, member: &mut Member) -> bool {
+    launch_kvorum(ctx, std::slice::from_mut(member));
+    wait_for_reason(member, "needs every member").await;
+    let client = HttpClient::new(Default::default(), Default::default(), None);
+    let request = http::Request::get("/kvorum/convert/status").body(bytes::Bytes::new()).unwrap();
+    let response =
+        client.send(&HostUrl::parse(&member.peer_url).unwrap(), request, WAIT_TIMEOUT).await.unwrap();
+    member.kill();
+    let status: serde_json::Value = serde_json::from_slice(response.body()).unwrap();
+    status["status"]["pending"]["report"]["isClosed"].as_bool().unwrap()
+}
+
+#[test]
+fn only_a_kill_of_the_last_run_counts_as_an_unclean_shutdown() {
+    test(async |ctx| {
+        for version in ["etcd-3.5", "etcd"] {
+            let mut cluster = prepare(ctx, version, 2, &[]);
+            cluster.start().await;
+            // A put with an unknown lease fills the first segment, but not the database.
+            let leftover = cluster.members[0].data_dir.join("member/wal/1.tmp");
+            let filler = pb::PutRequest {
+                key: "k".into(),
+                value: vec![0; 1 << 20].into(),
+                lease: 1,
+                ..Default::default()
+            };
+            while !leftover.exists() {
+                cluster.members[0].client().put(&filler).await.unwrap_err();
+            }
+            cluster.put("k", "v").await;
+            kill_all(&mut cluster);
+            assert!(!reports_closed_wal(ctx, &mut cluster.members[0]).await);
+
+            start_etcd(&mut cluster).await;
+            kill_all(&mut cluster);
+            assert!(!reports_closed_wal(ctx, &mut cluster.members[0]).await);
+
+            start_etcd(&mut cluster).await;
+            stop_all_etcd(&mut cluster).await;
+            assert!(leftover.exists() && reports_closed_wal(ctx, &mut cluster.members[0]).await);
+        }
+    });
+}

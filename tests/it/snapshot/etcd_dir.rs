@@ -103,3 +103,48 @@ fn a_single_etcd_is_imported_only_if_its_database_has_every_write() {
         }
     });
 }
+
+#[test]
+fn a_former_member_is_dropped_and_an_idle_etcd_3_4_is_named() {
+    test(async |ctx| {
+        let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/etcd-3.4.tar.gz");
+        assert!(
+            std::process::Command::new("tar")
+                .args(["-xzf", archive, "-C"])
+                .arg(ctx.dir())
+                .status()
+                .unwrap()
+                .success()
+        );
+        let mut member = single(ctx, "kvorum");
+        member.data_dir = ctx.dir().join("idle");
+        assert_refused_unchanged(&member, "", &["This is etcd 3.4", "Upgrade all members"]).await;
+
+        member.data_dir = ctx.dir().join("restored");
+        start(&mut member).await;
+        assert_eq!(etcdctl(&member, "get k").await, "k\nv\n");
+        assert_eq!(etcdctl(&member, "member list").await.lines().count(), 1);
+    });
+}
+
+#[test]
+fn a_login_does_not_prevent_the_return_to_etcd_but_a_new_user_does() {
+    test(async |ctx| {
+        let mut member = single(ctx, "etcd");
+        start(&mut member).await;
+        populate(&member).await;
+        stop_etcd(&mut member).await;
+        let undo = format!("kvorumctl convert undo --dry-run --data-dir={}", member.data_dir.display());
+        start_kvorum(ctx, &mut member).await;
+        for command in ["endpoint health", "member list", "alarm list", "user list", "auth status"] {
+            etcdctl(&member, command).await;
+        }
+        member.stop().await;
+        run(&undo).await.unwrap();
+
+        start(&mut member).await;
+        etcdctl(&member, "user add new:words").await;
+        member.stop().await;
+        assert_fails(run(&undo).await, "has changed since the conversion");
+    });
+}

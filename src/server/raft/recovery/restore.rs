@@ -11,6 +11,7 @@ use std::sync::Arc;
 use kvorum_core::membership::Member;
 use kvorum_core::types::{LogIndex, Term};
 use kvorum_state::apply::{Command, Image};
+use kvorum_state::auth::AuthCommand;
 use kvorum_state::engine::write_checkpoint;
 use kvorum_state::lease::LeaseCommand;
 use kvorum_storage::Checkpoints;
@@ -113,8 +114,11 @@ pub fn has_changed_since_import(directory: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Lists what a cluster logs without clients, so that a command added later counts as a change.
+/// Lists what a cluster logs without a client's write, so that a command added later counts as a change.
 fn is_change(command: &Command) -> bool {
+    if let Command::Auth(command) = command.without_identity() {
+        return !matches!(**command, AuthCommand::Login(_));
+    }
     !matches!(
         command.without_identity(),
         Command::Publish { .. }

@@ -1,10 +1,14 @@
-//! `convert undo`: returns a member that was converted in place to etcd's original files.
+//! `convert`: checks an etcd member before its conversion in place, and returns a converted one to etcd's files.
 
-use std::path::Path;
+use std::os::fd::AsRawFd;
+use std::path::{Path, PathBuf};
+
+use kvorum_bootstrap::ConversionVerdict;
 
 use super::flags::{path, switch};
 use super::{Command, group};
 use crate::fail::Failure;
+use crate::print::Format;
 use crate::{Session, print};
 
 pub(super) fn command() -> Command {
@@ -21,7 +25,58 @@ pub(super) fn command() -> Command {
     .details(
         "Fails if the cluster has changed since the conversion. Check all members with --dry-run first.",
     );
-    group("convert", "Manages the in-place conversion from etcd", [undo.exact()])
+    let check = super::online("check", "Checks whether a running etcd member can be converted", check)
+    .flags([
+        path("data-dir", "", "etcd's --data-dir"),
+        path("wal-dir", "", "etcd's --wal-dir, if it has one"),
+        path("scratch-dir", "", "Directory for a temporary snapshot; the default is $TMPDIR or /tmp"),
+    ])
+    .details(
+        "Run it as root on each member's host, with the endpoints of all members. It changes nothing, and exits with 1 \
+         if a check has failed or its result is unknown. -w json prints JSON.\n\n\
+         Example:\n  kvorumctl convert check --data-dir=/var/lib/etcd --endpoints=m1:2379,m2:2379,m3:2379",
+    );
+    group("convert", "Manages the in-place conversion from etcd", [check, undo.exact()])
+}
+
+async fn check(mut session: Session) -> Result<(), Failure> {
+    let [directory, wal_dir, scratch_dir] =
+        ["data-dir", "wal-dir", "scratch-dir"].map(|flag| session.flags.non_empty(flag).map(PathBuf::from));
+    let Some(directory) = directory.filter(|_| session.args().is_empty()) else {
+        return Err(Failure::bad_args("convert check takes --data-dir=DIR and no arguments"));
+    };
+    let (client, printer) = session.open()?;
+    // The file has no name, so an interrupted check leaves no copy of the data behind.
+    let scratch_dir = scratch_dir.unwrap_or_else(std::env::temp_dir);
+    let file = tempfile::tempfile_in(&scratch_dir).map_err(|error| {
+        Failure::failed(format!("cannot create a file in {scratch_dir:?}: {error}; set --scratch-dir"))
+    })?;
+    let scratch = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
+    let checks = kvorum_bootstrap::check_conversion(&client, &directory, wal_dir.as_deref(), &scratch).await;
+    if printer.format == Format::Json {
+        let checks: serde_json::Map<_, _> =
+            checks.iter().map(|(name, verdict)| (name.to_string(), serde_json::json!(verdict))).collect();
+        print(format!("{}\n", serde_json::json!({ "checks": checks })))?;
+    } else {
+        for (name, verdict) in &checks {
+            let (result, message) = match verdict {
+                ConversionVerdict::Passed(message) => ("passed", message),
+                ConversionVerdict::Failed(message) => ("FAILED", message),
+                ConversionVerdict::Unknown(message) => ("UNKNOWN", message),
+            };
+            print(format!("{result:<8} {name:<10} {message}\n"))?;
+        }
+        print(
+            "Not checked: the other members' files and flags, the clients' certificates, and how etcd will stop.\n",
+        )?;
+    }
+    let open = checks.iter().filter(|(_, verdict)| !matches!(verdict, ConversionVerdict::Passed(_)));
+    match open.map(|(name, _)| *name).collect::<Vec<_>>().join(", ") {
+        names if names.is_empty() => Ok(()),
+        names => {
+            Err(Failure::failed(format!("keep etcd running, because these checks did not pass: {names}")))
+        }
+    }
 }
 
 fn undo(session: Session) -> Result<(), Failure> {

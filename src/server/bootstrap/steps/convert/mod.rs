@@ -11,15 +11,17 @@
 //!
 //! `safety` explains why no acknowledged write is lost, and `agreement` why at most one cluster results. `peers`
 //! carries the reports and the database, and `ticket` restricts the database to members. `undo` returns a member
-//! to etcd.
+//! to etcd, and `check` looks for refusals while etcd still runs.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "etcd's files are not simulated")]
 
 mod agreement;
+mod check;
 mod open;
 mod peers;
 mod safety;
 mod ticket;
 mod undo;
+mod version;
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -34,6 +36,7 @@ use kvorum_storage::{DataDir, OpenError, Staging, read_json, write_json_durably}
 use parking_lot::RwLock;
 
 use agreement::{Record, Status, Step};
+pub use check::{ConversionVerdict, check_conversion};
 use open::EtcdMember;
 pub use open::{Opened, open_data_dir};
 pub(crate) use peers::routes;
@@ -106,7 +109,12 @@ async fn convert(
         statuses = peers::survey(conversion, flags, etcd, &report, &statuses).await;
         match agreement::decide(&report, staged.as_ref(), &statuses) {
             Step::Wait { reason, peers } => log.report(local, ServerState::Starting, reason, peers),
-            Step::Refuse { code, reason } => log.report_refused(local, code, &reason, Vec::new()),
+            Step::Refuse { code, reason } => {
+                let advice = etcd.upgrade_advice();
+                let reason =
+                    reason.replace(safety::RESTART_ETCD, advice.as_deref().unwrap_or(safety::RESTART_ETCD));
+                log.report_refused(local, code, &reason, Vec::new());
+            }
             Step::Stage { source, content } => {
                 staged = None;
                 publish(Status::Pending { report: report.clone(), staged: None });

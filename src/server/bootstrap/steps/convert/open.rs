@@ -51,6 +51,11 @@ pub struct EtcdMember {
 }
 
 impl EtcdMember {
+    /// Returns the advice that replaces a clean restart, if that does not help this release of etcd.
+    pub(super) fn upgrade_advice(&self) -> Option<String> {
+        super::version::upgrade_advice(self.applied.cluster_version.as_deref()?)
+    }
+
     pub(super) fn report(&self, revision: i64, fingerprint: u64) -> Report {
         let Applied { index, members, .. } = self.applied.clone();
         Report {
@@ -59,7 +64,8 @@ impl EtcdMember {
             commit: self.wal.commit,
             entries: self.wal.entries.clone(),
             votes: self.wal.votes.clone(),
-            is_closed: self.files.is_closed,
+            is_closed: self.files.is_closed
+                || self.files.closed_by_runs_after().is_some_and(|time| self.wal.has_started_after(time)),
         }
     }
 }
@@ -99,6 +105,19 @@ pub(super) fn open_converted(layout: &Layout) -> Result<DataDir, OpenError> {
 
 fn read_etcd(layout: &Layout, flags: &BootstrapFlags) -> Result<Option<EtcdMember>, Failure> {
     let Some(files) = EtcdFiles::find(&layout.root, layout.wal_dir.as_deref())? else { return Ok(None) };
+    check_no_kvorum_member(layout, &files)?;
+    check_flags(flags)?;
+    tracing::info!(path = %files.database.display(), "reading etcd database");
+    let wal = WalSummary::read(&files.segments).map_err(|error| format!("{error}. {HOW_TO_MIGRATE}"))?;
+    let (me, cluster) = wal.owner.ok_or(
+        "the WAL is missing and may hold writes that the database lacks. No file was changed. Check --wal-dir",
+    )?;
+    let mut applied = kvorum_snapshot::applied(&files.database)?;
+    normalize_members(&mut applied, &wal, &files);
+    Ok(Some(EtcdMember { layout: layout.clone(), files, wal, applied, me, cluster }))
+}
+
+pub(super) fn check_no_kvorum_member(layout: &Layout, files: &EtcdFiles) -> Result<(), Failure> {
     for identity in [layout.identity(), files.wal_dir.join(OWNER_FILE)] {
         if identity.try_exists()? {
             let (identity, database) = (identity.display(), files.database.display());
@@ -109,23 +128,23 @@ fn read_etcd(layout: &Layout, flags: &BootstrapFlags) -> Result<Option<EtcdMembe
             .into());
         }
     }
-    check_flags(flags)?;
-    tracing::info!(path = %files.database.display(), "reading etcd database");
-    let wal = WalSummary::read(&files.segments).map_err(|error| format!("{error}. {HOW_TO_MIGRATE}"))?;
-    let (me, cluster) = wal.owner.ok_or(
-        "the WAL is missing and may hold writes that the database lacks. No file was changed. Check --wal-dir",
-    )?;
-    let mut applied = kvorum_snapshot::applied(&files.database)?;
+    Ok(())
+}
+
+pub(super) fn normalize_members(applied: &mut Applied, wal: &WalSummary, files: &EtcdFiles) {
+    wal.correct_members(&mut applied.members, applied.index, &files.database.with_file_name(""));
     applied.members.iter_mut().for_each(|member| member.client_urls.clear());
     applied.members.sort_by_key(|member| member.id);
-    Ok(Some(EtcdMember { layout: layout.clone(), files, wal, applied, me, cluster }))
 }
 
 fn convert_alone(etcd: &EtcdMember) -> Result<(), Failure> {
     let Applied { index, members, .. } = &etcd.applied;
-    check_complete(&etcd.wal, *index).map_err(|reason| format!("{reason}. {HOW_TO_MIGRATE}"))?;
+    let advice = etcd
+        .upgrade_advice()
+        .map_or(HOW_TO_MIGRATE.into(), |advice| format!("No file was changed. {advice}"));
+    check_complete(&etcd.wal, *index).map_err(|reason| format!("{reason}. {advice}"))?;
     if members.is_empty() {
-        return Err(format!("the database lists no members. {HOW_TO_MIGRATE}").into());
+        return Err(format!("the database lists no members. {advice}").into());
     }
     let staging = Staging::create(&etcd.layout.root)?;
     let segments = staging.open_segments()?;

@@ -28,6 +28,11 @@
 //! the WAL. A closed WAL also vouches for earlier runs that were killed: etcd handles SIGTERM only after it has
 //! applied an entry of its current run, and with it all earlier commits.
 //!
+//! A killed run's `1.tmp` outlasts later runs until one begins a segment. It is ignored if `0.tmp` is absent and a run
+//! started within the last segment, because that run has used only `0.tmp`. Both the log and the clock must show that
+//! start: the member's publication is in the last segment, and the start time in its request ID is later than the
+//! segment's beginning. A copy that resets the file times only makes the WAL count as not closed.
+//!
 //! **Old copies.** A committed entry is on a majority. If only a minority of the directories are old copies, some
 //! current log shows the entry, and rules 2 to 4 apply to it. Rule 5 catches old copies of a majority if a current
 //! member has applied an entry that they lack.
