@@ -129,6 +129,8 @@ fn watch(world: Shared, peer: Peer, request: pb::WatchRequest) -> Responses {
         unreachable!()
     };
     let boot = world.lock().cluster(peer.side).boot;
+    let header = world.lock().cluster(peer.side).header(peer.member);
+    let created = pb::WatchResponse { header, created: true, ..Default::default() };
     let responses = stream::unfold(Some(create.start_revision), move |next| {
         let world = world.clone();
         async move {
@@ -144,7 +146,7 @@ fn watch(world: Shared, peer: Peer, request: pb::WatchRequest) -> Responses {
             }
         }
     });
-    responses.boxed()
+    stream::iter([Ok(created.encode_to_vec())]).chain(responses).boxed()
 }
 
 type Polled = (Result<pb::WatchResponse, Status>, Option<i64>);
@@ -179,7 +181,7 @@ macro_rules! reply {
 fn call(world: &mut World, peer: Peer, method: &str, message: Bytes) -> Result<Vec<u8>, Status> {
     if message.len() > MESSAGE_BYTES_MAX && method == "KV/Range" {
         return Err(Status::resource_exhausted(format!(
-            "larger than max ({} vs. {MESSAGE_BYTES_MAX})",
+            "grpc: received message larger than max ({} vs. {MESSAGE_BYTES_MAX})",
             message.len()
         )));
     }
@@ -277,7 +279,7 @@ fn write_txn(world: &mut World, peer: Peer, request: pb::TxnRequest) -> Result<b
         return if fits {
             Ok(true)
         } else {
-            Err(Status::invalid_argument("etcdserver: too many operations"))
+            Err(Status::invalid_argument("etcdserver: too many operations in txn request"))
         };
     }
     let result = world.source.apply(Command::Txn(codec::txn_from_proto(request.clone()).unwrap()));
