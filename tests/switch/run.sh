@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Switches clients from a source to Kvorum and back: undisturbed, and then with one process killed at each step.
+# Switches clients from three members of a source to Kvorum and back: undisturbed, and then with one process killed at each step.
 #
 #   run.sh PROGRAMS TOOLS
 #
@@ -7,7 +7,7 @@
 # tests/tools/switch-trial/main.go describes what one trial checks.
 set -euo pipefail
 programs=$1 tools=$2
-read -ra sources <<<"${SOURCES:-etcd etcd-3.5 kvorum}"
+read -ra sources <<<"${SOURCES:-etcd etcd-3.6 etcd-3.5 kvorum}"
 read -ra victims <<<"${VICTIMS:-none follower command source-leader target-leader}"
 
 for source in "${sources[@]}"; do

@@ -24,7 +24,7 @@
 #   install.sh browser      Chromium and its WebDriver (needs root if they, curl or jq are missing)
 #   install.sh mutants      cargo-mutants
 #   install.sh faults       clientv3-writer and strace (needs root if strace is missing)
-#   install.sh switch       etcd 3.7 and 3.5, the Kubernetes programs and switch-trial
+#   install.sh switch       etcd 3.5, 3.6 and 3.7, the Kubernetes programs and switch-trial
 #   install.sh conformance  etcd 3.7, its test suites and Kubernetes' storage tests
 #   install.sh examples     clients and linters for docs/examples (needs root if pip, a JDK, Maven or jq is missing)
 #   install.sh patroni      Patroni, PostgreSQL and etcdctl (needs root if pip or PostgreSQL is missing)
@@ -72,7 +72,7 @@ main() {
     test) need_programs git openssl; install_parts nextest; install_go_program helm ;;
     helm) install_go_program helm ;;
     kube-clients) need_programs curl; install_parts etcd kube; install_go_program helm helm3 ;;
-    switch) need_programs curl; install_parts etcd etcd-3.5 kube switch-trial ;;
+    switch) need_programs curl; install_parts etcd etcd-3.5 etcd-3.6 kube switch-trial ;;
     fleet) need_programs curl ip:iproute2 openssl; install_parts kube ;;
     convert) install_parts etcd etcd-3.5 etcd-3.6 ;;
     packages) need_programs jq rpmbuild:rpm; install_parts cargo-deb; install_go_program helm ;;

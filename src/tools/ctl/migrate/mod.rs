@@ -32,16 +32,17 @@ pub(super) async fn follow(mut session: Session) -> Result<(), Failure> {
         allow_reads: flags.bool("allow-reads"),
         standby: flags.bool("standby"),
     };
+    let mut interrupt = transfer::begin(flags.text("result-file"))?;
     let work = async {
         let migration = migration?;
         let (report, latest) = watch::channel(MigrationStatus::default());
         transfer::serve_status(flags.text("status-listen"), move || latest.borrow().clone()).await?;
         tokio::select! {
-            result = migration.follow(options, &report) => result,
+            result = migration.follow_until(options, &report, interrupt.wait()) => result,
             never = log_progress(report.subscribe()) => match never {},
         }
     };
-    print_status(&session, transfer::run(flags.text("result-file"), work).await?)
+    print_status(&session, transfer::report(flags.text("result-file"), work.await)?)
 }
 
 pub(super) async fn promote(mut session: Session) -> Result<(), Failure> {
