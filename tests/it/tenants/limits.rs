@@ -76,6 +76,23 @@ fn overcommitted_tenants_leave_space_for_the_next() {
 }
 
 #[test]
+fn a_flood_through_all_members_raises_no_alarm() {
+    kvorum_test(LIMIT, async |ctx| {
+        let cluster = start(ctx, 3, &["--quota-backend-bytes=5000000"]).await;
+        for member in &cluster.members {
+            set(member.client(), "a", 1 << 30).await;
+        }
+        let flood = async |writer: usize| {
+            fill(cluster.members[writer % 3].client(), &format!("/a/{writer}/"), 1000).await
+        };
+        join_all((0..240).map(flood)).await;
+        ctx.note(&format!("{:?}", usage(&cluster.client(), "a").await));
+        put(&cluster.client(), "other", 1000).await.unwrap();
+        assert_no_alarm(&cluster.client()).await;
+    });
+}
+
+#[test]
 fn leases_cannot_take_all_memory() {
     kvorum_test(LIMIT, async |ctx| {
         let cluster = start(ctx, 1, &["--kvorum-memory-limit-bytes=134217728"]).await;

@@ -2,6 +2,7 @@
 //!
 //! The usage includes only applied writes, so each admitted write reserves its charge until its call ends. A write that
 //! fits the usage but not the reservations waits for them, because a reserved write may still fail.
+//! The other members admit writes too, so each reservation counts once for every member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -125,12 +126,16 @@ impl TenantQuotas {
             // The usage is read under this lock, so that each write is either in it or still reserved.
             let mut in_flight = self.in_flight.lock();
             let mut free = self.consensus.handle.free_space();
+            let members = self.state.members().voters().count().max(1) as u64;
             for (tenant, charge) in &charges.0 {
                 let usage = self.state.tenant_usage(tenant);
                 let own = in_flight.by_tenant.get(&tenant.id).copied().unwrap_or_default();
                 let mut others = in_flight.total;
                 others.merge(&own, u64::saturating_sub);
-                if tenant.check(&usage, free.after(&others), &own, charge).is_err() {
+                if tenant
+                    .check(&usage, free.after(&others.times(members)), &own.times(members), charge)
+                    .is_err()
+                {
                     let alone = tenant.check(&usage, free, &Charge::default(), charge);
                     return Err(alone.err().map_or(Obstacle::WritesInFlight, Obstacle::Limit));
                 }

@@ -175,11 +175,4 @@ impl Store {
         });
         true
     }
-
-    /// Returns the length of a key's current value without reading it.
-    pub(crate) fn current_value_len(&self, key: &[u8]) -> Option<usize> {
-        let space = self.read();
-        let place = space.find(key, space.revision)?;
-        Some(ValueRef::of(&space.log.record(place.location())).range().len())
-    }
 }

@@ -50,9 +50,13 @@ impl Store {
     /// Returns the length of a key's current value, or 0 if it does not exist.
     #[doc(hidden)]
     pub fn value_len(&self, key: &[u8]) -> usize {
+        self.current_value_len(key).unwrap_or(0)
+    }
+
+    pub(crate) fn current_value_len(&self, key: &[u8]) -> Option<usize> {
         let space = self.read();
         let head = space.find(key, space.revision).map(|place| space.log.record(place.location()));
-        head.map_or(0, |head| ValueRef::of(&head).range().len())
+        head.map(|head| ValueRef::of(&head).range().len())
     }
 
     /// Estimates the peak memory for building and encoding the response, if the transaction ran now and took its

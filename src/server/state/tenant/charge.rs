@@ -46,6 +46,12 @@ impl Charge {
         Charge { memory_bytes: LEASE_BYTES as u64, has_large_write: true, ..Charge::default() }
     }
 
+    pub fn times(self, factor: u64) -> Self {
+        let [live_bytes, bytes, memory_bytes] =
+            [self.live_bytes, self.bytes, self.memory_bytes].map(|size| size * factor);
+        Charge { live_bytes, bytes, memory_bytes, ..self }
+    }
+
     /// Combines each size with that of `other`.
     pub fn merge(&mut self, other: &Charge, combine: fn(u64, u64) -> u64) {
         self.live_bytes = combine(self.live_bytes, other.live_bytes);
