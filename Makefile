@@ -158,7 +158,7 @@ long-switch: build
 
 long-tenants: tools
 	tests/tools/install.sh kube
-	$(LONG_TESTS) --test it -- --ignored connection_secrets::
+	$(LONG_TESTS) --test it -- --ignored connection_secrets:: tenants::
 
 long-backups: tools
 	KVORUM_SEED=new KVORUM_BACKUP_SCHEDULES=60 $(LONG_TESTS) --test ctl -- backup::model

@@ -11,4 +11,5 @@ mod promote;
 mod source_load;
 mod source_members;
 mod switch;
+mod tenants;
 mod way_back;

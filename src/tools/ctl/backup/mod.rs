@@ -11,6 +11,7 @@ use serde::Serialize;
 use crate::fail::{Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::print::Format;
+use crate::tenant::warnings as tenants;
 use crate::{Session, print, transfer};
 use output::progress;
 
@@ -23,6 +24,9 @@ pub(super) async fn save(session: Session) -> Result<(), Failure> {
         let store = if request.adopt { store.open()? } else { store.create()? };
         crate::first_contact::wait(session).await;
         let saved = kvorum_backup::save(&client, &store, request, &progress()).await;
+        if saved.is_ok() {
+            tenants::after_save(&client).await;
+        }
         saved.inspect(|saved| output::warn(&saved.warnings))
     })
     .await
@@ -109,6 +113,9 @@ pub(super) async fn restore(session: Session) -> Result<(), Failure> {
         let client = client(session)?;
         crate::first_contact::wait(session).await;
         let restored = kvorum_backup::restore(&client, &options::restore(&session.flags)?, &progress()).await;
+        if restored.is_ok() {
+            crate::say(&format!("Note: {}\n", tenants::NOT_RESTORED));
+        }
         restored.inspect(|result| output::warn(&result.warnings))
     })
     .await
@@ -119,6 +126,9 @@ pub(super) async fn drill(session: Session) -> Result<(), Failure> {
         let client = client(session)?;
         crate::first_contact::wait(session).await;
         let drilled = kvorum_backup::drill(&client, &options::drill(&session.flags)?, &progress()).await;
+        if drilled.is_ok() {
+            tenants::after_save(&client).await;
+        }
         drilled.inspect(|drilled| output::warn(&drilled.warnings))
     })
     .await

@@ -52,7 +52,9 @@ pub(crate) async fn back(mut session: Session) -> Result<(), Failure> {
             wait: flags.duration("wait"),
             discards_auth_changes: flags.bool("discard-auth-changes"),
         };
-        migration?.return_to_source(options).await
+        let migration = migration?;
+        crate::tenant::warnings::before_return(&migration.target).await;
+        migration.return_to_source(options).await
     };
     let mut status = perform(&session, work).await?;
     // The target's state is the same as before a switch, so only this command knows the direction.

@@ -37,6 +37,13 @@ pub(crate) async fn after_save(client: &Client) {
     }
 }
 
+pub(crate) async fn before_return(target: &Client) {
+    if list_locally(target, false).await.is_ok_and(|tenants| !tenants.is_empty()) {
+        warn(&["etcd has no tenant limits, so the quotas of this cluster do not apply after the return"
+            .to_owned()]);
+    }
+}
+
 pub(super) fn if_managed(tenant: &Tenant) -> Option<String> {
     tenant.managed.then(|| {
         format!(
