@@ -44,7 +44,7 @@ impl ImportQueue {
             command,
             codec::ENVELOPE_BYTES_MAX,
             parts.state.feature_level(),
-            permit,
+            Some(Box::new(permit)),
         )?;
         if let Some((session, records)) = load {
             self.queued.send_replace((session, records.end));

@@ -23,7 +23,9 @@ impl Consensus {
     /// Commits and applies a command. The caller's permissions are checked again when it is applied.
     pub(super) async fn propose(&self, caller: &Caller, command: Command) -> Result<Outcome, Status> {
         let mut pending = PendingProposal::count(&self.metrics);
-        let proposed = self.handle.propose(caller.sign(command)).await;
+        let pass = caller.share.account.admit_write(&command, self.handle.request_timeout()).await;
+        let pass = pass.map_err(status::of_raft)?;
+        let proposed = self.handle.propose_holding(caller.sign(command), pass).await;
         pending.is_decided = matches!(proposed, Ok(_) | Err(Error::Rejected(_)));
         Ok(proposed.map_err(status::of_raft)?.outcome)
     }

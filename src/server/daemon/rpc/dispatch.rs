@@ -89,6 +89,9 @@ impl Dispatcher {
         let admitted = self.admission.admit(incoming::<Q, _>(kind, false, &request)).await;
         let Admitted { caller, session, .. } =
             admitted.inspect_err(|status| self.trace_refusal(&trace, &request, status))?;
+        if trace.uses_data() {
+            caller.mark_active();
+        }
         let call = into_call(caller, request);
         let handler = |call| {
             trace.mark_authorized();

@@ -19,11 +19,13 @@ use tonic::codegen::BoxFuture;
 use tonic::{Code, Status};
 use tower::Service;
 
+use super::access::Access;
 use super::memory::pressure::{self, Pacer};
 use super::memory::{Admission, Charge, RequestMemory};
 use super::meter::{Meter, MeteredBody, MeteredCall};
 use super::observe::{Observers, Origin};
 use super::scheduler::{Lane, Lanes, Turns};
+use super::shares::{Owner, Share};
 use super::{encoding, protocol, status};
 
 type ServerFuture = BoxFuture<Response<tonic::body::Body>, Infallible>;
@@ -41,6 +43,7 @@ pub(super) struct Routes {
     /// `None` without a memory limit.
     pub(super) memory: Option<Arc<RequestMemory>>,
     pub(super) lanes: Lanes,
+    pub(super) access: Access,
 }
 
 impl Routes {
@@ -60,9 +63,10 @@ impl Routes {
         let server = Box::new(move |request| server.clone().call(request));
         let admission = self.memory.clone().map(|memory| Admission::new(memory, method, kind));
         let lane = self.lanes.of(service, method);
+        let (service_lane, access) = (self.lanes.service.clone(), self.access.clone());
         self.methods.insert(
             format!("/{service}/{method}"),
-            Arc::new(Method { kind, meter, admission, lane, server }),
+            Arc::new(Method { kind, meter, admission, lane, service_lane, access, server }),
         );
     }
 
@@ -78,6 +82,8 @@ pub(crate) struct Method {
     meter: Arc<Meter>,
     admission: Option<Admission>,
     lane: Arc<Lane>,
+    service_lane: Arc<Lane>,
+    access: Access,
     server: Box<dyn Fn(Request<MeteredBody>) -> ServerFuture + Send + Sync>,
 }
 
@@ -95,7 +101,9 @@ impl Method {
             return Ok(protocol::reject(&request));
         }
         let origin = Origin::of(request.extensions());
-        let mut turns = self.lane.join(origin.flow());
+        let Share { account, flow } = self.access.share(request.headers(), request.extensions());
+        let is_service = account.owner == Owner::Service && !self.lane.is_urgent();
+        let mut turns = if is_service { &self.service_lane } else { &self.lane }.join(flow);
         let call = self.meter.clone().start(origin);
         request.extensions_mut().insert(call.trace.clone());
         let mut charge = None;
@@ -106,7 +114,7 @@ impl Method {
         let Ok(response) = {
             let mut response = pin!(async {
                 let admitted = match &self.admission {
-                    Some(admission) => admission.admit(request.body_mut(), &mut charge).await.map(Some),
+                    Some(admission) => admission.admit(&account, request.body_mut(), &mut charge).await.map(Some),
                     None => Ok(None),
                 };
                 match admitted {

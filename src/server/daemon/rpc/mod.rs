@@ -34,6 +34,7 @@ mod quota;
 mod range_stream;
 mod reads;
 mod scheduler;
+mod shares;
 mod snapshot;
 mod standby;
 mod status;
@@ -188,6 +189,7 @@ impl Services {
         let message_bytes_max = self.limits.message_bytes_max();
         let memory = RequestMemory::new(&self.limits);
         let (metrics, observers) = (self.metrics.clone(), Observers { activity: Arc::default(), audit });
+        let dispatcher = self.start_dispatcher();
         let mut routes = Routes {
             methods: MethodTable::new(),
             metrics,
@@ -195,8 +197,8 @@ impl Services {
             message_bytes_max,
             memory,
             lanes: Lanes::start(),
+            access: dispatcher.admission.access.clone(),
         };
-        let dispatcher = self.start_dispatcher();
         let reads = Reads::new(self.state.store().clone(), &self.limits);
         let settings = MemberFacts {
             max_txn_ops: self.limits.txn_ops_max as u64,
@@ -280,7 +282,7 @@ impl Services {
             gate: dispatcher.admission.gate.clone(),
             lane: routes.lanes.ordinary.clone(),
             reads: reads.clone(),
-            watcher_bytes_max: limits.watcher_bytes(),
+            watchers: limits.watcher_budget(),
             clock: self.clock.clone(),
             progress_interval: limits.progress_interval,
             message_bytes_max: limits.message_bytes_max(),
@@ -369,6 +371,7 @@ impl Services {
             websocket_bytes_max: unmetered_bytes_max(self.limits.memory_bytes) as usize,
             draining: self.draining,
             methods: routes.methods.clone(),
+            access: routes.access.clone(),
             rejects_common_name: Arc::new(move || client_cert_auth && state.auth().is_enabled()),
         };
         gateway::routes(grpc, options)

@@ -2,17 +2,19 @@
 //!
 //! tokio runs tasks in the order in which they become ready, so a probe would wait behind every costly request that
 //! arrived before it. A [`Lane`] therefore measures the time that its calls take. Once they have used up a round, the
-//! rest wait in its queue until the runtime has polled the sockets and run everything else. The queue is round robin
-//! by connection (start-time fair queuing), so many calls on one connection delay only that connection.
+//! rest wait in its queue until the runtime has polled the sockets and run everything else. The account that has
+//! used the least time goes first (start-time fair queuing), and its connections take turns. So many or costly calls
+//! delay only their own account, however many connections it has.
 //!
-//! Keep-alives and health checks have a lane of their own, and HTTP probes have none. Each of their steps thus waits
-//! for one round of each lane, and for the poll that overran it. Without congestion, a poll costs two clock readings.
+//! Keep-alives, health checks, compactions and alarms have a lane of their own, as has the operator, and HTTP probes
+//! have none. Each of their steps thus waits for one round of each lane, and for the poll that overran it. Without
+//! congestion, a poll costs two clock readings.
 //!
 //! A single poll cannot be interrupted. Work whose size the request limit does not bound must call [`poll_slice`]
 //! between its steps, or run on the blocking pool.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -45,29 +47,69 @@ pub(super) fn poll_slice(context: &Context<'_>) -> Poll<()> {
 pub(super) struct Lanes {
     pub(super) ordinary: Arc<Lane>,
     urgent: Arc<Lane>,
+    pub(super) service: Arc<Lane>,
 }
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LaneKind {
+    Ordinary,
+    Urgent,
+    Service,
+}
+
+const LANES: usize = LaneKind::Service as usize + 1;
 
 impl Lanes {
     /// Must be called within the runtime that serves the calls.
     pub(super) fn start() -> Lanes {
-        Lanes { ordinary: Lane::start(), urgent: Lane::start() }
+        Lanes { ordinary: Lane::start(LaneKind::Ordinary), urgent: Lane::start(LaneKind::Urgent), service: Lane::start(LaneKind::Service) }
     }
 
     pub(super) fn of(&self, service: &str, method: &str) -> Arc<Lane> {
         match (service, method) {
             ("etcdserverpb.Lease", "LeaseKeepAlive")
-            | ("etcdserverpb.Maintenance", "Status")
+            | ("etcdserverpb.Maintenance", "Status" | "Alarm")
+ | ("etcdserverpb.KV", "Compact")
             | ("grpc.health.v1.Health", _) => self.urgent.clone(),
             _ => self.ordinary.clone(),
         }
     }
 }
 
-/// The calls of one connection. It holds the virtual time of the next one that must wait.
-#[derive(Debug, Default)]
-pub(super) struct Flow(AtomicU64);
+/// The connections of one account, with what they have used of each lane.
+#[derive(Default)]
+pub(super) struct Group([Usage; LANES]);
+
+#[derive(Default)]
+struct Usage {
+    /// The virtual time, which advances by the duration of each poll that had to wait.
+    nanos: AtomicU64,
+    /// A moving average of those durations.
+    poll_nanos: AtomicU64,
+    /// The turn of the last call that has run.
+    turn: AtomicU64,
+}
+
+/// The calls of one connection.
+#[derive(Default)]
+pub(super) struct Flow {
+    group: Arc<Group>,
+    /// For each lane, the turn of the next call that must wait.
+    next_turn: [AtomicU64; LANES],
+}
+
+impl Flow {
+    pub(super) fn new(group: Arc<Group>) -> Flow {
+        Flow { group, next_turn: Default::default() }
+    }
+
+    fn group_id(&self) -> GroupId {
+        Arc::as_ptr(&self.group).addr()
+    }
+}
 
 pub(super) struct Lane {
+    kind: LaneKind,
     round_nanos: u64,
     spent_nanos: AtomicU64,
     /// Set while calls are queued or have just been released, so that new ones do not overtake them.
@@ -77,21 +119,98 @@ pub(super) struct Lane {
     round_wanted: Arc<Notify>,
 }
 
-/// A virtual time and an arrival number.
+/// A call's place in its group: a turn and an arrival number.
 type Position = (u64, u64);
+/// The group's address, which its backlog keeps from being reused.
+type GroupId = usize;
+/// A group's place in the queue: its virtual time, and an arrival number for ties.
+type Rank = (u64, u64, GroupId);
 
 #[derive(Default)]
 struct Queue {
-    waiters: BTreeMap<Position, Waker>,
+    backlogs: BTreeMap<GroupId, Backlog>,
+    /// Has one rank for each backlog.
+    order: BTreeSet<Rank>,
+    /// The groups whose ranks include an estimate for the calls of the current round.
+    estimated: Vec<GroupId>,
     /// The virtual time of the last call that has run.
     now: u64,
     arrivals: u64,
 }
 
+/// The waiting calls of a group. It is never empty.
+struct Backlog {
+    group: Arc<Group>,
+    rank: Rank,
+    waiters: BTreeMap<Position, Waker>,
+}
+
+impl Queue {
+    fn contains(&self, flow: &Flow, position: Position) -> bool {
+        self.backlogs.get(&flow.group_id()).is_some_and(|backlog| backlog.waiters.contains_key(&position))
+    }
+
+    /// A group that had no waiting call starts no earlier than `earliest`, so it cannot save up time.
+    fn insert(&mut self, lane: LaneKind, flow: &Flow, position: Position, earliest: u64, waker: Waker) {
+        let backlog = self.backlogs.entry(flow.group_id()).or_insert_with(|| {
+            let time = flow.group.0[lane as usize].nanos.fetch_max(earliest, Ordering::Relaxed).max(earliest);
+            let rank = (time, position.1, flow.group_id());
+            self.order.insert(rank);
+            Backlog { group: flow.group.clone(), rank, waiters: BTreeMap::new() }
+        });
+        backlog.waiters.insert(position, waker);
+    }
+
+    fn remove(&mut self, flow: &Flow, position: Position) {
+        let Some(backlog) = self.backlogs.get_mut(&flow.group_id()) else { return };
+        backlog.waiters.remove(&position);
+        if backlog.waiters.is_empty() {
+            self.order.remove(&backlog.rank);
+            self.backlogs.remove(&flow.group_id());
+        }
+    }
+
+    /// Replaces the last round's estimates with the time that its calls took.
+    fn settle(&mut self, lane: LaneKind) {
+        for id in self.estimated.drain(..) {
+            let Some(backlog) = self.backlogs.get_mut(&id) else { continue };
+            let time = backlog.group.0[lane as usize].nanos.load(Ordering::Relaxed);
+            if time != backlog.rank.0 {
+                self.order.remove(&backlog.rank);
+                backlog.rank.0 = time;
+                self.order.insert(backlog.rank);
+            }
+        }
+    }
+
+    fn pop(&mut self, lane: LaneKind) -> Option<Waker> {
+        let (.., id) = self.order.pop_first()?;
+        let backlog = self.backlogs.get_mut(&id)?;
+        let (_, waker) = backlog.waiters.pop_first()?;
+        if backlog.waiters.is_empty() {
+            self.backlogs.remove(&id);
+        } else {
+            backlog.rank.0 += backlog.group.0[lane as usize].poll_nanos.load(Ordering::Relaxed).max(1);
+            self.order.insert(backlog.rank);
+            self.estimated.push(id);
+        }
+        Some(waker)
+    }
+}
+
+impl Usage {
+    fn charge(&self, took: Duration) {
+        let nanos = took.as_nanos() as u64;
+        self.nanos.fetch_add(nanos, Ordering::Relaxed);
+        self.poll_nanos.store((3 * self.poll_nanos.load(Ordering::Relaxed) + nanos) / 4, Ordering::Relaxed);
+    }
+}
+
 impl Lane {
-    fn start() -> Arc<Lane> {
+    fn start(kind: LaneKind) -> Arc<Lane> {
         let threads = tokio::runtime::Handle::current().metrics().num_workers();
         let lane = Arc::new(Lane {
+ kind,
             round_nanos: ROUND.as_nanos() as u64 * threads as u64,
             spent_nanos: AtomicU64::new(0),
             is_congested: AtomicBool::new(false),
@@ -101,6 +220,10 @@ impl Lane {
         tokio::spawn(run_rounds(Arc::downgrade(&lane), lane.round_wanted.clone()));
         lane
     }
+
+    pub(super) fn is_urgent(&self) -> bool {
+ self.kind == LaneKind::Urgent
+}
 
     pub(super) fn join(self: &Arc<Self>, flow: Arc<Flow>) -> Turns {
         Turns { lane: self.clone(), flow, position: None }
@@ -120,10 +243,11 @@ impl Lane {
         let was_used_up = self.spent_nanos.swap(0, Ordering::Relaxed) >= self.round_nanos;
         let count = RELEASED_MIN.max(if was_used_up { previous / 2 } else { 2 * previous });
         let mut queue = self.queue.lock();
-        let released: Vec<_> = std::iter::from_fn(|| queue.waiters.pop_first()).take(count).collect();
+        queue.settle(self.kind);
+        let released: Vec<_> = std::iter::from_fn(|| queue.pop(self.kind)).take(count).collect();
         self.is_congested.store(!released.is_empty(), Ordering::Relaxed);
         drop(queue);
-        released.into_iter().map(|(_, waker)| waker.wake()).count()
+        released.into_iter().map(Waker::wake).count()
     }
 }
 
@@ -161,12 +285,17 @@ impl Turns {
         context: &mut Context<'_>,
         work: impl FnOnce(&mut Context<'_>) -> Poll<T>,
     ) -> Poll<T> {
+        let has_waited = self.position.is_some();
         ready!(self.poll_turn(context));
         let started = Instant::now();
         POLL_STARTED.set(Some(started));
         let polled = work(context);
         POLL_STARTED.set(None);
-        self.lane.charge(started.elapsed());
+        let took = started.elapsed();
+        self.lane.charge(took);
+        if has_waited {
+            self.flow.group.0[self.lane.kind as usize].charge(took);
+        }
         polled
     }
 
@@ -183,20 +312,23 @@ impl Turns {
             return Poll::Ready(());
         }
         let mut queue = lane.queue.lock();
-        let position = match self.position {
-            Some(position) if has_time && !queue.waiters.contains_key(&position) => {
-                (queue.now, self.position) = (queue.now.max(position.0), None);
+        let (usage, next_turn) = (&self.flow.group.0[lane.kind as usize], &self.flow.next_turn[lane.kind as usize]);
+        let (position, earliest) = match self.position {
+            Some(position) if has_time && !queue.contains(&self.flow, position) => {
+                usage.turn.fetch_max(position.0, Ordering::Relaxed);
+                (queue.now, self.position) = (queue.now.max(usage.nanos.load(Ordering::Relaxed)), None);
                 return Poll::Ready(());
             }
-            Some(position) => position,
+            // A call that has missed its round keeps its lead over those that ran in it.
+            Some(position) => (position, queue.now.saturating_sub(lane.round_nanos)),
             None => {
-                let time = self.flow.0.load(Ordering::Relaxed).max(queue.now);
-                self.flow.0.store(time + 1, Ordering::Relaxed);
+                let turn = next_turn.load(Ordering::Relaxed).max(usage.turn.load(Ordering::Relaxed));
+                next_turn.store(turn + 1, Ordering::Relaxed);
                 queue.arrivals += 1;
-                *self.position.insert((time, queue.arrivals))
+                (*self.position.insert((turn, queue.arrivals)), queue.now)
             }
         };
-        queue.waiters.insert(position, context.waker().clone());
+        queue.insert(lane.kind, &self.flow, position, earliest, context.waker().clone());
         if !lane.is_congested.swap(true, Ordering::Relaxed) {
             lane.round_wanted.notify_one();
         }
@@ -207,7 +339,7 @@ impl Turns {
 impl Drop for Turns {
     fn drop(&mut self) {
         if let Some(position) = self.position {
-            self.lane.queue.lock().waiters.remove(&position);
+            self.lane.queue.lock().remove(&self.flow, position);
         }
     }
 }
@@ -249,7 +381,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_calls_of_one_connection_stay_in_order_and_do_not_delay_another() {
-        let (lane, done) = (Lane::start(), Arc::default());
+        let (lane, done) = (Lane::start(LaneKind::Ordinary), Arc::default());
         let busy = start_calls(&lane, vec![Arc::default(); 600], &done);
         let other = start_calls(&lane, vec![Arc::default()], &done);
         assert!(*join_all(other).await[0].as_ref().unwrap() < 20);
@@ -257,14 +389,46 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn an_account_gains_nothing_from_more_connections_and_they_take_turns() {
+        let (lane, done, group) = (Lane::start(LaneKind::Ordinary), Arc::default(), Arc::<Group>::default());
+        let connect = || Arc::new(Flow::new(group.clone()));
+        let busy = start_calls(&lane, vec![connect(); 300], &done);
+        let many = start_calls(&lane, (0..300).map(|_| connect()).collect(), &done);
+        let other = start_calls(&lane, vec![Arc::default()], &done);
+        assert!(*join_all(other).await[0].as_ref().unwrap() < 20);
+        assert!(join_all(many).await.into_iter().all(|before| before.unwrap() < 320));
+        join_all(busy).await;
+    }
+
+    #[test]
+    fn accounts_get_equal_time_whatever_their_calls_cost() {
+        let (mut queue, lane) = (Queue::default(), LaneKind::Ordinary);
+        let flows = [100, 1000].map(|micros| (Flow::default(), Duration::from_micros(micros)));
+        for (flow, _) in &flows {
+            (0..2000).for_each(|turn| queue.insert(lane, flow, (turn, 0), 0, Waker::noop().clone()));
+        }
+        let mut served = [0; 2];
+        for _ in 0..110 {
+            queue.settle(lane);
+            (0..10).for_each(|_| drop(queue.pop(lane)));
+            for ((flow, cost), served) in flows.iter().zip(&mut served) {
+                let total = 2000 - queue.backlogs[&flow.group_id()].waiters.len();
+                (*served..total).for_each(|_| flow.group.0[lane as usize].charge(*cost));
+                *served = total;
+            }
+        }
+        assert!((98..=102).contains(&served[1]), "{served:?}");
+    }
+
+    #[tokio::test]
     async fn a_cancelled_or_stalled_call_blocks_no_other() {
-        let lane = Lane::start();
+        let lane = Lane::start(LaneKind::Ordinary);
         lane.charge(ROUND);
         let mut waiting: Vec<_> =
             (0..100).map(|_| Box::pin(lane.join(Arc::default()).run(async {}))).collect();
         assert!(waiting.iter_mut().all(|call| call.now_or_never().is_none()));
         waiting.truncate(50);
-        assert_eq!(lane.queue.lock().waiters.len(), 50);
+        assert_eq!(lane.queue.lock().order.len(), 50);
         lane.join(Arc::default()).run(async {}).await;
     }
 

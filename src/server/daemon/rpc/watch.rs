@@ -33,6 +33,7 @@ use super::reads::{
     FRAME_BYTES, Frames, LazyMessage, Pause, Plan, Reads, Reservation, SMALL_BYTES, event_len, in_task,
 };
 use super::scheduler::{Lane, poll_slice};
+use super::shares::{Account, Budget, Share};
 use super::{answer, parse, status};
 
 /// The shortest interval between two progress messages of a watcher.
@@ -55,15 +56,16 @@ pub(super) struct Watch {
     /// Largest message of a client, and of a fragment to it.
     pub(super) message_bytes_max: usize,
     /// The memory that all watchers may take.
-    pub(super) watcher_bytes_max: usize,
+    pub(super) watchers: Arc<Budget>,
     pub(super) sent_events: IntCounter,
 }
 
 impl Watch {
     pub(super) fn watch(self: Arc<Self>, call: Call<RequestStream<pb::WatchRequest>>) -> Responses {
         let mut responses = self.open(gate::requires_leader(&call.headers));
-        let reader = read(call.message, responses.requests.clone(), self.watcher_bytes_max);
-        responses.reader = Some(tokio::spawn(self.lane.join(Arc::default()).run(reader)).abort_handle());
+        let Share { account, flow } = call.caller.share;
+        let reader = read(call.message, responses.requests.clone(), self.watchers.clone(), account);
+        responses.reader = Some(tokio::spawn(self.lane.join(flow).run(reader)).abort_handle());
         responses
     }
 
@@ -197,7 +199,7 @@ pub(super) fn denial_reason(status: &Status) -> Refused {
 }
 
 /// Handles requests until the client closes its side of the stream. Its watchers continue after that.
-async fn read(mut messages: RequestStream<pb::WatchRequest>, requests: Requests, watcher_bytes_max: usize) {
+async fn read(mut messages: RequestStream<pb::WatchRequest>, requests: Requests, budget: Arc<Budget>, account: Arc<Account>) {
     use pb::watch_request::RequestUnion;
     loop {
         std::future::poll_fn(|context| requests.poll_ready(context)).await;
@@ -218,7 +220,7 @@ async fn read(mut messages: RequestStream<pb::WatchRequest>, requests: Requests,
         };
         match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
-                requests.create_within(parse::watch_create(create), watcher_bytes_max)
+                requests.create_within(parse::watch_create(create), |bytes| budget.take(&account, bytes))
             }
             Some(RequestUnion::CancelRequest(cancel)) => requests.cancel(WatchId(cancel.watch_id)),
             Some(RequestUnion::ProgressRequest(_)) => requests.progress(),

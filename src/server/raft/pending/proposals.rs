@@ -26,7 +26,7 @@ use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::{LogIndex, MemberId, Term};
 use kvorum_state::apply::{Command, Envelope, Outcome, PROPOSAL_WINDOW, ProposalId};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
+use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use super::waker::BatchWaker;
@@ -44,6 +44,9 @@ pub struct Proposed {
 }
 
 pub(crate) type Response = Result<Proposed, Error>;
+
+/// Whatever a proposal has reserved. Dropping it releases that.
+pub(crate) type Permit = Box<dyn Send>;
 
 /// How long proposals may wait.
 #[derive(Clone, Copy)]
@@ -87,7 +90,7 @@ struct Waiting {
     sent: Option<u64>,
     /// When the link it was sent on broke.
     link_lost: Option<Instant>,
-    _permit: Option<OwnedSemaphorePermit>,
+    _permit: Option<Permit>,
 }
 
 impl Proposals {
@@ -125,7 +128,7 @@ impl Proposals {
         command: Command,
         bytes_max: usize,
         level: FeatureLevel,
-        permit: Option<OwnedSemaphorePermit>,
+        permit: Option<Permit>,
     ) -> Result<oneshot::Receiver<Response>, Error> {
         let sequence = self.next_sequence();
         let envelope = Envelope { id: ProposalId { origin: self.me, sequence }, command }.encode();
@@ -149,7 +152,7 @@ impl Proposals {
         &self,
         sequence: u64,
         proposal: Proposal,
-        permit: Option<OwnedSemaphorePermit>,
+        permit: Option<Permit>,
     ) -> oneshot::Receiver<Response> {
         let (response, receiver) = oneshot::channel();
         let mut table = self.table.lock();

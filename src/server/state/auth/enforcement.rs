@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 pub struct Enforcement {
     is_required: AtomicBool,
     generation: AtomicU64,
+    /// Decides whether fair shares of writes are enforced.
+    pub active_users: super::ActiveUsers,
 }
 
 impl Enforcement {

@@ -4,12 +4,15 @@
 //! table of both. [`Policy`] evaluates a request against it, once in the RPC layer and, for writes, again at apply.
 //! [`Sessions`] holds the simple tokens that this member accepts.
 
+mod active_users;
 mod enforcement;
 mod key_set;
 mod policy;
 mod sessions;
 mod store;
 
+#[doc(hidden)]
+pub use active_users::ActiveUsers;
 #[doc(hidden)]
 pub use enforcement::Enforcement;
 pub use kvorum_proto::command::auth_change::AuthCommand;

@@ -46,8 +46,6 @@ pub(super) struct State {
     streams: HashMap<u64, Arc<Shared>>,
     next_stream: u64,
     watchers: usize,
-    /// The estimated memory of all watchers.
-    pub(super) watcher_bytes: usize,
     is_closed: bool,
     /// The memory of all batches and their queue items.
     queued_bytes: Arc<AtomicUsize>,
@@ -75,7 +73,6 @@ impl Hub {
             streams: HashMap::new(),
             next_stream: 0,
             watchers: 0,
-            watcher_bytes: 0,
             is_closed: false,
             queued_bytes: Arc::default(),
             queued_bytes_max: usize::MAX,
@@ -229,16 +226,14 @@ impl State {
         });
     }
 
-    pub(super) fn new_token(&mut self, bytes: usize) -> Token {
-        self.watcher_bytes += bytes;
+    pub(super) fn new_token(&mut self) -> Token {
         self.next_token += 1;
         self.watchers += 1;
         Token(self.next_token)
     }
 
     /// The watcher is over, wherever it was.
-    pub(super) fn forget(&mut self, token: Token, bytes: usize) {
-        self.watcher_bytes -= bytes;
+    pub(super) fn forget(&mut self, token: Token) {
         self.groups.remove(token);
         self.watchers -= 1;
     }
@@ -247,9 +242,9 @@ impl State {
         self.groups.insert(token, watcher);
     }
 
-    pub(super) fn stream_ended(&mut self, number: u64, watchers: impl Iterator<Item = (Token, usize)>) {
-        for (token, bytes) in watchers {
-            self.forget(token, bytes);
+    pub(super) fn stream_ended(&mut self, number: u64, watchers: impl Iterator<Item = Token>) {
+        for token in watchers {
+            self.forget(token);
         }
         if let Some(stream) = self.streams.remove(&number) {
             self.awaiting_progress.retain(|(_, waiting)| !Arc::ptr_eq(waiting, &stream));

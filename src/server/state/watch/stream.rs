@@ -133,6 +133,7 @@ struct Watcher {
     position: Position,
     /// None: the client does not want ticks. Some(true): nothing was told since the last tick.
     quiet: Option<bool>,
+    _memory: Box<dyn Send>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -238,7 +239,7 @@ impl State {
 }
 
 impl Watcher {
-    fn new(token: Token, create: &Create) -> Self {
+    fn new(token: Token, create: &Create, memory: Box<dyn Send>) -> Self {
         Watcher {
             token,
             range: create.range.clone(),
@@ -248,6 +249,7 @@ impl Watcher {
             fragment: create.fragment,
             position: Position::Synced,
             quiet: create.progress_notify.then_some(true),
+ _memory: memory,
         }
     }
 
@@ -286,27 +288,26 @@ pub struct Requests {
 impl Requests {
     /// Makes a watcher, or says in the stream why not.
     pub fn create(&self, create: Create) {
-        self.create_within(create, usize::MAX);
+        self.create_within(create, |_| Some(()));
     }
 
-    /// Like [`Requests::create`], but refuses if all watchers together would take more than `bytes_max` of memory.
+    /// Like [`Requests::create`], but refuses unless `reserve` grants the watcher's bytes. The watcher holds the grant.
     #[doc(hidden)]
-    pub fn create_within(&self, create: Create, bytes_max: usize) {
+    pub fn create_within<R: Send + 'static>(&self, create: Create, reserve: impl FnOnce(usize) -> Option<R>) {
         let mut hub = self.hub.inner.state.lock();
         let revision = self.hub.inner.store.revision();
         let mut state = self.shared.state.lock();
         if state.ended {
             return;
         }
-        let bytes = memory_bytes(&create.range);
-        let fits = hub.watcher_bytes + bytes <= bytes_max;
-        match if fits { self.refusal_or_id(&create, &mut state) } else { Err(Refused::MemoryLimit) } {
+        let memory = reserve(memory_bytes(&create.range)).ok_or(Refused::MemoryLimit);
+        match memory.and_then(|memory| Ok((self.refusal_or_id(&create, &mut state)?, memory))) {
             Err(reason) => state.queue.push_back(Item::Message(Message::Refused { reason, revision })),
-            Ok(id) => {
-                let token = hub.new_token(bytes);
+            Ok((id, memory)) => {
+                let token = hub.new_token();
                 let (start, filters) = (create.start, create.filters);
                 state.queue.push_back(Item::Message(Message::Created { id, revision }));
-                state.watchers.insert(id, Watcher::new(token, &create));
+                state.watchers.insert(id, Watcher::new(token, &create, Box::new(memory)));
                 if start == Revision(0) || start > revision {
                     let min = start.max(Revision(revision.0 + 1));
                     let stream = self.shared.clone();
@@ -341,7 +342,7 @@ impl Requests {
     pub fn cancel(&self, id: WatchId) {
         let mut hub = self.hub.inner.state.lock();
         let Some(watcher) = self.shared.state.lock().watchers.remove(&id) else { return };
-        hub.forget(watcher.token, memory_bytes(&watcher.range));
+        hub.forget(watcher.token);
         let revision = self.hub.inner.store.revision();
         drop(hub);
         self.shared.push(Message::Canceled { id, revision });
@@ -554,7 +555,7 @@ impl Drop for Stream {
         state.queue.clear();
         let watchers = std::mem::take(&mut state.watchers);
         drop(state);
-        hub.stream_ended(self.number, watchers.into_values().map(|w| (w.token, memory_bytes(&w.range))));
+        hub.stream_ended(self.number, watchers.into_values().map(|watcher| watcher.token));
         drop(hub);
         self.shared.input.wake();
     }

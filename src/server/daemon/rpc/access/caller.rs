@@ -11,6 +11,7 @@ use tonic::Status;
 use super::jwt::Claims;
 use super::{Guarded, auth_status, unix_time};
 use crate::rpc::observe::Principal;
+use crate::rpc::shares::Share;
 use crate::rpc::status;
 
 #[derive(Clone)]
@@ -55,6 +56,7 @@ pub(in crate::rpc) struct Caller {
     proof: Proof,
     /// Whether the member has service credentials.
     verifies_operator: bool,
+    pub(in crate::rpc) share: Share,
 }
 
 impl Caller {
@@ -63,8 +65,20 @@ impl Caller {
         credentials: Credentials,
         proof: Proof,
         verifies_operator: bool,
+        share: Share,
     ) -> Caller {
-        Caller { state, credentials, proof, verifies_operator }
+        Caller { state, credentials, proof, verifies_operator, share }
+    }
+
+    /// Records that the caller's user reads or writes keys, so that the writes of other users leave it a share.
+    pub(in crate::rpc) fn mark_active(&self) {
+        let user: &str = match &self.credentials {
+            Credentials::Certificate(name) => name,
+            Credentials::Session(session) => &session.user,
+            Credentials::Jwt(claims) => &claims.username,
+            _ => return,
+        };
+        self.state.auth_enforcement().active_users.record(user);
     }
 
     /// Returns whether the caller sent the operator credential, or `None` if the member has no service credentials.

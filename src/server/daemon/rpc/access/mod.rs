@@ -8,6 +8,7 @@
 //! service credentials are, which lets the operator import data and create the users before any client gets in.
 //! A sealed standby also serves only those whom its seal admits.
 
+mod account;
 mod caller;
 mod http_routes;
 mod jwt;
@@ -44,6 +45,7 @@ pub(super) use self::rules::Guarded;
 pub(super) use self::subscription::Subscription;
 use self::workers::Workers;
 use super::observe::Origin;
+use super::shares::Accounts;
 use super::status;
 
 static TOKEN: HeaderName = HeaderName::from_static("token");
@@ -70,6 +72,7 @@ struct Inner {
     state: State,
     clock: Arc<dyn Clock>,
     started: Instant,
+    accounts: Accounts,
     /// Follows [`kvorum_state::auth::Enforcement::generation`].
     generations: watch::Sender<u64>,
     // The queues are separate so that a flood of logins delays only other logins.
@@ -86,6 +89,7 @@ impl Access {
         let inner = Arc::new(Inner {
             options,
             handle,
+            accounts: Accounts::new(state.clone()),
             state,
             started: clock.now(),
             generations: watch::Sender::new(0),
@@ -110,14 +114,12 @@ impl Access {
         };
         let has_certificate = extensions.get().is_some_and(Origin::has_certificate);
         let proof = Proof { import_key: ImportKey::hash_in(headers), has_certificate };
-        Caller::new(self.inner.state.clone(), credentials, proof, service.is_some())
+        Caller::new(self.inner.state.clone(), credentials, proof, service.is_some(), self.share(headers, extensions))
     }
 
     async fn user_credentials(&self, headers: &HeaderMap, extensions: &Extensions) -> Credentials {
-        match headers.get(&TOKEN).or_else(|| headers.get(AUTHORIZATION)) {
-            Some(value) => {
-                let value = value.to_str().unwrap_or_default();
-                let token = value.strip_prefix("Bearer ").unwrap_or(value);
+        match token_in(headers) {
+            Some(token) => {
                 let credentials = match &self.inner.options.tokens {
                     TokenKind::Simple => self.find_session(token).await,
                     TokenKind::Jwt(jwt) => self.verify_jwt(jwt, token).await,
@@ -125,14 +127,15 @@ impl Access {
                 };
                 credentials.unwrap_or(Credentials::InvalidToken)
             }
-            None if self.inner.options.client_cert_auth && !headers.contains_key(&GATEWAY_ACCEPT) => {
-                extensions
-                    .get::<PeerIdentity>()
-                    .filter(|peer| !peer.common_name.is_empty())
-                    .map_or(Credentials::None, |peer| Credentials::Certificate(peer.common_name.clone()))
-            }
-            None => Credentials::None,
+            None => self.certificate_user(headers, extensions).cloned().map_or(Credentials::None, Credentials::Certificate),
         }
+    }
+
+    fn certificate_user<'a>(&self, headers: &HeaderMap, extensions: &'a Extensions) -> Option<&'a Arc<str>> {
+        if !self.inner.options.client_cert_auth || headers.contains_key(&GATEWAY_ACCEPT) {
+            return None;
+        }
+        extensions.get::<PeerIdentity>().map(|peer| &peer.common_name).filter(|name| !name.is_empty())
     }
 
     /// Checks that the caller may make the request. Before it denies one, the member catches up with the leader,
@@ -226,7 +229,14 @@ async fn maintain(access: Weak<Inner>, clock: Arc<dyn Clock>) {
         let Some(access) = access.upgrade() else { return };
         access.state.sessions().expire(clock.now().into_std(), access.options.token_ttl);
         access.reload_requirement();
+        access.accounts.refresh();
+        access.state.auth_enforcement().active_users.tick();
     }
+}
+
+fn token_in(headers: &HeaderMap) -> Option<&str> {
+    let value = headers.get(&TOKEN).or_else(|| headers.get(AUTHORIZATION))?.to_str().unwrap_or_default();
+    Some(value.strip_prefix("Bearer ").unwrap_or(value))
 }
 
 fn unix_time() -> Duration {

@@ -25,6 +25,7 @@ use super::{Options, decode};
 use crate::rpc::encoding::KeyCount;
 use crate::rpc::memory::{self, Uploads};
 use crate::rpc::reads::{Budget, RESPONSE_STALL_TIMEOUT, Reservation, SMALL_BYTES};
+use crate::rpc::shares::{Account, PoolPermit};
 use crate::rpc::{Origin, status};
 
 /// Larger messages are converted on the blocking pool.
@@ -64,8 +65,11 @@ impl Gateway {
     }
 
     /// `length` is the size of the whole input, if it is known.
-    pub(super) fn input(&self, route: &'static Route, chunks: Chunks, length: Option<usize>) -> Input {
+    pub(super) fn input(&self, route: &'static Route, metadata: &Metadata, chunks: Chunks, length: Option<usize>) -> Input {
+ let mut extensions = http::Extensions::new();
+ extensions.insert(metadata.origin.clone());
         Input {
+ account: self.options.access.share(&metadata.headers, &extensions).account,
             route,
             chunks: chunks.fuse(),
             splitter: Splitter::new(self.json_bytes_max()),
@@ -139,6 +143,7 @@ impl Gateway {
 
 /// The request messages of a call.
 pub(super) struct Input {
+    account: Arc<Account>,
     route: &'static Route,
     chunks: stream::Fuse<Chunks>,
     splitter: Splitter,
@@ -148,7 +153,7 @@ pub(super) struct Input {
 
 /// The right to read the rest of a large object.
 struct Upload {
-    permit: OwnedSemaphorePermit,
+    permit: PoolPermit,
     deadline: Instant,
 }
 
@@ -180,7 +185,7 @@ impl Input {
                 && self.splitter.buffered_bytes() > memory::SMALL_BYTES
             {
                 let bytes = self.object_bytes_max;
-                let permit = uploads.reserve(bytes, bytes.saturating_mul(REQUEST_COPIES)).await?;
+                let permit = uploads.reserve(&self.account, bytes, bytes.saturating_mul(REQUEST_COPIES)).await?;
                 *upload = Some(Upload { permit, deadline: Instant::now() + memory::TIMEOUT });
             }
             let chunk = match upload {

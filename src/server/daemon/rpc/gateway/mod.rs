@@ -34,7 +34,7 @@ use self::metadata::Metadata;
 pub use self::table::ROUTES;
 use self::table::Route;
 use super::memory::Uploads;
-use super::{MethodTable, Origin};
+use super::{Access, MethodTable, Origin};
 
 const JSON: [(header::HeaderName, &str); 1] = [(header::CONTENT_TYPE, "application/json")];
 const COMMON_NAME_IGNORED: &str =
@@ -55,6 +55,8 @@ pub(super) struct Options {
     pub(super) draining: CancellationToken,
     /// For auditing the requests that the gateway refuses itself.
     pub(super) methods: MethodTable,
+    /// For finding the account that a large request counts against.
+    pub(super) access: Access,
     /// Returns whether a certificate's common name currently identifies a gRPC user. The gateway accepts only
     /// tokens, so it rejects such certificates rather than ignore them.
     pub(super) rejects_common_name: Arc<dyn Fn() -> bool + Send + Sync>,
@@ -108,7 +110,7 @@ async fn post(
 ) -> Result<Response, Status> {
     let metadata = Metadata::parse(request.headers(), origin)?;
     let length = request.body().size_hint().exact().and_then(|length| usize::try_from(length).ok());
-    let mut input = gateway.input(route, request.into_body().into_data_stream().boxed(), length);
+    let mut input = gateway.input(route, &metadata, request.into_body().into_data_stream().boxed(), length);
     let first = input.next_frame().await;
     if !route.method.is_client_streaming() {
         input.discard_rest().await;

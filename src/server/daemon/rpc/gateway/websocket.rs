@@ -78,7 +78,7 @@ fn is_same_origin(headers: &HeaderMap) -> bool {
 async fn serve(gateway: Arc<Gateway>, route: &'static Route, metadata: Metadata, socket: WebSocket) {
     let (mut sink, mut source) = socket.split();
     let (requests, chunks) = mpsc::channel(1);
-    let input = gateway.input(route, ReceiverStream::new(chunks).map(Ok).boxed(), None);
+    let input = gateway.input(route, &metadata, ReceiverStream::new(chunks).map(Ok).boxed(), None);
     let send = async {
         let mut responses = call(&gateway, route, metadata, input).await;
         while let Some(json) = responses.next().await {

@@ -6,12 +6,12 @@
 use std::sync::Arc;
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tonic::Status;
 
 use super::uploads::{SMALL_BYTES, TIMEOUT};
 use crate::rpc::parse::Invalid;
+use crate::rpc::shares::{Account, Pool, PoolPermit, Pooled};
 use crate::rpc::status;
 
 /// Estimated memory of an operation, from its decoding to its response.
@@ -91,7 +91,7 @@ fn longest_list(mut txn: &[u8]) -> usize {
 
 /// The elements that requests in progress may have together.
 pub(super) struct Elements {
-    permits: Arc<Semaphore>,
+    permits: Arc<Pool>,
     count_max: usize,
     txn_ops_max: usize,
 }
@@ -99,22 +99,22 @@ pub(super) struct Elements {
 impl Elements {
     pub(super) fn new(memory_bytes: u64, txn_ops_max: usize) -> Self {
         let count_max = (memory_bytes / 16 / ELEMENT_BYTES as u64).min(u32::MAX.into()) as usize;
-        Self { permits: Arc::new(Semaphore::new(count_max)), count_max, txn_ops_max }
+        Self { permits: Pool::new(Pooled::Elements, count_max as u64), count_max, txn_ops_max }
     }
 
     /// Waits until the message's elements fit. Fails if they never can.
     pub(super) async fn admit(
         &self,
+        account: &Account,
         message: &[u8],
         shape: &Shape,
-    ) -> Result<Option<OwnedSemaphorePermit>, Status> {
+    ) -> Result<Option<PoolPermit>, Status> {
         let count = self.check(message, shape)?;
         // Loads are pipelined and must stay in order.
         if count * ELEMENT_BYTES <= SMALL_BYTES || shape.is(&LOAD) {
             return Ok(None);
         }
-        let permit = Arc::clone(&self.permits).acquire_many_owned(count.min(self.count_max) as u32);
-        Ok(Box::pin(timeout(TIMEOUT, permit)).await.map_err(|_| status::too_many_requests())?.ok())
+        Box::pin(timeout(TIMEOUT, self.permits.acquire(account, count))).await.map_err(|_| status::too_many_requests())
     }
 
     fn check(&self, message: &[u8], shape: &Shape) -> Result<usize, Status> {

@@ -6,6 +6,8 @@
 //! | `uploads` | large messages, and what they become when they are decoded | the call waits |
 //! | `elements` | the repeated fields of one message | the call is refused |
 //!
+//! Each account gets a share of each budget; see `shares`.
+//!
 //! These budgets work from estimates, and they are not all full at once. `pressure` measures the memory, in case
 //! they are, or stalled clients hold more than was estimated. `footprint` then shows which connections hold it.
 
@@ -28,6 +30,7 @@ use self::elements::Elements;
 use self::uploads::UploadPermits;
 pub(super) use self::uploads::{SMALL_BYTES, TIMEOUT, Uploads};
 use super::Limits;
+use super::shares::{Account, Budget, Held};
 
 /// Estimated memory of an idle connection with TLS.
 const CONNECTION_BYTES: u64 = 32 << 10;
@@ -55,8 +58,8 @@ pub(crate) fn connections_max(memory_bytes: Option<u64>) -> usize {
 }
 
 impl Limits {
-    pub(super) fn watcher_bytes(&self) -> usize {
-        self.memory_bytes.map_or(usize::MAX, |bytes| client_bytes(bytes) as usize)
+    pub(super) fn watcher_budget(&self) -> Arc<Budget> {
+        Budget::new(Held::Watchers, self.memory_bytes.map_or(usize::MAX, |bytes| client_bytes(bytes) as usize))
     }
 
     pub(super) fn renewals_max(&self) -> usize {
@@ -66,14 +69,14 @@ impl Limits {
     /// A waiting JSON request has a chunk in the splitter and another in the HTTP/1 read buffer, and both may have
     /// doubled their capacity.
     pub(super) fn json_uploads(&self) -> Option<Arc<Uploads>> {
-        let uploads = |bytes| Uploads::new(bytes, 4 * stream_window_bytes(Some(bytes)) as usize);
+        let uploads = |bytes| Uploads::for_json(bytes, 4 * stream_window_bytes(Some(bytes)) as usize);
         self.memory_bytes.map(uploads).map(Arc::new)
     }
 }
 
 /// The budgets that all gRPC methods share.
 pub(super) struct RequestMemory {
-    calls: Arc<Calls>,
+    calls: Calls,
     uploads: Uploads,
     elements: Elements,
     message_bytes_max: usize,
@@ -108,18 +111,19 @@ impl Admission {
     /// Waits until the request fits. Hold `charge` until the response ends, and the permits until the handler returns.
     pub(super) async fn admit(
         &self,
+        account: &Arc<Account>,
         body: &mut Body,
         charge: &mut Option<Charge>,
     ) -> Result<UploadPermits, Status> {
         let RequestMemory { calls, uploads, elements, message_bytes_max } = &*self.memory;
-        let charge = charge.insert(calls.open(self.class)?);
+        let charge = charge.insert(calls.open(account, self.class)?);
         if self.is_client_streaming {
-            *body = calls.meter_stream(std::mem::take(body), self.class, *message_bytes_max);
+            *body = calls.meter_stream(account, std::mem::take(body), self.class, *message_bytes_max);
             return Ok(UploadPermits::default());
         }
         let (message, mut permits) = uploads.read(body, *message_bytes_max, charge).await?;
         if let Some(message) = message {
-            permits.elements = elements.admit(&message, self.shape).await?;
+            permits.elements = elements.admit(account, &message, self.shape).await?;
         }
         Ok(permits)
     }

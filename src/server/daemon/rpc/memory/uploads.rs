@@ -4,28 +4,29 @@
 //! control keeps all but one stream window of it on the client.
 
 use std::io::Read;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
 use flate2::read::GzDecoder;
-use futures::{StreamExt, TryStreamExt, future, stream};
+use futures::{FutureExt, StreamExt, TryStreamExt, future, stream};
 use http_body::Body as _;
 use http_body_util::BodyExt;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tonic::Status;
 
 use super::calls::Charge;
 use super::pressure;
 use crate::rpc::protocol::PREFIX_BYTES;
+use crate::rpc::shares::{Account, Budget, Held, Pool, PoolPermit, Pooled};
 use crate::rpc::status;
 
 /// Messages up to this size never wait.
 pub(in crate::rpc) const SMALL_BYTES: usize = 16 << 10;
-/// What waiting requests may have buffered. It must stay below the HTTP/2 connection window, or they would block
-/// the admitted requests of their connection.
+/// What waiting requests may have buffered. With its reserve, it must stay below the HTTP/2 connection window, or
+/// they would block the admitted requests of their connection.
 const WAITING_BYTES_MAX: usize = 12 << 20;
 /// The time for waiting, and again for sending the message. A stalled client must not keep its share.
 pub(in crate::rpc) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -35,23 +36,28 @@ pub(super) const EXPANSION_MAX: usize = 1032;
 /// What a request holds while it is decoded and handled.
 #[derive(Default)]
 pub(in crate::rpc) struct UploadPermits {
-    bytes: Option<OwnedSemaphorePermit>,
-    pub(super) elements: Option<OwnedSemaphorePermit>,
+    bytes: Option<PoolPermit>,
+    pub(super) elements: Option<PoolPermit>,
 }
 
 pub(in crate::rpc) struct Uploads {
-    admitted: Arc<Semaphore>,
-    waiting: Semaphore,
-    budget_bytes: usize,
+    admitted: Arc<Pool>,
+    waiting: Arc<Budget>,
     /// What a waiting request has buffered, at most.
     window_bytes: usize,
 }
 
 impl Uploads {
     pub(super) fn new(memory_bytes: u64, window_bytes: usize) -> Self {
-        let budget_bytes = (memory_bytes / 24).min(u32::MAX.into()) as usize;
-        let (admitted, waiting) = (Arc::new(Semaphore::new(budget_bytes)), Semaphore::new(WAITING_BYTES_MAX));
-        Self { admitted, waiting, budget_bytes, window_bytes }
+        Self::of_kind(Pooled::Uploads, Held::WaitingUploads, memory_bytes, window_bytes)
+    }
+
+    pub(super) fn for_json(memory_bytes: u64, window_bytes: usize) -> Self {
+        Self::of_kind(Pooled::JsonUploads, Held::WaitingJsonUploads, memory_bytes, window_bytes)
+    }
+
+    fn of_kind(admitted: Pooled, waiting: Held, memory_bytes: u64, window_bytes: usize) -> Self {
+        Self { admitted: Pool::new(admitted, memory_bytes / 24), waiting: Budget::new(waiting, WAITING_BYTES_MAX), window_bytes }
     }
 
     /// Waits until the body's first message fits, and returns it uncompressed. It is `None` if the decoder will reject
@@ -72,7 +78,7 @@ impl Uploads {
             match length.saturating_mul(expansion).min(message_bytes_max) {
                 // The message is in memory as it was received and as it was decoded.
                 decoded @ ..=SMALL_BYTES => charge.grow(2 * decoded)?,
-                decoded => permits.bytes = Some(Box::pin(self.reserve(length, decoded)).await?),
+                decoded => permits.bytes = Some(Box::pin(self.reserve(charge.account(), length, decoded)).await?),
             }
             data = read_at_least(body, data, PREFIX_BYTES + length).await?;
             data.truncate(PREFIX_BYTES + length);
@@ -95,16 +101,18 @@ impl Uploads {
     /// Waits until a request of `sent_bytes` may take `memory_bytes`.
     pub(in crate::rpc) async fn reserve(
         &self,
+        account: &Arc<Account>,
         sent_bytes: usize,
         memory_bytes: usize,
-    ) -> Result<OwnedSemaphorePermit, Status> {
-        let bytes = if pressure::is_high() { self.budget_bytes } else { memory_bytes.min(self.budget_bytes) };
-        if let Ok(permit) = Arc::clone(&self.admitted).try_acquire_many_owned(bytes as u32) {
-            return Ok(permit);
-        }
+    ) -> Result<PoolPermit, Status> {
+        let bytes = if pressure::is_high() { usize::MAX } else { memory_bytes };
+        let mut admitted = pin!(self.admitted.acquire(account, bytes));
         let wait = async {
-            let _waiting = self.waiting.try_acquire_many(sent_bytes.min(self.window_bytes) as u32).ok()?;
-            timeout(TIMEOUT, Arc::clone(&self.admitted).acquire_many_owned(bytes as u32)).await.ok()?.ok()
+            if let Some(permit) = admitted.as_mut().now_or_never() {
+                return permit;
+            }
+            let _waiting = self.waiting.take(account, sent_bytes.min(self.window_bytes))?;
+            timeout(TIMEOUT, admitted).await.ok()?
         };
         wait.await.ok_or_else(status::too_many_requests)
     }
@@ -151,7 +159,6 @@ mod tests {
 
     use flate2::Compression;
     use flate2::write::GzEncoder;
-    use futures::FutureExt;
 
     use super::super::calls::{Calls, Class};
     use super::*;
@@ -165,7 +172,8 @@ mod tests {
     }
 
     async fn read(uploads: &Uploads, body: &mut Body) -> Result<(Option<Bytes>, UploadPermits), Status> {
-        uploads.read(body, 2 << 20, &mut Calls::new(1 << 20).open(Class::Short)?).await
+        thread_local!(static ACCOUNT: Arc<Account> = Arc::default());
+        uploads.read(body, 2 << 20, &mut Calls::new(1 << 30).open(&ACCOUNT.with(Arc::clone), Class::Short)?).await
     }
 
     #[tokio::test]
@@ -190,9 +198,10 @@ mod tests {
             let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
             encoder.write_all(&vec![0; length]).unwrap();
             let mut body = frame(true, &encoder.finish().unwrap()).into();
-            let (message, permits) = read(&Uploads::new(1 << 30, 1 << 20), &mut body).await.unwrap();
+            let uploads = Uploads::new(1 << 30, 1 << 20);
+ let (message, _permits) = read(&uploads, &mut body).await.unwrap();
             assert_eq!(message.map(|message| message.len()), expanded);
-            assert_eq!(permits.bytes.unwrap().num_permits(), 2 << 20);
+            assert_eq!(uploads.admitted.promised(), 2 << 20);
         }
     }
 
@@ -204,7 +213,7 @@ mod tests {
         let first = admit(large.clone()).await.unwrap();
         let mut queue: Vec<_> = (0..192).map(|_| Box::pin(admit(large.clone()))).collect();
         assert!(queue.iter_mut().all(|request| request.now_or_never().is_none()));
-        assert_eq!(admit(large.clone()).await.unwrap_err().message(), "etcdserver: too many requests");
+        assert_eq!(admit(large.clone()).await.err().unwrap().message(), "etcdserver: too many requests");
         assert!(admit(message(100)).await.unwrap().is_none());
         drop(first);
         for request in queue {

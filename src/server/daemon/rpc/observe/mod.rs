@@ -21,7 +21,7 @@ pub(super) use self::activity::Activity;
 pub(crate) use self::audit::AuditLog;
 pub(super) use self::describe::{Describe, Outcome};
 pub(super) use self::trace::Trace;
-use super::scheduler::Flow;
+use super::shares::LastShare;
 
 /// Keys and names are cut at this length.
 const TEXT_BYTES_MAX: usize = 512;
@@ -43,7 +43,7 @@ pub(crate) struct Origin {
     address: Option<SocketAddr>,
     /// The printable name of the verified client certificate, whether or not it decides the permissions.
     certificate: Option<Arc<str>>,
-    flow: Arc<Flow>,
+    last_share: Arc<LastShare>,
     is_gateway: bool,
 }
 
@@ -51,11 +51,11 @@ impl Origin {
     /// Returns the origin of a new connection.
     pub(crate) fn new(address: Option<SocketAddr>, certificate: Option<&CertificateNames>) -> Origin {
         let certificate = certificate.map(|names| printable(certificate_name(names)).into());
-        Origin { address, certificate, flow: Arc::default(), is_gateway: false }
+        Origin { address, certificate, last_share: Arc::default(), is_gateway: false }
     }
 
-    pub(super) fn flow(&self) -> Arc<Flow> {
-        self.flow.clone()
+    pub(super) fn last_share(&self) -> &LastShare {
+        &self.last_share
     }
 
     pub(super) fn of(extensions: &http::Extensions) -> Origin {

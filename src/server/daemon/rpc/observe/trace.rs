@@ -130,6 +130,11 @@ impl Trace {
         (self.received_messages.swap(0, Ordering::Relaxed), self.received_bytes.swap(0, Ordering::Relaxed))
     }
 
+    /// Returns whether the call names a key, other than the one that `etcdctl endpoint health` reads.
+    pub(in crate::rpc) fn uses_data(&self) -> bool {
+        self.keys().first().is_some_and(|first| first.span.key[..] != *b"health")
+    }
+
     pub(super) fn keys(&self) -> &[KeyUse] {
         self.request.get().map(|request| request.keys.uses.as_slice()).unwrap_or_default()
     }
