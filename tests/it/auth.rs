@@ -8,6 +8,7 @@ mod required;
 mod routes;
 mod sealed;
 mod service;
+mod shares;
 mod tokens;
 
 use std::sync::LazyLock;

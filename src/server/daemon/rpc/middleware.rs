@@ -66,7 +66,7 @@ impl Routes {
         let (service_lane, access) = (self.lanes.service.clone(), self.access.clone());
         self.methods.insert(
             format!("/{service}/{method}"),
-            Arc::new(Method { kind, meter, admission, lane, service_lane, access, server }),
+            Arc::new(Method { kind, meter, admission, lane, service_lane, access, metrics: self.metrics.clone(), server }),
         );
     }
 
@@ -84,6 +84,7 @@ pub(crate) struct Method {
     lane: Arc<Lane>,
     service_lane: Arc<Lane>,
     access: Access,
+    metrics: Metrics,
     server: Box<dyn Fn(Request<MeteredBody>) -> ServerFuture + Send + Sync>,
 }
 
@@ -104,6 +105,9 @@ impl Method {
         let Share { account, flow } = self.access.share(request.headers(), request.extensions());
         let is_service = account.owner == Owner::Service && !self.lane.is_urgent();
         let mut turns = if is_service { &self.service_lane } else { &self.lane }.join(flow);
+        if let Owner::Tenant(tenant) = &account.owner {
+            self.metrics.tenants.count_request(tenant);
+        }
         let call = self.meter.clone().start(origin);
         request.extensions_mut().insert(call.trace.clone());
         let mut charge = None;
@@ -130,6 +134,12 @@ impl Method {
                 None => response.await,
             }
         };
+        if let Owner::Tenant(tenant) = &account.owner
+            && let waited = turns.waited + account.take_waited()
+            && !waited.is_zero()
+        {
+            self.metrics.tenants.count_wait(tenant, waited);
+        }
         // Any other response is small, and needs no further turn.
         let turns = (self.kind != RpcKind::Unary || encoding::has_own_body(&response)).then_some(turns);
         Ok(self.respond(call, charge, turns, deadline, encoding::prepare_body(response)))

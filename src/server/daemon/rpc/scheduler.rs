@@ -226,7 +226,7 @@ impl Lane {
 }
 
     pub(super) fn join(self: &Arc<Self>, flow: Arc<Flow>) -> Turns {
-        Turns { lane: self.clone(), flow, position: None }
+        Turns { lane: self.clone(), flow, position: None, queued_at: None, waited: Duration::ZERO }
     }
 
     /// Asks for the next round halfway through this one, so that nothing waits while the threads keep up.
@@ -276,6 +276,9 @@ pub(super) struct Turns {
     flow: Arc<Flow>,
     /// Kept until the call runs, also if it is released into a round that has no time left.
     position: Option<Position>,
+    queued_at: Option<Instant>,
+    /// The time that the call has spent in the queue.
+    pub(super) waited: Duration,
 }
 
 impl Turns {
@@ -285,7 +288,6 @@ impl Turns {
         context: &mut Context<'_>,
         work: impl FnOnce(&mut Context<'_>) -> Poll<T>,
     ) -> Poll<T> {
-        let has_waited = self.position.is_some();
         ready!(self.poll_turn(context));
         let started = Instant::now();
         POLL_STARTED.set(Some(started));
@@ -293,7 +295,8 @@ impl Turns {
         POLL_STARTED.set(None);
         let took = started.elapsed();
         self.lane.charge(took);
-        if has_waited {
+        if let Some(queued_at) = self.queued_at.take() {
+ self.waited += started - queued_at;
             self.flow.group.0[self.lane.kind as usize].charge(took);
         }
         polled
@@ -325,6 +328,7 @@ impl Turns {
                 let turn = next_turn.load(Ordering::Relaxed).max(usage.turn.load(Ordering::Relaxed));
                 next_turn.store(turn + 1, Ordering::Relaxed);
                 queue.arrivals += 1;
+self.queued_at = Some(Instant::now());
                 (*self.position.insert((turn, queue.arrivals)), queue.now)
             }
         };

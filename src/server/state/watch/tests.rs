@@ -657,8 +657,10 @@ fn omitted_events_reach_their_watchers_even_after_a_compaction() {
 fn watchers_beyond_the_budget_are_refused_until_others_end() {
     let world = World::new();
     let (mut first, mut second) = (world.stream(), world.stream());
+    let budget = std::sync::Arc::new(());
+    let reserve = |bytes| (std::sync::Arc::strong_count(&budget) * bytes <= 2500).then(|| budget.clone());
     let create = |stream: &mut Stream| {
-        stream.requests().create_within(one("a"), 2500);
+        stream.requests().create_within(one("a"), reserve);
         told(&world, stream).last().is_some_and(|line| line.contains("created"))
     };
     assert!(create(&mut first) && create(&mut first) && !create(&mut second));

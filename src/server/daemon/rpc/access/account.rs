@@ -38,10 +38,10 @@ impl Access {
     }
 
     fn owner(&self, user: &str) -> Owner {
-        let auth = self.inner.state.auth();
-        if !auth.is_enabled() {
-            return Owner::Anonymous;
+        match self.inner.state.tenant_of_user(user) {
+            Some(tenant) => Owner::Tenant(tenant.name.clone()),
+            None if self.inner.state.auth().is_enabled() => Owner::User(user.to_owned()),
+            None => Owner::Anonymous,
         }
-        Owner::User(user.to_owned())
     }
 }

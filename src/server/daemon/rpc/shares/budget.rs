@@ -135,7 +135,7 @@ impl Pool {
         let amount = amount.min(self.budget);
         let pass = match account.pooled[self.kind as usize].enter(self, amount) {
             Ok(pass) => pass,
-            Err(queued) => queued.await.ok()?,
+            Err(queued) => account.wait(queued).await.ok()?,
         };
         let permit = match self.permits.clone().try_acquire_many_owned(amount as u32) {
             Ok(permit) => permit,

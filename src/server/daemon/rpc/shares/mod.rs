@@ -19,6 +19,7 @@ mod writes;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 use kvorum_state::apply::State;
 use parking_lot::Mutex;
@@ -36,6 +37,7 @@ pub(super) enum Owner {
     /// The operator and its helpers.
     Service,
     User(String),
+    Tenant(String),
 }
 
 impl Owner {
@@ -55,6 +57,28 @@ pub(super) struct Account {
     writes: Arc<Gate<WriteWindow>>,
     /// `None` if the account's writes never wait.
     write_window: Option<Arc<WriteWindow>>,
+    /// The time in the gates that no metric has counted yet.
+    waited_nanos: AtomicU64,
+}
+
+impl Account {
+    /// Waits in a gate's queue, and records the time even if the call is cancelled.
+    async fn wait<T>(&self, queued: impl Future<Output = T>) -> T {
+        let _timer = WaitTimer(self, Instant::now());
+        queued.await
+    }
+
+    pub(super) fn take_waited(&self) -> Duration {
+        Duration::from_nanos(self.waited_nanos.swap(0, Ordering::Relaxed))
+    }
+}
+
+struct WaitTimer<'a>(&'a Account, Instant);
+
+impl Drop for WaitTimer<'_> {
+    fn drop(&mut self) {
+        self.0.waited_nanos.fetch_add(self.1.elapsed().as_nanos() as u64, Ordering::Relaxed);
+    }
 }
 
 /// One connection's use of an account.

@@ -59,7 +59,7 @@ impl Account {
         match cost(command).map(|cost| self.writes.enter(window, cost)).transpose() {
             Ok(pass) => Ok(pass),
             Err(queued) => {
-                let pass = Box::pin(timeout(wait_max, queued)).await;
+                let pass = Box::pin(timeout(wait_max, self.wait(queued))).await;
                 pass.map(Result::ok).map_err(|_| kvorum_raft::Error::Timeout)
             }
         }
