@@ -155,6 +155,7 @@ fn bad_input_is_named_before_a_cluster_starts() {
             ("versus-etcd --nosuch", 1, "unexpected argument '--nosuch'"),
             ("workloads --rows idle,busy", 128, "unknown row \"busy\"; valid rows are idle, "),
             ("workloads", 128, "--scale (KVORUM_WORKLOAD_SCALE) is \"half\"; use a number from"),
+            ("noisy-neighbour --seconds 0", 128, "--seconds is \"0\"; use a number from"),
             ("bulk --mb 0", 128, "--mb is \"0\"; use a number from"),
             ("bulk --rows create,busy", 1, "possible values: create, maintenance, delay"),
             ("large-store --gb 0", 128, "--gb (KVORUM_STORE_GB) is \"0\"; use a number from"),
@@ -163,5 +164,18 @@ fn bad_input_is_named_before_a_cluster_starts() {
             let (code, _, error) = outcome(command.env("KVORUM_WORKLOAD_SCALE", "half")).await;
             assert!(code == Some(expected_code) && error.contains(expected), "{line}: {code:?}: {error}");
         }
+    });
+}
+
+#[test]
+fn a_neighbour_that_fills_the_store_causes_errors_only_on_etcd() {
+    server_test(3 * LIMIT, async |ctx| {
+        let mut command = command(program("kvorum-bench"), "noisy-neighbour --rows fill --seconds 1", ctx.dir());
+        let (code, page, log) = outcome(command.args(["--kvorum", program("kvorum"), "--etcd"]).arg(etcd().path)).await;
+        assert_eq!(code, Some(0), "{log}");
+        let (_, cells) = page.split_once("| errors | ").expect(&page);
+        let errors: Vec<f64> = cells.split(" | ").take(2).map(|cell| cell.parse().unwrap()).collect();
+        assert!(errors[0] == 0.0 && errors[1] > 0.0, "{page}");
+        assert_eq!(files_in(ctx.dir()), [""; 0]);
     });
 }

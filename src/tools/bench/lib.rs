@@ -9,6 +9,7 @@ mod figures;
 mod flags;
 mod large_store;
 mod machine;
+mod neighbour;
 mod output;
 mod page;
 mod pods;
@@ -46,6 +47,8 @@ enum Benchmark {
     Workloads(workloads::Flags),
     /// Compares Kvorum and etcd in moving data, and with a delay between the members
     Bulk(bulk::Flags),
+    /// Compares what one user's flood does to another user on Kvorum and on etcd
+    NoisyNeighbour(neighbour::Flags),
     /// Times restarts, backups and other maintenance of large stores under a memory limit (needs root)
     LargeStore(large_store::Flags),
 }
@@ -75,6 +78,7 @@ impl Benchmark {
                 Benchmark::VersusEtcd(flags) => versus::run(flags).await,
                 Benchmark::Workloads(flags) => wait::unless_interrupted(workloads::run(flags)).await?,
                 Benchmark::Bulk(flags) => wait::unless_interrupted(bulk::run(flags)).await?,
+Benchmark::NoisyNeighbour(flags) => wait::unless_interrupted(neighbour::run(flags)).await?,
                 Benchmark::LargeStore(flags) => wait::unless_interrupted(large_store::run(flags)).await?,
             }
         })
