@@ -14,6 +14,10 @@ tls: null
 auth: null
 networkPolicy: null
 
+# Space quotas by role. Needs auth and autoCompaction.
+# For example: {defaults: {quota: 400Mi}, roles: [{name: orders, quota: 2Gi}]}
+tenants: null
+
 # The spec of a KvorumBackupSchedule for this cluster, without clusterName. Needs schedule and store.
 # To encrypt the backups, set store.encryption to {type: Age, recipients: [age1...]}.
 backupSchedule: null

@@ -256,6 +256,21 @@ tests:
         exp_samples: [{labels: '{alertname="KvorumClockSkew", kvorum_cluster="bad"}', value: 1}]
       - {expr: *firing, eval_time: 14m, exp_samples: []}
 
+  - name: KvorumTenantNearlyFull
+    interval: 1m
+    input_series:
+      - series: kvorum_tenant_used_ratio{kvorum_cluster="db", tenant="bad", pod="db-0"}
+        values: 0.9x5
+      - series: kvorum_tenant_used_ratio{kvorum_cluster="db", tenant="bad", pod="db-1"}
+        values: 0.9x5
+      - series: kvorum_tenant_used_ratio{kvorum_cluster="db", tenant="good", pod="db-0"}
+        values: 0.7x5
+    promql_expr_test:
+      - expr: &firing count by (alertname, tenant) (ALERTS{alertname="KvorumTenantNearlyFull", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="KvorumTenantNearlyFull", tenant="bad"}', value: 1}]
+      - {expr: *firing, eval_time: 1m, exp_samples: []}
+
   - name: KvorumQuotaNearlyFull
     interval: 1m
     input_series:

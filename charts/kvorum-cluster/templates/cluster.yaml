@@ -15,7 +15,7 @@ spec:
   {{- end }}
   {{- end }}
   {{- /* "with" would skip {}, which enables a feature with its defaults. */}}
-  {{- range $field := list "tls" "auth" "networkPolicy" "service" "headlessService" "leader" }}
+  {{- range $field := list "tls" "auth" "tenants" "networkPolicy" "service" "headlessService" "leader" }}
   {{- if kindIs "map" (index $.Values $field) }}
   {{- pick $.Values $field | toYaml | nindent 2 }}
   {{- end }}

@@ -237,6 +237,17 @@ groups:
             Cluster {{ $labels.namespace }}/{{ $labels.kvorum_cluster }} will reach its space quota in
             {{ $value | printf "%.1f" }} hours.
 
+      - alert: KvorumTenantNearlyFull
+        expr: |-
+          100 * max by (namespace, kvorum_cluster, tenant) (kvorum_tenant_used_ratio{kvorum_cluster!=""}) > 80
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A tenant is approaching one of its limits.
+          description: >-
+            Tenant {{ $labels.tenant }} of cluster {{ $labels.namespace }}/{{ $labels.kvorum_cluster }} uses
+            {{ $value | printf "%.0f" }}% of its tightest limit. Its puts fail at 100%.
+
       - alert: KvorumDiskNearlyFull
         expr: |-
           kvorum_disk_free_bytes{kvorum_cluster!=""} / (kvorum_disk_reserve_bytes{kvorum_cluster!=""} > 0) < 2

@@ -64,6 +64,12 @@ pub const ELECTION_TIMEOUT_MS_MAX: i32 = 50_000;
     validation = Rule::new("!has(self.spec.auth) || !has(self.spec.auth.users) || has(self.spec.tls) && self.spec.tls.requireClientCertificate || self.spec.auth.users.all(user, user.authentication == 'Password')")
         .message(Message::Expression("'spec.auth.users lists the Certificate user %s: set spec.tls, with requireClientCertificate true'.format([self.spec.auth.users.filter(user, user.authentication != 'Password')[0].name])".into()))
         .reason(Reason::FieldValueInvalid),
+    validation = Rule::new("!has(self.spec.tenants) || has(self.spec.auth)")
+        .message("spec.tenants needs spec.auth, because a tenant is a role: set auth: {}, or remove spec.tenants")
+        .reason(Reason::FieldValueInvalid),
+    validation = Rule::new("!has(self.spec.tenants) || self.spec.autoCompaction.retention.matches('[1-9]')")
+        .message(Message::Expression("'spec.autoCompaction.retention is %s: spec.tenants needs compaction to free history; set a retention, such as 5m in mode Periodic'.format([self.spec.autoCompaction.retention])".into()))
+        .reason(Reason::FieldValueInvalid),
     validation = Rule::new("self.metadata.name.size() <= 40")
         .message(Message::Expression("'metadata.name is %s, %d characters: must be at most 40 because Pod and Service names derive from it'.format([self.metadata.name, self.metadata.name.size()])".into()))
         .reason(Reason::FieldValueInvalid),
@@ -142,6 +148,11 @@ pub struct KvorumClusterSpec {
     /// has `tls` or was restored or migrated. Removing it deletes the users and roles that it declared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<crate::AuthSpec>,
+
+    /// Space quotas for roles, so that one full tenant does not stop the others. Needs `auth`, `autoCompaction` and
+    /// feature level 4. Disabled by default. Changing it does not restart Pods, and removing it deletes no keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenants: Option<crate::TenantsSpec>,
 
     /// Makes each member record writes and administrative calls on its standard output, as JSON and without
     /// values or secrets. Needs feature level 2, so a new cluster starts recording after its first rolling
@@ -557,6 +568,7 @@ impl Default for KvorumClusterSpec {
             headless_service: None,
             network_policy: None,
             auth: None,
+            tenants: None,
             audit_log: false,
             tls: None,
             connection_secrets: Vec::new(),

@@ -17,6 +17,7 @@ pub struct Condition {
     /// `Recovery` (disaster recovery is in progress), `DataLost` (no volume is left), `DataDiffers` (hash
     /// mismatch), `ClockSkew` (over one second), `TimingMismatch` (Raft timing is too short for the network),
     /// `ConnectionSecretsReady` (`spec.connectionSecrets` is published),
+    /// `TenantsReady` (`spec.tenants` is applied), `TenantPressure` (a tenant is near a limit),
     /// `TLSReady` (TLS is enforced with valid certificates), `DataImported` (the restore or migration has
     /// completed), `WayBackAvailable` (the migration's source can become the primary again), `PlacementSafe` (the
     /// quorum survives the loss of any one node or zone), `EvenSize` (`spec.replicas` is even) or
@@ -79,6 +80,10 @@ pub enum ConditionType {
     WayBackAvailable,
     /// The Secrets in `spec.connectionSecrets` are current.
     ConnectionSecretsReady,
+    /// The limits in `spec.tenants` apply.
+    TenantsReady,
+    /// A tenant is close to one of its limits.
+    TenantPressure,
 }
 
 /// Whether a condition holds.
@@ -338,6 +343,18 @@ pub enum ConditionReason {
     MemoryNearlyFull,
     /// History will fill the cluster, because `spec.autoCompaction` is not set.
     CompactionDisabled,
+    /// The tenants match `spec.tenants`.
+    TenantsApplied,
+    /// A change to the tenants has not been applied yet, or their keys are being counted.
+    TenantsPending,
+    /// A role in `spec.tenants.roles` cannot get its limits, or the operator failed to update the tenants.
+    TenantsFailed,
+    /// A role does not get `spec.tenants.defaults`, because it has no prefix of its own or is too large.
+    DefaultsNotApplied,
+    /// A tenant uses over 80% of one of its limits.
+    TenantNearlyFull,
+    /// No tenant is close to a limit.
+    TenantsWithinLimits,
 }
 
 /// Returns the JSON schema of the reasons that this release writes, for the API reference.

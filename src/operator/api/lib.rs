@@ -27,6 +27,7 @@ mod restore;
 mod status;
 mod store;
 mod switch;
+mod tenants;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -54,6 +55,7 @@ pub use restore::*;
 pub use status::*;
 pub use store::*;
 pub use switch::*;
+pub use tenants::*;
 pub use tls::*;
 
 /// The API group of all our kinds, and the prefix of our labels and annotations.

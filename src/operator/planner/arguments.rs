@@ -48,6 +48,8 @@ pub fn arguments(
     let quota = quota.or(place.quota_bytes).filter(|_| !names(spec, &["quota-backend-bytes"]));
     let compare = Some(spec.corruption_check.interval_seconds).filter(|seconds| *seconds > 0);
     let audits = launch.settings.has_audit_log() && !names(spec, &["kvorum-audit-log"]);
+    // At etcd's 10 minutes, idle watches fall behind the compaction. This is no `Settings` field, so it restarts no Pod.
+    let has_progress = names(spec, &["watch-progress-notify-interval", "experimental-watch-progress-notify-interval"]);
     let flags = [
         ("name", Some(member.to_string())),
         ("data-dir", Some(place.data.clone())),
@@ -66,6 +68,7 @@ pub fn arguments(
         ("kvorum-standby", spec.bootstrap.imports_data().then(|| "true".to_owned())),
         ("auto-compaction-mode", Some(mode.to_owned())),
         ("auto-compaction-retention", Some(spec.auto_compaction.retention.clone())),
+        ("watch-progress-notify-interval", (!has_progress).then(|| "5s".to_owned())),
         ("kvorum-corruption-check-time", compare.map(|seconds| format!("{seconds}s"))),
         ("kvorum-audit-log", audits.then(|| "stdout".to_owned())),
     ];

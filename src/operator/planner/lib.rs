@@ -30,6 +30,8 @@ pub mod arguments;
 pub mod auth;
 #[doc(hidden)]
 pub mod connection;
+#[doc(hidden)]
+pub mod tenants;
 pub mod plan;
 #[doc(hidden)]
 pub mod import;

@@ -14,6 +14,7 @@ mod connection_secrets;
 mod helper_status;
 mod importer;
 mod space_keeper;
+mod tenant_sync;
 pub mod reconcile;
 pub mod controller;
 mod program;

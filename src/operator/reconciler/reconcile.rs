@@ -39,6 +39,7 @@ use super::platform::{Platform, PlatformError, Report};
 use super::report::{self, Outcome, Transfers};
 use super::space_keeper::{self, PrefixScan};
 use super::step::{Plan, Step};
+use super::tenant_sync::TenantSync;
 use super::tenure::Tenure;
 use super::validate::{Invalid, Validated, validate};
 
@@ -56,6 +57,7 @@ pub struct Reconciler<P> {
     certificates: Certificates,
     importer: Importer,
     prefixes: PrefixScan,
+    tenants: TenantSync,
     failures: Mutex<Failures>,
     /// The servers rejected the last membership change. If this is lost, the change counts as still possible.
     refused: Mutex<bool>,
@@ -101,6 +103,7 @@ impl<P: Platform> Reconciler<P> {
             certificates: Certificates::default(),
             importer: Importer::default(),
             prefixes: PrefixScan::default(),
+tenants: TenantSync::default(),
             failures: Mutex::default(),
             refused: Mutex::default(),
             clock,
@@ -203,6 +206,7 @@ impl<P: Platform> Reconciler<P> {
             certificates: &self.certificates,
             importer: &self.importer,
             prefixes: &self.prefixes,
+tenants: &self.tenants,
             slow_member: &self.slow_member,
         };
         let start_failures = self.failures.lock().starts();
@@ -246,8 +250,8 @@ impl<P: Platform> Reconciler<P> {
         Ok(report)
     }
 
-    /// Syncs member names, performs the step, runs the import's jobs, disarms the alarm and syncs users. Returns the
-    /// step's error, and when to reconcile again.
+    /// Syncs member names, performs the step, runs the import's jobs, disarms the alarm and syncs users and tenants.
+    /// Returns the step's error, and when to reconcile again.
     async fn act(
         &self,
         planned: &Planned<P::Found>,
@@ -267,7 +271,11 @@ impl<P: Platform> Reconciler<P> {
         // A sync can take seconds, so it waits while the members are being changed.
         let is_idle = plan.step == Step::Nothing || failure.is_some();
         let auth_delay = if is_idle { self.auth().sync(observed).await } else { None };
-        (failure, step_delay.min(import_delay).min(space_delay).min(auth_delay.unwrap_or(Duration::MAX)))
+        let tenants_delay = match is_idle {
+            true => Box::pin(self.tenants.sync(&self.members, &self.tenure, observed)).await,
+            false => Duration::MAX,
+        };
+        (failure, step_delay.min(import_delay).min(space_delay).min(tenants_delay).min(auth_delay.unwrap_or(Duration::MAX)))
     }
 
     /// Returns when to reconcile again. A failed disarm is repeated after its usual interval.

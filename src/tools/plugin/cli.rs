@@ -30,6 +30,9 @@ pub(crate) enum Command {
     Status(status::Args),
     /// Show the largest prefixes, the hottest keys and the busiest clients
     Top(top::Args),
+    /// List the tenants with their usage and quotas
+    #[command(after_help = "Example:\n  kubectl kvorum tenants db -o json")]
+    Tenants(Target),
     /// Run an etcdctl command against a cluster
     Ctl(ctl::Args),
     /// List the versions of a key or prefix, or print an earlier value

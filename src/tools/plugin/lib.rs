@@ -30,6 +30,7 @@ mod restore;
 mod session;
 mod status;
 mod switch;
+mod tenants;
 mod top;
 
 use std::ffi::OsString;
@@ -71,6 +72,7 @@ async fn dispatch(cli: Cli) -> Result<u8> {
     let session = &Session::open(&cli.connection, cli.output).await?;
     match cli.command {
         Command::Ctl(args) => return ctl::run(session, args).await,
+        Command::Tenants(target) => return tenants::run(session, target).await,
         Command::Top(args) => return top::run(session, args).await,
         Command::History(args) => return past::run(session, "history", args).await,
         Command::Diff(args) => return past::run(session, "diff", args).await,

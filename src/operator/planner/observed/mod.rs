@@ -13,6 +13,7 @@ mod member;
 mod pod;
 pub(crate) mod previous;
 pub(crate) mod roster;
+pub(crate) mod tenants;
 pub(crate) mod tls;
 mod topology;
 mod volume;
@@ -126,6 +127,8 @@ pub struct Observed {
     /// The prefixes that take the most space, if the cluster is at its storage limit and they were read.
     #[doc(hidden)]
     pub largest_prefixes: Option<Vec<PrefixUsage>>,
+    #[doc(hidden)]
+    pub tenants: tenants::TenantsView,
 
     // From the reconciler.
     /// The error of each member whose last start failed.
@@ -201,6 +204,7 @@ impl Observed {
             backups: Default::default(),
             schedules: Ok(Vec::new()),
             largest_prefixes: Default::default(),
+tenants: Default::default(),
             replaced_disks: Default::default(),
             declared_storage: None,
             space: Default::default(),

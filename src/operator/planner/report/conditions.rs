@@ -92,6 +92,7 @@ pub(super) fn conditions(
         .chain(super::tls::condition(observed).map(|verdict| (ConditionType::TLSReady, verdict)))
         .chain(connections.map(|verdict| (ConditionType::ConnectionSecretsReady, verdict)))
         .chain(level)
+        .chain(crate::tenants::conditions(observed))
         .chain(
             placement::condition(observed, roster, outcome)
                 .map(|verdict| (ConditionType::PlacementSafe, verdict)),

@@ -60,7 +60,7 @@ impl Report {
     #[doc(hidden)]
     pub fn warnings(&self, previous: &KvorumClusterStatus) -> Vec<Event> {
         let is_problem = |condition: &&Condition| match condition.kind {
-            ConditionType::QuotaPressure | ConditionType::Degraded | ConditionType::QuorumLost => {
+            ConditionType::QuotaPressure | ConditionType::TenantPressure | ConditionType::Degraded | ConditionType::QuorumLost => {
                 condition.status == ConditionStatus::True
             }
             ConditionType::AuthReady => matches!(
@@ -74,6 +74,7 @@ impl Report {
                 condition.reason,
                 ConditionReason::ConnectionSecretFailed | ConditionReason::ConsentMissing
             ),
+ConditionType::TenantsReady => matches!(condition.reason, ConditionReason::TenantsFailed | ConditionReason::DefaultsNotApplied),
             ConditionType::TLSReady => tls::is_warning(condition.reason),
             ConditionType::Progressing => condition.reason == ConditionReason::AwaitingConfirmation,
             ConditionType::WayBackAvailable => condition.reason == ConditionReason::WayBackLost,

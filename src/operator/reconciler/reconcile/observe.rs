@@ -16,6 +16,7 @@ use crate::names::MemberName;
 use crate::observed::{Observed, Registry};
 use crate::platform::{Platform, PlatformError};
 use crate::space_keeper::PrefixScan;
+use crate::tenant_sync::TenantSync;
 
 /// If the members have not responded after this time, one of them is probably down.
 const SLOW_MEMBER: Duration = Duration::from_millis(200);
@@ -33,6 +34,7 @@ pub(super) struct Observer<'a, P> {
     pub(super) certificates: &'a Certificates,
     pub(super) importer: &'a Importer,
     pub(super) prefixes: &'a PrefixScan,
+    pub(super) tenants: &'a TenantSync,
     pub(super) slow_member: &'a Notify,
 }
 
@@ -52,8 +54,9 @@ impl<P: Platform> Observer<'_, P> {
         let largest_prefixes = self.prefixes.refresh(members, &observed);
         let token = members.token(&observed).await;
         let auth_status = self.auth.read_status(&observed).await;
+        let tenants = Box::pin(self.tenants.observe(members, &observed, auth_status.as_ref())).await;
         let registry = Registry { token, ..observed.registry };
-        let observed = Observed { start_failures, import, registry, largest_prefixes, ..observed };
+        let observed = Observed { start_failures, import, registry, largest_prefixes, tenants, ..observed };
         Ok(Box::new(Observation { observed, found, auth_status }))
     }
 

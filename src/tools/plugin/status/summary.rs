@@ -329,6 +329,7 @@ fn is_problem(condition: &Condition) -> bool {
     match condition.kind {
         _ if condition.reason == ConditionReason::AuthWithoutTLS => true,
         _ if condition.reason == ConditionReason::SharedCertificateIsUser => true,
+        _ if condition.reason == ConditionReason::DefaultsNotApplied => true,
         _ if matches!(
             condition.reason,
             ConditionReason::AwaitingPromotion | ConditionReason::AuthPending
@@ -345,6 +346,7 @@ fn is_problem(condition: &Condition) -> bool {
         Type::PlacementSafe
         | Type::FeatureLevelReady
         | Type::AuthReady
+        | Type::TenantsReady
         | Type::TLSReady
         | Type::DataImported
         | Type::ConnectionSecretsReady => condition.status == ConditionStatus::False,
