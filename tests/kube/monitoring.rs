@@ -36,6 +36,9 @@ pub(crate) fn scrape(bench: &'static Bench) -> Result<()> {
     // etcd's own dashboard and alerts need a job per cluster with "etcd" in its name.
     queries.insert(format!(r#"sum(etcd_server_has_leader{{job="{NAMESPACE}/etcd-{NAME}"}}) == 3"#));
     let plugin = Plugin::install(bench)?;
+    plugin.run(&format!("ctl {NAME} -- tenant set orders --prefix /orders/ --quota 1Mi"))?;
+    let tenants = plugin.run(&format!("tenants {NAME}"))?;
+    ensure!(tenants.contains("/orders/"), "{tenants}");
     bench.wait(&format!("{} queries return data", queries.len()), STEP * 2, || {
         plugin.run(&format!("ctl {NAME} -- put key value"))?;
         plugin.run(&format!("ctl {NAME} -- get key"))?;

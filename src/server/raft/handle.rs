@@ -98,7 +98,14 @@ impl Handle {
     /// space, the command was not sent. After [`Error::Rejected`], it was refused and had no effect. After any other
     /// error, it may or may not be applied.
     pub async fn propose(&self, command: Command) -> Result<Proposed, Error> {
-        let permit = self.parts.admission.admit(&command).await?;
+        self.propose_holding(command, None::<()>).await
+    }
+
+    /// Like [`Handle::propose`], but drops `held` only when the proposal completes, even if the caller gives up.
+    #[doc(hidden)]
+    pub async fn propose_holding(&self, command: Command, held: Option<impl Send + 'static>) -> Result<Proposed, Error> {
+        let window = self.parts.admission.admit(&command).await?;
+        let permit = (window.is_some() || held.is_some()).then(|| Box::new((window, held)) as _);
         let applied = self.parts.applied.index();
         let response = self.parts.proposals.enqueue(
             command,
