@@ -170,8 +170,10 @@ fn bad_input_is_named_before_a_cluster_starts() {
 #[test]
 fn a_neighbour_that_fills_the_store_causes_errors_only_on_etcd() {
     server_test(3 * LIMIT, async |ctx| {
-        let mut command = command(program("kvorum-bench"), "noisy-neighbour --rows fill --seconds 1", ctx.dir());
-        let (code, page, log) = outcome(command.args(["--kvorum", program("kvorum"), "--etcd"]).arg(etcd().path)).await;
+        let mut command =
+            command(program("kvorum-bench"), "noisy-neighbour --rows fill --seconds 1", ctx.dir());
+        let (code, page, log) =
+            outcome(command.args(["--kvorum", program("kvorum"), "--etcd"]).arg(etcd().path)).await;
         assert_eq!(code, Some(0), "{log}");
         let (_, cells) = page.split_once("| errors | ").expect(&page);
         let errors: Vec<f64> = cells.split(" | ").take(2).map(|cell| cell.parse().unwrap()).collect();

@@ -49,7 +49,8 @@ pub fn arguments(
     let compare = Some(spec.corruption_check.interval_seconds).filter(|seconds| *seconds > 0);
     let audits = launch.settings.has_audit_log() && !names(spec, &["kvorum-audit-log"]);
     // At etcd's 10 minutes, idle watches fall behind the compaction. This is no `Settings` field, so it restarts no Pod.
-    let has_progress = names(spec, &["watch-progress-notify-interval", "experimental-watch-progress-notify-interval"]);
+    let has_progress =
+        names(spec, &["watch-progress-notify-interval", "experimental-watch-progress-notify-interval"]);
     let flags = [
         ("name", Some(member.to_string())),
         ("data-dir", Some(place.data.clone())),

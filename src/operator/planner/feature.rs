@@ -32,7 +32,10 @@ const GATED_FIELDS: &[GatedField] = &[
     GatedField { path: "spec.tls", needs: |spec| spec.tls.as_ref().map(|_| TLS_LEVEL) },
     GatedField { path: "spec.auth", needs: |spec| spec.auth.as_ref().map(|_| AUTH_LEVEL) },
     GatedField { path: "spec.auditLog", needs: |spec| spec.audit_log.then_some(AUDIT_LOG_LEVEL) },
-    GatedField { path: "spec.tenants", needs: |spec| spec.tenants.as_ref().map(|_| kvorum_core::tenant::FEATURE_LEVEL) },
+    GatedField {
+        path: "spec.tenants",
+        needs: |spec| spec.tenants.as_ref().map(|_| kvorum_core::tenant::FEATURE_LEVEL),
+    },
 ];
 
 /// Returns the fields of `spec` that need more than `level`, each with the level that it needs.

@@ -103,7 +103,7 @@ impl<P: Platform> Reconciler<P> {
             certificates: Certificates::default(),
             importer: Importer::default(),
             prefixes: PrefixScan::default(),
-tenants: TenantSync::default(),
+            tenants: TenantSync::default(),
             failures: Mutex::default(),
             refused: Mutex::default(),
             clock,
@@ -206,7 +206,7 @@ tenants: TenantSync::default(),
             certificates: &self.certificates,
             importer: &self.importer,
             prefixes: &self.prefixes,
-tenants: &self.tenants,
+            tenants: &self.tenants,
             slow_member: &self.slow_member,
         };
         let start_failures = self.failures.lock().starts();
@@ -275,7 +275,14 @@ tenants: &self.tenants,
             true => Box::pin(self.tenants.sync(&self.members, &self.tenure, observed)).await,
             false => Duration::MAX,
         };
-        (failure, step_delay.min(import_delay).min(space_delay).min(tenants_delay).min(auth_delay.unwrap_or(Duration::MAX)))
+        (
+            failure,
+            step_delay
+                .min(import_delay)
+                .min(space_delay)
+                .min(tenants_delay)
+                .min(auth_delay.unwrap_or(Duration::MAX)),
+        )
     }
 
     /// Returns when to reconcile again. A failed disarm is repeated after its usual interval.

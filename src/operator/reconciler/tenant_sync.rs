@@ -38,7 +38,12 @@ pub(crate) struct TenantSync {
 }
 
 impl TenantSync {
-    pub(crate) async fn observe(&self, members: &Members, observed: &Observed, auth: Option<&pb::AuthStatusResponse>) -> TenantsView {
+    pub(crate) async fn observe(
+        &self,
+        members: &Members,
+        observed: &Observed,
+        auth: Option<&pb::AuthStatusResponse>,
+    ) -> TenantsView {
         let Some(Ok(leader)) = tenants::is_managed(observed).then(|| members.leader(observed)) else {
             return TenantsView::default();
         };
@@ -46,14 +51,21 @@ impl TenantSync {
         let version = auth.map(|status| auth_version(observed, status));
         TenantsView {
             stored: listed.ok().map(|listed| listed.tenants.into_iter().filter_map(decode).collect()),
-            roles: self.roles.lock().clone().filter(|(read, _)| Some(*read) == version).map(|(_, roles)| roles),
+            roles: self
+                .roles
+                .lock()
+                .clone()
+                .filter(|(read, _)| Some(read) == version.as_ref())
+                .map(|(_, roles)| roles),
             sync_error: self.error.lock().clone(),
         }
     }
 
     /// Updates the tenants if they may differ from the spec, and returns when to reconcile again.
     pub(crate) async fn sync(&self, members: &Members, tenure: &Tenure, observed: &Observed) -> Duration {
-        if !tenants::may_sync(observed) || tenants::observed_diff(observed).is_some_and(|diff| diff.is_settled()) {
+        if !tenants::may_sync(observed)
+            || tenants::observed_diff(observed).is_some_and(|diff| diff.is_settled())
+        {
             *self.error.lock() = None;
             return Duration::MAX;
         }
@@ -61,7 +73,10 @@ impl TenantSync {
             return if observed.spec.hibernate { Duration::MAX } else { RETRY_DELAY };
         };
         let converge = async {
-            let roles = self.roles(&leader, observed).await.map_err(|error| PlatformError::new("read the roles", error))?;
+            let roles = self
+                .roles(&leader, observed)
+                .await
+                .map_err(|error| PlatformError::new("read the roles", error))?;
             let diff = tenants::diff(&observed.spec.tenants.clone().unwrap_or_default(), &roles, stored);
             apply_all(&leader, tenure, observed, diff.changes).await
         };
@@ -91,11 +106,19 @@ fn auth_version(observed: &Observed, status: &pb::AuthStatusResponse) -> AuthVer
 async fn read_role(leader: &Client, role: String) -> Result<(String, Vec<KeyRange>), Error> {
     let permissions = leader.call(&pb::AuthRoleGetRequest { role: role.clone() }).await?.perm;
     let writable = permissions.iter().filter(|permission| permission.perm_type() != Type::Read);
-    Ok((role, writable.map(|range| KeyRange { key: range.key.to_vec(), end: range.range_end.to_vec() }).collect()))
+    Ok((
+        role,
+        writable.map(|range| KeyRange { key: range.key.to_vec(), end: range.range_end.to_vec() }).collect(),
+    ))
 }
 
 /// A tenant that the server rejects, such as one with a very long prefix, does not hold up the others.
-async fn apply_all(leader: &Client, tenure: &Tenure, observed: &Observed, changes: Vec<Change>) -> Result<(), PlatformError> {
+async fn apply_all(
+    leader: &Client,
+    tenure: &Tenure,
+    observed: &Observed,
+    changes: Vec<Change>,
+) -> Result<(), PlatformError> {
     let (namespace, cluster, mut result) = (&observed.cluster.namespace, &observed.cluster.name, Ok(()));
     for change in changes.into_iter().take(CHANGES_PER_RECONCILE) {
         tenure.require(change.to_string())?;
@@ -114,7 +137,13 @@ async fn apply(leader: &Client, change: Change) -> Result<(), Error> {
     match change {
         Change::Remove { name } => leader.call(&kvorumpb::TenantRemoveRequest { name }).await.map(drop),
         Change::Set { name, limits: TenantLimits { prefix, quota_bytes, history_quota_bytes } } => {
-            let tenant = kvorumpb::Tenant { name, prefix: prefix.into(), quota_bytes, history_quota_bytes, managed: true };
+            let tenant = kvorumpb::Tenant {
+                name,
+                prefix: prefix.into(),
+                quota_bytes,
+                history_quota_bytes,
+                managed: true,
+            };
             leader.call(&kvorumpb::TenantSetRequest { tenant: Some(tenant) }).await.map(drop)
         }
     }

@@ -103,7 +103,11 @@ impl Handle {
 
     /// Like [`Handle::propose`], but drops `held` only when the proposal completes, even if the caller gives up.
     #[doc(hidden)]
-    pub async fn propose_holding(&self, command: Command, held: Option<impl Send + 'static>) -> Result<Proposed, Error> {
+    pub async fn propose_holding(
+        &self,
+        command: Command,
+        held: Option<impl Send + 'static>,
+    ) -> Result<Proposed, Error> {
         let window = self.parts.admission.admit(&command).await?;
         let permit = (window.is_some() || held.is_some()).then(|| Box::new((window, held)) as _);
         let applied = self.parts.applied.index();

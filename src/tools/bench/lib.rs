@@ -78,7 +78,7 @@ impl Benchmark {
                 Benchmark::VersusEtcd(flags) => versus::run(flags).await,
                 Benchmark::Workloads(flags) => wait::unless_interrupted(workloads::run(flags)).await?,
                 Benchmark::Bulk(flags) => wait::unless_interrupted(bulk::run(flags)).await?,
-Benchmark::NoisyNeighbour(flags) => wait::unless_interrupted(neighbour::run(flags)).await?,
+                Benchmark::NoisyNeighbour(flags) => wait::unless_interrupted(neighbour::run(flags)).await?,
                 Benchmark::LargeStore(flags) => wait::unless_interrupted(large_store::run(flags)).await?,
             }
         })

@@ -236,19 +236,24 @@ fn tenants_are_adopted_enforced_restored_and_removed_without_a_restart() {
     use kvorum::api::ConditionReason::{DefaultsNotApplied, TenantNearlyFull};
     use kvorum::api::ConditionType::{TenantPressure, TenantsReady};
     kvorum_test(LIMIT, async |ctx| {
-        let spec = |tenants: &str| format!("{{replicas: 1, autoCompaction: {{retention: 5m}}, auth: {{{ROLES}}}, {tenants}}}");
+        let spec = |tenants: &str| {
+            format!("{{replicas: 1, autoCompaction: {{retention: 5m}}, auth: {{{ROLES}}}, {tenants}}}")
+        };
         let mut local = LocalCluster::start_ready(ctx, &spec("")).await;
         let (processes, root) = (local.processes(), log_in(&local, "root", "db-root").await);
         let wait_for_quotas = async |expected: &str| {
             until(expected, WAIT_TIMEOUT, async || {
                 let listed = root.call("Tenants/List", json!({})).await?;
-                let tenants = listed["tenants"].as_array().into_iter().flatten().map(|status| &status["tenant"]);
+                let tenants =
+                    listed["tenants"].as_array().into_iter().flatten().map(|status| &status["tenant"]);
                 let quotas = tenants.map(|tenant| format!("{}={}", tenant["name"], tenant["quotaBytes"]));
                 holds(Vec::from_iter(quotas).join(" ").replace('"', "") == expected, &listed)
             })
             .await;
         };
-        root.call("Tenants/Set", json!({"tenant": {"name": "manual", "prefix": base64("manual/")}})).await.unwrap();
+        root.call("Tenants/Set", json!({"tenant": {"name": "manual", "prefix": base64("manual/")}}))
+            .await
+            .unwrap();
         local.apply(&spec("tenants: {defaults: {quota: 10k}, roles: [{name: app, quota: 2M}]}"), 1).await;
         wait_for_quotas("app=2000000 manual=null").await;
 
@@ -259,7 +264,9 @@ fn tenants_are_adopted_enforced_restored_and_removed_without_a_restart() {
             root.call("RoleGrantPermission", json!({"name": name, "perm": perm})).await.unwrap();
         }
         wait_for_quotas("app=2000000 hosted=10000 manual=null").await;
-        let put = async |key| root.call("Put", json!({"key": base64(key), "value": base64(&"v".repeat(9000))})).await;
+        let put = async |key| {
+            root.call("Put", json!({"key": base64(key), "value": base64(&"v".repeat(9000))})).await
+        };
         put("/uid/1").await.unwrap();
         assert!(put("/uid/2").await.unwrap_err().contains(r#"tenant "hosted""#));
 

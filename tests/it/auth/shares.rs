@@ -32,7 +32,11 @@ async fn add_user(callers: &Callers, name: &str, role: &str) -> Caller {
 }
 
 async fn make_app_a_tenant(callers: &Callers) {
-    callers.root.call("Tenants/Set", json!({"tenant": {"name": "app", "prefix": base64("app/")}})).await.unwrap();
+    callers
+        .root
+        .call("Tenants/Set", json!({"tenant": {"name": "app", "prefix": base64("app/")}}))
+        .await
+        .unwrap();
 }
 
 #[test]

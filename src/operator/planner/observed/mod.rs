@@ -204,7 +204,7 @@ impl Observed {
             backups: Default::default(),
             schedules: Ok(Vec::new()),
             largest_prefixes: Default::default(),
-tenants: Default::default(),
+            tenants: Default::default(),
             replaced_disks: Default::default(),
             declared_storage: None,
             space: Default::default(),

@@ -60,9 +60,10 @@ impl Report {
     #[doc(hidden)]
     pub fn warnings(&self, previous: &KvorumClusterStatus) -> Vec<Event> {
         let is_problem = |condition: &&Condition| match condition.kind {
-            ConditionType::QuotaPressure | ConditionType::TenantPressure | ConditionType::Degraded | ConditionType::QuorumLost => {
-                condition.status == ConditionStatus::True
-            }
+            ConditionType::QuotaPressure
+            | ConditionType::TenantPressure
+            | ConditionType::Degraded
+            | ConditionType::QuorumLost => condition.status == ConditionStatus::True,
             ConditionType::AuthReady => matches!(
                 condition.reason,
                 ConditionReason::AuthFailed
@@ -74,7 +75,10 @@ impl Report {
                 condition.reason,
                 ConditionReason::ConnectionSecretFailed | ConditionReason::ConsentMissing
             ),
-ConditionType::TenantsReady => matches!(condition.reason, ConditionReason::TenantsFailed | ConditionReason::DefaultsNotApplied),
+            ConditionType::TenantsReady => matches!(
+                condition.reason,
+                ConditionReason::TenantsFailed | ConditionReason::DefaultsNotApplied
+            ),
             ConditionType::TLSReady => tls::is_warning(condition.reason),
             ConditionType::Progressing => condition.reason == ConditionReason::AwaitingConfirmation,
             ConditionType::WayBackAvailable => condition.reason == ConditionReason::WayBackLost,

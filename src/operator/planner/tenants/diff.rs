@@ -60,11 +60,16 @@ pub fn diff(spec: &TenantsSpec, roles: &WritableRanges, stored: &Stored) -> Diff
     let mut diff = Diff::default();
     let is_listed = |name: &str| spec.roles.iter().any(|role| role.name == name);
     let manual = stored.iter().filter(|(name, tenant)| !tenant.is_managed && !is_listed(name));
-    let mut desired: BTreeMap<_, _> = manual.map(|(name, tenant)| (name.as_str(), tenant.limits.clone())).collect();
+    let mut desired: BTreeMap<_, _> =
+        manual.map(|(name, tenant)| (name.as_str(), tenant.limits.clone())).collect();
     let mut candidates = diff.listed(spec, roles, stored);
     if let Some(defaults) = &spec.defaults {
-        let unlisted = roles.iter().filter(|(name, _)| *name != ROOT && !is_listed(name) && !desired.contains_key(name.as_str()));
-        candidates.extend(unlisted.filter_map(|(name, ranges)| diff.adopt(defaults, name, ranges, stored.get(name))));
+        let unlisted = roles
+            .iter()
+            .filter(|(name, _)| *name != ROOT && !is_listed(name) && !desired.contains_key(name.as_str()));
+        candidates.extend(
+            unlisted.filter_map(|(name, ranges)| diff.adopt(defaults, name, ranges, stored.get(name))),
+        );
     }
     candidates.sort_by_key(|Candidate { name, limits, is_listed }| {
         let exists = stored.get(*name).is_some_and(|tenant| tenant.limits.prefix == limits.prefix);
@@ -75,7 +80,8 @@ pub fn diff(spec: &TenantsSpec, roles: &WritableRanges, stored: &Stored) -> Diff
         if let Some(problem) = conflict(name, &limits.prefix, &desired) {
             if is_listed { &mut diff.errors } else { &mut diff.warnings }.push(problem);
             // A rejected change of the prefix leaves the tenant as it is.
-            let kept = stored.get(name).filter(|tenant| conflict(name, &tenant.limits.prefix, &desired).is_none());
+            let kept =
+                stored.get(name).filter(|tenant| conflict(name, &tenant.limits.prefix, &desired).is_none());
             desired.extend(kept.map(|tenant| (name, tenant.limits.clone())));
             continue;
         }
@@ -95,7 +101,12 @@ impl Diff {
         self.changes.is_empty() && !self.is_measuring
     }
 
-    fn listed<'a>(&mut self, spec: &'a TenantsSpec, roles: &WritableRanges, stored: &Stored) -> Vec<Candidate<'a>> {
+    fn listed<'a>(
+        &mut self,
+        spec: &'a TenantsSpec,
+        roles: &WritableRanges,
+        stored: &Stored,
+    ) -> Vec<Candidate<'a>> {
         let mut candidates = Vec::new();
         for role in &spec.roles {
             let (name, ranges) = (role.name.as_str(), roles.get(&role.name));
@@ -106,14 +117,24 @@ impl Diff {
                 self.errors.push(format!("spec.tenants.roles lists {name:?}, whose write permissions are not one prefix: set its prefix"));
             }
             if let Some(prefix) = prefix.or_else(|| Some(stored.get(name)?.limits.prefix.clone())) {
-                candidates.push(Candidate { name, limits: limits(prefix, &role.quota, &role.history_quota), is_listed: true });
+                candidates.push(Candidate {
+                    name,
+                    limits: limits(prefix, &role.quota, &role.history_quota),
+                    is_listed: true,
+                });
             }
         }
         candidates
     }
 
     /// A tenant keeps its prefix if its role gains other permissions.
-    fn adopt<'a>(&mut self, defaults: &TenantDefaults, name: &'a str, ranges: &[KeyRange], stored: Option<&StoredTenant>) -> Option<Candidate<'a>> {
+    fn adopt<'a>(
+        &mut self,
+        defaults: &TenantDefaults,
+        name: &'a str,
+        ranges: &[KeyRange],
+        stored: Option<&StoredTenant>,
+    ) -> Option<Candidate<'a>> {
         let prefix = only_prefix(ranges);
         if prefix.is_none() && !ranges.is_empty() {
             self.warnings.push(format!("the write permissions of role {name:?} are not one prefix: list it in spec.tenants.roles with a prefix"));
@@ -152,7 +173,8 @@ impl Diff {
 
 /// The CRD admits only sizes that parse.
 fn limits(prefix: Vec<u8>, quota: &Option<String>, history_quota: &Option<String>) -> TenantLimits {
-    let [quota_bytes, history_quota_bytes] = [quota, history_quota].map(|size| parse_size(size.as_ref()?).ok());
+    let [quota_bytes, history_quota_bytes] =
+        [quota, history_quota].map(|size| parse_size(size.as_ref()?).ok());
     TenantLimits { prefix, quota_bytes, history_quota_bytes }
 }
 
@@ -166,7 +188,9 @@ fn only_prefix(ranges: &[KeyRange]) -> Option<Vec<u8>> {
 /// Returns why a role cannot have the prefix.
 fn conflict(name: &str, prefix: &[u8], desired: &BTreeMap<&str, TenantLimits>) -> Option<String> {
     if desired.len() >= TENANTS_MAX {
-        return Some(format!("role {name:?} exceeds the limit of {TENANTS_MAX} tenants: delete unused roles"));
+        return Some(format!(
+            "role {name:?} exceeds the limit of {TENANTS_MAX} tenants: delete unused roles"
+        ));
     }
     let (other, _) = desired.iter().find(|(_, limits)| overlap(prefix, &limits.prefix))?;
     Some(format!(
@@ -177,6 +201,7 @@ fn conflict(name: &str, prefix: &[u8], desired: &BTreeMap<&str, TenantLimits>) -
 
 /// A tenant that moves is removed first if its old prefix is in the way of another.
 fn must_remove(name: &str, prefix: &[u8], desired: &BTreeMap<&str, TenantLimits>) -> bool {
-    let is_in_the_way = || desired.iter().any(|(other, limits)| *other != name && overlap(prefix, &limits.prefix));
+    let is_in_the_way =
+        || desired.iter().any(|(other, limits)| *other != name && overlap(prefix, &limits.prefix));
     desired.get(name).is_none_or(|limits| limits.prefix != prefix && is_in_the_way())
 }

@@ -54,11 +54,16 @@ pub(crate) fn conditions(observed: &Observed) -> Vec<(ConditionType, Verdict)> {
     if observed.spec.tenants.is_none() && (is_applied || !is_managed(observed)) {
         return Vec::new();
     }
-    vec![(ConditionType::TenantsReady, readiness(observed, diff)), (ConditionType::TenantPressure, pressure(observed))]
+    vec![
+        (ConditionType::TenantsReady, readiness(observed, diff)),
+        (ConditionType::TenantPressure, pressure(observed)),
+    ]
 }
 
 fn readiness(observed: &Observed, diff: Option<Diff>) -> Verdict {
-    let waiting = |cause: &str| Verdict::new(False, Reason::TenantsPending, format!("spec.tenants is waiting for {cause}"));
+    let waiting = |cause: &str| {
+        Verdict::new(False, Reason::TenantsPending, format!("spec.tenants is waiting for {cause}"))
+    };
     if cluster_level(observed) < Some(FEATURE_LEVEL) {
         return waiting(&format!("feature level {FEATURE_LEVEL}; see the FeatureLevelReady condition"));
     }
@@ -66,7 +71,8 @@ fn readiness(observed: &Observed, diff: Option<Diff>) -> Verdict {
         return waiting("the restore or migration to complete");
     }
     let Some(stored) = &observed.tenants.stored else { return unlisted() };
-    let current = published(observed).filter(|condition| condition.observed_generation == observed.generation);
+    let current =
+        published(observed).filter(|condition| condition.observed_generation == observed.generation);
     match (diff, &observed.tenants.sync_error, current) {
         (Some(diff), ..) if diff.is_settled() => settled(&diff, stored.len()),
         _ if observed.spec.paused => waiting("spec.paused to be false"),
@@ -83,14 +89,19 @@ fn settled(diff: &Diff, count: usize) -> Verdict {
     } else if !diff.warnings.is_empty() {
         Verdict::new(True, Reason::DefaultsNotApplied, list(&diff.warnings))
     } else {
-        Verdict::new(True, Reason::TenantsApplied, format!("spec.tenants is applied; the number of tenants is {count}"))
+        Verdict::new(
+            True,
+            Reason::TenantsApplied,
+            format!("spec.tenants is applied; the number of tenants is {count}"),
+        )
     }
 }
 
 /// The message has no sizes, so that a busy tenant causes no status writes.
 fn pressure(observed: &Observed) -> Verdict {
     let Some(stored) = &observed.tenants.stored else { return unlisted() };
-    let mut high: Vec<_> = stored.iter().filter(|(_, tenant)| tenant.used_percent > Some(PRESSURE_PERCENT)).collect();
+    let mut high: Vec<_> =
+        stored.iter().filter(|(_, tenant)| tenant.used_percent > Some(PRESSURE_PERCENT)).collect();
     let is_full = |tenant: &StoredTenant| tenant.used_percent >= Some(100);
     high.sort_by_key(|(_, tenant)| Reverse(is_full(tenant)));
     let describe = |(name, tenant): &(&String, &StoredTenant)| {
@@ -105,12 +116,17 @@ fn pressure(observed: &Observed) -> Verdict {
     };
     if !high.is_empty() {
         let (tenants, cluster) = (list(&Vec::from_iter(high.iter().map(describe))), &observed.cluster);
-        let message = format!("{tenants}; see kubectl kvorum tenants {} -n {}", cluster.name, cluster.namespace);
+        let message =
+            format!("{tenants}; see kubectl kvorum tenants {} -n {}", cluster.name, cluster.namespace);
         Verdict::new(True, Reason::TenantNearlyFull, message)
     } else if stored.values().any(|tenant| tenant.live_bytes.is_none()) {
         Verdict::new(Unknown, Reason::TenantsPending, "the leader is still counting the keys of some tenants")
     } else {
-        Verdict::new(False, Reason::TenantsWithinLimits, format!("no tenant uses over {PRESSURE_PERCENT}% of a limit"))
+        Verdict::new(
+            False,
+            Reason::TenantsWithinLimits,
+            format!("no tenant uses over {PRESSURE_PERCENT}% of a limit"),
+        )
     }
 }
 

@@ -15,7 +15,9 @@ type Table = BTreeMap<String, StoredTenant>;
 fn converge(table: &mut Table, spec: &Value, roles: &str) -> Diff {
     let range = |key: &str| KeyRange { key: key.into(), end: format!("{}0", &key[..key.len() - 1]).into() };
     let roles = roles.split_whitespace().filter_map(|role| role.split_once('='));
-    let roles = roles.map(|(name, keys)| (name.to_owned(), keys.split_terminator(',').map(range).collect())).collect();
+    let roles = roles
+        .map(|(name, keys)| (name.to_owned(), keys.split_terminator(',').map(range).collect()))
+        .collect();
     for _ in 0..4 {
         let diff = diff(&serde_json::from_value(spec.clone()).unwrap(), &roles, table);
         if diff.changes.is_empty() {
@@ -27,7 +29,10 @@ fn converge(table: &mut Table, spec: &Value, roles: &str) -> Diff {
                 Change::Set { name, limits } => {
                     let live_bytes = table.remove(&name).map_or(Some(1000), |old| old.live_bytes);
                     assert!(table.values().all(|other| !overlap(&other.limits.prefix, &limits.prefix)));
-                    table.insert(name, StoredTenant { limits, is_managed: true, live_bytes, ..Default::default() });
+                    table.insert(
+                        name,
+                        StoredTenant { limits, is_managed: true, live_bytes, ..Default::default() },
+                    );
                 }
             }
         }
@@ -44,9 +49,13 @@ fn show(table: &Table) -> String {
 
 #[test]
 fn defaults_adopt_roles_with_one_prefix_and_no_new_role_takes_a_limit_away() {
-    let (table, spec) = (&mut Table::new(), json!({"defaults": {"quota": "2k"}, "roles": [{"name": "b", "quota": "5k"}]}));
+    let (table, spec) =
+        (&mut Table::new(), json!({"defaults": {"quota": "2k"}, "roles": [{"name": "b", "quota": "5k"}]}));
     let diff = converge(table, &spec, "a=/a/ all=/ b=/b/ c=/c/ range=/r reader= root=/root/ two=/x/,/y/");
-    assert_eq!((show(table).as_str(), diff.warnings.len(), diff.errors.len()), ("a=/a/2000 b=/b/5000 c=/c/2000", 3, 0));
+    assert_eq!(
+        (show(table).as_str(), diff.warnings.len(), diff.errors.len()),
+        ("a=/a/2000 b=/b/5000 c=/c/2000", 3, 0)
+    );
     let diff = converge(table, &spec, "a=/a/,/z/ inner=/a/inner/");
     assert_eq!((show(table).as_str(), diff.warnings.len(), diff.errors.len()), ("a=/a/2000 b=/b/5000", 2, 1));
     table.get_mut("a").unwrap().is_managed = false;
@@ -59,7 +68,9 @@ fn defaults_adopt_roles_with_one_prefix_and_no_new_role_takes_a_limit_away() {
 fn a_tenant_that_is_too_large_for_the_default_is_held_at_its_size() {
     let (table, spec) = (&mut Table::new(), json!({"defaults": {"quota": "0.5k"}}));
     assert!(converge(table, &spec, "a=/a/").warnings[0].contains("is held at 1000 B"));
-    for (live_bytes, quota) in [(Some(1090), 1000), (None, 1000), (Some(700), 700), (Some(500), 500), (Some(549), 500)] {
+    for (live_bytes, quota) in
+        [(Some(1090), 1000), (None, 1000), (Some(700), 700), (Some(500), 500), (Some(549), 500)]
+    {
         table.get_mut("a").unwrap().live_bytes = live_bytes;
         assert_eq!(converge(table, &spec, "a=/a/").is_settled(), live_bytes.is_some());
         assert_eq!(show(table), format!("a=/a/{quota}"));
@@ -74,7 +85,9 @@ fn any_change_of_prefixes_converges_and_reports_each_role_without_its_tenant() {
         let table = &mut Table::new();
         for [a, b, c] in [pair / 64, pair % 64].map(prefixes) {
             let diff = converge(table, &spec, &format!("a={a} b={b} c={c}"));
-            let lacks = |(name, prefix): &(&str, &str)| table.get(*name).is_none_or(|tenant| tenant.limits.prefix != prefix.as_bytes());
+            let lacks = |(name, prefix): &(&str, &str)| {
+                table.get(*name).is_none_or(|tenant| tenant.limits.prefix != prefix.as_bytes())
+            };
             assert_eq!([("a", a), ("b", b), ("c", c)].into_iter().filter(lacks).count(), diff.warnings.len());
         }
     }
@@ -86,20 +99,30 @@ fn pressure_names_five_tenants_with_the_full_ones_first_and_is_unknown_without_a
     assert!(conditions(&observed).is_empty());
     assert_eq!(pressure(&observed).status, Unknown);
     let mut verdict = |percents: &[Option<u64>]| {
-        let tenant = |used: &Option<u64>| StoredTenant { live_bytes: *used, used_percent: *used, tightest_limit: "quota".into(), ..Default::default() };
+        let tenant = |used: &Option<u64>| StoredTenant {
+            live_bytes: *used,
+            used_percent: *used,
+            tightest_limit: "quota".into(),
+            ..Default::default()
+        };
         observed.tenants.stored = Some(('a'..).map(String::from).zip(percents.iter().map(tenant)).collect());
         pressure(&observed)
     };
     assert_eq!([verdict(&[Some(80)]).status, verdict(&[Some(80), None]).status], [False, Unknown]);
     let message = verdict(&[81, 82, 83, 84, 85, 86, 100].map(Some)).message;
-    assert!(message.starts_with(r#"tenant "g" uses all of its quota; tenant "a" uses over 80%"#), "{message}");
+    assert!(
+        message.starts_with(r#"tenant "g" uses all of its quota; tenant "a" uses over 80%"#),
+        "{message}"
+    );
     assert!(message.contains("and 2 more"), "{message}");
 }
 
 #[test]
 fn invalid_tenants_are_refused_with_the_field_and_the_fix() {
     let check = |spec: &str| {
-        let text = format!("{{apiVersion: kvorum.dev/v1alpha1, kind: KvorumCluster, metadata: {{name: db}}, spec: {{{spec}}}}}");
+        let text = format!(
+            "{{apiVersion: kvorum.dev/v1alpha1, kind: KvorumCluster, metadata: {{name: db}}, spec: {{{spec}}}}}"
+        );
         crate::validate::document(&text, None).err().map(|invalid| invalid.to_string()).unwrap_or_default()
     };
     assert!(check("tenants: {}, autoCompaction: {retention: 5m}").contains("spec.tenants needs spec.auth"));
@@ -112,7 +135,8 @@ fn invalid_tenants_are_refused_with_the_field_and_the_fix() {
         ("roles: [{name: a}, {name: a}]", "spec.tenants.roles lists a more than once"),
         ("roles: [{name: root}]", "spec.tenants.roles lists root"),
     ] {
-        let message = check(&format!("auth: {{}}, autoCompaction: {{retention: 5m}}, tenants: {{{tenants}}}"));
+        let message =
+            check(&format!("auth: {{}}, autoCompaction: {{retention: 5m}}, tenants: {{{tenants}}}"));
         assert!(message.starts_with(error) && message.is_empty() == error.is_empty(), "{message}");
     }
 }

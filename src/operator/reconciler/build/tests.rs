@@ -77,7 +77,10 @@ fn the_progress_interval_is_short_unless_the_user_sets_it() {
         (r#"{"extraArgs": ["--experimental-watch-progress-notify-interval=1m"]}"#, false),
         (r#"{"env": [{"name": "ETCD_WATCH_PROGRESS_NOTIFY_INTERVAL", "value": "1m"}]}"#, false),
     ] {
-        let validated = validated(KvorumClusterSpec { pod: serde_json::from_str(settings).unwrap(), ..Default::default() });
+        let validated = validated(KvorumClusterSpec {
+            pod: serde_json::from_str(settings).unwrap(),
+            ..Default::default()
+        });
         let pod = pod(&validated, &launch(&validated, 1, Birth::Found), &image(), None);
         assert_eq!(format!("{pod:?}").contains("--watch-progress-notify-interval=5s"), is_set, "{settings}");
     }

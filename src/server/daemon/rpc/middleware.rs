@@ -66,7 +66,16 @@ impl Routes {
         let (service_lane, access) = (self.lanes.service.clone(), self.access.clone());
         self.methods.insert(
             format!("/{service}/{method}"),
-            Arc::new(Method { kind, meter, admission, lane, service_lane, access, metrics: self.metrics.clone(), server }),
+            Arc::new(Method {
+                kind,
+                meter,
+                admission,
+                lane,
+                service_lane,
+                access,
+                metrics: self.metrics.clone(),
+                server,
+            }),
         );
     }
 
@@ -118,7 +127,9 @@ impl Method {
         let Ok(response) = {
             let mut response = pin!(async {
                 let admitted = match &self.admission {
-                    Some(admission) => admission.admit(&account, request.body_mut(), &mut charge).await.map(Some),
+                    Some(admission) => {
+                        admission.admit(&account, request.body_mut(), &mut charge).await.map(Some)
+                    }
                     None => Ok(None),
                 };
                 match admitted {

@@ -62,14 +62,18 @@ const LANES: usize = LaneKind::Service as usize + 1;
 impl Lanes {
     /// Must be called within the runtime that serves the calls.
     pub(super) fn start() -> Lanes {
-        Lanes { ordinary: Lane::start(LaneKind::Ordinary), urgent: Lane::start(LaneKind::Urgent), service: Lane::start(LaneKind::Service) }
+        Lanes {
+            ordinary: Lane::start(LaneKind::Ordinary),
+            urgent: Lane::start(LaneKind::Urgent),
+            service: Lane::start(LaneKind::Service),
+        }
     }
 
     pub(super) fn of(&self, service: &str, method: &str) -> Arc<Lane> {
         match (service, method) {
             ("etcdserverpb.Lease", "LeaseKeepAlive")
             | ("etcdserverpb.Maintenance", "Status" | "Alarm")
- | ("etcdserverpb.KV", "Compact")
+            | ("etcdserverpb.KV", "Compact")
             | ("grpc.health.v1.Health", _) => self.urgent.clone(),
             _ => self.ordinary.clone(),
         }
@@ -210,7 +214,7 @@ impl Lane {
     fn start(kind: LaneKind) -> Arc<Lane> {
         let threads = tokio::runtime::Handle::current().metrics().num_workers();
         let lane = Arc::new(Lane {
- kind,
+            kind,
             round_nanos: ROUND.as_nanos() as u64 * threads as u64,
             spent_nanos: AtomicU64::new(0),
             is_congested: AtomicBool::new(false),
@@ -222,8 +226,8 @@ impl Lane {
     }
 
     pub(super) fn is_urgent(&self) -> bool {
- self.kind == LaneKind::Urgent
-}
+        self.kind == LaneKind::Urgent
+    }
 
     pub(super) fn join(self: &Arc<Self>, flow: Arc<Flow>) -> Turns {
         Turns { lane: self.clone(), flow, position: None, queued_at: None, waited: Duration::ZERO }
@@ -296,7 +300,7 @@ impl Turns {
         let took = started.elapsed();
         self.lane.charge(took);
         if let Some(queued_at) = self.queued_at.take() {
- self.waited += started - queued_at;
+            self.waited += started - queued_at;
             self.flow.group.0[self.lane.kind as usize].charge(took);
         }
         polled
@@ -315,7 +319,8 @@ impl Turns {
             return Poll::Ready(());
         }
         let mut queue = lane.queue.lock();
-        let (usage, next_turn) = (&self.flow.group.0[lane.kind as usize], &self.flow.next_turn[lane.kind as usize]);
+        let (usage, next_turn) =
+            (&self.flow.group.0[lane.kind as usize], &self.flow.next_turn[lane.kind as usize]);
         let (position, earliest) = match self.position {
             Some(position) if has_time && !queue.contains(&self.flow, position) => {
                 usage.turn.fetch_max(position.0, Ordering::Relaxed);
@@ -328,7 +333,7 @@ impl Turns {
                 let turn = next_turn.load(Ordering::Relaxed).max(usage.turn.load(Ordering::Relaxed));
                 next_turn.store(turn + 1, Ordering::Relaxed);
                 queue.arrivals += 1;
-self.queued_at = Some(Instant::now());
+                self.queued_at = Some(Instant::now());
                 (*self.position.insert((turn, queue.arrivals)), queue.now)
             }
         };

@@ -199,7 +199,12 @@ pub(super) fn denial_reason(status: &Status) -> Refused {
 }
 
 /// Handles requests until the client closes its side of the stream. Its watchers continue after that.
-async fn read(mut messages: RequestStream<pb::WatchRequest>, requests: Requests, budget: Arc<Budget>, account: Arc<Account>) {
+async fn read(
+    mut messages: RequestStream<pb::WatchRequest>,
+    requests: Requests,
+    budget: Arc<Budget>,
+    account: Arc<Account>,
+) {
     use pb::watch_request::RequestUnion;
     loop {
         std::future::poll_fn(|context| requests.poll_ready(context)).await;

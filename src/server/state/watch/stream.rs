@@ -249,7 +249,7 @@ impl Watcher {
             fragment: create.fragment,
             position: Position::Synced,
             quiet: create.progress_notify.then_some(true),
- _memory: memory,
+            _memory: memory,
         }
     }
 

@@ -19,7 +19,8 @@ use crate::page::Section;
 use crate::program::server_version;
 use crate::wait::within;
 
-const SECTION: Section = Section { name: "noisy-neighbour", heading: "# A noisy neighbour", replaces_page: false };
+const SECTION: Section =
+    Section { name: "noisy-neighbour", heading: "# A noisy neighbour", replaces_page: false };
 const ROW_TIMEOUT: Duration = Duration::from_mins(15);
 const TENANT_QUOTA_BYTES: u64 = 8 << 20;
 
@@ -91,9 +92,23 @@ impl Row {
                 during: flood(Request::List, 32, usize::MAX),
                 ..base("lists 10 MB")
             },
-            Row::Fill => Scenario { before: flood(large, 4, 450), quota_mib: 32, has_tenant: true, ..base("has put 45 MB, with a quota of 32 MiB") },
-            Row::Watches => Scenario { before: flood(Request::Watch, 50, 5000), memory_mib: 256, ..base("has opened 5,000 watch streams, with 256 MiB") },
-            Row::Leases => Scenario { before: flood(Request::Lease, 400, 60_000), memory_mib: 128, has_tenant: true, ..base("has requested 60,000 leases, with 128 MiB") },
+            Row::Fill => Scenario {
+                before: flood(large, 4, 450),
+                quota_mib: 32,
+                has_tenant: true,
+                ..base("has put 45 MB, with a quota of 32 MiB")
+            },
+            Row::Watches => Scenario {
+                before: flood(Request::Watch, 50, 5000),
+                memory_mib: 256,
+                ..base("has opened 5,000 watch streams, with 256 MiB")
+            },
+            Row::Leases => Scenario {
+                before: flood(Request::Lease, 400, 60_000),
+                memory_mib: 128,
+                has_tenant: true,
+                ..base("has requested 60,000 leases, with 128 MiB")
+            },
         }
     }
 }
@@ -121,18 +136,30 @@ async fn measure(flags: &Flags, is_kvorum: bool, scenario: Scenario, duration: D
     let mut spec = Spec {
         binary: binary.clone(),
         members: 3,
-        flags: ["--log-level=error", "--bcrypt-cost=4", "--auto-compaction-retention=5m"].map(String::from).into(),
+        flags: ["--log-level=error", "--bcrypt-cost=4", "--auto-compaction-retention=5m"]
+            .map(String::from)
+            .into(),
         network: scenario.round_trip.map(Network::with_round_trip),
         ..Spec::default()
     };
     spec.flags.push(format!("--quota-backend-bytes={}", scenario.quota_mib << 20));
-    spec.flags.extend(is_kvorum.then(|| format!("--kvorum-memory-limit-bytes={}", scenario.memory_mib << 20)));
+    spec.flags
+        .extend(is_kvorum.then(|| format!("--kvorum-memory-limit-bytes={}", scenario.memory_mib << 20)));
     let cluster = Cluster::start(spec).await?;
     let workload = async {
         let leader = &cluster.members[cluster.leadership().await?.leader];
         if is_kvorum && scenario.has_tenant {
-            let tenant = Tenant { name: NOISY.into(), prefix: NOISY_PREFIX.into(), quota_bytes: Some(TENANT_QUOTA_BYTES), ..Tenant::default() };
-            leader.client.call(&TenantSetRequest { tenant: Some(tenant) }).await.context("setting the tenant")?;
+            let tenant = Tenant {
+                name: NOISY.into(),
+                prefix: NOISY_PREFIX.into(),
+                quota_bytes: Some(TENANT_QUOTA_BYTES),
+                ..Tenant::default()
+            };
+            leader
+                .client
+                .call(&TenantSetRequest { tenant: Some(tenant) })
+                .await
+                .context("setting the tenant")?;
         }
         Login::create_users(leader).await?.run(scenario.before, scenario.during, duration).await
     };

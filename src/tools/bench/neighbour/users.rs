@@ -38,7 +38,9 @@ const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(50);
 pub(super) enum Request {
     Get,
     /// Of an incompressible value.
-    Put { bytes: usize },
+    Put {
+        bytes: usize,
+    },
     List,
     Watch,
     Lease,
@@ -64,7 +66,9 @@ impl Login {
         let password = format!("{:x}", rand::random::<u128>());
         for name in ["root", QUIET, NOISY] {
             let password = password.clone();
-            client.call(&pb::AuthUserAddRequest { name: name.into(), password, ..Default::default() }).await?;
+            client
+                .call(&pb::AuthUserAddRequest { name: name.into(), password, ..Default::default() })
+                .await?;
             client.call(&pb::AuthRoleAddRequest { name: name.into() }).await?;
             client.call(&pb::AuthUserGrantRoleRequest { user: name.into(), role: name.into() }).await?;
         }
@@ -78,7 +82,12 @@ impl Login {
     }
 
     /// Measures the quiet user after the flood `before`, and while the flood `during` runs.
-    pub(super) async fn run(self, before: Option<Flood>, during: Option<Flood>, duration: Duration) -> Result<Figures> {
+    pub(super) async fn run(
+        self,
+        before: Option<Flood>,
+        during: Option<Flood>,
+        duration: Duration,
+    ) -> Result<Figures> {
         let quiet = self.connect(QUIET, QUIET_PREFIX).await?;
         let ((start, started), stop) = (oneshot::channel(), CancellationToken::new());
         // If this future is dropped, the other thread must end too.
@@ -96,7 +105,10 @@ impl Login {
                 None => sleep(duration).await,
             }
             Ok(match during {
-                Some(_) => Some(("noisy user's requests per second", measured.succeeded.get() as f64 / since.elapsed().as_secs_f64())),
+                Some(_) => Some((
+                    "noisy user's requests per second",
+                    measured.succeeded.get() as f64 / since.elapsed().as_secs_f64(),
+                )),
                 None => before.map(|_| ("noisy user's accepted requests", prepared.succeeded.get() as f64)),
             })
         };
@@ -116,7 +128,9 @@ impl Login {
     async fn connect(&self, name: &str, prefix: &'static str) -> Result<Client> {
         let timeouts = Timeouts { dial: Duration::from_secs(10), call: Duration::from_secs(30) };
         let user = User { name: name.to_owned(), password: self.password.clone() };
-        let client = Client::connect([&self.endpoint], timeouts)?.with_message_limits(usize::MAX, usize::MAX).as_user(user);
+        let client = Client::connect([&self.endpoint], timeouts)?
+            .with_message_limits(usize::MAX, usize::MAX)
+            .as_user(user);
         Request::Get.send(&client, prefix, 0).await?;
         Ok(client)
     }
@@ -174,7 +188,13 @@ impl Request {
                 client.put(&put(key, value.into())).await?;
             }
             Request::List => {
-                client.range(&pb::RangeRequest { key: prefix.into(), range_end: end_of(prefix), ..Default::default() }).await?;
+                client
+                    .range(&pb::RangeRequest {
+                        key: prefix.into(),
+                        range_end: end_of(prefix),
+                        ..Default::default()
+                    })
+                    .await?;
             }
             Request::Lease => drop(client.call(&pb::LeaseGrantRequest { ttl: 3600, id: 0 }).await?),
             Request::Watch => {

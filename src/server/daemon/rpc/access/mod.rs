@@ -114,7 +114,13 @@ impl Access {
         };
         let has_certificate = extensions.get().is_some_and(Origin::has_certificate);
         let proof = Proof { import_key: ImportKey::hash_in(headers), has_certificate };
-        Caller::new(self.inner.state.clone(), credentials, proof, service.is_some(), self.share(headers, extensions))
+        Caller::new(
+            self.inner.state.clone(),
+            credentials,
+            proof,
+            service.is_some(),
+            self.share(headers, extensions),
+        )
     }
 
     async fn user_credentials(&self, headers: &HeaderMap, extensions: &Extensions) -> Credentials {
@@ -127,7 +133,10 @@ impl Access {
                 };
                 credentials.unwrap_or(Credentials::InvalidToken)
             }
-            None => self.certificate_user(headers, extensions).cloned().map_or(Credentials::None, Credentials::Certificate),
+            None => self
+                .certificate_user(headers, extensions)
+                .cloned()
+                .map_or(Credentials::None, Credentials::Certificate),
         }
     }
 

@@ -65,11 +65,17 @@ impl Gateway {
     }
 
     /// `length` is the size of the whole input, if it is known.
-    pub(super) fn input(&self, route: &'static Route, metadata: &Metadata, chunks: Chunks, length: Option<usize>) -> Input {
- let mut extensions = http::Extensions::new();
- extensions.insert(metadata.origin.clone());
+    pub(super) fn input(
+        &self,
+        route: &'static Route,
+        metadata: &Metadata,
+        chunks: Chunks,
+        length: Option<usize>,
+    ) -> Input {
+        let mut extensions = http::Extensions::new();
+        extensions.insert(metadata.origin.clone());
         Input {
- account: self.options.access.share(&metadata.headers, &extensions).account,
+            account: self.options.access.share(&metadata.headers, &extensions).account,
             route,
             chunks: chunks.fuse(),
             splitter: Splitter::new(self.json_bytes_max()),
@@ -185,7 +191,8 @@ impl Input {
                 && self.splitter.buffered_bytes() > memory::SMALL_BYTES
             {
                 let bytes = self.object_bytes_max;
-                let permit = uploads.reserve(&self.account, bytes, bytes.saturating_mul(REQUEST_COPIES)).await?;
+                let permit =
+                    uploads.reserve(&self.account, bytes, bytes.saturating_mul(REQUEST_COPIES)).await?;
                 *upload = Some(Upload { permit, deadline: Instant::now() + memory::TIMEOUT });
             }
             let chunk = match upload {

@@ -47,7 +47,10 @@ pub(super) struct Calls {
 impl Calls {
     /// `bytes_max` is the budget of each class.
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self { budgets: [Held::ShortCalls, Held::KeepAlives, Held::WaitingCalls].map(|kind| Budget::new(kind, bytes_max)) }
+        Self {
+            budgets: [Held::ShortCalls, Held::KeepAlives, Held::WaitingCalls]
+                .map(|kind| Budget::new(kind, bytes_max)),
+        }
     }
 
     pub(super) fn open(&self, account: &Arc<Account>, class: Class) -> Result<Charge, Status> {
@@ -60,7 +63,13 @@ impl Calls {
     }
 
     /// Charges a client's stream for its largest message, before that is read.
-    pub(super) fn meter_stream(&self, account: &Arc<Account>, body: Body, class: Class, message_bytes_max: usize) -> Body {
+    pub(super) fn meter_stream(
+        &self,
+        account: &Arc<Account>,
+        body: Body,
+        class: Class,
+        message_bytes_max: usize,
+    ) -> Body {
         let mut charge = self.empty_charge(account, class);
         let mut messages = MessageCounter::default();
         Body::from_stream(body.into_data_stream().map(move |data| {
@@ -116,7 +125,8 @@ mod tests {
     #[test]
     fn idle_streams_leave_space_for_other_calls() {
         let (calls, account) = (Calls::new(8 * CALL_BYTES), Arc::default());
-        let fill = |method| std::iter::from_fn(|| calls.open(&account, Class::of(method)).ok()).collect::<Vec<_>>();
+        let fill =
+            |method| std::iter::from_fn(|| calls.open(&account, Class::of(method)).ok()).collect::<Vec<_>>();
         let open = ["Watch", "LeaseKeepAlive", "Put", "Lock"].map(fill);
         assert_eq!(open.each_ref().map(Vec::len), [8, 8, 8, 0]);
         drop(open);

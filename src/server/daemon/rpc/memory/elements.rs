@@ -114,7 +114,9 @@ impl Elements {
         if count * ELEMENT_BYTES <= SMALL_BYTES || shape.is(&LOAD) {
             return Ok(None);
         }
-        Box::pin(timeout(TIMEOUT, self.permits.acquire(account, count))).await.map_err(|_| status::too_many_requests())
+        Box::pin(timeout(TIMEOUT, self.permits.acquire(account, count)))
+            .await
+            .map_err(|_| status::too_many_requests())
     }
 
     fn check(&self, message: &[u8], shape: &Shape) -> Result<usize, Status> {

@@ -59,7 +59,10 @@ pub(crate) fn connections_max(memory_bytes: Option<u64>) -> usize {
 
 impl Limits {
     pub(super) fn watcher_budget(&self) -> Arc<Budget> {
-        Budget::new(Held::Watchers, self.memory_bytes.map_or(usize::MAX, |bytes| client_bytes(bytes) as usize))
+        Budget::new(
+            Held::Watchers,
+            self.memory_bytes.map_or(usize::MAX, |bytes| client_bytes(bytes) as usize),
+        )
     }
 
     pub(super) fn renewals_max(&self) -> usize {

@@ -57,7 +57,11 @@ impl Uploads {
     }
 
     fn of_kind(admitted: Pooled, waiting: Held, memory_bytes: u64, window_bytes: usize) -> Self {
-        Self { admitted: Pool::new(admitted, memory_bytes / 24), waiting: Budget::new(waiting, WAITING_BYTES_MAX), window_bytes }
+        Self {
+            admitted: Pool::new(admitted, memory_bytes / 24),
+            waiting: Budget::new(waiting, WAITING_BYTES_MAX),
+            window_bytes,
+        }
     }
 
     /// Waits until the body's first message fits, and returns it uncompressed. It is `None` if the decoder will reject
@@ -78,7 +82,9 @@ impl Uploads {
             match length.saturating_mul(expansion).min(message_bytes_max) {
                 // The message is in memory as it was received and as it was decoded.
                 decoded @ ..=SMALL_BYTES => charge.grow(2 * decoded)?,
-                decoded => permits.bytes = Some(Box::pin(self.reserve(charge.account(), length, decoded)).await?),
+                decoded => {
+                    permits.bytes = Some(Box::pin(self.reserve(charge.account(), length, decoded)).await?)
+                }
             }
             data = read_at_least(body, data, PREFIX_BYTES + length).await?;
             data.truncate(PREFIX_BYTES + length);
@@ -173,7 +179,9 @@ mod tests {
 
     async fn read(uploads: &Uploads, body: &mut Body) -> Result<(Option<Bytes>, UploadPermits), Status> {
         thread_local!(static ACCOUNT: Arc<Account> = Arc::default());
-        uploads.read(body, 2 << 20, &mut Calls::new(1 << 30).open(&ACCOUNT.with(Arc::clone), Class::Short)?).await
+        uploads
+            .read(body, 2 << 20, &mut Calls::new(1 << 30).open(&ACCOUNT.with(Arc::clone), Class::Short)?)
+            .await
     }
 
     #[tokio::test]
@@ -199,7 +207,7 @@ mod tests {
             encoder.write_all(&vec![0; length]).unwrap();
             let mut body = frame(true, &encoder.finish().unwrap()).into();
             let uploads = Uploads::new(1 << 30, 1 << 20);
- let (message, _permits) = read(&uploads, &mut body).await.unwrap();
+            let (message, _permits) = read(&uploads, &mut body).await.unwrap();
             assert_eq!(message.map(|message| message.len()), expanded);
             assert_eq!(uploads.admitted.promised(), 2 << 20);
         }

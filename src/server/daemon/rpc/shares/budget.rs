@@ -79,7 +79,8 @@ impl Holding {
         let held = &self.account.held[*kind as usize];
         let add = |used: usize| {
             let (held, used) = (held.load(Relaxed).checked_add(bytes)?, used.checked_add(bytes)?);
-            (bytes == 0 || is_fair(held.saturating_mul(divisor), used, *budget) && held <= budget / divisor).then_some(used)
+            (bytes == 0 || is_fair(held.saturating_mul(divisor), used, *budget) && held <= budget / divisor)
+                .then_some(used)
         };
         let fits = used.fetch_update(Relaxed, Relaxed, add).is_ok();
         if fits {
@@ -131,7 +132,11 @@ impl Pool {
     }
 
     /// Waits until `amount` fits. A request that is larger than the budget takes all of it.
-    pub(in crate::rpc) async fn acquire(self: &Arc<Self>, account: &Account, amount: usize) -> Option<PoolPermit> {
+    pub(in crate::rpc) async fn acquire(
+        self: &Arc<Self>,
+        account: &Account,
+        amount: usize,
+    ) -> Option<PoolPermit> {
         let amount = amount.min(self.budget);
         let pass = match account.pooled[self.kind as usize].enter(self, amount) {
             Ok(pass) => pass,

@@ -41,7 +41,11 @@ impl<L: Limit> Default for Gate<L> {
 
 impl<L: Limit> Gate<L> {
     /// Returns a pass, or else a place in the queue. Dropping the receiver gives up the place.
-    pub(super) fn enter(self: &Arc<Self>, limit: &Arc<L>, cost: usize) -> Result<Pass<L>, oneshot::Receiver<Pass<L>>> {
+    pub(super) fn enter(
+        self: &Arc<Self>,
+        limit: &Arc<L>,
+        cost: usize,
+    ) -> Result<Pass<L>, oneshot::Receiver<Pass<L>>> {
         let Line { held, waiters } = &mut *self.0.lock();
         if waiters.is_empty()
             && let Some(pass) = self.try_pass(held, limit, cost)

@@ -161,7 +161,13 @@ impl Accounts {
     }
 
     fn join(&self, owner: Owner) -> Share {
-        let create = |owner: &Owner| Arc::new(Account { owner: owner.clone(), write_window: owner.is_named().then(|| self.write_window.clone()), ..Account::default() });
+        let create = |owner: &Owner| {
+            Arc::new(Account {
+                owner: owner.clone(),
+                write_window: owner.is_named().then(|| self.write_window.clone()),
+                ..Account::default()
+            })
+        };
         let account = self.open.lock().entry(owner).or_insert_with_key(create).clone();
         let group = if account.owner.is_named() { account.group.clone() } else { Arc::default() };
         Share { account, flow: Arc::new(Flow::new(group)) }
@@ -183,7 +189,8 @@ mod tests {
 
     #[test]
     fn connections_share_the_account_of_their_verified_user() {
-        let (accounts, connections) = (Accounts::new(kvorum_state::apply::Applier::new().state().clone()), <[LastShare; 2]>::default());
+        let (accounts, connections) =
+            (Accounts::new(kvorum_state::apply::Applier::new().state().clone()), <[LastShare; 2]>::default());
         let account = |connection: usize, token: &str, user: Option<&str>| {
             let owner = || user.map(|user| Owner::User(user.into()));
             accounts.share(&connections[connection], Claim::Token(token.as_bytes()), owner).account

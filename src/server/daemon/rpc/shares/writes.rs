@@ -71,7 +71,8 @@ impl Limit for WriteWindow {
     type Ticket = Option<(u64, Instant)>;
 
     fn allows(&self, held: InFlight, cost: usize) -> bool {
-        held.calls < CALLS_MAX && (!self.is_shared() || held.cost + cost <= self.controller.lock().window_bytes)
+        held.calls < CALLS_MAX
+            && (!self.is_shared() || held.cost + cost <= self.controller.lock().window_bytes)
     }
 
     fn take(&self, _: usize) -> Self::Ticket {
@@ -148,7 +149,8 @@ impl Controller {
     fn end_round(&mut self) {
         let (latency, window) = (self.round.latency / self.round.writes, self.window_bytes);
         // A much lower latency means that the baseline was measured during a stall, or on another leader.
-        let is_outdated = latency.mul_f64(TOLERANCE) < self.baseline || self.round.number.is_multiple_of(BASELINE_ROUNDS);
+        let is_outdated =
+            latency.mul_f64(TOLERANCE) < self.baseline || self.round.number.is_multiple_of(BASELINE_ROUNDS);
         if window == WINDOW_BYTES_MIN {
             self.baseline = latency;
         } else if is_outdated {

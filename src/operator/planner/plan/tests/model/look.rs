@@ -109,7 +109,7 @@ impl World {
             declared_storage: None,
             space: Default::default(),
             largest_prefixes: None,
-tenants: Default::default(),
+            tenants: Default::default(),
             backups: Default::default(),
             replaced_disks: Default::default(),
             topology: Default::default(),
