@@ -157,6 +157,51 @@ fn deleted_keys_are_restored_in_place_once() {
 }
 
 #[test]
+fn a_restore_in_place_lowers_the_revisions_for_good() {
+    const SAFE_LIMIT: i64 = 100_000_000_000_000;
+    kvorum_test(TIMEOUT * 3, async |ctx| {
+        let (store, mut etcd) = (ctx.cluster_dir().path, prepare_etcd(ctx));
+        let (directory, save) = (store.display(), format!("backup save --store=file://{}", store.display()));
+        etcd.start();
+        ctl(&etcd.client_url, &save).await.unwrap();
+        let flags = vec!["--kvorum-standby".into()];
+        let mut high = Cluster::prepare(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() })
+            .members
+            .remove(0);
+        high.start();
+        for line in [
+            &format!("backup restore --store=file://{directory} --above-revision={SAFE_LIMIT}"),
+            "put app/a 1",
+            &save,
+        ] {
+            ctl(&high.client_url, line).await.unwrap();
+        }
+        let bootstrap = format!("replicas: 1, bootstrap: {{restore: {{directory: {directory}}}}}");
+        let mut local = LocalCluster::start_ready(ctx, &format!("{{{bootstrap}}}")).await;
+        until("a high floor", WAIT_TIMEOUT, async || {
+            holds(local.status()?.revision_floor > Some(SAFE_LIMIT), "it is low")
+        })
+        .await;
+
+        for field in [", lowerRevisions: true", ""] {
+            let spec = |confirm: &str| {
+                format!("{{{bootstrap}, recovery: {{restore: {{directory: {directory}{field}{confirm}}}}}}}")
+            };
+            let confirmed = confirm_restore(&local, spec).await;
+            assert_eq!(wait_result(&local, &confirmed).await, InPlaceResult::Succeeded);
+            let endpoint = local.ready().await.endpoints.remove(0);
+            let restored = get_all(&endpoint, "").await;
+            assert!(
+                restored["count"] == 1 && restored["header"]["revision"].as_i64().unwrap() < SAFE_LIMIT,
+                "{restored}"
+            );
+            ctl(&endpoint, &save).await.unwrap();
+        }
+        local.stop().await;
+    });
+}
+
+#[test]
 fn a_corrected_source_is_restored_once_with_tls_and_auth() {
     kvorum_test(TIMEOUT, async |ctx| {
         let mut etcd = prepare_etcd(ctx);

@@ -71,6 +71,12 @@ pub struct InPlaceRestore {
     #[schemars(length(max = 64), extend("format" = "date-time"))]
     pub to_time: Option<String>,
 
+    /// Renumbers revisions of more than 14 digits, which a restore by Kvorum 0.4 gave and some clients round. Fencing
+    /// tokens fall, and every client must restart. It counts only if it is set before you confirm. Defaults to false.
+    /// Needs feature level 4.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lower_revisions: bool,
+
     /// Starts the restore. Copy `status.inPlaceRestore.confirmation` here. Each value works once, so it is safe
     /// to leave in Git. Removing it before the new members serve cancels the restore, but an older value does not.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -85,7 +85,8 @@ pub struct RestoreBootstrap {
 
     /// Number of revisions to skip beyond the highest one in the store. History is then compacted, so that
     /// watchers list again. 0 keeps the revision and the history. Defaults to 1000000000, which also skips
-    /// beyond a revision derived from the clock, so that two restores never give out the same revisions.
+    /// beyond a revision derived from the clock, so that two restores repeat no revision below an average of
+    /// 40,000 writes a second.
     #[serde(default = "default_bump_revision")]
     #[schemars(range(min = 0, max = 1_000_000_000_000_i64))]
     pub bump_revision: i64,

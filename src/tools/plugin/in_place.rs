@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail};
 use kube::ResourceExt;
 use kube::api::PostParams;
 use kvorum_api::{ConditionType, ImportPhase, InPlaceRestore, InPlaceResult, KvorumCluster};
-use kvorum_planner::in_place::is_for;
+use kvorum_planner::in_place::{LOWERING_WARNING, is_for};
 use serde_json::json;
 
 use crate::appliers::Conflicts;
@@ -42,6 +42,9 @@ pub(crate) async fn run(
         session.api().replace(name, &PostParams { dry_run: true, field_manager: None }, &cluster).await?;
         let patch = json!({ "spec": { "recovery": { "restore": cluster.spec.recovery.restore } } });
         return output::print(&session.format.unwrap_or(Format::Yaml).render(&patch)?);
+    }
+    if request.lower_revisions {
+        output::note(format!("Warning: this {LOWERING_WARNING}."));
     }
     if !yes {
         output::note(format!(

@@ -21,6 +21,9 @@ pub(crate) struct Args {
     /// Replace the data of the existing cluster, and keep its name, Services and Secrets
     #[arg(long, conflicts_with_all = ["snapshot", "like", "defaults", "replicas"])]
     in_place: bool,
+    /// Renumber revisions of more than 14 digits. Fencing tokens fall, and all clients must restart
+    #[arg(long, requires = "in_place")]
+    lower_revisions: bool,
     /// Do not ask for confirmation
     #[arg(short, long, requires = "in_place")]
     yes: bool,
@@ -76,6 +79,7 @@ fn parse_history(text: &str) -> Result<String, &'static str> {
 pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
     if args.in_place {
         let request = InPlaceRestore {
+            lower_revisions: args.lower_revisions,
             backup: args.backup.map(|name| SourceReference { name }),
             schedule: args.schedule.map(|name| SourceReference { name }),
             store: args.location.to_store(),

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::helper::short_hash;
+use crate::in_place::may_lower_revisions;
 use crate::observed::Observed;
 use crate::observed::import::JobKind;
 
@@ -124,6 +125,9 @@ fn restore_args(observed: &Observed, restore: &RestoreBootstrap) -> Vec<String> 
     // Without the flag, kvorumctl also skips beyond the clock. Only one that reports a size knows --above-revision.
     let is_default = restore.bump_revision == RestoreBootstrap::default().bump_revision;
     let knows_floor = observed.current_restore().is_some_and(|current| current.verified_bytes.is_some());
+    let lowers = may_lower_revisions(observed)
+        && observed.restore_request().is_some_and(|request| request.lower_revisions);
+    // With --lower-revisions, kvorumctl ignores a floor of more than 14 digits.
     let floor = observed.status.revision_floor.filter(|_| knows_floor && is_default);
     let flags = [
         restore.backup_id.as_ref().map(|id| format!("--backup={id}")),
@@ -131,6 +135,8 @@ fn restore_args(observed: &Observed, restore: &RestoreBootstrap) -> Vec<String> 
         restore.skip_hash_check.then(|| "--skip-hash-check".to_owned()),
         (!is_default).then(|| format!("--bump-revision={}", restore.bump_revision)),
         floor.map(|floor| format!("--above-revision={floor}")),
+        lowers.then(|| "--lower-revisions".to_owned()),
+        lowers.then(|| "--clients-will-restart".to_owned()),
     ];
     let command = ["backup", "restore"].map(str::to_owned);
     command.into_iter().chain(selection_args(restore)).chain(flags.into_iter().flatten()).collect()

@@ -10,10 +10,14 @@ use crate::observed::Observed;
 use crate::observed::roster::Roster;
 use crate::validate::bytes;
 
+/// An older `kvorumctl` does not know `--lower-revisions`.
+const LOWERING_FEATURE_LEVEL: FeatureLevel = FeatureLevel(4);
+
 /// Returns why the old members must not be stopped.
 pub(super) fn blocker(observed: &Observed) -> Option<String> {
     let level = [cluster_level(observed), requested_level(&observed.spec)];
     let is_halted = observed.status.phase == Some(Phase::Halted) && observed.list().is_some();
+    let lowers = observed.spec.recovery.restore.as_ref().is_some_and(|request| request.lower_revisions);
     let blockers = [
         (observed.spec.paused, "spec.paused is true; set it to false"),
         (observed.spec.hibernate, "spec.hibernate is true; set it to false"),
@@ -25,6 +29,10 @@ pub(super) fn blocker(observed: &Observed) -> Option<String> {
         (observed.job(JobKind::Promote).is_some(), "a step of the migration in spec.bootstrap is running"),
         (observed.has_way_back(), "the migration in spec.bootstrap still has a way back; finish it first"),
         (level.contains(&Some(FeatureLevel::BASE)), "a restore needs feature level 1; upgrade the cluster"),
+        (
+            lowers && cluster_level(observed) < Some(LOWERING_FEATURE_LEVEL),
+            "spec.recovery.restore.lowerRevisions needs feature level 4; upgrade the cluster",
+        ),
         (is_halted, "a rolling update is halted, so new members could not start; fix or revert the spec"),
         (
             observed.auth.credential_error.is_some() || observed.tls.is_unusable,

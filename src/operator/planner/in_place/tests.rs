@@ -260,6 +260,26 @@ fn the_new_revision_exceeds_the_old_one_even_if_the_store_is_far_behind() {
 }
 
 #[test]
+fn lower_revisions_need_their_own_confirmation_and_feature_level() {
+    let mut cluster = Cluster::requested();
+    cluster.confirm();
+    cluster.request().lower_revisions = true;
+    cluster.reconcile();
+    assert_eq!(cluster.status().current, None);
+    assert!(json!(cluster.0.status).to_string().contains("fencing tokens fall"));
+    cluster.0.answers.clear();
+    for (level, is_blocked) in [(3, true), (4, false)] {
+        cluster.0.status.feature_level = Some(level);
+        assert_eq!(blocker(&cluster.0).is_some(), is_blocked);
+    }
+
+    let mut cluster = Cluster::restoring();
+    cluster.request().lower_revisions = true;
+    cluster.reconcile();
+    assert!(!may_lower_revisions(&cluster.0));
+}
+
+#[test]
 fn a_lost_status_during_the_restore_starts_neither_cluster() {
     for are_running in [true, false] {
         let mut cluster = Cluster::restoring();

@@ -68,6 +68,7 @@ pub(super) fn source(request: &InPlaceRestore) -> RestoreBootstrap {
         backup_id,
         to_revision,
         to_time,
+        lower_revisions: _,
         confirm: _,
     } = request.clone();
     RestoreBootstrap {

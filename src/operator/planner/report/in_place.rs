@@ -8,6 +8,7 @@ use kvorum_api::{
 };
 
 use crate::condition::{Event, Verdict};
+use crate::in_place::{LOWERING_WARNING, may_lower_revisions};
 use crate::observed::Observed;
 use crate::reason::Reason;
 use crate::step::Plan;
@@ -77,8 +78,10 @@ fn refusal(observed: &Observed, restore: &InPlaceRestoreStatus) -> Option<String
 /// Returns a request that waits for its confirmation.
 pub(super) fn pending(observed: &Observed, restore: &InPlaceRestoreStatus) -> Option<PendingChange> {
     let state = refusal(observed, restore).map_or("it replaces all data", |_| "the last attempt was refused");
+    let lowers = observed.spec.recovery.restore.as_ref().is_some_and(|request| request.lower_revisions);
+    let warning = if lowers { format!("; it {LOWERING_WARNING}") } else { String::new() };
     let because = format!(
-        "{state}; set spec.recovery.restore.confirm to {} to start it, or remove the field",
+        "{state}{warning}; set spec.recovery.restore.confirm to {} to start it, or remove the field",
         restore.confirmation.as_ref()?
     );
     Some(PendingChange {
@@ -110,6 +113,13 @@ pub(super) fn apply(
     }
     if let Some(recovery) = status.recovery.as_mut().filter(|_| phase == Some(InPlacePhase::Stopping)) {
         recovery.since = None;
+    }
+    // The restore has succeeded. The next reconcile takes the floor from the new members.
+    if may_lower_revisions(observed)
+        && phase.is_none()
+        && before.is_some_and(|before| before.phase == InPlacePhase::Restoring)
+    {
+        status.revision_floor = None;
     }
     let incoming = match (before.map(|before| before.phase), phase) {
         (Some(InPlacePhase::Stopping), Some(InPlacePhase::Restoring)) => Some(None),
