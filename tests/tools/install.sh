@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the tools that the tests need, into $KVORUM_TOOLS (default ~/.cache/kvorum-tools).
 #
-#   install.sh test         what `make test` runs: the sets etcd, helm and nextest (needs root if git or openssl is missing)
+#   install.sh test         what `make test` runs: the sets etcd, helm and nextest (needs root if git, openssl, zip or Lua is missing)
 #   install.sh nextest      cargo-nextest
 #   install.sh etcd         etcd 3.7 and 3.5, x509-chains, go-lookup, age, zstd, and discovery.etcd.io if apt has it
 #   install.sh kube         Kubernetes, CoreDNS, Helm 3 and 4, and Debian's container packages (needs root)
@@ -65,6 +65,12 @@ main() {
   case $wanted in test | etcd | all) command -v curl >/dev/null || apt_install curl ;; esac
   case $wanted in test | etcd | all) install_parts etcd etcd-3.5 x509-chains go-lookup; install_optional discovery ;; esac
   case $wanted in test | etcd | all | age) install_parts zstd; install_go_program age ;; esac
+  case $wanted in
+    test | etcd | all)
+      need_programs zip
+      lua5.1 -e 'require "cjson"' 2>/dev/null || apt_install lua5.1 lua-cjson
+      ;;
+  esac
   case $wanted in kube | all) install_packages; install_parts kube coredns; install_go_program helm helm3 ;; esac
   case $wanted in
     all) install_go_program seaweedfs; install_parts prometheus ;;

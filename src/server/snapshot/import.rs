@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use aws_lc_rs::digest::{Context, SHA256};
-use bytes::{Buf, Bytes};
+use bytes::Buf;
 use kvorum_core::membership::Member;
 use kvorum_core::types::{LeaseId, MemberId, Revision};
 use kvorum_proto::mvccpb::KeyValue;
@@ -12,6 +12,7 @@ use kvorum_state::auth::AuthImage;
 use kvorum_state::mvcc::StoredRecord;
 use kvorum_storage::segments::Segments;
 use prost::Message;
+use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 
 use crate::bbolt::{Bucket, Database};
 use crate::schema::{self, ConfState, LeaseRow, MemberRow, bucket, invalid_row, setting};
@@ -138,11 +139,20 @@ pub(crate) fn validate_records(
     scan_records(source, validate, progress)
 }
 
+/// Skips the value, which `KeyValue::decode` would copy.
 pub(crate) fn decode_without_value(record: StoredRecord<'_>) -> Result<KeyValue, Error> {
-    let pair = KeyValue::decode(record.body).map_err(|error| {
-        Error::Damaged(format!("revision {} does not hold a key-value: {error}", record.main))
-    })?;
-    Ok(KeyValue { value: Bytes::new(), ..pair })
+    const VALUE_FIELD: (u32, WireType) = (5, WireType::LengthDelimited);
+    let (mut pair, mut rest) = (KeyValue::default(), record.body);
+    while !rest.is_empty() {
+        let decoded = decode_key(&mut rest).and_then(|field @ (tag, kind)| match field {
+            VALUE_FIELD => skip_field(kind, tag, &mut rest, DecodeContext::default()),
+            _ => pair.merge_field(tag, kind, &mut rest, DecodeContext::default()),
+        });
+        decoded.map_err(|error| {
+            Error::Damaged(format!("revision {} does not hold a key-value: {error}", record.main))
+        })?;
+    }
+    Ok(pair)
 }
 
 struct Reader<'a> {

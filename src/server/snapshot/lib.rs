@@ -31,7 +31,7 @@ pub use status::Status;
 #[doc(hidden)]
 pub use status::read as read_status;
 #[doc(hidden)]
-pub use stream::StreamValidator;
+pub use stream::{RecordStream, StreamValidator};
 
 /// Receives the bytes processed so far and the total.
 pub type Progress<'a> = &'a (dyn Fn(u64, u64) + Sync);

@@ -1,4 +1,4 @@
-//! Validates a snapshot from [`Export`](crate::Export) while it arrives, without a file.
+//! Reads and validates a snapshot from [`Export`](crate::Export) while it arrives, without a file.
 //!
 //! The history of a key can be checked only against the compacted revision, which follows the records. So the records
 //! wait in memory without their values, and then pass the checks of an import.
@@ -19,9 +19,41 @@ const CHUNK_BYTES: usize = if cfg!(test) { 256 } else { 1 << 20 };
 /// The main revision, the sub revision, the tombstone flag and the length of the body.
 const RECORD_HEADER_BYTES: usize = 8 + 4 + 1 + 4;
 
+/// Does what [`scan`](crate::scan) does for a file. It does not verify the checksum.
+pub struct RecordStream {
+    pages: PageStream,
+    last_revision: i64,
+}
+
+impl RecordStream {
+    /// Returns `None` if the snapshot that begins with `start` needs random access, as those of etcd do.
+    pub fn open(start: &[u8; META_PAGES_BYTES]) -> Option<Self> {
+        let is_lease_id = |key: &[u8]| key.len() == size_of::<i64>();
+        Some(Self { pages: PageStream::open(start, is_lease_id)?, last_revision: 0 })
+    }
+
+    /// Takes the next bytes. The visited records are the snapshot's only if every call and [`Self::finish`] succeed.
+    pub fn push(
+        &mut self,
+        bytes: &[u8],
+        mut visit: impl FnMut(StoredRecord<'_>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        self.pages.push(bytes, &mut |key, value| {
+            let record = schema::decode_record(key, value).ok_or_else(|| invalid_row(bucket::KEY, key))?;
+            self.last_revision = self.last_revision.max(record.main.0);
+            visit(record)
+        })
+    }
+
+    pub fn finish(self) -> Result<Summary, Error> {
+        let summary = scan_records(&self.pages.finish(bucket::KEY)?, |_| Ok(()), &|_, _| {})?;
+        Ok(Summary { revision: summary.revision.max(self.last_revision), ..summary })
+    }
+}
+
 /// Does what [`validate`](crate::validate) does for a file. It does not verify the checksum.
 pub struct StreamValidator {
-    pages: PageStream,
+    stream: RecordStream,
     records: PendingRecords,
 }
 
@@ -31,8 +63,7 @@ impl StreamValidator {
 
     /// Returns `None` if the snapshot that begins with `start` needs random access, as those of etcd do.
     pub fn open(start: &[u8; META_PAGES_BYTES]) -> Option<Self> {
-        let is_lease_id = |key: &[u8]| key.len() == size_of::<i64>();
-        Some(Self { pages: PageStream::open(start, is_lease_id)?, records: PendingRecords::default() })
+        Some(Self { stream: RecordStream::open(start)?, records: PendingRecords::default() })
     }
 
     /// Takes the next bytes. The visited records are valid only if every call and [`Self::finish`] succeed.
@@ -41,8 +72,7 @@ impl StreamValidator {
         bytes: &[u8],
         mut visit: impl FnMut(StoredRecord<'_>, &KeyValue),
     ) -> Result<(), Error> {
-        self.pages.push(bytes, &mut |key, value| {
-            let record = schema::decode_record(key, value).ok_or_else(|| invalid_row(bucket::KEY, key))?;
+        self.stream.push(bytes, |record| {
             let pair = decode_without_value(record)?;
             visit(record, &pair);
             self.records.push(StoredRecord { body: &pair.encode_to_vec(), ..record });
@@ -51,12 +81,9 @@ impl StreamValidator {
     }
 
     pub fn finish(self) -> Result<Summary, Error> {
-        let mut summary = scan_records(&self.pages.finish(bucket::KEY)?, |_| Ok(()), &|_, _| {})?;
+        let summary = self.stream.finish()?;
         let mut image = ImageBuilder::new(Revision(summary.compacted)).map_err(Error::Damaged)?;
-        self.records.drain(|record| {
-            summary.revision = summary.revision.max(record.main.0);
-            image.push(record).map_err(Error::Damaged)
-        })?;
+        self.records.drain(|record| image.push(record).map_err(Error::Damaged))?;
         Ok(summary)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 
+use age::armor::ArmoredReader;
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use bytes::Bytes;
 use flate2::Crc;
@@ -13,8 +14,9 @@ use crate::pipe::{CHUNK_BYTES, pipe};
 use crate::store::Object;
 use crate::{Identities, Progress, Result, Store};
 
-/// The first byte of an age file.
+/// The first byte of an age file, and of its ASCII armor.
 const AGE_START: u8 = b'a';
+const ARMOR_START: u8 = b'-';
 
 /// Writes a backup's plain snapshot to `output`, and checks it against the manifest.
 pub(crate) async fn read_backup<W: Write + Send + 'static>(
@@ -23,7 +25,22 @@ pub(crate) async fn read_backup<W: Write + Send + 'static>(
     output: W,
     progress: &Progress,
 ) -> Result<W> {
-    let (output, _, sha256) = read_snapshot(store, manifest, output, "Downloading", progress).await?;
+    let (path, identities) = (manifest.snapshot_path(), &store.keys.identities);
+    identities.check(manifest)?;
+    let mut ciphertext = manifest.is_encrypted().then(|| Context::new(&SHA256));
+    let input = open(store, manifest, &path).await?.inspect_ok(|chunk| {
+        ciphertext.iter_mut().for_each(|digest| digest.update(chunk));
+    });
+    let report = |done| progress("Downloading", done, manifest.info.size_bytes);
+    let output = match unpack(&path, input, identities, ChecksumWriter::new(output), report).await {
+        // The manifest has shown that a key is right.
+        Err(error) if error.reason == Reason::InvalidArgument => {
+            return Err(damaged(&path, "its age header does not match the manifest's recipients"));
+        }
+        output => output?,
+    };
+    let (output, _, checksum) = output.finish(&path)?;
+    let sha256 = ciphertext.map_or(checksum, |digest| hex(digest.finish().as_ref()));
     check_sha256(manifest, &sha256).map(|()| output)
 }
 
@@ -34,49 +51,23 @@ pub(crate) fn check_sha256(manifest: &Manifest, sha256: &str) -> Result<()> {
     Ok(())
 }
 
-/// Checks a snapshot against its own checksum. Returns `output`, the uncompressed size, and the manifest's
-/// `sha256`: that checksum, or the hash of the ciphertext.
-pub(crate) async fn read_snapshot<W: Write + Send + 'static>(
-    store: &Store,
-    manifest: &Manifest,
-    output: W,
-    stage: &'static str,
-    progress: &Progress,
-) -> Result<(W, u64, String)> {
-    let (path, identities) = (manifest.snapshot_path(), &store.keys.identities);
-    identities.check(manifest)?;
-    let mut ciphertext = manifest.is_encrypted().then(|| Context::new(&SHA256));
-    let input = open(store, manifest, &path).await?.inspect_ok(|chunk| {
-        ciphertext.iter_mut().for_each(|digest| digest.update(chunk));
-    });
-    let report = |done| progress(stage, done, manifest.info.size_bytes);
-    let output = match unpack(&path, input, identities, ChecksumWriter::new(output), report).await {
-        // The manifest has shown that a key is right.
-        Err(error) if error.reason == Reason::InvalidArgument => {
-            return Err(damaged(&path, "its age header does not match the manifest's recipients"));
-        }
-        output => output?,
-    };
-    let (output, size, checksum) = output.finish(&path)?;
-    Ok((output, size, ciphertext.map_or(checksum, |digest| hex(digest.finish().as_ref()))))
-}
-
-/// Returns the SHA-256 and the CRC-32 of an encrypted snapshot as it is stored.
-pub(crate) async fn hash_ciphertext(
+/// Reads a snapshot as it is stored. Returns its SHA-256 if it is encrypted, and its CRC-32.
+pub(crate) async fn hash_stored(
     store: &Store,
     manifest: &Manifest,
     progress: &Progress,
-) -> Result<(String, u32)> {
+) -> Result<(Option<String>, u32)> {
     let (path, size, progress) = (manifest.snapshot_path(), manifest.info.size_bytes, progress.clone());
+    let mut digest = manifest.is_encrypted().then(|| Context::new(&SHA256));
     pipe(open(store, manifest, &path).await?, move |mut input| {
-        let (mut digest, mut crc, mut done) = (Context::new(&SHA256), Crc::new(), 0);
+        let (mut crc, mut done) = (Crc::new(), 0);
         while let Some(chunk) = input.next_chunk() {
-            digest.update(&chunk);
+            digest.iter_mut().for_each(|digest| digest.update(&chunk));
             crc.update(&chunk);
             done += chunk.len() as u64;
             progress("Verifying", done, size);
         }
-        Ok((hex(digest.finish().as_ref()), crc.sum()))
+        Ok((digest.map(|digest| hex(digest.finish().as_ref())), crc.sum()))
     })
     .await
 }
@@ -89,7 +80,7 @@ async fn open(store: &Store, manifest: &Manifest, path: &str) -> Result<impl Str
     Ok(input)
 }
 
-/// Copies plain, zstd or gzip data to `output`, uncompressed. The data may be inside an age file.
+/// Copies plain, zstd or gzip data to `output`, uncompressed. The data may be inside an age file, armored or not.
 pub(crate) async fn unpack<W: Write + Send + 'static>(
     name: &str,
     input: impl Stream<Item = Result<Bytes>>,
@@ -103,34 +94,44 @@ pub(crate) async fn unpack<W: Write + Send + 'static>(
         progress(done);
     });
     pipe(input, move |mut input| {
-        let input = if input.fill_buf().is_ok_and(|start| start.first() == Some(&AGE_START)) {
-            let plaintext = identities.decrypt(&name, input)?;
-            plaintext.and_then(|plaintext| decoder(BufReader::with_capacity(CHUNK_BYTES, plaintext)))
-        } else {
-            decoder(input)
+        let decrypt = |ciphertext: Box<dyn BufRead>| -> Result<_> {
+            let plaintext = identities.decrypt(&name, ciphertext)?;
+            Ok(plaintext.and_then(|plaintext| decoder(BufReader::with_capacity(CHUNK_BYTES, plaintext))))
         };
-        let mut input = input.map_err(|error| damaged(&name, error))?;
-        let mut buffer = vec![0; CHUNK_BYTES];
-        while let count @ 1.. = input.read(&mut buffer).map_err(|error| damaged(&name, error))? {
-            output.write_all(&buffer[..count]).map_err(|error| copy_failed(&name, &error))?;
-        }
-        Ok(output)
+        let input = match input.fill_buf().ok().and_then(|start| start.first().copied()) {
+            Some(AGE_START) => decrypt(Box::new(input))?,
+            Some(ARMOR_START) => decrypt(Box::new(ArmoredReader::new(input)))?,
+            _ => decoder(input),
+        };
+        copy_unpacked(&name, input.map_err(|error| damaged(&name, error))?, &mut output).map(|()| output)
     })
     .await
 }
 
-/// Detects the compression by the first byte. A bbolt file starts with zero, which is its first page's ID.
+/// Reports a failed read as damage, and a failed write as a local error.
+pub(crate) fn copy_unpacked(name: &str, mut input: impl Read, output: &mut impl Write) -> Result<()> {
+    let mut buffer = vec![0; CHUNK_BYTES];
+    while let count @ 1.. = input.read(&mut buffer).map_err(|error| damaged(name, error))? {
+        output.write_all(&buffer[..count]).map_err(|error| copy_failed(name, &error))?;
+    }
+    Ok(())
+}
+
+/// Detects the compression by the first bytes. A bbolt file starts with zero, which is its first page's ID.
 fn decoder(mut input: impl BufRead + 'static) -> io::Result<Box<dyn Read>> {
-    Ok(match input.fill_buf()?.first() {
+    let mut start = Vec::new();
+    (&mut input).take(2).read_to_end(&mut start)?;
+    let input = io::Cursor::new(start.clone()).chain(input);
+    Ok(match start[..] {
         // A zstd frame, or the skippable frame that pzstd writes first.
-        Some(0x28 | 0x50) => Box::new(zstd::Decoder::with_buffer(input)?),
-        Some(0x1f) => Box::new(flate2::bufread::MultiGzDecoder::new(input)),
+        [0x28, ..] | [0x50, 0x2a] => Box::new(zstd::Decoder::with_buffer(input)?),
+        [0x1f, ..] => Box::new(flate2::bufread::MultiGzDecoder::new(input)),
         _ => Box::new(input),
     })
 }
 
 pub(crate) fn copy_failed(name: &str, error: &io::Error) -> TransferError {
-    // A scanner creates its scratch file during a write.
+    // A writer that scans or loads the snapshot has its own errors.
     if let Some(error) = error.get_ref().and_then(|error| error.downcast_ref::<TransferError>()) {
         return error.clone();
     }
@@ -170,9 +171,11 @@ impl<W: Write> Write for ChecksumWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.output.write_all(bytes)?;
         self.size += bytes.len() as u64;
-        self.tail.extend_from_slice(bytes);
-        let hashed = self.tail.len().saturating_sub(SHA256_OUTPUT_LEN);
-        self.digest.update(self.tail.drain(..hashed).as_slice());
+        let (body, end) = bytes.split_at(bytes.len().saturating_sub(SHA256_OUTPUT_LEN));
+        let displaced = (self.tail.len() + end.len()).saturating_sub(SHA256_OUTPUT_LEN);
+        self.digest.update(self.tail.drain(..displaced).as_slice());
+        self.digest.update(body);
+        self.tail.extend_from_slice(end);
         Ok(bytes.len())
     }
 
@@ -190,6 +193,17 @@ mod tests {
         unpack("a", futures::stream::iter(chunks), &Identities::default(), Vec::new(), |_| ())
             .await
             .map_err(|error| error.reason)
+    }
+
+    #[test]
+    fn the_checksum_does_not_depend_on_the_size_of_the_writes() {
+        let body: Vec<u8> = (0..100).collect();
+        let file = [&body, aws_lc_rs::digest::digest(&SHA256, &body).as_ref()].concat();
+        for size in 1..=file.len() {
+            let mut writer = ChecksumWriter::new(Vec::new());
+            file.chunks(size).for_each(|chunk| writer.write_all(chunk).unwrap());
+            assert_eq!(writer.finish("a").unwrap().0, file);
+        }
     }
 
     #[tokio::test]

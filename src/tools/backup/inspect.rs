@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::archive::segment;
 use crate::catalog::Catalog;
-use crate::encryption::drills;
+use crate::encryption::{drills, plaintext};
 use crate::history::{Histories, History, audit};
 use crate::restore::plan::Plan;
 use crate::restore::{Planned, Preview, plan, preview};
@@ -17,14 +17,21 @@ use crate::scanner::check_backup;
 use crate::{Progress, Result, Selection, Store, download};
 
 #[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Listing {
     /// Oldest first.
     pub backups: Vec<ListedBackup>,
     pub windows: Vec<ListedWindow>,
     /// Oldest first.
     pub histories: Vec<ListedHistory>,
-    /// The objects that cannot be used, the backups from a wrong clock, and keys that no drill has used.
+    /// The objects that cannot be used, the backups from a wrong clock, keys that no drill has used, and plaintext
+    /// archives in an encrypted store.
     pub warnings: Vec<String>,
+    /// Writers refuse to store plaintext.
+    pub requires_encryption: bool,
+    /// The store requires encryption or has encrypted objects, listed or not.
+    #[serde(skip)]
+    pub expects_encryption: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -33,12 +40,14 @@ pub struct ListedBackup {
     pub info: BackupInfo,
     /// The snapshot exists and has the recorded size.
     pub intact: bool,
+    pub encrypted: bool,
     /// The public keys that it is encrypted to.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub recipients: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub struct ListedWindow {
     pub chain: String,
     pub schedule: String,
@@ -46,6 +55,9 @@ pub struct ListedWindow {
     pub window: Window,
     pub history: String,
     pub gaps: Vec<Gap>,
+    /// The segments and every base backup are encrypted.
+    pub encrypted: bool,
+    pub segments_encrypted: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -77,6 +89,9 @@ pub struct Verification {
     /// No private key was given, so nothing was decrypted.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub ciphertext_only: bool,
+    /// Set if only one of the backup and the archive is encrypted. It names the other: `backup` or `archive`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub plaintext: Option<&'static str>,
     /// The warnings that the restore would give about the data.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
@@ -89,6 +104,11 @@ pub async fn list(store: &Store, selection: &Selection, scratch: &Path) -> Resul
     if let Some(newest) = listing.backups.iter().rfind(|backup| !backup.recipients.is_empty()) {
         let manifest = &catalog.backup(&newest.info.name)?.manifest;
         listing.warnings.extend(drills::warn_if_undrilled(store, manifest).await);
+    }
+    listing.requires_encryption = plaintext::is_refused(store).await?;
+    listing.expects_encryption |= listing.requires_encryption;
+    if listing.expects_encryption {
+        listing.warnings.extend(plaintext::warn_of_archivers(&catalog, Timestamp::now()));
     }
     Ok(listing)
 }
@@ -113,6 +133,8 @@ fn listing(catalog: &Catalog, selection: &Selection) -> Listing {
     let future =
         backups.iter().filter(|backup| backup.info().time.duration_since(backup.time()).as_mins() > 0);
     Listing {
+        requires_encryption: false,
+        expects_encryption: plaintext::has_ciphertext(catalog),
         windows: selected.iter().flat_map(windows).collect(),
         histories: selected.iter().map(describe).collect(),
         warnings: (catalog.errors().map(ToString::to_string))
@@ -128,6 +150,7 @@ fn listing(catalog: &Catalog, selection: &Selection) -> Listing {
             .map(|backup| ListedBackup {
                 info: backup.info().clone(),
                 intact: backup.intact,
+                encrypted: backup.manifest.is_encrypted(),
                 recipients: backup.manifest.recipients.clone(),
             })
             .collect(),
@@ -138,7 +161,18 @@ fn windows(history: &History<'_>) -> Vec<ListedWindow> {
     let windows = history.spans().into_iter().filter_map(|span| {
         let (window, gaps) = history.window(span)?;
         let (chain, schedule) = (span.chain.id.clone(), span.chain.header.schedule.clone());
-        Some(ListedWindow { chain, schedule, window, history: history.id.to_owned(), gaps })
+        let segments_encrypted = span.chain.header.encryption.is_some();
+        let encrypted =
+            segments_encrypted && history.bases(span).all(|(base, _)| base.manifest.is_encrypted());
+        Some(ListedWindow {
+            chain,
+            schedule,
+            window,
+            history: history.id.to_owned(),
+            gaps,
+            encrypted,
+            segments_encrypted,
+        })
     });
     windows.collect()
 }
@@ -154,21 +188,35 @@ pub async fn verify(
     let catalog = &audit::load_catalog(store, scratch).await?;
     let plan = plan::prepare(store, catalog, selection).await?;
     let chain = catalog.chain(&plan.chain).filter(|_| !plan.segments.is_empty());
-    let encrypted = plan.base.is_encrypted() || chain.is_some_and(|chain| chain.header.encryption.is_some());
-    if encrypted && store.keys.identities.is_empty() {
-        return verify_ciphertext(store, plan, scratch, progress).await;
-    }
-    let Preview { revision, time, store_bytes, warnings } =
-        preview(Planned { store, catalog, selection, plan: &plan }, scratch, progress).await?;
-    let segments = plan.segments.len();
+    let plaintext = match (plan.base.is_encrypted(), chain.map(|chain| chain.header.encryption.is_some())) {
+        (true, Some(false)) => Some("archive"),
+        (false, Some(true)) => Some("backup"),
+        _ => None,
+    };
+    let encrypted = plan.base.is_encrypted() || plaintext.is_some();
+    let mut verified = if encrypted && store.keys.identities.is_empty() {
+        verify_ciphertext(store, plan, scratch, progress).await?
+    } else {
+        verify_contents(Planned { store, catalog, selection, plan: &plan }, scratch, progress).await?
+    };
+    let warn = |part| {
+        format!("the {part} is not encrypted, so anyone who can read the store can read its keys and values")
+    };
+    verified.warnings.extend(plaintext.map(warn));
+    Ok(Verification { encrypted, plaintext, ..verified })
+}
+
+async fn verify_contents(planned: Planned<'_>, scratch: &Path, progress: &Progress) -> Result<Verification> {
+    let Preview { revision, time, store_bytes, warnings } = preview(planned, scratch, progress).await?;
     Ok(Verification {
-        backup: plan.base.info,
-        segments,
+        backup: planned.plan.base.info.clone(),
+        segments: planned.plan.segments.len(),
         revision,
         time,
         store_bytes: Some(store_bytes),
-        encrypted,
+        encrypted: false,
         ciphertext_only: false,
+        plaintext: None,
         warnings,
     })
 }
@@ -191,6 +239,7 @@ async fn verify_ciphertext(
         store_bytes: None,
         encrypted: true,
         ciphertext_only: true,
+        plaintext: None,
         warnings: vec![warning.to_owned()],
     })
 }

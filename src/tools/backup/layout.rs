@@ -10,6 +10,7 @@
 //! archive/CHAIN/REVISION-STATE.auth    a version of the access rules that an archiver saw
 //! histories/NAME.json                  the histories of backups and chains that do not name theirs
 //! drills/KEYID                         a key with which a drill has decrypted a backup
+//! policy/require-encryption            makes writers refuse to store plaintext
 //! ```
 
 use std::collections::BTreeMap;
@@ -28,6 +29,7 @@ pub(crate) const BACKUPS: &str = "backups";
 pub(crate) const ARCHIVE: &str = "archive";
 pub(crate) const HISTORIES: &str = "histories";
 pub(crate) const DRILLS: &str = "drills";
+pub(crate) const REQUIRE_ENCRYPTION: &str = "policy/require-encryption";
 pub(crate) const MANIFEST_FILE: &str = "manifest.json";
 pub(crate) const CHAIN_FILE: &str = "chain.json";
 const SNAPSHOT_SUFFIX: &str = ".db.zst";
@@ -177,6 +179,12 @@ pub(crate) struct Manifest {
     /// Read from the cluster at the snapshot's revision, for a drill that runs after a compaction.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_digest: Option<KeyDigest>,
+    /// See `dead_records`. Absent if it is unknown or too long.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dead_records: Option<String>,
+    /// The cluster has given up the high revisions of its ancestors. See `restore::lower`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub revisions_lowered: bool,
     /// The snapshot's access rules. Absent in manifests of Kvorum 0.3 and earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<AuthVersion>,

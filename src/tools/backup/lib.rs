@@ -7,6 +7,7 @@
 
 mod archive;
 mod catalog;
+mod dead_records;
 mod digest;
 mod download;
 mod drill;
@@ -25,11 +26,14 @@ mod scanner;
 mod snapshot_file;
 mod store;
 mod upload;
+mod zip;
 
 use kvorum_transfer::{feed, load};
 
 pub use archive::{ArchiveEvent, Archiver, Monitor};
 pub use drill::{DrillOptions, Drilled, Freshness, drill};
+#[doc(hidden)]
+pub use encryption::plaintext::{EncryptionPolicy, require_encryption};
 #[doc(hidden)]
 pub use encryption::{Identities, Keys};
 pub use inspect::{ListedBackup, ListedHistory, ListedWindow, Listing, Verification, fetch, list, verify};

@@ -15,6 +15,7 @@ use crate::Result;
 use crate::feed::{self, Position};
 use crate::history::identify::{Origin, Source};
 use crate::layout::Timeline;
+use crate::restore::lower;
 
 const METRICS_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -23,6 +24,7 @@ pub(crate) struct Member {
     pub client: Client,
     pub timeline: Timeline,
     pub position: Position,
+    pub is_lowered: bool,
     pub origin: Origin,
     /// The members' hashes differ, and no majority shows which is right.
     has_diverged: bool,
@@ -59,10 +61,11 @@ impl Member {
         };
         let import = state.as_ref().and_then(|state| state.standby.as_ref());
         let origin = Origin::of(import, history.since_revision);
+        let is_lowered = lower::is_marked(import);
         let has_diverged = state
             .and_then(|state| state.compared)
             .is_some_and(|found| found.agreement == Agreement::NoMajority);
-        Ok(Member { client, timeline, position, origin, has_diverged })
+        Ok(Member { client, timeline, position, is_lowered, origin, has_diverged })
     }
 
     pub(crate) fn is_etcd(&self) -> bool {

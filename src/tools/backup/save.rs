@@ -1,13 +1,12 @@
-//! Saves a backup: uploads a snapshot, reads it back, checks it as a restore would, and then writes its manifest.
+//! Saves a backup: uploads a snapshot, checks it as a restore would, reads it back, and then writes its manifest.
 //!
 //! The store is read before the cluster. So if a history in the store is ahead of the cluster, the cluster has gone
 //! back, and retention sees no backup that is newer than the one that it protects.
 //!
-//! An encrypted snapshot cannot be read back. Its plaintext is checked during the upload, and the stored ciphertext
-//! is compared with what was sent.
+//! The plain snapshot is checked during the upload, and the stored object is then compared with what was sent. So a
+//! save neither decompresses nor needs a private key.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::PathBuf;
 
 use jiff::Timestamp;
@@ -18,7 +17,7 @@ use serde::Serialize;
 
 use crate::catalog::{Backup, Catalog};
 use crate::download::ChecksumWriter;
-use crate::encryption::drills;
+use crate::encryption::{drills, plaintext};
 use crate::history::identify::Identity;
 use crate::history::samples::{Sampler, Scan};
 use crate::history::{Histories, evidence, infer};
@@ -42,6 +41,8 @@ pub struct SaveOptions {
     pub for_auth_change: bool,
     pub retention: Option<Retention>,
     pub scratch_dir: PathBuf,
+    /// Gets the warnings that must come before the upload.
+    pub warn: Option<fn(&[String])>,
 }
 
 #[doc(hidden)]
@@ -75,6 +76,7 @@ pub async fn save(
     if save.options.adopt {
         return save.adopt().await;
     }
+    plaintext::check_writer(store).await?;
     let mut catalog = match Catalog::load(store).await {
         Ok(catalog) => catalog,
         // The backup then names no history, and readers infer one.
@@ -85,6 +87,7 @@ pub async fn save(
         }
         Err(error) => return Err(error),
     };
+    save.warn_of_plaintext(&catalog);
     let manifest = match save.save_once(Some(&catalog)).await {
         Err(error) if error.reason == Reason::StoreFull && save.make_space(catalog.clone()).await => {
             catalog = Catalog::load(store).await?;
@@ -92,22 +95,8 @@ pub async fn save(
         }
         result => result?,
     };
-    let plaintext = warn_if_no_longer_encrypted(&catalog, &manifest);
     let result = save.finish(catalog, manifest.clone()).await;
-    let mut saved = save.report(&manifest, result).await;
-    saved.warnings.extend(plaintext);
-    Ok(saved)
-}
-
-/// A forgotten flag is more likely than the wish to stop encrypting.
-fn warn_if_no_longer_encrypted(catalog: &Catalog, new: &Manifest) -> Option<String> {
-    let previous = &catalog.backups.last()?.manifest;
-    (previous.is_encrypted() && !new.is_encrypted()).then(|| {
-        format!(
-            "backup {} is not encrypted, although {} is; if that is a mistake, delete it and add --encrypt-to",
-            new.info.name, previous.info.name
-        )
-    })
+    Ok(save.report(&manifest, result).await)
 }
 
 struct Save<'a> {
@@ -120,6 +109,17 @@ struct Save<'a> {
 }
 
 impl Save<'_> {
+    /// A forgotten flag is more likely than the wish to store plaintext.
+    fn warn_of_plaintext(&self, catalog: &Catalog) {
+        let warnings = match self.store.keys.encrypts() {
+            true => plaintext::warn_of_archivers(catalog, Timestamp::now()),
+            false => {
+                Vec::from_iter(plaintext::warn_writer(self.store, catalog, &format!("backup {}", self.name)))
+            }
+        };
+        self.options.warn.iter().for_each(|warn| warn(&warnings));
+    }
+
     async fn adopt(&self) -> Result<Saved> {
         let catalog = Catalog::load(self.store).await?;
         let manifest = &catalog.backup(&self.name)?.manifest;
@@ -204,15 +204,9 @@ impl Save<'_> {
             }
             None => BTreeMap::new(),
         };
-        let scanner = self.new_scanner(&samples);
-        let (key_digest, scan) = if manifest.is_encrypted() {
-            let plaintext = ChecksumWriter::new(scanner);
-            let sent = upload_snapshot(&member, self.store, &mut manifest, plaintext, self.progress).await?;
-            (sent.digest, self.verify_encrypted(sent.copy, sent.crc, &mut manifest).await)
-        } else {
-            let sent = upload_snapshot(&member, self.store, &mut manifest, io::sink(), self.progress).await?;
-            (sent.digest, self.read_back(scanner, &mut manifest).await)
-        };
+        let checks = ChecksumWriter::new(self.new_scanner(&samples));
+        let sent = upload_snapshot(&member, self.store, &mut manifest, checks, self.progress).await?;
+        let (key_digest, scan) = (sent.digest, self.verify_upload(sent.copy, sent.crc, &mut manifest).await);
         let scan = match scan.and_then(|scan| check_caught_up(scan.revision, source.revision).map(|()| scan))
         {
             Ok(scan) => scan,
@@ -231,6 +225,7 @@ impl Save<'_> {
         (manifest.min_revision, manifest.info.revision) = (scan.revision, scan.revision);
         (manifest.samples, manifest.auth) = (Some(scan.samples), Some(scan.auth));
         manifest.for_auth_change = self.options.for_auth_change;
+        manifest.revisions_lowered = member.is_lowered;
         if let Some(key_digest) = key_digest.finish(scan.revision).await {
             digest::record(&mut manifest, key_digest, &self.store.keys);
         }
@@ -248,32 +243,24 @@ impl Save<'_> {
         Scanner::new(Sampler::new(expected.values(), &self.store.keys), &self.options.scratch_dir)
     }
 
-    /// Checks a new upload, and records its size and checksum. The member computed that checksum, so this covers every
-    /// step since.
-    async fn read_back(&self, scanner: Scanner, manifest: &mut Manifest) -> Result<Scan> {
-        let (scanner, size, sha256) =
-            download::read_snapshot(self.store, manifest, scanner, "Verifying", self.progress).await?;
-        (manifest.info.snapshot_bytes, manifest.info.sha256) = (size, sha256);
-        scanner.finish(&manifest.snapshot_path(), self.progress).await
-    }
-
-    /// Checks the plaintext and the stored ciphertext, and records their size and hash.
-    async fn verify_encrypted(
+    /// Checks the plain snapshot and the stored object, and records what it found.
+    async fn verify_upload(
         &self,
         plaintext: ChecksumWriter<Scanner>,
         sent_crc: u32,
         manifest: &mut Manifest,
     ) -> Result<Scan> {
         let (path, silent) = (manifest.snapshot_path(), crate::silent());
-        let (scanner, size, _) = plaintext.finish(&path)?;
+        let (mut scanner, size, checksum) = plaintext.finish(&path)?;
+        manifest.dead_records = scanner.take_dead_records().and_then(|dead| dead.encode(&self.store.keys));
         let (scan, (sha256, crc)) = tokio::try_join!(
             scanner.finish(&path, &silent),
-            download::hash_ciphertext(self.store, manifest, self.progress)
+            download::hash_stored(self.store, manifest, self.progress)
         )?;
         if crc != sent_crc {
             return Err(download::damaged(&path, "the store returned other bytes than were uploaded"));
         }
-        (manifest.info.snapshot_bytes, manifest.info.sha256) = (size, sha256);
+        (manifest.info.snapshot_bytes, manifest.info.sha256) = (size, sha256.unwrap_or(checksum));
         Ok(scan)
     }
 

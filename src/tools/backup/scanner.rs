@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use kvorum_snapshot::{Error, StreamValidator};
 use kvorum_transfer::ScratchFile;
 
+use crate::dead_records::{DeadRecordFinder, DeadRecords};
 use crate::download::{self, read_backup};
 use crate::history::samples::{Sampler, Scan};
 use crate::layout::{Manifest, Samples};
@@ -20,6 +21,7 @@ use crate::{Keys, Progress, Result, Store};
 /// Takes a plain snapshot. It does not verify the checksum.
 pub(crate) struct Scanner {
     sampler: Sampler,
+    finder: DeadRecordFinder,
     scratch: PathBuf,
     mode: Mode,
 }
@@ -35,7 +37,17 @@ enum Mode {
 
 impl Scanner {
     pub(crate) fn new(sampler: Sampler, scratch: &Path) -> Self {
-        Self { sampler, scratch: scratch.to_owned(), mode: Mode::Undecided(Vec::new()) }
+        Self {
+            sampler,
+            finder: DeadRecordFinder::default(),
+            scratch: scratch.to_owned(),
+            mode: Mode::Undecided(Vec::new()),
+        }
+    }
+
+    /// Ends the search for dead records. Returns `None` for a snapshot that a restore cannot read as a stream.
+    pub(crate) fn take_dead_records(&mut self) -> Option<DeadRecords> {
+        matches!(self.mode, Mode::Stream(_)).then(|| std::mem::take(&mut self.finder).dead)
     }
 
     pub(crate) async fn finish(self, name: &str, progress: &Progress) -> Result<Scan> {
@@ -76,7 +88,11 @@ impl Write for Scanner {
                 }
             }
             Mode::Stream(validator) => {
-                if let Err(error) = validator.push(bytes, |record, pair| self.sampler.visit(record, pair)) {
+                let pushed = validator.push(bytes, |record, pair| {
+                    self.finder.add(&pair.key, record.is_tombstone);
+                    self.sampler.visit(record, pair);
+                });
+                if let Err(error) = pushed {
                     self.mode = Mode::Failed(error);
                 }
             }
@@ -99,8 +115,8 @@ pub(crate) async fn check_backup(
     progress: &Progress,
 ) -> Result<()> {
     if manifest.is_encrypted() {
-        let (sha256, _) = download::hash_ciphertext(store, manifest, progress).await?;
-        return download::check_sha256(manifest, &sha256);
+        let (sha256, _) = download::hash_stored(store, manifest, progress).await?;
+        return download::check_sha256(manifest, &sha256.unwrap_or_default());
     }
     scan_backup(store, manifest, None, scratch, progress).await.map(drop)
 }

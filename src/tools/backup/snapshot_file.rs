@@ -15,7 +15,7 @@ use crate::history::samples::{Sampler, Scan};
 use crate::layout::{AuthVersion, Manifest, Samples};
 use crate::load::{LoadError, blocking};
 use crate::store::Object;
-use crate::{Identities, Keys, Progress, Result, Store, pipe};
+use crate::{Identities, Keys, Progress, Result, Store, pipe, zip};
 
 pub(crate) struct SnapshotFile(ScratchFile);
 
@@ -46,7 +46,7 @@ impl SnapshotFile {
         let file = unpack(path, input, &store.keys.identities, ScratchFile::create(scratch)?.0, |done| {
             progress("Downloading", done, size)
         });
-        Ok((file.await?.into(), modified))
+        Ok((Self::unzip(path, file.await?, scratch).await?, modified))
     }
 
     /// Reads a plain snapshot in place, and copies a compressed one or a pipe. Also returns the file's
@@ -66,14 +66,23 @@ impl SnapshotFile {
         let metadata = file.metadata().map_err(failed)?;
         let modified = metadata.modified().ok().filter(|_| metadata.is_file());
         let modified = modified.and_then(|time| time.try_into().ok()).unwrap_or_default();
-        if file.read_exact_at(&mut first, 0).is_ok() && first == [0] {
-            return Ok((file.into(), modified));
+        if file.read_exact_at(&mut first, 0).is_ok() && first == [0] || zip::is_zip(&file) {
+            return Ok((Self::unzip(path, file, scratch).await?, modified));
         }
         let (size, input) = (metadata.len(), pipe::read_file(file).map_err(failed));
         let file = unpack(path, input, identities, ScratchFile::create(scratch)?.0, |done| {
             progress("Decompressing", done, size)
         });
-        Ok((file.await?.into(), modified))
+        Ok((Self::unzip(path, file.await?, scratch).await?, modified))
+    }
+
+    /// A zip file lists its contents at its end, so it cannot be unpacked as a stream. Any other file stays as it is.
+    async fn unzip(name: &str, file: File, scratch: &Path) -> Result<Self> {
+        if !zip::is_zip(&file) {
+            return Ok(file.into());
+        }
+        let (name, ScratchFile(output)) = (name.to_owned(), ScratchFile::create(scratch)?);
+        blocking(move || zip::extract_snapshot(&name, file, output)).await.map(Self::from)
     }
 
     /// Returns a path that is valid until `self` is dropped.

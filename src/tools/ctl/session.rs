@@ -121,12 +121,13 @@ impl Session {
                     continue;
                 }
                 // Ignoring it would store plaintext.
-                None if name == "ETCDCTL_ENCRYPT_TO"
+                None if (name == "ETCDCTL_ENCRYPT_TO" || name == "ETCDCTL_RECIPIENTS_FILE")
                     && self.flags.has("encrypt-to")
-                    && !self.flags.changed("encrypt-to") =>
+                    && !self.flags.changed("encrypt-to")
+                    && !self.flags.changed("recipients-file") =>
                 {
                     return Err(Failure::bad_args(format!(
-                        "{name} has no effect; pass the key with --encrypt-to"
+                        "{name} has no effect; pass the key with --encrypt-to or --recipients-file"
                     )));
                 }
                 // These configure the backup commands, and stay exported in a shell that runs others.

@@ -11,6 +11,8 @@ mod histories;
 mod keyring;
 mod model;
 mod object_stores;
+mod packed;
+mod plaintext;
 mod quota;
 mod revisions;
 mod rotation;

@@ -1,13 +1,14 @@
-//! A backup of Kvorum is checked as a stream, and one of etcd in a scratch file.
+//! A backup of Kvorum is checked and restored as a stream, and one of etcd in a scratch file.
 
-use kvorum::proto::etcdserverpb as pb;
+use kvorum::proto::{etcdserverpb as pb, kvorumpb};
 use kvorum_core::transfer::FailureReason as Reason;
 use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::proxy::{Direction, Filter, Proxy};
 use kvorum_testkit::tools::etcd;
+use serde_json::Value;
 
 use super::LIMIT;
-use super::fixture::{Store, all_files, compact, delete, keys, prepare, put, source, start};
+use super::fixture::{Store, all_files, compact, delete, keys, prepare, put, source, standby, start};
 use super::keyring::{encrypt_to, generate};
 
 /// Unlike a directory without permissions, this also stops root.
@@ -36,7 +37,8 @@ fn a_backup_of_kvorum_needs_no_scratch_directory() {
             assert_eq!(saved["backup"]["history"], empty["backup"]["history"]);
             assert!(saved["pruneError"].is_null(), "{saved}");
             assert_eq!(store.ok(&line).await["backup"], saved["backup"]);
-            let (target, _) = store.with_key("own").restore(&format!("restore --backup={name}")).await;
+            let (target, _) =
+                store.with_key("own").restore(&format!("restore --backup={name} {NO_SCRATCH}")).await;
             assert!(keys(&target, 0).await == keys(&source, 0).await);
         }
     });
@@ -53,6 +55,64 @@ fn a_backup_of_etcd_names_the_scratch_directory_that_it_lacks() {
             assert!(message.starts_with("cannot create a file in missing"), "{message}");
         }
         assert_eq!(store.files("backups").len(), 1);
+    });
+}
+
+#[test]
+fn archived_changes_replace_the_records_of_a_streamed_base() {
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
+        for key in ["kept", "changed", "changed", "deleted", "again"] {
+            put(&source, key, 100).await;
+        }
+        let archiver = store.archive("100ms");
+        archiver.reach(1).await;
+        delete(&source, "deleted", "").await;
+        let middle = delete(&source, "again", "").await;
+        for key in ["changed", "again", "new", "new", "brief"] {
+            put(&source, key, 100).await;
+        }
+        let last = delete(&source, "brief", "").await;
+        archiver.reach(last).await;
+        for revision in [middle, last] {
+            let (target, _) = store.restore(&format!("restore --to-revision={revision} {NO_SCRATCH}")).await;
+            assert_eq!(keys(&target, 0).await, keys(&source, revision).await);
+        }
+    });
+}
+
+#[test]
+fn a_stream_is_not_adopted_unless_its_checksum_and_its_prediction_hold() {
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
+        for key in ["a", "b", "c"] {
+            put(&source, key, 600_000).await;
+        }
+        store.ok("save --name=before").await;
+        let deleted = delete(&source, "a", "").await;
+        store.ok("save --name=after").await;
+        let path = |name| store.path(&format!("backups/{name}/manifest.json"));
+        let [before, after] = ["before", "after"]
+            .map(|name| serde_json::from_slice::<Value>(&std::fs::read(path(name)).unwrap()).unwrap());
+        for (name, own, other, revision) in
+            [("before", &before, &after, deleted - 1), ("after", &after, &before, deleted)]
+        {
+            let (target, line) = (standby(ctx).await, format!("restore --backup={name}"));
+            // Only the second pass, which follows a wrong prediction, needs a scratch file.
+            for (field, reason) in [("sha256", Reason::BackupCorrupt), ("deadRecords", Reason::LocalIoError)]
+            {
+                let mut manifest = own.clone();
+                manifest[field] = other[field].clone();
+                std::fs::write(path(name), manifest.to_string()).unwrap();
+                store.at(&target).fails(&format!("{line} {NO_SCRATCH}"), reason).await;
+                let status = target.client().call(&kvorumpb::StatusRequest {}).await.unwrap();
+                assert_eq!((status.phase(), status.adopted_build), (kvorumpb::Phase::Loading, 0));
+            }
+            store.at(&target).ok(&line).await;
+            assert!(keys(&target, 0).await == keys(&source, revision).await);
+        }
     });
 }
 

@@ -150,6 +150,7 @@ impl<'a> Bases<'a> {
             return Ok(None);
         }
         let mut catalog = Catalog::load(store).await?;
+        self.archiver.warn_of_plaintext(&catalog);
         if catalog.chain(&chain.id).is_none() {
             // An expiry rule deletes the header first, and retention deletes a chain during a long outage.
             self.archiver.write_header(chain).await?;

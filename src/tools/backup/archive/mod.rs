@@ -34,6 +34,7 @@ use status::Activity;
 pub use status::{ArchiveEvent, Monitor};
 
 use crate::catalog::{Catalog, Chain};
+use crate::encryption::plaintext;
 use crate::layout::{self, ChainHeader, Encryption};
 use crate::member::Member;
 use crate::{Result, Store};
@@ -91,6 +92,8 @@ impl Archiver {
     async fn open_chain(&self, ended: Option<&ChainEnd>) -> Result<(Chain, Tip, Member)> {
         // The store is read first, so a chain that is ahead of the cluster is not the cluster's.
         let catalog = if ended.is_none() { Catalog::load(&self.store).await? } else { Catalog::default() };
+        plaintext::check_writer(&self.store).await?;
+        self.warn_of_plaintext(&catalog);
         let asked_at = Timestamp::now();
         let member = Member::choose(&self.client).await?;
         let start_time = Timestamp::now();
@@ -146,6 +149,12 @@ impl Archiver {
         let complete_until =
             if complete_until > 0 { segment::from_micros(complete_until) } else { name.time };
         Ok(Some(Tip { revision: name.last, time: chain.end_time(), digest, complete_until }))
+    }
+
+    fn warn_of_plaintext(&self, catalog: &Catalog) {
+        if let Some(warning) = plaintext::warn_writer(&self.store, catalog, "the archive") {
+            self.monitor.warn_once(warning);
+        }
     }
 
     async fn write_header(&self, chain: &Chain) -> Result<()> {

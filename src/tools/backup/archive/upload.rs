@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::status::Activity;
 use super::{Archiver, RETRY_DELAY};
+use crate::encryption::plaintext;
 use crate::layout::{self, AuthVersion, SegmentName};
 
 const QUEUE_BYTES: usize = 16 << 20;
@@ -74,6 +75,13 @@ pub(super) async fn run(archiver: &Archiver, chain: &str, mut entries: mpsc::Unb
         };
         if name.is_heartbeat() && !entries.is_empty() {
             continue;
+        }
+        // The owner can require encryption while the archiver runs.
+        while !name.is_heartbeat()
+            && let Err(error) = plaintext::check_writer(store).await
+        {
+            monitor.set_error(Activity::Upload, Some(error));
+            sleep(RETRY_DELAY).await;
         }
         // The gaps come first, so that a listing never shows a window without them.
         for gap in gaps {

@@ -13,6 +13,7 @@
 mod digest_key;
 pub(crate) mod drills;
 mod identities;
+pub(crate) mod plaintext;
 mod recipients;
 
 use std::fs::File;
@@ -66,6 +67,11 @@ impl Keys {
             },
         };
         Ok((Self { recipients, digest_key, ..Self::default() }, warning))
+    }
+
+    /// Returns the public keys in a file that has one on each line, and comments that start with `#`.
+    pub fn read_recipients(path: &str) -> Result<Vec<String>> {
+        recipients::read_file(path)
     }
 
     pub fn encrypts(&self) -> bool {
@@ -171,6 +177,8 @@ pub(crate) mod tests {
             (recipients(&[&private]), "a private key"),
             (recipients(&[&public[..61]]), "not an age public key"),
             (recipients(&[&public, ""]), "not an age public key"),
+            (recipients(&[&format!("{public},")]), "\"\" is not an age public key"),
+            (Keys::read_recipients(&private).map(drop), "a private key"),
             (recipients(&["ssh-ed25519 AAAA"]), "not an age public key"),
             (recipients(&[&public, &quantum]), "post-quantum"),
             (recipients(&[&zero]), "not a usable"),

@@ -9,13 +9,14 @@ use age::stream::StreamWriter;
 use age::{EncryptError, Encryptor, Recipient};
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 
-use super::has_private_key;
+use super::{has_private_key, read_key_file};
 use crate::Result;
 
 /// Each recipient adds to the header of every segment: 100 bytes, or 1.6 kB if it is post-quantum.
 const RECIPIENTS_MAX: usize = 20;
 /// The length of an X25519 recipient.
 const SHOWN_CHARS_MAX: usize = 62;
+const FILE_BYTES_MAX: u64 = 1 << 20;
 
 type Shared = Arc<dyn Recipient + Send + Sync>;
 
@@ -24,8 +25,10 @@ type Shared = Arc<dyn Recipient + Send + Sync>;
 pub(crate) struct Recipients(BTreeMap<String, Shared>);
 
 impl Recipients {
+    /// A text may have several keys, separated by commas or line breaks.
     pub(super) fn parse(texts: &[String]) -> Result<Self> {
-        let recipients = Self(texts.iter().map(|text| parse_one(text.trim())).collect::<Result<_>>()?);
+        let texts = texts.iter().flat_map(|text| text.split(',')).flat_map(|text| text.trim().split('\n'));
+        let recipients = Self(texts.map(|text| parse_one(text.trim())).collect::<Result<_>>()?);
         if recipients.0.len() > RECIPIENTS_MAX {
             return Err(invalid(format!("use at most {RECIPIENTS_MAX} keys, not {}", recipients.0.len())));
         }
@@ -61,6 +64,28 @@ impl Recipients {
         };
         encrypt().expect("the recipients were tried, and writing to memory does not fail")
     }
+}
+
+/// An error gives only the number of a line, because the file may hold secrets.
+pub(super) fn read_file(path: &str) -> Result<Vec<String>> {
+    let refuse = |shown: &str, problem: String| {
+        Reason::InvalidArgument.error(format!(
+            "--recipients-file{shown}: {problem}; name a file with the lines that `age-keygen -y KEYFILE` prints"
+        ))
+    };
+    if has_private_key(path) {
+        return Err(refuse("", "the value is a private key".to_owned()));
+    }
+    let refuse = |problem| refuse(&format!("={path}"), problem);
+    let bytes = read_key_file(path.as_ref(), FILE_BYTES_MAX).map_err(|error| refuse(error.to_string()))?;
+    let text = String::from_utf8_lossy(&bytes);
+    let lines = (1..).zip(text.lines().map(str::trim));
+    let keys = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).map(|(number, line)| {
+        let kind = if has_private_key(line) { "a private key" } else { "not an age public key" };
+        parse_one(line).map(|(name, _)| name).map_err(|_| refuse(format!("line {number} is {kind}")))
+    });
+    let keys = keys.collect::<Result<Vec<_>>>()?;
+    if keys.is_empty() { Err(refuse("it has no public key".to_owned())) } else { Ok(keys) }
 }
 
 #[expect(deprecated, reason = "age-keygen generates X25519 keys by default")]

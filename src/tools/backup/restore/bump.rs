@@ -1,13 +1,16 @@
 //! Chooses the revision of a restored cluster, so that it repeats none that a client has seen.
 //!
 //! A restore cannot write to the store, so it cannot know of an earlier restore whose cluster saved nothing. By
-//! default it therefore counts one revision per microsecond, which is more than a cluster can write:
+//! default it therefore counts 40,000 revisions a second, which is more than a cluster writes on average:
 //!
-//! - The revision is at least the number of microseconds since 1970.
-//! - If a cluster had revision `r` at time `t`, it is at least `r` + [`DEFAULT_BUMP`] + the microseconds since `t`.
+//! - The revision is at least that count since the start of 2025.
+//! - If a cluster had revision `r` at time `t`, it is at least `r` + [`DEFAULT_BUMP`] + the count since `t`.
 //!
-//! Both grow with the clock. So a second restore, a minute after the first, starts 60,000,000 revisions above it, even
-//! if the revisions in the store are ahead of the clock. The clock stays below 2^53, which JSON readers keep exactly.
+//! Both grow with the clock. So a second restore, a minute after the first, starts 2,400,000 revisions above it, even
+//! if the revisions in the store are ahead of the clock. The count stays below [`SAFE_LIMIT`] through 2099.
+//!
+//! Kvorum 0.4 counted the microseconds since 1970. If clients have seen a revision beyond the limit, that count still
+//! applies, because an earlier restore may have used it. `lower` is the way back.
 
 use jiff::Timestamp;
 use kvorum_core::transfer::FailureReason as Reason;
@@ -15,6 +18,8 @@ use kvorum_core::transfer::FailureReason as Reason;
 use crate::Result;
 use crate::catalog::Catalog;
 
+/// lua-cjson writes numbers with 14 digits, so its users round revisions from this one on.
+pub(super) const SAFE_LIMIT: i64 = 100_000_000_000_000;
 /// The least that a restore skips by default.
 const DEFAULT_BUMP: i64 = 1_000_000_000;
 /// A clock outside the years 2025 to 2099 is wrong. These are microseconds since 1970.
@@ -22,6 +27,22 @@ const CLOCK_MIN: i64 = 1_735_689_600_000_000;
 const CLOCK_MAX: i64 = 4_102_444_800_000_000;
 /// Two correct clocks differ by less than this many microseconds.
 const SKEW: i64 = 60_000_000;
+
+/// Turns times into revisions.
+#[derive(Clone, Copy)]
+struct RevisionClock {
+    /// In microseconds since 1970.
+    origin: i64,
+    micros_per_revision: i64,
+    /// Applies to a revision whose time is unknown or in the future. That is counted from [`CLOCK_MIN`], so at the full
+    /// rate a few such restores would reach the limit.
+    micros_per_undated_revision: i64,
+}
+
+const SAFE_CLOCK: RevisionClock =
+    RevisionClock { origin: CLOCK_MIN, micros_per_revision: 25, micros_per_undated_revision: 200 };
+const MICROSECOND_CLOCK: RevisionClock =
+    RevisionClock { origin: 0, micros_per_revision: 1, micros_per_undated_revision: 1 };
 
 /// How a restore raises the revision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,6 +52,9 @@ pub enum Bump {
     Clock,
     /// By this much. Zero keeps the revision and the history.
     By(i64),
+    /// Like [`Self::Clock`], but gives up the revisions of more than 14 digits. Clients must restart.
+    #[doc(hidden)]
+    Lower,
 }
 
 /// The revisions that clients may have seen.
@@ -38,6 +62,8 @@ pub(super) struct Seen {
     /// Each with the time from which to count.
     points: Vec<(i64, Timestamp)>,
     pub newest_time: Timestamp,
+    /// The revisions from [`SAFE_LIMIT`] on no longer count.
+    pub is_lowered: bool,
 }
 
 impl Seen {
@@ -46,7 +72,7 @@ impl Seen {
         let mut points = Vec::from_iter(points);
         let newest_time = points.iter().map(|(_, time)| *time).max().unwrap_or_default();
         points.push((above, newest_time));
-        Self { points, newest_time }
+        Self { points, newest_time, is_lowered: false }
     }
 
     /// A backup also counts from the start of its history, so that the result does not fall when retention deletes
@@ -57,6 +83,15 @@ impl Seen {
             Some((backup.info().revision, start.min(backup.time())))
         });
         Self::new(catalog.points().chain(from_start), above)
+    }
+
+    pub(super) fn lowered_if(mut self, is_lowered: bool) -> Self {
+        self.points.retain(|(revision, _)| !is_lowered || *revision < SAFE_LIMIT);
+        Self { is_lowered, ..self }
+    }
+
+    pub(super) fn add(&mut self, revision: i64) {
+        self.points.push((revision, self.newest_time));
     }
 
     /// Returns whether this clock is behind the one that wrote the data.
@@ -70,8 +105,12 @@ impl Bump {
         self == Self::By(0)
     }
 
+    pub(super) fn uses_clock(self) -> bool {
+        !matches!(self, Self::By(_))
+    }
+
     pub(super) fn check_clock(self, now: Timestamp) -> Result<()> {
-        if self != Self::Clock || (CLOCK_MIN..CLOCK_MAX).contains(&now.as_microsecond()) {
+        if !self.uses_clock() || (CLOCK_MIN..CLOCK_MAX).contains(&now.as_microsecond()) {
             return Ok(());
         }
         Err(Reason::InvalidArgument.error(format!(
@@ -83,23 +122,34 @@ impl Bump {
     /// Returns the cluster's new revision, or `None` if it stays.
     pub(super) fn target(self, seen: &Seen, now: Timestamp) -> Result<Option<i64>> {
         self.check_clock(now)?;
-        let (points, clock) = (seen.points.iter().copied(), now.as_microsecond());
+        let (points, now) = (seen.points.iter().copied(), now.as_microsecond());
+        let is_high = points.clone().any(|(revision, _)| revision >= SAFE_LIMIT);
+        let clock = if is_high { MICROSECOND_CLOCK } else { SAFE_CLOCK };
         Ok(match self {
             Self::By(0) => None,
             Self::By(bump) => points.map(|(revision, _)| revision.saturating_add(bump)).max(),
-            Self::Clock => Some(points.map(|point| extrapolate(point, clock)).fold(clock, i64::max)),
+            Self::Clock | Self::Lower => {
+                Some(points.map(|point| clock.extrapolate(point, now)).fold(clock.revision_at(now), i64::max))
+            }
         })
     }
 }
 
-fn extrapolate((revision, time): (i64, Timestamp), clock: i64) -> i64 {
-    let time = time.as_microsecond().clamp(CLOCK_MIN, CLOCK_MAX);
-    if time <= clock + SKEW {
-        return revision.saturating_add(DEFAULT_BUMP + clock + SKEW - time);
+impl RevisionClock {
+    fn revision_at(self, time: i64) -> i64 {
+        (time - self.origin) / self.micros_per_revision
     }
-    // If this clock was set back, earlier restores have used the revisions from `time` on. Counting from the earliest
-    // possible time skips years of those, and still gives each restore its own revision.
-    revision.max(time).saturating_add(DEFAULT_BUMP + clock - CLOCK_MIN)
+
+    fn extrapolate(self, (revision, time): (i64, Timestamp), now: i64) -> i64 {
+        let time = time.as_microsecond().clamp(CLOCK_MIN, CLOCK_MAX);
+        if (CLOCK_MIN + 1..=now + SKEW).contains(&time) {
+            return revision.saturating_add(DEFAULT_BUMP + (now + SKEW - time) / self.micros_per_revision);
+        }
+        // If this clock was set back, earlier restores have used the revisions from `time` on. Counting from the earliest
+        // possible time skips months of those, and still gives each restore its own revision.
+        let skipped = (now + SKEW - CLOCK_MIN) / self.micros_per_undated_revision;
+        revision.max(self.revision_at(time)).saturating_add(DEFAULT_BUMP + skipped)
+    }
 }
 
 #[cfg(test)]
@@ -120,7 +170,7 @@ mod tests {
 
     #[test]
     fn a_later_restore_from_the_same_store_starts_above_what_an_earlier_one_can_have_written() {
-        let clock = at(NOW).as_microsecond();
+        let clock = SAFE_CLOCK.revision_at(at(NOW).as_microsecond());
         for revision in [7, clock - 5, clock + DEFAULT_BUMP, 1 << 53] {
             for (time, above) in
                 [0, NOW - HOUR, NOW + 30, NOW + HOUR].map(|time| [(time, 0), (time, 1 << 53)]).concat()
@@ -128,19 +178,30 @@ mod tests {
                 let [first, second] =
                     [NOW, NOW + 2].map(|now| target(Bump::Clock, &[(revision, time)], above, now));
                 assert!(first >= revision.max(above) + DEFAULT_BUMP, "{revision} at {time}");
-                assert_eq!(second - first, 2_000_000, "{revision} at {time}");
+                let rate = if (NOW - HOUR..NOW + 60).contains(&time) { 40_000 } else { 5000 };
+                assert!(second - first >= 2 * rate, "{revision} at {time}");
+                assert_eq!(second < SAFE_LIMIT, revision.max(above) < SAFE_LIMIT, "{revision} at {time}");
             }
         }
     }
 
     #[test]
-    fn daily_restores_for_decades_stay_below_2_to_the_53() {
+    fn daily_restores_for_decades_keep_14_digits() {
         let (mut revision, mut now) = (7, NOW);
-        for _ in 0..365 * 70 {
+        for _ in 0..365 * 55 {
             revision = target(Bump::Clock, &[(revision, now)], revision + 1000, now + 24 * HOUR);
             now += 24 * HOUR;
         }
-        assert!(revision < 1 << 53);
+        assert!(revision < SAFE_LIMIT);
+        assert!(target(Bump::Clock, &[(7, NOW)], 0, CLOCK_MAX / 1_000_000 - 1) < SAFE_LIMIT);
+    }
+
+    #[test]
+    fn a_high_cluster_stays_above_what_a_restore_of_0_4_gave_until_it_is_lowered() {
+        let high = at(NOW - HOUR).as_microsecond();
+        assert!(target(Bump::Clock, &[(7, NOW)], high, NOW) >= at(NOW).as_microsecond());
+        let seen = Seen::new([(7, at(NOW)), (high, at(NOW))], 0).lowered_if(true);
+        assert_eq!(Bump::Lower.target(&seen, at(NOW)), Ok(Some(target(Bump::Clock, &[(7, NOW)], 0, NOW))));
     }
 
     #[test]

@@ -12,6 +12,8 @@ use crate::layout::AuthVersion;
 pub(crate) enum Caveat {
     Open,
     OldRules,
+    Lowered,
+    High,
     UnknownRules,
     Newer,
     Copy,
@@ -20,7 +22,7 @@ pub(crate) enum Caveat {
 }
 
 /// Each with its code, which restored clusters store, and its text.
-const ALL: [(Caveat, &str, &str); 7] = [
+const ALL: &[(Caveat, &str, &str)] = &[
     (
         Caveat::Open,
         "open",
@@ -32,6 +34,12 @@ const ALL: [(Caveat, &str, &str); 7] = [
         "old-rules",
         "authentication settings, users, passwords or roles changed after the base backup was taken, and the restored \
          data has the old ones; repeat those changes before clients can connect",
+    ),
+    (
+        Caveat::Lowered,
+        "lowered",
+        "revisions of more than 14 digits were lowered, so fencing tokens have fallen; restart every client, and reset \
+         the revisions that other systems have stored. Then save a backup, so that later restores stay low",
     ),
     (
         Caveat::UnknownRules,
@@ -62,6 +70,12 @@ const ALL: [(Caveat, &str, &str); 7] = [
         "clock",
         "the data has a later time than this machine's clock, so the revision was raised further than usual; correct \
          the wrong clock, and pass --above-revision to the next restore if no backup is taken before it",
+    ),
+    (
+        Caveat::High,
+        "high",
+        "the revision has more than 14 digits, which clients with lua-cjson, such as APISIX, round; if you have such \
+         clients, restore again with --lower-revisions, or with spec.recovery.restore.lowerRevisions",
     ),
 ];
 

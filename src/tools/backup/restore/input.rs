@@ -19,6 +19,7 @@ use kvorum_snapshot::{Checksum, FileError, StoredRecord, Summary};
 use prost::Message;
 
 use super::live::{LiveFinder, LiveSet};
+use super::lower::{KeyRevisions, Renumbering};
 use super::plan::Plan;
 use super::replay::Replay;
 use crate::archive::segment::{self, Segment};
@@ -47,6 +48,18 @@ pub(super) struct Survey {
     live: Option<Arc<LiveSet>>,
     /// The segments that hold live records.
     parts: Vec<Part>,
+    /// Empty unless the survey was asked for them.
+    pub key_revisions: KeyRevisions,
+    pub renumbering: Option<Arc<Renumbering>>,
+}
+
+/// An import that lacks only its promotion.
+pub(super) struct Loaded {
+    pub import: Import,
+    pub base: Summary,
+    pub replay: Replay,
+    /// The cluster's revision. It differs from the replay's if the keys were renumbered.
+    pub revision: i64,
 }
 
 /// The records that a segment adds to the revisions up to `after`.
@@ -57,6 +70,11 @@ struct Part {
 }
 
 impl Survey {
+    /// Returns the revision that the cluster has with the records so far.
+    fn revision(&self) -> i64 {
+        self.renumbering.as_deref().map_or(self.replay.revision, Renumbering::last_revision)
+    }
+
     /// Returns the space quota that the load needs. It does not include the replay of a history that is kept.
     pub(super) fn store_bytes(&self) -> u64 {
         size::quota_for(self.bytes)
@@ -83,11 +101,19 @@ impl<'a> Input<'a> {
             Ok(())
         };
         let (bytes, base) = self.scan("Measuring", self.checksum, 0, add).await?;
-        Ok(Survey { replay: self.start_replay(&base), base, bytes, live: None, parts: Vec::new() })
+        Ok(Survey {
+            replay: self.start_replay(&base),
+            base,
+            bytes,
+            live: None,
+            parts: Vec::new(),
+            key_revisions: KeyRevisions::default(),
+            renumbering: None,
+        })
     }
 
     /// Surveys a restore that compacts the history.
-    pub(super) async fn survey_live(&self, scratch: &Path) -> Result<Survey> {
+    pub(super) async fn survey_live(&self, scratch: &Path, lists_revisions: bool) -> Result<Survey> {
         let add = |finder: &mut LiveFinder, record: StoredRecord<'_>| finder.add(&copy_record(record));
         let (mut finder, base) =
             self.scan("Measuring", self.checksum, LiveFinder::new(self.name, scratch), add).await?;
@@ -107,14 +133,31 @@ impl<'a> Input<'a> {
             plan.check_reached(replay.revision)?;
         }
         let compacted = base.compacted;
-        let live = blocking(move || finder.finish(compacted)).await?;
+        let (live, key_revisions) = blocking(move || {
+            let mut revisions = KeyRevisions::default();
+            let live = finder.finish(compacted, |revision| {
+                if lists_revisions {
+                    revisions.add(revision);
+                }
+            });
+            live.map(|live| (live, revisions))
+        })
+        .await?;
         parts.retain(|part| part.records.clone().any(|index| live.contains(index)));
-        Ok(Survey { base, replay, bytes: live.bytes, live: Some(Arc::new(live)), parts })
+        Ok(Survey {
+            base,
+            replay,
+            bytes: live.bytes,
+            live: Some(Arc::new(live)),
+            parts,
+            key_revisions,
+            renumbering: None,
+        })
     }
 
     /// Starts an import, and brings it to the target revision.
-    pub(super) async fn load(&self, client: &Client, source: &str, survey: &mut Survey) -> Result<Import> {
-        let revision = survey.replay.revision;
+    pub(super) async fn load(&self, client: &Client, source: &str, mut survey: Survey) -> Result<Loaded> {
+        let revision = survey.revision();
         let compacted = if survey.live.is_some() { revision } else { survey.base.compacted };
         let mut import = Import::begin(client, source, compacted).await?;
         let options =
@@ -124,21 +167,21 @@ impl<'a> Input<'a> {
                 .error(format!("{} changed while it was being read; restore from a copy", self.name))),
             _ => Ok(revision),
         };
-        import.load_all(options, |sink| self.send(sink, survey), check).await?;
+        import.load_all(options, |sink| self.send(sink, &survey), check).await?;
         if let (None, Some((store, plan))) = (&survey.live, self.archive) {
             let segments = segment::read_all(store, &plan.chain, &plan.segments, self.progress);
             survey.replay.run(&import, segments, plan.revision).await?;
             plan.check_reached(survey.replay.revision)?;
         }
-        Ok(import)
+        Ok(Loaded { import, revision: survey.revision(), base: survey.base, replay: survey.replay })
     }
 
     async fn send(&self, sink: Sink, survey: &Survey) -> Result<(Sink, ())> {
-        let live = survey.live.clone();
+        let (live, renumbering) = (survey.live.clone(), survey.renumbering.clone());
         let send = move |(sink, next): &mut (Sink, u64), record: StoredRecord<'_>| {
             let index = std::mem::replace(next, *next + 1);
             if live.as_ref().is_none_or(|live| live.contains(index)) {
-                sink.blocking_send(copy_record(record)).map_err(stopped)?;
+                sink.blocking_send(renumber(copy_record(record), renumbering.as_deref())).map_err(stopped)?;
             }
             Ok(())
         };
@@ -153,7 +196,7 @@ impl<'a> Input<'a> {
             let new = segment.records.into_iter().filter(|record| record.revision > part.after);
             let records = new.flat_map(|record| to_records(record.revision, record.events));
             for (_, record) in part.records.clone().zip(records).filter(|(index, _)| live.contains(*index)) {
-                sink.send(record).await.map_err(stopped)?;
+                sink.send(renumber(record, survey.renumbering.as_deref())).await.map_err(stopped)?;
             }
         }
         Ok((sink, ()))
@@ -203,8 +246,15 @@ impl<'a> Input<'a> {
     }
 }
 
+fn renumber(record: Record, renumbering: Option<&Renumbering>) -> Record {
+    match renumbering {
+        Some(renumbering) => renumbering.apply(record),
+        None => record,
+    }
+}
+
 /// Returns the records that a snapshot would have for the events of a revision.
-fn to_records(revision: i64, events: Vec<Event>) -> impl Iterator<Item = Record> {
+pub(super) fn to_records(revision: i64, events: Vec<Event>) -> impl Iterator<Item = Record> {
     (0..).zip(events).map(move |(sub_revision, event)| {
         let is_put = event.r#type == i32::from(EventType::Put);
         // Without a key-value, this gives a tombstone without a key, which the survey refuses.
@@ -216,6 +266,6 @@ fn to_records(revision: i64, events: Vec<Event>) -> impl Iterator<Item = Record>
     })
 }
 
-fn stopped(error: std::io::Error) -> TransferError {
+pub(super) fn stopped(error: std::io::Error) -> TransferError {
     Reason::Interrupted.error(format!("the load has stopped: {error}"))
 }

@@ -150,14 +150,17 @@ impl LiveFinder {
         partition.spill(&self.scratch).map_err(|error| self.scratch_failed(&error))
     }
 
-    /// Up to the `compacted` revision, the predecessor of a record may be missing. It blocks.
-    pub(super) fn finish(mut self, compacted: i64) -> Result<LiveSet> {
+    /// Up to the `compacted` revision, the predecessor of a record may be missing. `visit` gets the create and the mod
+    /// revision of each live key. It blocks.
+    pub(super) fn finish(mut self, compacted: i64, mut visit: impl FnMut(i64)) -> Result<LiveSet> {
         let mut live = LiveSet { bits: vec![0; self.records.div_ceil(64) as usize], records: 0, bytes: 0 };
         for partition in std::mem::take(&mut self.partitions) {
             for entry in self.resolve(partition, compacted)?.into_values() {
                 live.bits[(entry.index / 64) as usize] |= 1 << (entry.index % 64);
                 live.records += 1;
                 live.bytes += entry.bytes;
+                visit(entry.create_revision);
+                visit(entry.revision);
             }
         }
         Ok(live)
@@ -226,7 +229,7 @@ mod tests {
     fn find(records: &[Record], compacted: i64) -> Result<LiveSet> {
         let mut finder = LiveFinder::new("a", &std::env::temp_dir());
         records.iter().try_for_each(|record| finder.add(record))?;
-        finder.finish(compacted)
+        finder.finish(compacted, drop)
     }
 
     proptest! {

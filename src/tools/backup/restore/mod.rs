@@ -6,23 +6,28 @@ mod bump;
 pub(crate) mod caveat;
 pub(crate) mod input;
 mod live;
+pub(crate) mod lower;
 pub(crate) mod plan;
 mod replay;
 pub(crate) mod select;
+mod stream;
 pub(crate) mod time;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use jiff::Timestamp;
 use kvorum_client::Client;
 use kvorum_core::transfer::{FailureReason as Reason, RestoreResult};
+use kvorum_proto::kvorumpb::Phase;
 use kvorum_snapshot::Checksum;
 
 pub use bump::Bump;
-use bump::Seen;
+use bump::{SAFE_LIMIT, Seen};
 use caveat::Caveat;
-use input::{Input, Survey};
+use input::{Input, Loaded, Survey};
 use plan::{Plan, Target};
+use stream::Streamed;
 
 use crate::catalog::Catalog;
 use crate::history::audit;
@@ -116,20 +121,20 @@ pub(crate) struct Planned<'a> {
 }
 
 impl Planned<'_> {
-    fn caveats(&self, survey: &Survey) -> Vec<String> {
-        let found = caveat::find(self.catalog, self.selection, self.plan, AuthVersion::of(&survey.base.auth));
+    fn caveats(&self, restored: AuthVersion) -> Vec<String> {
+        let found = caveat::find(self.catalog, self.selection, self.plan, restored);
         found.into_iter().map(Caveat::code).collect()
     }
 }
 
-/// Runs [`restore`] from the point at which it has chosen its plan.
+/// Runs [`restore`] from the point at which it has chosen its plan. The keys keep their revisions.
 pub(crate) async fn restore_plan(
     client: &Client,
     options: &RestoreOptions,
     planned: Planned<'_>,
     progress: &Progress,
 ) -> Result<RestoreResult> {
-    Restore { client, options, progress, start_time: Timestamp::now() }.import_plan(planned).await
+    Restore { client, options, progress, start_time: Timestamp::now() }.import_plan(planned, false).await
 }
 
 /// What a restore with a bump would give.
@@ -145,12 +150,12 @@ pub(crate) async fn preview(planned: Planned<'_>, scratch: &Path, progress: &Pro
     let Planned { store, plan, .. } = planned;
     let input = Input::download(store, plan, scratch, progress).await?;
     input.file.scan(&plan.base.snapshot_path(), None, progress).await?;
-    let survey = input.survey_live(scratch).await?;
+    let survey = input.survey_live(scratch, false).await?;
     Ok(Preview {
         revision: survey.replay.revision,
         time: survey.replay.time.unwrap_or(plan.base.info.time),
         store_bytes: survey.store_bytes(),
-        warnings: caveat::describe(&planned.caveats(&survey)),
+        warnings: caveat::describe(&planned.caveats(AuthVersion::of(&survey.base.auth))),
     })
 }
 
@@ -170,6 +175,12 @@ impl Restore<'_> {
                 "the cluster already holds data from another source or target; restore into a new cluster",
             ));
         }
+        if self.options.bump == Bump::Lower
+            && status.header.is_some_and(|header| header.revision >= SAFE_LIMIT)
+        {
+            return Err(Reason::ImportRefused
+                .error("the cluster was restored without --lower-revisions; restore into a new cluster"));
+        }
         Ok(RestoreResult {
             source: self.options.source.describe(),
             restored_revision: status.revision,
@@ -182,22 +193,47 @@ impl Restore<'_> {
     async fn import_backup(&self, store: &Store, selection: &Selection) -> Result<RestoreResult> {
         let catalog = &audit::load_catalog(store, &self.options.scratch_dir).await?;
         let plan = &plan::prepare(store, catalog, selection).await?;
-        self.import_plan(Planned { store, catalog, selection, plan }).await
+        let stays_low =
+            self.options.above_revision < SAFE_LIMIT && lower::is_recorded(catalog, &plan.base.info.history);
+        self.import_plan(
+            Planned { store, catalog, selection, plan },
+            stays_low || self.options.bump == Bump::Lower,
+        )
+        .await
     }
 
-    async fn import_plan(&self, planned: Planned<'_>) -> Result<RestoreResult> {
-        let Planned { store, catalog, plan, .. } = planned;
-        let input = Input::download(store, plan, &self.options.scratch_dir, self.progress).await?;
-        let survey = self.survey(&input).await?;
+    async fn import_plan(&self, planned: Planned<'_>, lowers: bool) -> Result<RestoreResult> {
+        let (Planned { store, catalog, plan, .. }, scratch) = (planned, &self.options.scratch_dir);
         // Clients may have seen any revision in the store, including those after the target.
-        let seen = Seen::in_store(catalog, self.options.above_revision);
-        let label = Label {
+        let seen = Seen::in_store(catalog, self.options.above_revision).lowered_if(lowers);
+        let label = |auth| Label {
             restore_id: self.options.source.id(),
             time: Some(self.start_time.max(seen.newest_time)),
-            caveats: planned.caveats(&survey),
+            caveats: planned.caveats(auth),
             history: Some((plan.base.info.history.clone(), plan.seen_revision)),
         };
-        self.import(&input, survey, &seen, label).await
+        if let Some(streamed) = self.prepare_stream(planned, &seen).await? {
+            let label = self.add_revision_caveats(label(streamed.auth), &seen, plan.revision)?;
+            if let Some(loaded) = streamed.load(self.client, &label.to_string(), scratch).await? {
+                return self.promote(loaded, &plan.base.info.name, &seen, label).await;
+            }
+        }
+        let input = Input::download(store, plan, scratch, self.progress).await?;
+        let survey = self.survey(&input, lowers).await?;
+        let label = label(AuthVersion::of(&survey.base.auth));
+        self.import(&input, survey, seen, label).await
+    }
+
+    /// A stream begins its import before the data is verified. So it is not used on a cluster that serves clients, or
+    /// that has a complete import to lose.
+    async fn prepare_stream<'a>(&'a self, planned: Planned<'a>, seen: &Seen) -> Result<Option<Streamed<'a>>> {
+        if self.options.bump.keeps_history()
+            || self.renumbers(seen, planned.plan.revision)
+            || !matches!(load::status(self.client).await?.phase(), Phase::Waiting | Phase::Loading)
+        {
+            return Ok(None);
+        }
+        Streamed::prepare(planned.store, planned.plan, self.quota().await, self.progress).await
     }
 
     async fn import_snapshot(
@@ -213,17 +249,19 @@ impl Restore<'_> {
             None => SnapshotFile::from_file(path, identities, scratch, progress).await?,
         };
         let input = Input { file, name: path, checksum, archive: None, progress };
-        let survey = self.survey(&input).await?;
-        let seen = Seen::new([(survey.base.revision, modified)], self.options.above_revision);
+        let lowers = self.options.bump == Bump::Lower;
+        let survey = self.survey(&input, lowers).await?;
+        let seen =
+            Seen::new([(survey.base.revision, modified)], self.options.above_revision).lowered_if(lowers);
         let label = Label { restore_id: self.options.source.id(), ..Label::default() };
-        self.import(&input, survey, &seen, label).await
+        self.import(&input, survey, seen, label).await
     }
 
-    async fn survey(&self, input: &Input<'_>) -> Result<Survey> {
+    async fn survey(&self, input: &Input<'_>, lowers: bool) -> Result<Survey> {
         if self.options.bump.keeps_history() {
             input.survey_history().await
         } else {
-            input.survey_live(&self.options.scratch_dir).await
+            input.survey_live(&self.options.scratch_dir, lowers).await
         }
     }
 
@@ -231,24 +269,56 @@ impl Restore<'_> {
         &self,
         input: &Input<'_>,
         mut survey: Survey,
-        seen: &Seen,
-        mut label: Label,
+        mut seen: Seen,
+        label: Label,
     ) -> Result<RestoreResult> {
-        let bump = self.options.bump;
         self.check_quota(&survey).await?;
-        if bump == Bump::Clock && seen.is_ahead_of(Timestamp::now()) {
-            label.caveats.push(Caveat::Clock.code());
+        if self.renumbers(&seen, survey.replay.revision) {
+            let revisions = std::mem::take(&mut survey.key_revisions);
+            seen.add(revisions.highest_low);
+            let base = self.options.bump.target(&seen, Timestamp::now())?;
+            survey.renumbering = base.map(|base| Arc::new(revisions.renumber_after(base)));
         }
-        let import = input.load(self.client, &label.to_string(), &mut survey).await?;
-        let Survey { base, replay, .. } = survey;
+        let label = self.add_revision_caveats(label, &seen, survey.replay.revision)?;
+        let loaded = input.load(self.client, &label.to_string(), survey).await?;
+        self.promote(loaded, input.name, &seen, label).await
+    }
+
+    /// Returns whether the keys of this revision get lower ones.
+    fn renumbers(&self, seen: &Seen, revision: i64) -> bool {
+        seen.is_lowered && revision >= SAFE_LIMIT && !self.options.bump.keeps_history()
+    }
+
+    fn add_revision_caveats(&self, mut label: Label, seen: &Seen, revision: i64) -> Result<Label> {
+        let (bump, now) = (self.options.bump, Timestamp::now());
+        let target = bump.target(seen, now)?.unwrap_or(revision);
+        if bump == Bump::Lower && target >= SAFE_LIMIT {
+            return Err(Reason::InvalidArgument.error(format!(
+                "--lower-revisions would give revision {target}, because a known revision is just below \
+                 {SAFE_LIMIT}; copy the keys into a new cluster with `kvorumctl make-mirror` instead"
+            )));
+        }
+        let caveats = [
+            (bump == Bump::Lower || self.renumbers(seen, revision)).then_some(Caveat::Lowered),
+            (bump.uses_clock() && seen.is_ahead_of(now)).then_some(Caveat::Clock),
+            (target >= SAFE_LIMIT).then_some(Caveat::High),
+        ];
+        label.caveats.extend(caveats.into_iter().flatten().map(Caveat::code));
+        label.caveats.extend((seen.is_lowered && target < SAFE_LIMIT).then(|| lower::MARK.to_owned()));
+        Ok(label)
+    }
+
+    async fn promote(&self, loaded: Loaded, name: &str, seen: &Seen, label: Label) -> Result<RestoreResult> {
+        let Loaded { import, base, replay, revision } = loaded;
         let promotion = Promotion {
-            revision: replay.revision,
+            revision,
             leases: base.leases.into_iter().chain(replay.leases()).collect(),
             auth: base.auth,
-            bump_to: bump.target(seen, Timestamp::now())?,
+            // Renumbered keys can be ahead of the target.
+            bump_to: self.options.bump.target(seen, Timestamp::now())?.map(|target| target.max(revision + 1)),
         };
         Ok(RestoreResult {
-            source: input.name.to_owned(),
+            source: name.to_owned(),
             restored_revision: replay.revision,
             revision: import.promote(promotion).await?,
             time: replay.time,
@@ -256,11 +326,15 @@ impl Restore<'_> {
         })
     }
 
+    /// Returns `None` if the cluster has no quota, or does not report it.
+    async fn quota(&self) -> Option<u64> {
+        u64::try_from(self.client.status().await.ok()?.db_size_quota).ok().filter(|quota| *quota > 0)
+    }
+
     /// Saves a load that cannot succeed. If the quota cannot be read, the members still enforce it.
     async fn check_quota(&self, survey: &Survey) -> Result<()> {
-        let (needed, status) = (survey.store_bytes(), self.client.status().await);
-        let quota = status.ok().and_then(|status| u64::try_from(status.db_size_quota).ok());
-        let Some(quota) = quota.filter(|quota| (1..needed).contains(quota)) else { return Ok(()) };
+        let needed = survey.store_bytes();
+        let Some(quota) = self.quota().await.filter(|quota| *quota < needed) else { return Ok(()) };
         let cause = format!(
             "the data does not fit: it needs {needed} bytes, but the space quota is {quota}; raise \
              --quota-backend-bytes"

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use indicatif::DecimalBytes;
 use jiff::Timestamp;
 use kvorum_backup::{
-    ArchiveEvent, Drilled, ListedBackup, ListedHistory, ListedWindow, Listing, Progress, Saved, Verification,
+    ArchiveEvent, Drilled, EncryptionPolicy, ListedBackup, ListedHistory, ListedWindow, Listing, Progress,
+    Saved, Verification,
 };
 use kvorum_core::transfer::{
     ArchiveStatus, BackupInfo, DrillResult, Gap, HistorySummary, PruneResult, RestoreResult, SaveResult,
@@ -119,11 +120,19 @@ pub(crate) fn warn(warnings: &[String]) {
 }
 
 pub(super) fn verified(
-    Verification { backup, segments, revision, store_bytes, ciphertext_only, .. }: &Verification,
+    Verification { backup, segments, revision, store_bytes, ciphertext_only, plaintext, .. }: &Verification,
 ) -> String {
     let verb = if *ciphertext_only { "Verified only the ciphertext of" } else { "Verified" };
-    let mut text = match segments {
-        0 => format!("{verb} backup {} (revision {revision})\n", backup.name),
+    let mut text = match (segments, plaintext.filter(|_| *ciphertext_only)) {
+        (0, _) => format!("{verb} backup {} (revision {revision})\n", backup.name),
+        (_, Some("backup")) => format!(
+            "Verified the plaintext backup {}, and only the ciphertext of the archive up to revision {revision}\n",
+            backup.name
+        ),
+        (_, Some(_)) => format!(
+            "Verified the plaintext archive up to revision {revision}, and only the ciphertext of backup {}\n",
+            backup.name
+        ),
         _ => format!("{verb} backup {} and the archive up to revision {revision}\n", backup.name),
     };
     text.extend(store_bytes.map(|bytes| format!("A restore needs a space quota of {bytes} bytes\n")));
@@ -165,7 +174,7 @@ pub(super) fn drilled(Drilled { result, decrypted, .. }: &Drilled) -> String {
 }
 
 pub(super) fn listing(listing: &Listing) -> String {
-    let shows_keys = listing.backups.iter().any(|backup| !backup.recipients.is_empty());
+    let shows_keys = listing.expects_encryption;
     let row =
         |backup| backup_row(backup).into_iter().chain(shows_keys.then(|| recipients_cell(backup))).collect();
     let backups: Vec<Vec<_>> = listing.backups.iter().map(row).collect();
@@ -176,10 +185,11 @@ pub(super) fn listing(listing: &Listing) -> String {
         text.extend((!rows.is_empty()).then(|| lossy(&table::draw(header, &rows))));
     };
     let (windows, histories) = (&listing.windows, &listing.histories);
-    add_table(
-        &["RECOVERABLE FROM", "TO", "REVISIONS", "SCHEDULE", "HISTORY"],
-        windows.iter().map(window_row).collect(),
-    );
+    let mut header = vec!["RECOVERABLE FROM", "TO", "REVISIONS", "SCHEDULE", "HISTORY"];
+    header.extend(shows_keys.then_some("ENCRYPTED"));
+    let row =
+        |window| window_row(window).into_iter().chain(shows_keys.then(|| encryption_cell(window))).collect();
+    add_table(&header, windows.iter().map(row).collect());
     add_table(
         &["GAP FROM", "TO", "REVISIONS"],
         windows.iter().flat_map(|window| &window.gaps).map(gap_row).collect(),
@@ -190,14 +200,35 @@ pub(super) fn listing(listing: &Listing) -> String {
             histories.iter().map(history_row).collect(),
         );
     }
+    text.extend(listing.requires_encryption.then_some("The store requires encryption\n"));
     let suspect = listing.backups.iter().map(|backup| suspect_warning(&backup.info));
     text.extend(suspect);
     text.extend(listing.warnings.iter().map(|warning| format!("Warning: {warning}\n")));
     text
 }
 
+pub(super) fn policy(policy: &EncryptionPolicy) -> String {
+    let EncryptionPolicy { requires_encryption, plaintext_backups, plaintext_chains } = policy;
+    let state = if *requires_encryption { "requires encryption" } else { "allows plaintext" };
+    format!(
+        "The store now {state}\nPlaintext that it already has: backups: {plaintext_backups}, archive chains: {plaintext_chains}\n"
+    )
+}
+
+fn encryption_cell(window: &ListedWindow) -> String {
+    let cell = match (window.encrypted, window.segments_encrypted) {
+        (true, _) => "yes",
+        (false, true) => "not every base",
+        (false, false) => "no",
+    };
+    cell.to_owned()
+}
+
 /// Shows the start of each key. `-w json` has the whole.
 fn recipients_cell(backup: &ListedBackup) -> String {
+    if !backup.encrypted {
+        return "not encrypted".to_owned();
+    }
     let starts = backup.recipients.iter().map(|recipient| format!("{:.14}...", printable(recipient)));
     starts.collect::<Vec<_>>().join(",")
 }

@@ -52,6 +52,10 @@ pub(super) fn command() -> Command {
         )
         .flags([dry_run()])
         .exact(),
+        online("require-encryption", "Makes save and archive refuse to store plaintext", backup::require_encryption)
+            .flags([switch("off", "Allow plaintext again")])
+            .details("Example:\n  kvorumctl backup require-encryption --store s3://my-bucket/db")
+            .exact(),
         online("archive", "Archives changes continuously for point-in-time recovery", backup::archive).flags(
             [
                 text("schedule", "", "Schedule that owns the archive and its base backups"),
@@ -65,7 +69,7 @@ pub(super) fn command() -> Command {
                 path(
                     "snapshot",
                     "",
-                    "Any etcd snapshot, plain, zstd, gzip or age: a path in --store, or else a file",
+                    "Any etcd snapshot, plain, zstd, gzip, zip or age: a path in --store, or else a file",
                 ),
                 switch("skip-hash-check", "Accept a --snapshot without a valid checksum"),
                 int(
@@ -76,6 +80,8 @@ pub(super) fn command() -> Command {
                 )
                 .hide_default_value(true),
                 int("above-revision", 0, "Also apply the bump to this revision, the highest that clients have seen"),
+                switch("lower-revisions", "Renumber revisions of more than 14 digits, which a restore by Kvorum 0.4 gave"),
+                switch("clients-will-restart", "Confirm --lower-revisions: fencing tokens fall, and all clients must restart"),
             ])
             .flags(scope_flags())
             .flags(target_flags())
@@ -146,9 +152,11 @@ pub(super) fn store_flags() -> Vec<Arg> {
     ]
 }
 
-fn encryption_flags() -> [Arg; 2] {
+fn encryption_flags() -> [Arg; 3] {
     [
         repeated("encrypt-to", "RECIPIENT", "Encrypt to this age public key; can be repeated"),
+        repeated("recipients-file", "PATH", "Encrypt to the public keys in this file; can be repeated")
+            .value_hint(clap::ValueHint::FilePath),
         path(
             "digest-key-file",
             "",

@@ -1,0 +1,106 @@
+//! Keeps plaintext from going unnoticed in a store that is meant to be encrypted.
+//!
+//! Each writer has its own flags, so one of them can lack the recipients. That writer warns if the store has encrypted
+//! objects. It refuses if the owner has marked the store with the empty object [`REQUIRE_ENCRYPTION`].
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use jiff::{SignedDuration, Timestamp};
+use kvorum_core::transfer::FailureReason as Reason;
+use serde::Serialize;
+
+use crate::catalog::{Catalog, Chain};
+use crate::layout::REQUIRE_ENCRYPTION;
+use crate::{Result, Store};
+
+/// Twice the longest flush interval. A chain that is silent for longer has no archiver.
+const ARCHIVER_SILENCE: SignedDuration = SignedDuration::from_hours(2);
+
+/// The result of `backup require-encryption`.
+#[doc(hidden)]
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct EncryptionPolicy {
+    pub requires_encryption: bool,
+    pub plaintext_backups: usize,
+    pub plaintext_chains: usize,
+}
+
+/// Sets or removes the store's mark, and counts the plaintext that it already has.
+#[doc(hidden)]
+pub async fn require_encryption(store: &Store, requires_encryption: bool) -> Result<EncryptionPolicy> {
+    let catalog = Catalog::load(store).await?;
+    match requires_encryption {
+        true => store.put(REQUIRE_ENCRYPTION, Bytes::new()).await?,
+        false => store.delete([REQUIRE_ENCRYPTION.to_owned()]).await?,
+    }
+    Ok(EncryptionPolicy {
+        requires_encryption,
+        plaintext_backups: catalog.backups.iter().filter(|backup| !backup.manifest.is_encrypted()).count(),
+        plaintext_chains: chains(&catalog).filter(|chain| chain.header.encryption.is_none()).count(),
+    })
+}
+
+pub(crate) async fn is_refused(store: &Store) -> Result<bool> {
+    match store.get(REQUIRE_ENCRYPTION).await {
+        // S3 denies the read of a missing object to a client that may not list the whole bucket.
+        Err(error) if error.reason == Reason::StoreAccessDenied => Ok(false),
+        mark => Ok(mark?.is_some()),
+    }
+}
+
+/// Fails if this writer would add plaintext to a store that refuses it.
+pub(crate) async fn check_writer(store: &Store) -> Result<()> {
+    if store.keys.encrypts() || !is_refused(store).await? {
+        return Ok(());
+    }
+    Err(Reason::InvalidArgument.error(format!(
+        "{} requires encryption, but this command would store plaintext; add --encrypt-to, or set \
+         spec.store.encryption on Kubernetes. To allow plaintext, run `kvorumctl backup require-encryption --off`",
+        store.url
+    )))
+}
+
+/// Returns a warning if this writer is about to add `what` as plaintext beside encrypted objects.
+pub(crate) fn warn_writer(store: &Store, catalog: &Catalog, what: &str) -> Option<String> {
+    (!store.keys.encrypts() && has_ciphertext(catalog)).then(|| {
+        format!(
+            "{what} is not encrypted, although the store has encrypted data; if that is a mistake, stop this command \
+             and add --encrypt-to. `kvorumctl backup list` shows what was stored as plaintext"
+        )
+    })
+}
+
+/// Returns a warning for each schedule whose archiver may still be writing plaintext.
+pub(crate) fn warn_of_archivers(catalog: &Catalog, now: Timestamp) -> Vec<String> {
+    let mut recent: Vec<_> =
+        chains(catalog).filter(|chain| now.duration_since(chain.end_time()) < ARCHIVER_SILENCE).collect();
+    recent.sort_by_cached_key(|chain| chain.end_time());
+    let is_replaced = |plain: &Chain| {
+        let later = |other: &&&Chain| {
+            other.header.schedule == plain.header.schedule && other.header.start_time >= plain.end_time()
+        };
+        recent.iter().filter(later).any(|other| other.header.encryption.is_some())
+    };
+    let plain = recent.iter().filter(|chain| chain.header.encryption.is_none() && !is_replaced(chain));
+    let last_writes: BTreeMap<_, _> = plain.map(|chain| (&chain.header.schedule, chain.end_time())).collect();
+    let warn = |(schedule, time): (&String, Timestamp)| {
+        format!(
+            "the archive of schedule {schedule:?} is not encrypted, and was last written at {time:.0}; restart its \
+             archiver with --encrypt-to"
+        )
+    };
+    last_writes.into_iter().map(warn).collect()
+}
+
+pub(crate) fn has_ciphertext(catalog: &Catalog) -> bool {
+    catalog.backups.iter().any(|backup| backup.manifest.is_encrypted())
+        || chains(catalog).any(|chain| chain.header.encryption.is_some())
+}
+
+/// Returns the chains whose header is known, with or without a base.
+fn chains(catalog: &Catalog) -> impl Iterator<Item = &Chain> {
+    let baseless = catalog.orphans.iter().filter(|orphan| orphan.error.is_none());
+    catalog.chains.iter().chain(baseless.map(|orphan| &orphan.chain))
+}
