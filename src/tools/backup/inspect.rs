@@ -57,6 +57,8 @@ pub struct ListedHistory {
     pub epoch: String,
     /// The IDs of the histories in the store that this one continues.
     pub continues: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub role: Option<crate::Role>,
 }
 
 #[derive(Debug, Serialize)]
@@ -106,6 +108,7 @@ fn listing(catalog: &Catalog, selection: &Selection) -> Listing {
         summary: history.summary(),
         cluster_id: history.timeline().cluster_id,
         epoch: history.timeline().epoch,
+        role: all.get(history.id).and_then(|whole| all.role(whole)),
         continues: all.continued_by(history.id).into_iter().map(str::to_owned).collect(),
     };
     let baseless =

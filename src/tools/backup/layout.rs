@@ -9,6 +9,7 @@
 //! archive/CHAIN/REV-REV-TIME-TIME.gap  a period in which an archiver was behind
 //! archive/CHAIN/REVISION-STATE.auth    a version of the access rules that an archiver saw
 //! histories/NAME.json                  the histories of backups and chains that do not name theirs
+//! histories/HISTORY.role.json          whether a history is a replacement or a copy
 //! drills/KEYID                         a key with which a drill has decrypted a backup
 //! ```
 
@@ -22,7 +23,8 @@ use kvorum_snapshot::AuthImage;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::Result;
+use crate::history::ancestry::Leaderships;
+use crate::{Result, Role};
 
 pub(crate) const BACKUPS: &str = "backups";
 pub(crate) const ARCHIVE: &str = "archive";
@@ -77,6 +79,22 @@ pub(crate) struct Ancestor {
     /// When the other branched off. If the ancestor stored anything later, it lived on. Absent in Kvorum 0.3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen_time: Option<Timestamp>,
+    /// Set if the other history may have had writes of its own before `seen_time`. It had none before this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub equal_until: Option<Timestamp>,
+    /// The other history was migrated from this one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub migrated: bool,
+    /// The other history began on a volume of this one, at another peer URL.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cloned: bool,
+}
+
+impl Ancestor {
+    /// Returns the last time for which the ancestor answers.
+    pub(crate) fn fork_time(&self) -> Option<Timestamp> {
+        self.equal_until.or(self.seen_time)
+    }
 }
 
 /// Identifies a cluster's access rules: whether auth is enabled, and its users, passwords, roles and permissions.
@@ -171,6 +189,15 @@ pub(crate) struct Manifest {
     /// The histories with the same identity that this one was found not to be.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub distinct_from: Vec<String>,
+    /// Absent for etcd, below feature level 4, and before Kvorum 0.5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leaderships: Option<Leaderships>,
+    /// What the restore of the cluster declared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<Role>,
+    /// The member's peer URLs, if it was not at its registered ones. It may have run on a cloned volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub away_at: Option<String>,
     /// Absent in manifests of Kvorum 0.2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub samples: Option<Samples>,

@@ -32,6 +32,8 @@ pub use archive::{ArchiveEvent, Archiver, Monitor};
 pub use drill::{DrillOptions, Drilled, Freshness, drill};
 #[doc(hidden)]
 pub use encryption::{Identities, Keys};
+#[doc(hidden)]
+pub use history::role::{Declaration, Role, declare};
 pub use inspect::{ListedBackup, ListedHistory, ListedWindow, Listing, Verification, fetch, list, verify};
 #[doc(hidden)]
 pub use member::parse_process_start;

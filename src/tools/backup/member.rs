@@ -7,15 +7,19 @@ use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use jiff::{SignedDuration, Timestamp};
 use kvorum_client::{Agreement, Client, Code, Error, MemberState};
+use kvorum_core::feature::FeatureLevel;
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 use kvorum_proto::kvorumpb;
 use tokio::time::timeout;
 
-use crate::Result;
 use crate::feed::{self, Position};
+use crate::history::ancestry::{Ancestry, Leaderships, ancestry};
 use crate::history::identify::{Origin, Source};
+use crate::history::label::Label;
 use crate::layout::Timeline;
+use crate::{Result, Role};
 
+const TIMELINE_LEVEL: FeatureLevel = FeatureLevel(4);
 const METRICS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A member that has applied every acknowledged write.
@@ -23,6 +27,12 @@ pub(crate) struct Member {
     pub client: Client,
     pub timeline: Timeline,
     pub position: Position,
+    /// Absent for etcd and below feature level 4.
+    pub leaderships: Option<Leaderships>,
+    times: Vec<kvorumpb::RevisionTimes>,
+    pub role: Option<Role>,
+    /// The member's peer URLs, if it is not at its registered ones.
+    pub away_at: Option<String>,
     pub origin: Origin,
     /// The members' hashes differ, and no majority shows which is right.
     has_diverged: bool,
@@ -59,10 +69,21 @@ impl Member {
         };
         let import = state.as_ref().and_then(|state| state.standby.as_ref());
         let origin = Origin::of(import, history.since_revision);
+        let role = import.and_then(|import| Label::parse(&import.source).role);
+        let away_at = state.as_ref().and_then(|state| state.away_at.clone());
+        let has_tables = state.as_ref().is_some_and(|state| state.feature_level >= Some(TIMELINE_LEVEL));
+        let tables = if has_tables { Some(read_timeline(&client).await?) } else { None };
+        let (leaderships, times) = (tables.as_ref().map(Leaderships::of), tables.unwrap_or_default().times);
         let has_diverged = state
             .and_then(|state| state.compared)
             .is_some_and(|found| found.agreement == Agreement::NoMajority);
-        Ok(Member { client, timeline, position, origin, has_diverged })
+        Ok(Member { client, timeline, position, leaderships, times, role, away_at, origin, has_diverged })
+    }
+
+    /// Returns the earliest time of the revisions after this one, as far as the cluster still has their times.
+    pub(crate) fn first_known_write_after(&self, revision: i64) -> Option<Timestamp> {
+        let row = self.times.iter().find(|row| row.revisions.is_some_and(|range| range.last > revision))?;
+        Timestamp::from_millisecond(row.earliest_unix_millis).ok()
     }
 
     pub(crate) fn is_etcd(&self) -> bool {
@@ -70,7 +91,24 @@ impl Member {
     }
 
     pub(crate) fn as_source(&self) -> Source<'_> {
-        Source { timeline: &self.timeline, revision: self.position.revision, origin: &self.origin }
+        Source {
+            timeline: &self.timeline,
+            revision: self.position.revision,
+            origin: &self.origin,
+            leaderships: self.leaderships.as_ref(),
+            times: &self.times,
+            away_at: self.away_at.as_deref(),
+        }
+    }
+
+    /// Returns the leaderships of a later probe, unless that has found another cluster.
+    pub(crate) fn check_continued_by(&self, later: &Member) -> Result<Option<Leaderships>> {
+        let past = ancestry(later.leaderships.as_ref(), self.leaderships.as_ref(), self.position.revision);
+        if past == Ancestry::No || !later.timeline.may_equal(&self.timeline) {
+            return Err(Reason::ClusterUnavailable
+                .error("the cluster's ID, epoch or past changed during the backup; retry"));
+        }
+        Ok(later.leaderships.clone())
     }
 
     /// Returns why the member's data may be wrong.
@@ -83,6 +121,10 @@ impl Member {
             self.has_diverged.then(|| "the members held different data".to_owned())
         })
     }
+}
+
+async fn read_timeline(client: &Client) -> Result<kvorumpb::TimelineResponse> {
+    client.call(&kvorumpb::TimelineRequest {}).await.map_err(cluster_error)
 }
 
 /// Returns when the longest-running endpoint started, if any serves its metrics.

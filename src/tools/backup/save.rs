@@ -75,7 +75,7 @@ pub async fn save(
     if save.options.adopt {
         return save.adopt().await;
     }
-    let mut catalog = match Catalog::load(store).await {
+    let mut catalog = match Catalog::load_with_leaderships(store).await {
         Ok(catalog) => catalog,
         // The backup then names no history, and readers infer one.
         Err(error) if error.reason == Reason::StoreAccessDenied => {
@@ -87,7 +87,7 @@ pub async fn save(
     };
     let manifest = match save.save_once(Some(&catalog)).await {
         Err(error) if error.reason == Reason::StoreFull && save.make_space(catalog.clone()).await => {
-            catalog = Catalog::load(store).await?;
+            catalog = Catalog::load_with_leaderships(store).await?;
             save.save_once(Some(&catalog)).await?
         }
         result => result?,
@@ -231,6 +231,8 @@ impl Save<'_> {
         (manifest.min_revision, manifest.info.revision) = (scan.revision, scan.revision);
         (manifest.samples, manifest.auth) = (Some(scan.samples), Some(scan.auth));
         manifest.for_auth_change = self.options.for_auth_change;
+        manifest.leaderships = manifest.leaderships.map(|table| table.up_to(scan.revision));
+        (manifest.role, manifest.away_at) = (member.role, member.away_at.clone());
         if let Some(key_digest) = key_digest.finish(scan.revision).await {
             digest::record(&mut manifest, key_digest, &self.store.keys);
         }
@@ -306,7 +308,7 @@ impl Save<'_> {
         self.pruning(retention).run(catalog, Scope { history: &history, saved: None }).await.is_ok()
     }
 
-    /// Finds the cluster's history from a snapshot that is not uploaded. Returns `None` if its data is suspect.
+    /// Finds the cluster's history from a snapshot that is not uploaded. Returns `None` if it must not prune.
     async fn identify_locally(&self, catalog: &Catalog) -> Result<Option<String>> {
         let (member, scratch) = (Member::choose(self.client).await?, &self.options.scratch_dir);
         let (source, mut manifest) = (member.as_source(), Manifest::default());
@@ -316,17 +318,22 @@ impl Save<'_> {
         let scanner = download::unpack("the snapshot", snapshot, identities, scanner, |_| ()).await?;
         let scan = scanner.finish(&self.name, self.progress).await?;
         let identity = source.identify(catalog, &Histories::of(catalog), &scan, &samples, Timestamp::now());
-        Ok(manifest.info.suspect.is_none().then_some(identity.history))
+        Ok((manifest.info.suspect.is_none() && member.away_at.is_none()).then_some(identity.history))
     }
 
     async fn finish(&self, mut catalog: Catalog, manifest: Manifest) -> SaveResult {
         let backup = manifest.info.clone();
+        let refusal = manifest.away_at.as_ref().map(|urls| Reason::AmbiguousHistory.error(format!(
+"nothing was pruned, because the member runs at {urls} and not at its registered peer URL, so it may be a \
+                 clone. Give a clone its own store. If the member has moved, run `kvorumctl member update ID \
+                 --peer-urls={urls}` with the ID from `kvorumctl member list`; if not, set its --initial-advertise-peer-urls")));
         if catalog.backup(&backup.name).is_err() {
             catalog.backups.push(Backup { manifest, intact: true, modified: Timestamp::now() });
         }
         let unrelated = Some(Histories::of(&catalog).unrelated_to(&backup.history));
         let (mut pruned, mut prune_error) = (None, None);
         match self.options.retention.as_ref().filter(|_| backup.suspect.is_none()) {
+            Some(_) if refusal.is_some() => prune_error = refusal,
             Some(retention) => {
                 let scope = Scope { history: &backup.history, saved: Some(&backup.name) };
                 match self.pruning(retention).run(catalog, scope).await {

@@ -331,3 +331,13 @@ fn the_latest_point_never_silently_skips_newer_data() {
     assert_eq!(restore(&bridged, None, Target::Latest), Err(Reason::UnsupportedVersion));
     assert_eq!(restore(&simulate(&[]), None, Target::Latest), Err(Reason::BackupNotFound));
 }
+
+#[test]
+fn retention_keeps_the_end_of_a_branch_that_shares_a_history() {
+    let mut catalog = Catalog { chains: Vec::new(), ..simulate(&[[Step::Write(1), SAVE]; 4].concat()) };
+    let tables: [&[_]; 4] = [&[(1, 1)], &[(1, 2)], &[(1, 1), (2, 2)], &[(1, 1), (2, 3)]];
+    for (backup, rows) in catalog.backups.iter_mut().zip(tables) {
+        backup.manifest.leaderships = Some(crate::history::ancestry::tests::table(rows));
+    }
+    assert_eq!(names(&prune(&catalog, &keep(1, 0), 9)), ["4", "8"]);
+}

@@ -74,11 +74,7 @@ pub(crate) async fn open_snapshot(
     let mut responses = member.client.snapshot().await.map_err(cluster_error)?;
     let first = responses.next().await.transpose().map_err(cluster_error)?.unwrap_or_default();
     let after = Member::probe(member.client.clone()).await?;
-    if !after.timeline.may_equal(&member.timeline) {
-        return Err(
-            Reason::ClusterUnavailable.error("the cluster's ID or epoch changed during the backup; retry")
-        );
-    }
+    manifest.leaderships = member.check_continued_by(&after)?;
     manifest.info.time = Timestamp::now();
     manifest.info.revision = first.header.map_or(0, |header| header.revision);
     manifest.info.suspect = manifest.info.suspect.take().or(after.find_corruption().await?);

@@ -153,7 +153,7 @@ fn a_cluster_continues_its_own_earlier_restores_unless_they_live_on() {
         }
         let mut replaced = Vec::new();
         for (index, backup) in ["too-old", "right", "after-0", "too-old"].into_iter().enumerate() {
-            let (restored, _) = store.restore(&format!("restore --backup={backup}")).await;
+            let (restored, _) = store.restore(&format!("restore --backup={backup} --replace")).await;
             replaced.push(std::mem::replace(&mut cluster, restored));
             let revision = put(&cluster, "new", 8).await;
             assert_eq!(save(&store.at(&cluster), &format!("after-{index}")).await.1, 0, "{backup}");

@@ -9,6 +9,7 @@ mod fixture;
 mod golden;
 mod histories;
 mod keyring;
+mod lineage;
 mod model;
 mod object_stores;
 mod quota;

@@ -1,4 +1,4 @@
-//! Seeded schedules of writes, users, backups, archivers, copies, restores and faults, checked against a record of
+//! Seeded schedules of writes, users, backups, archivers, copies, clones, rollbacks, restores and faults, checked against a record of
 //! what each cluster held.
 //!
 //! Every restore must equal the record or be refused. It must succeed if no object was deleted and the request is
@@ -7,9 +7,13 @@
 //! Half of the schedules encrypt. They rotate keys and turn encryption off and on, while archivers keep running with
 //! the old keys. Writers and retention get no private key, restores get no digest key, and a wrong key is refused.
 //!
+//! Schedules with an odd seed compact after every step, so that no old record can tell two histories apart.
+//!
 //! `KVORUM_SEED` sets the first seed or is `new`, and `KVORUM_BACKUP_SCHEDULES` sets how many run.
 
+mod pressure;
 mod undo;
+mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -52,9 +56,15 @@ enum Step {
     SwitchToRestored,
     SaveFromCopy,
     DeleteObject,
+    Restart,
+    RollBack,
+    SaveFromClone,
 }
 
-const WEIGHTS: [(Step, u32); 12] = [
+const WEIGHTS: [(Step, u32); 15] = [
+    (Step::Restart, 1),
+    (Step::RollBack, 2),
+    (Step::SaveFromClone, 1),
     (Step::Write, 7),
     (Step::ChangeAccess, 3),
     (Step::Save, 5),
@@ -99,6 +109,7 @@ struct Model<'a> {
     /// The last is the running cluster.
     records: Vec<Record>,
     is_intact: bool,
+    always_compacts: bool,
     has_wrong_clock: bool,
     /// Every public key so far. Empty in a schedule that does not encrypt.
     recipients: Vec<String>,
@@ -142,6 +153,7 @@ impl<'a> Model<'a> {
             archivers: Vec::new(),
             records: Vec::new(),
             is_intact: true,
+            always_compacts: seed % 2 == 1,
             has_wrong_clock: false,
             recipients: Vec::new(),
             encryption: String::new(),
@@ -182,16 +194,23 @@ impl<'a> Model<'a> {
                     self.switch_to_restored().await
                 }
                 Step::SaveFromCopy if self.is_intact => self.save_from_copy().await,
+                Step::Restart => self.restart().await,
+                Step::RollBack if self.records.len() < CLUSTERS_MAX => self.roll_back().await,
+                Step::SaveFromClone if self.is_intact => self.save_from_clone().await,
                 // The first half of a schedule checks what must succeed.
                 Step::DeleteObject if index > STEPS / 2 => self.delete_object(),
                 _ => {}
             }
             self.settle(0).await;
+            if self.always_compacts {
+                self.compact().await;
+            }
             if index % 6 == 0 {
                 self.check().await;
                 self.check_undo().await;
             }
         }
+        self.check_undo_under_pressure().await;
     }
 
     fn member(&self) -> &Member {

@@ -2,15 +2,11 @@
 //! takes one after the access rules have changed, because a restore gets those from its base. A new recipient
 //! gets one too, so that its private key alone restores the latest point.
 //!
-//! So does a restart of all members. It may be a rollback, which the capture misses if the cluster has repeated the
-//! last archived revision. Restores from the new base are exact in either case.
-//!
 //! A new chain belongs to the history of its first base. The same check finds where the window starts after
 //! retention has run.
 
 use std::time::{Duration, Instant};
 
-use jiff::Timestamp;
 use kvorum_core::transfer::{BackupInfo, FailureReason as Reason, Gap, Window};
 use tokio::time::{sleep, timeout};
 
@@ -22,7 +18,7 @@ use super::{Archiver, RETRY_DELAY};
 use crate::catalog::{Backup, Catalog, Chain, Span};
 use crate::history::Histories;
 use crate::layout::{AuthVersion, ChainHeader};
-use crate::member::{Member, read_oldest_start};
+use crate::member::Member;
 use crate::{Result, SaveOptions};
 
 const FLUSHES_PER_CHECK: u32 = 12;
@@ -55,16 +51,13 @@ struct Base {
     /// Each of the archiver's recipients can read it, and the segments after it.
     is_readable: bool,
     rules: AuthVersion,
-    /// A member has run since this base was taken, so the cluster has not been rolled back.
-    is_continued: bool,
 }
 
 /// A base that this process took, and what the cluster reported before it. A member that forwards to etcd can report
-/// other rules than its snapshots have, and its clock can be ahead. Neither must cause one backup after another.
+/// other rules than its snapshots have, which must not cause one backup after another.
 struct OwnBase {
     name: String,
     rules: Option<AuthVersion>,
-    oldest_start: Option<Timestamp>,
 }
 
 /// Outlives a chain, so that chains that keep ending do not load the cluster with snapshots.
@@ -86,14 +79,13 @@ impl<'a> Bases<'a> {
 
     /// Returns only if the cluster turns out to have left the chain's history.
     pub(super) async fn maintain(&mut self, mut chain: Chain, auth: &AuthWatch) -> ChainEnd {
-        let Archiver { client, monitor, flush_interval, .. } = self.archiver;
+        let Archiver { monitor, flush_interval, .. } = self.archiver;
         // The first upload shows that the store works and that the cluster continues this chain.
         monitor.wait_for_upload(0, chain.header.start_time).await;
         let mut has_waited = false;
         loop {
-            let oldest_start = read_oldest_start(client).await;
             let started = Instant::now();
-            let base = match self.find_base(&chain, oldest_start).await {
+            let base = match self.find_base(&chain).await {
                 Ok(base) => base,
                 Err(error) => {
                     monitor.set_error(Activity::Base, Some(error));
@@ -104,7 +96,7 @@ impl<'a> Bases<'a> {
             let may_save = std::mem::take(&mut has_waited);
             match base {
                 None => self.missing.wait().await,
-                Some(Base { is_readable: true, is_continued: true, rules }) if auth.get() <= Some(rules) => {
+                Some(Base { is_readable: true, rules }) if auth.get() <= Some(rules) => {
                     monitor.set_error(Activity::Base, None);
                     let idle = (started.elapsed() * IDLE_TIME_PER_LISTING_TIME).min(DELAY_MAX);
                     let idle = idle.max(*flush_interval * FLUSHES_PER_CHECK);
@@ -131,7 +123,7 @@ impl<'a> Bases<'a> {
                 continue;
             };
             monitor.log(ArchiveEvent::BaseSaved(&backup));
-            self.last_base = Some(OwnBase { name: backup.name.clone(), rules, oldest_start });
+            self.last_base = Some(OwnBase { name: backup.name.clone(), rules });
             // The capture has followed one cluster from before the snapshot until after it.
             monitor.wait_for_upload(backup.revision, backup.time).await;
             if chain.header.awaits_base {
@@ -144,7 +136,7 @@ impl<'a> Bases<'a> {
     }
 
     /// Returns the best base of the chain's end, if it has any. Also updates the status.
-    async fn find_base(&self, chain: &Chain, oldest_start: Option<Timestamp>) -> Result<Option<Base>> {
+    async fn find_base(&self, chain: &Chain) -> Result<Option<Base>> {
         let Archiver { store, monitor, .. } = self.archiver;
         if chain.header.awaits_base {
             return Ok(None);
@@ -154,6 +146,13 @@ impl<'a> Bases<'a> {
             // An expiry rule deletes the header first, and retention deletes a chain during a long outage.
             self.archiver.write_header(chain).await?;
             catalog = Catalog::load(store).await?;
+        }
+        for own in catalog
+            .chains
+            .iter_mut()
+            .filter(|own| own.id == chain.id && !own.header.timeline.epoch.is_empty())
+        {
+            own.read_leaderships(store).await?;
         }
         let stored = catalog.chain(&chain.id).ok_or_else(|| {
             let path = ChainHeader::path(&chain.id);
@@ -167,11 +166,11 @@ impl<'a> Bases<'a> {
         let has_base = open.is_some();
         monitor.set_window(open.or_else(|| newest_window(&catalog, stored)), has_base);
         let Some((history, span)) = end else { return Ok(None) };
-        let describe = |base| Base {
-            is_readable: self.is_readable(base),
-            rules: self.rules_of(base),
-            is_continued: self.is_continued(base, oldest_start),
-        };
+        // The new base then starts another history, which ends the chain.
+        if history.backups.iter().any(|backup| stored.contradicts(backup)) {
+            return Ok(None);
+        }
+        let describe = |base| Base { is_readable: self.is_readable(base), rules: self.rules_of(base) };
         let Some(backup) = history.bases(span).map(|(base, _)| base).max_by_key(|&base| describe(base))
         else {
             return Ok(None);
@@ -203,10 +202,6 @@ impl<'a> Bases<'a> {
     /// A base of Kvorum 0.3 states no rules, so it is current only if they have never changed.
     fn rules_of(&self, base: &Backup) -> AuthVersion {
         base.manifest.auth.max(self.find_own(base).and_then(|own| own.rules)).unwrap_or(AuthVersion::INITIAL)
-    }
-
-    fn is_continued(&self, base: &Backup, oldest_start: Option<Timestamp>) -> bool {
-        oldest_start <= Some(base.time()).max(self.find_own(base).and_then(|own| own.oldest_start))
     }
 
     fn find_own(&self, base: &Backup) -> Option<&OwnBase> {

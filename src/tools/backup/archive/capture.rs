@@ -14,18 +14,21 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::auth::AuthWatch;
+use super::continuity::Witness;
 use super::heads::Heads;
 use super::segment::{self, Record, Segment, TIME_RESOLUTION};
 use super::status::Activity;
 use super::upload::Queue;
 use super::{Archiver, RETRY_DELAY};
 use crate::feed::{self, Change, Feed, FeedError, Position, Update};
+use crate::history::ancestry::{Ancestry, ancestry};
 use crate::layout::{AuthVersion, SegmentName, Timeline};
 use crate::member::{Member, access_denied};
 
 /// A segment that takes this much memory is sealed before the flush interval ends.
 const SEGMENT_BYTES: usize = 4 << 20;
 const CONCURRENT_LEASE_READS: usize = 32;
+const TIMELINE_READ_TIMEOUT: Duration = Duration::from_secs(1);
 const LEASE_READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often the cluster's revision is read. It must be well below [`TIME_RESOLUTION`].
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
@@ -38,6 +41,7 @@ pub(super) struct Tip {
     pub revision: i64,
     pub time: Timestamp,
     pub digest: TipDigest,
+    pub witness: Witness,
     /// The cluster had acknowledged no later revision at this time.
     pub complete_until: Timestamp,
 }
@@ -79,6 +83,7 @@ impl From<FeedError> for Disconnect {
 pub(super) struct Capture<'a> {
     archiver: &'a Archiver,
     timeline: Timeline,
+    witness: Witness,
     queue: Queue,
     auth: &'a AuthWatch,
     /// The segment that is being filled, its name so far, and its size in memory.
@@ -107,6 +112,7 @@ impl<'a> Capture<'a> {
         Self {
             archiver,
             timeline,
+            witness: tip.witness,
             queue,
             auth,
             segment: Segment { previous_digest: digest.clone(), last_digest: digest, ..Default::default() },
@@ -143,8 +149,8 @@ impl<'a> Capture<'a> {
             Some(member) => member,
             None => self.reconnect().await?,
         };
-        // The last archived revision is read again, to detect another cluster with the same ID.
-        let overlap = i64::from(self.has_digest());
+        // Without its leadership ID, the last archived revision is read again, to detect another cluster with the same ID.
+        let overlap = i64::from(self.has_digest() && !self.witness.covers(self.name.last));
         let mut feed =
             Feed::after(&member.client, Position { revision: self.name.last - overlap, ..member.position });
         let mut probes = pin!(probe_heads(&member.client));
@@ -180,22 +186,55 @@ impl<'a> Capture<'a> {
     async fn reconnect(&mut self) -> Result<Member, Disconnect> {
         let member = Member::choose(&self.archiver.client).await.map_err(Disconnect::Retry)?;
         Position { revision: self.name.last, ..member.position }.check_precedes(member.position)?;
-        // Revision 1 is the empty store, with which every history begins.
-        let is_comparable = self.has_digest() || self.name.last == 1;
-        let is_unchanged =
-            !self.timeline.incarnation.is_empty() && member.position.revision == self.name.last;
-        if !is_comparable && !is_unchanged {
-            let cause =
-                "the connection was lost, and no archived revision shows that the cluster is the same";
-            return Err(Disconnect::ChainEnded(cause.to_owned().into()));
-        }
+        self.check_continuity(&member).await?;
         Ok(member)
+    }
+
+    async fn check_continuity(&mut self, member: &Member) -> Result<(), Disconnect> {
+        self.check_timeline(member.timeline.clone())?;
+        let now = Witness::read(&self.archiver.client, member.leaderships.clone()).await;
+        self.witness
+            .check(&now, self.name.last, self.name.time)
+            .map_err(|cause| Disconnect::ChainEnded(cause.into()))?;
+        self.witness = now;
+        Ok(())
+    }
+
+    /// Learns who wrote the last revisions. The watch may have died unnoticed, so the response is checked like a new connection.
+    async fn update_witness(&mut self, client: &Client) {
+        let SegmentName { last, time, .. } = self.name;
+        let is_idle_without_ids = self.witness.leaderships.is_none() && self.name.is_heartbeat();
+        if self.timeline.epoch.is_empty() || is_idle_without_ids || self.witness.covers(last) {
+            return;
+        }
+        let Ok(Ok(member)) = timeout(TIMELINE_READ_TIMEOUT, Member::choose(client)).await else { return };
+        let found = member.leaderships;
+        if found.is_none() || !member.timeline.may_equal(&self.timeline) {
+            return;
+        }
+        if ancestry(found.as_ref(), self.witness.leaderships.as_ref(), last) == Ancestry::Yes {
+            self.witness.leaderships = found;
+            return;
+        }
+        let now = Witness::read(&self.archiver.client, found).await;
+        if self.witness.check(&now, last, time).is_ok() {
+            self.witness = now;
+        }
     }
 
     async fn apply(&mut self, member: &Client, update: Update) -> Result<(), Disconnect> {
         match update {
             // The epoch changes only with a restart, so this check holds until the connection ends.
-            Update::Connected { .. } => return self.check_timeline(member).await,
+            Update::Connected { .. } => {
+                let found = Member::probe(member.clone()).await.map_err(Disconnect::Retry)?;
+                // The start times were compared a moment ago, and an etcd may show none.
+                if ancestry(found.leaderships.as_ref(), self.witness.leaderships.as_ref(), self.name.last)
+                    == Ancestry::No
+                {
+                    return self.check_continuity(&found).await;
+                }
+                return self.check_timeline(found.timeline);
+            }
             Update::Interrupted(cause) => {
                 return Err(Disconnect::Retry(
                     Reason::ClusterUnavailable.error(format!("the watch failed: {cause}")),
@@ -220,8 +259,7 @@ impl<'a> Capture<'a> {
         Ok(())
     }
 
-    async fn check_timeline(&mut self, member: &Client) -> Result<(), Disconnect> {
-        let found = Member::probe(member.clone()).await.map_err(Disconnect::Retry)?.timeline;
+    fn check_timeline(&mut self, found: Timeline) -> Result<(), Disconnect> {
         // An upgraded cluster gains an incarnation, but no cluster loses one.
         if self.timeline.may_equal(&found) && found.incarnation.len() >= self.timeline.incarnation.len() {
             self.timeline = found;
@@ -312,6 +350,8 @@ impl<'a> Capture<'a> {
         let unknown =
             self.segment.lease_ttls.iter().filter(|(_, ttl)| **ttl == 0).map(|(id, _)| *id).collect();
         self.read_ttls(client, unknown).await;
+        self.update_witness(client).await;
+        self.segment.witness = Some(self.witness.up_to(self.name.last));
         self.segment.complete_until = self.heads.not_before(self.name.last + 1).as_microsecond();
         let bytes = self.segment.encode_for(self.name, &self.archiver.store.keys);
         self.queue.push(self.name, bytes, self.segment.gaps()).await;

@@ -7,6 +7,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use prost::Message;
 
+use super::continuity::Witness;
 use super::segment::Segment;
 use crate::encryption::Encryptor;
 use crate::encryption::drills::key_id;
@@ -38,6 +39,8 @@ pub(crate) struct Envelope {
     /// The IDs of the public keys.
     #[prost(string, repeated, tag = "15")]
     recipients: Vec<String>,
+    #[prost(message, optional, tag = "16")]
+    pub witness: Option<Witness>,
 }
 
 impl Envelope {
@@ -50,6 +53,7 @@ impl Envelope {
             after: name.after,
             last: name.last,
             complete_until: segment.complete_until,
+            witness: segment.witness.clone(),
             digest_key: digest_key.id().to_owned(),
             last_digest: digest_key.of_revision(&segment.last_digest),
             previous_digest: digest_key.of_revision(&segment.previous_digest),

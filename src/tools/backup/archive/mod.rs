@@ -11,6 +11,7 @@
 mod auth;
 mod base;
 mod capture;
+mod continuity;
 mod envelope;
 mod heads;
 pub(crate) mod segment;
@@ -29,11 +30,13 @@ use tokio_util::sync::CancellationToken;
 use auth::AuthWatch;
 use base::Bases;
 use capture::{Capture, ChainEnd, Tip, TipDigest};
+use continuity::Witness;
 use segment::{Stored, TIME_RESOLUTION};
 use status::Activity;
 pub use status::{ArchiveEvent, Monitor};
 
 use crate::catalog::{Catalog, Chain};
+use crate::history::Histories;
 use crate::layout::{self, ChainHeader, Encryption};
 use crate::member::Member;
 use crate::{Result, Store};
@@ -90,10 +93,15 @@ impl Archiver {
     /// Resumes a chain in the store if the process has not ended one, and otherwise starts a new chain.
     async fn open_chain(&self, ended: Option<&ChainEnd>) -> Result<(Chain, Tip, Member)> {
         // The store is read first, so a chain that is ahead of the cluster is not the cluster's.
-        let catalog = if ended.is_none() { Catalog::load(&self.store).await? } else { Catalog::default() };
+        let catalog = if ended.is_none() {
+            Catalog::load_with_leaderships(&self.store).await?
+        } else {
+            Catalog::default()
+        };
         let asked_at = Timestamp::now();
         let member = Member::choose(&self.client).await?;
         let start_time = Timestamp::now();
+        let witness = Witness::read(&self.client, member.leaderships.clone()).await;
         let mut clock_set_back_from = ended.and_then(|end| end.clock_set_back_from);
         let encryption = self.store.keys.encrypts().then_some(Encryption::Age);
         if let Some(chain) = resumable_chain(&catalog, &self.schedule, &member) {
@@ -103,7 +111,18 @@ impl Archiver {
             } else if chain.header.encryption == encryption
                 && let Some(tip) = self.read_tip(chain).await?
             {
-                return Ok((Chain::new(chain.id.clone(), chain.header.clone()), tip, member));
+                match tip.witness.check(&witness, tip.revision, tip.time) {
+                    Ok(()) => {
+                        return Ok((
+                            Chain::new(chain.id.clone(), chain.header.clone()),
+                            Tip { witness, ..tip },
+                            member,
+                        ));
+                    }
+                    Err(cause) => {
+                        self.monitor.log(ArchiveEvent::ChainEnded { chain: &chain.id, cause: &cause })
+                    }
+                }
             }
         }
         let header = ChainHeader {
@@ -120,6 +139,7 @@ impl Archiver {
             revision,
             time: start_time,
             digest: TipDigest::Plain(Vec::new()),
+            witness,
             complete_until: asked_at,
         };
         let chain = Chain::new(layout::generate_name(), header);
@@ -131,21 +151,27 @@ impl Archiver {
     async fn read_tip(&self, chain: &Chain) -> Result<Option<Tip>> {
         let Some(name) = chain.last_segment() else { return Ok(None) };
         let own_key = self.store.keys.encryptor().map(|encryptor| encryptor.digest_key.id());
-        let (digest, complete_until) = match segment::read_stored(&self.store, &chain.id, name).await {
+        let stored = match segment::read_stored(&self.store, &chain.id, name).await {
             Err(error) if error.reason.is_transient() => return Err(error),
-            Ok(Stored::Plain(segment)) if !segment.last_digest.is_empty() => {
-                (TipDigest::Plain(segment.last_digest), segment.complete_until)
-            }
-            Ok(Stored::Encrypted(envelope))
+            Err(_) => return Ok(None),
+            Ok(stored) => stored,
+        };
+        let witness = stored.witness();
+        let (digest, complete_until) = match stored {
+            Stored::Plain(segment) => (TipDigest::Plain(segment.last_digest), segment.complete_until),
+            Stored::Encrypted(envelope)
                 if !envelope.last_digest.is_empty() && own_key == Some(&envelope.digest_key) =>
             {
                 (TipDigest::Keyed(envelope.last_digest), envelope.complete_until)
             }
-            _ => return Ok(None),
+            Stored::Encrypted(envelope) => (TipDigest::Plain(Vec::new()), envelope.complete_until),
         };
+        if !witness.covers(name.last) && matches!(&digest, TipDigest::Plain(digest) if digest.is_empty()) {
+            return Ok(None);
+        }
         let complete_until =
             if complete_until > 0 { segment::from_micros(complete_until) } else { name.time };
-        Ok(Some(Tip { revision: name.last, time: chain.end_time(), digest, complete_until }))
+        Ok(Some(Tip { revision: name.last, time: chain.end_time(), digest, witness, complete_until }))
     }
 
     async fn write_header(&self, chain: &Chain) -> Result<()> {
@@ -153,12 +179,13 @@ impl Archiver {
     }
 }
 
-/// Returns the chain that the cluster most likely continues. The capture compares its last revision.
+/// Returns the chain that the cluster most likely continues. Its [`Witness`] decides.
 fn resumable_chain<'a>(catalog: &'a Catalog, schedule: &str, member: &Member) -> Option<&'a Chain> {
+    let (histories, source) = (Histories::of(catalog), member.as_source());
     let candidates = catalog.chains.iter().filter(|chain| {
         chain.header.schedule == schedule
             && chain.header.timeline.may_equal(&member.timeline)
-            && chain.last_revision() <= member.position.revision
+            && histories.get(&chain.header.history).is_some_and(|history| source.may_own(history))
     });
     candidates.max_by_key(|chain| (chain.last_revision(), chain.header.start_time))
 }

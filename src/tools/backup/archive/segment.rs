@@ -15,6 +15,7 @@ use kvorum_core::transfer::{FailureReason as Reason, Gap, TransferError};
 use kvorum_proto::mvccpb::Event;
 use prost::Message;
 
+use super::continuity::Witness;
 use super::envelope::Envelope;
 use crate::catalog::gaps;
 use crate::layout::SegmentName;
@@ -41,6 +42,9 @@ pub(crate) struct Segment {
     /// The cluster had acknowledged no later revision at this time, in microseconds. 0 in Kvorum 0.2.
     #[prost(int64, tag = "5")]
     pub complete_until: i64,
+    /// Absent before Kvorum 0.5.
+    #[prost(message, optional, tag = "16")]
+    pub witness: Option<Witness>,
 }
 
 /// One whole revision.
@@ -142,6 +146,11 @@ pub(crate) enum Stored {
 }
 
 impl Stored {
+    pub(crate) fn witness(&self) -> Witness {
+        let (Self::Plain(Segment { witness, .. }) | Self::Encrypted(Envelope { witness, .. })) = self;
+        witness.clone().unwrap_or_default()
+    }
+
     pub(super) fn decode(chain: &str, name: SegmentName, bytes: &[u8]) -> Result<Stored> {
         let message = decompress(chain, name, bytes)?;
         let envelope = Envelope::decode(message.clone()).map_err(|error| damaged(chain, name, error))?;

@@ -8,7 +8,9 @@ use futures::{StreamExt, TryStreamExt, stream};
 use kvorum_core::transfer::{FailureReason as Reason, check_name};
 
 use super::{Backup, Catalog, Chain, Orphan, Unreadable};
+use crate::archive::segment;
 use crate::history::infer;
+use crate::history::role::Declaration;
 use crate::layout::{self, AuthVersion, ChainHeader, Manifest, SegmentName};
 use crate::store::Object;
 use crate::{Result, Store};
@@ -17,7 +19,37 @@ const CONCURRENT_READS: usize = 16;
 /// A larger object is not one of our documents.
 const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
 
+/// The last two segments can be heartbeats, which the archiver keeps replacing.
+const LAST_SEGMENTS_TRIED: usize = 3;
+
+impl Chain {
+    pub(crate) async fn read_leaderships(&mut self, store: &Store) -> Result<()> {
+        let mut names = self.segments.clone();
+        names.sort_unstable_by_key(|name| (name.last, name.time));
+        for name in names.into_iter().rev().take(LAST_SEGMENTS_TRIED) {
+            match segment::read_stored(store, &self.id, name).await {
+                Ok(stored) => {
+                    self.leaderships = stored.witness().leaderships;
+                    break;
+                }
+                Err(error) if error.reason.is_transient() => return Err(error),
+                Err(_) => {}
+            }
+        }
+        Ok(())
+    }
+}
+
 impl Catalog {
+    /// Also reads the end of each chain that can have leadership IDs.
+    pub(crate) async fn load_with_leaderships(store: &Store) -> Result<Catalog> {
+        let mut catalog = Catalog::load(store).await?;
+        for chain in catalog.chains.iter_mut().filter(|chain| !chain.header.timeline.epoch.is_empty()) {
+            chain.read_leaderships(store).await?;
+        }
+        Ok(catalog)
+    }
+
     pub(crate) async fn load(store: &Store) -> Result<Catalog> {
         let mut catalog = Catalog::default();
         catalog.load_backups(store).await?;
@@ -126,6 +158,15 @@ impl Catalog {
         let objects: Vec<Object> = store.list(layout::HISTORIES).try_collect().await?;
         for object in objects {
             let Some(bytes) = read_document(store, &object).await else { continue };
+            if let Some(history) = Declaration::history_of(&object.path) {
+                let role = match bytes.and_then(|bytes| layout::decode::<Declaration>(&object.path, &bytes)) {
+                    Err(error) if error.reason.is_transient() => return Err(error),
+                    // A copy prunes nothing else, and a restore that skips it warns.
+                    declaration => declaration.map_or(crate::Role::Copy, |declaration| declaration.role),
+                };
+                self.roles.insert(history.to_owned(), role);
+                continue;
+            }
             match bytes.and_then(|bytes| layout::decode(&object.path, &bytes)) {
                 Ok(assignments) => drop(self.assignments.insert(object.path, assignments)),
                 Err(error) if error.reason.is_transient() => return Err(error),

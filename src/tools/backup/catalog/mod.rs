@@ -10,8 +10,9 @@ use std::collections::BTreeMap;
 use jiff::{SignedDuration, Timestamp};
 use kvorum_core::transfer::{BackupInfo, FailureReason as Reason, Gap, TransferError, Window};
 
-use crate::Result;
+use crate::history::ancestry::{Ancestry, End, Leaderships};
 use crate::layout::{Assignments, AuthVersion, ChainHeader, Manifest, SegmentName};
+use crate::{Result, Role};
 
 /// Every backup and every chain in `chains` has a history, either its own or one from `history::infer`.
 #[derive(Clone, Debug, Default)]
@@ -27,6 +28,8 @@ pub(crate) struct Catalog {
     pub assignments: BTreeMap<String, Assignments>,
     /// The assignments that are not stored yet.
     pub inferred: BTreeMap<String, String>,
+    /// The declarations by history ID.
+    pub roles: BTreeMap<String, Role>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -41,6 +44,10 @@ pub(crate) struct Backup {
 impl Backup {
     pub(crate) fn info(&self) -> &BackupInfo {
         &self.manifest.info
+    }
+
+    pub(crate) fn end(&self) -> End {
+        End { revision: self.info().revision, leaderships: self.manifest.leaderships.clone() }
     }
 
     pub(crate) fn belongs_to(&self, schedule: &str) -> bool {
@@ -88,11 +95,23 @@ pub(crate) struct Chain {
     pub gaps: Vec<Gap>,
     /// Sorted. The archivers of Kvorum 0.3 and earlier recorded none.
     pub auth: Vec<AuthVersion>,
+    /// Those of its last segment, if that has any and [`Chain::read_leaderships`] has run.
+    pub leaderships: Option<Leaderships>,
 }
 
 impl Chain {
     pub(crate) fn new(id: String, header: ChainHeader) -> Chain {
-        Chain { id, header, segments: Vec::new(), gaps: Vec::new(), auth: Vec::new() }
+        Chain { id, header, segments: Vec::new(), gaps: Vec::new(), auth: Vec::new(), leaderships: None }
+    }
+
+    pub(crate) fn end(&self) -> End {
+        End { revision: self.last_revision(), leaderships: self.leaderships.clone() }
+    }
+
+    /// Returns whether the backup has writes that a rollback discarded before the archiver had seen them.
+    pub(crate) fn contradicts(&self, backup: &Backup) -> bool {
+        let own = self.leaderships.as_ref().filter(|own| backup.info().revision <= own.last_revision());
+        own.is_some() && backup.end().is_past_of(own) == Ancestry::No
     }
 
     pub(crate) fn end_time(&self) -> Timestamp {
@@ -156,7 +175,8 @@ impl<'a> Span<'a> {
         // Kvorum 0.2 compared no digests, so only the time shows that its backup is from the chain's cluster.
         let is_proven =
             base.manifest.samples.is_some() || (header.start_time..=self.end_time).contains(&info.time);
-        (base.intact && is_within && is_proven && info.history == header.history).then(|| Window {
+        let is_own = info.history == header.history && !self.chain.contradicts(base);
+        (base.intact && is_within && is_proven && is_own).then(|| Window {
             start_revision: info.revision,
             start_time: base.time().max(header.start_time).min(self.end_time),
             end_revision: self.last,

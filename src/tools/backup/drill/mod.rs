@@ -137,7 +137,9 @@ impl Drill<'_> {
             segments: segments as u64,
             restore_milliseconds: (located.listing_time + restore_time).as_millis() as u64,
         };
-        Ok(self.record_keys(result, &point.plan.base.recipients).await)
+        let mut drilled = self.record_keys(result, &point.plan.base.recipients).await;
+        drilled.warnings.extend_from_slice(&point.warnings);
+        Ok(drilled)
     }
 
     /// A drill needs only read access, so a store that refuses the record does not fail it.
@@ -163,6 +165,7 @@ impl Drill<'_> {
         let source = RestoreSource::Backups { store: store.clone(), selection: point.selection.clone() };
         let options = RestoreOptions {
             source,
+            role: None,
             bump: Bump::default(),
             above_revision: 0,
             scratch_dir: scratch_dir.clone(),

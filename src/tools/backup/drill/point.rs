@@ -13,6 +13,7 @@ use crate::history::Histories;
 use crate::history::identify::Source;
 use crate::layout::Timeline;
 use crate::restore::plan::{Choice, Plan};
+use crate::restore::{relatives, select};
 use crate::{Identities, Result, Selection, digest};
 
 /// How recent the latest point must be. A point that has the cluster's revision always is.
@@ -29,9 +30,10 @@ pub(super) struct Point {
     pub plan: Plan,
     /// The last time at which the store shows the cluster at the plan's revision.
     pub time: Timestamp,
+    pub warnings: Vec<String>,
 }
 
-/// Plans a restore of the latest point of the cluster's own history.
+/// Plans a restore of the latest point of the cluster's own history. Fails if a restore would choose another.
 pub(super) fn latest(catalog: &Catalog, schedule: Option<&str>, cluster: &Source<'_>) -> Result<Point> {
     let histories = Histories::of(catalog);
     let own = histories.iter().filter(|history| cluster.may_own(history));
@@ -49,9 +51,30 @@ pub(super) fn latest(catalog: &Catalog, schedule: Option<&str>, cluster: &Source
             .unwrap_or_else(|| Reason::BackupNotFound.error(message)));
     };
     let (id, schedule) = (history.id.to_owned(), schedule.map(str::to_owned));
-    let selection = Selection { history: Some(id), schedule, ..Selection::default() };
+    let default = Selection { schedule, ..Selection::default() };
+    let warnings = match select::history(catalog, &default).map(|chosen| chosen.id) {
+        Ok(chosen) if chosen == id => relatives::find(catalog, &default, chosen)
+            .iter()
+            .filter_map(|code| relatives::describe(code))
+            .collect(),
+        Ok(chosen) => {
+            let declaration = if histories.is_copy_of(&id, chosen) {
+                format!("{id} --replace")
+            } else {
+                format!("{chosen} --copy")
+            };
+            return Err(Reason::AmbiguousHistory.error(format!(
+"a restore would choose history {chosen}, but this cluster's is {id}. If restores should choose this \
+                 cluster, run `kvorumctl backup declare {declaration}`; otherwise give it its own store or schedule")));
+        }
+        // The restore would give no wrong data, and the user may have accepted the other histories.
+        Err(_) => {
+            vec![format!("the store has data of unrelated clusters, so a restore needs --history={id}")]
+        }
+    };
+    let selection = Selection { history: Some(id), ..default };
     let plan = Choice::new(catalog, &selection)?.plan(None)?;
-    Ok(Point { selection, plan, time: history.summary().time })
+    Ok(Point { selection, plan, time: history.summary().time, warnings })
 }
 
 /// Returns whether an archiver could still remove the cause of an error.

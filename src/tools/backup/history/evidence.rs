@@ -29,7 +29,9 @@ pub(crate) async fn read_samples(
     // Backups of Kvorum 0.2 must be downloaded, which is needed only until the cluster has one with samples.
     let may_download = !own.any(|backup| backup.manifest.samples.is_some());
     let mut found = BTreeMap::new();
-    for Candidate { history, backup, is_same } in candidates {
+    for Candidate { history, backup, is_same, .. } in
+        candidates.into_iter().filter(|candidate| !candidate.is_proven)
+    {
         let mut samples = match backup {
             Some(Backup { manifest, .. }) if manifest.samples.is_none() && may_download => {
                 let scan = scan_backup(store, manifest, None, scratch, &crate::silent()).await;

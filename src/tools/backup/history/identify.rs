@@ -1,8 +1,8 @@
 //! Decides which history a new backup belongs to.
 //!
 //! It extends a history in the store if the cluster has the same identity, has not gone back in revision, and its
-//! samples agree. Otherwise it starts a new history. An equal identity is not enough: etcd has no random ID, and
-//! restored volumes bring theirs along.
+//! leadership IDs agree. Without IDs, its samples must agree. Otherwise it starts a new history. An equal identity is
+//! not enough: etcd has no random ID, and restored volumes bring theirs along.
 //!
 //! Samples with an unknown digest key cannot show that the contents agree. If all else fits, the backup starts a history
 //! that continues theirs. Retention then keeps the old one, which may be another cluster's.
@@ -12,7 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use kvorum_client::{StandbyPhase, StandbyState};
 use kvorum_core::transfer::Window;
+use kvorum_proto::kvorumpb::RevisionTimes;
 
+use super::ancestry::{self, Ancestry, Leaderships};
 use super::label::Label;
 use super::samples::{Match, Scan};
 use super::{Histories, History};
@@ -30,14 +32,14 @@ pub(crate) enum Origin {
     /// A restore from a store.
     Restored(Ancestor),
     /// A migration or a restore of a plain snapshot, which ended at this revision.
-    Imported { revision: i64, cluster_id: Option<String> },
+    Imported { revision: i64, cluster_id: Option<String>, is_promoted: bool },
     /// The cluster had this revision when it got its incarnation, after an upgrade or an offline restore.
     Older { revision: i64 },
 }
 
 impl Origin {
     pub(crate) fn of(import: Option<&StandbyState>, since_revision: i64) -> Origin {
-        let Some(StandbyState { source, revision, .. }) =
+        let Some(StandbyState { source, revision, phase }) =
             import.filter(|import| matches!(import.phase, StandbyPhase::Following | StandbyPhase::Promoted))
         else {
             return if since_revision > 1 {
@@ -47,12 +49,20 @@ impl Origin {
             };
         };
         match Label::parse(source) {
-            Label { history: Some((history, seen_revision)), time, .. } => {
-                Origin::Restored(Ancestor { history, revision: *revision, seen_revision, seen_time: time })
-            }
+            Label { history: Some((history, seen_revision)), time, .. } => Origin::Restored(Ancestor {
+                history,
+                revision: *revision,
+                seen_revision,
+                seen_time: time,
+                ..Default::default()
+            }),
             _ => {
                 let cluster_id = source.strip_prefix(kvorum_transfer::SOURCE_PREFIX).map(str::to_owned);
-                Origin::Imported { revision: *revision, cluster_id }
+                Origin::Imported {
+                    revision: *revision,
+                    cluster_id,
+                    is_promoted: *phase == StandbyPhase::Promoted,
+                }
             }
         }
     }
@@ -63,6 +73,9 @@ pub(crate) struct Source<'a> {
     pub timeline: &'a Timeline,
     pub revision: i64,
     pub origin: &'a Origin,
+    pub leaderships: Option<&'a Leaderships>,
+    pub times: &'a [RevisionTimes],
+    pub away_at: Option<&'a str>,
 }
 
 /// A history that the cluster may extend or continue, and the backup with which to compare it.
@@ -72,6 +85,8 @@ pub(crate) struct Candidate<'a> {
     pub backup: Option<&'a Backup>,
     /// The cluster may be this history's own.
     pub is_same: bool,
+    /// The leadership IDs show that it is.
+    pub is_proven: bool,
 }
 
 /// The place of a backup among the histories of a store.
@@ -106,14 +121,67 @@ impl Source<'_> {
             let limit = if is_same { self.revision } else { origin_revision };
             let good = history.backups.iter().filter(|backup| backup.is_good());
             let backup = good.rev().find(|backup| backup.manifest.min_revision <= limit).copied();
-            (is_same || backup.is_some()).then_some(Candidate { history, backup, is_same })
+            let is_proven = is_same && self.ancestry(history) == Ancestry::Yes;
+            (is_same || backup.is_some()).then_some(Candidate { history, backup, is_same, is_proven })
         };
         histories.iter().filter_map(candidate).collect()
     }
 
-    /// Returns whether the identity and the revision allow the history to be the cluster's own.
+    /// Returns whether the identity, the revision and the leaderships allow the history to be the cluster's own.
     pub(crate) fn may_own(&self, history: &History<'_>) -> bool {
-        history.timeline().may_equal(self.timeline) && history.summary().revision <= self.revision
+        history.timeline().may_equal(self.timeline)
+            && history.summary().revision <= self.revision
+            && self.ancestry(history) != Ancestry::No
+            && !self.is_elsewhere(history)
+    }
+
+    fn ancestry(&self, history: &History<'_>) -> Ancestry {
+        ancestry::of_history(self.leaderships, &history.ends())
+    }
+
+    /// A clone has its original's past. Only its address and its new leader tell the two apart.
+    fn is_elsewhere(&self, history: &History<'_>) -> bool {
+        let Some(own) = self.leaderships else { return false };
+        let mut manifests = history.backups.iter().map(|backup| &backup.manifest);
+        if self.away_at.is_none() {
+            let has_branched = manifests.clone().any(|manifest| {
+                manifest.away_at.is_some()
+                    || manifest
+                        .continues
+                        .iter()
+                        .any(|fork| fork.cloned && manifest.distinct_from.contains(&fork.history))
+            });
+            let first = manifests.next().filter(|_| has_branched);
+            return first
+                .and_then(|first| first.leaderships.as_ref())
+                .is_some_and(|stored| !own.had_leader_of(stored));
+        }
+        let has_own_leader =
+            history.ends().iter().flat_map(|end| &end.leaderships).any(|stored| stored.had_leader_of(own));
+        !has_own_leader && manifests.all(|manifest| manifest.away_at.as_deref() != self.away_at)
+    }
+
+    /// Returns a time up to which the cluster had written nothing after `revision`, if it knows one.
+    pub(crate) fn unchanged_until(&self, revision: i64) -> Option<Timestamp> {
+        if self.revision == revision {
+            return Some(Timestamp::MAX);
+        }
+        let has_next = |row: &&RevisionTimes| {
+            row.revisions.is_some_and(|range| (range.first..=range.last).contains(&(revision + 1)))
+        };
+        Timestamp::from_millisecond(self.times.iter().find(has_next)?.earliest_unix_millis).ok()
+    }
+
+    /// Describes a fork that no restore has recorded. It may be much older than this backup.
+    fn find_fork(&self, history: &History<'_>, revision: i64, now: Timestamp) -> Ancestor {
+        let reached = history
+            .points()
+            .filter(|(stored, _)| *stored <= revision)
+            .min_by_key(|&(stored, time)| (-stored, time));
+        let until = self.unchanged_until(revision).or(reached.map(|(_, time)| time)).unwrap_or_default();
+        let migrated = matches!(self.origin, Origin::Imported { cluster_id: Some(_), is_promoted: true, .. })
+            && !history.timeline().may_equal(self.timeline);
+        Ancestor { equal_until: Some(until.min(now)), migrated, ..ancestor(history, revision, now) }
     }
 
     /// `samples` has those of each candidate by history ID, as far as they are known.
@@ -127,9 +195,10 @@ impl Source<'_> {
     ) -> Identity {
         let none = Samples::default();
         let compare = |candidate| {
-            let Candidate { history, .. } = candidate;
+            let Candidate { history, is_proven, .. } = candidate;
             let samples = samples.get(history.id).unwrap_or(&none);
-            let (found, has_samples) = (scan.compare(samples), !samples.records.is_empty());
+            let found = if is_proven { Match::UpTo(i64::MAX) } else { scan.compare(samples) };
+            let has_samples = !samples.records.is_empty();
             (found != Match::Differs).then(|| Comparison {
                 candidate,
                 found,
@@ -153,6 +222,15 @@ impl Source<'_> {
         }
         let replaced = self.replaced(histories, own, &direct, now);
         direct.extend(replaced);
+        if own.is_none() && self.away_at.is_some() {
+            let cloned = histories
+                .iter()
+                .filter(|other| other.timeline() == *self.timeline && self.ancestry(other) == Ancestry::Yes);
+            direct.extend(cloned.map(|other| Ancestor {
+                cloned: true,
+                ..self.find_fork(other, other.summary().revision, now)
+            }));
+        }
         let unproven =
             comparisons.iter().filter(|other| own.is_none() && other.candidate.is_same && !other.has_key);
         let digest_key_changed = unproven.clone().next().is_some();
@@ -245,7 +323,7 @@ impl Source<'_> {
     }
 
     fn as_ancestor(&self, comparison: &Comparison<'_>, now: Timestamp) -> Option<Ancestor> {
-        let Candidate { history, backup, is_same } = comparison.candidate;
+        let Candidate { history, backup, is_same, .. } = comparison.candidate;
         let saved = backup?.info().revision;
         let revision = match self.origin {
             // A wrong clock can split the objects of Kvorum 0.2 into two histories.
@@ -256,14 +334,14 @@ impl Source<'_> {
             {
                 return None;
             }
-            Origin::Imported { revision, cluster_id } => {
+            Origin::Imported { revision, cluster_id, .. } => {
                 let is_source = cluster_id.as_ref() == Some(&history.timeline().cluster_id);
                 (comparison.has_last || is_source).then_some(*revision)?
             }
             Origin::Older { .. } => comparison.has_last.then_some(saved)?,
             Origin::Empty | Origin::Restored(_) => return None,
         };
-        Some(ancestor(history, revision, now))
+        Some(if is_same { ancestor(history, revision, now) } else { self.find_fork(history, revision, now) })
     }
 
     /// Concurrent first backups of a cluster get the same ID.
@@ -286,5 +364,11 @@ impl Source<'_> {
 fn ancestor(history: &History<'_>, revision: i64, fork_time: Timestamp) -> Ancestor {
     let Window { end_revision, end_time, .. } = history.extent();
     let seen_time = Some(fork_time.max(end_time));
-    Ancestor { history: history.id.to_owned(), revision, seen_revision: end_revision, seen_time }
+    Ancestor {
+        history: history.id.to_owned(),
+        revision,
+        seen_revision: end_revision,
+        seen_time,
+        ..Default::default()
+    }
 }

@@ -1,7 +1,7 @@
 //! The `source` of a restore. The cluster keeps it as replicated state, and so knows what it continues.
 //!
 //! ```text
-//! ID [at MICROSECONDS] [with CAVEAT,...] [of history HISTORY up to REVISION]
+//! ID [at MICROSECONDS] [with CAVEAT,...,as-ROLE] [of history HISTORY up to REVISION]
 //! ```
 //!
 //! Kvorum 0.3 wrote only the ID and the last part, and reads the rest as part of the ID.
@@ -10,6 +10,8 @@ use std::fmt;
 
 use jiff::Timestamp;
 
+use crate::Role;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Label {
     pub restore_id: String,
@@ -17,6 +19,8 @@ pub(crate) struct Label {
     pub time: Option<Timestamp>,
     /// The codes of the restore's warnings, which a rerun repeats.
     pub caveats: Vec<String>,
+    /// It is stored among the caveats, because Kvorum 0.4 ignores an unknown one.
+    pub role: Option<Role>,
     /// The restored history, and its highest revision in the store.
     pub history: Option<(String, i64)>,
 }
@@ -28,13 +32,22 @@ impl Label {
         let (rest, caveats) = split(rest, " with ");
         let (restore_id, time) = split(rest, " at ");
         let history = history.and_then(|history| history.split_once(" up to "));
+        let mut caveats: Vec<_> =
+            caveats.iter().flat_map(|codes| codes.split(',')).map(str::to_owned).collect();
+        let role = [Role::Replacement, Role::Copy].into_iter().find(|role| caveats.contains(&code(*role)));
+        caveats.retain(|caveat| Some(caveat) != role.map(code).as_ref());
         Label {
             restore_id: restore_id.to_owned(),
             time: time.and_then(|micros| Timestamp::from_microsecond(micros.parse().ok()?).ok()),
-            caveats: caveats.iter().flat_map(|codes| codes.split(',')).map(str::to_owned).collect(),
+            caveats,
+            role,
             history: history.and_then(|(id, revision)| Some((id.to_owned(), revision.parse().ok()?))),
         }
     }
+}
+
+fn code(role: Role) -> String {
+    format!("as-{}", role.as_str())
 }
 
 fn split<'a>(text: &'a str, separator: &str) -> (&'a str, Option<&'a str>) {
@@ -48,8 +61,9 @@ impl fmt::Display for Label {
             // Rounded up, so that no time in the store is later.
             write!(f, " at {}", time.as_microsecond() + i64::from(time.subsec_nanosecond() % 1000 > 0))?;
         }
-        if !self.caveats.is_empty() {
-            write!(f, " with {}", self.caveats.join(","))?;
+        let codes: Vec<_> = self.caveats.iter().cloned().chain(self.role.map(code)).collect();
+        if !codes.is_empty() {
+            write!(f, " with {}", codes.join(","))?;
         }
         self.history.iter().try_for_each(|(id, revision)| write!(f, " of history {id} up to {revision}"))
     }
@@ -64,6 +78,7 @@ mod tests {
         for (source, revision) in [
             ("restore-1", None),
             ("restore-1 with clock", None),
+            ("restore-1 with clock,as-copy", None),
             ("restore-1 of history ab up to 7", Some(7)),
             ("restore-1 at 5 with open,copy of history ab up to 7", Some(7)),
         ] {

@@ -1,13 +1,16 @@
 //! A *history* is one sequence of revisions, in which a revision always has the same contents. Every backup and chain
 //! belongs to one, so revisions can order them and a clock need not.
 //!
-//! `identify` finds the history of a new backup by comparing `samples` of its records with the store's `evidence`.
+//! `identify` finds the history of a new backup by its `ancestry`. If that is unknown, it compares `samples` of its
+//! records with the store's `evidence`.
 //! `infer` and `audit` do that for the objects of Kvorum 0.2, which name none.
 //!
 //! A restored, migrated or recovered cluster starts a new history that *continues* the old one. A restore
 //! also continues the histories that had succeeded its source. If an old one stores anything afterwards, even
-//! without a new revision, both clusters were alive, and the two count as unrelated.
+//! without a new revision, both clusters were alive, and the two count as unrelated. A declared `role` overrides this.
 
+pub(crate) mod ancestry;
+pub(crate) mod role;
 pub(crate) mod audit;
 pub(crate) mod evidence;
 pub(crate) mod identify;
@@ -22,6 +25,9 @@ use std::time::Duration;
 use jiff::Timestamp;
 use kvorum_core::transfer::{Gap, HistorySummary, UnrelatedHistories, Window};
 
+use ancestry::End;
+use role::Role;
+
 use crate::catalog::{Backup, Catalog, Chain, Span, gaps};
 use crate::layout::{Ancestor, AuthVersion, Timeline};
 
@@ -34,6 +40,8 @@ pub(crate) struct History<'a> {
     /// In order of revision, and then of time.
     pub backups: Vec<&'a Backup>,
     pub chains: Vec<&'a Chain>,
+    /// The role that `backup declare` has stored.
+    pub declared: Option<Role>,
 }
 
 impl<'a> History<'a> {
@@ -71,6 +79,12 @@ impl<'a> History<'a> {
         let end_time = self.points().map(|(_, time)| time).max().unwrap_or_default();
         let end_revision = self.summary().revision;
         Window { start_revision, start_time, end_revision, end_time }
+    }
+
+    /// Returns the outermost ends of its backups and chains, the highest first.
+    pub(crate) fn ends(&self) -> Vec<End> {
+        let archived = self.chains.iter().map(|chain| chain.end());
+        End::outermost(self.backups.iter().map(|backup| backup.end()).chain(archived).collect())
     }
 
     pub(crate) fn summary(&self) -> HistorySummary {
@@ -148,7 +162,7 @@ impl<'a> History<'a> {
     }
 
     /// Returns when the store first had the history's last revision.
-    fn last_write_time(&self) -> Timestamp {
+    pub(crate) fn last_write_time(&self) -> Timestamp {
         self.points().min_by_key(|&(revision, time)| (Reverse(revision), time)).unwrap_or_default().1
     }
 }
@@ -166,7 +180,7 @@ impl<'a> Histories<'a> {
             all.entry(&chain.header.history).or_default().chains.push(chain);
         }
         for (id, history) in &mut all {
-            history.id = id;
+            (history.id, history.declared) = (id, catalog.roles.get(*id).copied());
             history.backups.sort_by_key(|backup| (backup.info().revision, backup.time()));
         }
         Self(all)
@@ -187,7 +201,9 @@ impl<'a> Histories<'a> {
             let recorded = child.ancestors().into_iter().filter_map(|ancestor| {
                 self.get(&ancestor.history).filter(|parent| !parent.lived_on(ancestor, child))
             });
-            let parents = recorded.chain(self.recovered_by(child));
+            let originals = self.originals_of(child);
+            let parents = recorded.chain(self.recovered_by(child)).chain(self.replaced_by(child));
+            let parents = parents.filter(|parent| !originals.contains(parent.id));
             open.extend(parents.filter(|parent| parent.id != id && found.insert(parent.id)));
         }
         found
@@ -197,7 +213,10 @@ impl<'a> Histories<'a> {
     pub(crate) fn successors_of(&self, id: &str) -> Vec<&History<'a>> {
         let is_successor = |other: &&History<'a>| match self.get(id) {
             Some(_) => self.continued_by(other.id).contains(id),
-            None => other.ancestors().iter().any(|ancestor| ancestor.history == id),
+            None => {
+                other.ancestors().iter().any(|ancestor| ancestor.history == id)
+                    && !self.originals_of(other).contains(id)
+            }
         };
         self.iter().filter(is_successor).collect()
     }
@@ -235,7 +254,8 @@ impl<'a> Histories<'a> {
     pub(crate) fn unrelated_to(&self, id: &str) -> UnrelatedHistories {
         let continued = self.continued_by(id);
         let others = self.iter().filter(|history| history.id != id && !continued.contains(history.id));
-        let mut listed: Vec<_> = others.map(History::summary).collect();
+        let mut listed: Vec<_> =
+            others.filter(|other| !self.is_copy_of(other.id, id)).map(History::summary).collect();
         listed.sort_by_key(|summary| Reverse(summary.time));
         let count = listed.len();
         listed.truncate(UnrelatedHistories::LISTED_MAX);

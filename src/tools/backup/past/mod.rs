@@ -23,6 +23,7 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::Sender;
 
+pub use crate::history::ancestry::Ancestry;
 pub use outline::{ClusterIdentity, Inventory, Outline};
 
 use crate::archive::segment::{self, TIME_RESOLUTION, from_micros};

@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 use super::Reader;
 use crate::Result;
 use crate::feed::Position;
+use crate::history::ancestry::{self, Ancestry, End, ancestry};
 use crate::history::identify::Origin;
 use crate::history::{Histories, History};
-use crate::layout::Timeline;
+use crate::layout::{Ancestor, Timeline};
 use crate::member::Member;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -36,12 +37,18 @@ pub struct Outline {
     /// The revision and time of each usable backup, oldest first.
     pub backups: Vec<(i64, Timestamp)>,
     pub windows: Vec<Window>,
+    /// A reader of Kvorum 0.4 sends none of these three.
+    #[serde(default)]
+    ends: Vec<End>,
+    #[serde(default)]
+    forks: Vec<Ancestor>,
+    #[serde(default)]
+    away_at: Option<String>,
 }
 
 /// What a running cluster says about itself.
 pub struct ClusterIdentity {
-    timeline: Timeline,
-    revision: i64,
+    member: Member,
     /// The history and the revision that it was restored from.
     pub restored_from: Option<(String, i64)>,
 }
@@ -49,17 +56,117 @@ pub struct ClusterIdentity {
 impl ClusterIdentity {
     /// `position` must have been read after the inventory, so that the store cannot be ahead of it.
     pub async fn read(client: &Client, position: Position) -> Result<Self> {
-        let Member { timeline, origin, .. } = Member::probe_at(client.clone(), position).await?;
-        let restored_from = match origin {
-            Origin::Restored(ancestor) => Some((ancestor.history, ancestor.revision)),
+        let member = Member::probe_at(client.clone(), position).await?;
+        let restored_from = match &member.origin {
+            Origin::Restored(ancestor) => Some((ancestor.history.clone(), ancestor.revision)),
             _ => None,
         };
-        Ok(Self { timeline, revision: position.revision, restored_from })
+        Ok(Self { member, restored_from })
     }
 
-    /// Returns whether the identity and the revision allow the history to be the cluster's own.
+    /// Returns whether the identity, the revision and the leaderships allow the history to be the cluster's own.
     pub fn may_own(&self, history: &Outline) -> bool {
-        history.timeline.may_equal(&self.timeline) && history.last_revision <= self.revision
+        let Member { timeline, position, leaderships, .. } = &self.member;
+        history.timeline.may_equal(timeline)
+            && history.last_revision <= position.revision
+            && ancestry::of_history(leaderships.as_ref(), &history.ends) != Ancestry::No
+    }
+
+    /// Returns whether a revision of a history is in the cluster's past. With a `time` that the history has mapped to
+    /// this revision, it also checks that the two had not forked by then.
+    pub fn ancestry(
+        &self,
+        all: &[Outline],
+        history: &Outline,
+        revision: i64,
+        time: Option<Timestamp>,
+    ) -> Ancestry {
+        if time.is_some_and(|time| self.is_after_fork(all, history, revision, time)) {
+            return Ancestry::No;
+        }
+        let own = self.member.leaderships.as_ref();
+        // An import gives the cluster new leaderships, so those of the point that it imported stand in for them.
+        let table = match self.find_fork(all, history).filter(|_| {
+            history.timeline.incarnation != self.member.timeline.incarnation && !self.may_own(history)
+        }) {
+            Some(fork) if fork.revision == 0 => own,
+            Some(fork) if revision > fork.revision => return Ancestry::No,
+            Some(fork) => history
+                .ends
+                .iter()
+                .find(|end| end.revision >= fork.revision)
+                .and_then(|end| end.leaderships.as_ref()),
+            None => own,
+        };
+        // Any object that reaches the revision may be read, so all must agree.
+        let ends = history.ends.iter().filter(|end| end.revision >= revision);
+        let answers = ends.map(|end| ancestry(table, end.leaderships.as_ref(), revision));
+        let worse = |a, b| if a == Ancestry::No || b == Ancestry::Yes { a } else { b };
+        answers.reduce(worse).unwrap_or(Ancestry::Unknown)
+    }
+
+    /// Returns the last revision that the history has in common with the cluster, if IDs or a recorded fork show it.
+    pub fn shared_revision(&self, all: &[Outline], history: &Outline) -> Option<i64> {
+        let stored = history.ends.iter().flat_map(|end| &end.leaderships);
+        let shared =
+            stored.filter_map(|stored| self.member.leaderships.as_ref()?.shared_revision(stored)).max();
+        shared.or_else(|| {
+            self.find_fork(all, history).map(|fork| fork.revision).filter(|revision| *revision > 0)
+        })
+    }
+
+    /// An idle ancestor maps all later times to the last common revision.
+    fn is_after_fork(&self, all: &[Outline], history: &Outline, revision: i64, time: Timestamp) -> bool {
+        let is_own = self.may_own(history) && history.away_at == self.member.away_at;
+        if is_own || self.shared_revision(all, history).is_none_or(|shared| revision < shared) {
+            return false;
+        }
+        let recorded = self.find_fork(all, history).and_then(|fork| fork.fork_time());
+        // A recovery has stopped the old members, so whatever they stored came before it.
+        let is_recovered = !history.timeline.incarnation.is_empty()
+            && history.timeline.incarnation == self.member.timeline.incarnation
+            && history.timeline.epoch != self.member.timeline.epoch;
+        let first_write = self.member.first_known_write_after(revision).unwrap_or(Timestamp::MAX);
+        let until = self
+            .member
+            .as_source()
+            .unchanged_until(revision)
+            .or(recorded)
+            .or(is_recovered.then_some(history.last_time));
+        until.is_none_or(|until| time > until.min(first_write))
+    }
+
+    /// Follows the recorded forks from the cluster back to a history.
+    fn find_fork(&self, all: &[Outline], history: &Outline) -> Option<Ancestor> {
+        let mut forks = match &self.member.origin {
+            Origin::Restored(ancestor) => vec![ancestor.clone()],
+            _ => Vec::new(),
+        };
+        forks.extend(all.iter().filter(|own| self.may_own(own)).flat_map(Outline::forks));
+        let mut next = 0;
+        while let Some(fork) = forks.get(next).cloned() {
+            if fork.history == history.id {
+                return Some(fork);
+            }
+            next += 1;
+            for older in all.iter().filter(|parent| parent.id == fork.history).flat_map(Outline::forks) {
+                if forks.iter().all(|known| known.history != older.history) {
+                    forks.push(Ancestor { revision: older.revision.min(fork.revision), ..older });
+                }
+            }
+        }
+        None
+    }
+}
+
+impl Outline {
+    fn forks(&self) -> Vec<Ancestor> {
+        let untimed = |(history, revision)| Ancestor { history, revision, ..Default::default() };
+        if self.forks.is_empty() {
+            self.ancestors.iter().cloned().map(untimed).collect()
+        } else {
+            self.forks.clone()
+        }
     }
 }
 
@@ -73,6 +180,9 @@ impl Reader {
             Some(Outline {
                 id: whole.id.to_owned(),
                 timeline: whole.timeline(),
+                ends: whole.ends(),
+                forks: whole.ancestors().into_iter().cloned().collect(),
+                away_at: whole.backups.last().and_then(|last| last.manifest.away_at.clone()),
                 last_revision: extent.end_revision,
                 last_time: extent.end_time,
                 ancestors: ancestors.map(|ancestor| (ancestor.history.clone(), ancestor.revision)).collect(),

@@ -1,11 +1,9 @@
 //! The warnings of a restore that completes, but may not give what the user expects.
 
-use std::time::Duration;
-
 use super::Selection;
 use super::plan::{Plan, Target};
 use crate::catalog::Catalog;
-use crate::history::{ANCESTOR_SILENCE, Histories, History};
+use crate::history::{Histories, History};
 use crate::layout::AuthVersion;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,6 +12,7 @@ pub(crate) enum Caveat {
     OldRules,
     UnknownRules,
     Newer,
+    /// Only Kvorum 0.4 records it.
     Copy,
     Unproven,
     Clock,
@@ -74,7 +73,9 @@ impl Caveat {
 /// Returns the texts for these codes, the most important first.
 pub(super) fn describe(codes: &[String]) -> Vec<String> {
     let found = ALL.iter().filter(|(_, code, _)| codes.iter().any(|other| other == code));
-    found.map(|(.., text)| (*text).to_owned()).collect()
+    let relatives = codes.iter().filter_map(|code| super::relatives::describe(code));
+    let mut texts = found.map(|(.., text)| (*text).to_owned());
+    texts.next().into_iter().chain(relatives).chain(texts).collect()
 }
 
 /// `restored` are the access rules in the plan's base backup.
@@ -97,11 +98,10 @@ pub(crate) fn find(
         is_unrecorded.then_some(Caveat::UnknownRules)
     };
     let newer = skips_newer(&histories, selection, plan).then_some(Caveat::Newer);
-    let copy = may_be_copy(&histories, history, selection).then_some(Caveat::Copy);
     let is_latest =
         matches!(selection, Selection { backup: None, history: None, target: Target::Latest, .. });
     let is_unproven = is_latest && history.backups.iter().any(|backup| backup.manifest.digest_key_changed);
-    [rules, newer, copy, is_unproven.then_some(Caveat::Unproven)].into_iter().flatten().collect()
+    [rules, newer, is_unproven.then_some(Caveat::Unproven)].into_iter().flatten().collect()
 }
 
 /// A schedule selects no manual backup, because one is often taken between a mistake and its restore.
@@ -128,19 +128,4 @@ fn later_rules(
     // The auth revisions of two histories have no order.
     let successors = histories.successors_of(history.id).into_iter().filter_map(History::newest_auth);
     own.chain(successors.filter(|rules| *rules != restored)).collect()
-}
-
-/// Until an original stores something again, a store cannot tell its copy from its replacement. A replacement usually
-/// takes over the original's schedule.
-fn may_be_copy(histories: &Histories<'_>, chosen: &History<'_>, selection: &Selection) -> bool {
-    let Selection { backup: None, history: None, schedule: None, target: Target::Latest } = selection else {
-        return false;
-    };
-    let extent = chosen.extent();
-    let fork_time = chosen.ancestors().iter().filter_map(|ancestor| ancestor.seen_time).max();
-    let age = Duration::try_from(extent.end_time.duration_since(fork_time.unwrap_or(extent.start_time)));
-    let ancestors = histories.continued_by(chosen.id).into_iter().filter_map(|id| histories.get(id));
-    let original = ancestors.max_by_key(|ancestor| ancestor.extent().end_time);
-    age.unwrap_or_default() < ANCESTOR_SILENCE
-        && original.is_some_and(|original| chosen.schedules().is_disjoint(&original.schedules()))
 }

@@ -7,6 +7,7 @@ pub(crate) mod caveat;
 pub(crate) mod input;
 mod live;
 pub(crate) mod plan;
+pub(crate) mod relatives;
 mod replay;
 pub(crate) mod select;
 pub(crate) mod time;
@@ -34,6 +35,7 @@ use crate::{Identities, Progress, Result, Store, StoreConfig};
 
 pub struct RestoreOptions {
     pub source: RestoreSource,
+    pub role: Option<crate::Role>,
     pub bump: Bump,
     /// A revision that clients have seen, and that the bump must also pass. Zero if none is known.
     pub above_revision: i64,
@@ -118,7 +120,8 @@ pub(crate) struct Planned<'a> {
 impl Planned<'_> {
     fn caveats(&self, survey: &Survey) -> Vec<String> {
         let found = caveat::find(self.catalog, self.selection, self.plan, AuthVersion::of(&survey.base.auth));
-        found.into_iter().map(Caveat::code).collect()
+        let relatives = relatives::find(self.catalog, self.selection, &self.plan.base.info.history);
+        found.into_iter().map(Caveat::code).chain(relatives).collect()
     }
 }
 
@@ -170,12 +173,18 @@ impl Restore<'_> {
                 "the cluster already holds data from another source or target; restore into a new cluster",
             ));
         }
+        let undeclared = self.options.role.filter(|role| label.role != Some(*role)).map(|role| {
+            format!(
+                "the earlier restore declared no {}; take a backup, and run `kvorumctl backup declare`",
+                role.as_str()
+            )
+        });
         Ok(RestoreResult {
             source: self.options.source.describe(),
             restored_revision: status.revision,
             revision: status.header.unwrap_or_default().revision,
             already_restored: true,
-            ..result_of(label)
+            ..result_of(label).with_warnings(undeclared)
         })
     }
 
@@ -195,6 +204,7 @@ impl Restore<'_> {
             restore_id: self.options.source.id(),
             time: Some(self.start_time.max(seen.newest_time)),
             caveats: planned.caveats(&survey),
+            role: self.options.role,
             history: Some((plan.base.info.history.clone(), plan.seen_revision)),
         };
         self.import(&input, survey, &seen, label).await
@@ -215,7 +225,8 @@ impl Restore<'_> {
         let input = Input { file, name: path, checksum, archive: None, progress };
         let survey = self.survey(&input).await?;
         let seen = Seen::new([(survey.base.revision, modified)], self.options.above_revision);
-        let label = Label { restore_id: self.options.source.id(), ..Label::default() };
+        let label =
+            Label { restore_id: self.options.source.id(), role: self.options.role, ..Label::default() };
         self.import(&input, survey, &seen, label).await
     }
 

@@ -165,7 +165,13 @@ impl<'a> Choice<'a> {
             Target::Revision(revision) => {
                 (manifest.min_revision, manifest.info.revision) == (revision, revision)
             }
-            Target::Time(time) => manifest.info.time == time,
+            // `backup list` prints whole seconds. An archive that has the time is more precise.
+            Target::Time(time) => {
+                manifest.info.time == time
+                    || (Timestamp::from_second(manifest.info.time.as_second())
+                        .is_ok_and(|listed| listed == time)
+                        && self.bases().is_empty())
+            }
         })
     }
 

@@ -42,6 +42,9 @@ pub(crate) fn history<'a>(catalog: &'a Catalog, selection: &Selection) -> Result
             .cloned()
             .unwrap_or_else(|| Reason::BackupNotFound.error(message)));
     }
+    if selection.history.is_none() {
+        drop_superseded(&histories, &mut candidates, selection.target)?;
+    }
     match <[_; 1]>::try_from(narrow(&histories, candidates, selection.target)) {
         Ok([history]) => Ok(history),
         Err(candidates) => Err(Reason::AmbiguousHistory.error(format!(
@@ -54,9 +57,37 @@ pub(crate) fn history<'a>(catalog: &'a Catalog, selection: &Selection) -> Result
     }
 }
 
+/// Drops the declared copies of other candidates, and the histories that had been replaced at a time target.
+fn drop_superseded<'a>(
+    histories: &Histories<'a>,
+    candidates: &mut Vec<History<'a>>,
+    target: Target,
+) -> Result<()> {
+    let ids: Vec<_> = candidates.iter().map(|history| history.id).collect();
+    let is_copy = |history: &History<'_>| ids.iter().any(|other| histories.is_copy_of(history.id, other));
+    if !matches!(target, Target::Revision(_)) && !candidates.iter().all(is_copy) {
+        candidates.retain(|history| !is_copy(history));
+    }
+    let Target::Time(time) = target else { return Ok(()) };
+    let mut replaced = None;
+    candidates.retain(|old| {
+        let new =
+            histories.forked_before(old.id, time).into_iter().find(|(_, has_taken_over)| *has_taken_over);
+        let found = new.filter(|_| may_have(old, target)).map(|(new, _)| (old.id, new.id));
+        replaced = replaced.or(found);
+        found.is_none()
+    });
+    match replaced.filter(|_| !candidates.iter().any(|history| may_have(history, target))) {
+Some((old, new)) => Err(Reason::TargetOutsideWindow.error(format!(
+"{target} is archived only for history {old}, but history {new} may have replaced it by then. Restore a \
+             backup of the new cluster, or add --history={old} to get the old cluster's data"))),
+None => Ok(()),
+}
+}
+
 fn narrow<'a>(histories: &Histories<'a>, candidates: Vec<History<'a>>, target: Target) -> Vec<History<'a>> {
     let (qualified, others): (Vec<_>, Vec<_>) =
-        candidates.into_iter().partition(|history| target.is_within(&history.extent()));
+        candidates.into_iter().partition(|history| may_have(history, target));
     if qualified.is_empty() {
         // The plan then fails with the windows of this history.
         return Vec::from_iter(others.into_iter().max_by_key(|history| history.summary().time));
@@ -71,6 +102,14 @@ fn narrow<'a>(histories: &Histories<'a>, candidates: Vec<History<'a>>, target: T
     };
     let originals: Vec<_> = qualified.iter().filter(|history| !is_copy(history)).cloned().collect();
     if originals.is_empty() { qualified } else { originals }
+}
+
+/// `backup list` prints whole seconds, so the time of a history's first backup can be just before its extent.
+fn may_have(history: &History<'_>, target: Target) -> bool {
+    let extent = history.extent();
+    target.is_within(&extent)
+        || Timestamp::from_second(extent.start_time.as_second())
+            .is_ok_and(|listed| target == Target::Time(listed))
 }
 
 fn describe(histories: &[History<'_>]) -> String {

@@ -76,6 +76,7 @@ pub async fn delete_history(store: &Store, id: &str, dry_run: bool, scratch: &Pa
     })?;
     if !dry_run {
         delete(store, &catalog, &deletions).await?;
+        store.delete(catalog.roles.contains_key(id).then(|| crate::Declaration::path(id))).await?;
     }
     Ok(Pruned { names: Vec::from_iter(deletions.names()), result: deletions.result, ..Default::default() })
 }

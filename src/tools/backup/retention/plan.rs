@@ -9,7 +9,8 @@ use kvorum_core::transfer::{FailureReason as Reason, Gap, PruneResult};
 use super::Retention;
 use super::age::{self, before};
 use crate::Result;
-use crate::catalog::{Backup, Catalog, Chain};
+use crate::catalog::{Backup, Catalog, Chain, Span};
+use crate::history::ancestry::Ancestry;
 use crate::history::{ANCESTOR_SILENCE, Histories, History};
 use crate::layout::{self, AuthVersion, ChainHeader, Manifest, SegmentName};
 
@@ -103,7 +104,9 @@ fn ended_ancestors<'a>(histories: &Histories<'a>, id: &str, now: Timestamp) -> B
         history.extent().end_time < limit && history.backups.iter().all(|backup| backup.modified < limit)
     };
     let mut continued = histories.continued_by(id);
-    continued.retain(|id| histories.get(id).is_some_and(has_ended));
+    let last = histories.get(id).and_then(|history| history.backups.last());
+    let may_be_clone = last.is_some_and(|backup| backup.manifest.away_at.is_some());
+    continued.retain(|id| !may_be_clone && histories.get(id).is_some_and(has_ended));
     continued
 }
 
@@ -141,10 +144,16 @@ fn keep<'a>(
     let is_extra = |index: usize| backups[index].manifest.for_auth_change;
     let scheduled = good.filter(|index| !is_extra(*index));
     let among_scheduled = scheduled.take(retention.keep_last.get()).min().unwrap_or(0);
-    let last_saved =
-        backups.iter().rfind(|backup| backup.is_good()).map_or(0, |backup| backup.info().revision);
+    let newest =
+        backups.iter().rfind(|backup| backup.is_good()).map(|backup| backup.end()).unwrap_or_default();
+    let has_own_writes = |span: &Span<'_>| {
+        span.last > newest.revision
+            || (span.chain.last_revision() <= newest.revision
+                && span.chain.end().is_past_of(newest.leaderships.as_ref()) == Ancestry::No)
+    };
     let mut needed = BTreeSet::from_iter(saved);
-    for span in history.spans().into_iter().filter(|span| span.end_time >= recent || span.last > last_saved) {
+    needed.extend(branch_ends(history).into_iter().map(|backup| backup.info().name.as_str()));
+    for span in history.spans().into_iter().filter(|span| span.end_time >= recent || has_own_writes(span)) {
         // A restore to the cutoff starts from the last base before it.
         let is_old =
             |base: &Backup| backups.iter().position(|other| *other == base).is_some_and(|at| !is_young(at));
@@ -157,6 +166,19 @@ fn keep<'a>(
         *index >= by_count || is_young(*index) || needed.contains(backups[*index].info().name.as_str())
     };
     ((0..backups.len()).filter(is_kept).map(|index| backups[index]).collect(), recent)
+}
+
+/// Returns the backups with writes that the later ones are known to lack. Two branches can share a history if their
+/// saves ran at once, or could not list the store.
+fn branch_ends<'a>(history: &History<'a>) -> Vec<&'a Backup> {
+    let good: Vec<_> = history.backups.iter().copied().filter(|backup| backup.is_good()).collect();
+    let is_end = |index: &usize| {
+        let end = good[*index].end();
+        let mut later =
+            good[index + 1..].iter().map(|later| end.is_past_of(later.manifest.leaderships.as_ref()));
+        later.clone().all(|found| found != Ancestry::Yes) && later.any(|found| found == Ancestry::No)
+    };
+    (0..good.len()).filter(is_end).map(|index| good[index]).collect()
 }
 
 impl<'a> Deletions<'a> {
@@ -180,8 +202,11 @@ impl<'a> Deletions<'a> {
         let expired = history.backups.iter().filter(|backup| !names.contains(&backup.info().name));
         self.backups.extend(expired.map(|backup| &backup.manifest));
 
-        let is_obsolete =
-            |chain: &Chain| chain.end_time() < recent && chain.last_revision() <= last.info().revision;
+        let is_obsolete = |chain: &Chain| {
+            chain.end_time() < recent
+                && chain.last_revision() <= last.info().revision
+                && chain.end().is_past_of(last.manifest.leaderships.as_ref()) != Ancestry::No
+        };
         for chain in &history.chains {
             let spans = chain.spans();
             let bases = kept.iter().filter(|base| spans.iter().any(|span| span.window_from(base).is_some()));

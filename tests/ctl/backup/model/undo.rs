@@ -1,13 +1,11 @@
 //! Undo in the backup model.
 //!
 //! An undo must give the keys what the cluster held at that point and change no other key, or be refused. It must
-//! succeed if the cluster has the revision, or if an intact store lists the point. It may ask for the history's ID,
-//! unless the point is in the window of a running archiver.
+//! succeed if the cluster has the revision, or if an intact store lists the point. It never needs `--history`.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kvorum::proto::etcdserverpb::CompactionRequest;
 use kvorum::proto::mvccpb::KeyValue;
 use kvorum_core::transfer::{Gap, Window};
 use rand::Rng;
@@ -24,10 +22,7 @@ impl Model<'_> {
         self.write().await;
         self.settle(0).await;
         if self.random.random_bool(0.7) {
-            // It fails if the revision is already compacted.
-            let request = CompactionRequest { revision: self.revision(), physical: true };
-            self.log
-                .push(format!("  {request:?}: {:?}", root(self.member()).compact(&request).await.is_ok()));
+            self.compact().await;
         }
         let (windows, gaps) = self.own_windows().await;
         let own = self.records.last().unwrap();
@@ -63,15 +58,7 @@ impl Model<'_> {
 
     async fn undo(&mut self, point: &str, revision: i64, must_succeed: bool) {
         let (ctl, before) = (Ctl(self.store.clone()), keys_as_root(self.member()).await);
-        let mut confirm = ctl.try_plan(&format!("undo {PREFIX} {point}")).await;
-        if must_succeed && confirm.as_ref().is_err_and(|error| error.contains("cannot prove")) {
-            for archiver in self.archivers.iter().filter(|_| !self.has_wrong_clock) {
-                let (_, window) = archiver.reach(self.revision()).await;
-                assert!(revision <= window.start_revision, "{window:?}: {confirm:?}");
-            }
-            let history = self.current().history.clone().unwrap();
-            confirm = ctl.try_plan(&format!("undo {PREFIX} {point} --history={history}")).await;
-        }
+        let confirm = ctl.try_plan(&format!("undo {PREFIX} {point}")).await;
         self.log.push(format!("  undo {point}: {confirm:?}"));
         assert_eq!(keys_as_root(self.member()).await, before, "a dry run wrote something");
         let Ok(confirm) = confirm else {

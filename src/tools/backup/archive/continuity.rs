@@ -1,0 +1,75 @@
+//! Decides whether the cluster at the other end of a new connection is still the one of a chain.
+//!
+//! The leadership IDs decide if they can. Otherwise one member must have run throughout, because a rollback restarts
+//! them all. An equal last revision proves nothing: a rolled-back cluster can write it again.
+
+use jiff::{SignedDuration, Timestamp};
+use kvorum_client::Client;
+
+use crate::history::ancestry::{Ancestry, Leaderships, ancestry};
+use crate::member::read_oldest_start;
+
+/// The metric adds the boot time and the time since, and both can be rounded down to seconds.
+const START_TIME_ERROR: SignedDuration = SignedDuration::from_secs(2);
+
+/// What a segment records about its cluster. It is not encrypted, because it says nothing about keys or values.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Witness {
+    #[prost(message, optional, tag = "1")]
+    pub leaderships: Option<Leaderships>,
+    /// When the longest-running member had started, in microseconds.
+    #[prost(int64, optional, tag = "2")]
+    oldest_start: Option<i64>,
+}
+
+impl Witness {
+    /// The start time is read after the leaderships, so that it vouches for them.
+    pub(super) async fn read(client: &Client, leaderships: Option<Leaderships>) -> Self {
+        Self { leaderships, oldest_start: read_oldest_start(client).await.map(Timestamp::as_microsecond) }
+    }
+
+    pub(super) fn up_to(&self, revision: i64) -> Self {
+        Self { leaderships: self.leaderships.as_ref().map(|table| table.up_to(revision)), ..*self }
+    }
+
+    /// Returns whether it is known which leadership wrote the revision.
+    pub(super) fn covers(&self, revision: i64) -> bool {
+        self.leaderships.as_ref().is_some_and(|table| revision <= table.last_revision())
+    }
+
+    /// Returns why the cluster that gave `now` may not have the `revision` that was archived at `time`.
+    pub(super) fn check(&self, now: &Witness, revision: i64, time: Timestamp) -> Result<(), String> {
+        let has_run =
+            |start| Some(start) == self.oldest_start || start <= (time - START_TIME_ERROR).as_microsecond();
+        match ancestry(now.leaderships.as_ref(), self.leaderships.as_ref(), revision) {
+            Ancestry::Yes => Ok(()),
+            Ancestry::No => Err(format!(
+                "the cluster was rolled back, and no longer has the archived revision {revision}"
+            )),
+            // Revision 1 is the empty store, with which every history begins.
+            Ancestry::Unknown if revision == 1 || now.oldest_start.is_some_and(has_run) => Ok(()),
+            Ancestry::Unknown => Err(format!(
+                "no endpoint's /metrics shows that it has run since revision {revision}, so the cluster may have been rolled back"
+            )),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_ids_one_member_must_have_run_throughout() {
+        let started = |second: Option<i64>| Witness {
+            leaderships: None,
+            oldest_start: second.map(|it| it * 1_000_000),
+        };
+        let resumes =
+            |start| started(Some(99)).check(&started(start), 7, Timestamp::from_second(100).unwrap()).is_ok();
+        assert_eq!(
+            [Some(50), Some(99), Some(100), Some(200), None].map(resumes),
+            [true, true, false, false, false]
+        );
+    }
+}

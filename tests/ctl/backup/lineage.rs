@@ -1,0 +1,192 @@
+//! Restarts, rollbacks, cloned volumes, and restores that declare themselves a replacement or a copy.
+
+use jiff::Timestamp;
+use kvorum_core::transfer::FailureReason as Reason;
+use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::member::Member;
+use kvorum_testkit::tools::etcd;
+
+use super::LIMIT;
+use super::fixture::{Store, administer, compact, execute, prepare, put, source, start, warnings};
+use super::keyring::{encrypt_to, generate};
+
+const SAVE: &str = "save --schedule=s --keep-last=1";
+
+/// Restarts the member, and keeps a copy of its data directory.
+pub(super) async fn copy_volume(ctx: &TestContext, mut member: Member) -> Member {
+    member.stop().await;
+    let _ = std::fs::remove_dir_all(ctx.dir().join("copy"));
+    execute(ctx, "cp", &format!("-a {} copy", member.data_dir.display())).await;
+    start(member).await
+}
+
+/// Starts a stopped member on that copy.
+pub(super) async fn start_on_copy(ctx: &TestContext, member: Member) -> Member {
+    let _ = std::fs::remove_dir_all(&member.data_dir);
+    std::fs::rename(ctx.dir().join("copy"), &member.data_dir).unwrap();
+    start(member).await
+}
+
+pub(super) async fn roll_back(ctx: &TestContext, mut member: Member) -> Member {
+    member.kill();
+    start_on_copy(ctx, member).await
+}
+
+async fn save(store: &Store<'_>, name: &str) -> String {
+    store.ok(&format!("{SAVE} --name={name}")).await["backup"]["history"].as_str().unwrap().to_owned()
+}
+
+/// Returns the backup that a restore would choose, and its warnings.
+async fn latest(store: &Store<'_>) -> (String, String) {
+    let verified = store.ok("verify --schedule=s").await;
+    (verified["backup"]["name"].as_str().unwrap().to_owned(), warnings(&verified))
+}
+
+#[test]
+fn a_restart_needs_a_new_base_only_without_leadership_ids() {
+    for has_ids in [true, false] {
+        kvorum_test(LIMIT, async |ctx| {
+            let mut member = if has_ids { source(ctx).await } else { start(prepare(ctx, &etcd())).await };
+            let store = Store::directory(ctx).at(&member);
+            let archiver = store.archive("100ms");
+            archiver.reach(1).await;
+            let (first, _) = archiver.reach(put(&member, "a", 8).await).await;
+            archiver.stop().await;
+            let archiver = store.archive("100ms");
+            assert_eq!(archiver.reach(put(&member, "a", 8).await).await.0, first);
+            member.stop().await;
+            let member = start(member).await;
+            assert_eq!(archiver.reach(put(&member, "a", 8).await).await.0 == first, has_ids);
+            assert_eq!(store.names().await.len(), if has_ids { 1 } else { 2 });
+            assert_eq!(store.ok("verify").await["revision"], 4);
+        });
+    }
+}
+
+#[test]
+fn a_rollback_that_compacts_every_difference_keeps_the_backup_of_the_lost_writes() {
+    kvorum_test(LIMIT, async |ctx| {
+        let member = source(ctx).await;
+        let store = Store::directory(ctx).at(&member);
+        put(&member, "base", 8).await;
+        let member = copy_volume(ctx, member).await;
+        put(&member, "lost", 8).await;
+        save(&store, "lost").await;
+        let member = roll_back(ctx, member).await;
+        put(&member, "heartbeat", 8).await;
+        compact(&member, put(&member, "heartbeat", 8).await).await;
+        let new = save(&store, "after").await;
+        store.fails("verify", Reason::AmbiguousHistory).await;
+        assert!(store.stderr("drill").await.contains(&format!("needs --history={new}")));
+        store.ok(&format!("declare {new} --replace")).await;
+        save(&store, "declared").await;
+        assert_eq!(store.names().await, ["lost", "declared"]);
+        assert_eq!(latest(&store).await, ("declared".into(), String::new()));
+    });
+}
+
+#[test]
+fn a_member_away_from_its_peer_url_prunes_nothing_until_it_is_registered() {
+    kvorum_test(LIMIT, async |ctx| {
+        let production = source(ctx).await;
+        let store = Store::directory(ctx).at(&production);
+        put(&production, "a", 8).await;
+        let original = save(&store, "production-1").await;
+        let _production = copy_volume(ctx, production).await;
+        let clone = start_on_copy(ctx, prepare(ctx, &ctx.server)).await;
+        let cloned = save(&store.at(&clone), "clone-1").await;
+        let said = store.at(&clone).text(&format!("{SAVE} --name=clone-2")).await;
+        assert!(said.contains("not at its registered peer URL"), "{said}");
+        assert_eq!(store.names().await, ["production-1", "clone-1", "clone-2"]);
+        assert!(latest(&store).await.1.contains("may be a copy"));
+        assert_eq!(save(&store, "production-2").await, original);
+
+        let id = clone.client().status().await.unwrap().header.unwrap().member_id;
+        administer(ctx, &clone, &[&format!("member update {id:x} --peer-urls={}", clone.peer_url)]).await;
+        assert_eq!(save(&store.at(&clone), "clone-3").await, cloned);
+        assert_eq!(save(&store, "production-3").await, original);
+        assert_eq!(store.names().await, ["clone-3", "production-3"]);
+    });
+}
+
+#[test]
+fn writers_with_different_digest_keys_share_a_history() {
+    kvorum_test(LIMIT, async |ctx| {
+        let (member, key) = (source(ctx).await, generate(ctx, "key").await);
+        let store = Store::directory(ctx).at(&member);
+        for machine in ["a", "b"] {
+            put(&member, "a", 8).await;
+            store.on_machine(machine).ok(&format!("{SAVE} --name={machine}{}", encrypt_to(&[&key]))).await;
+        }
+        assert_eq!(store.names().await, ["b"]);
+    });
+}
+
+#[test]
+fn a_copy_is_never_the_latest_and_a_declaration_can_be_changed() {
+    kvorum_test(LIMIT, async |ctx| {
+        let production = source(ctx).await;
+        let store = Store::directory(ctx).at(&production);
+        put(&production, "a", 8).await;
+        let original = save(&store, "production").await;
+        let (staging, _) = store.restore("restore --copy").await;
+        let copy = save(&store.at(&staging), "staging").await;
+        let (name, warning) = latest(&store).await;
+        assert!(name == "production" && warning.contains(&format!("declare {copy} --replace")), "{warning}");
+
+        // The copy's own replacement is still a copy of production.
+        let (second, _) = store.restore(&format!("restore --history={copy} --replace")).await;
+        save(&store.at(&second), "second").await;
+        assert_eq!(latest(&store).await.0, "production");
+        store.ok(&format!("declare {copy} --replace")).await;
+        assert_eq!(latest(&store).await, ("second".into(), String::new()));
+
+        for line in [format!("declare {original} --copy"), format!("declare {copy}")] {
+            store.fails(&line, Reason::InvalidArgument).await;
+        }
+        store.fails("declare ../a --copy", Reason::BackupNotFound).await;
+    });
+}
+
+#[test]
+fn an_undeclared_restore_wins_with_a_warning_and_fails_the_originals_drill() {
+    kvorum_test(LIMIT, async |ctx| {
+        let production = source(ctx).await;
+        let store = Store::directory(ctx).at(&production);
+        put(&production, "a", 8).await;
+        let original = save(&store, "production").await;
+        let (staging, _) = store.restore("restore").await;
+        let copy = save(&store.at(&staging), "staging").await;
+        let (_, result) = store.restore("restore --schedule=s").await;
+        assert!(result["history"] == copy && warnings(&result).contains(&original), "{result}");
+        let advice = format!("declare {copy} --copy");
+        assert!(store.fails("drill --schedule=s", Reason::AmbiguousHistory).await.contains(&advice));
+        store.ok(&advice).await;
+        assert_eq!(store.ok("drill --schedule=s").await["history"], original);
+        assert_eq!(store.ok(SAVE).await["unrelated"]["count"], 0);
+    });
+}
+
+#[test]
+fn a_replaced_cluster_answers_only_for_times_before_the_fork() {
+    kvorum_test(LIMIT, async |ctx| {
+        let old = source(ctx).await;
+        let store = Store::directory(ctx).at(&old);
+        let archiver = store.archive("100ms");
+        archiver.reach(put(&old, "a", 8).await).await;
+        let before = Timestamp::now();
+        let (new, _) = store.restore("restore").await;
+        put(&new, "b", 8).await;
+        let after = format!("verify --to-time={}", Timestamp::now());
+        let history = save(&store.at(&new), "new").await;
+        archiver.reach(2).await;
+        assert!(warnings(&store.ok(&after).await).contains(&format!("{history} may have replaced")));
+
+        store.ok(&format!("declare {history} --replace")).await;
+        store.fails(&after, Reason::TargetOutsideWindow).await;
+        assert_eq!(store.ok(&format!("verify --to-time={before}")).await["revision"], 2);
+        assert_eq!(latest(&store).await, ("new".into(), String::new()));
+        archiver.reach(put(&old, "late", 8).await).await;
+        assert!(latest(&store).await.1.contains("has written since"));
+    });
+}
