@@ -310,7 +310,14 @@ impl Handle {
         self.parts.server.moves.advice()
     }
 
-    /// Returns the highest revision that has existed for `age` of the cluster's running time, if one is known.
+    /// Returns this process's peer URLs, if the member list has it at other addresses only.
+#[doc(hidden)]
+pub fn away_at(&self) -> Option<String> {
+let dialer = &self.parts.server.moves.dialer;
+dialer.is_away().then(|| dialer.identity.peer_urls.join(","))
+}
+
+/// Returns the highest revision that has existed for `age` of the cluster's running time, if one is known.
     #[doc(hidden)]
     pub fn revision_older_than(&self, age: Duration) -> Option<Revision> {
         let (running, revision) = (self.parts.monitor.running.read(), self.parts.state.store().revision());

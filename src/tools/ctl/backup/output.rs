@@ -130,6 +130,10 @@ pub(super) fn verified(
     text + &suspect_warning(backup)
 }
 
+pub(super) fn declared(kvorum_backup::Declaration { history, role, of }: &kvorum_backup::Declaration) -> String {
+format!("History {history} is now a {} of {}\n", role.as_str(), of.join(", "))
+}
+
 pub(super) fn fetched(backup: &BackupInfo) -> String {
     format!(
         "Fetched backup {} (revision {}, {})\n",
@@ -186,7 +190,7 @@ pub(super) fn listing(listing: &Listing) -> String {
     );
     if histories.len() > 1 {
         add_table(
-            &["HISTORY", "LAST TIME", "REVISION", "SIZE", "CONTINUES"],
+            &["HISTORY", "LAST TIME", "REVISION", "SIZE", "CONTINUES", "DECLARED"],
             histories.iter().map(history_row).collect(),
         );
     }
@@ -214,10 +218,10 @@ fn backup_row(ListedBackup { info, intact, .. }: &ListedBackup) -> Vec<String> {
     ]
 }
 
-fn history_row(ListedHistory { summary, continues, .. }: &ListedHistory) -> Vec<String> {
+fn history_row(ListedHistory { summary, continues, role, .. }: &ListedHistory) -> Vec<String> {
     let HistorySummary { id, revision, time, snapshot_bytes } = summary;
     let size = DecimalBytes(*snapshot_bytes).to_string();
-    vec![id.clone(), format!("{time:.0}"), revision.to_string(), size, continues.join(",")]
+    vec![id.clone(), format!("{time:.0}"), revision.to_string(), size, continues.join(","), role.map_or("", |role| role.as_str()).to_owned()]
 }
 
 /// Rounds the times outward, so that neither is in the gap.

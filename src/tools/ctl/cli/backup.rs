@@ -52,6 +52,10 @@ pub(super) fn command() -> Command {
         )
         .flags([dry_run()])
         .exact(),
+        online("declare ID", "Declares a history a replacement or a copy of the one that it came from", backup::declare)
+            .flags(role_flags())
+            .details("Example:\n  kvorumctl backup declare 3f9a1c07d2b64e58 --copy --store=s3://backups/db")
+            .exact(),
         online("archive", "Archives changes continuously for point-in-time recovery", backup::archive).flags(
             [
                 text("schedule", "", "Schedule that owns the archive and its base backups"),
@@ -79,6 +83,7 @@ pub(super) fn command() -> Command {
             ])
             .flags(scope_flags())
             .flags(target_flags())
+            .flags(role_flags())
             .exact(),
         online("drill", "Restores into a throwaway member and compares it with the cluster", backup::drill)
             .flags([
@@ -163,6 +168,11 @@ pub(super) fn scope_flags() -> [Arg; 2] {
         text("schedule", "", "Consider only the backups and archive of this schedule"),
         text("history", "", "Consider only this history, if the store has data of several clusters"),
     ]
+}
+
+fn role_flags() -> [Arg; 2] {
+[switch("replace", "The cluster replaces its source, so later restores choose its backups"),
+switch("copy", "The cluster is a copy, so later restores keep choosing its source's backups")]
 }
 
 fn retention_flags() -> [Arg; 2] {

@@ -97,6 +97,13 @@ rule!([pb::MemberListRequest, pb::StatusRequest] {
     }
 });
 
+/// Any user can learn the times of revisions by polling a response header, and the IDs are random.
+impl Guarded for kvorumpb::TimelineRequest {
+fn allows_backup(&self) -> bool { true }
+
+fn check(&self, policy: &Policy<'_>) -> Result<(), AuthError> { policy.require_credentials() }
+}
+
 rule!([pb::HashKvRequest, pb::SnapshotRequest, kvorumpb::HoldRequest] {
     fn allows_backup(&self) -> bool {
         true
@@ -109,7 +116,7 @@ rule!([pb::HashKvRequest, pb::SnapshotRequest, kvorumpb::HoldRequest] {
 
 rule!([
     pb::DefragmentRequest, pb::HashRequest, pb::MoveLeaderRequest,
-    kvorumpb::ActivityRequest, kvorumpb::PrefixesRequest, kvorumpb::TimelineRequest,
+    kvorumpb::ActivityRequest, kvorumpb::PrefixesRequest,
 ] {
     fn freshness(&self) -> Freshness {
         Freshness::CurrentIfPossible
