@@ -36,6 +36,8 @@ pub use drill::{DrillOptions, Drilled, Freshness, drill};
 pub use encryption::plaintext::{EncryptionPolicy, require_encryption};
 #[doc(hidden)]
 pub use encryption::{Identities, Keys};
+#[doc(hidden)]
+pub use history::role::{Declaration, Role, declare};
 pub use inspect::{ListedBackup, ListedHistory, ListedWindow, Listing, Verification, fetch, list, verify};
 #[doc(hidden)]
 pub use member::parse_process_start;

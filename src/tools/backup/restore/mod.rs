@@ -8,6 +8,7 @@ pub(crate) mod input;
 mod live;
 pub(crate) mod lower;
 pub(crate) mod plan;
+pub(crate) mod relatives;
 mod replay;
 pub(crate) mod select;
 mod stream;
@@ -39,6 +40,7 @@ use crate::{Identities, Progress, Result, Store, StoreConfig};
 
 pub struct RestoreOptions {
     pub source: RestoreSource,
+    pub role: Option<crate::Role>,
     pub bump: Bump,
     /// A revision that clients have seen, and that the bump must also pass. Zero if none is known.
     pub above_revision: i64,
@@ -123,7 +125,8 @@ pub(crate) struct Planned<'a> {
 impl Planned<'_> {
     fn caveats(&self, restored: AuthVersion) -> Vec<String> {
         let found = caveat::find(self.catalog, self.selection, self.plan, restored);
-        found.into_iter().map(Caveat::code).collect()
+        let relatives = relatives::find(self.catalog, self.selection, &self.plan.base.info.history);
+        found.into_iter().map(Caveat::code).chain(relatives).collect()
     }
 }
 
@@ -181,12 +184,18 @@ impl Restore<'_> {
             return Err(Reason::ImportRefused
                 .error("the cluster was restored without --lower-revisions; restore into a new cluster"));
         }
+        let undeclared = self.options.role.filter(|role| label.role != Some(*role)).map(|role| {
+            format!(
+                "the earlier restore declared no {}; take a backup, and run `kvorumctl backup declare`",
+                role.as_str()
+            )
+        });
         Ok(RestoreResult {
             source: self.options.source.describe(),
             restored_revision: status.revision,
             revision: status.header.unwrap_or_default().revision,
             already_restored: true,
-            ..result_of(label)
+            ..result_of(label).with_warnings(undeclared)
         })
     }
 
@@ -210,6 +219,7 @@ impl Restore<'_> {
             restore_id: self.options.source.id(),
             time: Some(self.start_time.max(seen.newest_time)),
             caveats: planned.caveats(auth),
+            role: self.options.role,
             history: Some((plan.base.info.history.clone(), plan.seen_revision)),
         };
         if let Some(streamed) = self.prepare_stream(planned, &seen).await? {
@@ -253,7 +263,7 @@ impl Restore<'_> {
         let survey = self.survey(&input, lowers).await?;
         let seen =
             Seen::new([(survey.base.revision, modified)], self.options.above_revision).lowered_if(lowers);
-        let label = Label { restore_id: self.options.source.id(), ..Label::default() };
+        let label = Label { restore_id: self.options.source.id(), role: self.options.role, ..Label::default() };
         self.import(&input, survey, seen, label).await
     }
 
