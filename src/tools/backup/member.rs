@@ -80,7 +80,18 @@ impl Member {
         let has_diverged = state
             .and_then(|state| state.compared)
             .is_some_and(|found| found.agreement == Agreement::NoMajority);
-        Ok(Member { client, timeline, position, is_lowered, leaderships, times, role, away_at, origin, has_diverged })
+        Ok(Member {
+            client,
+            timeline,
+            position,
+            is_lowered,
+            leaderships,
+            times,
+            role,
+            away_at,
+            origin,
+            has_diverged,
+        })
     }
 
     /// Returns the earliest time of the revisions after this one, as far as the cluster still has their times.

@@ -263,7 +263,8 @@ impl Restore<'_> {
         let survey = self.survey(&input, lowers).await?;
         let seen =
             Seen::new([(survey.base.revision, modified)], self.options.above_revision).lowered_if(lowers);
-        let label = Label { restore_id: self.options.source.id(), role: self.options.role, ..Label::default() };
+        let label =
+            Label { restore_id: self.options.source.id(), role: self.options.role, ..Label::default() };
         self.import(&input, survey, seen, label).await
     }
 

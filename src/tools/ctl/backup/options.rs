@@ -70,8 +70,19 @@ pub(super) fn store_for_writing(flags: &Flags) -> Result<(StoreConfig, Option<St
     }
     let (config, digest_key_file) = (store(flags)?, flags.changed("digest-key-file"));
     let digest_key_file = digest_key_file.then(|| Path::new(flags.text("digest-key-file")));
-    let (keys, warning) = Keys::for_writing(flags.repeated("encrypt-to"), digest_key_file)?;
-    Ok((StoreConfig { keys, ..config }, warning))
+    let mut recipients = flags.repeated("encrypt-to").to_vec();
+    for path in flags.repeated("recipients-file") {
+        recipients.extend(Keys::read_recipients(path)?);
+    }
+    let (keys, warning) = Keys::for_writing(&recipients, digest_key_file)?;
+    let key_flag = digest_key_file
+        .map(|_| "digest-key-file")
+        .or(flags.repeated("identity-file").first().map(|_| "identity-file"));
+    let stores_plaintext = !(keys.encrypts() || flags.has("adopt") && flags.bool("adopt"));
+    let plaintext = key_flag
+        .filter(|_| stores_plaintext)
+        .map(|flag| format!("--{flag} does not encrypt, so this command stores plaintext; add --encrypt-to"));
+    Ok((StoreConfig { keys, ..config }, warning.or(plaintext)))
 }
 
 /// An empty value is an error, so that an unset shell variable does not select the default.
@@ -167,6 +178,7 @@ pub(super) fn save(flags: &Flags) -> Result<SaveOptions> {
         request_id: name(flags, "id")?,
         adopt: flags.bool("adopt"),
         for_auth_change: false,
+        warn: Some(super::output::warn),
         scratch_dir: scratch_dir(flags),
     })
 }
@@ -176,14 +188,24 @@ pub(super) fn restore(flags: &Flags) -> Result<RestoreOptions> {
         let value = Some(flags.int(flag)).filter(|value| (0..=BUMP_MAX).contains(value));
         value.ok_or_else(|| out_of_range(flags, flag, &format!("0 to {BUMP_MAX}")))
     };
-    let bump =
-        if flags.changed("bump-revision") { Bump::By(revisions("bump-revision")?) } else { Bump::Clock };
+    let bump = match (flags.changed("bump-revision"), flags.bool("lower-revisions")) {
+(true, true) => return Err(invalid("set only one of --bump-revision and --lower-revisions")),
+(false, true) if flags.bool("clients-will-restart") => Bump::Lower,
+(false, true) => return Err(FailureReason::ConfirmationRequired.error(
+                "--lower-revisions gives the cluster and its keys lower revisions than clients have seen. Fencing \
+                 tokens fall, and a client that is not restarted misses events. To confirm, add --clients-will-restart",
+)),
+_ if flags.bool("clients-will-restart") => return Err(invalid("--clients-will-restart applies only to --lower-revisions")),
+(true, false) => Bump::By(revisions("bump-revision")?),
+(false, false) => Bump::Clock,
+};
     let above_revision = revisions("above-revision")?;
     if bump == Bump::By(0) && above_revision > 0 {
         return Err(invalid("--above-revision needs a bump; remove it or --bump-revision=0"));
     }
     Ok(RestoreOptions {
-        source: restore_source(flags)?, role: role(flags)?,
+        source: restore_source(flags)?,
+        role: role(flags)?,
         bump,
         above_revision,
         scratch_dir: scratch_dir(flags),
@@ -191,11 +213,11 @@ pub(super) fn restore(flags: &Flags) -> Result<RestoreOptions> {
 }
 
 pub(super) fn role(flags: &Flags) -> Result<Option<kvorum_backup::Role>> {
-match (flags.bool("replace"), flags.bool("copy")) {
-(true, true) => Err(invalid("set only one of --replace and --copy")),
-(true, false) => Ok(Some(kvorum_backup::Role::Replacement)),
-(false, is_copy) => Ok(is_copy.then_some(kvorum_backup::Role::Copy)),
-}
+    match (flags.bool("replace"), flags.bool("copy")) {
+        (true, true) => Err(invalid("set only one of --replace and --copy")),
+        (true, false) => Ok(Some(kvorum_backup::Role::Replacement)),
+        (false, is_copy) => Ok(is_copy.then_some(kvorum_backup::Role::Copy)),
+    }
 }
 
 fn restore_source(flags: &Flags) -> Result<RestoreSource> {
@@ -286,11 +308,14 @@ mod tests {
             ("--to-time=", "--to-time"),
             ("--to-revision=0", "--to-revision=0"),
             ("--to-revision=1 --to-time=2026-03-01T14:30:00Z", "only one"),
-            ("--backup=", "--backup"),("--copy --replace", "only one"),
+            ("--backup=", "--backup"),
+            ("--copy --replace", "only one"),
             ("--history=", "--history"),
             ("--history=abc", "16 hexadecimal digits"),
             ("--snapshot=a --backup=b", "only one"),
             ("--snapshot=../a", "relative to --store"),
+            ("--lower-revisions --bump-revision=5", "only one"),
+            ("--clients-will-restart", "only to --lower-revisions"),
             ("--skip-hash-check", "only to --snapshot"),
             ("--bump-revision=-1", "--bump-revision=-1"),
             ("--above-revision=-1", "--above-revision=-1"),
