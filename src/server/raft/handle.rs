@@ -311,13 +311,13 @@ impl Handle {
     }
 
     /// Returns this process's peer URLs, if the member list has it at other addresses only.
-#[doc(hidden)]
-pub fn away_at(&self) -> Option<String> {
-let dialer = &self.parts.server.moves.dialer;
-dialer.is_away().then(|| dialer.identity.peer_urls.join(","))
-}
+    #[doc(hidden)]
+    pub fn away_at(&self) -> Option<String> {
+        let dialer = &self.parts.server.moves.dialer;
+        dialer.is_away().then(|| dialer.identity.peer_urls.join(","))
+    }
 
-/// Returns the highest revision that has existed for `age` of the cluster's running time, if one is known.
+    /// Returns the highest revision that has existed for `age` of the cluster's running time, if one is known.
     #[doc(hidden)]
     pub fn revision_older_than(&self, age: Duration) -> Option<Revision> {
         let (running, revision) = (self.parts.monitor.running.read(), self.parts.state.store().revision());

@@ -66,10 +66,10 @@ pub struct MemberState {
     /// Why a running member cannot serve clients, and what to do. Absent while it only waits for the leader's data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blocked: Option<String>,
-/// The member's peer URLs, if the member list has it at other addresses only.
-#[doc(hidden)]
-#[serde(skip_serializing_if = "Option::is_none")]
-pub away_at: Option<String>,
+    /// The member's peer URLs, if the member list has it at other addresses only.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub away_at: Option<String>,
     /// The use of each limit that the member has. Absent before Kvorum 0.5.
     #[doc(hidden)]
     #[serde(skip_serializing_if = "Vec::is_empty")]

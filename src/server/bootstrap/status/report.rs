@@ -38,8 +38,8 @@ pub struct MemberStatus {
     pub limits: Vec<kvorum_core::space::Usage>,
     #[doc(hidden)]
     pub quota_alarms: Vec<MemberId>,
-#[doc(hidden)]
-pub away_at: Option<String>,
+    #[doc(hidden)]
+    pub away_at: Option<String>,
     /// The cluster's feature level, as far as this member has applied the log.
     pub feature_level: FeatureLevel,
 }
@@ -77,7 +77,8 @@ pub(crate) fn running(
         stepped_aside: standing.stepped_aside,
         blocked: standing.blocked.clone(),
         limits: standing.limits.clone(),
-        away_at: standing.away_at.clone(), quota_alarms: standing.quota_alarms.iter().map(MemberId::to_string).collect(),
+        away_at: standing.away_at.clone(),
+        quota_alarms: standing.quota_alarms.iter().map(MemberId::to_string).collect(),
         ..MemberState::starting("")
     };
     if standing.is_removed {

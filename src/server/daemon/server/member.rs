@@ -178,7 +178,8 @@ impl Member {
             }),
             repair: repair_state(raft.repair_status()),
             stepped_aside: raft.has_stepped_aside(),
-            away_at: raft.away_at(), limits: raft.limits(),
+            away_at: raft.away_at(),
+            limits: raft.limits(),
             quota_alarms: state.quota_alarms(),
             blocked: raft.move_advice().or_else(|| {
                 let stall = raft.stall().borrow().filter(|stall| *stall != raft::Stall::Replication)?;

@@ -105,13 +105,15 @@ pub(super) async fn delete_history(session: Session) -> Result<(), Failure> {
 }
 
 pub(super) async fn declare(session: Session) -> Result<(), Failure> {
-run(session, 1, output::declared, async |session| {
-session.printer()?;
-let flags = &session.flags;
-let id = options::name_arg(flags).ok_or_else(|| options::invalid("name the history; `kvorumctl backup list` shows the IDs"))?;
-let role = options::role(flags)?.ok_or_else(|| options::invalid("set --replace or --copy"))?;
-kvorum_backup::declare(&options::store(flags)?.open()?, &id, role, &options::scratch_dir(flags)).await
-}).await
+    run(session, 1, output::declared, async |session| {
+        session.printer()?;
+        let flags = &session.flags;
+        let id = options::name_arg(flags)
+            .ok_or_else(|| options::invalid("name the history; `kvorumctl backup list` shows the IDs"))?;
+        let role = options::role(flags)?.ok_or_else(|| options::invalid("set --replace or --copy"))?;
+        kvorum_backup::declare(&options::store(flags)?.open()?, &id, role, &options::scratch_dir(flags)).await
+    })
+    .await
 }
 
 pub(super) async fn restore(session: Session) -> Result<(), Failure> {

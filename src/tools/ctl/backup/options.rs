@@ -183,7 +183,8 @@ pub(super) fn restore(flags: &Flags) -> Result<RestoreOptions> {
         return Err(invalid("--above-revision needs a bump; remove it or --bump-revision=0"));
     }
     Ok(RestoreOptions {
-        source: restore_source(flags)?, role: role(flags)?,
+        source: restore_source(flags)?,
+        role: role(flags)?,
         bump,
         above_revision,
         scratch_dir: scratch_dir(flags),
@@ -191,11 +192,11 @@ pub(super) fn restore(flags: &Flags) -> Result<RestoreOptions> {
 }
 
 pub(super) fn role(flags: &Flags) -> Result<Option<kvorum_backup::Role>> {
-match (flags.bool("replace"), flags.bool("copy")) {
-(true, true) => Err(invalid("set only one of --replace and --copy")),
-(true, false) => Ok(Some(kvorum_backup::Role::Replacement)),
-(false, is_copy) => Ok(is_copy.then_some(kvorum_backup::Role::Copy)),
-}
+    match (flags.bool("replace"), flags.bool("copy")) {
+        (true, true) => Err(invalid("set only one of --replace and --copy")),
+        (true, false) => Ok(Some(kvorum_backup::Role::Replacement)),
+        (false, is_copy) => Ok(is_copy.then_some(kvorum_backup::Role::Copy)),
+    }
 }
 
 fn restore_source(flags: &Flags) -> Result<RestoreSource> {
@@ -286,7 +287,8 @@ mod tests {
             ("--to-time=", "--to-time"),
             ("--to-revision=0", "--to-revision=0"),
             ("--to-revision=1 --to-time=2026-03-01T14:30:00Z", "only one"),
-            ("--backup=", "--backup"),("--copy --replace", "only one"),
+            ("--backup=", "--backup"),
+            ("--copy --replace", "only one"),
             ("--history=", "--history"),
             ("--history=abc", "16 hexadecimal digits"),
             ("--snapshot=a --backup=b", "only one"),

@@ -130,8 +130,10 @@ pub(super) fn verified(
     text + &suspect_warning(backup)
 }
 
-pub(super) fn declared(kvorum_backup::Declaration { history, role, of }: &kvorum_backup::Declaration) -> String {
-format!("History {history} is now a {} of {}\n", role.as_str(), of.join(", "))
+pub(super) fn declared(
+    kvorum_backup::Declaration { history, role, of }: &kvorum_backup::Declaration,
+) -> String {
+    format!("History {history} is now a {} of {}\n", role.as_str(), of.join(", "))
 }
 
 pub(super) fn fetched(backup: &BackupInfo) -> String {
@@ -221,7 +223,14 @@ fn backup_row(ListedBackup { info, intact, .. }: &ListedBackup) -> Vec<String> {
 fn history_row(ListedHistory { summary, continues, role, .. }: &ListedHistory) -> Vec<String> {
     let HistorySummary { id, revision, time, snapshot_bytes } = summary;
     let size = DecimalBytes(*snapshot_bytes).to_string();
-    vec![id.clone(), format!("{time:.0}"), revision.to_string(), size, continues.join(","), role.map_or("", |role| role.as_str()).to_owned()]
+    vec![
+        id.clone(),
+        format!("{time:.0}"),
+        revision.to_string(),
+        size,
+        continues.join(","),
+        role.map_or("", |role| role.as_str()).to_owned(),
+    ]
 }
 
 /// Rounds the times outward, so that neither is in the gap.

@@ -171,8 +171,10 @@ pub(super) fn scope_flags() -> [Arg; 2] {
 }
 
 fn role_flags() -> [Arg; 2] {
-[switch("replace", "The cluster replaces its source, so later restores choose its backups"),
-switch("copy", "The cluster is a copy, so later restores keep choosing its source's backups")]
+    [
+        switch("replace", "The cluster replaces its source, so later restores choose its backups"),
+        switch("copy", "The cluster is a copy, so later restores keep choosing its source's backups"),
+    ]
 }
 
 fn retention_flags() -> [Arg; 2] {

@@ -99,9 +99,13 @@ rule!([pb::MemberListRequest, pb::StatusRequest] {
 
 /// Any user can learn the times of revisions by polling a response header, and the IDs are random.
 impl Guarded for kvorumpb::TimelineRequest {
-fn allows_backup(&self) -> bool { true }
+    fn allows_backup(&self) -> bool {
+        true
+    }
 
-fn check(&self, policy: &Policy<'_>) -> Result<(), AuthError> { policy.require_credentials() }
+    fn check(&self, policy: &Policy<'_>) -> Result<(), AuthError> {
+        policy.require_credentials()
+    }
 }
 
 rule!([pb::HashKvRequest, pb::SnapshotRequest, kvorumpb::HoldRequest] {
