@@ -170,7 +170,7 @@ fn a_restore_in_place_lowers_the_revisions_for_good() {
             .remove(0);
         high.start();
         for line in [
-            &format!("backup restore --store=file://{directory} --above-revision={SAFE_LIMIT}"),
+            format!("backup restore --store=file://{directory} --above-revision={SAFE_LIMIT}").as_str(),
             "put app/a 1",
             &save,
         ] {

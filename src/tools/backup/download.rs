@@ -198,7 +198,7 @@ mod tests {
     #[test]
     fn the_checksum_does_not_depend_on_the_size_of_the_writes() {
         let body: Vec<u8> = (0..100).collect();
-        let file = [&body, aws_lc_rs::digest::digest(&SHA256, &body).as_ref()].concat();
+        let file = [&body[..], aws_lc_rs::digest::digest(&SHA256, &body).as_ref()].concat();
         for size in 1..=file.len() {
             let mut writer = ChecksumWriter::new(Vec::new());
             file.chunks(size).for_each(|chunk| writer.write_all(chunk).unwrap());
