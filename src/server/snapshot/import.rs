@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use aws_lc_rs::digest::{Context, SHA256};
-use bytes::{Buf, Bytes};
+use bytes::Buf;
 use kvorum_core::membership::Member;
 use kvorum_core::types::{LeaseId, MemberId, Revision};
 use kvorum_proto::mvccpb::KeyValue;
@@ -12,6 +12,7 @@ use kvorum_state::auth::AuthImage;
 use kvorum_state::mvcc::StoredRecord;
 use kvorum_storage::segments::Segments;
 use prost::Message;
+use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 
 use crate::bbolt::{Bucket, Database};
 use crate::schema::{self, ConfState, LeaseRow, MemberRow, bucket, invalid_row, setting};
@@ -64,12 +65,28 @@ pub struct Applied {
     pub members: Vec<Member>,
     /// The length of the file without its preallocated end.
     pub size_bytes: u64,
+    /// A new cluster has none yet.
+    pub cluster_version: Option<String>,
 }
 
 pub(crate) fn read_applied(source: &dyn Source, progress: Progress<'_>) -> Result<Applied, Error> {
     let mut reader = Reader::open(source, None, progress)?;
     let (_, index) = reader.read_meta()?;
-    Ok(Applied { index, members: reader.read_members()?, size_bytes: reader.database.size() })
+    let mut cluster_version = None;
+    if reader.buckets.contains_key(bucket::CLUSTER.as_bytes()) {
+        reader.scan(bucket::CLUSTER, |key, value| {
+            if key == b"clusterVersion" {
+                cluster_version = Some(String::from_utf8_lossy(value).into_owned());
+            }
+            Ok(())
+        })?;
+    }
+    Ok(Applied {
+        index,
+        members: reader.read_members()?,
+        size_bytes: reader.database.size(),
+        cluster_version,
+    })
 }
 
 /// Returns the revision and [`Snapshot::fingerprint`] without keeping the records. Reads in the order of [`load`].
@@ -138,11 +155,20 @@ pub(crate) fn validate_records(
     scan_records(source, validate, progress)
 }
 
+/// Skips the value, which `KeyValue::decode` would copy.
 pub(crate) fn decode_without_value(record: StoredRecord<'_>) -> Result<KeyValue, Error> {
-    let pair = KeyValue::decode(record.body).map_err(|error| {
-        Error::Damaged(format!("revision {} does not hold a key-value: {error}", record.main))
-    })?;
-    Ok(KeyValue { value: Bytes::new(), ..pair })
+    const VALUE_FIELD: (u32, WireType) = (5, WireType::LengthDelimited);
+    let (mut pair, mut rest) = (KeyValue::default(), record.body);
+    while !rest.is_empty() {
+        let decoded = decode_key(&mut rest).and_then(|field @ (tag, kind)| match field {
+            VALUE_FIELD => skip_field(kind, tag, &mut rest, DecodeContext::default()),
+            _ => pair.merge_field(tag, kind, &mut rest, DecodeContext::default()),
+        });
+        decoded.map_err(|error| {
+            Error::Damaged(format!("revision {} does not hold a key-value: {error}", record.main))
+        })?;
+    }
+    Ok(pair)
 }
 
 struct Reader<'a> {

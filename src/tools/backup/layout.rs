@@ -9,7 +9,9 @@
 //! archive/CHAIN/REV-REV-TIME-TIME.gap  a period in which an archiver was behind
 //! archive/CHAIN/REVISION-STATE.auth    a version of the access rules that an archiver saw
 //! histories/NAME.json                  the histories of backups and chains that do not name theirs
+//! histories/HISTORY.role.json          whether a history is a replacement or a copy
 //! drills/KEYID                         a key with which a drill has decrypted a backup
+//! policy/require-encryption            makes writers refuse to store plaintext
 //! ```
 
 use std::collections::BTreeMap;
@@ -22,12 +24,14 @@ use kvorum_snapshot::AuthImage;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::Result;
+use crate::history::ancestry::Leaderships;
+use crate::{Result, Role};
 
 pub(crate) const BACKUPS: &str = "backups";
 pub(crate) const ARCHIVE: &str = "archive";
 pub(crate) const HISTORIES: &str = "histories";
 pub(crate) const DRILLS: &str = "drills";
+pub(crate) const REQUIRE_ENCRYPTION: &str = "policy/require-encryption";
 pub(crate) const MANIFEST_FILE: &str = "manifest.json";
 pub(crate) const CHAIN_FILE: &str = "chain.json";
 const SNAPSHOT_SUFFIX: &str = ".db.zst";
@@ -77,6 +81,22 @@ pub(crate) struct Ancestor {
     /// When the other branched off. If the ancestor stored anything later, it lived on. Absent in Kvorum 0.3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen_time: Option<Timestamp>,
+    /// Set if the other history may have had writes of its own before `seen_time`. It had none before this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub equal_until: Option<Timestamp>,
+    /// The other history was migrated from this one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub migrated: bool,
+    /// The other history began on a volume of this one, at another peer URL.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cloned: bool,
+}
+
+impl Ancestor {
+    /// Returns the last time for which the ancestor answers.
+    pub(crate) fn fork_time(&self) -> Option<Timestamp> {
+        self.equal_until.or(self.seen_time)
+    }
 }
 
 /// Identifies a cluster's access rules: whether auth is enabled, and its users, passwords, roles and permissions.
@@ -171,12 +191,27 @@ pub(crate) struct Manifest {
     /// The histories with the same identity that this one was found not to be.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub distinct_from: Vec<String>,
+    /// Absent for etcd, below feature level 4, and before Kvorum 0.5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leaderships: Option<Leaderships>,
+    /// What the restore of the cluster declared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<Role>,
+    /// The member's peer URLs, if it was not at its registered ones. It may have run on a cloned volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub away_at: Option<String>,
     /// Absent in manifests of Kvorum 0.2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub samples: Option<Samples>,
     /// Read from the cluster at the snapshot's revision, for a drill that runs after a compaction.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_digest: Option<KeyDigest>,
+    /// See `dead_records`. Absent if it is unknown or too long.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dead_records: Option<String>,
+    /// The cluster has given up the high revisions of its ancestors. See `restore::lower`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub revisions_lowered: bool,
     /// The snapshot's access rules. Absent in manifests of Kvorum 0.3 and earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<AuthVersion>,
