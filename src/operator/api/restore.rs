@@ -140,7 +140,8 @@ pub struct MigrateBootstrap {
     pub standby: bool,
 
     /// Findings that must not stop a step. `OpenAccess`, `LowerLimits`, `DirectWrites` and `DirectLeases` otherwise
-    /// refuse one, and the others stop only `kubectl kvorum migrate switch`.
+    /// refuse one, as does an unknown `Version`. The others stop only `kubectl kvorum migrate switch`. A name also
+    /// covers an unknown result of its check.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(max = 32), regex(pattern = FINDING_PATTERN)))]
     pub accept: Vec<String>,
@@ -157,7 +158,7 @@ pub struct MigrateBootstrap {
 }
 
 const FINDING_PATTERN: &str = "^(Version|Unreachable|Alarm|LowerLimits|HigherLimits|Quota|OpenAccess|WeakerTransport|\
-    Users|WriteRate|DirectWrites|DirectLeases|DirectWatches)$";
+    Users|WriteRate|DirectWrites|DirectLeases|DirectWatches|Compaction|V2Data|Endpoints)$";
 
 /// TLS settings for the source of a migration.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]

@@ -89,6 +89,10 @@ pub struct MigrationFinding {
     /// What would go wrong, and the fix.
     #[schemars(length(max = 1024))]
     pub message: String,
+
+    /// Whether the check could not observe what it needs. Such a finding stops the same steps as a failure.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unknown: bool,
 }
 
 /// The state of forwarding, the fence and the way back. Its figures are updated at most every 5 seconds.
@@ -119,6 +123,10 @@ pub struct SwitchStatus {
     /// Whether an emergency return has made the source the primary. This cluster then refuses clients.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub abandoned: bool,
+
+    /// Whether the step `Return` has made the source the primary again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub returned: bool,
 
     /// This cluster has every write that the source acknowledged before this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]

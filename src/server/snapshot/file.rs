@@ -4,6 +4,8 @@ use std::io::{BufRead, Read};
 use std::path::Path;
 
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
+use kvorum_core::membership::AlarmKind;
+use kvorum_core::transfer::switch::is_fence;
 use kvorum_core::types::Revision;
 use kvorum_proto::mvccpb::KeyValue;
 use kvorum_storage::segments::Segments;
@@ -12,6 +14,7 @@ use crate::bbolt::Database;
 use crate::import::{
     load_into, read_applied, read_compacted, read_fingerprint, scan_records, validate_records,
 };
+use crate::schema::{bucket, decode_alarm};
 use crate::source::FileSource;
 use crate::{Applied, Error, FileError, HashKv, Progress, Snapshot, Source, Status, StoredRecord, Summary};
 
@@ -75,6 +78,22 @@ pub fn applied(path: &Path) -> Result<Applied, FileError> {
 #[doc(hidden)]
 pub fn fingerprint(path: &Path) -> Result<(i64, u64), FileError> {
     read_file(path, Checksum::Ignore, &|_, _| {}, read_fingerprint).map_err(|error| error.in_file(path))
+}
+
+/// Returns the fences of a switch that had locked the cluster.
+#[doc(hidden)]
+pub fn fences(path: &Path) -> Result<Vec<u64>, FileError> {
+    let read = |source: &dyn Source, progress: Progress<'_>| {
+        let (mut database, mut alarms) = (Database::open(source, progress)?, Vec::new());
+        let rows = database.buckets()?.remove(bucket::ALARM.as_bytes()).ok_or(Error::NotASnapshot)?;
+        database.scan(rows, &mut |key, _| {
+            alarms.extend(prost::Message::decode(key).ok().and_then(decode_alarm));
+            Ok(())
+        })?;
+        alarms.retain(|alarm| alarm.kind == AlarmKind::Corrupt && is_fence(alarm.member.0));
+        Ok(alarms.iter().map(|alarm| alarm.member.0).collect())
+    };
+    read_file(path, Checksum::Ignore, &|_, _| {}, read).map_err(|error| error.in_file(path))
 }
 
 /// Visits the records in revision order. Only leases and auth are kept in memory.

@@ -19,7 +19,7 @@ pub use error::{Error, FileError};
 pub use export::Export;
 pub use file::{Checksum, compacted_revision, hash_kv, load_file, scan, status, summarize, validate, verify};
 #[doc(hidden)]
-pub use file::{applied, fingerprint};
+pub use file::{applied, fences, fingerprint};
 #[doc(hidden)]
 pub use import::Applied;
 pub use import::{Snapshot, Summary, load};

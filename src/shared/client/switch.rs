@@ -11,6 +11,8 @@ pub fn describe_switch(switch: &pb::SwitchStatus, now: Timestamp) -> SwitchStatu
     let mode = SwitchMode::from_number(switch.mode);
     let is_recent = |time: i64| now.as_second().saturating_sub(time) <= REPORT_AGE_MAX_SECONDS;
     let recent = switch.report.filter(|report| mode == SwitchMode::Forwarding && is_recent(report.time));
+// The command has reported why its return was aborted, and the way back works again.
+let is_outdated = mode == SwitchMode::Mirroring && switch.claim.is_some_and(|claim| is_recent(claim.time));
     SwitchStatus {
         mode,
         epoch: switch.epoch,
@@ -25,13 +27,14 @@ pub fn describe_switch(switch: &pb::SwitchStatus, now: Timestamp) -> SwitchStatu
             .report
             .map(|report| report.last_direct_revision)
             .filter(|revision| *revision > 0),
-        message: Some(switch.message.clone()).filter(|message| !message.is_empty()),
+        message: Some(switch.message.clone()).filter(|message| !message.is_empty() && !is_outdated),
         has_follower: switch
             .claim
             .filter(|_| mode != SwitchMode::Finished)
             .map(|claim| is_recent(claim.time)),
         deferred_compaction: Some(switch.deferred_compaction).filter(|revision| *revision > 0),
         abandoned: switch.abandoned,
+returned: switch.returned,
         ..Default::default()
     }
 }

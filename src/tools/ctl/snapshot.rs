@@ -39,6 +39,7 @@ pub(super) async fn save(mut session: Session) -> Result<(), Failure> {
     };
     let saved = Interrupt::catch()?.cancels(transfer).await;
     let version = saved.map_err(|failure| failure.with_exit(Exit::Interrupted))?;
+warn_of_fence(&path, |_| "point this job at the new cluster".to_owned());
     print(format!("Snapshot saved at {}\n", path.display()))?;
     if version.is_empty() { Ok(()) } else { print(format!("Server version {version}\n")) }
 }
@@ -190,7 +191,23 @@ pub(super) fn restore(session: Session) -> Result<(), Failure> {
             ("revision", &restored.revision.0.to_string()),
         ],
     ));
+    warn_of_fence(&options.snapshot, |ids| {
+        format!("the restored cluster refuses writes until you run `kvorumctl alarm disarm --force-fence={ids}`")
+    });
     Ok(())
+}
+
+/// A restore keeps the fence, because members that etcdutl has restored from the same file must have the same state.
+fn warn_of_fence(snapshot: &Path, advise: impl Fn(&str) -> String) {
+    let message = match kvorum_snapshot::fences(snapshot) {
+        Ok(fences) if fences.is_empty() => return,
+        Ok(fences) => format!(
+            "the snapshot was taken behind the fence of a switch, so it lacks later writes to the new cluster; {}",
+            advise(&Vec::from_iter(fences.iter().map(|id| format!("{id:x}"))).join(","))
+        ),
+        Err(error) => format!("cannot read the snapshot's alarms: {error}"),
+    };
+    say(&log_line("warn", &message, &[]));
 }
 
 /// A restore into the container's own layer would vanish, and the member would start empty on its volume.

@@ -56,9 +56,9 @@ pub async fn fail_over(
     }
     if standby.seal() == SealKind::Certificate
         && !options.accepts_open_access
-        && let Some(problem) = check::Target::inspect(target).await.open_access()
+        && let Some(finding) = check::Target::inspect(target).await.open_access().into_finding(Hazard::OpenAccess)
     {
-        return Err(check::refusal(&Hazard::OpenAccess.finding(problem)));
+        return Err(check::refusal(&finding));
     }
     if options.accepted_revision != Some(standby.revision) {
         return Err(confirmation_required(&standby));

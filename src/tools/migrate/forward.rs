@@ -5,7 +5,6 @@ use std::time::Duration;
 use futures::future::join_all;
 use kvorum_client::{Client, Code, Error};
 use kvorum_core::reason::ReasonCode;
-use kvorum_core::transfer::check::Hazard;
 use kvorum_core::transfer::migration::MigrationStatus;
 use kvorum_core::transfer::switch::SwitchMode as Mode;
 use kvorum_core::transfer::{FailureReason, TransferError};
@@ -48,7 +47,7 @@ impl Migration {
         if let Some(error) = survey.forwarding_error.clone() {
             return Err(error);
         }
-        self.enforce(survey.findings(), &[Hazard::OpenAccess])?;
+        self.enforce(survey.findings(), survey.refused_for_forwarding())?;
 
         let import = Import::resume(&self.target, &standby);
         self.adjust_seal(&import, &standby, survey.protection).await?;

@@ -63,6 +63,9 @@ enum Command {
         /// Return even if users or roles have changed since the promotion
         #[arg(long)]
         discard_auth_changes: bool,
+/// Accepted as in the other steps; a return loses no write, so it never asks
+#[arg(short, long)]
+yes: bool,
     },
     /// End the way back and leave the source locked
     Finish {
@@ -103,7 +106,7 @@ pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
         Command::Mirror { common, clients_cut_off } => {
             (common, MigrationStep { clients_cut_off, ..step(MigrationAction::Mirror) })
         }
-        Command::Return { common, discard_auth_changes } => {
+        Command::Return { common, discard_auth_changes, yes: _ } => {
             (common, MigrationStep { discard_auth_changes, ..step(MigrationAction::Return) })
         }
         Command::Finish { common, reclaim, .. } => {
@@ -118,7 +121,7 @@ pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
         }
         Command::Unlock(common) => (common, step(MigrationAction::Unlock)),
     };
-    let warning = asks.then_some("After this, the source can never become the primary again.");
+    let warning = asks.then_some("After this, the source can never become the primary again, and its backups have old data.");
     let (cluster, message) = run_step(session, &common, &step, warning.map(|text| (text, "--yes"))).await?;
     session.print(&cluster, &message)
 }

@@ -1,16 +1,18 @@
 //! `migrate check` and the guided `migrate switch`, which requests one step after another.
 //!
-//! It keeps no state, so it continues after an interruption. The connection settings are in the resource.
+//! `kvorum_core::transfer::guide` has their order. The connection settings are in the resource.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Error, Result, anyhow, ensure};
 use kube::ResourceExt;
 use kvorum_api::{
     ConditionType, ImportPhase, KvorumCluster, MigrationAction, MigrationCheck, MigrationFinding,
     MigrationStep, PromotionResult,
 };
-use kvorum_core::transfer::check::Hazard;
+use kvorum_core::transfer::check::{Finding, Hazard, Report};
+use kvorum_core::transfer::FailureReason;
+use kvorum_core::transfer::guide::{self, Scope, Steps};
 use kvorum_core::transfer::migration::MigrationPhase;
 use kvorum_core::transfer::next_step::NextStep;
 use kvorum_core::transfer::switch::SwitchStatus;
@@ -20,8 +22,6 @@ use crate::migrate::{Common, forward, run_step, state};
 use crate::output;
 use crate::promote::fence_notice;
 use crate::session::{Session, condition, is_true, status_of};
-
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -53,6 +53,7 @@ pub(crate) fn next_step(cluster: &KvorumCluster) -> Option<NextStep> {
         fence: switch.fence,
         source_locked: switch.source_locked,
         abandoned: switch.abandoned,
+returned: switch.returned,
         auth_imported: spec.standby,
         ..Default::default()
     };
@@ -84,114 +85,121 @@ async fn run_check(session: &Session, common: &Common) -> Result<MigrationCheck>
         .context("the check has left no report; repeat it")
 }
 
-fn list<'a>(findings: impl IntoIterator<Item = &'a MigrationFinding>) -> String {
-    findings
-        .into_iter()
-        .map(|finding| output::printable(&format!("{}: {}", finding.name, finding.message)) + "\n")
-        .collect()
+fn to_report(check: MigrationCheck) -> Report {
+    let convert = |MigrationFinding { name, message, unknown }| match name.parse() {
+        Ok(hazard) => Finding { hazard, message, is_unknown: unknown },
+        Err(_) => Hazard::Unknown.finding(format!("{name}, of a newer release: {message}")),
+    };
+    Report { findings: check.findings.into_iter().map(convert).collect(), unseen: check.unseen }
 }
 
 pub(crate) async fn check(session: &Session, common: &Common) -> Result<()> {
-    let report = run_check(session, common).await?;
-    let unseen: String =
-        report.unseen.iter().map(|text| format!("  - {}\n", output::printable(text))).collect();
-    let verdict = if report.findings.is_empty() { "No findings." } else { "" };
-    session
-        .print(&report, &format!("{}This check cannot see:\n{unseen}{verdict}", list(&report.findings)))?;
-    ensure!(report.findings.is_empty(), "the check has findings; neither cluster was changed");
+    let check = run_check(session, common).await?;
+    let text: String = to_report(check.clone()).lines().map(|line| output::printable(&line) + "\n").collect();
+    session.print(&check, &text)?;
+    ensure!(check.findings.is_empty(), "the check has findings; neither cluster was changed");
     Ok(())
 }
 
-/// Returns the findings about clients, which the command waits out.
-fn stop_at_findings(report: &MigrationCheck) -> Result<Vec<&MigrationFinding>> {
-    let (clients, others): (Vec<_>, Vec<_>) =
-        report.findings.iter().partition(|finding| finding.name.parse().is_ok_and(Hazard::concerns_clients));
-    output::note(list(others.iter().copied()));
-    ensure!(
-        others.is_empty(),
-        "the source is still the primary; fix the findings above and repeat this command, or add their names to \
-         spec.bootstrap.migrate.accept"
+pub(crate) async fn run(session: &Session, args: &Args) -> Result<()> {
+    let name = &args.common.cluster;
+    let cluster = session.get(name).await?;
+    let mut steps = OperatorSteps { session, args, cluster, shown: String::new(), since: Instant::now() };
+    guide::run(&mut steps).await?;
+    let target = format!("{name} -n {}", session.namespace());
+    let text = format!(
+        "Go back with `kubectl kvorum migrate return {target}`, or end the migration with `kubectl kvorum migrate \
+         finish {target}`.\n{name} is the primary, and keeps the source current."
     );
-    Ok(clients)
+    session.print(&steps.cluster, &text)
 }
 
-pub(crate) async fn run(session: &Session, args: &Args) -> Result<()> {
-    let (common, name) = (&args.common, &args.common.cluster);
-    let (mut shown, mut since) = (String::new(), Instant::now());
-    loop {
-        let cluster: KvorumCluster = session.get(name).await?;
-        ensure!(
-            cluster.spec.bootstrap.migrate.is_some(),
-            "{name} has no spec.bootstrap.migrate; only a new cluster can have one"
-        );
-        let progress = match next_step(&cluster).unwrap_or(NextStep::WaitForCopy) {
-            NextStep::ReturnOrFinish if is_true(&cluster, ConditionType::WayBackAvailable) => {
-                let text = format!(
-                    "Go back with `kubectl kvorum migrate return {name}`, or end the migration with `kubectl kvorum \
-                     migrate finish {name}`.\n{name} is the primary, and keeps the source current."
-                );
-                return session.print(&cluster, &text);
-            }
-            next => advance(session, args, &cluster, next).await?,
-        };
-        if progress != shown {
-            output::note(&progress);
-            (shown, since) = (progress, Instant::now());
-        }
-        ensure!(
-            since.elapsed() < common.wait.timeout,
-            "no progress for {:?}; run this command again to continue",
-            common.wait.timeout
-        );
-        tokio::time::sleep(POLL_INTERVAL).await;
+struct OperatorSteps<'a> {
+    session: &'a Session,
+    args: &'a Args,
+    cluster: KvorumCluster,
+    /// The last progress, and when it was new.
+    shown: String,
+    since: Instant,
+}
+
+impl OperatorSteps<'_> {
+    fn way_back(&self) -> Option<&str> {
+        condition(&self.cluster, ConditionType::WayBackAvailable).map(|found| found.message.as_str())
     }
 }
 
-/// Runs one step, and returns a line of progress.
-async fn advance(session: &Session, args: &Args, cluster: &KvorumCluster, next: NextStep) -> Result<String> {
-    let (common, migration) = (&args.common, status_of(cluster).migration.unwrap_or_default());
-    let way_back = || condition(cluster, ConditionType::WayBackAvailable).map(|found| found.message.clone());
-    Ok(match next {
-        NextStep::Follow | NextStep::WaitForCopy | NextStep::Wait => state(cluster),
-        NextStep::Forward | NextStep::Standby => {
-            let report = run_check(session, common).await?;
-            report.unseen.iter().for_each(|text| output::note(format!("Not checked: {text}")));
-            stop_at_findings(&report)?;
-            forward(session, common, true).await?.1
+impl Steps for OperatorSteps<'_> {
+    type Error = Error;
+
+    const CHECKS_BEFORE_COPY: bool = false;
+
+    fn say(&mut self, text: &str) {
+        if text != self.shown {
+            output::note(text);
+            (self.shown, self.since) = (text.to_owned(), Instant::now());
         }
-        NextStep::MoveClients => {
-            let report = run_check(session, common).await?;
-            let clients = stop_at_findings(&report)?;
-            if !clients.is_empty() {
-                let endpoints = status_of(cluster).endpoints.join(", ");
-                return Ok(format!("Waiting for clients to move to {endpoints}:\n{}", list(clients)));
-            }
-            let notice =
-                format!("No client uses the source directly. {}", fence_notice(&migration.source_endpoints));
-            let question = (!args.yes).then_some((notice.as_str(), "--yes"));
-            run_step(session, common, &step(MigrationAction::Promote), question).await?.1
-        }
-        NextStep::Mirror => {
-            let notice = "The way back unlocks the source, and a write that a client sends there is lost. Make sure \
-                          that only this cluster and its follower can reach the source.";
-            let mirror = MigrationStep { clients_cut_off: true, ..step(MigrationAction::Mirror) };
-            run_step(
-                session,
-                common,
-                &mirror,
-                (!args.clients_cut_off).then_some((notice, "--clients-cut-off")),
-            )
-            .await?
-            .1
-        }
-        NextStep::ReturnOrFinish => way_back().unwrap_or_default(),
-        NextStep::LockSource | NextStep::Discard | NextStep::Done => {
-            bail!(
-                "there is no way back: {}",
-                way_back().unwrap_or_else(|| "the migration is finished".to_owned())
-            )
-        }
-    })
+    }
+
+    fn accepted(&self) -> Vec<Hazard> {
+        let names = self.cluster.spec.bootstrap.migrate.iter().flat_map(|migrate| &migrate.accept);
+        names.filter_map(|name| name.parse().ok()).collect()
+    }
+
+    async fn observe(&mut self) -> Result<NextStep> {
+        let (name, timeout) = (&self.args.common.cluster, self.args.common.wait.timeout);
+        ensure!(self.since.elapsed() < timeout, "no progress for {timeout:?}; run this command again to continue");
+        self.cluster = self.session.get(name).await?;
+        ensure!(
+            self.cluster.spec.bootstrap.migrate.is_some(),
+            "{name} has no spec.bootstrap.migrate; only a new cluster can have one"
+        );
+        Ok(next_step(&self.cluster).unwrap_or(NextStep::WaitForCopy))
+    }
+
+    async fn check(&mut self, _: Scope) -> Result<Report> { run_check(self.session, &self.args.common).await.map(to_report) }
+
+    fn describe_copy(&self) -> String { state(&self.cluster) }
+
+    fn target_endpoints(&self) -> String { status_of(&self.cluster).endpoints.join(", ") }
+
+    async fn forward(&mut self) -> Result<()> { forward(self.session, &self.args.common, true).await.map(drop) }
+
+    async fn switch(&mut self) -> Result<Option<String>> {
+        let (session, common) = (self.session, &self.args.common);
+        let notice = fence_notice(&status_of(&self.cluster).migration.unwrap_or_default().source_endpoints);
+        let question = (!self.args.yes).then_some((notice.as_str(), "--yes"));
+        let Err(error) = run_step(session, common, &step(MigrationAction::Promote), question).await else {
+            return Ok(None);
+        };
+        // A check has just run, so a refusal in the status belongs to this request.
+        let last = status_of(&session.get(&common.cluster).await?).migration.and_then(|migration| migration.last_promotion);
+        let refusal = last.filter(|last| last.reason == Some(FailureReason::ConfirmationRequired.to_string()));
+        refusal.map(|last| Some(last.message)).ok_or(error)
+    }
+
+    async fn mirror(&mut self) -> Result<()> {
+        let notice = "The way back unlocks the source, and a write that a client sends there is lost. Make sure \
+                      that only this cluster and its follower can reach the source.";
+        let mirror = MigrationStep { clients_cut_off: true, ..step(MigrationAction::Mirror) };
+        let question = (!self.args.clients_cut_off).then_some((notice, "--clients-cut-off"));
+        let (_, result) = run_step(self.session, &self.args.common, &mirror, question).await?;
+        self.say(&result);
+        Ok(())
+    }
+
+    async fn describe_lag(&mut self) -> Result<Option<String>> {
+        let is_current = is_true(&self.cluster, ConditionType::WayBackAvailable);
+        Ok((!is_current).then(|| self.way_back().unwrap_or_default().to_owned()))
+    }
+
+    fn refuse(&self, problem: &str, names: &str) -> Error {
+        anyhow!("{problem}, or add to spec.bootstrap.migrate.accept: [{names}]")
+    }
+
+    fn report_lost_way_back(&self) -> Error {
+        anyhow!("there is no way back: {}", self.way_back().unwrap_or("the migration is finished"))
+    }
 }
 
 #[cfg(test)]
@@ -215,4 +223,13 @@ mod tests {
         assert!(describe("Completed", "Mirroring").contains("kubectl kvorum migrate return db"));
         assert_eq!(describe("Completed", "Finished"), "");
     }
+
+#[test]
+fn after_a_return_the_status_points_to_the_source() {
+let mut cluster = crate::fixture::cluster();
+cluster.spec.bootstrap.migrate = Some(Default::default());
+let migration = "{phase: Following, switch: {mode: Forwarding, returned: true}}";
+cluster.status.as_mut().unwrap().migration = serde_yaml::from_str(migration).unwrap();
+assert!(describe_next_step(&cluster).unwrap().contains("move the clients back"));
+}
 }

@@ -13,13 +13,13 @@ use kvorum_testkit::member::Member;
 use super::fixture::*;
 use super::switch::{PROMOTE, assert_locked, follow, started_etcd, step};
 
-async fn hazards(migrate: &Migrate<'_>) -> Vec<Hazard> {
+pub(super) async fn hazards(migrate: &Migrate<'_>) -> Vec<Hazard> {
     let report = migrate.spawn("check --report-only --quiet-period=1s").succeed().await.check.unwrap();
     assert!(!report.unseen.is_empty());
     report.findings.iter().map(|finding| finding.hazard).collect()
 }
 
-async fn keep_writing(member: &Member) {
+pub(super) async fn keep_writing(member: &Member) {
     loop {
         put(member.client(), "direct", "").await;
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -115,6 +115,8 @@ fn the_guided_command_waits_for_clients_asks_and_continues() {
         .unwrap();
         let mut migrate = Migrate::new(ctx, "", &[]);
         migrate.flags = format!("--config-file={} --command-timeout=20s", file.display());
+// The file overrides the variables of an etcd administrator's shell.
+migrate.environment.push(("ETCDCTL_ENDPOINTS".into(), etcd.client_url.clone()));
         let switch = |flags: &str| migrate.spawn(&format!("switch --quiet-period=1s --timeout=30s {flags}"));
 
         let interrupted = switch("--yes");
@@ -140,7 +142,9 @@ fn the_guided_command_waits_for_clients_asks_and_continues() {
         let returning = migrate.spawn("return --timeout=30s");
         returning.wait_for_line("next-step: the source is the primary; move the clients back").await;
         returning.succeed().await;
+assert!(migrate.status().await.next_step.unwrap().contains("move the clients back"));
         assert_eq!(step(&migrate, "forward --stop").await.mode, SwitchMode::Idle);
+assert!(migrate.status().await.next_step.unwrap().starts_with("the source is the primary again"));
         assert_eq!(contents(etcd.client()).await.0, revision);
     });
 }

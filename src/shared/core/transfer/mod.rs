@@ -7,6 +7,8 @@ mod backup;
 pub mod check;
 #[doc(hidden)]
 pub mod config_file;
+#[doc(hidden)]
+pub mod guide;
 pub mod migration;
 #[doc(hidden)]
 pub mod next_step;

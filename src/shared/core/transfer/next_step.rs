@@ -13,6 +13,10 @@ pub enum NextStep {
     Standby,
     /// The target forwards.
     MoveClients,
+    /// The target forwards after a return.
+    MoveClientsBack,
+    /// The target has stopped forwarding after a return.
+    Returned,
     /// A promotion or a return is in progress.
     Wait,
     Mirror,
@@ -32,6 +36,8 @@ impl NextStep {
             _ if switch.abandoned => NextStep::Discard,
             (MigrationPhase::Pending, _) => NextStep::Follow,
             (MigrationPhase::Downloading | MigrationPhase::Loading, _) => NextStep::WaitForCopy,
+(_, SwitchMode::Idle) if switch.returned => NextStep::Returned,
+(_, SwitchMode::Forwarding) if switch.returned => NextStep::MoveClientsBack,
             (MigrationPhase::Following, SwitchMode::Idle) if switch.auth_imported => NextStep::Standby,
             (MigrationPhase::Following, SwitchMode::Idle) => NextStep::Forward,
             (_, SwitchMode::Forwarding) => NextStep::MoveClients,
@@ -63,6 +69,14 @@ impl NextStep {
             ),
             NextStep::MoveClients => {
                 format!("move the clients to the target; {switch} shows who is left, and then switches")
+            }
+            NextStep::MoveClientsBack => format!(
+                "the source is the primary; move the clients back to it, with the backup jobs, and run {}, or \
+                 switch again with {switch}",
+                run("forward", "--stop")
+            ),
+            NextStep::Returned => {
+                format!("the source is the primary again; remove the target, or switch again with {switch}")
             }
             NextStep::Wait => "wait for the step in progress, which completes or is aborted".to_owned(),
             NextStep::Mirror => format!(

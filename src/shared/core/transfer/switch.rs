@@ -21,6 +21,12 @@ pub fn is_fence(member_id: u64) -> bool {
     member_id >> FENCE_RANDOM_BITS == FENCE_PREFIX
 }
 
+/// Returns the fence that one of the `errors` in a member's status reports, such as `memberID:1 alarm:CORRUPT`.
+pub fn parse_fence(error: &str) -> Option<u64> {
+    let id = error.split_whitespace().find_map(|word| word.strip_prefix("memberID:"))?.parse().ok()?;
+    (is_fence(id) && error.contains("alarm:CORRUPT")).then_some(id)
+}
+
 /// Returns the name of the empty role that records an emergency return. Its number is the source's auth revision
 /// before it was added. Unlike a key, a role can be added behind the fence, and creates no revision.
 pub fn return_record(auth_revision: u64) -> String {
@@ -141,4 +147,7 @@ pub struct SwitchStatus {
     /// An emergency return has made the source the primary, so the target refuses clients.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub abandoned: bool,
+    /// A return has made the source the primary again.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub returned: bool,
 }

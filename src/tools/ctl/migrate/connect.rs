@@ -10,12 +10,16 @@ use kvorum_migrate::Migration;
 use super::source;
 use crate::cli::Flags;
 use crate::fail::{Failure, describe_io};
-use crate::globals::{Globals, log_line};
+use crate::globals::{self, Globals, log_line};
 use crate::print::Format;
 use crate::{Session, say};
 
-/// Sets the flags that the command line has left out.
-fn apply_config_file(flags: &mut Flags) -> Result<(), Failure> {
+/// The flags that each say who calls the target.
+const IDENTITIES: [&str; 3] = ["user", "credential-file", "auth-jwt-token"];
+
+/// Sets the flags that the command line has left out. The file overrides `ETCDCTL_` variables, which usually describe
+/// the source.
+fn apply_config_file(Session { flags, environment, endpoints, .. }: &mut Session) -> Result<(), Failure> {
     let Some(path) = flags.non_empty("config-file").map(str::to_owned) else { return Ok(()) };
     let invalid = |problem: String| Failure::bad_args(format!("--config-file={path}: {problem}"));
     for (key, value) in config_file::read(path.as_ref()).map_err(invalid)? {
@@ -32,6 +36,12 @@ fn apply_config_file(flags: &mut Flags) -> Result<(), Failure> {
         let is_overridden = flags.changed(flag) || flag == "password" && flags.changed("user");
         if flags.has(flag) && !is_overridden {
             flags.set(flag, &value).map_err(invalid)?;
+let replaced: &[&str] = match flag {
+"endpoints" if !flags.changed("discovery-srv") => { endpoints.clear(); &["endpoints", "discovery-srv"] }
+_ if IDENTITIES.contains(&flag) => &IDENTITIES,
+_ => &[flag],
+};
+environment.retain(|(name, _)| replaced.iter().all(|flag| globals::variable(flag) != *name));
         }
     }
     Ok(())
@@ -39,7 +49,7 @@ fn apply_config_file(flags: &mut Flags) -> Result<(), Failure> {
 
 fn read_globals(session: &mut Session) -> Result<Globals, Failure> {
     let [] = session.text_args("migrate takes no arguments; use --source-endpoints and --endpoints")?;
-    apply_config_file(&mut session.flags)?;
+    apply_config_file(session)?;
     let (globals, printer) = session.globals()?;
     if !matches!(printer.format, Format::Simple | Format::Json) {
         let format = session.flags.text("write-out");
@@ -70,9 +80,10 @@ pub(super) fn read_source(session: &mut Session) -> Result<(Client, Option<Clien
 pub(super) fn read_migration(session: &mut Session) -> Result<Migration, Failure> {
     let globals = read_globals(session)?;
     let (target, source, flags) = (globals.client()?, source::client(session, globals)?, &session.flags);
-    let warn = |Finding { hazard, message }: &Finding| {
-        say(&log_line("warn", message, &[("finding", &hazard.to_string())]))
-    };
+let warn = |Finding { hazard, message, is_unknown }: &Finding| {
+let result = if *is_unknown { "unknown" } else { "failed" };
+say(&log_line("warn", message, &[("finding", &hazard.to_string()), ("result", result)]))
+};
     Ok(Migration {
         target: source::add_import_key(session, target)?,
         source,

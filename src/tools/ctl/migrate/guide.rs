@@ -1,6 +1,5 @@
 //! `migrate check` and the guided `migrate switch`.
 
-use kvorum_core::transfer::check::Report;
 use kvorum_core::transfer::migration::MigrationStatus;
 use kvorum_core::transfer::{FailureReason, TransferError};
 use kvorum_migrate::{Console, Question};
@@ -34,7 +33,7 @@ pub(crate) async fn check(mut session: Session) -> Result<(), Failure> {
     if flags.text("write-out") == "json" {
         print_status(&session, status)?
     } else {
-        print(render(&report))?
+        print(String::from_iter(report.lines().map(|line| printable(&line) + "\n")))?
     }
     match report.findings.len() {
         count @ 1.. if !flags.bool("report-only") => Err(Failure::failed(format!(
@@ -43,13 +42,6 @@ pub(crate) async fn check(mut session: Session) -> Result<(), Failure> {
         ))),
         _ => Ok(()),
     }
-}
-
-fn render(report: &Report) -> String {
-    let findings = report.findings.iter().map(|finding| printable(&finding.to_string()) + "\n");
-    let unseen = report.unseen.iter().map(|text| format!("  - {text}\n"));
-    let verdict = report.findings.is_empty().then(|| "No findings.\n".to_owned());
-    findings.chain(["This check cannot see:\n".to_owned()]).chain(unseen).chain(verdict).collect()
 }
 
 pub(crate) async fn switch(mut session: Session) -> Result<(), Failure> {

@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use kvorum_core::transfer::migration::{MigrationPhase, MigrationStatus};
 use kvorum_core::transfer::next_step::NextStep;
 use kvorum_core::transfer::{FailureReason, TransferError};
-use kvorum_migrate::{self as migrate, FollowOptions};
+use kvorum_migrate::{self as migrate, FollowOptions, Migration};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -37,11 +37,28 @@ pub(super) async fn follow(mut session: Session) -> Result<(), Failure> {
         let (report, latest) = watch::channel(MigrationStatus::default());
         transfer::serve_status(flags.text("status-listen"), move || latest.borrow().clone()).await?;
         tokio::select! {
-            result = migration.follow(options, &report) => result,
+            result = follow_across_password_change(&session, migration, options, &report) => result,
             never = log_progress(report.subscribe()) => match never {},
         }
     };
     print_status(&session, transfer::run(flags.text("result-file"), work).await?)
+}
+
+/// A follower that copies its own new password into the target ends the validity of the old one there.
+async fn follow_across_password_change(
+    session: &Session, mut migration: Migration, mut options: FollowOptions, report: &watch::Sender<MigrationStatus>,
+) -> Result<MigrationStatus, TransferError> {
+    let mut renewed = source::target_with_new_password(session)?;
+    loop {
+        let result = migration.follow(options, report).await;
+        let is_denied = result.as_ref().is_err_and(|error| error.reason == FailureReason::ClusterAccessDenied);
+        // Only a target that has proved to be the source's copy gets the source's password.
+        let has_followed = report.borrow().phase != MigrationPhase::Pending;
+        let Some(target) = renewed.take().filter(|_| is_denied && has_followed) else { return result };
+        let note = "the target has copied the source's password; give the new one to --user from now on";
+        say(&log_line("info", note, &[]));
+        (migration.target, options.restart) = (target, false);
+    }
 }
 
 pub(super) async fn promote(mut session: Session) -> Result<(), Failure> {
@@ -117,35 +134,36 @@ async fn log_progress(mut updates: watch::Receiver<MigrationStatus>) -> Infallib
 }
 
 fn command_line(flags: &Flags, verb: &str, arguments: &str) -> String {
-    let file =
-        flags.non_empty("config-file").map(|path| format!(" --config-file={path}")).unwrap_or_default();
+let is_plain = |path: &str| path.chars().all(|char| char.is_alphanumeric() || "/._-".contains(char));
+let file = match flags.non_empty("config-file") {
+Some(path) if is_plain(path) => format!(" --config-file={path}"),
+Some(path) => format!(" --config-file='{}'", path.replace('\'', r"'\''")),
+None => String::new(),
+};
     format!("kvorumctl migrate {verb}{file} {arguments}").trim_end().to_owned()
 }
 
-fn next_step(flags: &Flags, status: &MigrationStatus) -> Option<String> {
-    let step = NextStep::of(status.phase, status.switch.as_ref());
-    let text = step.describe(|verb, arguments| command_line(flags, verb, arguments))?;
-    Some(match status.switch.as_ref().and_then(|switch| switch.has_follower) {
-        Some(false) => format!(
-            "no follower reaches both clusters, so run `{}`; then {text}",
-            command_line(flags, "follow", "")
-        ),
+/// `command` returns the command line for a verb of `migrate` and its flags.
+pub(crate) fn next_step(status: &MigrationStatus, command: impl Fn(&str, &str) -> String) -> Option<String> {
+    let (step, follow) = (NextStep::of(status.phase, status.switch.as_ref()), command("follow", ""));
+    let text = step.describe(command)?;
+    Some(match (step, status.switch.as_ref().and_then(|switch| switch.has_follower)) {
+        (NextStep::Returned, _) => text,
+        (_, Some(false)) => format!("no follower reaches both clusters, so run `{follow}`; then {text}"),
+        // A follower that has just ended, such as that of the guided command, still counts as running.
+        (NextStep::ReturnOrFinish, _) => format!("keep `{follow}` running, or the source falls behind; {text}"),
         _ => text,
     })
 }
 
 fn print_status(session: &Session, mut status: MigrationStatus) -> Result<(), Failure> {
     if status.phase != MigrationPhase::Unknown {
-        status.next_step = next_step(&session.flags, &status);
+        status.next_step = next_step(&status, |verb, arguments| command_line(&session.flags, verb, arguments));
     }
-    write_status(session, &status)
-}
-
-fn write_status(session: &Session, status: &MigrationStatus) -> Result<(), Failure> {
     if session.flags.text("write-out") == "json" {
-        return print(serde_json::to_string(status).map_err(Failure::failed)? + "\n");
+        return print(serde_json::to_string(&status).map_err(Failure::failed)? + "\n");
     }
-    print(fields(status).iter().map(|(name, value)| format!("{name}: {value}\n")).collect::<String>())
+    print(fields(&status).iter().map(|(name, value)| format!("{name}: {value}\n")).collect::<String>())
 }
 
 fn fields(status: &MigrationStatus) -> Vec<(&'static str, String)> {

@@ -3,15 +3,17 @@
 use std::time::Duration;
 
 use kvorum_core::transfer::check::Hazard;
+use kvorum_core::transfer::guide::MOVE_BACKUPS;
 use kvorum_core::transfer::switch::SwitchStatus;
 use kvorum_core::transfer::{FailureReason, TransferError};
 use kvorum_migrate::{self as migrate, FailoverOptions, ReturnOptions, SwitchOptions};
 
 use super::connect::{read_accepted, read_clients, read_migration, read_source};
-use super::{command_line, perform, print_status, run_step, write_status};
+use super::{perform, print_status, run_step};
 use crate::cli::Flags;
 use crate::fail::Failure;
-use crate::{Session, print};
+use crate::globals::log_line;
+use crate::{Session, print, say};
 
 const TIMEOUT_MAX: Duration = Duration::from_mins(10);
 
@@ -55,13 +57,9 @@ pub(crate) async fn back(mut session: Session) -> Result<(), Failure> {
         migration?.return_to_source(options).await
     };
     let mut status = perform(&session, work).await?;
-    // The target's state is the same as before a switch, so only this command knows the direction.
-    status.next_step = Some(format!(
-        "the source is the primary; move the clients back to it and run `{}`, or switch again with `{}`",
-        command_line(flags, "forward", "--stop"),
-        command_line(flags, "switch", "")
-    ));
-    write_status(&session, &status)
+    // A target before Kvorum 0.5 does not report the direction.
+status.switch.iter_mut().for_each(|switch| switch.returned = true);
+print_status(&session, status)
 }
 
 pub(crate) async fn emergency_return(mut session: Session) -> Result<(), Failure> {
@@ -85,7 +83,9 @@ pub(crate) async fn emergency_return(mut session: Session) -> Result<(), Failure
 
 pub(crate) async fn finish(mut session: Session) -> Result<(), Failure> {
     let (migration, flags) = (read_migration(&mut session), &session.flags);
-    run_step(&session, async { migration?.finish(flags.bool("reclaim")).await }).await
+    run_step(&session, async { migration?.finish(flags.bool("reclaim")).await }).await?;
+say(&log_line("info", MOVE_BACKUPS, &[]));
+Ok(())
 }
 
 pub(crate) async fn failover(mut session: Session) -> Result<(), Failure> {
@@ -124,7 +124,7 @@ fn invalid(message: String) -> TransferError {
     FailureReason::InvalidArgument.error(message)
 }
 
-pub(super) fn fields(switch: &SwitchStatus) -> [(&'static str, Option<String>); 13] {
+pub(super) fn fields(switch: &SwitchStatus) -> [(&'static str, Option<String>); 14] {
     let flag = |is_set: bool| is_set.then(|| "true".to_owned());
     [
         ("mode", Some(format!("{:?}", switch.mode))),
@@ -132,6 +132,7 @@ pub(super) fn fields(switch: &SwitchStatus) -> [(&'static str, Option<String>); 
         ("source-locked", flag(switch.source_locked)),
         ("failed-over", flag(switch.failed_over)),
         ("abandoned", flag(switch.abandoned)),
+("returned", flag(switch.returned)),
         ("auth-changed", flag(switch.auth_changed)),
         ("synced-at", switch.synced_at.map(|time| time.to_string())),
         (

@@ -6,6 +6,9 @@ use jiff::{SignedDuration, Timestamp};
 use kvorum_client::{MemberState, ServerState, StandbyPhase};
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::space::{Limit, Usage};
+use kvorum_core::transfer::migration::MigrationStatus;
+use kvorum_core::transfer::next_step::NextStep;
+use kvorum_core::transfer::switch::parse_fence;
 use kvorum_core::types::MemberId;
 use serde::Serialize;
 
@@ -14,6 +17,7 @@ use crate::screen;
 
 /// The members are asked at slightly different times, so a busy one always seems a little behind.
 const IN_SYNC_LAG_MAX: u64 = 1000;
+const UNKNOWN_MEMBER: &str = "unknown";
 const QUOTA_WARNING_PERCENT: i64 = 80;
 const EXPIRY_WARNING: SignedDuration = SignedDuration::from_hours(14 * 24);
 
@@ -72,6 +76,9 @@ impl Phase {
 pub(super) struct Alarm {
     pub alarm: String,
     pub member: String,
+/// A switch has raised it to lock this cluster, and `member` does not exist.
+#[serde(skip_serializing_if = "std::ops::Not::not")]
+pub fence: bool,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -165,7 +172,7 @@ impl Summary {
                 .collect(),
             size_bytes: probes.iter().filter_map(|probe| size(probe)).max(),
             quota_bytes: probes.iter().filter_map(|probe| quota(probe)).min(),
-            alarms: alarms(&probes, name_of),
+            alarms: alarms(&probes, &listed, name_of),
             auth_enabled: survey
                 .probes
                 .iter()
@@ -182,6 +189,9 @@ impl Summary {
             members,
             ..Summary::default()
         };
+if let Some(switch) = unfinished_switch(survey).and_then(|status| status.switch.as_ref()) {
+summary.operation = Some(format!("Unfinished migration, in mode {:?}", switch.mode));
+}
         summary.phase = summary.decide_phase(&probes);
         summary.warnings = summary.list_warnings(survey, &probes, now);
         summary.action = summary.choose_action(survey);
@@ -235,6 +245,10 @@ impl Summary {
                 ));
             }
         }
+let migrations = || probes.iter().filter_map(|probe| probe.migration.as_ref());
+if let Some(Err(error)) = migrations().min_by_key(|result| result.is_err()) {
+warnings.push(format!("A migration may be unfinished, because its state cannot be read: {error}"));
+}
         if probes.iter().any(|probe| probe.is_denied) {
             warnings.push(match &survey.login_error {
                 Some(error) => format!("Names and alarms may be missing, because the login failed: {error}"),
@@ -302,6 +316,10 @@ impl Summary {
         let blocked = reporting(|state| state.blocked.is_some());
         let unfenced = of_earlier_epochs(survey.probes.iter().filter(|probe| !is_foreign(survey, probe)));
         let pending = self.action_for_pending_votes().filter(|_| self.leader.is_none());
+let corrupt = || self.alarms.iter().flatten().filter(|raised| raised.alarm == "CORRUPT");
+let command = |verb: &str, flags: &str| format!("kvorumctl migrate {verb} --config-file=FILE {flags}").trim_end().to_owned();
+let migration = unfinished_switch(survey).and_then(|status| crate::migrate::next_step(status, command));
+let migration = migration.map(|step| format!("Continue the migration: {step}."));
         Some(match self.phase {
             Phase::Unreachable if survey.probes.iter().any(|probe| probe.is_denied) => {
                 "Pass --user or a client certificate.".to_owned()
@@ -317,6 +335,16 @@ impl Summary {
                 "Keep the data directory of {diverged}, and choose which writes to keep \
                  (docs/recovery.md#ways-to-lose-a-disk)."
             ),
+            _ if corrupt().any(|raised| raised.fence) => {
+                "A switch to another cluster has locked this one. Do not disarm the fence, or both clusters accept \
+                 writes. Point clients and backup jobs at the new cluster, or see docs/operations/switch-stuck.md."
+                    .to_owned()
+            }
+            _ if corrupt().any(|raised| raised.member == UNKNOWN_MEMBER) => {
+                "Pass --user or a client certificate, to see whether the CORRUPT alarm names a member or is the \
+                 fence of a switch."
+                    .to_owned()
+            }
             _ if self.has_alarm("CORRUPT") => {
                 "Replace the member that the CORRUPT alarm names (docs/operations/data-differ.md).".to_owned()
             }
@@ -340,6 +368,7 @@ impl Summary {
             _ if self.has_alarm("NOSPACE") => {
                 "Free space, then run `kvorumctl alarm disarm` (docs/operations/disk-full.md).".to_owned()
             }
+Phase::Unavailable if migration.is_some() => return migration,
             Phase::Unavailable if self.operation.is_some() => {
                 "Finish the restore, or see `kvorumctl migrate status`.".to_owned()
             }
@@ -350,7 +379,7 @@ impl Summary {
             _ if down.is_empty() && !damaged.is_empty() => {
                 format!("Wait for the repair of {damaged}. If it stalls, see docs/operations/data-differ.md.")
             }
-            _ if down.is_empty() => return None,
+            _ if down.is_empty() => return migration,
             _ => format!(
                 "Start or replace {down}. Further failures that the cluster survives: {}.",
                 up.saturating_sub(quorum)
@@ -534,6 +563,14 @@ fn version(probe: &Probe) -> Option<String> {
     own.or_else(|| Some(format!("etcd {}", probe.status.as_ref()?.version)))
 }
 
+/// A standby that only follows its primary is in its final state.
+fn unfinished_switch(survey: &Survey) -> Option<&MigrationStatus> {
+    let mut own = survey.probes.iter().filter(|probe| !is_foreign(survey, probe));
+    let status = own.find_map(|probe| probe.migration.as_ref()?.as_ref().ok())?;
+    let step = NextStep::of(status.phase, Some(status.switch.as_ref()?));
+    (!matches!(step, NextStep::Done | NextStep::Standby)).then_some(status)
+}
+
 fn import(state: &MemberState) -> Option<String> {
     let standby = state.standby.as_ref().filter(|standby| standby.phase != StandbyPhase::Promoted)?;
     let phase = format!("{:?}", standby.phase).to_lowercase();
@@ -541,16 +578,18 @@ fn import(state: &MemberState) -> Option<String> {
 }
 
 /// Reads the alarms from the newest status, because listing them needs a quorum.
-fn alarms(probes: &[&Probe], name_of: impl Fn(&String) -> String) -> Option<BTreeSet<Alarm>> {
+fn alarms(probes: &[&Probe], listed: &BTreeMap<String, Listed>, name_of: impl Fn(&String) -> String) -> Option<BTreeSet<Alarm>> {
     let statuses = probes.iter().filter_map(|probe| probe.status.as_ref());
     let parse = |error: &String| {
         let field = |name| error.split_whitespace().find_map(|word| word.strip_prefix(name));
         let id = field("memberID:").and_then(|id| id.parse().ok()).unwrap_or_default();
-        Some(Alarm { alarm: field("alarm:")?.to_owned(), member: name_of(&MemberId(id).to_string()) })
+let id = MemberId(id).to_string();
+let fence = parse_fence(error).is_some() && !listed.contains_key(&id);
+Some(Alarm { alarm: field("alarm:")?.to_owned(), member: name_of(&id), fence })
     };
     if let Some(status) = statuses.max_by_key(|status| status.raft_applied_index) {
         return Some(status.errors.iter().filter_map(parse).collect());
     }
     let alarm = probes.iter().find_map(|probe| probe.health_alarm.clone())?;
-    Some(BTreeSet::from([Alarm { alarm, member: "unknown".to_owned() }]))
+    Some(BTreeSet::from([Alarm { alarm, member: UNKNOWN_MEMBER.to_owned(), fence: false }]))
 }

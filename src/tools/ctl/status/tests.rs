@@ -221,3 +221,15 @@ fn a_voter_without_data_is_not_offered_as_a_way_to_a_quorum() {
         "{action}"
     );
 }
+
+#[test]
+fn a_member_whose_id_starts_like_a_fence_is_still_corrupt() {
+    const ID: u64 = 0x4b56 << 48;
+    for (third, advice) in [(3, "Do not disarm the fence"), (ID, "Replace the member")] {
+        let summary = summarize(|survey| {
+            survey.list.as_mut().unwrap()[2].id = third;
+            status(survey, 0).errors.push(format!("memberID:{ID} alarm:CORRUPT "));
+        });
+        assert!(summary.action.unwrap().contains(advice));
+    }
+}

@@ -8,14 +8,15 @@ use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use kvorum_client::{Client, describe_switch};
 use kvorum_core::transfer::TransferError;
-use kvorum_core::transfer::check::{Finding, Hazard, Report};
+use kvorum_core::transfer::check::{Hazard, Report, Verdict};
 use kvorum_proto::etcdserverpb::LeaseTimeToLiveRequest;
-use kvorum_proto::kvorumpb::{InspectRequest, InspectResponse, MemberFacts, Phase, StandbyStatus};
+use kvorum_proto::kvorumpb::{InspectRequest, InspectResponse, MemberFacts, Phase, StandbyStatus, StatusRequest};
 use kvorum_transfer::feed::{Feed, Position, Update};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::holders::{self, Forwarded, Holder, Sample};
-use super::metrics;
+use super::findings::MISSING_VOTER;
+use super::{members, metrics};
 use crate::direct::{self, Write};
 use crate::forward::{inspect_members, no_lists};
 use crate::rules::Key;
@@ -33,6 +34,9 @@ const COMMIT_SAMPLES: usize = 9;
 const WINDOW_AFTER_WRITE: Duration = Duration::from_secs(5);
 /// A lease that has run out is revoked within this many milliseconds.
 const EXPIRY_MILLIS: i64 = 3000;
+/// A running follower renews its claim within this time.
+const BEAT_TIMEOUT: Duration = Duration::from_secs(4);
+const OLD_TARGET: &str = "the target runs Kvorum 0.3, which does not report what it forwards; upgrade it";
 const NAMED_LEASES: usize = 3;
 
 pub(crate) struct Clients {
@@ -80,33 +84,49 @@ impl Migration {
         if quiet.is_some_and(|seconds| seconds < WINDOW_AFTER_WRITE.as_secs()) {
             window = window.max(WINDOW_AFTER_WRITE);
         }
-        let has_follower = standby.phase() == Phase::Following && switch.has_follower != Some(false);
-        let streams = self.count_streams(has_follower).await;
-        let forwards = standby.mode().is_forwarding();
-        let (mut report, (of_leases, leases)) = try_join(
+        let streams = self.count_streams(member, standby).await;
+        let keep_alives = streams.clone().map(|streams| streams.keep_alives);
+        let ((rate, writes), mut clients) = try_join(
             self.find_writers(member, window),
-            self.find_lease_holders(member, streams.map(|streams| streams.keep_alives), forwards),
+            self.find_lease_holders(member, keep_alives, standby.mode().is_forwarding()),
         )
         .await?;
-        report.findings.extend(of_leases.findings);
-        report.unseen.extend(of_leases.unseen);
-        match streams {
-            Some(Streams { watches: 0, .. }) => {}
-            Some(Streams { watches, .. }) => report.findings.push(Hazard::DirectWatches.finding(format!(
+        let watches = match streams {
+            Ok(Streams { watches: 0, .. }) => Verdict::Passed,
+            Ok(Streams { watches, .. }) => Verdict::Failed(format!(
                 "the source serves {watches} watch streams of other clients, which would get neither events nor an \
-                 error after the switch; restart those clients with the target's endpoints"
-            ))),
-            None => report.unseen.push("clients that only watch, because a member's metrics or facts are missing".into()),
-        }
-        Ok(Clients { report, leases })
+                 error after the switch; restart those clients with the target's endpoints; stop an archiver, and \
+                 start it at the target after the switch"
+            )),
+            Err(cause) => Verdict::Unknown(format!("cannot count the watches at the source, because {cause}")),
+        };
+        let checks = [(Hazard::WriteRate, rate), (Hazard::DirectWrites, writes), (Hazard::DirectWatches, watches)];
+        let findings = &mut clients.report.findings;
+        findings.extend(checks.into_iter().filter_map(|(hazard, verdict)| verdict.into_finding(hazard)));
+        findings.sort_by_key(|finding| finding.hazard);
+        Ok(clients)
     }
 
-    async fn count_streams(&self, has_follower: bool) -> Option<Streams> {
+    /// Returns whether a follower watches the source. One that has just died must not hide a client's watch.
+    async fn has_follower(&self, standby: &StandbyStatus) -> bool {
+        let renewal = async {
+            while standby.claim().is_some()
+                && !self.target.call(&StatusRequest {}).await.is_ok_and(|now| now.claim() != standby.claim())
+            {
+                sleep(SAMPLE_INTERVAL).await;
+            }
+        };
+        standby.phase() == Phase::Following && timeout(BEAT_TIMEOUT, renewal).await.is_ok()
+    }
+
+    /// Fails with the cause and the fix unless every member of both clusters reports its streams.
+    async fn count_streams(&self, member: &Client, standby: &StandbyStatus) -> Result<Streams, String> {
+        let list = members::list(member).await.ok_or("the source has not returned its member list")?;
         let facts = async || {
             let members = inspect(&self.target, no_lists()).await;
-            direct::generations(&members)?;
+            direct::generations(&members).ok_or(MISSING_VOTER)?;
             let by_id = members.iter().map(|member| Some((member.header?.member_id, member.facts?)));
-            by_id.collect::<Option<BTreeMap<_, _>>>()
+            by_id.collect::<Option<BTreeMap<_, _>>>().ok_or(OLD_TARGET)
         };
         let sum = |facts: &BTreeMap<u64, MemberFacts>, count: fn(&MemberFacts) -> u64| {
             facts.values().map(count).sum::<u64>()
@@ -114,40 +134,47 @@ impl Migration {
         let sources: Vec<_> = self.source.clone().with_call_timeout(MEMBER_TIMEOUT).each().collect();
         let (mut before, mut fewest) = (facts().await?, Streams { watches: u64::MAX, keep_alives: u64::MAX });
         for _ in 0..SAMPLES {
-            let mut pages: Vec<_> =
-                join_all(sources.iter().map(metrics::read)).await.into_iter().flatten().collect();
-            pages.sort_by(|a, b| a.member().cmp(&b.member()));
-            pages.dedup_by(|a, b| a.member().is_some() && a.member() == b.member());
-            let watches = pages.iter().filter_map(metrics::Page::watch_streams).reduce(|a, b| a + b)?;
-            let keep_alives: u64 = pages.iter().map(metrics::Page::keep_alive_streams).sum();
+            let pages = join_all(sources.iter().map(metrics::read)).await.into_iter().flatten();
+            let counts: BTreeMap<_, _> = pages
+                .filter_map(|page| Some((page.member_id()?, (page.watch_streams()?, page.keep_alive_streams()))))
+                .collect();
+            if let Some(names) = members::name_missing(&list, |id| counts.contains_key(&id)) {
+                return Err(format!(
+                    "no source endpoint serves /metrics of {names}; list every member in --source-endpoints; if etcd \
+                     has --listen-client-http-urls, check its connections yourself"
+                ));
+            }
+            let watches: u64 = counts.values().map(|(watches, _)| watches).sum();
+            let keep_alives: u64 = counts.values().map(|(_, keep_alives)| keep_alives).sum();
             let after = facts().await?;
-            let own_watches = sum(&after, |facts| facts.watch_streams) + u64::from(has_follower);
+            let own_watches = sum(&after, |facts| facts.watch_streams);
             let own_renewals =
                 sum(&after, |facts| facts.renewals).saturating_sub(sum(&before, |facts| facts.renewals));
             fewest.watches = fewest.watches.min(watches.saturating_sub(own_watches));
             fewest.keep_alives = fewest.keep_alives.min(keep_alives.saturating_sub(own_renewals));
-            if fewest.watches + fewest.keep_alives == 0 {
+            if fewest.watches <= u64::from(standby.phase() == Phase::Following) && fewest.keep_alives == 0 {
                 break;
             }
             before = after;
             sleep(SAMPLE_INTERVAL).await;
         }
-        Some(fewest)
+if fewest.watches > 0 && self.has_follower(standby).await { fewest.watches -= 1; }
+Ok(fewest)
     }
 
-    async fn find_writers(&self, member: &Client, window: Duration) -> Result<Report, TransferError> {
+/// Returns the verdicts on the write rate and on direct writes.
+async fn find_writers(&self, member: &Client, window: Duration) -> Result<(Verdict, Verdict), TransferError> {
         let generations = direct::generations(&inspect(&self.target, no_lists()).await);
         let (first, started) = (source::head(member).await?, Instant::now());
         sleep(window).await;
         let (last, elapsed) = (source::head(member).await?, started.elapsed());
-        let mut report = Report::default();
-        report.findings.extend(judge_rate(member, last.revision - first.revision, elapsed).await?);
+let rate = judge_rate(member, last.revision - first.revision, elapsed).await?;
 
         let mut unclaimed: BTreeSet<_> = (first.revision + 1..=last.revision).collect();
         let mut is_certain = generations.is_some();
         for _ in 0..SAMPLES {
             if unclaimed.is_empty() {
-                return Ok(report);
+                return Ok((rate, Verdict::Passed));
             }
             sleep(SAMPLE_INTERVAL).await;
             let members =
@@ -158,37 +185,51 @@ impl Migration {
             is_certain &= direct::generations(&members) == generations;
         }
         let writes = timeout(MEMBER_TIMEOUT * 5, read_writes(member, first, &unclaimed)).await.ok().flatten();
-        match writes.filter(|_| is_certain) {
-            Some(writes) => report.findings.extend(direct::last_of_a_client(member, writes).await.map(|write| {
-                Hazard::DirectWrites.finding(format!(
-                    "a client has written key {} at the source directly, and its writes would fail after the switch; \
-                     move it to the target",
-                    Key(write.key)
-                ))
-            })),
-            None => report.unseen.push("direct writes, because a member of the target is down or has lost a response".into()),
-        }
-        Ok(report)
+        let Some(writes) = writes else {
+            let gap = format!(
+                "the target has not forwarded {} of the source's last revisions, and they are compacted or cannot be \
+                 read; look for a client that still writes to the source",
+                unclaimed.len()
+            );
+            return Ok((rate, Verdict::Unknown(gap)));
+        };
+        let verdict = match direct::last_of_a_client(member, writes).await.map(|write| Key(write.key)) {
+            None => Verdict::Passed,
+            Some(key) if is_certain => Verdict::Failed(format!(
+                "a client has written key {key} at the source directly, and its writes would fail after the switch; \
+                 move it to the target"
+            )),
+            Some(key) if generations.is_none() => {
+                Verdict::Unknown(format!("key {key} may have been written at the source directly, and {MISSING_VOTER}"))
+            }
+            Some(key) => Verdict::Unknown(format!(
+                "key {key} was written either at the source directly, or by a forwarded request whose response was \
+                 lost; make sure that its writer uses the target"
+            )),
+        };
+        Ok((rate, verdict))
     }
 
-    /// `keep_alives` is the number of keep-alive streams of other clients.
+    /// `keep_alives` is the number of keep-alive streams of other clients, or why it is unknown.
     async fn find_lease_holders(
         &self,
         member: &Client,
-        keep_alives: Option<u64>,
+        keep_alives: Result<u64, String>,
         forwards: bool,
-    ) -> Result<(Report, Option<BTreeSet<i64>>), TransferError> {
+    ) -> Result<Clients, TransferError> {
         let (mut report, ids) = (Report::default(), source::leases(member).await?);
-        let has_streams = keep_alives.is_some_and(|count| count > 0);
+        let has_streams = matches!(keep_alives, Ok(1..));
         let holders = match forwards {
-            true => self.judge_leases(member, &ids, !has_streams).await?,
-            false => Some(ids.iter().map(|id| (*id, Holder::Unknown)).collect()),
+            true => self.judge_leases(member, &ids, keep_alives == Ok(0)).await?,
+            false => Ok(ids.iter().map(|id| (*id, Holder::Unknown)).collect()),
         };
-        let Some(holders) = holders else {
-            report
-                .unseen
-                .push("clients that only renew leases, because the target runs Kvorum 0.3".to_owned());
-            return Ok((report, None));
+        let unknown = |cause: &str| Verdict::Unknown(format!("cannot see who renews the source's leases, because {cause}"));
+        let holders = match holders {
+            Ok(holders) => holders,
+            Err(cause) => {
+                report.findings.extend(unknown(cause).into_finding(Hazard::DirectLeases));
+                return Ok(Clients { report, leases: None });
+            }
         };
         let having = |meant| {
             holders.iter().filter(|(_, holder)| **holder == meant).map(|(id, _)| *id).collect::<Vec<_>>()
@@ -212,20 +253,21 @@ impl Migration {
                 name_leases(member, ids).await
             )));
         } else if !having(Holder::Unknown).is_empty() {
-            report.unseen.push(
-                "clients that renew a lease with a long TTL without an open keep-alive stream, unless it holds a lock".to_owned(),
-            );
+            const UNSEEN: &str =
+                "clients that renew a lease with a long TTL without an open keep-alive stream, unless it holds a lock";
+            report.unseen.push(UNSEEN.to_owned());
+            report.findings.extend(keep_alives.err().and_then(|cause| unknown(&cause).into_finding(Hazard::DirectLeases)));
         }
-        Ok((report, Some(ids)))
+        Ok(Clients { report, leases: Some(ids) })
     }
 
-    /// Samples the leases until none is pending or one is renewed directly. Returns `None` if a member is too old.
+    /// Samples the leases until none is pending or one is renewed directly. The inner error says why that is unknown.
     async fn judge_leases(
         &self,
         member: &Client,
         ids: &BTreeSet<i64>,
         trusts_grants: bool,
-    ) -> Result<Option<BTreeMap<i64, Holder>>, TransferError> {
+    ) -> Result<Result<BTreeMap<i64, Holder>, &'static str>, TransferError> {
         let (member, started) = (&member.clone().with_message_limits(usize::MAX, usize::MAX), Instant::now());
         let now = || started.elapsed().as_millis() as i64;
         let (mut verdicts, mut baselines) = (BTreeMap::new(), BTreeMap::<i64, Sample>::new());
@@ -247,7 +289,7 @@ impl Migration {
             let members =
                 inspect(&self.target, InspectRequest { list_forwarded_leases: true, ..no_lists() }).await;
             if members.iter().any(|member| member.facts.is_none()) {
-                return Ok(None);
+                return Ok(Err(OLD_TARGET));
             }
             let (mut forwarded, time) = (BTreeMap::new(), now());
             for lease in members.iter().flat_map(|member| &member.forwarded_leases) {
@@ -269,10 +311,9 @@ impl Migration {
                 .filter(|(_, holder)| **holder == Holder::Pending)
                 .map(|(id, _)| *id)
                 .collect();
-            let is_decided = pending.is_empty() || verdicts.values().any(|holder| *holder == Holder::Direct);
-            if is_decided || time > holders::WAIT + EXPIRY_MILLIS {
-                return Ok(Some(verdicts));
-            }
+let has_direct = verdicts.values().any(|holder| *holder == Holder::Direct);
+if has_direct && direct::generations(&members).is_none() { return Ok(Err(MISSING_VOTER)); }
+if pending.is_empty() || has_direct || time > holders::WAIT + EXPIRY_MILLIS { return Ok(Ok(verdicts)); }
             sleep(2 * SAMPLE_INTERVAL).await;
         }
     }
@@ -296,7 +337,7 @@ async fn judge_rate(
     member: &Client,
     revisions: i64,
     elapsed: Duration,
-) -> Result<Option<Finding>, TransferError> {
+) -> Result<Verdict, TransferError> {
     // AuthStatus goes through the source's log, as a write does.
     let mut times = [Duration::ZERO; COMMIT_SAMPLES];
     for time in &mut times {
@@ -307,12 +348,12 @@ async fn judge_rate(
     times.sort();
     let commit_time = times[COMMIT_SAMPLES / 2];
     let (rate, capacity) = (revisions as f64 / elapsed.as_secs_f64(), mirror::estimate_capacity(commit_time));
-    Ok((rate > capacity).then(|| {
-        Hazard::WriteRate.finding(format!(
+    Ok(Verdict::of((rate > capacity).then(|| {
+        format!(
             "the source creates {rate:.0} revisions a second, but the way back may carry only {capacity:.0}, so it \
              could fall behind; switch at a quieter time, and run the follower near the source"
-        ))
-    }))
+        )
+    })))
 }
 
 async fn name_leases(member: &Client, ids: &[i64]) -> String {

@@ -1,8 +1,9 @@
 //! Judges the settings of both clusters.
 
-use kvorum_core::transfer::check::{Finding, Hazard};
+use kvorum_core::transfer::check::{Finding, Hazard, Verdict};
 use kvorum_proto::kvorumpb::MemberFacts;
 
+use super::left_behind::Compactor;
 use super::survey::{Survey, Target};
 use crate::forward::NEEDS_CREDENTIALS;
 
@@ -10,57 +11,117 @@ use crate::forward::NEEDS_CREDENTIALS;
 const VERSION_MIN: [u64; 3] = [3, 5, 13];
 /// What gRPC accepts beyond `--max-request-bytes`.
 const MESSAGE_OVERHEAD_BYTES: u64 = 512 << 10;
+pub(super) const MISSING_VOTER: &str =
+    "not every voter of the target responds; list them all in --endpoints, and start those that are down";
 
 impl Target {
     fn first(&self, is_meant: impl Fn(&MemberFacts) -> bool) -> Option<&str> {
         self.members.iter().find(|(_, facts)| is_meant(facts)).map(|(endpoint, _)| endpoint.as_str())
     }
 
-    /// Describes the gap to a source that relies on client certificates.
-    pub(crate) fn open_access(&self) -> Option<String> {
+    /// Returns why `setting` is not known of every voter.
+    fn gap(&self, setting: &str) -> Option<String> {
+        (!self.has_all_voters).then(|| format!("cannot read {setting}, because {MISSING_VOTER}"))
+    }
+
+    /// Compares the target with a source that relies on client certificates.
+    pub(crate) fn open_access(&self) -> Verdict {
         let open = self.first(|facts| !facts.requires_certificate && !facts.requires_auth);
-        let endpoint = open.or(self.open_old_members.first().map(String::as_str))?;
-        Some(format!(
-            "the source admits only clients with a certificate, but {endpoint} would admit everyone; give every \
-             member only https client URLs, --client-cert-auth and --trusted-ca-file"
-        ))
+        let problem = open.or(self.open_old_members.first().map(String::as_str)).map(|endpoint| {
+            format!(
+                "the source admits only clients with a certificate, but {endpoint} would admit everyone; give every \
+                 member only https client URLs, --client-cert-auth and --trusted-ca-file"
+            )
+        });
+        Verdict::of(problem).or_unknown(self.gap("whether each member requires a client certificate"))
+    }
+
+    /// Only the leader compacts, and any member can become the leader.
+    fn compacts(&self) -> bool {
+        !self.members.is_empty() && self.first(|facts| facts.auto_compacts != Some(true)).is_none()
+            || self.first(|facts| facts.has_forwarded_compaction).is_some()
     }
 }
 
 impl Survey {
+    /// If a voter of the target is missing, `Unreachable` stands for the unknown results that refuse no single step.
     pub(crate) fn findings(&self) -> Vec<Finding> {
-        let when_forwarding = |problem: Option<String>| problem.filter(|_| self.forwards);
-        let problems = [
-            (Hazard::Version, when_forwarding(self.old_version().or_else(|| self.old_target()))),
-            (Hazard::Unreachable, when_forwarding(self.unreachable())),
-            (
-                Hazard::Alarm,
-                self.alarms.first().map(|alarm| format!("the source has the alarm {alarm}; resolve it")),
-            ),
-            (Hazard::LowerLimits, self.lower_limits()),
-            (Hazard::HigherLimits, when_forwarding(self.higher_limits())),
-            (Hazard::Quota, self.quota()),
-            (
-                Hazard::OpenAccess,
-                self.target.open_access().filter(|_| self.protection.relies_on_certificates()),
-            ),
-            (Hazard::WeakerTransport, self.weaker_transport()),
-            (Hazard::Users, self.users()),
+        let alarm = self.alarms.first().map(|alarm| format!("the source has the alarm {alarm}; resolve it"));
+        let checks = [
+            (Hazard::Version, self.forwards, self.version()),
+            (Hazard::Unreachable, self.forwards, Verdict::of(self.unreachable())),
+            (Hazard::Alarm, true, Verdict::of(alarm)),
+            (Hazard::LowerLimits, true, Verdict::of(self.lower_limits()).or_unknown(self.limits_gap())),
+            (Hazard::HigherLimits, self.forwards, Verdict::of(self.higher_limits())),
+            (Hazard::Quota, true, Verdict::of(self.quota()).or_unknown(self.quota_gap())),
+            (Hazard::OpenAccess, self.protection.relies_on_certificates(), self.target.open_access()),
+            (Hazard::WeakerTransport, true, Verdict::of(self.weaker_transport())),
+            (Hazard::Users, true, Verdict::of(self.users())),
+            (Hazard::Compaction, self.compactor == Compactor::Other, self.compaction()),
+            (Hazard::V2Data, true, self.v2_data.clone()),
+            (Hazard::Endpoints, self.forwards, self.source.judge()),
         ];
-        problems.into_iter().filter_map(|(hazard, problem)| Some(hazard.finding(problem?))).collect()
+        let applicable = checks.into_iter().filter(|(_, applies, _)| *applies);
+        applicable.filter_map(|(hazard, _, verdict)| verdict.into_finding(hazard)).collect()
     }
 
     pub(super) fn unseen(&self) -> Vec<String> {
-        let has_limits = self.limits.txn_ops.is_some() && self.limits.message_bytes.is_some();
         let hazards = [
-            (true, "probes, alerts and jobs that react to etcd's CORRUPT alarm"),
+            (true, "probes, load balancers, alerts and jobs that react to etcd's CORRUPT alarm"),
+            (true, "backup jobs; leave them at the source until the switch, and then point them at the target"),
             (true, "clients that only read, or that connect rarely"),
             (true, "whether the clients trust the target's certificates, and the target theirs"),
             (true, "the target's disks, memory and peer URLs"),
-            (!has_limits, "--max-txn-ops and --max-request-bytes; compare them yourself"),
-            (self.quota_bytes.is_none(), "the source's --quota-backend-bytes"),
+            (
+                self.compactor == Compactor::NotSeen && !self.target.compacts(),
+                "whether the source has auto-compaction; if so, set --auto-compaction-retention at the target",
+            ),
         ];
         hazards.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()).collect()
+    }
+
+    fn compaction(&self) -> Verdict {
+        const FIX: &str = "set --auto-compaction-retention and its mode as at the source; if a client or a job \
+                           compacts instead, move it to the target and accept this finding";
+        match self.target.first(|facts| facts.auto_compacts == Some(false)) {
+            _ if self.target.compacts() => Verdict::Passed,
+            Some(endpoint) => Verdict::Failed(format!(
+                "the source's history is compacted, but {endpoint} has no auto-compaction, so the target would fill \
+                 its quota; {FIX}"
+            )),
+            None => Verdict::Unknown(format!(
+                "the source's history is compacted, and the target does not report whether it compacts; {FIX}"
+            )),
+        }
+    }
+
+    fn limits_gap(&self) -> Option<String> {
+        let is_read = self.limits.txn_ops.and(self.limits.message_bytes).is_some() && !self.target.has_old_members;
+        let gap = "cannot read --max-txn-ops and --max-request-bytes of both clusters; compare them yourself";
+        self.target.gap("each member's request limits").or((!is_read).then(|| gap.to_owned()))
+    }
+
+    fn quota_gap(&self) -> Option<String> {
+        self.target.first(|facts| facts.quota_bytes > 0 && self.quota_bytes.is_none())?;
+        Some("cannot read the source's quota from /metrics at its client URL; compare the quotas yourself".to_owned())
+    }
+
+    fn version(&self) -> Verdict {
+        let gap = self.source.first_silent().map(|endpoint| {
+            format!("{endpoint} has not reported its version; start that member, or remove it from --source-endpoints")
+        });
+        match Verdict::of(self.old_version()).or_unknown(gap) {
+Verdict::Passed => Verdict::of(self.old_target()),
+verdict => verdict,
+}
+    }
+
+    /// Returns the findings that refuse forwarding. An old target only gets a warning.
+    pub(crate) fn refused_for_forwarding(&self) -> &'static [Hazard] {
+        match self.source.first_silent() {
+            Some(_) => &[Hazard::OpenAccess, Hazard::Version],
+            None => &[Hazard::OpenAccess],
+        }
     }
 
     pub(crate) fn old_version(&self) -> Option<String> {
@@ -68,7 +129,7 @@ impl Survey {
             let numbers: Option<Vec<u64>> = version.split('.').map(|number| number.parse().ok()).collect();
             numbers.is_some_and(|numbers| numbers[..] < VERSION_MIN[..])
         };
-        let ([major, minor, patch], version) = (VERSION_MIN, self.versions.iter().find(is_old)?);
+        let ([major, minor, patch], version) = (VERSION_MIN, self.source.versions().find(is_old)?);
         Some(format!(
             "the source runs etcd {version}, but forwarding needs {major}.{minor}.{patch} or later; upgrade it first"
         ))
@@ -81,9 +142,8 @@ impl Survey {
     }
 
     fn unreachable(&self) -> Option<String> {
-        let missing = "not every voter of the target responds; list them all in --endpoints, and start those that are down";
         let error = self.forwarding_error.as_ref().map(|error| error.message.clone());
-        error.or_else(|| (!self.target.has_all_voters).then(|| missing.to_owned()))
+        error.or_else(|| (!self.target.has_all_voters).then(|| MISSING_VOTER.to_owned()))
     }
 
     /// Returns each limit as its flag, the source's value, and the target's lowest and highest value.
@@ -161,16 +221,31 @@ fn join(parts: impl Iterator<Item = String>) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use Hazard::*;
+use kvorum_proto::etcdserverpb::StatusResponse;
 
     use super::*;
     use crate::access::Protection;
     use crate::check::limits::Limits;
+use crate::check::members::SourceMembers;
+
+fn running(version: &str) -> (String, Option<StatusResponse>) {
+(String::new(), Some(StatusResponse { version: version.into(), ..Default::default() }))
+}
 
     fn hazards(edit: fn(&mut Survey, &mut MemberFacts)) -> Vec<Hazard> {
+ findings(edit).iter().inspect(|finding| assert!(!finding.is_unknown)).map(|finding| finding.hazard).collect()
+}
+
+fn unknown(edit: fn(&mut Survey, &mut MemberFacts)) -> Vec<Hazard> {
+findings(edit).iter().filter(|finding| finding.is_unknown).map(|finding| finding.hazard).collect()
+}
+
+fn findings(edit: fn(&mut Survey, &mut MemberFacts)) -> Vec<Finding> {
         let good = MemberFacts {
             max_txn_ops: 128,
             max_message_bytes: 2 << 20,
             quota_bytes: 100,
+auto_compacts: Some(true),
             requires_tls: true,
             requires_certificate: true,
             certificates_name_users: true,
@@ -178,25 +253,35 @@ mod tests {
         };
         let mut survey = Survey {
             forwards: true,
-            versions: vec!["3.5.13".into(), "custom".into()],
+            source: SourceMembers { list: Some(Vec::new()), endpoints: vec![running("3.5.13"), running("custom")] }, compactor: Compactor::Other, v2_data: Verdict::Passed,
             protection: Protection { has_users: false, requires_certificate: true },
             uses_tls: true,
             quota_bytes: Some(100),
             limits: Limits { txn_ops: Some(128), message_bytes: Some(2 << 20) },
-            has_guards: true,
-            ..Default::default()
+            has_guards: true, alarms: Vec::new(), used_bytes: 0, target: Target::default(), has_credentials: false, forwarding_error: None,
         };
         let mut second = good;
         survey.target.has_all_voters = true;
         edit(&mut survey, &mut second);
         survey.target.members = vec![("a".into(), good), ("b".into(), second)];
-        survey.findings().iter().map(|finding| finding.hazard).collect()
-    }
+        survey.findings()
+}
+
+#[test]
+fn a_failed_observation_is_unknown() {
+assert_eq!(unknown(|survey, _| survey.target.has_all_voters = false), [LowerLimits, OpenAccess]);
+assert_eq!(unknown(|survey, _| survey.limits.message_bytes = None), [LowerLimits]);
+assert_eq!(unknown(|survey, _| survey.quota_bytes = None), [Quota]);
+assert_eq!(unknown(|survey, _| survey.source.list = None), [Endpoints]);
+assert_eq!(unknown(|survey, _| survey.source.endpoints[0].1 = None), [Version]);
+assert_eq!(unknown(|_, member| member.auto_compacts = None), [Compaction]);
+}
 
     #[test]
     fn one_member_is_enough_for_a_finding() {
         assert_eq!(hazards(|_, _| {}), []);
-        assert_eq!(hazards(|source, _| source.versions.push("3.5.12".into())), [Version]);
+        assert_eq!(hazards(|survey, _| survey.source.endpoints.push(running("3.5.12"))), [Version]);
+assert_eq!(hazards(|_, member| member.auto_compacts = Some(false)), [Compaction]);
         assert_eq!(hazards(|_, member| member.max_txn_ops = 127), [LowerLimits]);
         assert_eq!(hazards(|_, member| member.max_message_bytes += 1), [HigherLimits]);
         assert_eq!(hazards(|_, member| member.quota_bytes = 99), [Quota]);

@@ -12,12 +12,12 @@ pub(super) async fn read(member: &Client) -> Option<Page> {
 
 impl Page {
     pub(super) fn quota_bytes(&self) -> Option<u64> {
-        self.sum("etcd_server_quota_backend_bytes", "").filter(|bytes| *bytes > 0)
+        self.sum("etcd_server_quota_backend_bytes", "")
     }
 
-    /// Returns a text that differs between members.
-    pub(super) fn member(&self) -> Option<&str> {
-        self.0.lines().find(|line| line.starts_with("etcd_server_id{"))
+    pub(super) fn member_id(&self) -> Option<u64> {
+        let id = self.0.lines().find_map(|line| line.strip_prefix("etcd_server_id{server_id=\""))?;
+        u64::from_str_radix(id.split('"').next()?, 16).ok()
     }
 
     pub(super) fn watch_streams(&self) -> Option<u64> {

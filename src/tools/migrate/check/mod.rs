@@ -1,11 +1,14 @@
 //! Reads both clusters, and reports what would go wrong in a switch. Nothing here changes either cluster.
 //!
 //! `survey` reads the settings and `findings` judges them. `clients` looks for clients that have not moved.
+//! Each check returns a `Verdict`, and every verdict but a pass becomes a finding.
 
 mod clients;
 mod findings;
 mod holders;
+mod left_behind;
 mod limits;
+mod members;
 mod metrics;
 mod survey;
 
@@ -31,11 +34,8 @@ impl Migration {
         Ok(MigrationStatus { check: Some(report), ..describe(&standby) })
     }
 
-    pub(crate) async fn check_settings(&self) -> Result<Report, TransferError> {
-        Ok(self.run_checks(None).await?.1)
-    }
-
-    async fn run_checks(&self, window: Option<Duration>) -> Result<(StandbyStatus, Report), TransferError> {
+/// Without a `window`, it checks only the settings.
+pub(crate) async fn run_checks(&self, window: Option<Duration>) -> Result<(StandbyStatus, Report), TransferError> {
         // Unlike the calls of an import, this one fails soon if the address is wrong.
         self.target.call(&StatusRequest {}).await.map_err(LoadError::from)?;
         let standby = match load::check_importable(&self.target).await {
@@ -57,13 +57,14 @@ impl Migration {
         Ok((standby, report))
     }
 
-    /// Fails at a finding in `refused`, and warns of the others.
+    /// Fails at a finding in `refused`, even if its result is unknown, and warns of the others.
     pub(crate) fn enforce(
         &self,
         mut findings: Vec<Finding>,
         refused: &[Hazard],
     ) -> Result<(), TransferError> {
         findings.retain(|finding| !self.accepted.contains(&finding.hazard));
+        findings.sort_by_key(|finding| finding.is_unknown);
         let first = findings.iter().position(|finding| refused.contains(&finding.hazard));
         let first = first.map(|index| findings.remove(index));
         findings.iter().for_each(|finding| (self.warn)(finding));
@@ -71,8 +72,9 @@ impl Migration {
     }
 }
 
-pub(crate) fn refusal(Finding { hazard, message }: &Finding) -> TransferError {
+pub(crate) fn refusal(Finding { hazard, message, is_unknown }: &Finding) -> TransferError {
+let cause = if *is_unknown { ", because the result of a check is unknown" } else { "" };
     FailureReason::ConfirmationRequired.error(format!(
-        "the source is still the primary: {message:.850}; to go on anyway, add --accept={hazard}"
+        "the source is still the primary{cause}: {message:.800}; to go on anyway, add --accept={hazard}"
     ))
 }

@@ -128,9 +128,9 @@ impl Routed<Kv> {
         if !self.forwarder.is_active() {
             return local().await;
         }
-        let request = &call.message;
+        let (request, ledger) = (&call.message, &self.forwarder.ledger);
         let forward = |client: Arc<kvorum_client::Client>| async move {
-            client.compact(request).await.map_err(to_status)
+            client.compact(request).await.inspect(|_| ledger.record_compaction()).map_err(to_status)
         };
         Box::pin(self.forwarder.route(Effect::Write, &call.caller, local, forward)).await
     }
