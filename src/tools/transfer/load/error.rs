@@ -44,6 +44,10 @@ impl From<Error> for LoadError {
             (_, ErrorKind::Unimplemented) => {
                 Self::Refused("it has no standby service; --endpoints must name Kvorum 0.2 or later".into())
             }
+            (_, ErrorKind::WrongPassword) => Self::Denied(format!(
+                "{text}; if the password has changed at the source, a standby needs the old password until \
+                 `kvorumctl migrate follow` has copied the change, and the new one after that"
+            )),
             (_, kind) if error.is_denied() || kind == ErrorKind::InvalidToken => Self::Denied(text),
             _ if error.may_retry_read() => Self::Unavailable(text),
             _ => Self::Refused(text),
