@@ -10,6 +10,7 @@ mod forwarding;
 mod left_behind;
 mod promote;
 mod source_load;
+mod source_members;
 mod switch;
 mod unknown;
 mod way_back;
