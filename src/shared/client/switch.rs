@@ -11,8 +11,9 @@ pub fn describe_switch(switch: &pb::SwitchStatus, now: Timestamp) -> SwitchStatu
     let mode = SwitchMode::from_number(switch.mode);
     let is_recent = |time: i64| now.as_second().saturating_sub(time) <= REPORT_AGE_MAX_SECONDS;
     let recent = switch.report.filter(|report| mode == SwitchMode::Forwarding && is_recent(report.time));
-// The command has reported why its return was aborted, and the way back works again.
-let is_outdated = mode == SwitchMode::Mirroring && switch.claim.is_some_and(|claim| is_recent(claim.time));
+    // The command has reported why its return was aborted, and the way back works again.
+    let is_outdated =
+        mode == SwitchMode::Mirroring && switch.claim.is_some_and(|claim| is_recent(claim.time));
     SwitchStatus {
         mode,
         epoch: switch.epoch,
@@ -34,7 +35,7 @@ let is_outdated = mode == SwitchMode::Mirroring && switch.claim.is_some_and(|cla
             .map(|claim| is_recent(claim.time)),
         deferred_compaction: Some(switch.deferred_compaction).filter(|revision| *revision > 0),
         abandoned: switch.abandoned,
-returned: switch.returned,
+        returned: switch.returned,
         ..Default::default()
     }
 }

@@ -18,16 +18,20 @@ pub(super) async fn disarm(mut session: Session) -> Result<(), Failure> {
     no_arguments(&session, "disarm")?;
     let (client, printer) = session.connect().await?;
     let mut cleared = pb::AlarmResponse::default();
-let alarms = client.alarms().await?.alarms;
-refuse_fences(&client, &alarms, session.flags.list("force-fence")).await?;
-for alarm in alarms {
+    let alarms = client.alarms().await?.alarms;
+    refuse_fences(&client, &alarms, session.flags.list("force-fence")).await?;
+    for alarm in alarms {
         cleared.alarms.extend(client.disarm(&alarm).await?.alarms);
     }
     print(printer.alarms(&cleared)?)
 }
 
 /// A fence also keeps the other alarms, because etcd 3.5 stops enforcing it when NOSPACE is disarmed.
-async fn refuse_fences(client: &Client, alarms: &[pb::AlarmMember], forced: &[String]) -> Result<(), Failure> {
+async fn refuse_fences(
+    client: &Client,
+    alarms: &[pb::AlarmMember],
+    forced: &[String],
+) -> Result<(), Failure> {
     let corrupt = alarms.iter().filter(|alarm| alarm.alarm() == pb::AlarmType::Corrupt);
     let mut fences = Vec::from_iter(corrupt.map(|alarm| alarm.member_id).filter(|id| is_fence(*id)));
     if !fences.is_empty() {

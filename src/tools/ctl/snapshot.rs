@@ -39,7 +39,7 @@ pub(super) async fn save(mut session: Session) -> Result<(), Failure> {
     };
     let saved = Interrupt::catch()?.cancels(transfer).await;
     let version = saved.map_err(|failure| failure.with_exit(Exit::Interrupted))?;
-warn_of_fence(&path, |_| "point this job at the new cluster".to_owned());
+    warn_of_fence(&path, |_| "point this job at the new cluster".to_owned());
     print(format!("Snapshot saved at {}\n", path.display()))?;
     if version.is_empty() { Ok(()) } else { print(format!("Server version {version}\n")) }
 }
@@ -192,7 +192,9 @@ pub(super) fn restore(session: Session) -> Result<(), Failure> {
         ],
     ));
     warn_of_fence(&options.snapshot, |ids| {
-        format!("the restored cluster refuses writes until you run `kvorumctl alarm disarm --force-fence={ids}`")
+        format!(
+            "the restored cluster refuses writes until you run `kvorumctl alarm disarm --force-fence={ids}`"
+        )
     });
     Ok(())
 }

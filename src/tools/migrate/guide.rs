@@ -48,7 +48,13 @@ impl Migration {
             pending().await
         };
         let mut steps = DirectSteps {
-            migration: self, options, console, follower: &report, may_copy: Some(&may_copy), status: MigrationStatus::default(), goal: None,
+            migration: self,
+            options,
+            console,
+            follower: &report,
+            may_copy: Some(&may_copy),
+            status: MigrationStatus::default(),
+            goal: None,
         };
         tokio::select! {
             result = guide::run(&mut steps) => result.map(|()| steps.status),
@@ -74,9 +80,13 @@ impl<C: Console> Steps for DirectSteps<'_, C> {
 
     const CHECKS_BEFORE_COPY: bool = true;
 
-    fn say(&mut self, text: &str) { self.console.say(text); }
+    fn say(&mut self, text: &str) {
+        self.console.say(text);
+    }
 
-    fn accepted(&self) -> Vec<Hazard> { self.migration.accepted.clone() }
+    fn accepted(&self) -> Vec<Hazard> {
+        self.migration.accepted.clone()
+    }
 
     async fn observe(&mut self) -> Result<NextStep, TransferError> {
         self.status = status(&self.migration.target, Some(&self.migration.source)).await?;
@@ -89,7 +99,9 @@ impl<C: Console> Steps for DirectSteps<'_, C> {
     }
 
     fn start_follower(&mut self) {
-        if let Some(may_copy) = self.may_copy.take() { may_copy.notify_one(); }
+        if let Some(may_copy) = self.may_copy.take() {
+            may_copy.notify_one();
+        }
     }
 
     fn describe_copy(&self) -> String {
@@ -103,9 +115,13 @@ impl<C: Console> Steps for DirectSteps<'_, C> {
         }
     }
 
-    fn target_endpoints(&self) -> String { Vec::from_iter(self.migration.target.endpoints()).join(",") }
+    fn target_endpoints(&self) -> String {
+        Vec::from_iter(self.migration.target.endpoints()).join(",")
+    }
 
-    async fn forward(&mut self) -> Result<(), TransferError> { self.migration.forward(false).await.map(drop) }
+    async fn forward(&mut self) -> Result<(), TransferError> {
+        self.migration.forward(false).await.map(drop)
+    }
 
     async fn switch(&mut self) -> Result<Option<String>, TransferError> {
         self.console.ask(Question::Switch).await?;
@@ -147,7 +163,9 @@ impl<C: Console> Steps for DirectSteps<'_, C> {
 
     /// Both clusters must be reachable at the start, so that a wrong address fails.
     fn recover(&mut self, error: TransferError) -> Result<(), TransferError> {
-        if self.may_copy.is_some() || !error.reason.is_transient() { return Err(error); }
+        if self.may_copy.is_some() || !error.reason.is_transient() {
+            return Err(error);
+        }
         self.say(&format!("Retrying: {error}"));
         Ok(())
     }

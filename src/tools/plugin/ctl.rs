@@ -60,9 +60,12 @@ pub(crate) async fn execute(
         let password = secret_text(&session.get(&source.name).await?, &source.key)?;
         flags.push(("user", format!("root:{password}")));
     }
-let has_source_users = status.migration.as_ref().and_then(|migration| migration.switch.as_ref())
-.is_some_and(|switch| switch.mode != kvorum_api::SwitchMode::Finished);
-let may_need_user = has_source_users && !is_set(&command, "user");
+    let has_source_users = status
+        .migration
+        .as_ref()
+        .and_then(|migration| migration.switch.as_ref())
+        .is_some_and(|switch| switch.mode != kvorum_api::SwitchMode::Finished);
+    let may_need_user = has_source_users && !is_set(&command, "user");
     flags.retain(|(flag, _)| !has_flag(&command, flag));
     // `--cluster` connects to every member under its advertised name.
     let mut forwards = Vec::new();
@@ -80,9 +83,11 @@ let may_need_user = has_source_users && !is_set(&command, "user");
     })
     .await?;
     forwards.iter().filter_map(|forward| forward.failure.get()).for_each(output::note);
-if code != 0 && may_need_user {
-output::note("The source's users apply until the migration is finished. If access was denied, pass --user or set ETCDCTL_USER.");
-}
+    if code != 0 && may_need_user {
+        output::note(
+            "The source's users apply until the migration is finished. If access was denied, pass --user or set ETCDCTL_USER.",
+        );
+    }
     Ok(code)
 }
 

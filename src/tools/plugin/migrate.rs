@@ -63,9 +63,9 @@ enum Command {
         /// Return even if users or roles have changed since the promotion
         #[arg(long)]
         discard_auth_changes: bool,
-/// Accepted as in the other steps; a return loses no write, so it never asks
-#[arg(short, long)]
-yes: bool,
+        /// Accepted as in the other steps; a return loses no write, so it never asks
+        #[arg(short, long)]
+        yes: bool,
     },
     /// End the way back and leave the source locked
     Finish {
@@ -121,7 +121,9 @@ pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
         }
         Command::Unlock(common) => (common, step(MigrationAction::Unlock)),
     };
-    let warning = asks.then_some("After this, the source can never become the primary again, and its backups have old data.");
+    let warning = asks.then_some(
+        "After this, the source can never become the primary again, and its backups have old data.",
+    );
     let (cluster, message) = run_step(session, &common, &step, warning.map(|text| (text, "--yes"))).await?;
     session.print(&cluster, &message)
 }

@@ -10,8 +10,8 @@ use kvorum_api::{
     ConditionType, ImportPhase, KvorumCluster, MigrationAction, MigrationCheck, MigrationFinding,
     MigrationStep, PromotionResult,
 };
-use kvorum_core::transfer::check::{Finding, Hazard, Report};
 use kvorum_core::transfer::FailureReason;
+use kvorum_core::transfer::check::{Finding, Hazard, Report};
 use kvorum_core::transfer::guide::{self, Scope, Steps};
 use kvorum_core::transfer::migration::MigrationPhase;
 use kvorum_core::transfer::next_step::NextStep;
@@ -53,7 +53,7 @@ pub(crate) fn next_step(cluster: &KvorumCluster) -> Option<NextStep> {
         fence: switch.fence,
         source_locked: switch.source_locked,
         abandoned: switch.abandoned,
-returned: switch.returned,
+        returned: switch.returned,
         auth_imported: spec.standby,
         ..Default::default()
     };
@@ -148,7 +148,10 @@ impl Steps for OperatorSteps<'_> {
 
     async fn observe(&mut self) -> Result<NextStep> {
         let (name, timeout) = (&self.args.common.cluster, self.args.common.wait.timeout);
-        ensure!(self.since.elapsed() < timeout, "no progress for {timeout:?}; run this command again to continue");
+        ensure!(
+            self.since.elapsed() < timeout,
+            "no progress for {timeout:?}; run this command again to continue"
+        );
         self.cluster = self.session.get(name).await?;
         ensure!(
             self.cluster.spec.bootstrap.migrate.is_some(),
@@ -157,13 +160,21 @@ impl Steps for OperatorSteps<'_> {
         Ok(next_step(&self.cluster).unwrap_or(NextStep::WaitForCopy))
     }
 
-    async fn check(&mut self, _: Scope) -> Result<Report> { run_check(self.session, &self.args.common).await.map(to_report) }
+    async fn check(&mut self, _: Scope) -> Result<Report> {
+        run_check(self.session, &self.args.common).await.map(to_report)
+    }
 
-    fn describe_copy(&self) -> String { state(&self.cluster) }
+    fn describe_copy(&self) -> String {
+        state(&self.cluster)
+    }
 
-    fn target_endpoints(&self) -> String { status_of(&self.cluster).endpoints.join(", ") }
+    fn target_endpoints(&self) -> String {
+        status_of(&self.cluster).endpoints.join(", ")
+    }
 
-    async fn forward(&mut self) -> Result<()> { forward(self.session, &self.args.common, true).await.map(drop) }
+    async fn forward(&mut self) -> Result<()> {
+        forward(self.session, &self.args.common, true).await.map(drop)
+    }
 
     async fn switch(&mut self) -> Result<Option<String>> {
         let (session, common) = (self.session, &self.args.common);
@@ -173,8 +184,11 @@ impl Steps for OperatorSteps<'_> {
             return Ok(None);
         };
         // A check has just run, so a refusal in the status belongs to this request.
-        let last = status_of(&session.get(&common.cluster).await?).migration.and_then(|migration| migration.last_promotion);
-        let refusal = last.filter(|last| last.reason == Some(FailureReason::ConfirmationRequired.to_string()));
+        let last = status_of(&session.get(&common.cluster).await?)
+            .migration
+            .and_then(|migration| migration.last_promotion);
+        let refusal =
+            last.filter(|last| last.reason == Some(FailureReason::ConfirmationRequired.to_string()));
         refusal.map(|last| Some(last.message)).ok_or(error)
     }
 
@@ -224,12 +238,12 @@ mod tests {
         assert_eq!(describe("Completed", "Finished"), "");
     }
 
-#[test]
-fn after_a_return_the_status_points_to_the_source() {
-let mut cluster = crate::fixture::cluster();
-cluster.spec.bootstrap.migrate = Some(Default::default());
-let migration = "{phase: Following, switch: {mode: Forwarding, returned: true}}";
-cluster.status.as_mut().unwrap().migration = serde_yaml::from_str(migration).unwrap();
-assert!(describe_next_step(&cluster).unwrap().contains("move the clients back"));
-}
+    #[test]
+    fn after_a_return_the_status_points_to_the_source() {
+        let mut cluster = crate::fixture::cluster();
+        cluster.spec.bootstrap.migrate = Some(Default::default());
+        let migration = "{phase: Following, switch: {mode: Forwarding, returned: true}}";
+        cluster.status.as_mut().unwrap().migration = serde_yaml::from_str(migration).unwrap();
+        assert!(describe_next_step(&cluster).unwrap().contains("move the clients back"));
+    }
 }

@@ -115,8 +115,8 @@ fn the_guided_command_waits_for_clients_asks_and_continues() {
         .unwrap();
         let mut migrate = Migrate::new(ctx, "", &[]);
         migrate.flags = format!("--config-file={} --command-timeout=20s", file.display());
-// The file overrides the variables of an etcd administrator's shell.
-migrate.environment.push(("ETCDCTL_ENDPOINTS".into(), etcd.client_url.clone()));
+        // The file overrides the variables of an etcd administrator's shell.
+        migrate.environment.push(("ETCDCTL_ENDPOINTS".into(), etcd.client_url.clone()));
         let switch = |flags: &str| migrate.spawn(&format!("switch --quiet-period=1s --timeout=30s {flags}"));
 
         let interrupted = switch("--yes");
@@ -142,9 +142,9 @@ migrate.environment.push(("ETCDCTL_ENDPOINTS".into(), etcd.client_url.clone()));
         let returning = migrate.spawn("return --timeout=30s");
         returning.wait_for_line("next-step: the source is the primary; move the clients back").await;
         returning.succeed().await;
-assert!(migrate.status().await.next_step.unwrap().contains("move the clients back"));
+        assert!(migrate.status().await.next_step.unwrap().contains("move the clients back"));
         assert_eq!(step(&migrate, "forward --stop").await.mode, SwitchMode::Idle);
-assert!(migrate.status().await.next_step.unwrap().starts_with("the source is the primary again"));
+        assert!(migrate.status().await.next_step.unwrap().starts_with("the source is the primary again"));
         assert_eq!(contents(etcd.client()).await.0, revision);
     });
 }

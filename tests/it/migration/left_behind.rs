@@ -71,8 +71,10 @@ fn status_disarm_and_snapshots_know_the_fence() {
 
         let dir = ctx.dir().display();
         assert_prints(&etcd, &format!("snapshot save {dir}/last.db"), true, "behind the fence").await;
-        assert_prints(&etcd, &format!("snapshot restore {dir}/last.db --data-dir={dir}/new"), true, &force).await;
-        assert_prints(&etcd, &format!("backup save --store=file://{dir}/store"), true, "behind the fence").await;
+        assert_prints(&etcd, &format!("snapshot restore {dir}/last.db --data-dir={dir}/new"), true, &force)
+            .await;
+        assert_prints(&etcd, &format!("backup save --store=file://{dir}/store"), true, "behind the fence")
+            .await;
 
         for flag in ["", "--force-fence=4b56"] {
             assert_prints(&etcd, &format!("alarm disarm {flag}"), false, &force).await;
@@ -95,9 +97,18 @@ fn a_standby_takes_a_new_password_only_from_a_follower_with_the_old_one() {
             migrate.environment.push(("KVORUM_SOURCE_PASSWORD".into(), at_source.into()));
             migrate.follow(&format!("--standby --source-user=root --user=root:{at_target}"))
         };
-        follow("secret1", "secret1").wait_for(|status| status.switch.as_ref().is_some_and(|switch| switch.auth_imported)).await;
-        let root = etcd.client().clone().as_user(kvorum::client::User { name: "root".into(), password: "secret1".into() });
-        let change = pb::AuthUserChangePasswordRequest { name: "root".into(), password: "secret2".into(), ..Default::default() };
+        follow("secret1", "secret1")
+            .wait_for(|status| status.switch.as_ref().is_some_and(|switch| switch.auth_imported))
+            .await;
+        let root = etcd
+            .client()
+            .clone()
+            .as_user(kvorum::client::User { name: "root".into(), password: "secret1".into() });
+        let change = pb::AuthUserChangePasswordRequest {
+            name: "root".into(),
+            password: "secret2".into(),
+            ..Default::default()
+        };
         root.call(&change).await.unwrap();
 
         follow("secret2", "secret2").running.assert_fails(ClusterAccessDenied, "old password").await;

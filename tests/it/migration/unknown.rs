@@ -28,7 +28,10 @@ fn without_metrics_the_guided_command_stops_and_names_the_override() {
         let (mut etcd, http) = (etcd(ctx, "etcd"), Address::claim());
         etcd.flags.push(format!("--listen-client-http-urls={}", http.client_url()));
         etcd.start();
-        until("etcd to serve", WAIT_TIMEOUT, async || etcd.client().value("key".into()).await.map_err(|error| error.to_string())).await;
+        until("etcd to serve", WAIT_TIMEOUT, async || {
+            etcd.client().value("key".into()).await.map_err(|error| error.to_string())
+        })
+        .await;
         let (_target, migrate, _follower) = follow(ctx, &etcd).await;
         migrate.spawn(GUIDE).assert_fails(ConfirmationRequired, "--accept=DirectWatches").await;
         put(etcd.client(), "still-the-primary", "").await;
@@ -63,8 +66,10 @@ fn a_compaction_does_not_hide_a_direct_writer() {
 fn a_missing_member_of_the_target_does_not_hide_a_direct_writer() {
     test(async |ctx| {
         let etcd = started_etcd(ctx).await;
-        let flags = vec!["--kvorum-standby".to_owned(), format!("--kvorum-source-endpoints={}", etcd.client_url)];
-        let target = Cluster::start_new(ctx, ClusterConfig { members: 2, flags, ..ClusterConfig::default() }).await;
+        let flags =
+            vec!["--kvorum-standby".to_owned(), format!("--kvorum-source-endpoints={}", etcd.client_url)];
+        let target =
+            Cluster::start_new(ctx, ClusterConfig { members: 2, flags, ..ClusterConfig::default() }).await;
         let migrate = Migrate::new(ctx, &etcd.client_url, &target.members[..1]);
         let follower = migrate.follow("");
         follower.wait_for_revision(put(etcd.client(), "first", "").await).await;
@@ -83,7 +88,8 @@ fn a_missing_member_of_the_target_does_not_hide_a_direct_writer() {
 fn a_member_of_the_source_without_an_endpoint_is_unknown() {
     test(async |ctx| {
         let server = Server { path: tool("etcd"), is_kvorum: false };
-        let source = Cluster::start_new(ctx, ClusterConfig { server, members: 2, ..ClusterConfig::default() }).await;
+        let source =
+            Cluster::start_new(ctx, ClusterConfig { server, members: 2, ..ClusterConfig::default() }).await;
         let (target, partial, _follower) = follow(ctx, &source.members[0]).await;
         source.members[0].client().call(&pb::LeaseGrantRequest { id: 1, ttl: 3600 }).await.unwrap();
         assert_eq!(unknown(&partial).await, [Endpoints, DirectLeases, DirectWatches]);
@@ -99,7 +105,9 @@ fn a_dead_follower_does_not_hide_a_direct_watcher() {
         let etcd = started_etcd(ctx).await;
         let (_target, migrate, follower) = follow(ctx, &etcd).await;
         step(&migrate, "forward").await;
-        follower.wait_for(|status| status.switch.as_ref().is_some_and(|switch| switch.has_follower == Some(true))).await;
+        follower
+            .wait_for(|status| status.switch.as_ref().is_some_and(|switch| switch.has_follower == Some(true)))
+            .await;
         drop(follower);
         let request = pb::WatchCreateRequest { key: "key".into(), ..Default::default() };
         let mut watch = etcd.client().watch(request).await.unwrap();

@@ -14,9 +14,11 @@ pub(super) fn decide(observed: &Observed, decision: &mut Decision) {
         let message = if decision.status.switch.as_ref().is_some_and(|switch| switch.returned) {
             "the source is the primary again; move the clients back to it and set spec.bootstrap.migrate.forward to \
              false, or switch again with the step Promote"
-} else { "the cluster passes requests to the source; move the clients here, check \
+        } else {
+            "the cluster passes requests to the source; move the clients here, check \
              status.migration.switch.secondsWithoutDirectWrites, then copy status.migration.promotionToken to \
-             spec.bootstrap.migrate.promotionToken" };
+             spec.bootstrap.migrate.promotionToken"
+        };
         decision.set(ImportPhase::Following, ConditionReason::Forwarding, message);
     }
     let (Some(jobs), Some(standby)) = (&observed.import.jobs, &observed.import.standby) else { return };

@@ -65,7 +65,7 @@ pub(super) fn status(observed: &Observed) -> Option<SwitchStatus> {
         failed_over: switch.failed_over,
         auth_changed: switch.auth_changed,
         abandoned: switch.abandoned,
-returned: switch.returned,
+        returned: switch.returned,
         synced_time: switch.synced_at.map(whole_seconds).map(Time),
         seconds_without_direct_writes: switch
             .seconds_without_direct_writes

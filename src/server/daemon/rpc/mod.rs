@@ -137,7 +137,7 @@ pub(crate) struct MigrationSettings {
     /// Every client URL uses TLS.
     pub(crate) requires_tls: bool,
     pub(crate) verifies_clients: bool,
-pub(crate) auto_compacts: bool,
+    pub(crate) auto_compacts: bool,
 }
 
 /// The flags that bound or time what clients ask.
@@ -206,7 +206,7 @@ impl Services {
             requires_tls: migration.requires_tls,
             requires_certificate: migration.requires_tls && migration.verifies_clients,
             certificates_name_users: self.auth.client_cert_auth,
-auto_compacts: Some(migration.auto_compacts),
+            auto_compacts: Some(migration.auto_compacts),
             ..MemberFacts::default()
         };
         let forwarder = Forwarder::start(

@@ -350,7 +350,7 @@ fn migration_settings(config: &Config) -> rpc::MigrationSettings {
         source: config.migration_source.as_ref().map(|source| source.connector(names())),
         requires_tls: urls.all(|url| url.scheme().is_tls()),
         verifies_clients: config.tls.client.verifies_clients(),
-auto_compacts: config.auto_compaction.or(config.min_retention).is_some(),
+        auto_compacts: config.auto_compaction.or(config.min_retention).is_some(),
     }
 }
 

@@ -174,7 +174,7 @@ impl Switch {
             claim: self.claim.map(Claim::describe),
             deferred_compaction: self.deferred_compaction.map_or(0, |revision| revision.0),
             abandoned: self.abandoned,
-returned: self.handovers > 0 && matches!(self.mode, Mode::Idle | Mode::Forwarding),
+            returned: self.handovers > 0 && matches!(self.mode, Mode::Idle | Mode::Forwarding),
             overruled_record: self.overruled_record.unwrap_or(0),
         }
     }

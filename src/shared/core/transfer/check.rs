@@ -48,7 +48,9 @@ impl Hazard {
             DirectWrites,
             DirectLeases,
             DirectWatches,
-Compaction, V2Data, Endpoints,
+            Compaction,
+            V2Data,
+            Endpoints,
         ]
     };
 

@@ -156,15 +156,19 @@ impl Guide {
                 self.listed.push(text);
             }
         }
-        let list = |findings: &[Finding]| String::from_iter(findings.iter().map(|finding| format!("\n  {finding}")));
+        let list =
+            |findings: &[Finding]| String::from_iter(findings.iter().map(|finding| format!("\n  {finding}")));
         let heading = match self.decide(&findings) {
             Decision::Proceed => return Ok(true),
-            Decision::WaitForClients => format!("Waiting for clients to move to {}", steps.target_endpoints()),
+            Decision::WaitForClients => {
+                format!("Waiting for clients to move to {}", steps.target_endpoints())
+            }
             Decision::Repeat => "Repeating the check, because a result is unknown".to_owned(),
             Decision::Stop(causes) => {
                 steps.say(&format!("The check has not passed:{}", list(&causes)));
                 let names = Vec::from_iter(causes.iter().map(|finding| finding.hazard.to_string()));
-                let problem = "the source is still the primary; fix the findings above and repeat this command";
+                let problem =
+                    "the source is still the primary; fix the findings above and repeat this command";
                 return Err(steps.refuse(problem, &names.join(",")));
             }
         };
@@ -178,7 +182,9 @@ impl Guide {
         let settings = || findings.iter().filter(|finding| !finding.hazard.concerns_clients());
         match self.unknown_rounds {
             0 if findings.is_empty() => Decision::Proceed,
-            0 if settings().any(|finding| !finding.is_unknown) => Decision::Stop(settings().cloned().collect()),
+            0 if settings().any(|finding| !finding.is_unknown) => {
+                Decision::Stop(settings().cloned().collect())
+            }
             0 => Decision::WaitForClients,
             1..UNKNOWN_ATTEMPTS => Decision::Repeat,
             _ => Decision::Stop(findings.to_vec()),
@@ -188,10 +194,14 @@ impl Guide {
 
 /// An accepted finding is not reported, so the check then proves less.
 fn describe_pass(accepted: &[Hazard]) -> String {
-    let names = Vec::from_iter(accepted.iter().filter(|hazard| hazard.concerns_clients()).map(Hazard::to_string));
+    let names =
+        Vec::from_iter(accepted.iter().filter(|hazard| hazard.concerns_clients()).map(Hazard::to_string));
     match names.is_empty() {
         true => "No client has used the source directly during the check.".to_owned(),
-        false => format!("Clients may still use the source directly, because you have accepted {}.", names.join(", ")),
+        false => format!(
+            "Clients may still use the source directly, because you have accepted {}.",
+            names.join(", ")
+        ),
     }
 }
 

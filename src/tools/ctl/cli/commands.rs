@@ -166,7 +166,11 @@ fn maintenance() -> Vec<Command> {
             .flags(revision.clone()),
     ];
     let alarm = [
-        online("disarm", "Disarms all alarms", alarm::disarm).flags([list("force-fence", "", "Also disarm the fence of a switch that has this ID")]),
+        online("disarm", "Disarms all alarms", alarm::disarm).flags([list(
+            "force-fence",
+            "",
+            "Also disarm the fence of a switch that has this ID",
+        )]),
         online("list", "Lists all alarms", alarm::list),
     ];
     let downgrade = [

@@ -36,12 +36,15 @@ fn apply_config_file(Session { flags, environment, endpoints, .. }: &mut Session
         let is_overridden = flags.changed(flag) || flag == "password" && flags.changed("user");
         if flags.has(flag) && !is_overridden {
             flags.set(flag, &value).map_err(invalid)?;
-let replaced: &[&str] = match flag {
-"endpoints" if !flags.changed("discovery-srv") => { endpoints.clear(); &["endpoints", "discovery-srv"] }
-_ if IDENTITIES.contains(&flag) => &IDENTITIES,
-_ => &[flag],
-};
-environment.retain(|(name, _)| replaced.iter().all(|flag| globals::variable(flag) != *name));
+            let replaced: &[&str] = match flag {
+                "endpoints" if !flags.changed("discovery-srv") => {
+                    endpoints.clear();
+                    &["endpoints", "discovery-srv"]
+                }
+                _ if IDENTITIES.contains(&flag) => &IDENTITIES,
+                _ => &[flag],
+            };
+            environment.retain(|(name, _)| replaced.iter().all(|flag| globals::variable(flag) != *name));
         }
     }
     Ok(())
@@ -80,10 +83,10 @@ pub(super) fn read_source(session: &mut Session) -> Result<(Client, Option<Clien
 pub(super) fn read_migration(session: &mut Session) -> Result<Migration, Failure> {
     let globals = read_globals(session)?;
     let (target, source, flags) = (globals.client()?, source::client(session, globals)?, &session.flags);
-let warn = |Finding { hazard, message, is_unknown }: &Finding| {
-let result = if *is_unknown { "unknown" } else { "failed" };
-say(&log_line("warn", message, &[("finding", &hazard.to_string()), ("result", result)]))
-};
+    let warn = |Finding { hazard, message, is_unknown }: &Finding| {
+        let result = if *is_unknown { "unknown" } else { "failed" };
+        say(&log_line("warn", message, &[("finding", &hazard.to_string()), ("result", result)]))
+    };
     Ok(Migration {
         target: source::add_import_key(session, target)?,
         source,

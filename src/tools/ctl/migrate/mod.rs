@@ -46,12 +46,16 @@ pub(super) async fn follow(mut session: Session) -> Result<(), Failure> {
 
 /// A follower that copies its own new password into the target ends the validity of the old one there.
 async fn follow_across_password_change(
-    session: &Session, mut migration: Migration, mut options: FollowOptions, report: &watch::Sender<MigrationStatus>,
+    session: &Session,
+    mut migration: Migration,
+    mut options: FollowOptions,
+    report: &watch::Sender<MigrationStatus>,
 ) -> Result<MigrationStatus, TransferError> {
     let mut renewed = source::target_with_new_password(session)?;
     loop {
         let result = migration.follow(options, report).await;
-        let is_denied = result.as_ref().is_err_and(|error| error.reason == FailureReason::ClusterAccessDenied);
+        let is_denied =
+            result.as_ref().is_err_and(|error| error.reason == FailureReason::ClusterAccessDenied);
         // Only a target that has proved to be the source's copy gets the source's password.
         let has_followed = report.borrow().phase != MigrationPhase::Pending;
         let Some(target) = renewed.take().filter(|_| is_denied && has_followed) else { return result };
@@ -134,12 +138,12 @@ async fn log_progress(mut updates: watch::Receiver<MigrationStatus>) -> Infallib
 }
 
 fn command_line(flags: &Flags, verb: &str, arguments: &str) -> String {
-let is_plain = |path: &str| path.chars().all(|char| char.is_alphanumeric() || "/._-".contains(char));
-let file = match flags.non_empty("config-file") {
-Some(path) if is_plain(path) => format!(" --config-file={path}"),
-Some(path) => format!(" --config-file='{}'", path.replace('\'', r"'\''")),
-None => String::new(),
-};
+    let is_plain = |path: &str| path.chars().all(|char| char.is_alphanumeric() || "/._-".contains(char));
+    let file = match flags.non_empty("config-file") {
+        Some(path) if is_plain(path) => format!(" --config-file={path}"),
+        Some(path) => format!(" --config-file='{}'", path.replace('\'', r"'\''")),
+        None => String::new(),
+    };
     format!("kvorumctl migrate {verb}{file} {arguments}").trim_end().to_owned()
 }
 
@@ -151,14 +155,17 @@ pub(crate) fn next_step(status: &MigrationStatus, command: impl Fn(&str, &str) -
         (NextStep::Returned, _) => text,
         (_, Some(false)) => format!("no follower reaches both clusters, so run `{follow}`; then {text}"),
         // A follower that has just ended, such as that of the guided command, still counts as running.
-        (NextStep::ReturnOrFinish, _) => format!("keep `{follow}` running, or the source falls behind; {text}"),
+        (NextStep::ReturnOrFinish, _) => {
+            format!("keep `{follow}` running, or the source falls behind; {text}")
+        }
         _ => text,
     })
 }
 
 fn print_status(session: &Session, mut status: MigrationStatus) -> Result<(), Failure> {
     if status.phase != MigrationPhase::Unknown {
-        status.next_step = next_step(&status, |verb, arguments| command_line(&session.flags, verb, arguments));
+        status.next_step =
+            next_step(&status, |verb, arguments| command_line(&session.flags, verb, arguments));
     }
     if session.flags.text("write-out") == "json" {
         return print(serde_json::to_string(&status).map_err(Failure::failed)? + "\n");

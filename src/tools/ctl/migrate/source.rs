@@ -41,7 +41,9 @@ pub(super) fn add_import_key(session: &Session, target: Client) -> Result<Client
 
 /// Returns the target's client with the source's password, if one user has different passwords for the two clusters.
 pub(super) fn target_with_new_password(session: &Session) -> Result<Option<Client>, Failure> {
-    let Some((mut globals, new)) = session.connection.get().cloned().zip(read_user(session)?) else { return Ok(None) };
+    let Some((mut globals, new)) = session.connection.get().cloned().zip(read_user(session)?) else {
+        return Ok(None);
+    };
     match &mut globals.security.credentials {
         Credentials::User(old) if old.name == new.name && old.password != new.password => *old = new,
         _ => return Ok(None),

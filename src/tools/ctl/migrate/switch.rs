@@ -58,8 +58,8 @@ pub(crate) async fn back(mut session: Session) -> Result<(), Failure> {
     };
     let mut status = perform(&session, work).await?;
     // A target before Kvorum 0.5 does not report the direction.
-status.switch.iter_mut().for_each(|switch| switch.returned = true);
-print_status(&session, status)
+    status.switch.iter_mut().for_each(|switch| switch.returned = true);
+    print_status(&session, status)
 }
 
 pub(crate) async fn emergency_return(mut session: Session) -> Result<(), Failure> {
@@ -84,8 +84,8 @@ pub(crate) async fn emergency_return(mut session: Session) -> Result<(), Failure
 pub(crate) async fn finish(mut session: Session) -> Result<(), Failure> {
     let (migration, flags) = (read_migration(&mut session), &session.flags);
     run_step(&session, async { migration?.finish(flags.bool("reclaim")).await }).await?;
-say(&log_line("info", MOVE_BACKUPS, &[]));
-Ok(())
+    say(&log_line("info", MOVE_BACKUPS, &[]));
+    Ok(())
 }
 
 pub(crate) async fn failover(mut session: Session) -> Result<(), Failure> {
@@ -132,7 +132,7 @@ pub(super) fn fields(switch: &SwitchStatus) -> [(&'static str, Option<String>); 
         ("source-locked", flag(switch.source_locked)),
         ("failed-over", flag(switch.failed_over)),
         ("abandoned", flag(switch.abandoned)),
-("returned", flag(switch.returned)),
+        ("returned", flag(switch.returned)),
         ("auth-changed", flag(switch.auth_changed)),
         ("synced-at", switch.synced_at.map(|time| time.to_string())),
         (

@@ -76,9 +76,9 @@ impl Phase {
 pub(super) struct Alarm {
     pub alarm: String,
     pub member: String,
-/// A switch has raised it to lock this cluster, and `member` does not exist.
-#[serde(skip_serializing_if = "std::ops::Not::not")]
-pub fence: bool,
+    /// A switch has raised it to lock this cluster, and `member` does not exist.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub fence: bool,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -189,9 +189,9 @@ impl Summary {
             members,
             ..Summary::default()
         };
-if let Some(switch) = unfinished_switch(survey).and_then(|status| status.switch.as_ref()) {
-summary.operation = Some(format!("Unfinished migration, in mode {:?}", switch.mode));
-}
+        if let Some(switch) = unfinished_switch(survey).and_then(|status| status.switch.as_ref()) {
+            summary.operation = Some(format!("Unfinished migration, in mode {:?}", switch.mode));
+        }
         summary.phase = summary.decide_phase(&probes);
         summary.warnings = summary.list_warnings(survey, &probes, now);
         summary.action = summary.choose_action(survey);
@@ -245,10 +245,11 @@ summary.operation = Some(format!("Unfinished migration, in mode {:?}", switch.mo
                 ));
             }
         }
-let migrations = || probes.iter().filter_map(|probe| probe.migration.as_ref());
-if let Some(Err(error)) = migrations().min_by_key(|result| result.is_err()) {
-warnings.push(format!("A migration may be unfinished, because its state cannot be read: {error}"));
-}
+        let migrations = || probes.iter().filter_map(|probe| probe.migration.as_ref());
+        if let Some(Err(error)) = migrations().min_by_key(|result| result.is_err()) {
+            warnings
+                .push(format!("A migration may be unfinished, because its state cannot be read: {error}"));
+        }
         if probes.iter().any(|probe| probe.is_denied) {
             warnings.push(match &survey.login_error {
                 Some(error) => format!("Names and alarms may be missing, because the login failed: {error}"),
@@ -316,10 +317,13 @@ warnings.push(format!("A migration may be unfinished, because its state cannot b
         let blocked = reporting(|state| state.blocked.is_some());
         let unfenced = of_earlier_epochs(survey.probes.iter().filter(|probe| !is_foreign(survey, probe)));
         let pending = self.action_for_pending_votes().filter(|_| self.leader.is_none());
-let corrupt = || self.alarms.iter().flatten().filter(|raised| raised.alarm == "CORRUPT");
-let command = |verb: &str, flags: &str| format!("kvorumctl migrate {verb} --config-file=FILE {flags}").trim_end().to_owned();
-let migration = unfinished_switch(survey).and_then(|status| crate::migrate::next_step(status, command));
-let migration = migration.map(|step| format!("Continue the migration: {step}."));
+        let corrupt = || self.alarms.iter().flatten().filter(|raised| raised.alarm == "CORRUPT");
+        let command = |verb: &str, flags: &str| {
+            format!("kvorumctl migrate {verb} --config-file=FILE {flags}").trim_end().to_owned()
+        };
+        let migration =
+            unfinished_switch(survey).and_then(|status| crate::migrate::next_step(status, command));
+        let migration = migration.map(|step| format!("Continue the migration: {step}."));
         Some(match self.phase {
             Phase::Unreachable if survey.probes.iter().any(|probe| probe.is_denied) => {
                 "Pass --user or a client certificate.".to_owned()
@@ -578,14 +582,18 @@ fn import(state: &MemberState) -> Option<String> {
 }
 
 /// Reads the alarms from the newest status, because listing them needs a quorum.
-fn alarms(probes: &[&Probe], listed: &BTreeMap<String, Listed>, name_of: impl Fn(&String) -> String) -> Option<BTreeSet<Alarm>> {
+fn alarms(
+    probes: &[&Probe],
+    listed: &BTreeMap<String, Listed>,
+    name_of: impl Fn(&String) -> String,
+) -> Option<BTreeSet<Alarm>> {
     let statuses = probes.iter().filter_map(|probe| probe.status.as_ref());
     let parse = |error: &String| {
         let field = |name| error.split_whitespace().find_map(|word| word.strip_prefix(name));
         let id = field("memberID:").and_then(|id| id.parse().ok()).unwrap_or_default();
-let id = MemberId(id).to_string();
-let fence = parse_fence(error).is_some() && !listed.contains_key(&id);
-Some(Alarm { alarm: field("alarm:")?.to_owned(), member: name_of(&id), fence })
+        let id = MemberId(id).to_string();
+        let fence = parse_fence(error).is_some() && !listed.contains_key(&id);
+        Some(Alarm { alarm: field("alarm:")?.to_owned(), member: name_of(&id), fence })
     };
     if let Some(status) = statuses.max_by_key(|status| status.raft_applied_index) {
         return Some(status.errors.iter().filter_map(parse).collect());

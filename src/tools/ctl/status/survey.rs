@@ -35,8 +35,8 @@ pub(super) struct Probe {
     pub state: Option<MemberState>,
     pub status: Option<pb::StatusResponse>,
     pub metrics: String,
-/// Read only from a cluster that has imported its data, and that has a leader.
-pub migration: Option<Result<MigrationStatus, String>>,
+    /// Read only from a cluster that has imported its data, and that has a leader.
+    pub migration: Option<Result<MigrationStatus, String>>,
     /// Whether a linearizable read works, or why not. `None` for a learner and without a leader.
     pub read: Option<Result<(), String>>,
     pub auth_enabled: Option<bool>,
@@ -157,9 +157,9 @@ async fn probe(globals: &Globals, client: &Client) -> Probe {
     if probe.leader_id().is_some() && !is_learner {
         let (read, auth) = tokio::join!(check_read(client), client.call(&pb::AuthStatusRequest {}));
         probe.read = Some(read);
-if probe.state.as_ref().is_some_and(|state| state.standby.is_some()) {
-probe.migration = Some(kvorum_migrate::status(client, None).await.map_err(|error| error.message));
-}
+        if probe.state.as_ref().is_some_and(|state| state.standby.is_some()) {
+            probe.migration = Some(kvorum_migrate::status(client, None).await.map_err(|error| error.message));
+        }
         probe.auth_enabled = match auth {
             Ok(auth) => Some(auth.enabled),
             Err(error) => self::is_denied(&error).then_some(true).or(probe.auth_enabled),

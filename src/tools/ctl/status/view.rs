@@ -8,11 +8,10 @@ use crate::screen::{Screen, bytes, expiry, printable, storage};
 
 pub(super) fn render(summary: &Summary, now: Timestamp, width: usize) -> String {
     let alarms = summary.alarms.as_ref().map(|alarms| {
-        let all =
-            Vec::from_iter(alarms.iter().map(|raised| match raised.fence {
-true => format!("{} as fence {} of a switch", raised.alarm, raised.member),
-false => format!("{} on {}", raised.alarm, raised.member),
-}));
+        let all = Vec::from_iter(alarms.iter().map(|raised| match raised.fence {
+            true => format!("{} as fence {} of a switch", raised.alarm, raised.member),
+            false => format!("{} on {}", raised.alarm, raised.member),
+        }));
         if all.is_empty() { "none".to_owned() } else { all.join(", ") }
     });
     let level = summary.feature_level.map(|level| match summary.supported_feature_level {

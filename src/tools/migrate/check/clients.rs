@@ -10,12 +10,14 @@ use kvorum_client::{Client, describe_switch};
 use kvorum_core::transfer::TransferError;
 use kvorum_core::transfer::check::{Hazard, Report, Verdict};
 use kvorum_proto::etcdserverpb::LeaseTimeToLiveRequest;
-use kvorum_proto::kvorumpb::{InspectRequest, InspectResponse, MemberFacts, Phase, StandbyStatus, StatusRequest};
+use kvorum_proto::kvorumpb::{
+    InspectRequest, InspectResponse, MemberFacts, Phase, StandbyStatus, StatusRequest,
+};
 use kvorum_transfer::feed::{Feed, Position, Update};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::holders::{self, Forwarded, Holder, Sample};
 use super::findings::MISSING_VOTER;
+use super::holders::{self, Forwarded, Holder, Sample};
 use super::{members, metrics};
 use crate::direct::{self, Write};
 use crate::forward::{inspect_members, no_lists};
@@ -98,9 +100,12 @@ impl Migration {
                  error after the switch; restart those clients with the target's endpoints; stop an archiver, and \
                  start it at the target after the switch"
             )),
-            Err(cause) => Verdict::Unknown(format!("cannot count the watches at the source, because {cause}")),
+            Err(cause) => {
+                Verdict::Unknown(format!("cannot count the watches at the source, because {cause}"))
+            }
         };
-        let checks = [(Hazard::WriteRate, rate), (Hazard::DirectWrites, writes), (Hazard::DirectWatches, watches)];
+        let checks =
+            [(Hazard::WriteRate, rate), (Hazard::DirectWrites, writes), (Hazard::DirectWatches, watches)];
         let findings = &mut clients.report.findings;
         findings.extend(checks.into_iter().filter_map(|(hazard, verdict)| verdict.into_finding(hazard)));
         findings.sort_by_key(|finding| finding.hazard);
@@ -136,7 +141,9 @@ impl Migration {
         for _ in 0..SAMPLES {
             let pages = join_all(sources.iter().map(metrics::read)).await.into_iter().flatten();
             let counts: BTreeMap<_, _> = pages
-                .filter_map(|page| Some((page.member_id()?, (page.watch_streams()?, page.keep_alive_streams()))))
+                .filter_map(|page| {
+                    Some((page.member_id()?, (page.watch_streams()?, page.keep_alive_streams())))
+                })
                 .collect();
             if let Some(names) = members::name_missing(&list, |id| counts.contains_key(&id)) {
                 return Err(format!(
@@ -158,17 +165,23 @@ impl Migration {
             before = after;
             sleep(SAMPLE_INTERVAL).await;
         }
-if fewest.watches > 0 && self.has_follower(standby).await { fewest.watches -= 1; }
-Ok(fewest)
+        if fewest.watches > 0 && self.has_follower(standby).await {
+            fewest.watches -= 1;
+        }
+        Ok(fewest)
     }
 
-/// Returns the verdicts on the write rate and on direct writes.
-async fn find_writers(&self, member: &Client, window: Duration) -> Result<(Verdict, Verdict), TransferError> {
+    /// Returns the verdicts on the write rate and on direct writes.
+    async fn find_writers(
+        &self,
+        member: &Client,
+        window: Duration,
+    ) -> Result<(Verdict, Verdict), TransferError> {
         let generations = direct::generations(&inspect(&self.target, no_lists()).await);
         let (first, started) = (source::head(member).await?, Instant::now());
         sleep(window).await;
         let (last, elapsed) = (source::head(member).await?, started.elapsed());
-let rate = judge_rate(member, last.revision - first.revision, elapsed).await?;
+        let rate = judge_rate(member, last.revision - first.revision, elapsed).await?;
 
         let mut unclaimed: BTreeSet<_> = (first.revision + 1..=last.revision).collect();
         let mut is_certain = generations.is_some();
@@ -199,9 +212,9 @@ let rate = judge_rate(member, last.revision - first.revision, elapsed).await?;
                 "a client has written key {key} at the source directly, and its writes would fail after the switch; \
                  move it to the target"
             )),
-            Some(key) if generations.is_none() => {
-                Verdict::Unknown(format!("key {key} may have been written at the source directly, and {MISSING_VOTER}"))
-            }
+            Some(key) if generations.is_none() => Verdict::Unknown(format!(
+                "key {key} may have been written at the source directly, and {MISSING_VOTER}"
+            )),
             Some(key) => Verdict::Unknown(format!(
                 "key {key} was written either at the source directly, or by a forwarded request whose response was \
                  lost; make sure that its writer uses the target"
@@ -223,7 +236,9 @@ let rate = judge_rate(member, last.revision - first.revision, elapsed).await?;
             true => self.judge_leases(member, &ids, keep_alives == Ok(0)).await?,
             false => Ok(ids.iter().map(|id| (*id, Holder::Unknown)).collect()),
         };
-        let unknown = |cause: &str| Verdict::Unknown(format!("cannot see who renews the source's leases, because {cause}"));
+        let unknown = |cause: &str| {
+            Verdict::Unknown(format!("cannot see who renews the source's leases, because {cause}"))
+        };
         let holders = match holders {
             Ok(holders) => holders,
             Err(cause) => {
@@ -253,10 +268,11 @@ let rate = judge_rate(member, last.revision - first.revision, elapsed).await?;
                 name_leases(member, ids).await
             )));
         } else if !having(Holder::Unknown).is_empty() {
-            const UNSEEN: &str =
-                "clients that renew a lease with a long TTL without an open keep-alive stream, unless it holds a lock";
+            const UNSEEN: &str = "clients that renew a lease with a long TTL without an open keep-alive stream, unless it holds a lock";
             report.unseen.push(UNSEEN.to_owned());
-            report.findings.extend(keep_alives.err().and_then(|cause| unknown(&cause).into_finding(Hazard::DirectLeases)));
+            report.findings.extend(
+                keep_alives.err().and_then(|cause| unknown(&cause).into_finding(Hazard::DirectLeases)),
+            );
         }
         Ok(Clients { report, leases: Some(ids) })
     }
@@ -311,9 +327,13 @@ let rate = judge_rate(member, last.revision - first.revision, elapsed).await?;
                 .filter(|(_, holder)| **holder == Holder::Pending)
                 .map(|(id, _)| *id)
                 .collect();
-let has_direct = verdicts.values().any(|holder| *holder == Holder::Direct);
-if has_direct && direct::generations(&members).is_none() { return Ok(Err(MISSING_VOTER)); }
-if pending.is_empty() || has_direct || time > holders::WAIT + EXPIRY_MILLIS { return Ok(Ok(verdicts)); }
+            let has_direct = verdicts.values().any(|holder| *holder == Holder::Direct);
+            if has_direct && direct::generations(&members).is_none() {
+                return Ok(Err(MISSING_VOTER));
+            }
+            if pending.is_empty() || has_direct || time > holders::WAIT + EXPIRY_MILLIS {
+                return Ok(Ok(verdicts));
+            }
             sleep(2 * SAMPLE_INTERVAL).await;
         }
     }
@@ -333,11 +353,7 @@ async fn read_writes(member: &Client, after: Position, revisions: &BTreeSet<i64>
     Some(writes)
 }
 
-async fn judge_rate(
-    member: &Client,
-    revisions: i64,
-    elapsed: Duration,
-) -> Result<Verdict, TransferError> {
+async fn judge_rate(member: &Client, revisions: i64, elapsed: Duration) -> Result<Verdict, TransferError> {
     // AuthStatus goes through the source's log, as a write does.
     let mut times = [Duration::ZERO; COMMIT_SAMPLES];
     for time in &mut times {

@@ -68,7 +68,10 @@ impl Survey {
     pub(super) fn unseen(&self) -> Vec<String> {
         let hazards = [
             (true, "probes, load balancers, alerts and jobs that react to etcd's CORRUPT alarm"),
-            (true, "backup jobs; leave them at the source until the switch, and then point them at the target"),
+            (
+                true,
+                "backup jobs; leave them at the source until the switch, and then point them at the target",
+            ),
             (true, "clients that only read, or that connect rarely"),
             (true, "whether the clients trust the target's certificates, and the target theirs"),
             (true, "the target's disks, memory and peer URLs"),
@@ -96,14 +99,18 @@ impl Survey {
     }
 
     fn limits_gap(&self) -> Option<String> {
-        let is_read = self.limits.txn_ops.and(self.limits.message_bytes).is_some() && !self.target.has_old_members;
+        let is_read =
+            self.limits.txn_ops.and(self.limits.message_bytes).is_some() && !self.target.has_old_members;
         let gap = "cannot read --max-txn-ops and --max-request-bytes of both clusters; compare them yourself";
         self.target.gap("each member's request limits").or((!is_read).then(|| gap.to_owned()))
     }
 
     fn quota_gap(&self) -> Option<String> {
         self.target.first(|facts| facts.quota_bytes > 0 && self.quota_bytes.is_none())?;
-        Some("cannot read the source's quota from /metrics at its client URL; compare the quotas yourself".to_owned())
+        Some(
+            "cannot read the source's quota from /metrics at its client URL; compare the quotas yourself"
+                .to_owned(),
+        )
     }
 
     fn version(&self) -> Verdict {
@@ -111,9 +118,9 @@ impl Survey {
             format!("{endpoint} has not reported its version; start that member, or remove it from --source-endpoints")
         });
         match Verdict::of(self.old_version()).or_unknown(gap) {
-Verdict::Passed => Verdict::of(self.old_target()),
-verdict => verdict,
-}
+            Verdict::Passed => Verdict::of(self.old_target()),
+            verdict => verdict,
+        }
     }
 
     /// Returns the findings that refuse forwarding. An old target only gets a warning.
@@ -221,31 +228,35 @@ fn join(parts: impl Iterator<Item = String>) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use Hazard::*;
-use kvorum_proto::etcdserverpb::StatusResponse;
+    use kvorum_proto::etcdserverpb::StatusResponse;
 
     use super::*;
     use crate::access::Protection;
     use crate::check::limits::Limits;
-use crate::check::members::SourceMembers;
+    use crate::check::members::SourceMembers;
 
-fn running(version: &str) -> (String, Option<StatusResponse>) {
-(String::new(), Some(StatusResponse { version: version.into(), ..Default::default() }))
-}
+    fn running(version: &str) -> (String, Option<StatusResponse>) {
+        (String::new(), Some(StatusResponse { version: version.into(), ..Default::default() }))
+    }
 
     fn hazards(edit: fn(&mut Survey, &mut MemberFacts)) -> Vec<Hazard> {
- findings(edit).iter().inspect(|finding| assert!(!finding.is_unknown)).map(|finding| finding.hazard).collect()
-}
+        findings(edit)
+            .iter()
+            .inspect(|finding| assert!(!finding.is_unknown))
+            .map(|finding| finding.hazard)
+            .collect()
+    }
 
-fn unknown(edit: fn(&mut Survey, &mut MemberFacts)) -> Vec<Hazard> {
-findings(edit).iter().filter(|finding| finding.is_unknown).map(|finding| finding.hazard).collect()
-}
+    fn unknown(edit: fn(&mut Survey, &mut MemberFacts)) -> Vec<Hazard> {
+        findings(edit).iter().filter(|finding| finding.is_unknown).map(|finding| finding.hazard).collect()
+    }
 
-fn findings(edit: fn(&mut Survey, &mut MemberFacts)) -> Vec<Finding> {
+    fn findings(edit: fn(&mut Survey, &mut MemberFacts)) -> Vec<Finding> {
         let good = MemberFacts {
             max_txn_ops: 128,
             max_message_bytes: 2 << 20,
             quota_bytes: 100,
-auto_compacts: Some(true),
+            auto_compacts: Some(true),
             requires_tls: true,
             requires_certificate: true,
             certificates_name_users: true,
@@ -253,35 +264,45 @@ auto_compacts: Some(true),
         };
         let mut survey = Survey {
             forwards: true,
-            source: SourceMembers { list: Some(Vec::new()), endpoints: vec![running("3.5.13"), running("custom")] }, compactor: Compactor::Other, v2_data: Verdict::Passed,
+            source: SourceMembers {
+                list: Some(Vec::new()),
+                endpoints: vec![running("3.5.13"), running("custom")],
+            },
+            compactor: Compactor::Other,
+            v2_data: Verdict::Passed,
             protection: Protection { has_users: false, requires_certificate: true },
             uses_tls: true,
             quota_bytes: Some(100),
             limits: Limits { txn_ops: Some(128), message_bytes: Some(2 << 20) },
-            has_guards: true, alarms: Vec::new(), used_bytes: 0, target: Target::default(), has_credentials: false, forwarding_error: None,
+            has_guards: true,
+            alarms: Vec::new(),
+            used_bytes: 0,
+            target: Target::default(),
+            has_credentials: false,
+            forwarding_error: None,
         };
         let mut second = good;
         survey.target.has_all_voters = true;
         edit(&mut survey, &mut second);
         survey.target.members = vec![("a".into(), good), ("b".into(), second)];
         survey.findings()
-}
+    }
 
-#[test]
-fn a_failed_observation_is_unknown() {
-assert_eq!(unknown(|survey, _| survey.target.has_all_voters = false), [LowerLimits, OpenAccess]);
-assert_eq!(unknown(|survey, _| survey.limits.message_bytes = None), [LowerLimits]);
-assert_eq!(unknown(|survey, _| survey.quota_bytes = None), [Quota]);
-assert_eq!(unknown(|survey, _| survey.source.list = None), [Endpoints]);
-assert_eq!(unknown(|survey, _| survey.source.endpoints[0].1 = None), [Version]);
-assert_eq!(unknown(|_, member| member.auto_compacts = None), [Compaction]);
-}
+    #[test]
+    fn a_failed_observation_is_unknown() {
+        assert_eq!(unknown(|survey, _| survey.target.has_all_voters = false), [LowerLimits, OpenAccess]);
+        assert_eq!(unknown(|survey, _| survey.limits.message_bytes = None), [LowerLimits]);
+        assert_eq!(unknown(|survey, _| survey.quota_bytes = None), [Quota]);
+        assert_eq!(unknown(|survey, _| survey.source.list = None), [Endpoints]);
+        assert_eq!(unknown(|survey, _| survey.source.endpoints[0].1 = None), [Version]);
+        assert_eq!(unknown(|_, member| member.auto_compacts = None), [Compaction]);
+    }
 
     #[test]
     fn one_member_is_enough_for_a_finding() {
         assert_eq!(hazards(|_, _| {}), []);
         assert_eq!(hazards(|survey, _| survey.source.endpoints.push(running("3.5.12"))), [Version]);
-assert_eq!(hazards(|_, member| member.auto_compacts = Some(false)), [Compaction]);
+        assert_eq!(hazards(|_, member| member.auto_compacts = Some(false)), [Compaction]);
         assert_eq!(hazards(|_, member| member.max_txn_ops = 127), [LowerLimits]);
         assert_eq!(hazards(|_, member| member.max_message_bytes += 1), [HigherLimits]);
         assert_eq!(hazards(|_, member| member.quota_bytes = 99), [Quota]);

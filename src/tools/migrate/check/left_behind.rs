@@ -23,7 +23,8 @@ pub(super) enum Compactor {
 }
 
 pub(super) async fn find_compactor(member: &Client) -> Result<Compactor, TransferError> {
-    let request = RangeRequest { key: KUBERNETES_COMPACTION_KEY.into(), count_only: true, ..Default::default() };
+    let request =
+        RangeRequest { key: KUBERNETES_COMPACTION_KEY.into(), count_only: true, ..Default::default() };
     if member.range(&request).await.map_err(failure)?.count > 0 {
         return Ok(Compactor::Kubernetes);
     }
@@ -55,6 +56,7 @@ pub(super) async fn find_v2_data(source: &Client, members: &SourceMembers) -> Ve
         }
     };
     let all = source.each().zip(&members.endpoints);
-    let old = all.filter(|(_, (_, status))| status.as_ref().is_some_and(|status| status.version.starts_with("3.5.")));
+    let old = all
+        .filter(|(_, (_, status))| status.as_ref().is_some_and(|status| status.version.starts_with("3.5.")));
     join_all(old.map(read)).await.into_iter().max().unwrap_or(Verdict::Passed)
 }

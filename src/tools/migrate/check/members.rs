@@ -25,7 +25,8 @@ pub(super) async fn list(member: &Client) -> Option<Vec<Member>> {
 /// Names the members whose ID is not `covered`, if there are any.
 pub(super) fn name_missing(list: &[Member], covered: impl Fn(u64) -> bool) -> Option<String> {
     let missing = list.iter().filter(|member| !covered(member.id));
-    let names = Vec::from_iter(missing.map(|member| format!("{} ({})", member.name, member.client_ur_ls.join(","))));
+    let names =
+        Vec::from_iter(missing.map(|member| format!("{} ({})", member.name, member.client_ur_ls.join(","))));
     (!names.is_empty()).then(|| names.join(", "))
 }
 
@@ -47,9 +48,13 @@ impl SourceMembers {
 
     pub(super) fn judge(&self) -> Verdict {
         let Some(list) = &self.list else {
-            return Verdict::Unknown("the source has not returned its member list; check its health".to_owned());
+            return Verdict::Unknown(
+                "the source has not returned its member list; check its health".to_owned(),
+            );
         };
-        let ids = || self.endpoints.iter().filter_map(|(url, status)| Some((url, status.as_ref()?.header?.member_id)));
+        let ids = || {
+            self.endpoints.iter().filter_map(|(url, status)| Some((url, status.as_ref()?.header?.member_id)))
+        };
         let shared = ids().find_map(|(endpoint, id)| {
             let member = list.iter().find(|member| member.id == id)?;
             may_be_balanced(endpoint, member, list).then(|| {
@@ -91,7 +96,8 @@ fn may_be_balanced(endpoint: &str, member: &Member, list: &[Member]) -> bool {
     let names = member.client_ur_ls.iter().chain(&member.peer_ur_ls).map(|url| host_and_port(url).0);
     let is_own = names.chain([member.name.as_str()]).any(|name| is_alike(name) && !is_service(name));
     let others = list.iter().filter(|other| other.id != member.id);
-    let is_shared = others.flat_map(|other| &other.client_ur_ls).any(|url| host_and_port(url) == (host, port));
+    let is_shared =
+        others.flat_map(|other| &other.client_ur_ls).any(|url| host_and_port(url) == (host, port));
     is_service(host) || is_shared || !is_own
 }
 
@@ -109,10 +115,14 @@ mod tests {
                 .into(),
             ..Default::default()
         });
-        for own in ["http://etcd-0.peers:2379", "node0.example.com:2379", "10.0.0.1:2379", "https://[::1]:2379"] {
+        for own in
+            ["http://etcd-0.peers:2379", "node0.example.com:2379", "10.0.0.1:2379", "https://[::1]:2379"]
+        {
             assert!(!may_be_balanced(own, &list[0], &list), "{own}");
         }
-        for service in ["http://etcd:2379", "etcd.ns.svc.cluster.local:2379", "etcd-0.ns.svc:2379", "other:2379"] {
+        for service in
+            ["http://etcd:2379", "etcd.ns.svc.cluster.local:2379", "etcd-0.ns.svc:2379", "other:2379"]
+        {
             assert!(may_be_balanced(service, &list[0], &list[..1]), "{service}");
         }
         assert!(may_be_balanced("lb.example.com:2379", &list[0], &list));

@@ -34,8 +34,11 @@ impl Migration {
         Ok(MigrationStatus { check: Some(report), ..describe(&standby) })
     }
 
-/// Without a `window`, it checks only the settings.
-pub(crate) async fn run_checks(&self, window: Option<Duration>) -> Result<(StandbyStatus, Report), TransferError> {
+    /// Without a `window`, it checks only the settings.
+    pub(crate) async fn run_checks(
+        &self,
+        window: Option<Duration>,
+    ) -> Result<(StandbyStatus, Report), TransferError> {
         // Unlike the calls of an import, this one fails soon if the address is wrong.
         self.target.call(&StatusRequest {}).await.map_err(LoadError::from)?;
         let standby = match load::check_importable(&self.target).await {
@@ -73,7 +76,7 @@ pub(crate) async fn run_checks(&self, window: Option<Duration>) -> Result<(Stand
 }
 
 pub(crate) fn refusal(Finding { hazard, message, is_unknown }: &Finding) -> TransferError {
-let cause = if *is_unknown { ", because the result of a check is unknown" } else { "" };
+    let cause = if *is_unknown { ", because the result of a check is unknown" } else { "" };
     FailureReason::ConfirmationRequired.error(format!(
         "the source is still the primary{cause}: {message:.800}; to go on anyway, add --accept={hazard}"
     ))

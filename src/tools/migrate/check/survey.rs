@@ -9,8 +9,8 @@ use kvorum_proto::kvorumpb::{MemberFacts, StandbyStatus, StatusRequest};
 use kvorum_transfer::load::has_guards;
 
 use super::left_behind::{self, Compactor};
-use super::members::SourceMembers;
 use super::limits::{self, Limits};
+use super::members::SourceMembers;
 use super::metrics;
 use crate::access::Protection;
 use crate::forward::{check_members, inspect_members, no_lists};
@@ -24,13 +24,13 @@ pub(crate) struct Survey {
     /// The clients will be forwarded, and there will be a way back.
     pub(super) forwards: bool,
     pub(super) source: SourceMembers,
-pub(super) compactor: Compactor,
-pub(super) v2_data: Verdict,
+    pub(super) compactor: Compactor,
+    pub(super) v2_data: Verdict,
     pub(crate) protection: Protection,
     pub(super) uses_tls: bool,
     pub(super) alarms: Vec<String>,
     pub(super) used_bytes: u64,
-/// `None` if it cannot be read, and 0 if there is no quota.
+    /// `None` if it cannot be read, and 0 if there is no quota.
     pub(super) quota_bytes: Option<u64>,
     pub(super) limits: Limits,
     pub(super) target: Target,
@@ -46,8 +46,8 @@ pub(crate) struct Target {
     /// The endpoints of older members that serve a client without a certificate.
     pub(super) open_old_members: Vec<String>,
     pub(super) has_all_voters: bool,
-/// A member runs Kvorum 0.3, which reports no facts.
-pub(super) has_old_members: bool,
+    /// A member runs Kvorum 0.3, which reports no facts.
+    pub(super) has_old_members: bool,
 }
 
 impl Target {
@@ -55,8 +55,11 @@ impl Target {
         let target = target.clone().patient(false).with_call_timeout(MEMBER_TIMEOUT);
         let responses = inspect_members(&target, no_lists()).await;
         let responded: Vec<_> = responses.iter().flatten().cloned().collect();
-        let mut found =
-            Target { has_all_voters: direct::generations(&responded).is_some(), has_old_members: responded.iter().any(|member| member.facts.is_none()), ..Target::default() };
+        let mut found = Target {
+            has_all_voters: direct::generations(&responded).is_some(),
+            has_old_members: responded.iter().any(|member| member.facts.is_none()),
+            ..Target::default()
+        };
         for ((member, endpoint), response) in target.each().zip(target.endpoints()).zip(responses) {
             match response.ok().and_then(|response| response.facts) {
                 Some(facts) => found.members.push((endpoint.to_owned(), facts)),
@@ -87,13 +90,13 @@ impl Migration {
         let status = member.status().await.map_err(failure)?;
         crate::source::check_version(&status.version)?;
         let (protection, target) = (Protection::of(member).await?, Target::inspect(&self.target).await);
-let endpoints = self.source.clone().patient(false).with_call_timeout(MEMBER_TIMEOUT);
-let source = SourceMembers::read(&endpoints, member).await;
-let compactor = match left_behind::find_compactor(member).await? {
-    // The way back compacts the source too.
-    Compactor::Other if standby.switch().is_some_and(|switch| switch.returned) => Compactor::NotSeen,
-    compactor => compactor,
-};
+        let endpoints = self.source.clone().patient(false).with_call_timeout(MEMBER_TIMEOUT);
+        let source = SourceMembers::read(&endpoints, member).await;
+        let compactor = match left_behind::find_compactor(member).await? {
+            // The way back compacts the source too.
+            Compactor::Other if standby.switch().is_some_and(|switch| switch.returned) => Compactor::NotSeen,
+            compactor => compactor,
+        };
         let quota_bytes = match status.db_size_quota {
             0 => metrics::read(member).await.and_then(|page| page.quota_bytes()),
             bytes => Some(bytes.try_into().unwrap_or(0)),
@@ -106,7 +109,9 @@ let compactor = match left_behind::find_compactor(member).await? {
         let foreign = alarms.iter().filter(|alarm| !standby.is_released(alarm.member_id));
         Ok(Survey {
             forwards,
-v2_data: left_behind::find_v2_data(&endpoints, &source).await, source, compactor,
+            v2_data: left_behind::find_v2_data(&endpoints, &source).await,
+            source,
+            compactor,
             protection,
             uses_tls: self.source.uses_tls(),
             alarms: foreign

@@ -19,7 +19,7 @@ struct Recent {
     revisions: VecDeque<i64>,
     /// The highest revision that no longer fits.
     dropped: i64,
-has_compaction: bool,
+    has_compaction: bool,
 }
 
 /// A write in flight. Dropping it means that its outcome is unknown.
@@ -30,16 +30,25 @@ pub(super) struct Entry<'a> {
 
 impl Ledger {
     pub(super) fn new() -> Ledger {
-        Ledger(Mutex::new(Recent { generation: rand::random(), revisions: VecDeque::new(), dropped: 0, has_compaction: false }))
+        Ledger(Mutex::new(Recent {
+            generation: rand::random(),
+            revisions: VecDeque::new(),
+            dropped: 0,
+            has_compaction: false,
+        }))
     }
 
     pub(super) fn open(&self) -> Entry<'_> {
         Entry { ledger: self, is_closed: false }
     }
 
-pub(super) fn record_compaction(&self) { self.0.lock().has_compaction = true; }
+    pub(super) fn record_compaction(&self) {
+        self.0.lock().has_compaction = true;
+    }
 
-pub(super) fn has_compaction(&self) -> bool { self.0.lock().has_compaction }
+    pub(super) fn has_compaction(&self) -> bool {
+        self.0.lock().has_compaction
+    }
 
     /// Returns the generation, and the revisions after `revision`.
     pub(super) fn list_after(&self, revision: i64) -> (u64, Vec<i64>) {

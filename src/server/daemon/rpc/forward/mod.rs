@@ -134,7 +134,12 @@ impl Forwarder {
             voters: self.state().members().voters().map(|voter| voter.id.0).collect(),
             revisions,
             generation,
-            facts: Some(kvorumpb::MemberFacts { watch_streams, renewals: self.leases.renewals(), has_forwarded_compaction: self.ledger.has_compaction(), ..facts }),
+            facts: Some(kvorumpb::MemberFacts {
+                watch_streams,
+                renewals: self.leases.renewals(),
+                has_forwarded_compaction: self.ledger.has_compaction(),
+                ..facts
+            }),
             leases: Vec::new(),
             forwarded_leases: if request.list_forwarded_leases { self.leases.list() } else { Vec::new() },
         }
