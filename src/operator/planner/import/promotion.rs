@@ -222,7 +222,7 @@ fn record_report(status: &mut MigrationStatus, report: Option<Report>) {
     let describe = |Finding { hazard, message, is_unknown }| MigrationFinding {
         name: hazard.to_string(),
         message: name_fields(&message),
-unknown: is_unknown,
+        unknown: is_unknown,
     };
     let findings: Vec<_> = findings.into_iter().map(describe).collect();
     let names: Vec<_> = findings.iter().map(|finding| finding.name.as_str()).collect();
@@ -299,8 +299,8 @@ pub(super) fn name_fields(message: &str) -> String {
         (", and list every member in --endpoints", ""),
         ("list them all in --endpoints, and ", ""),
         ("--quota-backend-bytes to", "spec.storage.quota to"),
-("set --auto-compaction-retention", "set spec.autoCompaction.retention"),
-("--source-endpoints", "spec.bootstrap.migrate.endpoints"),
+        ("set --auto-compaction-retention", "set spec.autoCompaction.retention"),
+        ("--source-endpoints", "spec.bootstrap.migrate.endpoints"),
         ("--max-txn-ops=", "the variable ETCD_MAX_TXN_OPS="),
         ("--max-request-bytes=", "the variable ETCD_MAX_REQUEST_BYTES="),
         (

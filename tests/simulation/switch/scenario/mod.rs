@@ -118,13 +118,11 @@ impl Run {
         let process = self.world.lock().rng.random();
         let [source, target] =
             [Side::Source, Side::Target].map(|side| rpc::connect(&self.world, actor, process, side));
-// The model has no HTTP, addresses or auto-compaction.
-let accepted = ["DirectWatches", "V2Data", "Endpoints", "Compaction"].map(|name| name.parse().unwrap()).into();
+        // The model has no HTTP, addresses or auto-compaction.
+        let accepted =
+            ["DirectWatches", "V2Data", "Endpoints", "Compaction"].map(|name| name.parse().unwrap()).into();
         let (scratch_dir, warn) = (std::env::temp_dir(), Arc::new(|_: &_| {}));
-        (
-            process,
-            Migration { source, target, scratch_dir, has_credentials: false, accepted, warn },
-        )
+        (process, Migration { source, target, scratch_dir, has_credentials: false, accepted, warn })
     }
 
     /// Restarts a follower whenever it ends, as a service manager does.
