@@ -20,6 +20,7 @@ use self::connect::{read_clients, read_migration};
 use crate::cli::Flags;
 use crate::fail::Failure;
 use crate::globals::log_line;
+use crate::interrupt::Interrupt;
 use crate::{Session, print, say, transfer};
 
 const LOG_INTERVAL_MIN: Duration = Duration::from_millis(500);
@@ -32,16 +33,17 @@ pub(super) async fn follow(mut session: Session) -> Result<(), Failure> {
         allow_reads: flags.bool("allow-reads"),
         standby: flags.bool("standby"),
     };
+    let mut interrupt = transfer::begin(flags.text("result-file"))?;
     let work = async {
         let migration = migration?;
         let (report, latest) = watch::channel(MigrationStatus::default());
         transfer::serve_status(flags.text("status-listen"), move || latest.borrow().clone()).await?;
         tokio::select! {
-            result = follow_across_password_change(&session, migration, options, &report) => result,
+            result = follow_across_password_change(&session, migration, options, &report, &mut interrupt) => result,
             never = log_progress(report.subscribe()) => match never {},
         }
     };
-    print_status(&session, transfer::run(flags.text("result-file"), work).await?)
+    print_status(&session, transfer::report(flags.text("result-file"), work.await)?)
 }
 
 /// A follower that copies its own new password into the target ends the validity of the old one there.
@@ -50,10 +52,11 @@ async fn follow_across_password_change(
     mut migration: Migration,
     mut options: FollowOptions,
     report: &watch::Sender<MigrationStatus>,
+    interrupt: &mut Interrupt,
 ) -> Result<MigrationStatus, TransferError> {
     let mut renewed = source::target_with_new_password(session)?;
     loop {
-        let result = migration.follow(options, report).await;
+        let result = migration.follow_until(options, report, interrupt.wait()).await;
         let is_denied =
             result.as_ref().is_err_and(|error| error.reason == FailureReason::ClusterAccessDenied);
         // Only a target that has proved to be the source's copy gets the source's password.
@@ -155,7 +158,7 @@ pub(crate) fn next_step(status: &MigrationStatus, command: impl Fn(&str, &str) -
     Some(match (step, status.switch.as_ref().and_then(|switch| switch.has_follower)) {
         (NextStep::Returned, _) => text,
         (_, Some(false)) => format!("no follower reaches both clusters, so run `{follow}`; then {text}"),
-        // A follower that has just ended, such as that of the guided command, still counts as running.
+        // A follower that has just died still counts as running.
         (NextStep::ReturnOrFinish, _) => {
             format!("keep `{follow}` running, or the source falls behind; {text}")
         }
