@@ -115,7 +115,12 @@ impl Member {
     pub(crate) async fn find_corruption(&self) -> Result<Option<String>> {
         // Status lists the alarms without a Raft proposal, which a full etcd could refuse.
         let errors = self.client.status().await.map_err(cluster_error)?.errors;
-        Ok(if errors.iter().any(|error| error.contains("CORRUPT")) {
+        Ok(if errors.iter().any(|error| kvorum_core::transfer::switch::parse_fence(error).is_some()) {
+            Some(
+                "the cluster was behind the fence of a switch, so another cluster has the later writes"
+                    .to_owned(),
+            )
+        } else if errors.iter().any(|error| error.contains("CORRUPT")) {
             Some("the CORRUPT alarm was active".to_owned())
         } else {
             self.has_diverged.then(|| "the members held different data".to_owned())
