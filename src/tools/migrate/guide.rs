@@ -2,7 +2,6 @@
 //!
 //! It also runs a follower, which waits if another one acts.
 
-use std::future::pending;
 use std::time::Duration;
 
 use kvorum_core::transfer::check::{Hazard, Report};
@@ -42,11 +41,16 @@ impl Migration {
         console: &impl Console,
     ) -> Result<MigrationStatus, TransferError> {
         let (report, may_copy) = (watch::Sender::new(MigrationStatus::default()), Notify::new());
-        let follower = async {
-            may_copy.notified().await;
-            Box::pin(self.follow(FollowOptions::default(), &report)).await?;
-            pending().await
-        };
+        let stop = Notify::new();
+        let mut follower = Box::pin(async {
+            tokio::select! {
+                () = may_copy.notified() => {}
+                () = stop.notified() => return Ok(()),
+            }
+            self.follow_until(FollowOptions::default(), &report, stop.notified()).await?;
+            stop.notified().await;
+            Ok::<_, TransferError>(())
+        });
         let mut steps = DirectSteps {
             migration: self,
             options,
@@ -56,10 +60,14 @@ impl Migration {
             status: MigrationStatus::default(),
             goal: None,
         };
-        tokio::select! {
-            result = guide::run(&mut steps) => result.map(|()| steps.status),
-            failed = follower => failed,
-        }
+        let result = tokio::select! {
+            result = guide::run(&mut steps) => result,
+            Err(error) = &mut follower => return Err(error),
+        };
+        // After a follower that did not stop in order, the next one would compact the source.
+        stop.notify_one();
+        let _ = follower.await;
+        result.map(|()| steps.status)
     }
 }
 
