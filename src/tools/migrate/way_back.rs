@@ -108,6 +108,14 @@ impl Migration {
         if standby.is_mirroring() {
             let agreement = self.compare_members(&standby, options.wait).await;
             standby = import.state().await?;
+            // An earlier command may have begun this return.
+            while matches!(
+                (&agreement, standby.mode()),
+                (Agreement::Differs(_), Mode::Draining | Mode::Holding)
+            ) {
+                let abort = Action::Abort("a member of the source differs from the target".to_owned());
+                standby = import.change_mode(standby.epoch(), abort).await?;
+            }
             match agreement {
                 Agreement::All => {}
                 Agreement::Partial(names) => uncompared = Some(names),
