@@ -84,8 +84,10 @@ pub(crate) struct Migrate<'a> {
 impl<'a> Migrate<'a> {
     pub(crate) fn new(ctx: &'a TestContext, source: &str, target: &[Member]) -> Self {
         let target: Vec<_> = target.iter().map(|member| member.client_url.as_str()).collect();
-        let flags =
-            format!("--source-endpoints={source} --endpoints={} --command-timeout=20s", target.join(","));
+        let flags = format!(
+            "--source-endpoints={source} --endpoints={} --dial-timeout=5s --command-timeout=20s",
+            target.join(",")
+        );
         Migrate { ctx, flags, environment: Vec::new() }
     }
 
