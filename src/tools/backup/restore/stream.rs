@@ -72,7 +72,11 @@ impl From<TransferError> for StreamError {
 
 impl From<LoadError> for StreamError {
     fn from(error: LoadError) -> Self {
-        Self::Failed(error.into())
+        match error {
+            // A damaged record can reach the member before the checksum is known.
+            LoadError::Refused(_) => Self::Mispredicted,
+            error => Self::Failed(error.into()),
+        }
     }
 }
 
