@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the tools that the tests need, into $KVORUM_TOOLS (default ~/.cache/kvorum-tools).
 #
-#   install.sh test         what `make test` runs: the sets etcd, helm and nextest (needs root if git or openssl is missing)
+#   install.sh test         what `make test` runs: the sets etcd, helm and nextest (needs root if git, openssl, zip or Lua is missing)
 #   install.sh nextest      cargo-nextest
 #   install.sh etcd         etcd 3.7 and 3.5, x509-chains, go-lookup, age, zstd, and discovery.etcd.io if apt has it
 #   install.sh kube         Kubernetes, CoreDNS, Helm 3 and 4, and Debian's container packages (needs root)
@@ -24,7 +24,7 @@
 #   install.sh browser      Chromium and its WebDriver (needs root if they, curl or jq are missing)
 #   install.sh mutants      cargo-mutants
 #   install.sh faults       clientv3-writer and strace (needs root if strace is missing)
-#   install.sh switch       etcd 3.7 and 3.5, the Kubernetes programs and switch-trial
+#   install.sh switch       etcd 3.5, 3.6 and 3.7, the Kubernetes programs and switch-trial
 #   install.sh conformance  etcd 3.7, its test suites and Kubernetes' storage tests
 #   install.sh examples     clients and linters for docs/examples (needs root if pip, a JDK, Maven or jq is missing)
 #   install.sh patroni      Patroni, PostgreSQL and etcdctl (needs root if pip or PostgreSQL is missing)
@@ -65,6 +65,12 @@ main() {
   case $wanted in test | etcd | all) command -v curl >/dev/null || apt_install curl ;; esac
   case $wanted in test | etcd | all) install_parts etcd etcd-3.5 x509-chains go-lookup; install_optional discovery ;; esac
   case $wanted in test | etcd | all | age) install_parts zstd; install_go_program age ;; esac
+  case $wanted in
+    test | etcd | all)
+      need_programs zip
+      lua5.1 -e 'require "cjson"' 2>/dev/null || apt_install lua5.1 lua-cjson
+      ;;
+  esac
   case $wanted in kube | all) install_packages; install_parts kube coredns; install_go_program helm helm3 ;; esac
   case $wanted in
     all) install_go_program seaweedfs; install_parts prometheus ;;
@@ -72,7 +78,7 @@ main() {
     test) need_programs git openssl; install_parts nextest; install_go_program helm ;;
     helm) install_go_program helm ;;
     kube-clients) need_programs curl; install_parts etcd kube; install_go_program helm helm3 ;;
-    switch) need_programs curl; install_parts etcd etcd-3.5 kube switch-trial ;;
+    switch) need_programs curl; install_parts etcd etcd-3.5 etcd-3.6 kube switch-trial ;;
     fleet) need_programs curl ip:iproute2 openssl; install_parts kube ;;
     convert) install_parts etcd etcd-3.5 etcd-3.6 ;;
     packages) need_programs jq rpmbuild:rpm; install_parts cargo-deb; install_go_program helm ;;

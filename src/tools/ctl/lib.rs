@@ -37,6 +37,7 @@ mod session;
 mod snapshot;
 mod status;
 mod stopped;
+mod tenant;
 mod terminal;
 mod text;
 mod top;

@@ -34,9 +34,12 @@ mod quota;
 mod range_stream;
 mod reads;
 mod scheduler;
+mod shares;
 mod snapshot;
 mod standby;
 mod status;
+mod tenant_quota;
+mod tenants;
 mod timeline;
 mod usage;
 mod watch;
@@ -91,6 +94,9 @@ use self::reads::Reads;
 use self::scheduler::Lanes;
 use self::snapshot::Snapshots;
 use self::standby::Standby;
+use self::tenant_quota::TenantQuotas;
+use self::tenants::Tenants;
+pub(crate) use self::tenants::refresh_tenant_metrics;
 use self::timeline::Timeline;
 use self::usage::Usage;
 use self::watch::Watch;
@@ -137,6 +143,7 @@ pub(crate) struct MigrationSettings {
     /// Every client URL uses TLS.
     pub(crate) requires_tls: bool,
     pub(crate) verifies_clients: bool,
+    pub(crate) auto_compacts: bool,
 }
 
 /// The flags that bound or time what clients ask.
@@ -188,6 +195,7 @@ impl Services {
         let message_bytes_max = self.limits.message_bytes_max();
         let memory = RequestMemory::new(&self.limits);
         let (metrics, observers) = (self.metrics.clone(), Observers { activity: Arc::default(), audit });
+        let dispatcher = self.start_dispatcher();
         let mut routes = Routes {
             methods: MethodTable::new(),
             metrics,
@@ -195,8 +203,8 @@ impl Services {
             message_bytes_max,
             memory,
             lanes: Lanes::start(),
+            access: dispatcher.admission.access.clone(),
         };
-        let dispatcher = self.start_dispatcher();
         let reads = Reads::new(self.state.store().clone(), &self.limits);
         let settings = MemberFacts {
             max_txn_ops: self.limits.txn_ops_max as u64,
@@ -205,6 +213,7 @@ impl Services {
             requires_tls: migration.requires_tls,
             requires_certificate: migration.requires_tls && migration.verifies_clients,
             certificates_name_users: self.auth.client_cert_auth,
+            auto_compacts: Some(migration.auto_compacts),
             ..MemberFacts::default()
         };
         let forwarder = Forwarder::start(
@@ -265,6 +274,7 @@ impl Services {
             handle: self.handle.clone(),
             state: self.state.clone(),
             bytes: u64::try_from(limits.quota_bytes).ok(),
+            tenants: TenantQuotas::new(self.state.clone(), self.consensus()),
         };
         let kv = Kv::new(
             self.headers(),
@@ -280,7 +290,7 @@ impl Services {
             gate: dispatcher.admission.gate.clone(),
             lane: routes.lanes.ordinary.clone(),
             reads: reads.clone(),
-            watcher_bytes_max: limits.watcher_bytes(),
+            watchers: limits.watcher_budget(),
             clock: self.clock.clone(),
             progress_interval: limits.progress_interval,
             message_bytes_max: limits.message_bytes_max(),
@@ -352,6 +362,8 @@ impl Services {
         Arc::new(usage).register(routes, dispatcher);
         Arc::new(Timeline { headers: self.headers(), consensus: self.consensus() })
             .register(routes, dispatcher);
+        Arc::new(Tenants { headers: self.headers(), consensus: self.consensus() })
+            .register(routes, dispatcher);
         Arc::new(cluster).register(routes, dispatcher);
         Arc::new(maintenance).register(routes, dispatcher);
         Arc::new(auth).register(routes, dispatcher);
@@ -369,6 +381,7 @@ impl Services {
             websocket_bytes_max: unmetered_bytes_max(self.limits.memory_bytes) as usize,
             draining: self.draining,
             methods: routes.methods.clone(),
+            access: routes.access.clone(),
             rejects_common_name: Arc::new(move || client_cert_auth && state.auth().is_enabled()),
         };
         gateway::routes(grpc, options)

@@ -92,6 +92,10 @@ impl<'a> Policy<'a> {
         match command {
             _ if !store.is_enabled() => Ok(()),
             Command::AsUser { identity, command } => {
+                // The operator signs as root, so root counts only on the member that it calls.
+                if identity.user != super::ROOT {
+                    state.auth_enforcement().active_users.record(&identity.user);
+                }
                 Policy::new(&store, state, &identity.user, identity.revision).check_command(command)
             }
             _ if is_internal(command) => Ok(()),
@@ -156,7 +160,7 @@ impl<'a> Policy<'a> {
 fn is_internal(command: &Command) -> bool {
     match command {
         Command::Put(_) | Command::DeleteRange(_) | Command::Txn(_) | Command::AsUser { .. } => false,
-        Command::Standby(_) => false,
+        Command::Standby(_) | Command::SetTenant(_) | Command::RemoveTenant(_) => false,
         Command::Lease(command) => command.leader_term().is_some(),
         Command::Auth(command) => matches!(**command, AuthCommand::Login(_)),
         Command::Compact { .. }

@@ -11,6 +11,7 @@ use serde::Serialize;
 use crate::fail::{Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::print::Format;
+use crate::tenant::warnings as tenants;
 use crate::{Session, print, transfer};
 use output::progress;
 
@@ -23,6 +24,9 @@ pub(super) async fn save(session: Session) -> Result<(), Failure> {
         let store = if request.adopt { store.open()? } else { store.create()? };
         crate::first_contact::wait(session).await;
         let saved = kvorum_backup::save(&client, &store, request, &progress()).await;
+        if saved.is_ok() {
+            tenants::after_save(&client).await;
+        }
         saved.inspect(|saved| output::warn(&saved.warnings))
     })
     .await
@@ -45,6 +49,16 @@ pub(super) async fn verify(session: Session) -> Result<(), Failure> {
             (options::store(&session.flags)?.open()?, options::scratch_dir(&session.flags));
         let verified = kvorum_backup::verify(&store, &selection, &scratch, &progress()).await;
         verified.inspect(|result| output::warn(&result.warnings))
+    })
+    .await
+}
+
+pub(super) async fn require_encryption(session: Session) -> Result<(), Failure> {
+    run(session, 0, output::policy, async |session| {
+        session.printer()?;
+        let (store, is_required) = (options::store(&session.flags)?, !session.flags.bool("off"));
+        let store = if is_required { store.create()? } else { store.open()? };
+        kvorum_backup::require_encryption(&store, is_required).await
     })
     .await
 }
@@ -104,11 +118,26 @@ pub(super) async fn delete_history(session: Session) -> Result<(), Failure> {
     .await
 }
 
+pub(super) async fn declare(session: Session) -> Result<(), Failure> {
+    run(session, 1, output::declared, async |session| {
+        session.printer()?;
+        let flags = &session.flags;
+        let id = options::name_arg(flags)
+            .ok_or_else(|| options::invalid("name the history; `kvorumctl backup list` shows the IDs"))?;
+        let role = options::role(flags)?.ok_or_else(|| options::invalid("set --replace or --copy"))?;
+        kvorum_backup::declare(&options::store(flags)?.open()?, &id, role, &options::scratch_dir(flags)).await
+    })
+    .await
+}
+
 pub(super) async fn restore(session: Session) -> Result<(), Failure> {
     run(session, 0, output::restored, async |session| {
         let client = client(session)?;
         crate::first_contact::wait(session).await;
         let restored = kvorum_backup::restore(&client, &options::restore(&session.flags)?, &progress()).await;
+        if restored.is_ok() {
+            crate::say(&format!("Note: {}\n", tenants::NOT_RESTORED));
+        }
         restored.inspect(|result| output::warn(&result.warnings))
     })
     .await
@@ -119,6 +148,9 @@ pub(super) async fn drill(session: Session) -> Result<(), Failure> {
         let client = client(session)?;
         crate::first_contact::wait(session).await;
         let drilled = kvorum_backup::drill(&client, &options::drill(&session.flags)?, &progress()).await;
+        if drilled.is_ok() {
+            tenants::after_save(&client).await;
+        }
         drilled.inspect(|drilled| output::warn(&drilled.warnings))
     })
     .await
