@@ -53,6 +53,11 @@ pub struct InPlaceRestore {
         .message(Message::Expression("'spec.recovery.restore.history is ' + self + ': must be 16 lowercase hexadecimal digits, as kvorumctl backup list shows them'".into())))]
     pub history: Option<String>,
 
+    /// Whether this cluster replaces the one that was backed up, or is a copy of it. Defaults to `Replacement` if the
+    /// source is the cluster's own backup, schedule or store. Needs Kvorum 0.5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<crate::RestoreRole>,
+
     /// ID of the full backup to restore, as `kvorumctl backup list` shows it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]

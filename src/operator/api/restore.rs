@@ -93,7 +93,17 @@ pub struct RestoreBootstrap {
     /// Accepts a `snapshot` without a checksum, such as a copy of etcd's `member/snap/db`. Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skip_hash_check: bool,
+
+    /// Whether this cluster replaces the one that was backed up, or is a copy of it. If both back up to one store, later
+    /// restores choose a `Replacement` and skip a `Copy`. Without a role, they choose this cluster with a warning.
+    /// Needs Kvorum 0.5. After the restore, change it with `kvorumctl backup declare`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<RestoreRole>,
 }
+
+/// What a restored cluster is to the cluster that was backed up.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestoreRole { Replacement, Copy }
 
 /// A resource in the cluster's namespace.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -408,7 +418,7 @@ impl Default for RestoreBootstrap {
             to_revision: None,
             to_time: None,
             bump_revision: default_bump_revision(),
-            skip_hash_check: false,
+            skip_hash_check: false, role: None,
         }
     }
 }

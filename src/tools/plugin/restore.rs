@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use kvorum_api::{
     Bootstrap, ConditionType, ImportPhase, ImportStatus, InPlaceRestore, KvorumBackup, KvorumBackupSchedule,
-    KvorumCluster, KvorumClusterSpec, Phase, RestoreBootstrap, SourceReference,
+    KvorumCluster, KvorumClusterSpec, Phase, RestoreBootstrap, RestoreRole, SourceReference,
 };
 
 use crate::appliers::Conflicts;
@@ -21,7 +21,13 @@ pub(crate) struct Args {
     /// Replace the data of the existing cluster, and keep its name, Services and Secrets
     #[arg(long, conflicts_with_all = ["snapshot", "like", "defaults", "replicas"])]
     in_place: bool,
-    /// Do not ask for confirmation
+    /// The cluster replaces the one that was backed up, so later restores choose its backups
+#[arg(long, conflicts_with = "copy")]
+replace: bool,
+/// The cluster is a copy, so later restores keep choosing the original's backups
+#[arg(long)]
+copy: bool,
+/// Do not ask for confirmation
     #[arg(short, long, requires = "in_place")]
     yes: bool,
     /// Restore this KvorumBackup
@@ -66,6 +72,10 @@ fn parse_time(text: &str) -> Result<Timestamp, &'static str> {
     text.parse().map_err(|_| "use a date, time and offset, such as 2026-03-01T09:30:00Z")
 }
 
+impl Args {
+fn role(&self) -> Option<RestoreRole> { self.replace.then_some(RestoreRole::Replacement).or(self.copy.then_some(RestoreRole::Copy)) }
+}
+
 fn parse_history(text: &str) -> Result<String, &'static str> {
     let is_id = text.len() == 16 && text.bytes().all(|digit| digit.is_ascii_hexdigit());
     is_id
@@ -73,9 +83,9 @@ fn parse_history(text: &str) -> Result<String, &'static str> {
         .ok_or("use the 16 hexadecimal digits that `kvorumctl backup list` shows")
 }
 
-pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
+pub(crate) async fn run(session: &Session, mut args: Args) -> Result<()> {
     if args.in_place {
-        let request = InPlaceRestore {
+        let request = InPlaceRestore { role: args.role(),
             backup: args.backup.map(|name| SourceReference { name }),
             schedule: args.schedule.map(|name| SourceReference { name }),
             store: args.location.to_store(),
@@ -92,7 +102,9 @@ pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
         (_, Some(name)) => Some(session.get::<KvorumBackupSchedule>(name).await?.spec.cluster_name),
         _ => None,
     };
-    let mut template = KvorumClusterSpec::default();
+    // A lost cluster is recreated under its own name. With --like, its image may be too old for a role.
+args.replace |= !args.copy && origin.as_ref() == Some(&args.name) && args.defaults;
+let mut template = KvorumClusterSpec::default();
     if !args.defaults {
         // Falling back silently could publish protected data without TLS or auth.
         const HINT: &str = "no cluster to copy the settings from; use --like=CLUSTER or --defaults";
@@ -108,7 +120,7 @@ pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
 }
 
 fn new_spec(args: &Args, spec: KvorumClusterSpec) -> KvorumClusterSpec {
-    let restore = RestoreBootstrap {
+    let restore = RestoreBootstrap { role: args.role(),
         backup: args.backup.clone().map(|name| SourceReference { name }),
         schedule: args.schedule.clone().map(|name| SourceReference { name }),
         store: args.location.to_store(),
@@ -175,13 +187,13 @@ mod tests {
 
     #[test]
     fn the_new_cluster_keeps_security_settings_but_not_the_old_state() {
-        let line = "kvorum restore new --schedule=daily --history=00112233AABBCCDD --to-time=2026-03-01T10:30:00+01:00";
+        let line = "kvorum restore new --copy --schedule=daily --history=00112233AABBCCDD --to-time=2026-03-01T10:30:00+01:00";
         let Command::Restore(args) = Cli::parse_from(line.split(' ')).command else { panic!() };
         let old = "{tls: {}, auth: {}, replicas: 5, hibernate: true, deletionProtection: true, \
                    recovery: {source: db-1}, \
                    service: {type: LoadBalancer}, bootstrap: {srv: {domain: example.com}}}";
         let new = "{tls: {}, auth: {}, replicas: 5, \
-                   bootstrap: {static: {}, restore: {schedule: {name: daily}, history: '00112233aabbccdd', \
+                   bootstrap: {static: {}, restore: {role: Copy, schedule: {name: daily}, history: '00112233aabbccdd', \
                    toTime: '2026-03-01T09:30:00Z'}}}";
         let (spec, _) = crate::clone::clone_spec(serde_yaml::from_str(old).unwrap(), "db", "new");
         assert_eq!(new_spec(&args, spec), serde_yaml::from_str(new).unwrap());

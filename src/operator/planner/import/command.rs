@@ -1,7 +1,7 @@
 //! The `kvorumctl` command of each job. The platform adds the flags that depend on where the job runs.
 
 use jiff::Timestamp;
-use kvorum_api::{MigrateBootstrap, MigrationAction, RestoreBootstrap, SourceReference};
+use kvorum_api::{MigrateBootstrap, MigrationAction, RestoreBootstrap, RestoreRole, SourceReference};
 use kvorum_core::transfer::check::Hazard;
 use serde::Deserialize;
 use serde_json::json;
@@ -128,7 +128,8 @@ fn restore_args(observed: &Observed, restore: &RestoreBootstrap) -> Vec<String> 
     let flags = [
         restore.backup_id.as_ref().map(|id| format!("--backup={id}")),
         restore.snapshot.as_ref().map(|path| format!("--snapshot={path}")),
-        restore.skip_hash_check.then(|| "--skip-hash-check".to_owned()),
+        restore.role.map(|role| if role == RestoreRole::Copy { "--copy" } else { "--replace" }.to_owned()),
+restore.skip_hash_check.then(|| "--skip-hash-check".to_owned()),
         (!is_default).then(|| format!("--bump-revision={}", restore.bump_revision)),
         floor.map(|floor| format!("--above-revision={floor}")),
     ];

@@ -17,6 +17,7 @@
 mod check;
 #[cfg(test)]
 mod tests;
+mod role;
 mod view;
 
 use jiff::SignedDuration;
@@ -28,6 +29,8 @@ use kvorum_api::{
 use serde_json::json;
 
 use self::check::blocker;
+#[doc(hidden)]
+pub use self::role::implies_replacement;
 pub use self::view::{job_source, view};
 use crate::condition::bounded;
 use crate::helper::short_hash;

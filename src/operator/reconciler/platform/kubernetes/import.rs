@@ -14,7 +14,7 @@ use crate::build::access::Access;
 use crate::build::import::{JOB_KEY, import_pod, migration_access};
 use crate::build::store::restore_access;
 use crate::import::{Job, JobKind, JobRequest, JobState, Jobs, failure, job_failure, job_kinds};
-use crate::in_place::job_source;
+use crate::in_place::{implies_replacement, job_source};
 use crate::observed::Observed;
 use crate::platform::{PlatformError, chain};
 use crate::pod_status;
@@ -55,12 +55,17 @@ impl Kubernetes {
         found: &Found,
     ) -> Result<Pod, ImportFailure> {
         let (bootstrap, field) = job_source(observed, request);
-        let (source, defaults) = match &bootstrap.restore {
+        let (mut source, defaults, backed_up) = match &bootstrap.restore {
             Some(restore) => self.resolve_source(restore, request.kind, field).await?,
-            None => (migration_access(&bootstrap), HelperPodSettings::default()),
+            None => (migration_access(&bootstrap), HelperPodSettings::default(), None),
         };
         let settings = &bootstrap.transfer_pod.clone().unwrap_or_default().or(defaults);
-        Ok(import_pod(observed, request, source, settings, &self.image_of(&found.cluster)))
+        let is_in_place = request.kind == JobKind::Restore && field == "spec.recovery.restore";
+// Another image than the members' may not know the flag.
+if is_in_place && settings.image.is_none() && implies_replacement(observed, &found.cluster.spec, backed_up.as_deref()) {
+source.args.push("--replace".to_owned());
+}
+Ok(import_pod(observed, request, source, settings, &self.image_of(&found.cluster)))
     }
 
     pub(super) async fn delete_import_pod(
@@ -90,13 +95,13 @@ impl Kubernetes {
         Ok(pod.filter(|pod| pod.owner_references().iter().any(|owner| owner.uid == observed.cluster.uid)))
     }
 
-    /// Returns the access to the store, and the Pod settings that its backups use.
+    /// Returns the access to the store, the Pod settings that its backups use, and the cluster that they are of.
     async fn resolve_source(
         &self,
         restore: &RestoreBootstrap,
         kind: JobKind,
         field: &str,
-    ) -> Result<(Access, HelperPodSettings), ImportFailure> {
+    ) -> Result<(Access, HelperPodSettings, Option<String>), ImportFailure> {
         match (&restore.backup, &restore.schedule, &restore.store) {
             (Some(backup), ..) => self.resolve_backup(&backup.name, restore, kind, field).await,
             (_, Some(schedule), _) => {
@@ -106,9 +111,9 @@ impl Kubernetes {
                     .get_opt(&schedule.name)
                     .await;
                 let spec = require(read, "KvorumBackupSchedule", &schedule.name, field)?.spec;
-                Ok((restore_access(&spec.store, restore, kind), spec.pod))
+                Ok((restore_access(&spec.store, restore, kind), spec.pod, Some(spec.cluster_name)))
             }
-            (.., Some(store)) => Ok((restore_access(store, restore, kind), HelperPodSettings::default())),
+            (.., Some(store)) => Ok((restore_access(store, restore, kind), HelperPodSettings::default(), None)),
             _ => Err(failure(
                 SourceInvalid,
                 format!("{field}.directory works only without Kubernetes; use store.persistentVolumeClaim"),
@@ -122,14 +127,14 @@ impl Kubernetes {
         restore: &RestoreBootstrap,
         kind: JobKind,
         field: &str,
-    ) -> Result<(Access, HelperPodSettings), ImportFailure> {
+    ) -> Result<(Access, HelperPodSettings, Option<String>), ImportFailure> {
         let read = self.server.api::<KvorumBackup>(Some(&self.namespace)).get_opt(name).await;
         let backup = require(read, "KvorumBackup", name, field)?;
         match backup.status.map(|status| (status.phase, status.backup_id)) {
             Some((Some(BackupPhase::Succeeded), Some(id))) => {
                 let mut access = restore_access(&backup.spec.store, restore, kind);
                 access.args.push(if kind.is_read_only() { id } else { format!("--backup={id}") });
-                Ok((access, backup.spec.pod))
+                Ok((access, backup.spec.pod, Some(backup.spec.cluster_name)))
             }
             Some((Some(BackupPhase::Failed), _)) => Err(failure(
                 SourceInvalid,
