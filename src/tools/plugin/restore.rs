@@ -22,12 +22,12 @@ pub(crate) struct Args {
     #[arg(long, conflicts_with_all = ["snapshot", "like", "defaults", "replicas"])]
     in_place: bool,
     /// The cluster replaces the one that was backed up, so later restores choose its backups
-#[arg(long, conflicts_with = "copy")]
-replace: bool,
-/// The cluster is a copy, so later restores keep choosing the original's backups
-#[arg(long)]
-copy: bool,
-/// Do not ask for confirmation
+    #[arg(long, conflicts_with = "copy")]
+    replace: bool,
+    /// The cluster is a copy, so later restores keep choosing the original's backups
+    #[arg(long)]
+    copy: bool,
+    /// Do not ask for confirmation
     #[arg(short, long, requires = "in_place")]
     yes: bool,
     /// Restore this KvorumBackup
@@ -73,7 +73,9 @@ fn parse_time(text: &str) -> Result<Timestamp, &'static str> {
 }
 
 impl Args {
-fn role(&self) -> Option<RestoreRole> { self.replace.then_some(RestoreRole::Replacement).or(self.copy.then_some(RestoreRole::Copy)) }
+    fn role(&self) -> Option<RestoreRole> {
+        self.replace.then_some(RestoreRole::Replacement).or(self.copy.then_some(RestoreRole::Copy))
+    }
 }
 
 fn parse_history(text: &str) -> Result<String, &'static str> {
@@ -85,7 +87,8 @@ fn parse_history(text: &str) -> Result<String, &'static str> {
 
 pub(crate) async fn run(session: &Session, mut args: Args) -> Result<()> {
     if args.in_place {
-        let request = InPlaceRestore { role: args.role(),
+        let request = InPlaceRestore {
+            role: args.role(),
             backup: args.backup.map(|name| SourceReference { name }),
             schedule: args.schedule.map(|name| SourceReference { name }),
             store: args.location.to_store(),
@@ -103,8 +106,8 @@ pub(crate) async fn run(session: &Session, mut args: Args) -> Result<()> {
         _ => None,
     };
     // A lost cluster is recreated under its own name. With --like, its image may be too old for a role.
-args.replace |= !args.copy && origin.as_ref() == Some(&args.name) && args.defaults;
-let mut template = KvorumClusterSpec::default();
+    args.replace |= !args.copy && origin.as_ref() == Some(&args.name) && args.defaults;
+    let mut template = KvorumClusterSpec::default();
     if !args.defaults {
         // Falling back silently could publish protected data without TLS or auth.
         const HINT: &str = "no cluster to copy the settings from; use --like=CLUSTER or --defaults";
@@ -120,7 +123,8 @@ let mut template = KvorumClusterSpec::default();
 }
 
 fn new_spec(args: &Args, spec: KvorumClusterSpec) -> KvorumClusterSpec {
-    let restore = RestoreBootstrap { role: args.role(),
+    let restore = RestoreBootstrap {
+        role: args.role(),
         backup: args.backup.clone().map(|name| SourceReference { name }),
         schedule: args.schedule.clone().map(|name| SourceReference { name }),
         store: args.location.to_store(),
