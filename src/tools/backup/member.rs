@@ -17,6 +17,7 @@ use crate::history::ancestry::{Ancestry, Leaderships, ancestry};
 use crate::history::identify::{Origin, Source};
 use crate::history::label::Label;
 use crate::layout::Timeline;
+use crate::restore::lower;
 use crate::{Result, Role};
 
 const TIMELINE_LEVEL: FeatureLevel = FeatureLevel(4);
@@ -27,6 +28,7 @@ pub(crate) struct Member {
     pub client: Client,
     pub timeline: Timeline,
     pub position: Position,
+    pub is_lowered: bool,
     /// Absent for etcd and below feature level 4.
     pub leaderships: Option<Leaderships>,
     times: Vec<kvorumpb::RevisionTimes>,
@@ -69,6 +71,7 @@ impl Member {
         };
         let import = state.as_ref().and_then(|state| state.standby.as_ref());
         let origin = Origin::of(import, history.since_revision);
+        let is_lowered = lower::is_marked(import);
         let role = import.and_then(|import| Label::parse(&import.source).role);
         let away_at = state.as_ref().and_then(|state| state.away_at.clone());
         let has_tables = state.as_ref().is_some_and(|state| state.feature_level >= Some(TIMELINE_LEVEL));
@@ -77,7 +80,18 @@ impl Member {
         let has_diverged = state
             .and_then(|state| state.compared)
             .is_some_and(|found| found.agreement == Agreement::NoMajority);
-        Ok(Member { client, timeline, position, leaderships, times, role, away_at, origin, has_diverged })
+        Ok(Member {
+            client,
+            timeline,
+            position,
+            is_lowered,
+            leaderships,
+            times,
+            role,
+            away_at,
+            origin,
+            has_diverged,
+        })
     }
 
     /// Returns the earliest time of the revisions after this one, as far as the cluster still has their times.
@@ -115,7 +129,12 @@ impl Member {
     pub(crate) async fn find_corruption(&self) -> Result<Option<String>> {
         // Status lists the alarms without a Raft proposal, which a full etcd could refuse.
         let errors = self.client.status().await.map_err(cluster_error)?.errors;
-        Ok(if errors.iter().any(|error| error.contains("CORRUPT")) {
+        Ok(if errors.iter().any(|error| kvorum_core::transfer::switch::parse_fence(error).is_some()) {
+            Some(
+                "the cluster was behind the fence of a switch, so another cluster has the later writes"
+                    .to_owned(),
+            )
+        } else if errors.iter().any(|error| error.contains("CORRUPT")) {
             Some("the CORRUPT alarm was active".to_owned())
         } else {
             self.has_diverged.then(|| "the members held different data".to_owned())

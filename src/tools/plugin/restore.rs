@@ -27,6 +27,9 @@ pub(crate) struct Args {
     /// The cluster is a copy, so later restores keep choosing the original's backups
     #[arg(long)]
     copy: bool,
+    /// Renumber revisions of more than 14 digits. Fencing tokens fall, and all clients must restart
+    #[arg(long, requires = "in_place")]
+    lower_revisions: bool,
     /// Do not ask for confirmation
     #[arg(short, long, requires = "in_place")]
     yes: bool,
@@ -89,6 +92,7 @@ pub(crate) async fn run(session: &Session, mut args: Args) -> Result<()> {
     if args.in_place {
         let request = InPlaceRestore {
             role: args.role(),
+            lower_revisions: args.lower_revisions,
             backup: args.backup.map(|name| SourceReference { name }),
             schedule: args.schedule.map(|name| SourceReference { name }),
             store: args.location.to_store(),

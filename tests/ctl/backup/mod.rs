@@ -12,6 +12,8 @@ mod keyring;
 mod lineage;
 mod model;
 mod object_stores;
+mod packed;
+mod plaintext;
 mod quota;
 mod revisions;
 mod rotation;

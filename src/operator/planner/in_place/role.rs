@@ -40,7 +40,7 @@ mod tests {
             (None, Some("Copy"), true, 4, false),
             (Some("Copy"), None, true, 4, false),
         ] {
-            let mut observed = crate::fixtures::look(&[]);
+            let mut observed = crate::report::tests::look(&[]);
             observed.answers.clear();
             observed.status.feature_level = Some(level);
             let source = |role| json!({ "restore": { "schedule": { "name": "nightly" }, "role": role } });

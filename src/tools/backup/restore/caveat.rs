@@ -10,6 +10,8 @@ use crate::layout::AuthVersion;
 pub(crate) enum Caveat {
     Open,
     OldRules,
+    Lowered,
+    High,
     UnknownRules,
     Newer,
     /// Only Kvorum 0.4 records it.
@@ -19,7 +21,7 @@ pub(crate) enum Caveat {
 }
 
 /// Each with its code, which restored clusters store, and its text.
-const ALL: [(Caveat, &str, &str); 7] = [
+const ALL: &[(Caveat, &str, &str)] = &[
     (
         Caveat::Open,
         "open",
@@ -31,6 +33,12 @@ const ALL: [(Caveat, &str, &str); 7] = [
         "old-rules",
         "authentication settings, users, passwords or roles changed after the base backup was taken, and the restored \
          data has the old ones; repeat those changes before clients can connect",
+    ),
+    (
+        Caveat::Lowered,
+        "lowered",
+        "revisions of more than 14 digits were lowered, so fencing tokens have fallen; restart every client, and reset \
+         the revisions that other systems have stored. Then save a backup, so that later restores stay low",
     ),
     (
         Caveat::UnknownRules,
@@ -61,6 +69,12 @@ const ALL: [(Caveat, &str, &str); 7] = [
         "clock",
         "the data has a later time than this machine's clock, so the revision was raised further than usual; correct \
          the wrong clock, and pass --above-revision to the next restore if no backup is taken before it",
+    ),
+    (
+        Caveat::High,
+        "high",
+        "the revision has more than 14 digits, which clients with lua-cjson, such as APISIX, round; if you have such \
+         clients, restore again with --lower-revisions, or with spec.recovery.restore.lowerRevisions",
     ),
 ];
 
