@@ -75,7 +75,7 @@ impl clap::FromArgMatches for Passed {
 }
 
 pub(crate) async fn run(session: &Session, name: &str, args: Args) -> Result<u8> {
-    let command = command(name, &args, session.format)?;
+    let mut command = command(name, &args, session.format)?;
     let secret = args.identity_secret.as_deref().map(check_name).transpose()?;
     let cluster = session.cluster(Some(&args.cluster)).await?;
     let status = status_of(&cluster);
@@ -85,6 +85,7 @@ pub(crate) async fn run(session: &Session, name: &str, args: Args) -> Result<u8>
         // An error counts only if the command needs the store.
         None => match schedules_of(session, &args.cluster).await {
             Ok(all) if all.is_empty() => {
+command.insert(1, format!("--undo-command={}", undo_command(session.namespace(), &args)).into());
                 return ctl::execute(session, &cluster, &members, command, None).await;
             }
             listed => listed.and_then(|all| default_schedule(&args.cluster, all)),

@@ -8,17 +8,16 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_client::{Code, Error};
+use kvorum_client::{Error, ErrorKind};
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_transfer::feed::is_denied;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request;
 use pb::response_op::Response;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::cluster::{Cluster, RETRY_DELAY, RETRY_TIME, is_too_large};
+use crate::cluster::{Cluster, RETRY_DELAY, RETRY_TIME};
 use crate::creations::{Creation, Creations};
 use crate::{Drift, Kind, Plan, Result, State, Undo, Version, Write};
 
@@ -86,7 +85,7 @@ pub async fn apply(
     }
     report.changed_outside_plan = drift.changes.len();
     let per_second = pace.keys_per_second.and_then(|rate| usize::try_from(rate).ok());
-    let (range, cluster) = (undo.destination.range(), &undo.target().cluster);
+    let (range, cluster) = (undo.destination.range(), &undo.other_cluster.as_ref().unwrap_or(&undo.source).cluster);
     let creates_keys = queue.iter().any(|write| write.kind() == Kind::Created);
     let (deletion_sender, deletions) = mpsc::unbounded_channel();
     let (revision_sender, watched) = watch::channel(drift.last_revision);
@@ -106,7 +105,13 @@ pub async fn apply(
         keys_max: pace.keys_per_transaction.min(per_second.unwrap_or(usize::MAX)).max(1),
         bytes_max: TRANSACTION_BYTES,
     };
-    let progress = |handled: usize| progress(handled as u64, plan.writes.len() as u64);
+    let progress = |report: &Report, next: Option<&Write>| {
+        if let Some(file) = &undo.rescue_file {
+            let open = report.too_large.first().or(next.map(|write| &write.key));
+            file.record_progress(plan.writes.partition_point(|write| open.is_none_or(|key| write.key < *key)));
+        }
+        progress(report.handled() as u64, plan.writes.len() as u64);
+    };
     tokio::select! {
         biased;
         error = cluster.follow(&range, drift.last_revision, observe), if creates_keys => {
@@ -132,7 +137,7 @@ struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    async fn run(&mut self, pace: Pace, report: &mut Report, progress: impl Fn(usize)) -> Result<()> {
+    async fn run(&mut self, pace: Pace, report: &mut Report, progress: impl Fn(&Report, Option<&Write>)) -> Result<()> {
         let mut next_start = Instant::now();
         while !self.queue.is_empty() {
             sleep_until(next_start).await;
@@ -145,7 +150,7 @@ impl<'a> Writer<'a> {
             if !batch.is_empty() {
                 self.send(batch, report).await?;
             }
-            progress(report.handled());
+            progress(report, self.queue.front().copied());
         }
         // The last creation is an event too, so the watch reaches it without a progress notification.
         let last = self.creations.last_revision;
@@ -163,7 +168,7 @@ impl<'a> Writer<'a> {
                 continue;
             }
             report.written -= 1;
-            let deletion = Write { key, expected_revision: creation.revision, desired: None };
+            let deletion = Write { key, expected_revision: creation.revision, expected_digest: Vec::new(), desired: None };
             let request = transaction(&[&deletion], self.values)?;
             if retry(async || self.cluster.client.txn(&request).await).await.map_err(write_error)?.succeeded {
                 report.taken_back.push(deletion.key);
@@ -195,15 +200,15 @@ impl<'a> Writer<'a> {
                 Vec::new()
             }
             Ok(response) => self.sort_out(batch, &response, report).await?,
-            Err(error) if batch.len() > 1 && has_too_many_operations(&error) => {
+            Err(error) if batch.len() > 1 && error.kind() == ErrorKind::TooManyOperations => {
                 self.keys_max = batch.len() / 2;
                 batch
             }
-            Err(error) if batch.len() > 1 && is_too_large(&error) => {
+            Err(error) if batch.len() > 1 && error.kind() == ErrorKind::TooLarge => {
                 self.bytes_max = batch.iter().map(|write| request_bytes(write)).sum::<u64>() / 2;
                 batch
             }
-            Err(error) if is_too_large(&error) => {
+            Err(error) if error.kind() == ErrorKind::TooLarge => {
                 report.too_large.push(batch[0].key.clone());
                 Vec::new()
             }
@@ -258,7 +263,7 @@ fn request_bytes(write: &Write) -> u64 {
 /// The transaction is not nested, because etcd does not count nested puts against its space quota.
 fn transaction(batch: &[&Write], values: &State) -> Result<pb::TxnRequest> {
     let mut request = pb::TxnRequest::default();
-    for Write { key, expected_revision, desired } in batch {
+    for Write { key, expected_revision, desired, .. } in batch {
         request.compare.push(pb::Compare {
             result: CompareResult::Equal.into(),
             target: CompareTarget::Mod.into(),
@@ -290,31 +295,14 @@ async fn retry<T>(call: impl AsyncFn() -> Result<T, Error>) -> Result<T, Error> 
     let start = Instant::now();
     loop {
         match call().await {
-            Err(error) if is_transient(&error) && start.elapsed() < RETRY_TIME => sleep(RETRY_DELAY).await,
+            Err(error) if error.may_retry_read() && start.elapsed() < RETRY_TIME => sleep(RETRY_DELAY).await,
             result => return result,
         }
     }
 }
 
-fn is_transient(error: &Error) -> bool {
-    match error {
-        Error::Deadline { .. } | Error::Unreachable { .. } => true,
-        Error::Answered { code, text, .. } => {
-            matches!(
-                code,
-                Code::Unavailable | Code::DeadlineExceeded | Code::Unknown | Code::Internal | Code::Cancelled
-            ) || text.contains("too many requests")
-        }
-        _ => false,
-    }
-}
-
-fn has_too_many_operations(error: &Error) -> bool {
-    error.text().is_some_and(|text| text.contains("too many operations"))
-}
-
 fn write_error(error: Error) -> TransferError {
-    if is_denied(&error) {
+    if error.is_denied() {
         return Reason::ClusterAccessDenied
             .error(format!("cannot write the keys: {error}; use a user who may read and write all of them"));
     }

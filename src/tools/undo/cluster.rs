@@ -7,29 +7,20 @@ use bytes::Bytes;
 use futures::future::join_all;
 use jiff::Timestamp;
 use kvorum_backup::past::{KeyRange, from_event};
-use kvorum_client::{Client, Code, Error};
+use kvorum_client::{Client, Error, ErrorKind, WatchError, WatchOptions, WatchProgress, WatchUpdate};
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 use kvorum_proto::mvccpb::KeyValue;
 use kvorum_proto::{etcdserverpb as pb, kvorumpb};
-use kvorum_transfer::feed::{Position, is_denied};
-use tokio::time::{Instant, sleep, timeout};
+use kvorum_transfer::feed::Position;
+use tokio::sync::OnceCell;
+use tokio::time::timeout;
 
 use crate::continuity::parse_start_time;
-use crate::{Coverage, Result, Searched, Source, Version};
+use crate::{Coverage, Result, Revisions, Searched, Source, Version};
 
-const PAGE_BYTES: usize = 4 << 20;
-const PAGE_KEYS_FIRST: usize = 16;
-const PAGE_KEYS_MAX: usize = 2000;
 const SAMPLED_KEYS: i64 = 256;
-/// A larger page is refused, and requested again with fewer keys.
-const RESPONSE_BYTES_MAX: usize = 32 << 20;
-
-/// etcd before 3.4.31 and 3.5.13 reports progress ahead of the events that it covers, and sends those within 100 ms.
-/// So a watch must also stay silent for this long.
-const SILENCE: Duration = Duration::from_millis(250);
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
-const RECONNECTS_MAX: usize = 5;
-const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Outlasts an election or the restart of a member.
 pub(crate) const RETRY_TIME: Duration = Duration::from_secs(30);
@@ -40,6 +31,7 @@ pub(crate) struct Cluster {
     probe: Bytes,
     /// The position when the command started. It is what "now" means.
     pub start: Position,
+    timeline: OnceCell<Option<kvorumpb::TimelineResponse>>,
 }
 
 /// Why a watch ended before its last revision.
@@ -48,22 +40,52 @@ enum Break {
     Failed(TransferError),
 }
 
-impl From<Error> for Break {
-    fn from(error: Error) -> Self {
-        Break::Failed(read_error(error))
-    }
-}
-
 impl Cluster {
     /// Fails unless the user may read the whole range.
     pub(crate) async fn open(client: Client, range: &KeyRange) -> Result<Self> {
         let request = pb::RangeRequest { count_only: true, ..range_request(range, 0) };
         let start = position(client.range(&request).await.map_err(read_error)?);
-        Ok(Self { client, probe: request.key, start })
+        Ok(Self { client, probe: request.key, start, timeline: OnceCell::new() })
     }
 
     pub(crate) async fn head(&self) -> Result<Position> {
         self.probe_at(0).await.map(position).map_err(read_error)
+    }
+
+    /// Returns `None` on etcd and below feature level 4.
+    pub(crate) async fn timeline(&self) -> Result<Option<&kvorumpb::TimelineResponse>> {
+        let read = async || match self.client.call(&kvorumpb::TimelineRequest {}).await {
+            Err(error) if matches!(error.kind(), ErrorKind::Unimplemented | ErrorKind::FeatureLevelTooLow) => Ok(None),
+            timeline => timeline.map(Some).map_err(read_error),
+        };
+        Ok(self.timeline.get_or_try_init(read).await?.as_ref())
+    }
+
+    /// Returns the ID of the leadership that wrote a revision, if the cluster knows it.
+    pub(crate) async fn leadership_of(&self, revision: i64) -> Result<Option<u64>> {
+        let mut rows = self.timeline().await?.into_iter().flat_map(|timeline| &timeline.leaderships);
+        let found = rows.find(|row| row.revisions.is_some_and(|range| (range.first..=range.last).contains(&revision)));
+        Ok(found.map(|row| row.id))
+    }
+
+    /// Returns the revisions that an import jumped over, unless a later compaction hides where they end. The jump has a
+    /// leadership but no time, and compacts up to its end.
+    pub(crate) async fn find_bump(&self) -> Option<Revisions> {
+        let (timeline, import) = (self.timeline().await.ok()??, self.client.standby_status().await.ok()??);
+        let first_write = timeline.times.first().and_then(|row| row.revisions).map(|range| range.first);
+        let bump = Revisions::between(import.revision, first_write.map_or(self.start.revision, |first| first - 1));
+        self.leadership_of(bump.first).await.ok()??;
+        (import.revision > 0 && bump.first <= bump.last && bump.last == import.compact_revision).then_some(bump)
+    }
+
+    /// Clusters with equal bootstrap flags have equal IDs, but never the same current leadership.
+    pub(crate) async fn may_be(&self, other: &Cluster) -> Result<bool> {
+        if self.start.cluster_id != other.start.cluster_id {
+            return Ok(false);
+        }
+        let own = self.timeline().await?.and_then(|timeline| timeline.leaderships.last());
+        let both = own.zip(other.timeline().await?);
+        Ok(both.is_none_or(|(own, other)| other.leaderships.iter().any(|row| row.id == own.id)))
     }
 
     /// Returns a time since which one of the endpoints has run, if any serves its metrics.
@@ -86,7 +108,7 @@ impl Cluster {
     /// Returns the first revision from `revision` on that can still be read.
     pub(crate) async fn first_readable(&self, revision: i64) -> Result<i64> {
         match self.probe_at(revision).await {
-            Err(error) if is_compacted(&error) => {}
+            Err(error) if error.kind() == ErrorKind::Compacted => {}
             result => return result.map(|_| revision).map_err(read_error),
         }
         let (range, mut reached) = (KeyRange { start: self.probe.to_vec(), end: Vec::new() }, revision - 1);
@@ -109,7 +131,7 @@ impl Cluster {
         let all = range_request(&KeyRange { start: vec![0], end: vec![0] }, 0);
         let request = pb::RangeRequest { limit: SAMPLED_KEYS, keys_only: true, ..all };
         let pairs = match self.client.range(&request).await {
-            Err(error) if is_denied(&error) => return Ok(None),
+            Err(error) if error.is_denied() => return Ok(None),
             page => page.map_err(read_error)?.kvs,
         };
         let old = pairs.iter().filter(|pair| pair.create_revision <= revision);
@@ -127,24 +149,14 @@ impl Cluster {
         revision: i64,
         mut visit: impl FnMut(&KeyValue) -> Result<()>,
     ) -> Result<bool> {
-        let client = self.client.clone().with_message_limits(RESPONSE_BYTES_MAX, RESPONSE_BYTES_MAX);
-        let (mut request, mut limit) = (range_request(range, revision), PAGE_KEYS_FIRST);
+        let mut pages = self.client.pages(range_request(range, revision)).unpinned();
         loop {
-            request.limit = limit as i64;
-            let reader = if limit == 1 { &self.client } else { &client };
-            let page = match reader.range(&request).await {
-                Err(error) if is_compacted(&error) => return Ok(false),
-                Err(error) if is_too_large(&error) && limit > 1 => {
-                    limit = limit.div_ceil(8);
-                    continue;
-                }
-                page => page.map_err(read_error)?,
-            };
-            page.kvs.iter().try_for_each(&mut visit)?;
-            let Some(last) = page.kvs.last().filter(|_| page.more) else { return Ok(true) };
-            request.key = [&last.key[..], &[0]].concat().into();
-            let bytes: usize = page.kvs.iter().map(|pair| pair.key.len() + pair.value.len()).sum();
-            limit = (PAGE_BYTES * page.kvs.len() / bytes.max(1)).clamp(1, PAGE_KEYS_MAX.min(4 * limit));
+            match pages.next().await {
+                Ok(Some(page)) => page.kvs.iter().try_for_each(&mut visit)?,
+                Ok(None) => return Ok(true),
+                Err(error) if error.kind() == ErrorKind::Compacted => return Ok(false),
+                Err(error) => return Err(read_error(error)),
+            }
         }
     }
 
@@ -160,7 +172,7 @@ impl Cluster {
             return Ok(());
         }
         // A compaction removes the deletions of its own revision, so the watch starts after that.
-        let (mut reached, mut failures) = (self.first_readable(first - 1).await?, 0);
+        let mut reached = self.first_readable(first - 1).await?;
         while reached < last {
             let first = reached + 1;
             let result = self.watch(range, &mut reached, last, visit).await;
@@ -168,10 +180,6 @@ impl Cluster {
             match result {
                 Ok(()) => {}
                 Err(Break::Compacted(compacted)) => reached = compacted.max(first),
-                Err(Break::Failed(error)) if error.reason.is_transient() && failures < RECONNECTS_MAX => {
-                    failures += 1;
-                    sleep(SILENCE).await;
-                }
                 Err(Break::Failed(error)) => return Err(error),
             }
         }
@@ -185,23 +193,9 @@ impl Cluster {
         mut reached: i64,
         mut visit: impl FnMut(Version),
     ) -> TransferError {
-        let mut outage: Option<(i64, Instant)> = None;
-        loop {
-            // A compaction removes the deletions of its own revision, and a watch from there does not report that.
-            let result = match self.probe_at(reached).await {
-                Ok(_) => self.watch(range, &mut reached, i64::MAX, &mut visit).await,
-                Err(error) if is_compacted(&error) => Err(Break::Compacted(reached)),
-                Err(error) => Err(error.into()),
-            };
-            let Err(Break::Failed(error)) = result else {
-                return unavailable(format!("revision {reached} has been compacted"));
-            };
-            outage = outage.filter(|(revision, _)| *revision == reached);
-            let (_, since) = outage.get_or_insert((reached, Instant::now()));
-            if !error.reason.is_transient() || since.elapsed() > RETRY_TIME {
-                return error;
-            }
-            sleep(RETRY_DELAY).await;
+        match self.watch(range, &mut reached, i64::MAX, &mut visit).await {
+            Err(Break::Failed(error)) => error,
+            _ => unavailable(format!("revision {reached} has been compacted")),
         }
     }
 
@@ -217,56 +211,25 @@ impl Cluster {
             key: range.start.clone().into(),
             range_end: range.end.clone().into(),
             start_revision: *reached + 1,
-            fragment: !self.is_etcd().await,
             ..Default::default()
         };
-        let stalled =
-            || Break::Failed(unavailable(format!("the watch made no progress for {STALL_TIMEOUT:?}")));
-        let mut stream =
-            timeout(STALL_TIMEOUT, self.client.watch(request)).await.map_err(|_| stalled())??;
-        let (mut pending, mut is_in_sync, mut last_event) = (Vec::new(), false, Instant::now());
+        let options = WatchOptions::default().progress(WatchProgress::Settled).cluster_id(self.start.cluster_id);
+        let options = options.require_previous_revision().auto_fragment().retry_for(RETRY_TIME);
+        let mut watch = self.client.resuming_watch(request, options);
+        let stalled = |_| Break::Failed(unavailable(format!("the watch made no progress for {STALL_TIMEOUT:?}")));
         while *reached < last {
-            let Ok(response) = timeout(SILENCE, stream.next()).await else {
-                if is_in_sync {
-                    *reached = last;
-                } else if last_event.elapsed() > STALL_TIMEOUT {
-                    return Err(stalled());
+            match timeout(STALL_TIMEOUT, watch.next()).await.map_err(stalled)? {
+                Ok(WatchUpdate::Events { events, .. }) => {
+                    let pairs = events.into_iter().filter_map(from_event).filter(|pair| pair.mod_revision <= last);
+                    pairs.for_each(|pair| visit(Version::of(&pair)));
                 }
-                // A member ignores the request while the watch is behind.
-                stream.progress();
-                continue;
-            };
-            let response =
-                response.ok_or_else(|| Break::Failed(unavailable("the member closed the watch")))??;
-            check_canceled(&response)?;
-            if response.events.is_empty() && !response.created {
-                is_in_sync = pending.is_empty() && response.header.unwrap_or_default().revision >= last;
-                continue;
+                Ok(_) => {}
+                Err(WatchError::Compacted { compacted, .. }) => return Err(Break::Compacted(compacted)),
+                Err(WatchError::Failed(error)) => return Err(Break::Failed(read_error(error))),
+                Err(error) => return Err(Break::Failed(unavailable(error))),
             }
-            (is_in_sync, last_event) = (false, Instant::now());
-            pending.extend(response.events.into_iter().filter_map(from_event).map(|pair| Version::of(&pair)));
-            if !response.fragment {
-                *reached = pending.last().map_or(*reached, |version| version.revision.min(last));
-                pending.drain(..).filter(|version| version.revision <= last).for_each(&mut *visit);
-                stream.progress();
-            }
+            *reached = watch.revision().clamp(*reached, last);
         }
-        Ok(())
-    }
-
-    /// etcd has no standby service. It needs minutes to fragment a large deletion, so it is not asked to.
-    async fn is_etcd(&self) -> bool {
-        let status = self.client.call(&kvorumpb::StatusRequest {}).await;
-        status.is_err_and(|error| error.code() == Some(Code::Unimplemented))
-    }
-}
-
-fn check_canceled(response: &pb::WatchResponse) -> Result<(), Break> {
-    if response.compact_revision > 0 {
-        Err(Break::Compacted(response.compact_revision))
-    } else if response.canceled {
-        Err(Break::Failed(unavailable(format!("the member canceled the watch: {}", response.cancel_reason))))
-    } else {
         Ok(())
     }
 }
@@ -281,18 +244,8 @@ fn position(response: pb::RangeResponse) -> Position {
     Position { cluster_id: header.cluster_id, revision: header.revision }
 }
 
-pub(crate) fn is_compacted(error: &Error) -> bool {
-    error.text().is_some_and(|text| text.contains("required revision has been compacted"))
-}
-
-/// Returns whether the client, gRPC or the server refused a message because of its size.
-pub(crate) fn is_too_large(error: &Error) -> bool {
-    matches!(error, Error::TooLarge { .. })
-        || error.text().is_some_and(|text| text.contains("too large") || text.contains("larger than max"))
-}
-
 pub(crate) fn read_error(error: Error) -> TransferError {
-    if is_denied(&error) {
+    if error.is_denied() {
         return Reason::ClusterAccessDenied
             .error(format!("cannot read the keys: {error}; use a user who may read all of them"));
     }

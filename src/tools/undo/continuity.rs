@@ -1,4 +1,4 @@
-//! Decides which revisions of a stored history are proven to be the running cluster's past.
+//! Decides which revisions of a stored history are proven to be the running cluster's past, if it has no leadership IDs.
 //!
 //! Contents can refute a history, but never prove it: a rolled-back cluster can repeat the last writes and compact all
 //! that differs. A backup of that cluster then even joins the old history. So the proof rests on continuity:

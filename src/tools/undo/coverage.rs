@@ -34,11 +34,13 @@ pub struct Coverage {
     pub requested: Revisions,
     /// In order, and without overlaps.
     pub searched: Vec<Searched>,
+    /// The revisions that a restore jumped over. They have no changes, so they are no gap.
+    pub(crate) bump: Option<Revisions>,
 }
 
 impl Coverage {
     pub(crate) fn new(requested: Revisions) -> Self {
-        Self { requested, searched: Vec::new() }
+        Self { requested, searched: Vec::new(), bump: None }
     }
 
     pub(crate) fn add(&mut self, searched: impl IntoIterator<Item = Searched>) {
@@ -60,6 +62,12 @@ impl Coverage {
             first = part.last + 1;
         }
         gaps.push(Revisions { first, last: self.requested.last });
+        if let Some(bump) = self.bump {
+            let around = |gap: Revisions| {
+                [Revisions { last: gap.last.min(bump.first - 1), ..gap }, Revisions { first: gap.first.max(bump.last + 1), ..gap }]
+            };
+            gaps = gaps.into_iter().flat_map(around).collect();
+        }
         gaps.retain(|gap| gap.first <= gap.last);
         gaps
     }

@@ -1,23 +1,28 @@
 //! Compares the keys at two points, and finds the largest deletions between them.
 
-use std::cmp::{Ordering, Reverse};
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use jiff::{SignedDuration, Timestamp};
 use kvorum_core::transfer::FailureReason as Reason;
 use serde::Serialize;
 
-use crate::{Coverage, Keys, Kind, Past, Point, Received, Result, Revisions, State, Version};
+use crate::deletions::DeletionFinder;
+use crate::times::Lookup;
+use crate::{Coverage, Keys, Kind, Past, Point, Deletion, Result, Revisions, State, Version};
 
-const DELETIONS_LISTED: usize = 5;
-/// Deletions of single keys count as one if they are at most this many revisions apart, as those of a loop are.
-const BURST_DISTANCE_MAX: i64 = 10;
+const RECENT_TIME: SignedDuration = SignedDuration::from_hours(1);
+const RECENT_REVISIONS: i64 = 100_000;
 
 pub struct Diff {
     pub before: State,
     pub after: State,
-    /// Largest first.
+    /// The most likely mistake first.
     pub deletions: Vec<Deletion>,
+    /// How many other keys were deleted.
+    #[doc(hidden)]
+    pub other_deletions: u64,
     /// The revisions that were searched for deletions. The two states are exact regardless.
     pub coverage: Coverage,
 }
@@ -27,16 +32,6 @@ pub struct Difference<'a> {
     pub key: &'a Bytes,
     pub before: Option<&'a Version>,
     pub after: Option<&'a Version>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Deletion {
-    pub revisions: Revisions,
-    pub keys: u64,
-    /// The longest prefix of all the keys.
-    pub prefix: Bytes,
-    /// The time of the first revision.
-    pub time: Option<Received>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -63,14 +58,27 @@ pub async fn diff(past: &mut Past, keys: &Keys, from: Point, to: Point) -> Resul
     if let Err(error) = past.search_store(keys, &mut coverage, &mut add).await {
         past.warn(format!("the search for deletions is incomplete: {error}"));
     }
-    let mut deletions = finder.finish();
-    if past.is_store_at_hand() {
-        let times = past.times(deletions.iter().map(|deletion| deletion.revisions.first).collect()).await;
-        deletions
-            .iter_mut()
-            .for_each(|deletion| deletion.time = times.get(&deletion.revisions.first).copied());
-    }
-    Ok(Diff { before, after, deletions, coverage })
+    let (mut deletions, other_deletions) = finder.finish(&before, &after);
+    let times = past.times(deletions.iter().map(|deletion| deletion.revisions.first).collect(), false).await;
+    deletions.iter_mut().for_each(|deletion| deletion.time = times.get(&deletion.revisions.first).copied());
+    Ok(Diff { before, after, deletions, other_deletions, coverage })
+}
+
+/// Compares the last hour. If that lost no key or its start is unknown, it goes back a fixed number of revisions.
+#[doc(hidden)]
+pub async fn diff_recent(past: &mut Past, keys: &Keys) -> Result<Diff> {
+    let hour = match past.look_up(Timestamp::now() - RECENT_TIME).await? {
+        Lookup::Exact(revision) => Some(revision),
+        Lookup::Within(row) => Some(row.revisions.first - 1),
+        Lookup::Unknown(_) => None,
+    };
+    let oldest = (past.cluster.start.revision - RECENT_REVISIONS).max(1);
+    let mut since = async |revision: i64| {
+        let first = past.cluster.first_readable(revision).await?;
+        diff(past, keys, Point::Revision(first), Point::Now).await
+    };
+    let recent = since(hour.unwrap_or(oldest)).await?;
+    if recent.deletions.is_empty() && hour > Some(oldest) { since(oldest).await } else { Ok(recent) }
 }
 
 impl Diff {
@@ -143,80 +151,17 @@ pub fn summarize<'a>(
     groups
 }
 
-/// Keeps the largest deletions of a stream of versions, in which those of one revision are adjacent.
-#[derive(Default)]
-struct DeletionFinder {
-    revision: Option<Deletion>,
-    burst: Option<Deletion>,
-    largest: Vec<Deletion>,
-}
-
-impl Deletion {
-    fn absorb(&mut self, next: Deletion) {
-        let common = self.prefix.iter().zip(&next.prefix).take_while(|(left, right)| left == right).count();
-        self.prefix.truncate(common);
-        self.keys += next.keys;
-        self.revisions.last = next.revisions.last;
-    }
-}
-
-impl DeletionFinder {
-    fn add(&mut self, version: Version) {
-        if version.kind() != Kind::Deleted {
-            return;
-        }
-        let revisions = Revisions { first: version.revision, last: version.revision };
-        let deletion = Deletion { revisions, keys: 1, prefix: version.key, time: None };
-        match &mut self.revision {
-            Some(current) if current.revisions == revisions => current.absorb(deletion),
-            _ => {
-                self.end_revision();
-                self.revision = Some(deletion);
-            }
-        }
-    }
-
-    fn end_revision(&mut self) {
-        let Some(deletion) = self.revision.take() else { return };
-        let is_near = |burst: &Deletion| {
-            (1..=BURST_DISTANCE_MAX).contains(&(deletion.revisions.first - burst.revisions.last))
-        };
-        match &mut self.burst {
-            _ if deletion.keys > 1 => self.rank(Some(deletion)),
-            Some(burst) if is_near(burst) => burst.absorb(deletion),
-            burst => {
-                let ended = burst.replace(deletion);
-                self.rank(ended);
-            }
-        }
-    }
-
-    fn rank(&mut self, deletion: Option<Deletion>) {
-        self.largest.extend(deletion);
-        self.largest.sort_by_key(|deletion| Reverse((deletion.keys, deletion.revisions.first)));
-        self.largest.dedup();
-        self.largest.truncate(DELETIONS_LISTED);
-    }
-
-    fn finish(mut self) -> Vec<Deletion> {
-        self.end_revision();
-        let burst = self.burst.take();
-        self.rank(burst);
-        self.largest
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::tests::{records, state};
+    use crate::state::tests::state;
 
     #[test]
     fn differences_are_counted_by_sub_prefix() {
         let diff = Diff {
             before: state("/p/a/1=1@2 /p/a/2=1@2 /p/b/c/1=1@2 /p/lock=1@2 /p/same=1@2"),
             after: state("/p/a/1=2@3 /p/b/c/1=1@2 /p/b/c/2=1@4 /p/lock=1@6* /p/same=1@5"),
-            deletions: Vec::new(),
+            deletions: Vec::new(),other_deletions: 0,
             coverage: Coverage::new(Revisions::between(2, 6)),
         };
         let summary = |prefix: &str, depth| {
@@ -231,16 +176,5 @@ mod tests {
         assert_eq!(summary("/p", 2), "/p:010 /p/a/:011 /p/b/c/:100 ");
         assert_eq!(summary("", 1), "/p/:121 ");
         assert_eq!(summary("/p/", 0), "/p/:121 ");
-    }
-
-    #[test]
-    fn a_range_deletion_and_a_loop_of_deletions_are_found() {
-        let mut finder = DeletionFinder::default();
-        let history = "x@3 a1@4 a2@4 a3@4 y=1@5 b1@50 b2@51 y=2@52 b3@55 b4@56 z@90";
-        records(history).iter().for_each(|pair| finder.add(Version::of(pair)));
-        let describe =
-            |found: &Deletion| format!("{} {} {}", found.keys, found.prefix.escape_ascii(), found.revisions);
-        let found: Vec<_> = finder.finish().iter().map(describe).collect();
-        assert_eq!(found, ["4 b revisions 50 to 56", "3 a revision 4", "1 z revision 90", "1 x revision 3"]);
     }
 }

@@ -5,12 +5,17 @@
 //! `continuity` which of their revisions are proven to be.
 //! `history` lists versions, and `diff` compares two states. `plan` turns such a difference into guarded writes, and
 //! `apply` sends them. `creations` finds the conflicts that their guards cannot see.
+//! Before the first write, `space` checks that the plan fits, and `rescue` keeps its values in a file.
 
 mod apply;
 mod cluster;
 mod continuity;
 mod coverage;
 mod creations;
+mod deletions;
+mod rescue;
+mod space;
+mod times;
 mod diff;
 mod history;
 mod lineage;
@@ -23,10 +28,13 @@ mod version;
 
 pub use apply::{Pace, Report, apply};
 pub use coverage::{Coverage, Revisions};
-pub use diff::{Counts, Deletion, Diff, Difference, diff, summarize};
+pub use diff::{Counts, Diff, Difference, diff, diff_recent, summarize};
 pub use history::{Listing, list};
 pub use kvorum_backup::past::{Received, Searched, Source};
-pub use past::{Past, Point};
+pub use past::{Past, Point, ResolvedTime};
+pub use deletions::Deletion;
+pub use rescue::RescueFile;
+pub use space::Space;
 pub use plan::{Filter, PlanId, Skip, SkipReason, Write};
 pub use state::State;
 pub use store::{Connect, Connection, LocalStore, Store, serve};

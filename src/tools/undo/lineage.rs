@@ -1,7 +1,7 @@
 //! Decides which histories in a store can hold the past of a running cluster.
 //!
-//! An equal identity is not enough: a cluster that was recreated, or started from older volumes, reuses revisions. So
-//! the last writes of each candidate are compared with the cluster. That can rule a history out, but a compaction can
+//! An equal identity is not enough: a cluster that was recreated, or started from older volumes, reuses revisions. Unless
+//! leadership IDs decide, the last writes of each candidate are compared with the cluster. That can rule a history out, but a compaction can
 //! remove all that differs. So `continuity` must still prove each revision that is read.
 
 use jiff::Timestamp;
@@ -75,7 +75,7 @@ fn continues(child: &Outline, parent: &Outline) -> bool {
 pub(crate) fn choose(
     all: &[Outline],
     candidates: &[(&Outline, Evidence)],
-    restored_from: Option<(String, i64)>,
+    forks: impl IntoIterator<Item = (String, i64)>,
 ) -> Result<Vec<Branch>> {
     let possible: Vec<_> = candidates.iter().filter(|(_, evidence)| *evidence != Evidence::Differs).collect();
     let (confirmed, mut unconfirmed): (Vec<_>, Vec<_>) =
@@ -94,7 +94,7 @@ pub(crate) fn choose(
         )));
     }
     let mut branches = Vec::new();
-    let mut ancestors = Vec::from_iter(restored_from);
+    let mut ancestors = Vec::from_iter(forks);
     for (history, evidence) in confirmed.into_iter().chain(unconfirmed) {
         let compared = if let Evidence::UpTo(revision) = evidence { revision } else { i64::MAX };
         branches.push(Branch { outline: (*history).clone(), last: i64::MAX, compared });

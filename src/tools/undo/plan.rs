@@ -1,7 +1,7 @@
 //! Decides which writes make the destination equal to the source at an earlier point, and names that plan.
 //!
-//! A plan is not stored. Its ID has the destination's revision and a hash of the writes, so a later run computes the
-//! same plan from that revision, even after some of it has been applied.
+//! A plan's ID has the destination's revision and a hash of the writes, so a later run computes the same plan from that
+//! revision, even after some of it has been applied.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,7 +10,7 @@ use std::str::FromStr;
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::{Buf, Bytes};
 use kvorum_core::transfer::FailureReason as Reason;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::diff::{is_same, join};
 use crate::{Kind, Result, State, Version};
@@ -32,6 +32,8 @@ pub struct Write {
     pub key: Bytes,
     /// The key's revision in the plan, or 0 if it did not exist.
     pub(crate) expected_revision: i64,
+    /// The digest of its value then, or empty. A copy of the cluster can have another value at the same revision.
+    pub(crate) expected_digest: Vec<u8>,
     /// The source's version to put. Absent for a deletion.
     pub desired: Option<Version>,
 }
@@ -61,7 +63,7 @@ pub struct Skip {
     pub reason: SkipReason,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum SkipReason {
     HasLease,
@@ -110,7 +112,8 @@ impl Inputs<'_> {
                 self.check_movable(desired)?;
             }
             let expected_revision = current.map_or(0, |current| current.revision);
-            writes.push(Write { key, expected_revision, desired: desired.cloned() });
+            let expected_digest = current.map(|current| current.digest.clone()).unwrap_or_default();
+writes.push(Write { key, expected_revision, expected_digest, desired: desired.cloned() });
         }
         Ok((writes, skipped))
     }
@@ -160,18 +163,21 @@ impl Inputs<'_> {
     }
 }
 
-/// `REVISION-HASH`, or `REVISION-SOURCE-HASH` if the command names no point.
+/// `REVISION-HASH`, or `REVISION-SOURCE[-UNTIL]-HASH` if the command names a time or no point. The same time can mean
+/// another revision later, because it is relative or because an archive has caught up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlanId {
     /// The destination's revision when the plan was made.
     pub revision: i64,
-    /// The source's revision at that time.
+    /// The revisions that the command's points meant at that time.
     pub(crate) source_revision: Option<i64>,
+    pub(crate) until_revision: Option<i64>,
     hash: u64,
 }
 
 impl PlanId {
-    pub(crate) fn new(cluster_id: u64, inputs: &Inputs<'_>, writes: &[Write], pins_source: bool) -> Self {
+    /// With `pinned`, the ID has the revisions of the points, and is valid only for that wording of them.
+    pub(crate) fn new(cluster_id: u64, inputs: &Inputs<'_>, writes: &[Write], pinned: Option<&str>) -> Self {
         let mut hash = Context::new(&SHA256);
         let mut add = |part: &[u8]| {
             hash.update(&(part.len() as u64).to_be_bytes());
@@ -183,21 +189,22 @@ impl PlanId {
         add(inputs.destination_prefix);
         add(&revision.to_be_bytes());
         add(&source_revision.to_be_bytes());
-        for Write { key, expected_revision, desired } in writes {
+        pinned.into_iter().filter(|wording| !wording.is_empty()).for_each(|wording| add(wording.as_bytes()));
+for Write { key, expected_revision, expected_digest, desired } in writes {
             add(key);
             add(&expected_revision.to_be_bytes());
-            // A copy of the cluster can have another value at the same revision.
-            add(inputs.current.get(key).map_or(&[], |current| &current.digest));
+add(expected_digest);
             add(desired.as_ref().map_or(&[], |desired| &desired.digest));
         }
         let hash = hash.finish().as_ref().get_u64();
-        Self { revision, source_revision: pins_source.then_some(source_revision), hash }
+        let until_revision = pinned.and(inputs.until).map(|until| until.revision);
+Self { revision, source_revision: pinned.map(|_| source_revision), until_revision, hash }
     }
 }
 
 impl fmt::Display for PlanId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        [self.revision].into_iter().chain(self.source_revision).try_for_each(|part| write!(f, "{part}-"))?;
+        [self.revision].into_iter().chain(self.source_revision).chain(self.until_revision).try_for_each(|part| write!(f, "{part}-"))?;
         write!(f, "{:016x}", self.hash)
     }
 }
@@ -207,12 +214,13 @@ impl FromStr for PlanId {
 
     fn from_str(text: &str) -> Result<Self, ()> {
         let revision = |text: &str| text.parse().ok().filter(|revision| *revision > 0).ok_or(());
-        let (revision, source_revision, hash) = match Vec::from_iter(text.split('-'))[..] {
-            [own, hash] => (revision(own)?, None, hash),
-            [own, source, hash] => (revision(own)?, Some(revision(source)?), hash),
+        let (revision, source_revision, until_revision, hash) = match Vec::from_iter(text.split('-'))[..] {
+            [own, hash] => (revision(own)?, None, None, hash),
+            [own, source, hash] => (revision(own)?, Some(revision(source)?), None, hash),
+[own, source, until, hash] => (revision(own)?, Some(revision(source)?), Some(revision(until)?), hash),
             _ => return Err(()),
         };
-        Ok(Self { revision, source_revision, hash: u64::from_str_radix(hash, 16).map_err(drop)? })
+        Ok(Self { revision, source_revision, until_revision, hash: u64::from_str_radix(hash, 16).map_err(drop)? })
     }
 }
 
@@ -283,11 +291,11 @@ mod tests {
 
     #[test]
     fn an_id_depends_on_the_cluster_and_on_every_write() {
-        let id = |cluster_id, desired, current, pins_source| {
+        let id = |cluster_id, desired, current, pins_source: bool| {
             let (mut desired, mut current) = (state(desired), state(current));
             (desired.revision, current.revision) = (2, 9);
             let inputs = inputs(&desired, &current);
-            PlanId::new(cluster_id, &inputs, &inputs.decide().unwrap().0, pins_source)
+            PlanId::new(cluster_id, &inputs, &inputs.decide().unwrap().0, pins_source.then_some("10m"))
         };
         let first = id(1, "a=1@2", "a=2@3", false);
         for other in [
@@ -300,6 +308,6 @@ mod tests {
             assert_ne!(first, other);
             assert_eq!(other.to_string().parse(), Ok(other));
         }
-        assert!(["", "9", "0-1f", "9-x", "1-2-3-4"].iter().all(|text| text.parse::<PlanId>().is_err()));
+        assert!(["", "9", "0-1f", "9-x", "1-2-3-4-5"].iter().all(|text| text.parse::<PlanId>().is_err()));
     }
 }

@@ -18,6 +18,8 @@ const MEMORY_BYTES_MAX: u64 = 8 << 20;
 
 pub struct State {
     pub revision: i64,
+    /// It was read from a store, so no compaction removes it.
+    pub(crate) is_stored: bool,
     /// Includes deletions, so that records can be added in any order.
     entries: BTreeMap<Bytes, (Version, Slot)>,
     /// Absent if the values are not kept.
@@ -37,7 +39,7 @@ impl State {
     /// Without `scratch`, the state keeps only the digests of the values.
     pub(crate) fn new(revision: i64, scratch: Option<&Path>) -> Self {
         let (entries, scratch) = (BTreeMap::new(), scratch.map(Path::to_owned));
-        Self { revision, entries, scratch, file: None, file_bytes: 0, memory_bytes: 0 }
+        Self { revision, is_stored: false, entries, scratch, file: None, file_bytes: 0, memory_bytes: 0 }
     }
 
     /// Adds a put or a deletion, unless the state has a later one of that key.

@@ -1,13 +1,15 @@
 //! Reads what a plan needs, and finds the keys that have changed since it was made.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
-use bytes::Bytes;
+use aws_lc_rs::digest::{SHA256, digest};
+use bytes::{Buf, Bytes};
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 
 use crate::plan::Inputs;
 use crate::{
-    Coverage, Filter, Keys, Kind, Past, PlanId, Point, Result, Revisions, Skip, State, Version, Write,
+    RescueFile, Space, rescue, space, Coverage, Filter, Keys, Kind, Past, PlanId, Point, Result, Revisions, Skip, State, Version, Write,
 };
 
 /// A request to make `destination` equal to `keys` at the point `to`.
@@ -21,6 +23,15 @@ pub struct Undo {
     /// Leave the changes after this point alone.
     pub until: Option<Point>,
     pub filter: Filter,
+    /// The points as the user gave them, such as `to=10m`. It is empty if there are none.
+    #[doc(hidden)]
+    pub wording: String,
+    /// Absent if the user has no directory for rescue files.
+    #[doc(hidden)]
+    pub rescue_dir: Option<PathBuf>,
+    /// The file that holds the plan, once it is saved or found.
+    #[doc(hidden)]
+    pub rescue_file: Option<RescueFile>,
 }
 
 pub struct Plan {
@@ -31,6 +42,17 @@ pub struct Plan {
     /// In the order of their keys.
     pub writes: Vec<Write>,
     pub skipped: Vec<Skip>,
+    /// The leadership that wrote the plan's revision, if it is known.
+    pub(crate) leadership: Option<u64>,
+    pub(crate) origin: Origin,
+}
+
+/// Where a plan's values were read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Cluster,
+    Store,
+    RescueFile,
 }
 
 impl Plan {
@@ -54,11 +76,32 @@ impl Undo {
     /// Makes a new plan, or makes the one with this ID again.
     pub async fn plan(&mut self, confirmed: Option<PlanId>) -> Result<Plan> {
         self.source.needs_proof = true;
+        if let Some(id) = confirmed
+            && let Some(plan) = self.load(id).await?
+        {
+            return Ok(plan);
+        }
+        let mut result = self.compute(confirmed).await;
+        if let Some(id) = self.rescue_directory().filter(|_| confirmed.is_none()).and_then(|found| found.find_newest()) {
+            let advice = format!("an unfinished undo has a rescue file; to resume it, repeat the command with --confirm {id}");
+            match &mut result {
+                Ok(_) => self.source.warn(advice),
+                Err(error) => error.message += &format!(". But {advice}"),
+            }
+        }
+        result
+    }
+
+    async fn compute(&mut self, confirmed: Option<PlanId>) -> Result<Plan> {
         let start = self.target().cluster.start;
-        let is_same_cluster = start.cluster_id == self.source.cluster.start.cluster_id;
+        let is_same_cluster = match &self.other_cluster {
+            Some(other) => self.source.cluster.may_be(&other.cluster).await?,
+            None => true,
+        };
         if is_same_cluster {
             self.check_disjoint()?;
         }
+        self.check_separators()?;
         let revision = confirmed.map_or(start.revision, |id| id.revision);
         if let Some(id) = confirmed.filter(|_| revision > start.revision) {
             return Err(mismatch(id));
@@ -71,10 +114,10 @@ impl Undo {
         };
         let desired = match (self.to, confirmed.and_then(|id| id.source_revision)) {
             (Point::Now, Some(pinned)) => self.source.read_own(&self.keys, pinned, true).await?,
-            (point, _) => self.source.state(&self.keys, point).await?,
+            (point, pinned) => self.source.state(&self.keys, pin(point, pinned)).await?,
         };
         let until = match self.until {
-            Some(point) => Some(self.source.state(&self.keys, point).await?),
+            Some(point) => Some(self.source.state(&self.keys, pin(point, confirmed.and_then(|id| id.until_revision))).await?),
             None => None,
         };
         let until_revision = until.as_ref().map(|state| state.revision);
@@ -88,9 +131,16 @@ impl Undo {
         if is_in_place && self.other_cluster.is_some() {
             self.source.warn("--dest-endpoints has the source's cluster ID; unless it is a copy, the plan changes the source".into());
         }
-        if !is_in_place && desired.versions().next().is_none() {
+        if (!is_in_place || self.other_cluster.is_some()) && desired.versions().next().is_none() {
             return Err(Reason::InvalidArgument.error(format!(
                 "\"{}\" has no keys at revision {}, so the move would only delete; check the prefix and the point",
+                self.keys.name.escape_ascii(),
+                desired.revision
+            )));
+        }
+        if desired.versions().chain(current.versions()).next().is_none() {
+            return Err(Reason::TargetOutsideWindow.error(format!(
+                "\"{}\" has no keys now or at revision {}; check the prefix and the point",
                 self.keys.name.escape_ascii(),
                 desired.revision
             )));
@@ -110,11 +160,68 @@ impl Undo {
             filter: self.filter,
         };
         let (writes, skipped) = inputs.decide()?;
-        let id = PlanId::new(start.cluster_id, &inputs, &writes, self.to == Point::Now);
-        match confirmed {
-            Some(confirmed) if confirmed != id => Err(mismatch(confirmed)),
-            _ => Ok(Plan { id, desired, until_revision, writes, skipped }),
+        let has_time = matches!(self.to, Point::Time(_)) || matches!(self.until, Some(Point::Time(_)));
+        // Kvorum 0.4 did not pin times.
+        let is_pinned = self.to == Point::Now || has_time && confirmed.is_none_or(|id| id.source_revision.is_some());
+        let id = PlanId::new(start.cluster_id, &inputs, &writes, is_pinned.then_some(&self.wording));
+        if let Some(confirmed) = confirmed.filter(|confirmed| *confirmed != id) {
+            return Err(mismatch(confirmed));
         }
+        self.warn_of_neighbors(&writes, [&desired, &current]);
+        let origin = if desired.is_stored { Origin::Store } else { Origin::Cluster };
+        let leadership = self.target().cluster.leadership_of(revision).await?;
+        Ok(Plan { id, desired, until_revision, writes, skipped, leadership, origin })
+    }
+
+    fn rescue_directory(&mut self) -> Option<rescue::Directory> {
+        let clusters = [self.source.cluster.start.cluster_id, self.target().cluster.start.cluster_id];
+        let Self { keys, destination, filter, wording, source, other_cluster, .. } = &*self;
+        let switches = [keys.is_prefix, filter.only_deleted, filter.include_leased, other_cluster.is_some()];
+        let request = serde_json::json!([clusters, keys.name, destination.name, switches, wording, source.selected]);
+        let request = digest(&SHA256, request.to_string().as_bytes()).as_ref().get_u64();
+        Some(rescue::Directory { path: self.rescue_dir.clone()?, request })
+    }
+
+    async fn load(&mut self, id: PlanId) -> Result<Option<Plan>> {
+        let Some(directory) = self.rescue_directory() else { return Ok(None) };
+        let loaded = directory.load(id, &self.source.scratch).map_err(|error| {
+            Reason::LocalIoError.error(format!(
+                "cannot read the rescue file {}: {error}; nothing was written. To read the values from the cluster or \
+                 the store instead, move that file away",
+                directory.path_of(id).display()
+            ))
+        })?;
+        let Some((plan, file)) = loaded else { return Ok(None) };
+        let leadership = self.target().cluster.leadership_of(id.revision).await?;
+        if leadership.zip(plan.leadership).is_some_and(|(now, then)| now != then) {
+            // The file is from a rolled-back cluster or a twin. The same ID may still be valid for this one.
+            return Ok(None);
+        }
+        self.rescue_file = Some(file);
+        Ok(Some(plan))
+    }
+
+    /// Saves the plan to [`Self::rescue_file`], unless its values are in a store or a file already, or it has none.
+    #[doc(hidden)]
+    pub fn rescue(&mut self, plan: &Plan) -> Result<(), String> {
+        if plan.origin == Origin::Cluster && plan.writes.iter().any(|write| write.desired.is_some()) {
+            let directory = self.rescue_directory().ok_or("the user has no home directory")?;
+            self.rescue_file = Some(directory.save(plan).map_err(|error| format!("{}: {error}", directory.path.display()))?);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the cluster is known to still have the plan's values.
+    #[doc(hidden)]
+    pub async fn has_values(&self, plan: &Plan) -> bool {
+        self.source.cluster.first_readable(plan.desired.revision).await == Ok(plan.desired.revision)
+    }
+
+    /// Returns what the writes that remain need of each limit, or else why that is unknown.
+    #[doc(hidden)]
+    pub async fn check_space(&mut self, plan: &Plan, drift: &Drift) -> Result<Vec<Space>, String> {
+        let remaining = Vec::from_iter(plan.writes.iter().filter(|write| !drift.changes.contains_key(&write.key)));
+        space::check(&self.target().cluster.client, &remaining).await
     }
 
     /// Reads the changes since the plan. A transaction's comparison alone would miss a key that was created and
@@ -124,10 +231,43 @@ impl Undo {
         if revisions.last < plan.id.revision {
             return Err(mismatch(plan.id));
         }
-        match self.read_changes(revisions).await? {
-            (drift, true) => Ok(drift),
-            (_, false) => Err(expired(plan.id.revision)),
+        let (mut drift, is_complete) = match self.read_changes(revisions).await {
+            // The values are in hand, so a broken store must not stop the undo.
+            Err(error) if self.source.has_store() => {
+                self.source.warn(format!("cannot read the changes since the plan: {error}"));
+                self.source.release();
+                self.read_changes(revisions).await?
+            }
+            changes => changes?,
+        };
+        if !is_complete || plan.origin == Origin::RescueFile {
+            self.compare_keys(plan, &mut drift).await?;
         }
+        if !is_complete && plan.writes.iter().any(|write| write.kind() == Kind::Created) {
+            self.source.warn(format!(
+                "the plan's revision {} has been compacted, so the undo may create a key that a client has created and \
+                 deleted again since then",
+                plan.id.revision
+            ));
+        }
+        Ok(drift)
+    }
+
+    /// Adds the changes that the keys themselves show, which no compaction hides.
+    async fn compare_keys(&mut self, plan: &Plan, drift: &mut Drift) -> Result<()> {
+        let (range, mut current) = (self.destination.range(), State::new(0, None));
+        self.target().cluster.read(&range, 0, |pair| current.add(pair)).await?;
+        let done = self.rescue_file.as_ref().map_or(0, |file| file.done);
+        for (index, write) in plan.writes.iter().enumerate() {
+            let missing = || Version { key: write.key.clone(), ..Version::default() };
+            let found = current.get(&write.key).cloned().unwrap_or_else(missing);
+            // A key that an earlier run created, and that is missing again, was deleted by a client.
+            let is_deleted = index < done && write.kind() == Kind::Created;
+            if is_deleted || (found.revision, &found.digest) != (write.expected_revision, &write.expected_digest) {
+                drift.changes.insert(write.key.clone(), found);
+            }
+        }
+        Ok(())
     }
 
     /// The states at both ends do not show a key that was created and deleted again in between.
@@ -159,7 +299,7 @@ impl Undo {
         };
         let mut coverage = Coverage::new(revisions);
         past.cluster.search(&keys.range(), &mut coverage, &mut add).await?;
-        if !past.is_foreign().await? {
+        if past.has_store() && !past.is_foreign().await? {
             past.search_store(&keys, &mut coverage, &mut add).await?;
         }
         Ok((drift, coverage.gaps().is_empty()))
@@ -168,6 +308,37 @@ impl Undo {
     /// Returns the destination's cluster.
     pub(crate) fn target(&mut self) -> &mut Past {
         self.other_cluster.as_mut().unwrap_or(&mut self.source)
+    }
+
+    /// `/app/config` also selects `/app/config-old`.
+    fn warn_of_neighbors(&mut self, writes: &[Write], states: [&State; 2]) {
+        let name = &self.destination.name;
+        let is_inside = |key: &[u8]| matches!(key.strip_prefix(&name[..]), Some([] | [b'/', ..]));
+        if name.last().is_some_and(u8::is_ascii_alphanumeric)
+            && states.iter().flat_map(|state| state.versions()).any(|version| is_inside(&version.key))
+            && let Some(neighbor) = writes.iter().find(|write| !is_inside(&write.key))
+        {
+            self.source.warn(format!(
+                "\"{}\" is a prefix, so the plan includes \"{}\"; add --prefix=false for one key, or a final slash for \
+                 the keys below it",
+                name.escape_ascii(),
+                neighbor.key.escape_ascii()
+            ));
+        }
+    }
+
+    fn check_separators(&self) -> Result<()> {
+        let (source, destination) = (&self.keys.name, &self.destination.name);
+        let ends = source.last().zip(destination.last()).filter(|_| self.keys.is_prefix);
+        if ends.is_some_and(|(old, new)| old.is_ascii_punctuation() != new.is_ascii_punctuation()) {
+            return Err(Reason::InvalidArgument.error(format!(
+                "only one of \"{}\" and --dest-prefix=\"{}\" ends with a separator, so the move would garble the keys \
+                 and could include a neighboring prefix; end both with one",
+                source.escape_ascii(),
+                destination.escape_ascii()
+            )));
+        }
+        Ok(())
     }
 
     fn check_disjoint(&self) -> Result<()> {
@@ -185,6 +356,11 @@ impl Undo {
     }
 }
 
+/// Replaces a time with the revision that it meant in a confirmed plan.
+fn pin(point: Point, pinned: Option<i64>) -> Point {
+    pinned.filter(|_| matches!(point, Point::Time(_))).map_or(point, Point::Revision)
+}
+
 fn mismatch(id: PlanId) -> TransferError {
     Reason::ConfirmationRequired.error(format!(
         "plan {id} was made for another cluster, or with other arguments; nothing was written. Repeat the arguments of \
@@ -194,7 +370,7 @@ fn mismatch(id: PlanId) -> TransferError {
 
 fn expired(revision: i64) -> TransferError {
     Reason::ConfirmationRequired.error(format!(
-        "the plan's revision {revision} has been compacted, so later changes cannot be detected; nothing was written. \
+        "the plan's revision {revision} has been compacted, and the plan has no rescue file here; nothing was written. \
          Make a new plan and review it: it also reverts what clients have written since, unless you add --only-deleted"
     ))
 }

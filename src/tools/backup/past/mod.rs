@@ -102,6 +102,14 @@ impl Reader {
         Ok(plan::prepare(&self.store, &self.catalog, &selection).await?.revision)
     }
 
+    /// Returns the history and the revision of a backup.
+    #[doc(hidden)]
+    pub fn locate_backup(&self, name: &str) -> Result<(String, i64)> {
+        let selection = Selection { backup: Some(name.to_owned()), ..self.scope.clone() };
+        let history = select::history(&self.catalog, &selection)?.id.to_owned();
+        Ok((history, self.catalog.backup(name)?.manifest.min_revision))
+    }
+
     /// Sends records that include the last one of each key up to `revision`. Their order is not that of the
     /// revisions, because the snapshot and the archive are read at the same time.
     pub async fn read_state(

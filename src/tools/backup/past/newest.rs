@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use kvorum_core::transfer::FailureReason;
 use kvorum_proto::mvccpb::KeyValue;
 use kvorum_snapshot::StoredRecord;
 
@@ -44,7 +45,14 @@ impl Reader {
         if let Some(span) = history.spans().pop().filter(|span| span.last >= saved) {
             let names = span.segments_between(span.after, span.last);
             for name in &names[names.len().saturating_sub(SEGMENTS_MAX)..] {
-                let records = segment::read(&self.store, &span.chain.id, *name).await?.records;
+                let records = match segment::read(&self.store, &span.chain.id, *name).await {
+                    // After a key rotation, the reader may have only the new key. The base replaces older segments.
+                    Err(error) if error.reason == FailureReason::InvalidArgument && name.last <= saved => {
+                        newest = Newest::default();
+                        continue;
+                    }
+                    segment => segment?.records,
+                };
                 let events = records.into_iter().flat_map(|record| record.events);
                 events.filter_map(from_event).for_each(|pair| newest.add(pair));
             }

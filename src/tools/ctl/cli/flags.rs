@@ -139,6 +139,12 @@ pub(super) fn int(name: &'static str, default: i64, help: &'static str) -> Arg {
     flag(name, "INT", Value::Int(default), help)
 }
 
+/// Defines an integer in which leading zeros do not mean octal, because the names of segments pad revisions with them.
+pub(super) fn revision(name: &'static str, help: &'static str) -> Arg {
+    let parse = |text: &str| text.parse().or_else(|_| crate::text::parse_int(text, 0)).map(Value::Int);
+    int(name, 0, help).value_parser(parse)
+}
+
 pub(super) fn uint(name: &'static str, default: u64, help: &'static str) -> Arg {
     flag(name, "UINT", Value::Uint(default), help)
 }
@@ -273,6 +279,14 @@ impl Flags {
 
     pub(crate) fn repeated(&self, name: &str) -> &[String] {
         if self.changed(name) { self.list(name) } else { &[] }
+    }
+
+    /// Returns the values with which the flag can be given again, one for each occurrence.
+    pub(crate) fn values(&self, name: &str) -> Vec<String> {
+        match &self.values[name] {
+            Value::List(values) => values.clone(),
+            value => vec![value.to_string()],
+        }
     }
 
     /// Formats the value for `--debug`.

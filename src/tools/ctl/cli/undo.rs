@@ -4,7 +4,7 @@ use clap::Arg;
 
 use super::backup::{scope_flags, store_flags};
 use super::commands::destination_flags;
-use super::flags::{boolean, int, list, switch, text, uint};
+use super::flags::{boolean, revision, path, list, switch, text, uint};
 use super::{Command, online};
 use crate::undo;
 
@@ -12,41 +12,46 @@ pub(super) fn history() -> Command {
     online("history <KEY>", "Lists the versions of a key or prefix, or reads an earlier value", undo::history)
         .flags([
             switch("prefix", "Select all keys with this prefix"),
-            int("at-revision", 0, "Print the keys and values at this revision"),
-            text("at-time", "", "Print the keys and values at this RFC 3339 time"),
+            revision("at-revision", "Print the keys and values at this revision"),
+            text("at-time", "", "Print the keys and values at this time"),
             switch("print-value-only", "With --at-revision or --at-time, print only the values"),
-            int("from-revision", 0, "List the versions from this revision on"),
-            text("from-time", "", "List the versions after this RFC 3339 time"),
+            revision("from-revision", "List the versions from this revision on"),
+            text("from-time", "", "List the versions after this time"),
             uint("limit", 0, "List only the newest versions (0: no limit)"),
         ])
         .flags(source_flags())
-        .details("It reads the cluster, and --store for times and for compacted revisions.")
+        .details("It reads the cluster, and --store for compacted revisions and finer times.\n\nExample:\n  kvorumctl history /app/config --at-time 10m")
 }
 
 pub(super) fn diff() -> Command {
     online("diff <PREFIX>", "Shows what was created, changed and deleted between two points", undo::diff)
         .flags([
-            int("from-revision", 0, "Compare from this revision"),
-            text("from-time", "", "Compare from this RFC 3339 time, such as 2026-03-01T14:30:00Z"),
-            int("to-revision", 0, "Compare with this revision (default: now)"),
-            text("to-time", "", "Compare with this RFC 3339 time (default: now)"),
+            revision("from-revision", "Compare from this revision"),
+            text("from-time", "", "Compare from this time, such as 10m (ago) or 2026-03-01T14:30:00Z"),
+            revision("to-revision", "Compare with this revision (default: now)"),
+            text("to-time", "", "Compare with this time (default: now)"),
         ])
         .flags(summary_flags())
         .flags(source_flags())
-        .details("It reads the cluster, and --store for times and for compacted revisions.")
+        .details("Without a point, it shows the recent deletions, each with the command that undoes it.\n\
+             It reads the cluster, and --store for compacted revisions and finer times.\n\n\
+             Example:\n  kvorumctl diff /app/ --from-time 10m")
 }
 
 pub(super) fn undo() -> Command {
     online("undo <PREFIX>", "Returns a prefix to an earlier point, or copies it elsewhere", undo::undo)
         .flags([
-            int("to-revision", 0, "Return to this revision"),
-            text("to-time", "", "Return to this RFC 3339 time, such as 2026-03-01T14:30:00Z"),
-            int("until-revision", 0, "Undo only the changes up to and including this revision"),
-            text("until-time", "", "Undo only the changes up to this RFC 3339 time"),
+            revision("to-revision", "Return to this revision"),
+            text("to-time", "", "Return to this time, such as 10m (ago) or 2026-03-01T14:30:00Z"),
+            text("backup", "", "Return to the revision of this backup").value_name("NAME"),
+            revision("until-revision", "Undo only the changes up to and including this revision"),
+            text("until-time", "", "Undo only the changes up to this time"),
             switch("only-deleted", "Only create the keys that no longer exist"),
             switch("include-leased", "Also change keys that have or had a lease. They are written without one"),
             switch("dry-run", "Only show the plan and its ID"),
             text("confirm", "", "Apply or resume the plan with this ID").value_name("ID"),
+            path("rescue-dir", "", "Keep the values here until the undo is complete (default: ~/.local/state/kvorum/undo)"),
+            switch("skip-space-check", "Write even if the plan seems not to fit. A full cluster refuses all clients' puts"),
             uint("rate", 10_000, "Maximum number of keys per second (0: no limit)"),
             uint("max-txn-ops", 128, "Maximum number of keys per transaction"),
             text("dest-prefix", "", "Write to this prefix instead"),
@@ -58,7 +63,8 @@ pub(super) fn undo() -> Command {
         .details(
             "It shows a plan, and asks on a terminal. Elsewhere, it needs --dry-run or --confirm.\n\
              It writes new revisions in several transactions, so it is not atomic. A key that changed after the\n\
-             plan was made is left alone, and the exit code is then 1.",
+             plan was made is left alone, and the exit code is then 1.\n\n\
+             Example:\n  kvorumctl undo /app/ --to-time 10m",
         )
         .exact()
 }
@@ -80,7 +86,7 @@ pub(super) fn relay() -> Command {
 /// Returns the flags of `history`, `diff` or `undo` that apply with a remote store, without the global ones.
 pub fn past_flags(command: &str) -> Vec<Arg> {
     let local: Vec<_> =
-        store_flag_names().filter(|name| name != "scratch-dir").chain(["schedule".into()]).collect();
+        store_flag_names().filter(|name| name != "scratch-dir").chain(["schedule".into(), "undo-command".into()]).collect();
     let named = [history(), diff(), undo()].into_iter().filter(|found| found.name == command);
     named
         .flat_map(|found| found.flags)
@@ -100,6 +106,7 @@ fn reader_flags() -> impl Iterator<Item = Arg> {
 fn source_flags() -> impl Iterator<Item = Arg> {
     let own = [
         switch("cluster-only", "Do not read a store"),
+        text("undo-command", "", "What the kubectl plugin has in place of `kvorumctl undo`").hide(true),
         text("schedule", "", "Read only the backups and archive of this schedule"),
         text("history", "", "Read this history of the store, even if it is not proven to be this cluster's"),
     ];

@@ -18,26 +18,33 @@ const DIFF_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(session: Session) -> Result<(), Failure> {
     let mut context = Context::read(session)?;
-    let from =
-        context.point("from")?.ok_or_else(|| Failure::bad_args("set --from-revision or --from-time"))?;
-    let to = context.point("to")?.unwrap_or(Point::Now);
+    let (from, to) = (context.point("from")?, context.point("to")?);
+    if from.is_none() && (to.is_some() || context.flags.changed("history")) {
+        return Err(Failure::bad_args("set --from-revision or --from-time"));
+    }
     let mut past = context.open().await?;
-    let diff = kvorum_undo::diff(&mut past, &context.keys, from, to).await.map_err(failure)?;
-    let (warnings, mut out) = (finish(past), Output::default());
+    let diff = match from {
+        Some(from) => kvorum_undo::diff(&mut past, &context.keys, from, to.unwrap_or(Point::Now)).await,
+        None => kvorum_undo::diff_recent(&mut past, &context.keys).await,
+    };
+    let (diff, mut out) = (diff.map_err(failure)?, Output::default());
+    finish(&mut past);
 
     let changes = diff.differences().map(|difference| (difference.key, difference.kind()));
     let groups = summarize(&context.keys.name, context.count("depth"), changes);
-    let listed = diff.differences().take(if context.flags.bool("summary") { 0 } else { usize::MAX });
+    let listed = diff.differences().take(if from.is_none() || context.flags.bool("summary") { 0 } else { usize::MAX });
     if context.is_json {
         let head = json!({
             "fromRevision": diff.before.revision,
             "toRevision": diff.after.revision,
             "total": output::total(&groups),
             "summary": output::summary_json(&groups),
-            "largestDeletions": Value::from_iter(diff.deletions.iter().map(deletion_json)),
+            "largestDeletions": Value::from_iter(diff.deletions.iter().map(|found| deletion_json(&context, found))),
+            "otherDeletions": diff.other_deletions,
             "searched": diff.coverage.searched,
             "gaps": diff.coverage.gaps(),
-            "warnings": warnings,
+            "times": past.resolved,
+            "warnings": past.warnings,
         });
         return out.json(&head, "changes", listed.map(|difference| difference_json(&diff, &difference)));
     }
@@ -45,20 +52,29 @@ pub(crate) async fn run(session: Session) -> Result<(), Failure> {
         out.line(describe(&diff, &difference)?)?;
     }
     out.summary(&groups, ["CREATED", "CHANGED", "DELETED"])?;
-    let (Counts { created, changed, deleted }, from, to) =
+    let (Counts { created, changed, deleted }, first, last) =
         (output::total(&groups), diff.before.revision, diff.after.revision);
     out.line(format!(
-        "From revision {from} to {to}: {created} created, {changed} changed, {deleted} deleted."
+        "From revision {first} to {last}: {created} created, {changed} changed, {deleted} deleted."
     ))?;
     if !diff.deletions.is_empty() {
         out.line("Largest deletions:")?;
     }
-    for Deletion { revisions, keys, prefix, time } in &diff.deletions {
+    for deletion @ Deletion { revisions, keys, prefix, time } in &diff.deletions {
         let time = time.map(|time| format!(" ({})", output::time(&time))).unwrap_or_default();
-        let (keys, prefix, before) = (output::keys(*keys), output::key(prefix), revisions.first - 1);
-        out.line(format!(
-            "  {keys} with prefix {prefix} in {revisions}{time}; undo with --to-revision {before}"
-        ))?;
+        out.line(format!("  {} with prefix {} in {revisions}{time}", output::keys(*keys), output::key(prefix)))?;
+        out.line(format!("    {}", context.suggest_recovery(deletion)))?;
+    }
+    match diff.other_deletions {
+        0 if diff.deletions.is_empty() => out.line("No deletion was found.")?,
+        0 => {}
+        count => out.line(format!(
+            "Not listed: {} in smaller or routine deletions, such as of locks and queue items. `history --prefix` lists all.",
+            output::keys(count)
+        ))?,
+    }
+    if from.is_none() {
+        out.line("To see the values or to search further back, set --from-time or --from-revision.")?;
     }
     out.line(output::coverage(
         &diff.coverage,
@@ -109,8 +125,9 @@ fn difference_json(diff: &Diff, difference: &Difference<'_>) -> Result<Value, Fa
     Ok(object)
 }
 
-fn deletion_json(Deletion { revisions, keys, prefix, time }: &Deletion) -> Value {
-    let fields = json!({ "revision": revisions.first, "lastRevision": revisions.last, "keys": keys });
+fn deletion_json(context: &Context, deletion: &Deletion) -> Value {
+let (Deletion { revisions, keys, prefix, time }, command) = (deletion, context.suggest_recovery(deletion));
+    let fields = json!({ "revision": revisions.first, "lastRevision": revisions.last, "keys": keys, "command": command });
     with_time(with_bytes(fields, "prefix", prefix), time.as_ref())
 }
 

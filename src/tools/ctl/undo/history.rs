@@ -11,6 +11,8 @@ use crate::fail::Failure;
 use crate::text::lease_id;
 use crate::{Session, print, say};
 
+const PREFIX_HINT: &str = " To select all keys that start with this name, add --prefix.";
+
 pub(crate) async fn run(session: Session) -> Result<(), Failure> {
     let context = Context::read(session)?;
     let (from, flags) = (context.point("from")?, &context.flags);
@@ -34,14 +36,16 @@ async fn list(mut context: Context, from: Option<Point>) -> Result<(), Failure> 
     };
     let mut past = context.open().await?;
     let listing = kvorum_undo::list(&mut past, &context.keys, from, limit).await.map_err(failure)?;
-    let (Listing { versions, times, coverage, is_truncated }, warnings) = (listing, finish(past));
+    let Listing { versions, times, coverage, is_truncated } = listing;
+finish(&mut past);
     let mut out = Output::default();
     if context.is_json {
         let head = json!({
             "searched": coverage.searched,
             "gaps": coverage.gaps(),
             "truncated": is_truncated,
-            "warnings": warnings,
+            "times": past.resolved,
+            "warnings": past.warnings,
         });
         let items =
             versions.iter().map(|version| Ok(with_time(describe(version), times.get(&version.revision))));
@@ -61,6 +65,9 @@ async fn list(mut context: Context, from: Option<Point>) -> Result<(), Failure> 
         row(&version.revision.to_string(), &time, output::kind(version.kind()), &size, &key)?;
     }
     out.line(format!("\n{}", output::coverage(&coverage, gap_advice)))?;
+    if versions.is_empty() && !context.keys.is_prefix {
+out.line(PREFIX_HINT.trim())?;
+}
     if is_truncated {
         out.line("Older versions were left out because of --limit.")?;
     }
@@ -70,13 +77,16 @@ async fn list(mut context: Context, from: Option<Point>) -> Result<(), Failure> 
 async fn read(mut context: Context, point: Point) -> Result<(), Failure> {
     let mut past = context.open().await?;
     let state = past.state(&context.keys, point).await.map_err(failure)?;
-    let (warnings, mut out) = (finish(past), Output::default());
+    finish(&mut past);
+let mut out = Output::default();
     if context.is_json {
         let items = state.versions().map(|version| with_value(describe(version), &state, version));
-        return out.json(&json!({ "revision": state.revision, "warnings": warnings }), "versions", items);
+        let head = json!({ "revision": state.revision, "times": past.resolved, "warnings": past.warnings });
+return out.json(&head, "versions", items);
     }
     if state.versions().next().is_none() {
-        say(&format!("No such key existed at revision {}.\n", state.revision));
+        let hint = if context.keys.is_prefix { "" } else { PREFIX_HINT };
+say(&format!("No such key existed at revision {}.{hint}\n", state.revision));
     }
     let is_value_only = context.flags.bool("print-value-only");
     let is_raw = is_value_only && !std::io::stdout().is_terminal();

@@ -1,5 +1,7 @@
 //! `kvorumctl history`, `diff` and `undo`: the command line of the `kvorum-undo` crate.
 
+mod advice;
+mod safeguards;
 mod diff;
 mod history;
 mod output;
@@ -7,9 +9,10 @@ mod plan;
 mod run;
 mod socket;
 
+use jiff::Timestamp;
 use kvorum_client::Client;
 use kvorum_core::transfer::{FailureReason, TransferError};
-use kvorum_undo::{Connect, Connection, Keys, LocalStore, Past, Point, Store};
+use kvorum_undo::{Connect, Connection, Keys, LocalStore, Past, Point, ResolvedTime, Source, Store};
 
 pub(super) use diff::run as diff;
 pub(super) use history::run as history;
@@ -22,7 +25,7 @@ use crate::cli::{self, Flags};
 use crate::fail::{Exit, Failure};
 use crate::globals::Globals;
 use crate::print::Format;
-use crate::{Session, text};
+use crate::{Session, say, text, time};
 
 /// A store that another process reads.
 pub struct Remote {
@@ -50,6 +53,9 @@ struct Context {
     is_json: bool,
     undo_command: String,
     has_store: bool,
+    repeated: advice::Repeated,
+    /// What relative times count from.
+    now: Timestamp,
     remote: Option<Connect>,
 }
 
@@ -61,6 +67,10 @@ impl Context {
             _ => return Err(Failure::bad_args(format!("{} takes one key or prefix", session.command))),
         };
         let has_store_flag = session.flags.changed("store");
+        let (now, plugin) = (Timestamp::now(), session.remote.as_ref().map(|remote| remote.undo_command.as_str()));
+        let plugin = plugin.or(session.flags.non_empty("undo-command"));
+        let repeated = advice::Repeated::read(&session.flags, plugin.is_some());
+        let undo_command = plugin.unwrap_or("kvorumctl undo").to_owned();
         session.inherited.extend(cli::store_flag_names());
         let (globals, printer) = session.globals()?;
         if matches!(printer.format, Format::Fields | Format::Protobuf) {
@@ -70,7 +80,6 @@ impl Context {
             ));
         }
         let Session { flags, remote, .. } = session;
-        let undo_command = remote.as_ref().map_or("kvorumctl undo", |remote| &remote.undo_command).to_owned();
         let remote = remote.filter(|_| !has_store_flag).map(|remote| remote.connect);
         if remote.is_some() && flags.changed("schedule") {
             return Err(Failure::bad_args(
@@ -79,7 +88,7 @@ impl Context {
         }
         let has_store = !flags.bool("cluster-only") && (remote.is_some() || flags.changed("store"));
         let is_json = printer.format == Format::Json;
-        Ok(Self { flags, globals, keys, is_json, undo_command, has_store, remote })
+        Ok(Self { flags, globals, keys, is_json, undo_command, has_store, repeated, now, remote })
     }
 
     async fn open(&mut self) -> Result<Past, Failure> {
@@ -108,7 +117,7 @@ impl Context {
         let (flags, revision, time) = (&self.flags, format!("{name}-revision"), format!("{name}-time"));
         let invalid = |flag: &str, advice: &str| {
             Failure::bad_args(format!(
-                "--{flag}={}: use {advice}",
+                "--{flag}={}: {advice}",
                 text::quote(flags.display(flag).as_bytes())
             ))
         };
@@ -116,12 +125,10 @@ impl Context {
             (false, false) => Ok(None),
             (true, true) => Err(Failure::bad_args(format!("set only one of --{revision} and --{time}"))),
             (true, false) if flags.int(&revision) > 0 => Ok(Some(Point::Revision(flags.int(&revision)))),
-            (true, false) => Err(invalid(&revision, "1 or more")),
-            (false, true) => match flags.text(&time).parse() {
+            (true, false) => Err(invalid(&revision, "use 1 or more")),
+            (false, true) => match time::parse(flags.text(&time), self.now) {
                 Ok(time) => Ok(Some(Point::Time(time))),
-                Err(_) => {
-                    Err(invalid(&time, "an RFC 3339 time with an offset, such as 2026-03-01T14:30:00Z"))
-                }
+                Err(problem) => Err(invalid(&time, &problem)),
             },
         }
     }
@@ -140,12 +147,14 @@ fn local_store(flags: &Flags) -> Result<LocalStore, TransferError> {
     ))
 }
 
-/// Closes the store, which also clears its progress bar, and prints the warnings.
-fn finish(mut past: Past) -> Vec<String> {
-    let warnings = std::mem::take(&mut past.warnings);
-    drop(past);
-    warn(&warnings);
-    warnings
+/// Closes the store, which also clears its progress bar, and prints how times were understood and the warnings.
+fn finish(past: &mut Past) {
+    past.release();
+    for ResolvedTime { time, revision, source, .. } in &past.resolved {
+        let source = if *source == Source::Cluster { "cluster" } else { "store" };
+        say(&format!("Time {} is revision {revision}, according to the {source}.\n", output::instant(*time)));
+    }
+    warn(&past.warnings);
 }
 
 fn failure(error: TransferError) -> Failure {

@@ -183,6 +183,10 @@ pub(super) fn keys(count: impl TryInto<u64>) -> String {
     }
 }
 
+pub(super) fn instant(time: jiff::Timestamp) -> String {
+    format!("{time:.3} ({})", crate::screen::relative(time, jiff::Timestamp::now()))
+}
+
 /// A leading `<` marks an upper bound.
 pub(super) fn time(received: &Received) -> String {
     format!("{}{:.6}", if received.not_before.is_some() { "<" } else { "" }, received.time)

@@ -1,21 +1,26 @@
 //! Prints the plan of an undo, and its result.
 
 use std::collections::BTreeMap;
+use std::io::IsTerminal;
 
 use bytes::Bytes;
-use kvorum_undo::{Counts, Kind, Plan, Report, Skip, SkipReason, Write, summarize};
+use kvorum_undo::{Counts, Kind, Plan, Received, Report, Space, Undo, Skip, SkipReason, Write, summarize};
 use serde_json::{Value, json};
 
-use super::Context;
+use super::{Context, safeguards};
 use super::output::{self, Output, with_bytes};
 use crate::fail::Failure;
+
+/// More keys of one kind would push the summary and the deletions off a terminal.
+const LISTED_ON_TERMINAL: usize = 10;
 
 pub(super) struct View<'a> {
     context: &'a Context,
     plan: &'a Plan,
     destination: &'a [u8],
     groups: BTreeMap<&'a [u8], Counts>,
-    warnings: &'a [String],
+    /// Absent if the limits could not be read.
+    pub space: Option<Vec<Space>>,
 }
 
 impl<'a> View<'a> {
@@ -23,7 +28,7 @@ impl<'a> View<'a> {
         context: &'a Context,
         plan: &'a Plan,
         destination: &'a [u8],
-        warnings: &'a [String],
+        space: Option<Vec<Space>>,
     ) -> Self {
         let changes = plan.writes.iter().map(|write| (&write.key, write.kind()));
         Self {
@@ -31,7 +36,7 @@ impl<'a> View<'a> {
             plan,
             destination,
             groups: summarize(destination, context.count("depth"), changes),
-            warnings,
+space,
         }
     }
 
@@ -40,35 +45,10 @@ impl<'a> View<'a> {
     }
 
     /// A confirmed plan has been reviewed, so its writes are not listed again.
-    pub(super) fn print_plan(&self, is_confirmed: bool) -> Result<(), Failure> {
+    pub(super) fn print_plan(&self, is_confirmed: bool, written: Option<Received>) -> Result<(), Failure> {
         let (Plan { id, desired, until_revision, skipped, .. }, mut out) = (self.plan, Output::default());
-        let listed = if is_confirmed { &[] } else { self.listed() };
-        for write in listed {
-            let size = write.desired.as_ref().map(|version| match version.size {
-                1 => " (1 byte)".to_owned(),
-                size => format!(" ({size} bytes)"),
-            });
-            out.line(format!(
-                "{:<6}  {}{}",
-                action(write),
-                output::key(&write.key),
-                size.unwrap_or_default()
-            ))?;
-        }
-        for Skip { key, reason } in skipped {
-            let reason = match reason {
-                SkipReason::HasLease => "it has a lease",
-                SkipReason::HadLease => "it had a lease",
-                SkipReason::ChangedLater => "it changed again later",
-            };
-            out.line(format!("skip    {} ({reason})", output::key(key)))?;
-        }
-        if !listed.is_empty() || !skipped.is_empty() {
-            out.line("")?;
-        }
-        out.summary(&self.groups, ["CREATE", "CHANGE", "DELETE"])?;
         let (source, revision) = (output::key(&self.context.keys.name), desired.revision);
-        let mut goal = match (self.destination == self.context.keys.name, self.is_other_cluster()) {
+        let mut goal = match (self.destination == self.context.keys.name, self.context.is_other_cluster()) {
             (true, false) => format!("return {source} to revision {revision}"),
             (_, is_other) => {
                 let cluster = if is_other { " in the other cluster" } else { "" };
@@ -78,18 +58,33 @@ impl<'a> View<'a> {
                 )
             }
         };
+        goal.extend(written.map(|written| format!(" (written by {:.3})", written.time)));
         goal.extend(until_revision.map(|until| format!(", for the changes up to revision {until}")));
         let Counts { created, changed, deleted } = output::total(&self.groups);
         out.line(format!(
             "Plan {id}: {goal}.\n{created} to create, {changed} to change, {deleted} to delete, {} skipped.",
             skipped.len()
         ))?;
+        self.space.iter().flatten().try_for_each(|space| out.line(format!("It {}.", safeguards::describe(space))))?;
+        out.line("")?;
+        out.summary(&self.groups, ["CREATE", "CHANGE", "DELETE"])?;
+        let listed = if is_confirmed { &[] } else { self.listed() };
+        for kind in [Kind::Deleted, Kind::Changed, Kind::Created] {
+            list(&mut out, listed.iter().filter(|write| write.kind() == kind).map(describe_write))?;
+        }
+        list(&mut out, skipped.iter().map(describe_skip))?;
+        if skipped.iter().any(|skip| skip.reason == SkipReason::HadLease) {
+            out.line("To write keys that had a lease, add --include-leased. They then never expire.")?;
+        }
+        if !listed.is_empty() || !skipped.is_empty() {
+            out.line("")?;
+        }
         out.flush()
     }
 
     /// Returns what the user must know before the first write.
     pub(super) fn caution(&self) -> String {
-        let cluster = if self.is_other_cluster() {
+        let cluster = if self.context.is_other_cluster() {
             "against the other cluster"
         } else {
             "with the same connection flags"
@@ -101,20 +96,12 @@ impl<'a> View<'a> {
     }
 
     fn reverse_command(&self) -> String {
-        let (context, prefix) = (self.context, output::shell_word(self.destination));
-        let command = if self.is_other_cluster() { "kvorumctl undo" } else { &context.undo_command };
+let context = self.context;
         let mut flags = format!("--to-revision {}", self.plan.id.revision);
         flags.extend((!context.keys.is_prefix).then_some(" --prefix=false"));
         flags.extend(context.flags.bool("include-leased").then_some(" --include-leased"));
-        match prefix.starts_with('-') {
-            true => format!("{command} {flags} -- {prefix}"),
-            false => format!("{command} {prefix} {flags}"),
-        }
-    }
-
-    fn is_other_cluster(&self) -> bool {
-        self.context.flags.changed("dest-endpoints")
-    }
+context.suggest_undo(self.destination, &flags)
+}
 
     pub(super) fn print_report(&self, report: &Report) -> Result<(), Failure> {
         let mut out = Output::default();
@@ -142,8 +129,8 @@ impl<'a> View<'a> {
         out.flush()
     }
 
-    pub(super) fn print_json(&self, report: Option<&Report>) -> Result<(), Failure> {
-        let Plan { id, desired, until_revision, writes, skipped } = self.plan;
+    pub(super) fn print_json(&self, undo: &Undo, report: Option<&Report>) -> Result<(), Failure> {
+        let Plan { id, desired, until_revision, writes, skipped, .. } = self.plan;
         let skipped =
             skipped.iter().map(|skip| with_bytes(json!({ "reason": skip.reason }), "key", &skip.key));
         let mut head = json!({
@@ -154,7 +141,10 @@ impl<'a> View<'a> {
             "total": output::total(&self.groups),
             "summary": output::summary_json(&self.groups),
             "skipped": Value::from_iter(skipped),
-            "warnings": self.warnings,
+            "times": undo.source.resolved,
+            "space": self.space,
+            "rescueFile": undo.rescue_file.as_ref().map(|file| file.path.to_string_lossy()),
+            "warnings": undo.source.warnings,
         });
         if let Some(report) = report {
             let keys =
@@ -175,6 +165,32 @@ impl<'a> View<'a> {
         });
         Output::default().json(&head, "writes", items)
     }
+}
+
+fn list(out: &mut Output, mut lines: impl Iterator<Item = String>) -> Result<(), Failure> {
+    let limit = if std::io::stdout().is_terminal() { LISTED_ON_TERMINAL } else { usize::MAX };
+    lines.by_ref().take(limit).try_for_each(|line| out.line(line))?;
+    match lines.count() {
+        0 => Ok(()),
+        more => out.line(format!("        and {more} more; to list all, add --dry-run | less")),
+    }
+}
+
+fn describe_write(write: &Write) -> String {
+    let size = write.desired.as_ref().map(|version| match version.size {
+        1 => " (1 byte)".to_owned(),
+        size => format!(" ({size} bytes)"),
+    });
+    format!("{:<6}  {}{}", action(write), output::key(&write.key), size.unwrap_or_default())
+}
+
+fn describe_skip(Skip { key, reason }: &Skip) -> String {
+    let reason = match reason {
+        SkipReason::HasLease => "it has a lease",
+        SkipReason::HadLease => "it had a lease",
+        SkipReason::ChangedLater => "it changed again later",
+    };
+    format!("skip    {} ({reason})", output::key(key))
 }
 
 fn action(write: &Write) -> &'static str {

@@ -2,17 +2,17 @@
 
 use std::io::IsTerminal;
 
-use kvorum_undo::{Drift, Filter, Keys, Pace, Past, Plan, PlanId, Point, Report, Undo};
+use kvorum_undo::{Drift, Filter, Keys, Kind, SkipReason, Pace, Past, Plan, PlanId, Point, Report, Undo};
 
 use super::plan::View;
-use super::{Context, failure, output};
+use super::{Context, failure, finish, output, safeguards};
 use crate::backup::options::scratch_dir;
 use crate::backup::output::warn;
 use crate::fail::{Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::security::Security;
 use crate::terminal::{self, Unit, progress_bar, progress_callback};
-use crate::{Session, print, say, text};
+use crate::{Session, print, say, text, time};
 
 pub(crate) async fn run(session: Session) -> Result<(), Failure> {
     let mut context = Context::read(session)?;
@@ -20,33 +20,40 @@ pub(crate) async fn run(session: Session) -> Result<(), Failure> {
     let mut undo = open(&mut context).await?;
     let plan = undo.plan(confirmed).await.map_err(failure)?;
     // An older plan may need the store once more.
-    let drift = match confirmed {
-        Some(_) => Some(undo.find_drift(&plan).await.map_err(failure)?),
-        None => None,
+    let mut drift = match confirmed {
+        Some(_) => undo.find_drift(&plan).await.map_err(failure)?,
+        None => Drift::default(),
     };
-    undo.source.release();
-    let (destination, warnings) = (undo.destination.name.clone(), undo.source.warnings.clone());
-    let view = View::new(&context, &plan, &destination, &warnings);
+    finish(&mut undo.source);
+    let (destination, space) = (undo.destination.name.clone(), safeguards::measure(&mut undo, &plan, &drift).await);
+    let mut view = View::new(&context, &plan, &destination, space);
     if !context.is_json {
-        view.print_plan(confirmed.is_some())?;
+        view.print_plan(confirmed.is_some(), undo.source.time_of(plan.desired.revision).await)?;
     }
-    warn(&warnings);
-    let drift = match drift {
-        Some(drift) => drift,
-        None if ask(&context, &view, &plan)? => undo.find_drift(&plan).await.map_err(failure)?,
-        None => return Ok(()),
-    };
-    if confirmed.is_some() && !plan.writes.is_empty() {
+    let is_interactive = !context.is_json && std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
+    if confirmed.is_none() && (!is_interactive || context.flags.bool("dry-run") || plan.writes.is_empty()) {
+        return end_unconfirmed(&context, &undo, &view, &plan);
+    }
+    let is_saved = safeguards::save_values(&mut undo, &plan);
+    let check_space = |view: &View<'_>| safeguards::check_space(&context, &plan, view.space.as_deref(), is_saved);
+    check_space(&view)?;
+    if !plan.writes.is_empty() {
         if context.is_json { say(&view.caution()) } else { print(view.caution())? }
     }
+    if confirmed.is_none() {
+        drift = ask(&mut undo, &plan).await?;
+        view.space = safeguards::measure(&mut undo, &plan, &drift).await;
+        check_space(&view)?;
+    }
     let mut report = Report::default();
-    let result = apply(&mut undo, &plan, drift, pace, &mut report).await;
+    let result = apply(&mut undo, &plan, drift, pace, &mut report).await.and_then(|()| check_complete(&report));
+    safeguards::release_values(&mut undo, result.is_ok());
     if context.is_json {
-        view.print_json(Some(&report))?
+        view.print_json(&undo, Some(&report))?
     } else {
         view.print_report(&report)?
     }
-    result.and_then(|()| check_complete(&report))
+    result.and_then(|()| check_leases(&plan))
 }
 
 fn confirmation(context: &Context) -> Result<Option<PlanId>, Failure> {
@@ -81,16 +88,37 @@ async fn open(context: &mut Context) -> Result<Undo, Failure> {
     };
     let is_move = destination != context.keys || flags.changed("dest-endpoints");
     let (to, until) = (context.point("to")?, context.point("until")?);
-    if to.is_none() && (!is_move || until.is_some() || flags.changed("history")) {
+    let backup = flags.changed("backup").then(|| flags.text("backup").to_owned());
+    if backup.is_some() && (to.is_some() || !context.has_store) {
+        return Err(Failure::bad_args("--backup needs --store, and replaces --to-revision and --to-time"));
+    }
+    if to.is_none() && backup.is_none() && (!is_move || until.is_some() || flags.changed("history")) {
         return Err(Failure::bad_args(
-            "set --to-revision or --to-time; `history` and `diff` show the revisions",
+            "set --to-revision or --to-time, such as --to-time 10m; `diff` without a point shows the recent deletions",
         ));
     }
     let filter =
         Filter { only_deleted: flags.bool("only-deleted"), include_leased: flags.bool("include-leased") };
     let other_cluster = open_other_cluster(context, &destination).await?;
-    let (source, keys) = (context.open().await?, context.keys.clone());
-    Ok(Undo { source, other_cluster, keys, destination, to: to.unwrap_or(Point::Now), until, filter })
+    let (mut source, keys) = (context.open().await?, context.keys.clone());
+    let to = match backup {
+        Some(name) => Point::Revision(source.find_backup(&name).await.map_err(failure)?),
+        None => to.unwrap_or(Point::Now),
+    };
+    let wording = spell(context, "to", to) + &spell(context, "until", until.unwrap_or(Point::Now));
+    let rescue_dir = safeguards::rescue_dir(&context.flags);
+    Ok(Undo { source, other_cluster, keys, destination, to, until, filter, wording, rescue_dir, rescue_file: None })
+}
+
+/// Returns a text that is the same whenever the command is repeated.
+fn spell(context: &Context, name: &str, point: Point) -> String {
+    let typed = context.flags.text(&format!("{name}-time"));
+    match point {
+        Point::Now => String::new(),
+        Point::Revision(revision) => format!("{name}={revision};"),
+        Point::Time(_) if time::is_relative(typed) => format!("{name}={typed};"),
+        Point::Time(time) => format!("{name}={time};"),
+    }
 }
 
 async fn open_other_cluster(context: &Context, keys: &Keys) -> Result<Option<Past>, Failure> {
@@ -114,31 +142,55 @@ async fn open_other_cluster(context: &Context, keys: &Keys) -> Result<Option<Pas
         .map_err(|error| Failure::new(error.exit, format!("--dest-endpoints: {}", error.message())))
 }
 
-/// Returns whether to apply a new plan. Returns false if the command has succeeded without that.
-fn ask(context: &Context, view: &View<'_>, plan: &Plan) -> Result<bool, Failure> {
-    let advice = format!("repeat the command with --confirm {}", plan.id);
+/// Ends a run that only shows its plan.
+fn end_unconfirmed(context: &Context, undo: &Undo, view: &View<'_>, plan: &Plan) -> Result<(), Failure> {
     if context.is_json {
-        view.print_json(None)?;
-    } else if !plan.writes.is_empty() {
-        print(view.caution())?;
+        view.print_json(undo, None)?;
     }
     if plan.writes.is_empty() {
-        return Ok(false);
+        return check_leases(plan);
     }
-    if context.flags.bool("dry-run") {
-        if !context.is_json {
-            print(format!("To apply the plan, {advice} in place of --dry-run.\n"))?;
-        }
-        return Ok(false);
+    if safeguards::find_shortage(context, view.space.as_deref()).is_some() {
+        warn(&["the plan does not fit. Do not compact yet: confirm it first, which writes no key, keeps the values \
+                safe and shows the next steps".to_owned()]);
     }
-    if context.is_json || !std::io::stdin().is_terminal() || !std::io::stdout().is_terminal() {
-        return Err(Failure::failed(format!("nothing was written; to apply the plan, {advice}")));
+    let advice = format!("repeat the command with --confirm {}", plan.id);
+    if !context.is_json {
+        print(view.caution())?;
     }
-    print(format!("Write {}? [y/N] ", output::keys(plan.writes.len())))?;
-    match terminal::read_line()?.trim().to_ascii_lowercase().as_str() {
-        "y" | "yes" => Ok(true),
-        _ => Err(Failure::failed("the plan was not confirmed; nothing was written")),
+    match context.flags.bool("dry-run") {
+        true if context.is_json => Ok(()),
+        true => print(format!("To apply the plan, {advice} in place of --dry-run.\n")),
+        false => Err(Failure::failed(format!("nothing was written; to apply the plan, {advice}"))),
     }
+}
+
+/// Fails if the undo returns none of the keys that were lost.
+fn check_leases(plan: &Plan) -> Result<(), Failure> {
+    if plan.writes.is_empty() && plan.skipped.iter().any(|skip| skip.reason == SkipReason::HadLease) {
+        return Err(Failure::failed("every key that differs is skipped; to write those that had a lease, add --include-leased"));
+    }
+    Ok(())
+}
+
+/// Gets a confirmation on the terminal, and returns what has changed meanwhile.
+async fn ask(undo: &mut Undo, plan: &Plan) -> Result<Drift, Failure> {
+    let deletions = match plan.writes.iter().filter(|write| write.kind() == Kind::Deleted).count() {
+        0 => String::new(),
+        count => format!(", deleting {count} of them"),
+    };
+    print(format!("Write {}{deletions}? [y/N] ", output::keys(plan.writes.len())))?;
+    if !matches!(terminal::read_line()?.trim().to_ascii_lowercase().as_str(), "y" | "yes") {
+        let has_other_copy = undo.has_values(plan).await;
+        safeguards::release_values(undo, has_other_copy);
+        return Err(Failure::failed("the plan was not confirmed; nothing was written"));
+    }
+    let shown = undo.source.warnings.len();
+    let drift = undo.find_drift(plan).await.map_err(|error| {
+        Failure::failed(format!("{error}. To try again, repeat the command with --confirm {}", plan.id))
+    })?;
+    warn(&undo.source.warnings[shown..]);
+    Ok(drift)
 }
 
 async fn apply(

@@ -50,6 +50,7 @@ impl LocalStore {
                 reply(())
             }
             Request::RevisionAt { history, time } => reply(reader.revision_at(&history, time).await?),
+            Request::Backup { name } => reply(reader.locate_backup(&name)?),
             Request::Times { history, revisions } => reply(reader.read_times(&history, &revisions).await?),
             Request::State { history, range, revision } => {
                 let mut state = State::new(revision, Some(&self.scratch));

@@ -34,6 +34,8 @@ pub(crate) enum Request {
     Newest { history: String },
     /// Replies with the revision.
     RevisionAt { history: String, time: Timestamp },
+    /// Replies with the history and the revision of a backup.
+    Backup { name: String },
     /// Replies with a map from revisions to `Received`.
     Times { history: String, revisions: BTreeSet<i64> },
     /// Sends the pairs that existed at the revision.

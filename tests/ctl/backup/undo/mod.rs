@@ -1,6 +1,8 @@
 //! `kvorumctl history`, `diff` and `undo`, each against Kvorum and etcd.
 
 mod cluster;
+mod points;
+mod safeguards;
 mod races;
 mod rollback;
 mod store;
@@ -25,15 +27,15 @@ use super::fixture::{Store, keys_as_root, prepare, root, start};
 pub(super) struct Ctl<'a>(pub Store<'a>);
 
 impl<'a> Ctl<'a> {
-    fn without_store(ctx: &'a TestContext, member: &Member) -> Self {
+    pub(super) fn without_store(ctx: &'a TestContext, member: &Member) -> Self {
         Self(Store { flags: Vec::new(), ..Store::directory(ctx).at(member) })
     }
 
-    fn command(&self, line: &str) -> Command {
+    pub(super) fn command(&self, line: &str) -> Command {
         let Store { ctx, flags, environment } = &self.0;
         let mut command = Command::new(program("kvorumctl"));
         command.args(line.split(' ')).args(flags);
-        command.env_clear().envs(environment.clone()).current_dir(ctx.dir());
+        command.env_clear().env("XDG_STATE_HOME", ctx.dir()).envs(environment.clone()).current_dir(ctx.dir());
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         command
     }
@@ -77,12 +79,26 @@ impl<'a> Ctl<'a> {
         self.try_plan(line).await.unwrap_or_else(|error| panic!("{line}: {error}"))
     }
 
+    /// Runs the commands that a message suggests.
+    pub(super) async fn follow(&self, message: &str) {
+        let lines = Vec::from_iter(message.lines().filter_map(|line| line.strip_prefix("  kvorumctl ")));
+        assert!(!lines.is_empty(), "{message}");
+        for line in lines {
+            self.text(line).await;
+        }
+    }
+
+    fn rescue_files(&self) -> Vec<std::path::PathBuf> {
+        let entries = self.0.ctx.dir().join("kvorum/undo").read_dir().into_iter().flatten();
+        entries.map(|entry| entry.unwrap().path()).collect()
+    }
+
     async fn undo(&self, line: &str) -> Value {
         self.json(&self.plan(line).await).await
     }
 }
 
-fn on_both(flags: &[&str], test: impl AsyncFn(&TestContext, Member)) {
+pub(super) fn on_both(flags: &[&str], test: impl AsyncFn(&TestContext, Member)) {
     for is_etcd in [false, true] {
         kvorum_test(LIMIT, async |ctx| {
             let mut member = prepare(ctx, &if is_etcd { etcd() } else { ctx.server.clone() });
@@ -102,17 +118,17 @@ async fn outlast_start() {
     tokio::time::sleep(std::time::Duration::from_secs(2)).await;
 }
 
-async fn set(member: &Member, key: &str, value: impl AsRef<[u8]>) -> i64 {
+pub(super) async fn set(member: &Member, key: &str, value: impl AsRef<[u8]>) -> i64 {
     set_with_lease(member, key, value, 0).await
 }
 
-async fn set_with_lease(member: &Member, key: &str, value: impl AsRef<[u8]>, lease: i64) -> i64 {
+pub(super) async fn set_with_lease(member: &Member, key: &str, value: impl AsRef<[u8]>, lease: i64) -> i64 {
     let (key, value) = (key.to_owned().into(), Bytes::copy_from_slice(value.as_ref()));
     let request = pb::PutRequest { key, value, lease, ..Default::default() };
     root(member).put(&request).await.unwrap().header.unwrap().revision
 }
 
-async fn values(member: &Member) -> BTreeMap<Bytes, Bytes> {
+pub(super) async fn values(member: &Member) -> BTreeMap<Bytes, Bytes> {
     keys_as_root(member).await.into_iter().map(|pair| (pair.key, pair.value)).collect()
 }
 

@@ -51,6 +51,7 @@ fn an_archive_gives_times_and_undoes_beyond_a_compaction() {
         assert_eq!(contents(&member).await, "a/1=1 a/2=later b=2");
         archiver.reach(last + 1).await;
         archiver.stop().await;
+        outlast_start().await;
         let idle = ctl.json(&format!("history a/1 --at-time={}", Timestamp::now())).await;
         assert_eq!(idle["revision"], last + 1);
 

@@ -4,28 +4,30 @@
 //! enough until then. A stored revision that may be from before a rollback fails an undo, and is otherwise read with a
 //! warning.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod points;
+
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use jiff::{SignedDuration, Timestamp};
-use kvorum_backup::past::{ClusterIdentity, Inventory, Outline};
-use kvorum_client::Client;
+use jiff::Timestamp;
+use kvorum_backup::past::{Ancestry, ClusterIdentity, Inventory, Outline};
+use kvorum_client::{Client, ErrorKind};
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
-use kvorum_transfer::feed::is_denied;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{Cluster, is_compacted, read_error};
+pub use points::ResolvedTime;
+
+use crate::cluster::{Cluster, read_error};
 use crate::continuity::{self, Period, UPLOAD_INTERVAL_MAX};
 use crate::lineage::{self, Branch, Evidence};
 use crate::store::{Item, Request};
-use crate::{Coverage, Keys, Kind, Received, Result, Revisions, Searched, State, Store, Version};
+use crate::{Coverage, Keys, Kind, Result, Revisions, Searched, State, Store, Version};
 
 const CONCURRENT_READS: usize = 8;
-const RECENT: SignedDuration = SignedDuration::from_mins(1);
 /// How long an archiver may take to show that it still follows a cluster that has just started.
 const RESUME_TIME: Duration = Duration::from_secs(10);
 /// The wait for an upload that would only avoid a warning.
@@ -45,15 +47,19 @@ pub struct Past {
     pub(crate) cluster: Cluster,
     store: Option<Store>,
     /// The history that the user selected. It need not be the cluster's.
-    selected: Option<String>,
+    pub(crate) selected: Option<String>,
+    /// A listing of the store from which the lineage has not been found yet.
+    listed: Option<Result<Inventory>>,
     lineage: Option<Result<Rc<Lineage>>>,
     /// What is read will be written, so a revision that is not proven to be the cluster's is refused.
     pub(crate) needs_proof: bool,
     /// The result of waiting for an upload, by history.
     awaited: BTreeMap<String, Period>,
     opened: Timestamp,
-    scratch: PathBuf,
+    pub(crate) scratch: PathBuf,
     pub warnings: Vec<String>,
+    #[doc(hidden)]
+    pub resolved: Vec<ResolvedTime>,
 }
 
 struct Lineage {
@@ -80,7 +86,7 @@ impl Past {
             cluster,
             store,
             selected: history,
-            lineage: None,
+            lineage: None,listed: None, resolved: Vec::new(),
             needs_proof: false,
             awaited: BTreeMap::new(),
             opened: Timestamp::now(),
@@ -192,45 +198,19 @@ impl Past {
                 result => result?,
             }
             self.check_proven(branch, revision).await?;
+            state.is_stored = true;
             return Ok(state);
         }
-        Err(lineage.refuse(format!("revision {revision} is neither in the cluster nor in the store")))
-    }
-
-    async fn revision_at(&mut self, time: Timestamp) -> Result<i64> {
-        if !self.has_store() {
-            return Err(Reason::InvalidArgument.error(
-                "the cluster does not record the times of revisions; set --store to a store with its archive, or use a \
-                 revision that `history` or `diff` shows",
-            ));
+        let mut problem = format!("revision {revision} is neither in the cluster nor in the store");
+        let has_discarded = |branch: &&Branch| branch.last < revision && revision <= branch.outline.last_revision;
+        if let Some(Branch { outline, last, .. }) = lineage.branches.iter().rfind(has_discarded) {
+            problem += &format!(
+                "'s data of this cluster, which branched off at revision {last}. To read the discarded revision, add \
+                 --history={}",
+                outline.id
+            );
         }
-        let lineage = self.lineage().await?;
-        for branch in lineage.branches.iter().rev() {
-            let Outline { id, last_revision, last_time, .. } = &branch.outline;
-            // An idle cluster is archived with a delay, but has not changed since.
-            let is_idle = !lineage.is_foreign
-                && (branch.last, *last_revision) == (i64::MAX, self.cluster.start.revision)
-                && (*last_time..=Timestamp::now()).contains(&time);
-            let revision = match self.ask(Request::RevisionAt { history: id.clone(), time }, |_| Ok(())).await
-            {
-                Err(error) if error.reason == Reason::TargetOutsideWindow && is_idle => *last_revision,
-                Err(error) if error.reason == Reason::TargetOutsideWindow => continue,
-                revision => revision?,
-            };
-            if revision > branch.last {
-                return Err(Reason::TargetOutsideWindow.error(format!(
-                    "time {time} is revision {revision} of history {id}, but this cluster has that history only up to \
-                     revision {}; add --history={id} to read it anyway",
-                    branch.last
-                )));
-            }
-            self.check_proven(branch, revision).await?;
-            return Ok(revision);
-        }
-        let is_recent = Timestamp::now().duration_since(time) < RECENT;
-        let advice =
-            if is_recent { " yet; if an archiver is running, repeat this after its next upload" } else { "" };
-        Err(lineage.refuse(format!("no archive has the revision at time {time}{advice}")))
+        Err(lineage.refuse(problem))
     }
 
     /// Visits the changes that the cluster has. [`Self::search_store`] can fill the gaps.
@@ -254,6 +234,9 @@ impl Past {
         coverage: &mut Coverage,
         visit: &mut impl FnMut(Version),
     ) -> Result<()> {
+        if !coverage.gaps().is_empty() && !self.is_foreign().await? {
+            coverage.bump = self.cluster.find_bump().await;
+        }
         if !self.has_store() || coverage.gaps().is_empty() {
             return Ok(());
         }
@@ -282,39 +265,20 @@ impl Past {
         Ok(())
     }
 
-    /// Returns the times of those revisions that an archive has. A failure is only a warning.
-    pub(crate) async fn times(&mut self, revisions: BTreeSet<i64>) -> BTreeMap<i64, Received> {
-        let mut times = BTreeMap::new();
-        if !self.has_store() || revisions.is_empty() {
-            return times;
-        }
-        let read = async {
-            for branch in &self.lineage().await?.branches {
-                let missing =
-                    revisions.range(..=branch.last).filter(|revision| !times.contains_key(*revision));
-                let request = Request::Times {
-                    history: branch.outline.id.clone(),
-                    revisions: missing.copied().collect(),
-                };
-                let found: BTreeMap<i64, Received> = self.ask(request, |_| Ok(())).await?;
-                if let Some(revision) = found.keys().next() {
-                    self.check_proven(branch, *revision).await?;
-                }
-                times.extend(found);
-            }
-            Result::<()>::Ok(())
-        };
-        if let Err(error) = read.await {
-            self.warn(format!("the times of revisions are missing: {error}"));
-        }
-        times
-    }
-
     /// Fails or warns if the history's revisions from this one on may be from before a rollback.
     async fn check_proven(&mut self, branch: &Branch, revision: i64) -> Result<()> {
         let (lineage, id) = (self.lineage().await?, &branch.outline.id);
-        if self.selected.as_ref() == Some(id) || self.prove(&lineage, branch, revision).await? {
-            return Ok(());
+        match lineage.ancestry(branch, revision, None) {
+            _ if self.selected.as_ref() == Some(id) => return Ok(()),
+            Ancestry::Yes => return Ok(()),
+            Ancestry::No => {
+                return Err(Reason::AmbiguousHistory.error(format!(
+                    "the store's revision {revision} is not this cluster's, because a rollback or a restore discarded \
+                     it; to read it anyway, add --history={id}"
+                )));
+            }
+            Ancestry::Unknown if self.prove(&lineage, branch, revision).await? => return Ok(()),
+            Ancestry::Unknown => {}
         }
         let cause = match lineage.started {
             _ if !lineage.identity.may_own(&branch.outline) => {
@@ -411,12 +375,20 @@ impl Past {
     }
 
     async fn find_lineage(&mut self) -> Result<Lineage> {
-        let inventory: Inventory = self.ask(Request::Inventory, |_| Ok(())).await?;
+        let inventory = match self.listed.take() {
+            Some(listed) => listed?,
+            None => self.ask(Request::Inventory, |_| Ok(())).await?,
+        };
         let identity = ClusterIdentity::read(&self.cluster.client, self.cluster.head().await?).await?;
         let (selected, mut candidates) = (self.selected.clone(), Vec::new());
         for history in inventory.histories.iter().filter(|history| identity.may_own(history)) {
             if selected.as_ref().is_none_or(|id| *id == history.id) {
-                candidates.push((history, self.compare(history).await?));
+                let evidence = match identity.ancestry(&inventory.histories, history, history.last_revision, None) {
+                    Ancestry::Yes => Evidence::Confirmed,
+                    Ancestry::No => Evidence::Differs,
+                    Ancestry::Unknown => self.compare(history).await?,
+                };
+                candidates.push((history, evidence));
             }
         }
         let started = self.cluster.read_start_time().await;
@@ -433,7 +405,11 @@ impl Past {
             _ => true,
         };
         let branches = match selected.filter(|_| is_foreign) {
-            None => lineage::choose(&inventory.histories, &candidates, identity.restored_from.clone())?,
+            None => {
+                let all = &inventory.histories;
+                let forks = all.iter().filter_map(|other| Some((other.id.clone(), identity.shared_revision(all, other)?)));
+                lineage::choose(all, &candidates, forks.chain(identity.restored_from.clone()))?
+            }
             Some(id) => {
                 let outline =
                     inventory.histories.iter().find(|history| history.id == id).ok_or_else(|| {
@@ -461,7 +437,7 @@ impl Past {
         let reads = stream::iter(newest).map(async |stored| {
             match cluster.get(&stored.key, stored.revision.max(compacted)).await {
                 Ok(found) => Ok(Some((stored, found))),
-                Err(error) if is_denied(&error) || is_compacted(&error) => Ok(None),
+                Err(error) if error.is_denied() || error.kind() == ErrorKind::Compacted => Ok(None),
                 Err(error) => Err(read_error(error)),
             }
         });
@@ -471,6 +447,13 @@ impl Past {
 }
 
 impl Lineage {
+    fn ancestry(&self, branch: &Branch, revision: i64, time: Option<Timestamp>) -> Ancestry {
+        if revision > branch.last {
+            return Ancestry::No;
+        }
+        self.identity.ancestry(&self.inventory.histories, &branch.outline, revision, time)
+    }
+
     fn refuse(&self, problem: String) -> TransferError {
         Reason::TargetOutsideWindow.error(format!("{problem}; {}", self.describe()))
     }
@@ -483,12 +466,12 @@ impl Lineage {
             points.extend(windows.take(LISTED_MAX).map(|window| {
                 let revisions =
                     Revisions { first: window.start_revision, last: window.end_revision.min(*last) };
-                format!("an archive of {revisions} ({:.0} to {:.0})", window.start_time, window.end_time)
+                format!("an archive of {revisions} ({} to {})", window.start_time, window.end_time)
             }));
             let backups =
                 outline.backups.iter().rev().filter(|(revision, _)| revision <= last).take(LISTED_MAX);
             points.extend(
-                backups.map(|(revision, time)| format!("a backup at revision {revision} ({time:.0})")),
+                backups.map(|(revision, time)| format!("a backup at revision {revision} ({time})")),
             );
         }
         points.truncate(2 * LISTED_MAX);

@@ -1,0 +1,86 @@
+//! What `undo` does before its first write: it saves the values, and checks that they fit. A safeguard that is not
+//! available is only a warning, because the undo itself may be urgent.
+
+use std::path::PathBuf;
+
+use kvorum_undo::{Drift, Plan, Space, Undo};
+
+use super::Context;
+use crate::backup::output::warn;
+use crate::cli::Flags;
+use crate::fail::Failure;
+use crate::{say, screen};
+
+pub(super) fn rescue_dir(flags: &Flags) -> Option<PathBuf> {
+    let candidates = [
+        std::env::var_os("XDG_STATE_HOME").map(PathBuf::from),
+        std::env::home_dir().map(|home| home.join(".local/state")),
+    ];
+    let state = candidates.into_iter().flatten().find(|path| path.is_absolute());
+    flags.non_empty("rescue-dir").map(PathBuf::from).or(state.map(|state| state.join("kvorum/undo")))
+}
+
+fn add_warning(undo: &mut Undo, warning: String) {
+    if !undo.source.warnings.contains(&warning) {
+        warn(std::slice::from_ref(&warning));
+        undo.source.warnings.push(warning);
+    }
+}
+
+/// Returns whether the values are safe from a compaction.
+pub(super) fn save_values(undo: &mut Undo, plan: &Plan) -> bool {
+    if let Err(cause) = undo.rescue(plan) {
+        let risk = "so a compaction can lose the values if the undo is interrupted; set --rescue-dir to a writable directory";
+        add_warning(undo, format!("cannot write a rescue file ({cause}), {risk}"));
+        return false;
+    }
+    if let Some(file) = &undo.rescue_file {
+        say(&format!("Until the undo is complete, its values are kept in {}\n", file.path.display()));
+    }
+    true
+}
+
+/// Deletes the rescue file if it is no longer needed, and otherwise names it.
+pub(super) fn release_values(undo: &mut Undo, is_unneeded: bool) {
+    let Some(path) = undo.rescue_file.as_ref().map(|file| file.path.clone()) else { return };
+    if !is_unneeded {
+        return say(&format!("The rescue file {} stays. Delete it once you no longer need its values.\n", path.display()));
+    }
+    match std::fs::remove_file(&path) {
+        Ok(()) => undo.rescue_file = None,
+        Err(error) => add_warning(undo, format!("cannot delete the rescue file {}: {error}", path.display())),
+    }
+}
+
+pub(super) async fn measure(undo: &mut Undo, plan: &Plan, drift: &Drift) -> Option<Vec<Space>> {
+    let space = undo.check_space(plan, drift).await;
+    space.map_err(|cause| add_warning(undo, format!("cannot check whether the undo fits the quota: {cause}"))).ok()
+}
+
+pub(super) fn describe(space: &Space) -> String {
+    let [needed, free] = [space.needed, space.free].map(|bytes| screen::bytes(bytes.cast_signed()));
+    format!("needs about {needed} of the {}, which has {free} free", space.limit)
+}
+
+pub(super) fn find_shortage<'a>(context: &Context, limits: Option<&'a [Space]>) -> Option<&'a Space> {
+    limits?.iter().find(|space| !space.fits && !context.flags.bool("skip-space-check"))
+}
+
+/// Refuses a plan that does not fit. It advises a compaction only if that cannot lose the values.
+pub(super) fn check_space(context: &Context, plan: &Plan, limits: Option<&[Space]>, is_saved: bool) -> Result<(), Failure> {
+    let Some(space) = find_shortage(context, limits) else { return Ok(()) };
+    let repeat = format!("repeat the command with --confirm {}", plan.id);
+    let advice = match is_saved {
+        true => format!(
+            "Raise that limit, or free the space of deleted and replaced values with these commands. This plan's values \
+             are safe, but they discard all other history:\n  {}\n  {}\nThen {repeat}",
+            context.suggest(&format!("compaction --physical {}", plan.id.revision)),
+            context.suggest("defrag --cluster --command-timeout=10m"),
+        ),
+        false => format!(
+            "Do not compact, because only the cluster's history has the values. Raise that limit or set --rescue-dir, and {repeat}"
+        ),
+    };
+    let problem = describe(space);
+    Err(Failure::failed(format!("nothing was written, because the undo could stop all clients' writes: it {problem}. {advice}")))
+}

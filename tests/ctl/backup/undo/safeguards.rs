@@ -1,0 +1,79 @@
+//! The space check and the rescue file.
+
+use std::os::unix::fs::MetadataExt;
+
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::programs::program;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::super::fixture::{compact, delete, put, source};
+use super::{Ctl, LIMIT, contents, on_both, set, values};
+use crate::tool::assert_contains;
+
+#[test]
+fn an_undo_that_does_not_fit_is_refused_and_its_advice_works() {
+    on_both(&["--quota-backend-bytes=6000000"], async |ctx, member| {
+        let ctl = Ctl::without_store(ctx, &member);
+        let mut used = 0;
+        for index in 0.. {
+            put(&member, &format!("a/{}", index % 20), 100_000).await;
+            used = member.client().status().await.unwrap().db_size.max(used + 100_000);
+            if used > 4_200_000 {
+                break;
+            }
+        }
+        let good = set(&member, "b", "1").await;
+        let expected = values(&member).await;
+        delete(&member, "a/", "a0").await;
+        let line = format!("undo a/ --to-revision={good} --command-timeout=30s");
+        assert_contains(&ctl.text(&format!("{line} --dry-run")).await, &["MiB of the space quota"]);
+        let confirm = ctl.plan(&line).await;
+        assert!(ctl.rescue_files().is_empty(), "a dry run leaves no values behind");
+        ctl.fails(&format!("{confirm} --rescue-dir=/dev/null/missing"), "Do not compact").await;
+        let refusal = ctl.try_json(&confirm).await.unwrap_err();
+        set(&member, "b", "1").await;
+        assert_eq!(contents(&member).await, "b=1");
+        ctl.follow(&refusal).await;
+
+        let file = ctl.rescue_files().remove(0);
+        assert!(file.metadata().unwrap().mode() & 0o777 == 0o600 && refusal.contains(file.to_str().unwrap()));
+        ctl.fails(&line, &format!("--confirm {}", confirm.rsplit('=').next().unwrap())).await;
+        let intact = std::fs::read_to_string(&file).unwrap();
+        for damaged in [&intact[..intact.len() / 2], &intact.replacen("\"value\":\"", "\"value\":\"AAAA", 1)] {
+            std::fs::write(&file, damaged).unwrap();
+            ctl.fails(&confirm, "cannot read the rescue file").await;
+        }
+        std::fs::write(&file, intact).unwrap();
+        ctl.json(&confirm).await;
+        assert!(values(&member).await == expected && !file.exists());
+    });
+}
+
+#[test]
+fn a_compaction_during_the_prompt_loses_nothing() {
+    kvorum_test(LIMIT, async |ctx| {
+        let member = source(ctx).await;
+        let ctl = Ctl::without_store(ctx, &member);
+        for (answer, directory) in [("y\n", "/dev/null/missing"), ("y\n", "kvorum/undo"), ("n\n", "kvorum/undo")] {
+            let line = format!("undo a --to-revision={} --rescue-dir={directory}", set(&member, "a", "1").await);
+            delete(&member, "a", "").await;
+            let confirm = ctl.plan(&line).await;
+            let shell = format!("{} --endpoints={} {line}", program("kvorumctl").display(), member.client_url);
+            let mut terminal = tokio::process::Command::new("script");
+            terminal.args(["-qfec", &shell, "/dev/null"]).current_dir(ctx.dir()).kill_on_drop(true);
+            let mut child = terminal.stdin(std::process::Stdio::piped()).stdout(std::process::Stdio::piped()).spawn().unwrap();
+            let (mut keyboard, mut screen) = (child.stdin.take().unwrap(), String::new());
+            while !screen.ends_with("[y/N]") {
+                screen.push(child.stdout.as_mut().unwrap().read_u8().await.expect(&screen).into());
+            }
+            assert_eq!(screen.contains("cannot write a rescue file"), directory.starts_with('/'), "{screen}");
+            compact(&member, set(&member, "b", "1").await).await;
+            keyboard.write_all(answer.as_bytes()).await.unwrap();
+            assert_eq!(child.wait_with_output().await.unwrap().status.success(), answer == "y\n");
+            if answer == "n\n" {
+                ctl.json(&confirm).await;
+            }
+            assert_eq!((contents(&member).await.as_str(), ctl.rescue_files().len()), ("a=1 b=1", 0));
+        }
+    });
+}
