@@ -257,6 +257,12 @@ impl Handle {
         self.parts.tasks.spawn(Arc::clone(&self.parts.server).serve(stream, None));
     }
 
+    /// Like [`Handle::serve_simulated_peer`], with the dialer's address.
+    #[doc(hidden)]
+    pub fn serve_simulated_peer_from(&self, stream: PeerStream, address: std::net::SocketAddr) {
+        self.parts.tasks.spawn(Arc::clone(&self.parts.server).serve(stream, Some(address)));
+    }
+
     /// Resolves when this member learns that it has been removed from the cluster.
     pub async fn removed(&self) {
         self.parts.exit.wait_for_removal().await;
@@ -316,6 +322,12 @@ impl Handle {
     #[doc(hidden)]
     pub fn limits(&self) -> Vec<Usage> {
         self.parts.admission.capacity.limits(tokio::time::Instant::now())
+    }
+
+    /// Returns what is left of this member's quota and index memory.
+    #[doc(hidden)]
+    pub fn free_space(&self) -> kvorum_state::tenant::Free {
+        self.parts.admission.capacity.free_space()
     }
 
     /// Records that a reader needs the history from `revision` on.

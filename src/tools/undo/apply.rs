@@ -168,7 +168,7 @@ impl<'a> Writer<'a> {
                 continue;
             }
             report.written -= 1;
-            let deletion = Write { key, expected_revision: creation.revision, expected_digest: Vec::new(), desired: None };
+            let deletion = Write { key, expected_revision: creation.revision, expected_digest: Vec::new(), expected_size: 0, desired: None };
             let request = transaction(&[&deletion], self.values)?;
             if retry(async || self.cluster.client.txn(&request).await).await.map_err(write_error)?.succeeded {
                 report.taken_back.push(deletion.key);

@@ -34,6 +34,7 @@ pub struct Write {
     pub(crate) expected_revision: i64,
     /// The digest of its value then, or empty. A copy of the cluster can have another value at the same revision.
     pub(crate) expected_digest: Vec<u8>,
+    pub(crate) expected_size: u64,
     /// The source's version to put. Absent for a deletion.
     pub desired: Option<Version>,
 }
@@ -113,7 +114,8 @@ impl Inputs<'_> {
             }
             let expected_revision = current.map_or(0, |current| current.revision);
             let expected_digest = current.map(|current| current.digest.clone()).unwrap_or_default();
-writes.push(Write { key, expected_revision, expected_digest, desired: desired.cloned() });
+let expected_size = current.map_or(0, |current| current.size);
+writes.push(Write { key, expected_revision, expected_size, expected_digest, desired: desired.cloned() });
         }
         Ok((writes, skipped))
     }
@@ -190,7 +192,7 @@ impl PlanId {
         add(&revision.to_be_bytes());
         add(&source_revision.to_be_bytes());
         pinned.into_iter().filter(|wording| !wording.is_empty()).for_each(|wording| add(wording.as_bytes()));
-for Write { key, expected_revision, expected_digest, desired } in writes {
+for Write { key, expected_revision, expected_digest, desired, .. } in writes {
             add(key);
             add(&expected_revision.to_be_bytes());
 add(expected_digest);

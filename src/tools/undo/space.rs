@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use kvorum_client::{Client, ServerKind};
+use kvorum_client::{Client, ErrorKind, ServerKind};
 use kvorum_core::space::Limit;
 use kvorum_proto::etcdserverpb::StatusResponse;
+use kvorum_proto::kvorumpb::{TenantListRequest, TenantStatus};
 use serde::Serialize;
 
-use crate::Write;
+use crate::{Kind, Write};
 use crate::cluster::MEMBER_TIMEOUT;
 
 /// What a stored version needs beside its key and value, rounded up.
@@ -30,6 +31,9 @@ pub struct Space {
     pub needed: u64,
     pub free: u64,
     pub fits: bool,
+    /// A compaction can free some of it.
+    #[serde(skip)]
+    pub counts_history: bool,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -40,19 +44,19 @@ struct Demand {
 
 impl Space {
     fn of_cluster(limit: Limit, needed: u64, free: u64) -> Self {
-        Self { limit: limit.to_string(), needed, free, fits: needed <= free - free / SPARE_DIVISOR }
+        Self { limit: limit.to_string(), needed, free, fits: needed <= free - free / SPARE_DIVISOR, counts_history: true }
     }
 }
 
 /// Returns each limit at the endpoint on which it is tightest. The error says why no endpoint shows its quota.
 pub(crate) async fn check(client: &Client, writes: &[&Write]) -> Result<Vec<Space>, String> {
-    let sizes = writes.iter().filter_map(|write| Some(write.key.len() as u64 + write.desired.as_ref()?.size));
-    let demand = Demand { puts: sizes.clone().count() as u64, bytes: sizes.map(|size| size + RECORD_BYTES).sum() };
+    let sizes = writes.iter().filter_map(|write| stored_bytes(write));
+    let demand = Demand { puts: sizes.clone().count() as u64, bytes: sizes.sum() };
     if demand.puts == 0 {
         return Ok(Vec::new());
     }
     let client = client.clone().patient(false).with_call_timeout(MEMBER_TIMEOUT);
-    let mut members = join_all(client.each().map(|member| check_member(member, demand))).await;
+    let mut members = join_all(client.each().map(|member| check_member(member, writes, demand))).await;
     if members.iter().all(Result::is_err) {
         return members.pop().unwrap_or_else(|| Err("there is no endpoint".into()));
     }
@@ -61,13 +65,19 @@ pub(crate) async fn check(client: &Client, writes: &[&Write]) -> Result<Vec<Spac
     Ok(BTreeMap::from_iter(all.into_iter().map(|space| (space.limit.clone(), space))).into_values().collect())
 }
 
-async fn check_member(member: Client, demand: Demand) -> Result<Vec<Space>, String> {
+async fn check_member(member: Client, writes: &[&Write], demand: Demand) -> Result<Vec<Space>, String> {
     let (status, kind) = tokio::try_join!(member.status(), member.server_kind()).map_err(|error| error.to_string())?;
     let quota = match status.db_size_quota {
         0 => read_quota_metric(&member).await.ok_or("neither the status nor /metrics shows the quota")?,
         quota => quota,
     };
     let mut spaces = Vec::from_iter(check_quota(&status, quota, kind, demand));
+    let cluster_free = spaces.first().map(|quota| quota.free);
+    let tenants = match member.call(&TenantListRequest { serializable: true, permitted_only: true }).await {
+        Err(error) if matches!(error.kind(), ErrorKind::Unimplemented | ErrorKind::FeatureLevelTooLow) => Vec::new(),
+        list => list.map_err(|error| error.to_string())?.tenants,
+    };
+    spaces.extend(tenants.iter().filter_map(|status| check_tenant(status, writes, cluster_free)).flatten());
     if kind == ServerKind::Kvorum
         && let Ok(state) = member.state().await
         && let Some(disk) = state.limits.iter().find(|usage| usage.limit == Limit::Disk)
@@ -91,4 +101,43 @@ fn check_quota(status: &StatusResponse, quota: i64, kind: ServerKind, demand: De
     // etcd counts its whole file, whose pages can be half empty.
     let (needed, used) = if kind == ServerKind::Etcd { (2 * needed, status.db_size) } else { (needed, status.db_size_in_use) };
     Some(Space::of_cluster(Limit::Quota, needed, quota.saturating_sub(used.unsigned_abs())))
+}
+
+/// Returns `None` for a deletion.
+fn stored_bytes(write: &Write) -> Option<u64> {
+    Some(RECORD_BYTES + write.key.len() as u64 + write.desired.as_ref()?.size)
+}
+
+/// Returns `None` unless the plan puts keys of this tenant, and the member has counted them against a quota.
+fn check_tenant(status: &TenantStatus, writes: &[&Write], cluster_free: Option<u64>) -> Option<[Space; 2]> {
+    let (tenant, usage) = (status.tenant.as_ref()?, status.usage.as_ref()?);
+    let (quota, total) = (tenant.quota_bytes?, usage.live_bytes + usage.history_bytes);
+    let writes = &writes[writes.partition_point(|write| write.key[..] < tenant.prefix[..])..];
+    let writes = &writes[..writes.partition_point(|write| write.key.starts_with(&tenant.prefix))];
+    let added = writes.iter().filter_map(|write| stored_bytes(write)).reduce(u64::saturating_add)?;
+    // A tenant gets at most 80% of what the others leave of the cluster's quota.
+    let share = cluster_free.map_or(u64::MAX, |free| (total + free) / 5 * 4);
+    let total_max = share.min(quota + tenant.history_quota_bytes.unwrap_or(quota));
+    let space = |name: &str, needed, free, counts_history| {
+        Space { limit: format!("{name} of tenant {:?}", tenant.name), needed, free, fits: needed <= free, counts_history }
+    };
+    Some([
+        space("quota", peak_growth(writes), quota.saturating_sub(usage.live_bytes), false),
+        space("quota with history", added, total_max.saturating_sub(total), true),
+    ])
+}
+
+/// Returns by how much the current keys grow at most. What a write frees counts only in a later transaction.
+fn peak_growth(writes: &[&Write]) -> u64 {
+    let growth = |write: &Write| {
+        let replaced = RECORD_BYTES + write.key.len() as u64 + write.expected_size;
+        stored_bytes(write).unwrap_or(0).cast_signed() - if write.kind() == Kind::Created { 0 } else { replaced.cast_signed() }
+    };
+    let (mut sum, mut peak) = (0, 0);
+    for (index, write) in writes.iter().enumerate() {
+        let earlier = index.checked_sub(TRANSACTION_PUTS as usize).map_or(0, |earlier| growth(writes[earlier]));
+        sum += growth(write).max(0) + earlier.min(0);
+        peak = sum.max(peak);
+    }
+    peak.unsigned_abs()
 }

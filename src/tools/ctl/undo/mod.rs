@@ -4,7 +4,7 @@ mod advice;
 mod safeguards;
 mod diff;
 mod history;
-mod output;
+pub(crate) mod output;
 mod plan;
 mod run;
 mod socket;

@@ -71,6 +71,7 @@ pub(super) fn check_space(context: &Context, plan: &Plan, limits: Option<&[Space
     let Some(space) = find_shortage(context, limits) else { return Ok(()) };
     let repeat = format!("repeat the command with --confirm {}", plan.id);
     let advice = match is_saved {
+        true if !space.counts_history => format!("Raise that quota or delete other keys, and {repeat}"),
         true => format!(
             "Raise that limit, or free the space of deleted and replaced values with these commands. This plan's values \
              are safe, but they discard all other history:\n  {}\n  {}\nThen {repeat}",
@@ -82,5 +83,5 @@ pub(super) fn check_space(context: &Context, plan: &Plan, limits: Option<&[Space
         ),
     };
     let problem = describe(space);
-    Err(Failure::failed(format!("nothing was written, because the undo could stop all clients' writes: it {problem}. {advice}")))
+    Err(Failure::failed(format!("nothing was written, because the undo would leave no room for other writes: it {problem}. {advice}")))
 }

@@ -2,6 +2,7 @@
 
 use std::os::unix::fs::MetadataExt;
 
+use kvorum::proto::kvorumpb::{Tenant, TenantSetRequest};
 use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::programs::program;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -75,5 +76,26 @@ fn a_compaction_during_the_prompt_loses_nothing() {
             }
             assert_eq!((contents(&member).await.as_str(), ctl.rescue_files().len()), ("a=1 b=1", 0));
         }
+    });
+}
+
+#[test]
+fn the_quotas_of_a_tenant_count_too() {
+    kvorum_test(LIMIT, async |ctx| {
+        let member = source(ctx).await;
+        let ctl = Ctl::without_store(ctx, &member);
+        let (quota_bytes, history_quota_bytes) = (Some(100_000), Some(10_000));
+        let tenant = Tenant { name: "t".into(), prefix: "t/".into(), quota_bytes, history_quota_bytes, managed: false };
+        member.client().call(&TenantSetRequest { tenant: Some(tenant) }).await.unwrap();
+        let good = put(&member, "t/a/1", 60_000).await;
+        let expected = values(&member).await;
+        ctl.fails(&ctl.plan("undo t/a/ --dest-prefix=t/b/").await, "Raise that quota or delete other keys").await;
+        delete(&member, "t/a/1", "").await;
+        let confirm = ctl.plan(&format!("undo t/ --to-revision={good}")).await;
+        let refusal = ctl.try_json(&confirm).await.unwrap_err();
+        assert_contains(&refusal, &["nothing was written", "quota with history of tenant \"t\""]);
+        ctl.follow(&refusal).await;
+        ctl.json(&confirm).await;
+        assert!(values(&member).await == expected);
     });
 }
