@@ -73,10 +73,6 @@ pub struct Drift {
 }
 
 impl Undo {
-    pub fn destination_client(&self) -> &kvorum_client::Client {
-        &self.other_cluster.as_ref().unwrap_or(&self.source).cluster.client
-    }
-
     /// Makes a new plan, or makes the one with this ID again.
     pub async fn plan(&mut self, confirmed: Option<PlanId>) -> Result<Plan> {
         self.source.needs_proof = true;

@@ -1,4 +1,4 @@
-//! Warnings about tenant limits that a command drops, leaves behind or may hit.
+//! Warnings about tenant limits that a command drops or leaves behind.
 
 use std::time::Duration;
 
@@ -11,8 +11,6 @@ use crate::say;
 
 /// A warning must not hold up the command that it accompanies.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
-/// About what a record takes beside its key and value.
-const RECORD_OVERHEAD_BYTES: u64 = 64;
 
 /// A restore cannot know whether the source had tenants.
 pub(crate) const NOT_RESTORED: &str = "snapshots and backups hold no tenant limits; if the source had any, set them again with kvorumctl tenant set";
@@ -79,36 +77,4 @@ pub(super) fn of_change(
         _ => {}
     }
     warnings
-}
-
-/// Warns of each tenant whose quotas may stop an undo. Every put counts as growth, so this is an upper bound.
-pub(crate) async fn of_undo(client: &Client, writes: &[kvorum_undo::Write]) -> Vec<String> {
-    let tenants = match list_locally(client, true).await {
-        Ok(tenants) => tenants,
-        Err(error) => return vec![format!("cannot check the plan against tenant quotas: {error}")],
-    };
-    let check = |status: &TenantStatus| {
-        let (tenant, usage) = (status.tenant.as_ref()?, status.usage.unwrap_or_default());
-        let quota = tenant.quota_bytes?;
-        let with_history = quota.saturating_add(tenant.history_quota_bytes.unwrap_or(quota));
-        let free =
-            quota.min(with_history.saturating_sub(usage.history_bytes)).saturating_sub(usage.live_bytes);
-        // The writes are in the order of their keys.
-        let own = writes[writes.partition_point(|write| write.key < tenant.prefix)..].iter();
-        let bytes: u64 = own
-            .take_while(|write| write.key.starts_with(&tenant.prefix))
-            .filter_map(|write| {
-                Some(RECORD_OVERHEAD_BYTES + write.key.len() as u64 + write.desired.as_ref()?.size)
-            })
-            .sum();
-        (bytes > free).then(|| {
-            format!(
-                "the plan writes {} to tenant {:?}, whose quotas leave {}, so the undo may stop halfway; raise them first",
-                format_size(bytes),
-                tenant.name,
-                format_size(free)
-            )
-        })
-    };
-    tenants.iter().filter_map(check).collect()
 }
