@@ -103,7 +103,10 @@ pub struct RestoreBootstrap {
 
 /// What a restored cluster is to the cluster that was backed up.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RestoreRole { Replacement, Copy }
+pub enum RestoreRole {
+    Replacement,
+    Copy,
+}
 
 /// A resource in the cluster's namespace.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -418,7 +421,8 @@ impl Default for RestoreBootstrap {
             to_revision: None,
             to_time: None,
             bump_revision: default_bump_revision(),
-            skip_hash_check: false, role: None,
+            skip_hash_check: false,
+            role: None,
         }
     }
 }

@@ -40,6 +40,8 @@ mod stopped;
 mod tenant;
 mod terminal;
 mod text;
+#[doc(hidden)]
+pub mod time;
 mod top;
 mod transfer;
 mod txn;

@@ -6,7 +6,8 @@ use jiff::fmt::strtime;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use jiff::{Span, Timestamp};
 
-const FORMS: &str = "use an age such as 10m, or an RFC 3339 time with an offset, such as 2026-03-01T14:30:00Z";
+const FORMS: &str =
+    "use an age such as 10m, or an RFC 3339 time with an offset, such as 2026-03-01T14:30:00Z";
 /// The output of `date` in common locales, of `git log` and of Go's `log`, without the zone.
 const LAYOUTS: [&str; 6] = [
     "%a %b %d %T %Y",
@@ -18,8 +19,17 @@ const LAYOUTS: [&str; 6] = [
 ];
 
 /// Parses an instant, or an age relative to `now`. The error says what to write instead.
-pub fn parse(text: &str, now: Timestamp) -> Result<Timestamp, String> {
+pub(crate) fn parse(text: &str, now: Timestamp) -> Result<Timestamp, String> {
     parse_in(text, now, &TimeZone::system())
+}
+
+/// Parses the `--to-time` of a restore. Unless it is RFC 3339, prints the instant, which a rerun must use.
+pub fn read_target(text: &str) -> Result<Timestamp, String> {
+    let time = parse(text, Timestamp::now()).map_err(|problem| format!("--to-time={text:?}: {problem}"))?;
+    if text.parse::<Timestamp>().is_err() {
+        crate::say(&format!("{text:?} means --to-time={time}. Use that if you repeat the command.\n"));
+    }
+    Ok(time)
 }
 
 /// Returns whether the text means another instant on another day.
@@ -40,7 +50,7 @@ fn parse_in(text: &str, now: Timestamp, local: &TimeZone) -> Result<Timestamp, S
     }
     let spaced = separate_zone(text);
     let words = spaced.split([' ', ',']).filter(|word| !word.is_empty());
-    let (zones, rest): (Vec<_>, Vec<_>) = words.partition(|word| is_zone(word));
+    let (zones, rest): (Vec<&str>, Vec<&str>) = words.partition(|word| is_zone(word));
     // Go prints an offset and then an abbreviation.
     let name = zones.iter().find(|zone| zone.starts_with(['+', '-'])).or(zones.first()).copied();
     let zone = name.and_then(|name| find_zone(name, local));
@@ -112,7 +122,10 @@ fn find_zone(name: &str, local: &TimeZone) -> Option<TimeZone> {
         "Z" | "UTC" | "utc" | "GMT" => Some(TimeZone::UTC),
         "local" => Some(local.clone()),
         _ if name.contains('/') => TimeZone::get(name).ok(),
-        _ => ["%z", "%:::z"].iter().find_map(|form| strtime::parse(form, name).ok()?.offset()).map(TimeZone::fixed),
+        _ => ["%z", "%:::z"]
+            .iter()
+            .find_map(|form| strtime::parse(form, name).ok()?.offset())
+            .map(TimeZone::fixed),
     }
 }
 

@@ -85,7 +85,8 @@ pub(crate) async fn run(session: &Session, name: &str, args: Args) -> Result<u8>
         // An error counts only if the command needs the store.
         None => match schedules_of(session, &args.cluster).await {
             Ok(all) if all.is_empty() => {
-command.insert(1, format!("--undo-command={}", undo_command(session.namespace(), &args)).into());
+                command
+                    .insert(1, format!("--undo-command={}", undo_command(session.namespace(), &args)).into());
                 return ctl::execute(session, &cluster, &members, command, None).await;
             }
             listed => listed.and_then(|all| default_schedule(&args.cluster, all)),

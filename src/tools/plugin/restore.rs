@@ -50,8 +50,8 @@ copy: bool,
     /// Restore to this revision
     #[arg(long, value_name = "REVISION", conflicts_with = "to_time")]
     to_revision: Option<i64>,
-    /// Restore to this time, such as 2026-03-01T09:30:00Z
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    /// Restore to this time, such as 10m (ago) or 2026-03-01T09:30:00Z
+    #[arg(long, value_name = "TIME", value_parser = kvorum_ctl::time::read_target)]
     to_time: Option<Timestamp>,
     /// Copy the settings of this cluster. Defaults to the cluster that was backed up
     #[arg(long, value_name = "CLUSTER")]
@@ -66,10 +66,6 @@ copy: bool,
     conflicts: Conflicts,
     #[command(flatten)]
     create: Create,
-}
-
-fn parse_time(text: &str) -> Result<Timestamp, &'static str> {
-    text.parse().map_err(|_| "use a date, time and offset, such as 2026-03-01T09:30:00Z")
 }
 
 impl Args {

@@ -85,7 +85,8 @@ pub async fn apply(
     }
     report.changed_outside_plan = drift.changes.len();
     let per_second = pace.keys_per_second.and_then(|rate| usize::try_from(rate).ok());
-    let (range, cluster) = (undo.destination.range(), &undo.other_cluster.as_ref().unwrap_or(&undo.source).cluster);
+    let (range, cluster) =
+        (undo.destination.range(), &undo.other_cluster.as_ref().unwrap_or(&undo.source).cluster);
     let creates_keys = queue.iter().any(|write| write.kind() == Kind::Created);
     let (deletion_sender, deletions) = mpsc::unbounded_channel();
     let (revision_sender, watched) = watch::channel(drift.last_revision);
@@ -108,7 +109,9 @@ pub async fn apply(
     let progress = |report: &Report, next: Option<&Write>| {
         if let Some(file) = &undo.rescue_file {
             let open = report.too_large.first().or(next.map(|write| &write.key));
-            file.record_progress(plan.writes.partition_point(|write| open.is_none_or(|key| write.key < *key)));
+            file.record_progress(
+                plan.writes.partition_point(|write| open.is_none_or(|key| write.key < *key)),
+            );
         }
         progress(report.handled() as u64, plan.writes.len() as u64);
     };
@@ -137,7 +140,12 @@ struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    async fn run(&mut self, pace: Pace, report: &mut Report, progress: impl Fn(&Report, Option<&Write>)) -> Result<()> {
+    async fn run(
+        &mut self,
+        pace: Pace,
+        report: &mut Report,
+        progress: impl Fn(&Report, Option<&Write>),
+    ) -> Result<()> {
         let mut next_start = Instant::now();
         while !self.queue.is_empty() {
             sleep_until(next_start).await;
@@ -168,7 +176,13 @@ impl<'a> Writer<'a> {
                 continue;
             }
             report.written -= 1;
-            let deletion = Write { key, expected_revision: creation.revision, expected_digest: Vec::new(), expected_size: 0, desired: None };
+            let deletion = Write {
+                key,
+                expected_revision: creation.revision,
+                expected_digest: Vec::new(),
+                expected_size: 0,
+                desired: None,
+            };
             let request = transaction(&[&deletion], self.values)?;
             if retry(async || self.cluster.client.txn(&request).await).await.map_err(write_error)?.succeeded {
                 report.taken_back.push(deletion.key);

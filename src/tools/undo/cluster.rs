@@ -55,7 +55,11 @@ impl Cluster {
     /// Returns `None` on etcd and below feature level 4.
     pub(crate) async fn timeline(&self) -> Result<Option<&kvorumpb::TimelineResponse>> {
         let read = async || match self.client.call(&kvorumpb::TimelineRequest {}).await {
-            Err(error) if matches!(error.kind(), ErrorKind::Unimplemented | ErrorKind::FeatureLevelTooLow) => Ok(None),
+            Err(error)
+                if matches!(error.kind(), ErrorKind::Unimplemented | ErrorKind::FeatureLevelTooLow) =>
+            {
+                Ok(None)
+            }
             timeline => timeline.map(Some).map_err(read_error),
         };
         Ok(self.timeline.get_or_try_init(read).await?.as_ref())
@@ -64,7 +68,8 @@ impl Cluster {
     /// Returns the ID of the leadership that wrote a revision, if the cluster knows it.
     pub(crate) async fn leadership_of(&self, revision: i64) -> Result<Option<u64>> {
         let mut rows = self.timeline().await?.into_iter().flat_map(|timeline| &timeline.leaderships);
-        let found = rows.find(|row| row.revisions.is_some_and(|range| (range.first..=range.last).contains(&revision)));
+        let found = rows
+            .find(|row| row.revisions.is_some_and(|range| (range.first..=range.last).contains(&revision)));
         Ok(found.map(|row| row.id))
     }
 
@@ -73,9 +78,11 @@ impl Cluster {
     pub(crate) async fn find_bump(&self) -> Option<Revisions> {
         let (timeline, import) = (self.timeline().await.ok()??, self.client.standby_status().await.ok()??);
         let first_write = timeline.times.first().and_then(|row| row.revisions).map(|range| range.first);
-        let bump = Revisions::between(import.revision, first_write.map_or(self.start.revision, |first| first - 1));
+        let bump =
+            Revisions::between(import.revision, first_write.map_or(self.start.revision, |first| first - 1));
         self.leadership_of(bump.first).await.ok()??;
-        (import.revision > 0 && bump.first <= bump.last && bump.last == import.compact_revision).then_some(bump)
+        (import.revision > 0 && bump.first <= bump.last && bump.last == import.compact_revision)
+            .then_some(bump)
     }
 
     /// Clusters with equal bootstrap flags have equal IDs, but never the same current leadership.
@@ -213,14 +220,17 @@ impl Cluster {
             start_revision: *reached + 1,
             ..Default::default()
         };
-        let options = WatchOptions::default().progress(WatchProgress::Settled).cluster_id(self.start.cluster_id);
+        let options =
+            WatchOptions::default().progress(WatchProgress::Settled).cluster_id(self.start.cluster_id);
         let options = options.require_previous_revision().auto_fragment().retry_for(RETRY_TIME);
         let mut watch = self.client.resuming_watch(request, options);
-        let stalled = |_| Break::Failed(unavailable(format!("the watch made no progress for {STALL_TIMEOUT:?}")));
+        let stalled =
+            |_| Break::Failed(unavailable(format!("the watch made no progress for {STALL_TIMEOUT:?}")));
         while *reached < last {
             match timeout(STALL_TIMEOUT, watch.next()).await.map_err(stalled)? {
                 Ok(WatchUpdate::Events { events, .. }) => {
-                    let pairs = events.into_iter().filter_map(from_event).filter(|pair| pair.mod_revision <= last);
+                    let pairs =
+                        events.into_iter().filter_map(from_event).filter(|pair| pair.mod_revision <= last);
                     pairs.for_each(|pair| visit(Version::of(&pair)));
                 }
                 Ok(_) => {}

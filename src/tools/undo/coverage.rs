@@ -64,7 +64,10 @@ impl Coverage {
         gaps.push(Revisions { first, last: self.requested.last });
         if let Some(bump) = self.bump {
             let around = |gap: Revisions| {
-                [Revisions { last: gap.last.min(bump.first - 1), ..gap }, Revisions { first: gap.first.max(bump.last + 1), ..gap }]
+                [
+                    Revisions { last: gap.last.min(bump.first - 1), ..gap },
+                    Revisions { first: gap.first.max(bump.last + 1), ..gap },
+                ]
             };
             gaps = gaps.into_iter().flat_map(around).collect();
         }

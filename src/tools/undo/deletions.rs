@@ -80,7 +80,8 @@ impl DeletionFinder {
     pub(crate) fn finish(mut self, before: &State, after: &State) -> (Vec<Deletion>, u64) {
         before.versions().chain(after.versions()).for_each(|version| self.add(version.clone()));
         let removals = self.removals();
-        let mut groups = Vec::from_iter(self.families(&removals).into_values().flat_map(Family::find_unusual));
+        let mut groups =
+            Vec::from_iter(self.families(&removals).into_values().flat_map(Family::find_unusual));
         groups.sort_by_key(|group| group[0].revision);
         groups = join_small(groups).iter().flat_map(|group| split_at_others(group, &removals)).collect();
         groups.retain(|group| count_lost(group) > 0);
@@ -98,7 +99,12 @@ impl DeletionFinder {
         (listed, others)
     }
 
-    fn generations_of(&self, key: &Bytes, first: i64, last: i64) -> impl DoubleEndedIterator<Item = (i64, i64)> {
+    fn generations_of(
+        &self,
+        key: &Bytes,
+        first: i64,
+        last: i64,
+    ) -> impl DoubleEndedIterator<Item = (i64, i64)> {
         let found = self.generations.range((key.clone(), first)..=(key.clone(), last));
         found.map(|((_, created), (_, lease))| (*created, *lease))
     }
@@ -109,7 +115,8 @@ impl DeletionFinder {
 
     fn removals(&self) -> Vec<Removal> {
         let classify = |(revision, key): &(i64, Bytes)| {
-            let (create_revision, lease) = self.generations_of(key, 0, *revision).next_back().unwrap_or_default();
+            let (create_revision, lease) =
+                self.generations_of(key, 0, *revision).next_back().unwrap_or_default();
             let is_lost = lease == 0 && self.generations_of(key, *revision, i64::MAX).next().is_none();
             let is_lock = lease != 0 || self.is_reused(key);
             Removal { key: key.clone(), revision: *revision, create_revision, is_lost, is_lock }
@@ -128,7 +135,9 @@ impl DeletionFinder {
             }
         }
         for ((key, created), (_, lease)) in &self.generations {
-            if let Some(family) = families.get_mut(&pattern(key)).filter(|_| *lease == 0 && !self.is_reused(key)) {
+            if let Some(family) =
+                families.get_mut(&pattern(key)).filter(|_| *lease == 0 && !self.is_reused(key))
+            {
                 family.creations.insert(*created);
             }
         }
@@ -139,7 +148,8 @@ impl DeletionFinder {
 impl<'a> Family<'a> {
     fn find_unusual(self) -> Vec<Group<'a>> {
         let is_refilled = |first: i64, last: i64| self.creations.range(first..last).next().is_some();
-        let mut steps = Vec::from_iter(self.singles.windows(2).map(|pair| pair[1].revision - pair[0].revision));
+        let mut steps =
+            Vec::from_iter(self.singles.windows(2).map(|pair| pair[1].revision - pair[0].revision));
         steps.sort_unstable();
         let usual = if steps.len() > REPEATS { steps[steps.len() / 2] } else { 0 };
         let step_max = usual.saturating_mul(ALIKE as i64).clamp(STEP_QUIET, STEP_BUSY);
@@ -148,7 +158,8 @@ impl<'a> Family<'a> {
         });
         let mut unusual = Vec::new();
         for mut groups in [loops.map(<[_]>::to_vec).collect(), self.batches.clone()] {
-            let refills = groups.windows(2).filter(|pair| is_refilled(pair[0][0].revision, pair[1][0].revision));
+            let refills =
+                groups.windows(2).filter(|pair| is_refilled(pair[0][0].revision, pair[1][0].revision));
             if refills.count() + 1 >= REPEATS {
                 groups.sort_by_key(|group| Reverse(group.len()));
                 let routine = ALIKE * groups[REPEATS - 1].len();
@@ -167,8 +178,11 @@ fn pattern(key: &[u8]) -> Vec<u8> {
         return key.iter().copied().take_while(|byte| !byte.is_ascii_digit()).collect();
     };
     // A name such as v1 or tenant2 is not an ID.
-    let is_id = |segment: &[u8]| 2 * segment.iter().filter(|byte| byte.is_ascii_digit()).count() > segment.len().min(6);
-    let segments = key[..=end].split(is_separator).map(|segment| if is_id(segment) { &b"*"[..] } else { segment });
+    let is_id = |segment: &[u8]| {
+        2 * segment.iter().filter(|byte| byte.is_ascii_digit()).count() > segment.len().min(6)
+    };
+    let segments =
+        key[..=end].split(is_separator).map(|segment| if is_id(segment) { &b"*"[..] } else { segment });
     Vec::from_iter(segments).join(&b'/')
 }
 
@@ -189,8 +203,9 @@ fn split_at_others<'a>(group: &Group<'a>, all: &[Removal]) -> Vec<Group<'a>> {
         let later = &all[all.partition_point(|other| other.revision <= pair[0].revision)..];
         let mut between = later.iter().take_while(|other| other.revision < pair[1].revision);
         let start = part[0].revision;
-        let is_reverted =
-            |other: &Removal| other.is_lost && other.create_revision < start && other.key.starts_with(&prefix);
+        let is_reverted = |other: &Removal| {
+            other.is_lost && other.create_revision < start && other.key.starts_with(&prefix)
+        };
         if between.any(is_reverted) { parts.push(vec![pair[1]]) } else { part.push(pair[1]) }
     }
     parts
@@ -206,7 +221,8 @@ fn count_lost(group: &Group<'_>) -> usize {
 
 fn describe(group: &Group<'_>) -> Deletion {
     let (first, last) = (group[0], group[group.len() - 1]);
-    let shared = |other: &&Removal| first.key.iter().zip(&other.key).take_while(|(left, right)| left == right).count();
+    let shared =
+        |other: &&Removal| first.key.iter().zip(&other.key).take_while(|(left, right)| left == right).count();
     Deletion {
         revisions: Revisions { first: first.revision, last: last.revision },
         keys: group.len() as u64,
@@ -244,7 +260,9 @@ mod tests {
 
     #[test]
     fn locks_and_consumed_items_are_not_listed() {
-        let busy = repeat("/l/#=1@#0* /l/#@#1 /lock=1@#2 /lock@#3 /q/#=1@#4 /q/#@#5 /j/#/a=1@#6 /j/#/a@#7 /j/#/b@#7");
+        let busy = repeat(
+            "/l/#=1@#0* /l/#@#1 /lock=1@#2 /lock@#3 /q/#=1@#4 /q/#@#5 /j/#/a=1@#6 /j/#/a@#7 /j/#/b@#7",
+        );
         assert_eq!(find(&busy), "");
         assert_eq!(find(&format!("{busy} /u/1@18 /u/2@28 /config@48")), "2:/u/:18-28 1:/config:48-48");
         assert_eq!(find(&format!("{busy} /q/a@99 /q/b@99")), "2:/q/:99-99");

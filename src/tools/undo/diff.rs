@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::deletions::DeletionFinder;
 use crate::times::Lookup;
-use crate::{Coverage, Keys, Kind, Past, Point, Deletion, Result, Revisions, State, Version};
+use crate::{Coverage, Deletion, Keys, Kind, Past, Point, Result, Revisions, State, Version};
 
 const RECENT_TIME: SignedDuration = SignedDuration::from_hours(1);
 const RECENT_REVISIONS: i64 = 100_000;
@@ -161,7 +161,8 @@ mod tests {
         let diff = Diff {
             before: state("/p/a/1=1@2 /p/a/2=1@2 /p/b/c/1=1@2 /p/lock=1@2 /p/same=1@2"),
             after: state("/p/a/1=2@3 /p/b/c/1=1@2 /p/b/c/2=1@4 /p/lock=1@6* /p/same=1@5"),
-            deletions: Vec::new(),other_deletions: 0,
+            deletions: Vec::new(),
+            other_deletions: 0,
             coverage: Coverage::new(Revisions::between(2, 6)),
         };
         let summary = |prefix: &str, depth| {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kvorum_client::ErrorKind;
 
 use crate::cluster::read_error;
-use crate::{Coverage, Searched, Source, Keys, Past, Point, Received, Result, Revisions, Version};
+use crate::{Coverage, Keys, Past, Point, Received, Result, Revisions, Searched, Source, Version};
 
 /// etcd blocks writes while it collects the events for a watch, so a search with a limit starts with few revisions.
 const WINDOW_FIRST: i64 = 256;
@@ -40,12 +40,16 @@ pub async fn list(past: &mut Past, keys: &Keys, from: Option<Point>, limit: usiz
     }
     let mut width = if limit == usize::MAX { i64::MAX } else { WINDOW_FIRST };
     // The newest revisions are cheap to watch, and may show that a full list is truncated.
-    while last >= requested.first && !newest.is_truncated && (!newest.is_full() || requested.last - last < WINDOW_FIRST) {
+    while last >= requested.first
+        && !newest.is_truncated
+        && (!newest.is_full() || requested.last - last < WINDOW_FIRST)
+    {
         let window = Revisions::between((last - width).max(after), last);
         let found = past.search_cluster(keys, window, &mut |version| newest.add(version)).await?;
         let is_compacted = !found.gaps().is_empty();
         coverage.add(found.searched);
-        (last, width) = (if is_compacted { 0 } else { window.first - 1 }, width.saturating_mul(WINDOW_GROWTH));
+        (last, width) =
+            (if is_compacted { 0 } else { window.first - 1 }, width.saturating_mul(WINDOW_GROWTH));
     }
     coverage.requested.first = requested.first.max(last + 1);
     let mut add = |version| newest.add(version);

@@ -28,14 +28,14 @@ mod version;
 
 pub use apply::{Pace, Report, apply};
 pub use coverage::{Coverage, Revisions};
+pub use deletions::Deletion;
 pub use diff::{Counts, Diff, Difference, diff, diff_recent, summarize};
 pub use history::{Listing, list};
 pub use kvorum_backup::past::{Received, Searched, Source};
 pub use past::{Past, Point, ResolvedTime};
-pub use deletions::Deletion;
+pub use plan::{Filter, PlanId, Skip, SkipReason, Write};
 pub use rescue::RescueFile;
 pub use space::Space;
-pub use plan::{Filter, PlanId, Skip, SkipReason, Write};
 pub use state::State;
 pub use store::{Connect, Connection, LocalStore, Store, serve};
 pub use undo::{Drift, Plan, Undo};

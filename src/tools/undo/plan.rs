@@ -114,8 +114,14 @@ impl Inputs<'_> {
             }
             let expected_revision = current.map_or(0, |current| current.revision);
             let expected_digest = current.map(|current| current.digest.clone()).unwrap_or_default();
-let expected_size = current.map_or(0, |current| current.size);
-writes.push(Write { key, expected_revision, expected_size, expected_digest, desired: desired.cloned() });
+            let expected_size = current.map_or(0, |current| current.size);
+            writes.push(Write {
+                key,
+                expected_revision,
+                expected_size,
+                expected_digest,
+                desired: desired.cloned(),
+            });
         }
         Ok((writes, skipped))
     }
@@ -192,21 +198,25 @@ impl PlanId {
         add(&revision.to_be_bytes());
         add(&source_revision.to_be_bytes());
         pinned.into_iter().filter(|wording| !wording.is_empty()).for_each(|wording| add(wording.as_bytes()));
-for Write { key, expected_revision, expected_digest, desired, .. } in writes {
+        for Write { key, expected_revision, expected_digest, desired, .. } in writes {
             add(key);
             add(&expected_revision.to_be_bytes());
-add(expected_digest);
+            add(expected_digest);
             add(desired.as_ref().map_or(&[], |desired| &desired.digest));
         }
         let hash = hash.finish().as_ref().get_u64();
         let until_revision = pinned.and(inputs.until).map(|until| until.revision);
-Self { revision, source_revision: pinned.map(|_| source_revision), until_revision, hash }
+        Self { revision, source_revision: pinned.map(|_| source_revision), until_revision, hash }
     }
 }
 
 impl fmt::Display for PlanId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        [self.revision].into_iter().chain(self.source_revision).chain(self.until_revision).try_for_each(|part| write!(f, "{part}-"))?;
+        [self.revision]
+            .into_iter()
+            .chain(self.source_revision)
+            .chain(self.until_revision)
+            .try_for_each(|part| write!(f, "{part}-"))?;
         write!(f, "{:016x}", self.hash)
     }
 }
@@ -219,10 +229,17 @@ impl FromStr for PlanId {
         let (revision, source_revision, until_revision, hash) = match Vec::from_iter(text.split('-'))[..] {
             [own, hash] => (revision(own)?, None, None, hash),
             [own, source, hash] => (revision(own)?, Some(revision(source)?), None, hash),
-[own, source, until, hash] => (revision(own)?, Some(revision(source)?), Some(revision(until)?), hash),
+            [own, source, until, hash] => {
+                (revision(own)?, Some(revision(source)?), Some(revision(until)?), hash)
+            }
             _ => return Err(()),
         };
-        Ok(Self { revision, source_revision, until_revision, hash: u64::from_str_radix(hash, 16).map_err(drop)? })
+        Ok(Self {
+            revision,
+            source_revision,
+            until_revision,
+            hash: u64::from_str_radix(hash, 16).map_err(drop)?,
+        })
     }
 }
 

@@ -44,7 +44,8 @@ struct Line {
     /// Absent for a deletion.
     value: Option<String>,
     expected_revision: i64,
-    expected_digest: String,expected_size: u64,
+    expected_digest: String,
+    expected_size: u64,
 }
 
 /// The rescue files of one request, which is a cluster and the arguments that decide its plans.
@@ -83,7 +84,8 @@ impl Directory {
 
     pub(crate) fn find_newest(&self) -> Option<PlanId> {
         let names = fs::read_dir(&self.path).ok()?.flatten().map(|entry| entry.file_name());
-        let ids = names.filter_map(|name| name.to_str()?.strip_suffix(&self.suffix())?.parse::<PlanId>().ok());
+        let ids =
+            names.filter_map(|name| name.to_str()?.strip_suffix(&self.suffix())?.parse::<PlanId>().ok());
         ids.max_by_key(|id| id.revision)
     }
 
@@ -111,7 +113,8 @@ impl Directory {
             add(serde_json::to_string(&Line {
                 key: STANDARD.encode(&write.key),
                 value: value.map_err(io::Error::other)?.map(|value| STANDARD.encode(value)),
-                expected_revision: write.expected_revision,expected_size: write.expected_size,
+                expected_revision: write.expected_revision,
+                expected_size: write.expected_size,
                 expected_digest: STANDARD.encode(&write.expected_digest),
             })?)?;
         }
@@ -157,12 +160,19 @@ fn read_plan(id: PlanId, scratch: &Path, mut next: impl FnMut() -> io::Result<St
     }
     let (mut desired, mut writes) = (State::new(to_revision, Some(scratch)), Vec::new());
     for _ in 0..count {
-        let Line { key, value, expected_revision, expected_size, expected_digest } = serde_json::from_str(&next()?)?;
+        let Line { key, value, expected_revision, expected_size, expected_digest } =
+            serde_json::from_str(&next()?)?;
         let (key, expected_digest) = (decode(key)?, decode(expected_digest)?.into());
         let value = value.map(decode).transpose()?;
         let pair = value.map(|value| KeyValue { key: key.clone(), value, version: 1, ..KeyValue::default() });
         pair.iter().try_for_each(|pair| desired.add(pair)).map_err(io::Error::other)?;
-        writes.push(Write { key, expected_revision, expected_size, expected_digest, desired: pair.as_ref().map(Version::of) });
+        writes.push(Write {
+            key,
+            expected_revision,
+            expected_size,
+            expected_digest,
+            desired: pair.as_ref().map(Version::of),
+        });
     }
     let skipped = skipped.into_iter().map(|(key, reason)| Ok(Skip { key: decode(key)?, reason }));
     let skipped = skipped.collect::<io::Result<_>>()?;

@@ -10,8 +10,8 @@ use kvorum_proto::etcdserverpb::StatusResponse;
 use kvorum_proto::kvorumpb::{TenantListRequest, TenantStatus};
 use serde::Serialize;
 
-use crate::{Kind, Write};
 use crate::cluster::MEMBER_TIMEOUT;
+use crate::{Kind, Write};
 
 /// What a stored version needs beside its key and value, rounded up.
 const RECORD_BYTES: u64 = 64;
@@ -44,7 +44,13 @@ struct Demand {
 
 impl Space {
     fn of_cluster(limit: Limit, needed: u64, free: u64) -> Self {
-        Self { limit: limit.to_string(), needed, free, fits: needed <= free - free / SPARE_DIVISOR, counts_history: true }
+        Self {
+            limit: limit.to_string(),
+            needed,
+            free,
+            fits: needed <= free - free / SPARE_DIVISOR,
+            counts_history: true,
+        }
     }
 }
 
@@ -66,7 +72,8 @@ pub(crate) async fn check(client: &Client, writes: &[&Write]) -> Result<Vec<Spac
 }
 
 async fn check_member(member: Client, writes: &[&Write], demand: Demand) -> Result<Vec<Space>, String> {
-    let (status, kind) = tokio::try_join!(member.status(), member.server_kind()).map_err(|error| error.to_string())?;
+    let (status, kind) =
+        tokio::try_join!(member.status(), member.server_kind()).map_err(|error| error.to_string())?;
     let quota = match status.db_size_quota {
         0 => read_quota_metric(&member).await.ok_or("neither the status nor /metrics shows the quota")?,
         quota => quota,
@@ -74,7 +81,9 @@ async fn check_member(member: Client, writes: &[&Write], demand: Demand) -> Resu
     let mut spaces = Vec::from_iter(check_quota(&status, quota, kind, demand));
     let cluster_free = spaces.first().map(|quota| quota.free);
     let tenants = match member.call(&TenantListRequest { serializable: true, permitted_only: true }).await {
-        Err(error) if matches!(error.kind(), ErrorKind::Unimplemented | ErrorKind::FeatureLevelTooLow) => Vec::new(),
+        Err(error) if matches!(error.kind(), ErrorKind::Unimplemented | ErrorKind::FeatureLevelTooLow) => {
+            Vec::new()
+        }
         list => list.map_err(|error| error.to_string())?.tenants,
     };
     spaces.extend(tenants.iter().filter_map(|status| check_tenant(status, writes, cluster_free)).flatten());
@@ -82,7 +91,11 @@ async fn check_member(member: Client, writes: &[&Write], demand: Demand) -> Resu
         && let Ok(state) = member.state().await
         && let Some(disk) = state.limits.iter().find(|usage| usage.limit == Limit::Disk)
     {
-        spaces.push(Space::of_cluster(disk.limit, demand.bytes, disk.limit_bytes.saturating_sub(disk.used_bytes)));
+        spaces.push(Space::of_cluster(
+            disk.limit,
+            demand.bytes,
+            disk.limit_bytes.saturating_sub(disk.used_bytes),
+        ));
     }
     Ok(spaces)
 }
@@ -90,7 +103,10 @@ async fn check_member(member: Client, writes: &[&Write], demand: Demand) -> Resu
 /// etcd before 3.6 has no quota in its status.
 async fn read_quota_metric(member: &Client) -> Option<i64> {
     let page = member.http_get("/metrics").await.ok()?.body;
-    let value = str::from_utf8(&page).ok()?.lines().find_map(|line| line.strip_prefix("etcd_server_quota_backend_bytes "));
+    let value = str::from_utf8(&page)
+        .ok()?
+        .lines()
+        .find_map(|line| line.strip_prefix("etcd_server_quota_backend_bytes "));
     Some(value?.parse::<f64>().ok()? as i64).filter(|quota| *quota != 0)
 }
 
@@ -99,7 +115,8 @@ fn check_quota(status: &StatusResponse, quota: i64, kind: ServerKind, demand: De
     let quota = u64::try_from(quota).ok()?;
     let needed = demand.bytes + ADMISSION_BYTES * demand.puts.min(TRANSACTION_PUTS);
     // etcd counts its whole file, whose pages can be half empty.
-    let (needed, used) = if kind == ServerKind::Etcd { (2 * needed, status.db_size) } else { (needed, status.db_size_in_use) };
+    let (needed, used) =
+        if kind == ServerKind::Etcd { (2 * needed, status.db_size) } else { (needed, status.db_size_in_use) };
     Some(Space::of_cluster(Limit::Quota, needed, quota.saturating_sub(used.unsigned_abs())))
 }
 
@@ -118,8 +135,12 @@ fn check_tenant(status: &TenantStatus, writes: &[&Write], cluster_free: Option<u
     // A tenant gets at most 80% of what the others leave of the cluster's quota.
     let share = cluster_free.map_or(u64::MAX, |free| (total + free) / 5 * 4);
     let total_max = share.min(quota + tenant.history_quota_bytes.unwrap_or(quota));
-    let space = |name: &str, needed, free, counts_history| {
-        Space { limit: format!("{name} of tenant {:?}", tenant.name), needed, free, fits: needed <= free, counts_history }
+    let space = |name: &str, needed, free, counts_history| Space {
+        limit: format!("{name} of tenant {:?}", tenant.name),
+        needed,
+        free,
+        fits: needed <= free,
+        counts_history,
     };
     Some([
         space("quota", peak_growth(writes), quota.saturating_sub(usage.live_bytes), false),
@@ -131,11 +152,13 @@ fn check_tenant(status: &TenantStatus, writes: &[&Write], cluster_free: Option<u
 fn peak_growth(writes: &[&Write]) -> u64 {
     let growth = |write: &Write| {
         let replaced = RECORD_BYTES + write.key.len() as u64 + write.expected_size;
-        stored_bytes(write).unwrap_or(0).cast_signed() - if write.kind() == Kind::Created { 0 } else { replaced.cast_signed() }
+        stored_bytes(write).unwrap_or(0).cast_signed()
+            - if write.kind() == Kind::Created { 0 } else { replaced.cast_signed() }
     };
-    let (mut sum, mut peak) = (0, 0);
+    let (mut sum, mut peak) = (0_i64, 0_i64);
     for (index, write) in writes.iter().enumerate() {
-        let earlier = index.checked_sub(TRANSACTION_PUTS as usize).map_or(0, |earlier| growth(writes[earlier]));
+        let earlier =
+            index.checked_sub(TRANSACTION_PUTS as usize).map_or(0, |earlier| growth(writes[earlier]));
         sum += growth(write).max(0) + earlier.min(0);
         peak = sum.max(peak);
     }

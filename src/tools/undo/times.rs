@@ -56,7 +56,8 @@ impl Times {
 
     pub(crate) fn time_of(&self, revision: i64) -> Option<Received> {
         let row = self.rows.get(self.rows.partition_point(|row| row.revisions.last < revision))?;
-        (row.revisions.first <= revision).then_some(Received { time: row.latest, not_before: Some(row.earliest) })
+        (row.revisions.first <= revision)
+            .then_some(Received { time: row.latest, not_before: Some(row.earliest) })
     }
 
     pub(crate) fn look_up(&self, time: Timestamp) -> Lookup {
@@ -77,9 +78,10 @@ impl Times {
             )),
             (_, Some(row)) if row.earliest < time => Lookup::Within(*row),
             (Some(row), _) if row.revisions.last == last => Lookup::Exact(last),
-            (Some(row), _) => {
-                Lookup::Unknown(format!("the cluster has no time for {}", Revisions::between(row.revisions.last, last)))
-            }
+            (Some(row), _) => Lookup::Unknown(format!(
+                "the cluster has no time for {}",
+                Revisions::between(row.revisions.last, last)
+            )),
         }
     }
 }
@@ -97,7 +99,8 @@ mod tests {
             earliest_unix_millis: start,
             latest_unix_millis: start + 1000,
         }));
-        let times = Times { last_revision: 9, ..Times::new(&TimelineResponse { times, ..Default::default() }) };
+        let times =
+            Times { last_revision: 9, ..Times::new(&TimelineResponse { times, ..Default::default() }) };
         match times.look_up(Timestamp::from_millisecond(millis).unwrap()) {
             Lookup::Exact(revision) => revision.to_string(),
             Lookup::Within(row) => format!("{}+", row.revisions.first - 1),

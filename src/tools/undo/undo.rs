@@ -9,7 +9,8 @@ use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 
 use crate::plan::Inputs;
 use crate::{
-    RescueFile, Space, rescue, space, Coverage, Filter, Keys, Kind, Past, PlanId, Point, Result, Revisions, Skip, State, Version, Write,
+    Coverage, Filter, Keys, Kind, Past, PlanId, Point, RescueFile, Result, Revisions, Skip, Space, State,
+    Version, Write, rescue, space,
 };
 
 /// A request to make `destination` equal to `keys` at the point `to`.
@@ -82,8 +83,12 @@ impl Undo {
             return Ok(plan);
         }
         let mut result = self.compute(confirmed).await;
-        if let Some(id) = self.rescue_directory().filter(|_| confirmed.is_none()).and_then(|found| found.find_newest()) {
-            let advice = format!("an unfinished undo has a rescue file; to resume it, repeat the command with --confirm {id}");
+        if let Some(id) =
+            self.rescue_directory().filter(|_| confirmed.is_none()).and_then(|found| found.find_newest())
+        {
+            let advice = format!(
+                "an unfinished undo has a rescue file; to resume it, repeat the command with --confirm {id}"
+            );
             match &mut result {
                 Ok(_) => self.source.warn(advice),
                 Err(error) => error.message += &format!(". But {advice}"),
@@ -117,7 +122,9 @@ impl Undo {
             (point, pinned) => self.source.state(&self.keys, pin(point, pinned)).await?,
         };
         let until = match self.until {
-            Some(point) => Some(self.source.state(&self.keys, pin(point, confirmed.and_then(|id| id.until_revision))).await?),
+            Some(point) => Some(
+                self.source.state(&self.keys, pin(point, confirmed.and_then(|id| id.until_revision))).await?,
+            ),
             None => None,
         };
         let until_revision = until.as_ref().map(|state| state.revision);
@@ -162,7 +169,8 @@ impl Undo {
         let (writes, skipped) = inputs.decide()?;
         let has_time = matches!(self.to, Point::Time(_)) || matches!(self.until, Some(Point::Time(_)));
         // Kvorum 0.4 did not pin times.
-        let is_pinned = self.to == Point::Now || has_time && confirmed.is_none_or(|id| id.source_revision.is_some());
+        let is_pinned =
+            self.to == Point::Now || has_time && confirmed.is_none_or(|id| id.source_revision.is_some());
         let id = PlanId::new(start.cluster_id, &inputs, &writes, is_pinned.then_some(&self.wording));
         if let Some(confirmed) = confirmed.filter(|confirmed| *confirmed != id) {
             return Err(mismatch(confirmed));
@@ -177,7 +185,8 @@ impl Undo {
         let clusters = [self.source.cluster.start.cluster_id, self.target().cluster.start.cluster_id];
         let Self { keys, destination, filter, wording, source, other_cluster, .. } = &*self;
         let switches = [keys.is_prefix, filter.only_deleted, filter.include_leased, other_cluster.is_some()];
-        let request = serde_json::json!([clusters, keys.name, destination.name, switches, wording, source.selected]);
+        let request =
+            serde_json::json!([clusters, keys.name, destination.name, switches, wording, source.selected]);
         let request = digest(&SHA256, request.to_string().as_bytes()).as_ref().get_u64();
         Some(rescue::Directory { path: self.rescue_dir.clone()?, request })
     }
@@ -206,7 +215,8 @@ impl Undo {
     pub fn rescue(&mut self, plan: &Plan) -> Result<(), String> {
         if plan.origin == Origin::Cluster && plan.writes.iter().any(|write| write.desired.is_some()) {
             let directory = self.rescue_directory().ok_or("the user has no home directory")?;
-            self.rescue_file = Some(directory.save(plan).map_err(|error| format!("{}: {error}", directory.path.display()))?);
+            self.rescue_file =
+                Some(directory.save(plan).map_err(|error| format!("{}: {error}", directory.path.display()))?);
         }
         Ok(())
     }
@@ -220,7 +230,8 @@ impl Undo {
     /// Returns what the writes that remain need of each limit, or else why that is unknown.
     #[doc(hidden)]
     pub async fn check_space(&mut self, plan: &Plan, drift: &Drift) -> Result<Vec<Space>, String> {
-        let remaining = Vec::from_iter(plan.writes.iter().filter(|write| !drift.changes.contains_key(&write.key)));
+        let remaining =
+            Vec::from_iter(plan.writes.iter().filter(|write| !drift.changes.contains_key(&write.key)));
         space::check(&self.target().cluster.client, &remaining).await
     }
 
@@ -263,7 +274,9 @@ impl Undo {
             let found = current.get(&write.key).cloned().unwrap_or_else(missing);
             // A key that an earlier run created, and that is missing again, was deleted by a client.
             let is_deleted = index < done && write.kind() == Kind::Created;
-            if is_deleted || (found.revision, &found.digest) != (write.expected_revision, &write.expected_digest) {
+            if is_deleted
+                || (found.revision, &found.digest) != (write.expected_revision, &write.expected_digest)
+            {
                 drift.changes.insert(write.key.clone(), found);
             }
         }

@@ -192,6 +192,12 @@ fn an_archive_resumes_across_a_rotation_and_the_new_key_suffices() {
                 keys(&store.with_key("new").restore("restore").await.0, 0).await,
                 keys(&source, 0).await
             );
+            let line = format!("history a --from-revision={latest}");
+            let listed = super::undo::Ctl(store.with_key("new")).try_json(&line).await.unwrap();
+            assert!(
+                listed["versions"][0]["time"].is_string() && !listed.to_string().contains("decrypt"),
+                "{listed}"
+            );
             assert_eq!(store.ok("verify --to-revision=2").await["encrypted"], Value::Null);
 
             let verified = store.ok("verify").await;

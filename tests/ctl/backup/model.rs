@@ -12,6 +12,7 @@
 //! `KVORUM_SEED` sets the first seed or is `new`, and `KVORUM_BACKUP_SCHEDULES` sets how many run.
 
 mod pressure;
+mod busy;
 mod undo;
 mod volumes;
 

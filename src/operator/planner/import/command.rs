@@ -129,7 +129,7 @@ fn restore_args(observed: &Observed, restore: &RestoreBootstrap) -> Vec<String> 
         restore.backup_id.as_ref().map(|id| format!("--backup={id}")),
         restore.snapshot.as_ref().map(|path| format!("--snapshot={path}")),
         restore.role.map(|role| if role == RestoreRole::Copy { "--copy" } else { "--replace" }.to_owned()),
-restore.skip_hash_check.then(|| "--skip-hash-check".to_owned()),
+        restore.skip_hash_check.then(|| "--skip-hash-check".to_owned()),
         (!is_default).then(|| format!("--bump-revision={}", restore.bump_revision)),
         floor.map(|floor| format!("--above-revision={floor}")),
     ];

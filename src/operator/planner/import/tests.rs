@@ -150,8 +150,8 @@ fn a_schedule_restricts_the_restore_unless_the_data_is_named() {
         (json!({}), "--schedule=nightly"),
         (json!({ "history": "00112233aabbccdd" }), "--schedule=nightly --history=00112233aabbccdd"),
         (json!({ "role": "Copy" }), "--schedule=nightly --copy"),
-(json!({ "role": "Replacement" }), "--schedule=nightly --replace"),
-(json!({ "backupId": "manual" }), "--backup=manual"),
+        (json!({ "role": "Replacement" }), "--schedule=nightly --replace"),
+        (json!({ "backupId": "manual" }), "--backup=manual"),
         (json!({ "snapshot": "etcd.db" }), "--snapshot=etcd.db"),
         (json!({ "bumpRevision": 0 }), "--schedule=nightly --bump-revision=0"),
     ] {

@@ -13,11 +13,16 @@ const LEVEL: FeatureLevel = FeatureLevel(4);
 ///
 /// A staging cluster is also refreshed in place, from production's backups, so the source must be the cluster's own.
 pub fn implies_replacement(observed: &Observed, spec: &KvorumClusterSpec, backed_up: Option<&str>) -> bool {
-    let Some(request) = spec.recovery.restore.as_ref().filter(|request| request.role.is_none()) else { return false };
-    let has_own_store = observed.schedules.iter().flatten().any(|own| Some(&own.store) == request.store.as_ref());
+    let Some(request) = spec.recovery.restore.as_ref().filter(|request| request.role.is_none()) else {
+        return false;
+    };
+    let has_own_store =
+        observed.schedules.iter().flatten().any(|own| Some(&own.store) == request.store.as_ref());
     // A copy's schedule can share its original's store, and then selects the original's data.
     let is_copy = spec.bootstrap.restore.as_ref().is_some_and(|first| first.role == Some(RestoreRole::Copy));
-    (backed_up == Some(&observed.cluster.name) || has_own_store) && !is_copy && cluster_level(observed) >= Some(LEVEL)
+    (backed_up == Some(&observed.cluster.name) || has_own_store)
+        && !is_copy
+        && cluster_level(observed) >= Some(LEVEL)
 }
 
 #[cfg(test)]
@@ -39,7 +44,9 @@ mod tests {
             observed.answers.clear();
             observed.status.feature_level = Some(level);
             let source = |role| json!({ "restore": { "schedule": { "name": "nightly" }, "role": role } });
-            let spec = serde_json::from_value(json!({ "bootstrap": source(first), "recovery": source(role) })).unwrap();
+            let spec =
+                serde_json::from_value(json!({ "bootstrap": source(first), "recovery": source(role) }))
+                    .unwrap();
             let backed_up = if is_own { &observed.cluster.name } else { "production" };
             assert_eq!(implies_replacement(&observed, &spec, Some(backed_up)), expected, "{spec:?}");
         }

@@ -123,9 +123,7 @@ pub(super) fn selection(flags: &Flags, backup: Option<String>) -> Result<Selecti
         (true, true) => return Err(invalid("set only one of --to-revision and --to-time")),
         (true, false) if flags.int("to-revision") > 0 => Target::Revision(flags.int("to-revision")),
         (true, false) => return Err(out_of_range(flags, "to-revision", "1 or more")),
-        (false, true) => Target::Time(flags.text("to-time").parse().map_err(|_| {
-            out_of_range(flags, "to-time", "an RFC 3339 time with an offset, such as 2026-03-01T14:30:00Z")
-        })?),
+        (false, true) => Target::Time(crate::time::read_target(flags.text("to-time")).map_err(invalid)?),
     };
     Ok(Selection { target, ..scope(flags, backup)? })
 }

@@ -2,7 +2,7 @@
 
 use clap::Arg;
 
-use super::flags::{duration, int, path, repeated, switch, text};
+use super::flags::{duration, int, path, repeated, revision, switch, text};
 use super::{Command, group, online};
 use crate::backup;
 
@@ -79,7 +79,7 @@ pub(super) fn command() -> Command {
                      (default: at least 1000000000, and beyond earlier restores by the clock)",
                 )
                 .hide_default_value(true),
-                int("above-revision", 0, "Also apply the bump to this revision, the highest that clients have seen"),
+                revision("above-revision", "Also apply the bump to this revision, the highest that clients have seen"),
             ])
             .flags(scope_flags())
             .flags(target_flags())
@@ -187,7 +187,7 @@ fn retention_flags() -> [Arg; 2] {
 
 fn target_flags() -> [Arg; 2] {
     [
-        int("to-revision", 0, "Recover up to and including this revision"),
-        text("to-time", "", "Recover up to this RFC 3339 time, such as 2026-03-01T14:30:00Z"),
+        revision("to-revision", "Recover up to and including this revision"),
+        text("to-time", "", "Recover up to this time, such as 10m (ago) or 2026-03-01T14:30:00Z"),
     ]
 }

@@ -4,7 +4,7 @@ use clap::Arg;
 
 use super::backup::{scope_flags, store_flags};
 use super::commands::destination_flags;
-use super::flags::{boolean, revision, path, list, switch, text, uint};
+use super::flags::{boolean, list, path, revision, switch, text, uint};
 use super::{Command, online};
 use crate::undo;
 
@@ -33,9 +33,11 @@ pub(super) fn diff() -> Command {
         ])
         .flags(summary_flags())
         .flags(source_flags())
-        .details("Without a point, it shows the recent deletions, each with the command that undoes it.\n\
+        .details(
+            "Without a point, it shows the recent deletions, each with the command that undoes it.\n\
              It reads the cluster, and --store for compacted revisions and finer times.\n\n\
-             Example:\n  kvorumctl diff /app/ --from-time 10m")
+             Example:\n  kvorumctl diff /app/ --from-time 10m",
+        )
 }
 
 pub(super) fn undo() -> Command {
@@ -85,8 +87,10 @@ pub(super) fn relay() -> Command {
 
 /// Returns the flags of `history`, `diff` or `undo` that apply with a remote store, without the global ones.
 pub fn past_flags(command: &str) -> Vec<Arg> {
-    let local: Vec<_> =
-        store_flag_names().filter(|name| name != "scratch-dir").chain(["schedule".into(), "undo-command".into()]).collect();
+    let local: Vec<_> = store_flag_names()
+        .filter(|name| name != "scratch-dir")
+        .chain(["schedule".into(), "undo-command".into()])
+        .collect();
     let named = [history(), diff(), undo()].into_iter().filter(|found| found.name == command);
     named
         .flat_map(|found| found.flags)

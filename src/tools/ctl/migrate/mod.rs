@@ -87,7 +87,7 @@ pub(super) async fn status(mut session: Session) -> Result<(), Failure> {
 }
 
 fn check_deadline(text: &str, now: Timestamp) -> Result<(), TransferError> {
-    match text.parse::<Timestamp>() {
+    match crate::time::parse(text, now) {
         Ok(deadline) if now <= deadline => Ok(()),
         Ok(deadline) => Err(FailureReason::PromotionRefused.error(format!(
             "promotion refused: the request expired at {deadline}; stop all writers and promote again"

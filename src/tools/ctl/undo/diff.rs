@@ -32,7 +32,8 @@ pub(crate) async fn run(session: Session) -> Result<(), Failure> {
 
     let changes = diff.differences().map(|difference| (difference.key, difference.kind()));
     let groups = summarize(&context.keys.name, context.count("depth"), changes);
-    let listed = diff.differences().take(if from.is_none() || context.flags.bool("summary") { 0 } else { usize::MAX });
+    let listed =
+        diff.differences().take(if from.is_none() || context.flags.bool("summary") { 0 } else { usize::MAX });
     if context.is_json {
         let head = json!({
             "fromRevision": diff.before.revision,
@@ -62,7 +63,11 @@ pub(crate) async fn run(session: Session) -> Result<(), Failure> {
     }
     for deletion @ Deletion { revisions, keys, prefix, time } in &diff.deletions {
         let time = time.map(|time| format!(" ({})", output::time(&time))).unwrap_or_default();
-        out.line(format!("  {} with prefix {} in {revisions}{time}", output::keys(*keys), output::key(prefix)))?;
+        out.line(format!(
+            "  {} with prefix {} in {revisions}{time}",
+            output::keys(*keys),
+            output::key(prefix)
+        ))?;
         out.line(format!("    {}", context.suggest_recovery(deletion)))?;
     }
     match diff.other_deletions {
@@ -126,7 +131,8 @@ fn difference_json(diff: &Diff, difference: &Difference<'_>) -> Result<Value, Fa
 }
 
 fn deletion_json(context: &Context, deletion: &Deletion) -> Value {
-let (Deletion { revisions, keys, prefix, time }, command) = (deletion, context.suggest_recovery(deletion));
+    let (Deletion { revisions, keys, prefix, time }, command) =
+        (deletion, context.suggest_recovery(deletion));
     let fields = json!({ "revision": revisions.first, "lastRevision": revisions.last, "keys": keys, "command": command });
     with_time(with_bytes(fields, "prefix", prefix), time.as_ref())
 }

@@ -37,7 +37,7 @@ async fn list(mut context: Context, from: Option<Point>) -> Result<(), Failure> 
     let mut past = context.open().await?;
     let listing = kvorum_undo::list(&mut past, &context.keys, from, limit).await.map_err(failure)?;
     let Listing { versions, times, coverage, is_truncated } = listing;
-finish(&mut past);
+    finish(&mut past);
     let mut out = Output::default();
     if context.is_json {
         let head = json!({
@@ -66,8 +66,8 @@ finish(&mut past);
     }
     out.line(format!("\n{}", output::coverage(&coverage, gap_advice)))?;
     if versions.is_empty() && !context.keys.is_prefix {
-out.line(PREFIX_HINT.trim())?;
-}
+        out.line(PREFIX_HINT.trim())?;
+    }
     if is_truncated {
         out.line("Older versions were left out because of --limit.")?;
     }
@@ -78,15 +78,15 @@ async fn read(mut context: Context, point: Point) -> Result<(), Failure> {
     let mut past = context.open().await?;
     let state = past.state(&context.keys, point).await.map_err(failure)?;
     finish(&mut past);
-let mut out = Output::default();
+    let mut out = Output::default();
     if context.is_json {
         let items = state.versions().map(|version| with_value(describe(version), &state, version));
         let head = json!({ "revision": state.revision, "times": past.resolved, "warnings": past.warnings });
-return out.json(&head, "versions", items);
+        return out.json(&head, "versions", items);
     }
     if state.versions().next().is_none() {
         let hint = if context.keys.is_prefix { "" } else { PREFIX_HINT };
-say(&format!("No such key existed at revision {}.{hint}\n", state.revision));
+        say(&format!("No such key existed at revision {}.{hint}\n", state.revision));
     }
     let is_value_only = context.flags.bool("print-value-only");
     let is_raw = is_value_only && !std::io::stdout().is_terminal();

@@ -67,7 +67,8 @@ impl Context {
             _ => return Err(Failure::bad_args(format!("{} takes one key or prefix", session.command))),
         };
         let has_store_flag = session.flags.changed("store");
-        let (now, plugin) = (Timestamp::now(), session.remote.as_ref().map(|remote| remote.undo_command.as_str()));
+        let (now, plugin) =
+            (Timestamp::now(), session.remote.as_ref().map(|remote| remote.undo_command.as_str()));
         let plugin = plugin.or(session.flags.non_empty("undo-command"));
         let repeated = advice::Repeated::read(&session.flags, plugin.is_some());
         let undo_command = plugin.unwrap_or("kvorumctl undo").to_owned();
@@ -116,10 +117,7 @@ impl Context {
     fn point(&self, name: &str) -> Result<Option<Point>, Failure> {
         let (flags, revision, time) = (&self.flags, format!("{name}-revision"), format!("{name}-time"));
         let invalid = |flag: &str, advice: &str| {
-            Failure::bad_args(format!(
-                "--{flag}={}: {advice}",
-                text::quote(flags.display(flag).as_bytes())
-            ))
+            Failure::bad_args(format!("--{flag}={}: {advice}", text::quote(flags.display(flag).as_bytes())))
         };
         match (flags.changed(&revision), flags.changed(&time)) {
             (false, false) => Ok(None),

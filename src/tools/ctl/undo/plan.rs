@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal;
 
 use bytes::Bytes;
-use kvorum_undo::{Counts, Kind, Plan, Received, Report, Space, Undo, Skip, SkipReason, Write, summarize};
+use kvorum_undo::{Counts, Kind, Plan, Received, Report, Skip, SkipReason, Space, Undo, Write, summarize};
 use serde_json::{Value, json};
 
-use super::{Context, safeguards};
 use super::output::{self, Output, with_bytes};
+use super::{Context, safeguards};
 use crate::fail::Failure;
 
 /// More keys of one kind would push the summary and the deletions off a terminal.
@@ -36,7 +36,7 @@ impl<'a> View<'a> {
             plan,
             destination,
             groups: summarize(destination, context.count("depth"), changes),
-space,
+            space,
         }
     }
 
@@ -65,7 +65,10 @@ space,
             "Plan {id}: {goal}.\n{created} to create, {changed} to change, {deleted} to delete, {} skipped.",
             skipped.len()
         ))?;
-        self.space.iter().flatten().try_for_each(|space| out.line(format!("It {}.", safeguards::describe(space))))?;
+        self.space
+            .iter()
+            .flatten()
+            .try_for_each(|space| out.line(format!("It {}.", safeguards::describe(space))))?;
         out.line("")?;
         out.summary(&self.groups, ["CREATE", "CHANGE", "DELETE"])?;
         let listed = if is_confirmed { &[] } else { self.listed() };
@@ -96,12 +99,12 @@ space,
     }
 
     fn reverse_command(&self) -> String {
-let context = self.context;
+        let context = self.context;
         let mut flags = format!("--to-revision {}", self.plan.id.revision);
         flags.extend((!context.keys.is_prefix).then_some(" --prefix=false"));
         flags.extend(context.flags.bool("include-leased").then_some(" --include-leased"));
-context.suggest_undo(self.destination, &flags)
-}
+        context.suggest_undo(self.destination, &flags)
+    }
 
     pub(super) fn print_report(&self, report: &Report) -> Result<(), Failure> {
         let mut out = Output::default();

@@ -2,7 +2,7 @@
 
 use std::io::IsTerminal;
 
-use kvorum_undo::{Drift, Filter, Keys, Kind, SkipReason, Pace, Past, Plan, PlanId, Point, Report, Undo};
+use kvorum_undo::{Drift, Filter, Keys, Kind, Pace, Past, Plan, PlanId, Point, Report, SkipReason, Undo};
 
 use super::plan::View;
 use super::{Context, failure, finish, output, safeguards};
@@ -25,17 +25,20 @@ pub(crate) async fn run(session: Session) -> Result<(), Failure> {
         None => Drift::default(),
     };
     finish(&mut undo.source);
-    let (destination, space) = (undo.destination.name.clone(), safeguards::measure(&mut undo, &plan, &drift).await);
+    let (destination, space) =
+        (undo.destination.name.clone(), safeguards::measure(&mut undo, &plan, &drift).await);
     let mut view = View::new(&context, &plan, &destination, space);
     if !context.is_json {
         view.print_plan(confirmed.is_some(), undo.source.time_of(plan.desired.revision).await)?;
     }
-    let is_interactive = !context.is_json && std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
+    let is_interactive =
+        !context.is_json && std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     if confirmed.is_none() && (!is_interactive || context.flags.bool("dry-run") || plan.writes.is_empty()) {
         return end_unconfirmed(&context, &undo, &view, &plan);
     }
     let is_saved = safeguards::save_values(&mut undo, &plan);
-    let check_space = |view: &View<'_>| safeguards::check_space(&context, &plan, view.space.as_deref(), is_saved);
+    let check_space =
+        |view: &View<'_>| safeguards::check_space(&context, &plan, view.space.as_deref(), is_saved);
     check_space(&view)?;
     if !plan.writes.is_empty() {
         if context.is_json { say(&view.caution()) } else { print(view.caution())? }
@@ -46,7 +49,8 @@ pub(crate) async fn run(session: Session) -> Result<(), Failure> {
         check_space(&view)?;
     }
     let mut report = Report::default();
-    let result = apply(&mut undo, &plan, drift, pace, &mut report).await.and_then(|()| check_complete(&report));
+    let result =
+        apply(&mut undo, &plan, drift, pace, &mut report).await.and_then(|()| check_complete(&report));
     safeguards::release_values(&mut undo, result.is_ok());
     if context.is_json {
         view.print_json(&undo, Some(&report))?
@@ -107,7 +111,18 @@ async fn open(context: &mut Context) -> Result<Undo, Failure> {
     };
     let wording = spell(context, "to", to) + &spell(context, "until", until.unwrap_or(Point::Now));
     let rescue_dir = safeguards::rescue_dir(&context.flags);
-    Ok(Undo { source, other_cluster, keys, destination, to, until, filter, wording, rescue_dir, rescue_file: None })
+    Ok(Undo {
+        source,
+        other_cluster,
+        keys,
+        destination,
+        to,
+        until,
+        filter,
+        wording,
+        rescue_dir,
+        rescue_file: None,
+    })
 }
 
 /// Returns a text that is the same whenever the command is repeated.
@@ -168,7 +183,9 @@ fn end_unconfirmed(context: &Context, undo: &Undo, view: &View<'_>, plan: &Plan)
 /// Fails if the undo returns none of the keys that were lost.
 fn check_leases(plan: &Plan) -> Result<(), Failure> {
     if plan.writes.is_empty() && plan.skipped.iter().any(|skip| skip.reason == SkipReason::HadLease) {
-        return Err(Failure::failed("every key that differs is skipped; to write those that had a lease, add --include-leased"));
+        return Err(Failure::failed(
+            "every key that differs is skipped; to write those that had a lease, add --include-leased",
+        ));
     }
     Ok(())
 }

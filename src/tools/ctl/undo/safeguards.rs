@@ -44,7 +44,10 @@ pub(super) fn save_values(undo: &mut Undo, plan: &Plan) -> bool {
 pub(super) fn release_values(undo: &mut Undo, is_unneeded: bool) {
     let Some(path) = undo.rescue_file.as_ref().map(|file| file.path.clone()) else { return };
     if !is_unneeded {
-        return say(&format!("The rescue file {} stays. Delete it once you no longer need its values.\n", path.display()));
+        return say(&format!(
+            "The rescue file {} stays. Delete it once you no longer need its values.\n",
+            path.display()
+        ));
     }
     match std::fs::remove_file(&path) {
         Ok(()) => undo.rescue_file = None,
@@ -54,7 +57,9 @@ pub(super) fn release_values(undo: &mut Undo, is_unneeded: bool) {
 
 pub(super) async fn measure(undo: &mut Undo, plan: &Plan, drift: &Drift) -> Option<Vec<Space>> {
     let space = undo.check_space(plan, drift).await;
-    space.map_err(|cause| add_warning(undo, format!("cannot check whether the undo fits the quota: {cause}"))).ok()
+    space
+        .map_err(|cause| add_warning(undo, format!("cannot check whether the undo fits the quota: {cause}")))
+        .ok()
 }
 
 pub(super) fn describe(space: &Space) -> String {
@@ -67,7 +72,12 @@ pub(super) fn find_shortage<'a>(context: &Context, limits: Option<&'a [Space]>) 
 }
 
 /// Refuses a plan that does not fit. It advises a compaction only if that cannot lose the values.
-pub(super) fn check_space(context: &Context, plan: &Plan, limits: Option<&[Space]>, is_saved: bool) -> Result<(), Failure> {
+pub(super) fn check_space(
+    context: &Context,
+    plan: &Plan,
+    limits: Option<&[Space]>,
+    is_saved: bool,
+) -> Result<(), Failure> {
     let Some(space) = find_shortage(context, limits) else { return Ok(()) };
     let repeat = format!("repeat the command with --confirm {}", plan.id);
     let advice = match is_saved {
@@ -83,5 +93,7 @@ pub(super) fn check_space(context: &Context, plan: &Plan, limits: Option<&[Space
         ),
     };
     let problem = describe(space);
-    Err(Failure::failed(format!("nothing was written, because the undo would leave no room for other writes: it {problem}. {advice}")))
+    Err(Failure::failed(format!(
+        "nothing was written, because the undo would leave no room for other writes: it {problem}. {advice}"
+    )))
 }

@@ -86,7 +86,9 @@ impl Past {
             cluster,
             store,
             selected: history,
-            lineage: None,listed: None, resolved: Vec::new(),
+            lineage: None,
+            listed: None,
+            resolved: Vec::new(),
             needs_proof: false,
             awaited: BTreeMap::new(),
             opened: Timestamp::now(),
@@ -202,7 +204,8 @@ impl Past {
             return Ok(state);
         }
         let mut problem = format!("revision {revision} is neither in the cluster nor in the store");
-        let has_discarded = |branch: &&Branch| branch.last < revision && revision <= branch.outline.last_revision;
+        let has_discarded =
+            |branch: &&Branch| branch.last < revision && revision <= branch.outline.last_revision;
         if let Some(Branch { outline, last, .. }) = lineage.branches.iter().rfind(has_discarded) {
             problem += &format!(
                 "'s data of this cluster, which branched off at revision {last}. To read the discarded revision, add \
@@ -383,11 +386,12 @@ impl Past {
         let (selected, mut candidates) = (self.selected.clone(), Vec::new());
         for history in inventory.histories.iter().filter(|history| identity.may_own(history)) {
             if selected.as_ref().is_none_or(|id| *id == history.id) {
-                let evidence = match identity.ancestry(&inventory.histories, history, history.last_revision, None) {
-                    Ancestry::Yes => Evidence::Confirmed,
-                    Ancestry::No => Evidence::Differs,
-                    Ancestry::Unknown => self.compare(history).await?,
-                };
+                let evidence =
+                    match identity.ancestry(&inventory.histories, history, history.last_revision, None) {
+                        Ancestry::Yes => Evidence::Confirmed,
+                        Ancestry::No => Evidence::Differs,
+                        Ancestry::Unknown => self.compare(history).await?,
+                    };
                 candidates.push((history, evidence));
             }
         }
@@ -407,7 +411,9 @@ impl Past {
         let branches = match selected.filter(|_| is_foreign) {
             None => {
                 let all = &inventory.histories;
-                let forks = all.iter().filter_map(|other| Some((other.id.clone(), identity.shared_revision(all, other)?)));
+                let forks = all
+                    .iter()
+                    .filter_map(|other| Some((other.id.clone(), identity.shared_revision(all, other)?)));
                 lineage::choose(all, &candidates, forks.chain(identity.restored_from.clone()))?
             }
             Some(id) => {
@@ -470,9 +476,8 @@ impl Lineage {
             }));
             let backups =
                 outline.backups.iter().rev().filter(|(revision, _)| revision <= last).take(LISTED_MAX);
-            points.extend(
-                backups.map(|(revision, time)| format!("a backup at revision {revision} ({time})")),
-            );
+            points
+                .extend(backups.map(|(revision, time)| format!("a backup at revision {revision} ({time})")));
         }
         points.truncate(2 * LISTED_MAX);
         let mut text = match points.is_empty() {

@@ -37,7 +37,9 @@ impl Past {
     pub(crate) async fn look_up(&self, time: Timestamp) -> Result<Lookup> {
         Ok(match self.cluster.timeline().await? {
             Some(timeline) => Times::new(timeline).look_up(time),
-            None => Lookup::Unknown("the cluster records no times, which needs Kvorum at feature level 4".into()),
+            None => {
+                Lookup::Unknown("the cluster records no times, which needs Kvorum at feature level 4".into())
+            }
         })
     }
 
@@ -60,7 +62,11 @@ impl Past {
             },
             Lookup::Unknown(cause) if self.has_store() => {
                 let stored = self.stored_revision_at(time).await;
-                (stored.map_err(|error| error.reason.error(format!("{error}. Also, {cause}")))?, Source::Archive, true)
+                (
+                    stored.map_err(|error| error.reason.error(format!("{error}. Also, {cause}")))?,
+                    Source::Archive,
+                    true,
+                )
             }
             Lookup::Unknown(cause) => {
                 return Err(Reason::InvalidArgument.error(format!(
@@ -87,7 +93,9 @@ impl Past {
             return None;
         }
         match self.stored_revision_at(time).await {
-            Ok(revision) => (row.revisions.first - 1..=row.revisions.last).contains(&revision).then_some(revision),
+            Ok(revision) => {
+                (row.revisions.first - 1..=row.revisions.last).contains(&revision).then_some(revision)
+            }
             Err(error) if error.reason == Reason::TargetOutsideWindow => None,
             Err(error) => {
                 self.warn(format!("the archive's times are missing: {error}"));
@@ -104,7 +112,9 @@ impl Past {
         }
         self.listed = timeout(OPTIONAL_LISTING_TIME, self.ask(Request::Inventory, |_| Ok(()))).await.ok();
         if self.listed.is_none() {
-            self.warn(format!("the archive's times are missing: the store did not respond in {OPTIONAL_LISTING_TIME:?}"));
+            self.warn(format!(
+                "the archive's times are missing: the store did not respond in {OPTIONAL_LISTING_TIME:?}"
+            ));
         }
         self.listed.is_some()
     }
@@ -117,12 +127,15 @@ impl Past {
             let is_idle = !lineage.is_foreign
                 && (branch.last, *last_revision) == (i64::MAX, self.cluster.start.revision)
                 && *last_time <= time;
-            let revision = match self.ask(Request::RevisionAt { history: id.clone(), time }, |_| Ok(())).await {
+            let revision = match self.ask(Request::RevisionAt { history: id.clone(), time }, |_| Ok(())).await
+            {
                 Err(error) if error.reason == Reason::TargetOutsideWindow && is_idle => *last_revision,
                 Err(error) if error.reason == Reason::TargetOutsideWindow => continue,
                 revision => revision?,
             };
-            if self.selected.as_ref() == Some(id) || lineage.ancestry(branch, revision, Some(time)) != Ancestry::No {
+            if self.selected.as_ref() == Some(id)
+                || lineage.ancestry(branch, revision, Some(time)) != Ancestry::No
+            {
                 self.check_proven(branch, revision).await?;
                 return Ok(revision);
             }
@@ -134,8 +147,13 @@ impl Past {
         let mut own = lineage.branches.iter().filter(|branch| branch.last == i64::MAX);
         let may_arrive = self.opened.duration_since(time) < RECENT
             && own.any(|branch| branch.outline.windows.last().is_some_and(|window| window.end_time < time));
-        let advice = if may_arrive { " yet; if an archiver is running, repeat this after its next upload" } else { "" };
-        Err(after_fork.unwrap_or_else(|| lineage.refuse(format!("no archive has the revision at time {time}{advice}"))))
+        let advice = if may_arrive {
+            " yet; if an archiver is running, repeat this after its next upload"
+        } else {
+            ""
+        };
+        Err(after_fork
+            .unwrap_or_else(|| lineage.refuse(format!("no archive has the revision at time {time}{advice}"))))
     }
 
     /// Returns the revision of a backup, for an undo. The backup must be in the cluster's past, or in the selected history.
@@ -143,7 +161,8 @@ impl Past {
     pub async fn find_backup(&mut self, name: &str) -> Result<i64> {
         self.needs_proof = true;
         let lineage = self.lineage().await?;
-        let (id, revision): (String, i64) = self.ask(Request::Backup { name: name.to_owned() }, |_| Ok(())).await?;
+        let (id, revision): (String, i64) =
+            self.ask(Request::Backup { name: name.to_owned() }, |_| Ok(())).await?;
         match lineage.branches.iter().find(|branch| branch.outline.id == id) {
             Some(branch) => self.check_proven(branch, revision).await.map(|()| revision),
             None => Err(Reason::AmbiguousHistory.error(format!(
@@ -161,13 +180,22 @@ impl Past {
 
     /// Returns the known times of these revisions. A failure is only a warning. Unless `are_wanted`, a time that the
     /// cluster lacks is not worth waiting for the store.
-    pub(crate) async fn times(&mut self, revisions: BTreeSet<i64>, are_wanted: bool) -> BTreeMap<i64, Received> {
+    pub(crate) async fn times(
+        &mut self,
+        revisions: BTreeSet<i64>,
+        are_wanted: bool,
+    ) -> BTreeMap<i64, Received> {
         let mut times = BTreeMap::new();
+        if revisions.is_empty() {
+            return times;
+        }
         let read = async {
             if !self.is_foreign().await?
                 && let Some(own) = self.cluster.timeline().await?.map(Times::new)
             {
-                times.extend(revisions.iter().filter_map(|revision| Some((*revision, own.time_of(*revision)?))));
+                times.extend(
+                    revisions.iter().filter_map(|revision| Some((*revision, own.time_of(*revision)?))),
+                );
             }
             let is_needed = are_wanted && times.len() < revisions.len() && self.has_store();
             if is_needed || (are_wanted || self.is_store_at_hand()) && self.is_store_responding().await {
@@ -175,17 +203,20 @@ impl Past {
             }
             Result::<()>::Ok(())
         };
-        if !revisions.is_empty()
-            && let Err(error) = read.await
-        {
+        if let Err(error) = read.await {
             self.warn(format!("some times of revisions may be missing: {error}"));
         }
         times
     }
 
-    async fn add_stored_times(&mut self, revisions: &BTreeSet<i64>, times: &mut BTreeMap<i64, Received>) -> Result<()> {
+    async fn add_stored_times(
+        &mut self,
+        revisions: &BTreeSet<i64>,
+        times: &mut BTreeMap<i64, Received>,
+    ) -> Result<()> {
         for branch in &self.lineage().await?.branches {
-            let is_rough = |revision: &i64| times.get(revision).is_none_or(|known| known.not_before.is_some());
+            let is_rough =
+                |revision: &i64| times.get(revision).is_none_or(|known| known.not_before.is_some());
             let revisions = revisions.range(..=branch.last).copied().filter(is_rough).collect();
             let request = Request::Times { history: branch.outline.id.clone(), revisions };
             let mut found: BTreeMap<i64, Received> = self.ask(request, |_| Ok(())).await?;

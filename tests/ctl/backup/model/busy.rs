@@ -98,7 +98,8 @@ async fn run(ctl: Ctl<'_>, member: &Member, seed: u64, is_loop: bool) {
     while let count @ ..3 = app.count_users().await {
         compact(member, app.work().await).await;
         let mut child = ctl.command(&format!("{confirm} --rate=1")).spawn().unwrap();
-        until("a transaction", WAIT_TIMEOUT, async || holds(app.count_users().await > count + 1, count)).await;
+        until("a transaction", WAIT_TIMEOUT, async || holds(app.count_users().await > count + 1, count))
+            .await;
         child.kill().await.unwrap();
     }
     // A client deletes a user that has returned, and writes one that has not.

@@ -62,21 +62,27 @@ impl Model<'_> {
         self.log.push(format!("  undo {point}: {confirm:?}"));
         assert_eq!(keys_as_root(self.member()).await, before, "a dry run wrote something");
         let Ok(confirm) = confirm else {
-            let is_empty = values_inside(&before).is_empty() && values_inside(&self.current().states[&revision]).is_empty();
+            let is_empty = values_inside(&before).is_empty()
+                && values_inside(&self.current().states[&revision]).is_empty();
             assert!(!must_succeed || is_empty, "the undo was refused");
             return;
         };
         if point.starts_with("--to-time") {
             // The second part of the ID is the revision. Without an archive, the cluster may round a time down.
             let pinned: i64 = confirm.rsplit('-').nth(1).unwrap().parse().unwrap();
-            assert!(pinned == revision || pinned < revision && !must_succeed, "the time means revision {pinned}");
+            assert!(
+                pinned == revision || pinned < revision && !must_succeed,
+                "the time means revision {pinned}"
+            );
             if pinned < revision {
                 return;
             }
         }
         if root(self.member()).range(&all_keys(revision)).await.is_err() {
             // The values are in the store, so a compaction up to the plan takes nothing from it.
-            let _ = root(self.member()).compact(&CompactionRequest { revision: self.revision(), physical: true }).await;
+            let _ = root(self.member())
+                .compact(&CompactionRequest { revision: self.revision(), physical: true })
+                .await;
         }
         let result = ctl.try_json(&confirm).await.unwrap();
         let (after, expected) = (keys_as_root(self.member()).await, self.current().states[&revision].clone());

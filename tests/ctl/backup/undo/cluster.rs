@@ -307,7 +307,9 @@ fn an_undo_stops_at_the_space_quota_and_names_its_plan() {
             good = put(&member, &format!("a/{index}"), 100_000).await;
         }
         for copy in 0.. {
-            let confirm = ctl.plan(&format!("undo a/ --to-revision={good} --dest-prefix={copy}/ --skip-space-check")).await;
+            let confirm = ctl
+                .plan(&format!("undo a/ --to-revision={good} --dest-prefix={copy}/ --skip-space-check"))
+                .await;
             if let Err(error) = ctl.try_json(&confirm).await {
                 let id = confirm.rsplit('=').next().unwrap();
                 return assert_contains(&error, &["database space exceeded", &format!("--confirm {id}")]);

@@ -23,7 +23,12 @@ async fn quiet_time() -> Timestamp {
 fn a_user_undoes_by_time_without_a_store() {
     kvorum_test(LIMIT, async |ctx| {
         let member = source(ctx).await;
-        let grants = ["role add r", "role grant-permission r --prefix readwrite a/", "user add al:pw", "user grant-role al r"];
+        let grants = [
+            "role add r",
+            "role grant-permission r --prefix readwrite a/",
+            "user add al:pw",
+            "user grant-role al r",
+        ];
         administer(ctx, &member, &[&grants[..], &ENABLE_AUTH].concat()).await;
         let ctl = Ctl(Ctl::without_store(ctx, &member).0.with_flag("--user=al:pw"));
         let good = set(&member, "a/1", "1").await;
@@ -43,14 +48,17 @@ fn a_user_undoes_by_time_without_a_store() {
         let found = &ctl.json("diff a/").await["largestDeletions"][0];
         assert_eq!(
             found["command"],
-            format!("kvorumctl undo a/1 --to-revision {good} --until-revision {mistake} --only-deleted --prefix=false --user=al")
+            format!(
+                "kvorumctl undo a/1 --to-revision {good} --until-revision {mistake} --only-deleted --prefix=false --user=al"
+            )
         );
         let inside = found["time"].as_str().unwrap().parse::<Timestamp>().unwrap() - Duration::from_millis(1);
         let rounded = ctl.json(&format!("history a/1 --at-time={inside}")).await;
         assert_eq!(columns(&rounded["times"], &["revision", "exact"]), "2:false");
         let created = ctl.json("history a/1").await["versions"][0]["time"].as_str().unwrap().to_owned();
         assert_eq!(ctl.text(&format!("history a/1 --at-time=<{created} --print-value-only")).await, "1\n");
-        ctl.fails("undo a/ --to-time=1h", &format!("earliest time that the cluster knows is {created}")).await;
+        ctl.fails("undo a/ --to-time=1h", &format!("earliest time that the cluster knows is {created}"))
+            .await;
         ctl.fails(&format!("undo a/ --to-time={}", time + Duration::from_secs(7200)), "in the future").await;
         ctl.undo(&line).await;
         assert_eq!(contents(&member).await, "a/1=1");
@@ -63,7 +71,8 @@ fn a_named_backup_needs_no_history_after_a_restart() {
         let mut member = source(ctx).await;
         let ctl = Ctl(Store::directory(ctx).at(&member));
         set(&member, "a/1", "1").await;
-        let time: Timestamp = ctl.0.ok("save --name=nightly").await["backup"]["time"].as_str().unwrap().parse().unwrap();
+        let time: Timestamp =
+            ctl.0.ok("save --name=nightly").await["backup"]["time"].as_str().unwrap().parse().unwrap();
         member.stop().await;
         let member = start(member).await;
         compact(&member, delete(&member, "a/1", "").await).await;
@@ -132,9 +141,11 @@ fn a_limit_searches_only_the_newest_revisions() {
         delete(&member, "a", "").await;
         futures::future::join_all((0..300).map(|_| set(&member, "b", "1"))).await;
         set(&member, "a", "2").await;
-        for (flags, revisions, first) in
-            [("b --limit=2", "302 303", 301), ("b --prefix --limit=1", "303", 49), ("a --limit=2", "3 304", 2)]
-        {
+        for (flags, revisions, first) in [
+            ("b --limit=2", "302 303", 301),
+            ("b --prefix --limit=1", "303", 49),
+            ("a --limit=2", "3 304", 2),
+        ] {
             let history = ctl.json(&format!("history {flags}")).await;
             assert_eq!(columns(&history["versions"], &["revision"]), revisions);
             assert_eq!(columns(&history["searched"], &["first", "last"]), format!("{first}:304"));

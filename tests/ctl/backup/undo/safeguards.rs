@@ -40,7 +40,8 @@ fn an_undo_that_does_not_fit_is_refused_and_its_advice_works() {
         assert!(file.metadata().unwrap().mode() & 0o777 == 0o600 && refusal.contains(file.to_str().unwrap()));
         ctl.fails(&line, &format!("--confirm {}", confirm.rsplit('=').next().unwrap())).await;
         let intact = std::fs::read_to_string(&file).unwrap();
-        for damaged in [&intact[..intact.len() / 2], &intact.replacen("\"value\":\"", "\"value\":\"AAAA", 1)] {
+        for damaged in [&intact[..intact.len() / 2], &intact.replacen("\"value\":\"", "\"value\":\"AAAA", 1)]
+        {
             std::fs::write(&file, damaged).unwrap();
             ctl.fails(&confirm, "cannot read the rescue file").await;
         }
@@ -55,14 +56,22 @@ fn a_compaction_during_the_prompt_loses_nothing() {
     kvorum_test(LIMIT, async |ctx| {
         let member = source(ctx).await;
         let ctl = Ctl::without_store(ctx, &member);
-        for (answer, directory) in [("y\n", "/dev/null/missing"), ("y\n", "kvorum/undo"), ("n\n", "kvorum/undo")] {
-            let line = format!("undo a --to-revision={} --rescue-dir={directory}", set(&member, "a", "1").await);
+        for (answer, directory) in
+            [("y\n", "/dev/null/missing"), ("y\n", "kvorum/undo"), ("n\n", "kvorum/undo")]
+        {
+            let line =
+                format!("undo a --to-revision={} --rescue-dir={directory}", set(&member, "a", "1").await);
             delete(&member, "a", "").await;
             let confirm = ctl.plan(&line).await;
-            let shell = format!("{} --endpoints={} {line}", program("kvorumctl").display(), member.client_url);
+            let shell =
+                format!("{} --endpoints={} {line}", program("kvorumctl").display(), member.client_url);
             let mut terminal = tokio::process::Command::new("script");
             terminal.args(["-qfec", &shell, "/dev/null"]).current_dir(ctx.dir()).kill_on_drop(true);
-            let mut child = terminal.stdin(std::process::Stdio::piped()).stdout(std::process::Stdio::piped()).spawn().unwrap();
+            let mut child = terminal
+                .stdin(std::process::Stdio::piped())
+                .stdout(std::process::Stdio::piped())
+                .spawn()
+                .unwrap();
             let (mut keyboard, mut screen) = (child.stdin.take().unwrap(), String::new());
             while !screen.ends_with("[y/N]") {
                 screen.push(child.stdout.as_mut().unwrap().read_u8().await.expect(&screen).into());
@@ -85,11 +94,18 @@ fn the_quotas_of_a_tenant_count_too() {
         let member = source(ctx).await;
         let ctl = Ctl::without_store(ctx, &member);
         let (quota_bytes, history_quota_bytes) = (Some(100_000), Some(10_000));
-        let tenant = Tenant { name: "t".into(), prefix: "t/".into(), quota_bytes, history_quota_bytes, managed: false };
+        let tenant = Tenant {
+            name: "t".into(),
+            prefix: "t/".into(),
+            quota_bytes,
+            history_quota_bytes,
+            managed: false,
+        };
         member.client().call(&TenantSetRequest { tenant: Some(tenant) }).await.unwrap();
         let good = put(&member, "t/a/1", 60_000).await;
         let expected = values(&member).await;
-        ctl.fails(&ctl.plan("undo t/a/ --dest-prefix=t/b/").await, "Raise that quota or delete other keys").await;
+        ctl.fails(&ctl.plan("undo t/a/ --dest-prefix=t/b/").await, "Raise that quota or delete other keys")
+            .await;
         delete(&member, "t/a/1", "").await;
         let confirm = ctl.plan(&format!("undo t/ --to-revision={good}")).await;
         let refusal = ctl.try_json(&confirm).await.unwrap_err();

@@ -61,11 +61,14 @@ impl Kubernetes {
         };
         let settings = &bootstrap.transfer_pod.clone().unwrap_or_default().or(defaults);
         let is_in_place = request.kind == JobKind::Restore && field == "spec.recovery.restore";
-// Another image than the members' may not know the flag.
-if is_in_place && settings.image.is_none() && implies_replacement(observed, &found.cluster.spec, backed_up.as_deref()) {
-source.args.push("--replace".to_owned());
-}
-Ok(import_pod(observed, request, source, settings, &self.image_of(&found.cluster)))
+        // Another image than the members' may not know the flag.
+        if is_in_place
+            && settings.image.is_none()
+            && implies_replacement(observed, &found.cluster.spec, backed_up.as_deref())
+        {
+            source.args.push("--replace".to_owned());
+        }
+        Ok(import_pod(observed, request, source, settings, &self.image_of(&found.cluster)))
     }
 
     pub(super) async fn delete_import_pod(
@@ -113,7 +116,9 @@ Ok(import_pod(observed, request, source, settings, &self.image_of(&found.cluster
                 let spec = require(read, "KvorumBackupSchedule", &schedule.name, field)?.spec;
                 Ok((restore_access(&spec.store, restore, kind), spec.pod, Some(spec.cluster_name)))
             }
-            (.., Some(store)) => Ok((restore_access(store, restore, kind), HelperPodSettings::default(), None)),
+            (.., Some(store)) => {
+                Ok((restore_access(store, restore, kind), HelperPodSettings::default(), None))
+            }
             _ => Err(failure(
                 SourceInvalid,
                 format!("{field}.directory works only without Kubernetes; use store.persistentVolumeClaim"),
