@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use aws_lc_rs::digest::{Context, SHA256};
-use kvorum_client::{Client, Code, Error};
+use kvorum_client::{Client, Error, ErrorKind};
 use kvorum_core::transfer::{FailureReason as Reason, KeyDigest};
 use kvorum_proto::etcdserverpb::RangeRequest;
 use kvorum_proto::mvccpb::KeyValue;
@@ -40,9 +40,9 @@ pub(crate) async fn read(client: &Client, revision: i64) -> Result<Option<KeyDig
 }
 
 fn classify(error: Error) -> Result<Option<KeyDigest>> {
-    match error.code() {
-        Some(Code::OutOfRange) if error.text().is_some_and(|text| text.contains("compacted")) => Ok(None),
-        Some(Code::Unimplemented) => Err(Reason::ReferenceUnavailable
+    match error.kind() {
+        ErrorKind::Compacted => Ok(None),
+        ErrorKind::Unimplemented => Err(Reason::ReferenceUnavailable
             .error("the cluster has no RangeStream call; a drill needs Kvorum, or etcd 3.7 or later")),
         _ => Err(cluster_error(error)),
     }

@@ -6,9 +6,8 @@ use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use jiff::{SignedDuration, Timestamp};
-use kvorum_client::{Agreement, Client, Code, Error, MemberState};
+use kvorum_client::{Agreement, Client, Error, ErrorKind, MemberState, ServerKind};
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
-use kvorum_proto::kvorumpb;
 use tokio::time::timeout;
 
 use crate::Result;
@@ -112,19 +111,18 @@ async fn read_state(client: &Client) -> Result<Option<MemberState>> {
         },
         Err(error) => error.to_string(),
     };
-    // With --listen-client-http-urls the endpoint serves only gRPC. etcd has no standby service.
-    match client.call(&kvorumpb::StatusRequest {}).await {
-        Err(error) if error.code() == Some(Code::Unimplemented) => Ok(None),
+    // With --listen-client-http-urls the endpoint serves only gRPC.
+    match client.server_kind().await {
+        Ok(ServerKind::Etcd) => Ok(None),
         _ => Err(Reason::ClusterUnavailable.error(format!("cannot read the cluster's epoch: {problem}"))),
     }
 }
 
 pub(crate) fn cluster_error(error: Error) -> TransferError {
-    match error.code() {
-        // etcd reports a missing user name and a wrong password as invalid arguments.
-        Some(Code::PermissionDenied | Code::Unauthenticated | Code::InvalidArgument) => access_denied(error),
-        _ => Reason::ClusterUnavailable.error(format!("cannot read from the cluster: {error}")),
+    if error.is_denied() || error.kind() == ErrorKind::InvalidToken {
+        return access_denied(error);
     }
+    Reason::ClusterUnavailable.error(format!("cannot read from the cluster: {error}"))
 }
 
 pub(crate) fn access_denied(cause: impl std::fmt::Display) -> TransferError {

@@ -19,7 +19,7 @@ pub(crate) struct Protection {
 impl Protection {
     pub(crate) async fn of(member: &Client) -> Result<Protection, TransferError> {
         let requires_certificate = member.has_certificate()
-            && feed::head(&member.as_stranger()).await.is_err_and(|error| !feed::is_denied(&error));
+            && feed::head(&member.as_stranger()).await.is_err_and(|error| !error.is_denied());
         // This also shows that the member was up when it refused the stranger.
         Ok(Protection { has_users: source::auth_status(member).await?.enabled, requires_certificate })
     }

@@ -6,7 +6,7 @@
 //! A target stops reading the source when the migration is finished. It first marks its fence with another role and then looks
 //! for a record, so either the command sees the mark and refuses, or the target sees the record.
 
-use kvorum_client::Client;
+use kvorum_client::{Client, ErrorKind};
 use kvorum_core::transfer::migration::{MigrationPhase, MigrationStatus};
 use kvorum_core::transfer::switch::{is_fence, latest_return_record, return_record};
 use kvorum_core::transfer::{FailureReason, TransferError};
@@ -131,7 +131,7 @@ pub(crate) async fn rule_out(
 
 async fn add_role(source: &Client, name: String) -> Result<(), TransferError> {
     match source.call(&pb::AuthRoleAddRequest { name }).await {
-        Err(error) if error.text() != Some("etcdserver: role name already exists") => Err(failure(error)),
+        Err(error) if error.kind() != ErrorKind::RoleExists => Err(failure(error)),
         _ => Ok(()),
     }
 }

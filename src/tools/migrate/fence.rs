@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_client::Client;
+use kvorum_client::{Client, ErrorKind};
 use kvorum_core::transfer::migration::{MigrationPhase, MigrationStatus};
 use kvorum_core::transfer::switch::{FENCE_PREFIX, SwitchMode as Mode, fence_id, is_fence};
 use kvorum_core::transfer::{FailureReason, TransferError};
@@ -17,7 +17,6 @@ use crate::{Migration, describe, emergency, position, source_changed};
 use kvorum_transfer::feed::Position;
 use kvorum_transfer::load::Import;
 
-const CORRUPT: &str = "etcdserver: corrupt cluster";
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
@@ -67,7 +66,7 @@ pub(crate) async fn refuses_writes(source: &Client) -> Result<bool, TransferErro
     let key = format!("kvorum-fence-probe-{:032x}", rand::random::<u128>());
     match source.delete_range(&pb::DeleteRangeRequest { key: key.into(), ..Default::default() }).await {
         Ok(_) => Ok(false),
-        Err(error) if error.text() == Some(CORRUPT) => Ok(true),
+        Err(error) if error.kind() == ErrorKind::Corrupt => Ok(true),
         Err(error) => Err(failure(error)),
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use kvorum_client::{Client, Code, Error};
+use kvorum_client::{Client, Error, ErrorKind};
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::transfer::check::Hazard;
 use kvorum_core::transfer::migration::MigrationStatus;
@@ -121,7 +121,7 @@ pub(crate) async fn check_members(target: &Client) -> Result<(), TransferError> 
             Err(error) if error.reason() == Some(ReasonCode::ForwardingUnavailable) => {
                 return Err(refused(format!("{endpoint}: {error}")));
             }
-            Err(error) if error.code() == Some(Code::Unimplemented) => {
+            Err(error) if error.kind() == ErrorKind::Unimplemented => {
                 return Err(refused(format!("{endpoint} cannot forward; upgrade it to Kvorum 0.3 or later")));
             }
             Err(error) if !has_passed => return Err(LoadError::from(error).into()),

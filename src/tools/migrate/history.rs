@@ -7,19 +7,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join;
-use kvorum_client::Client;
+use kvorum_client::{Client, ErrorKind};
 use kvorum_core::transfer::TransferError;
 use kvorum_core::types::Revision;
 use kvorum_proto::etcdserverpb::RangeRequest;
-use kvorum_proto::mvccpb::KeyValue;
 use kvorum_transfer::feed::{Feed, FeedError, Position, Update, ZERO};
 use kvorum_transfer::load::{Import, LoadError};
 
-use crate::source::{self, COMPACTED, failure};
+use crate::source::{self, failure};
 use crate::{Stop, source_changed};
 
 const COMPARE_TIMEOUT: Duration = Duration::from_mins(10);
-const PAGE_KEYS: i64 = 500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Comparison {
@@ -44,9 +42,19 @@ pub(crate) async fn compare(
     }
     // Hashes also differ if the clusters are compacted at different revisions.
     let mut after = Bytes::new();
+    let mut pages = target.pages(RangeRequest { key: ZERO, range_end: ZERO, revision, ..Default::default() });
     loop {
-        let (ours, more) = match read_page(&target, import, revision, &after).await {
-            Err(error) if error.to_string().contains(COMPACTED) => return Ok(Comparison::TargetCompacted),
+        let page = match import {
+            Some(import) => import.scan(revision, after.clone()).await.map(|page| (page.kvs, page.more)),
+            None => pages
+                .next()
+                .await
+                .map(Option::unwrap_or_default)
+                .map(|page| (page.kvs, page.more))
+                .map_err(LoadError::from),
+        };
+        let (ours, more) = match page {
+            Err(LoadError::Compacted(_)) => return Ok(Comparison::TargetCompacted),
             page => page?,
         };
         // etcd counts all keys of a range whatever the limit, so the range ends with the page.
@@ -55,7 +63,7 @@ pub(crate) async fn compare(
         let limit = ours.len() as i64 + 1;
         let page = RangeRequest { key: successor(&after), range_end, revision, limit, ..Default::default() };
         match source.range(&page).await {
-            Err(error) if error.text() == Some(COMPACTED) => return Ok(Comparison::SourceCompacted),
+            Err(error) if error.kind() == ErrorKind::Compacted => return Ok(Comparison::SourceCompacted),
             Err(error) => return Err(failure(error)),
             Ok(theirs) if theirs.kvs != ours => return Ok(Comparison::Different),
             Ok(_) => {}
@@ -67,25 +75,6 @@ pub(crate) async fn compare(
 
 fn successor(key: &Bytes) -> Bytes {
     [&key[..], b"\0"].concat().into()
-}
-
-async fn read_page(
-    target: &Client,
-    import: Option<&Import>,
-    revision: i64,
-    after: &Bytes,
-) -> Result<(Vec<KeyValue>, bool), LoadError> {
-    if let Some(import) = import {
-        return import.scan(revision, after.clone()).await.map(|page| (page.kvs, page.more));
-    }
-    let page = RangeRequest {
-        key: successor(after),
-        range_end: ZERO,
-        revision,
-        limit: PAGE_KEYS,
-        ..Default::default()
-    };
-    Ok(target.range(&page).await.map(|page| (page.kvs, page.more))?)
 }
 
 /// The source's changes that continue the target's copy.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use kvorum_client::{Client, Code, Error};
+use kvorum_client::{Client, Error, ErrorKind};
 use kvorum_core::transfer::{FailureReason, TransferError};
 use kvorum_proto::{etcdserverpb as pb, kvorumpb};
 use kvorum_snapshot::{AuthImage, Checksum};
@@ -15,7 +15,6 @@ use kvorum_transfer::ScratchFile;
 use kvorum_transfer::feed::{self, Position, ZERO};
 use kvorum_transfer::load::{LoadError, blocking};
 
-pub(crate) const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 /// A leader that is cut off does not know it at once.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Older releases cannot report their auth status.
@@ -32,7 +31,7 @@ pub(crate) fn unavailable(cause: impl std::fmt::Display) -> TransferError {
 }
 
 pub(crate) fn failure(error: Error) -> TransferError {
-    if feed::is_denied(&error) { denied(error) } else { unavailable(error) }
+    if error.is_denied() { denied(error) } else { unavailable(error) }
 }
 
 pub(crate) async fn head(source: &Client) -> Result<Position, TransferError> {
@@ -48,7 +47,7 @@ pub(crate) async fn current_member(source: &Client) -> Result<(Client, Position)
     while let Some(Ok((head, member))) = probes.next().await {
         match head {
             Ok(head) => return Ok((member, head)),
-            Err(error) if feed::is_denied(&error) => return Err(denied(error)),
+            Err(error) if error.is_denied() => return Err(denied(error)),
             Err(error) => last = error,
         }
     }
@@ -109,7 +108,7 @@ async fn is_compacted(source: &Client, revision: i64) -> Result<bool, Error> {
         .range(&pb::RangeRequest { key: ZERO, revision, count_only: true, ..Default::default() })
         .await
     {
-        Err(error) if error.text() == Some(COMPACTED) => Ok(true),
+        Err(error) if error.kind() == ErrorKind::Compacted => Ok(true),
         result => result.map(|_| false),
     }
 }
@@ -149,7 +148,7 @@ pub(crate) async fn read_auth(member: &Client, scratch_dir: &Path) -> Result<Aut
         Ok(kvorumpb::Auth { enabled, revision, users, roles }) => {
             Ok(AuthImage { enabled, revision, users, roles })
         }
-        Err(error) if error.code() == Some(Code::Unimplemented) => {
+        Err(error) if error.kind() == ErrorKind::Unimplemented => {
             let file = download(member, scratch_dir, |_, _| {}).await?;
             let scan = move || kvorum_snapshot::scan(&file.path(), Checksum::Ignore, |_| Ok(()), &|_, _| {});
             Ok(blocking(scan).await.map_err(LoadError::from)?.auth)

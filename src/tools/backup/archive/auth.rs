@@ -11,7 +11,6 @@ use kvorum_proto::etcdserverpb::AuthStatusRequest;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::feed::is_denied;
 use crate::layout::AuthVersion;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -34,7 +33,7 @@ impl AuthWatch {
         match timeout(READ_TIMEOUT, client.call(&AuthStatusRequest {})).await.ok()? {
             Ok(status) => Some(AuthVersion::new(status.auth_revision, status.enabled)),
             // etcd keeps sending events to a watch that began before auth was enabled.
-            Err(error) if is_denied(&error) => {
+            Err(error) if error.is_denied() => {
                 Some(AuthVersion { enabled: true, ..self.get().unwrap_or(AuthVersion::INITIAL) })
             }
             Err(_) => None,

@@ -2,7 +2,7 @@
 //! survey also works without a leader or without credentials.
 
 use futures::future::join_all;
-use kvorum_client::{Client, Code, Consistency, Error, MemberState};
+use kvorum_client::{Client, Code, Consistency, Error, ErrorKind, MemberState};
 use kvorum_core::types::MemberId;
 use kvorum_proto::etcdserverpb as pb;
 
@@ -179,6 +179,5 @@ async fn check_read(client: &Client) -> Result<(), String> {
 }
 
 fn is_denied(error: &Error) -> bool {
-    matches!(error.code(), Some(Code::PermissionDenied | Code::Unauthenticated))
-        || error.text() == Some("etcdserver: user name is empty")
+    error.is_denied() || error.kind() == ErrorKind::InvalidToken
 }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt, TryStreamExt, stream};
+use kvorum_client::ErrorKind;
 use kvorum_core::transfer::switch::SwitchMode as Mode;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::switch_request::Action;
@@ -13,7 +14,6 @@ use kvorum_proto::kvorumpb::{Drain, Empty, GrantedLease, InspectRequest, Standby
 use kvorum_transfer::feed::ZERO;
 use kvorum_transfer::load::has_guards;
 
-use super::write::LEASE_NOT_FOUND;
 use super::{Break, Mirror, at_source, at_target, foreign_write};
 use crate::forward::no_lists;
 use crate::history::{self, Comparison};
@@ -148,7 +148,7 @@ impl Mirror<'_> {
                 return Ok(());
             }
             match member.call(&pb::LeaseRevokeRequest { id }).await {
-                Err(error) if error.text() != Some(LEASE_NOT_FOUND) => Err(error),
+                Err(error) if error.kind() != ErrorKind::LeaseNotFound => Err(error),
                 _ => Ok(()),
             }
         };

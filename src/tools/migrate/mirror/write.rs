@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use kvorum_client::{Code, Error};
+use kvorum_client::{Error, ErrorKind};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_transfer::feed::Change;
 use kvorum_transfer::load::blocking;
@@ -13,7 +13,7 @@ use tokio::time::sleep;
 
 use super::rewrite::{Rewrite, chain, rewrite};
 use super::{Break, Mirror, at_source, at_target, foreign_write};
-use crate::source::{self, COMPACTED};
+use crate::source;
 
 pub(super) const IN_FLIGHT_MAX: usize = 128;
 /// A batch that stays in order for this many revisions allows a shorter interval.
@@ -25,7 +25,6 @@ const TIMER_MIN: Duration = Duration::from_millis(2);
 const CAPACITY_MAX: f64 = 300.0;
 /// The TTL of a lease that has ended in the target before its keys are mirrored.
 const ENDED_LEASE_TTL: i64 = 60;
-pub(super) const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
 
 /// Returns how many revisions a second can be expected to reach a source that commits one write in this time.
 ///
@@ -111,7 +110,7 @@ impl Mirror<'_> {
         });
         let results: Vec<_> = sends.buffered(IN_FLIGHT_MAX).collect().await;
         // Only the source's own refusal shows that a request cannot arrive later.
-        let is_unanswered = |error: &&Error| error.text() != Some(LEASE_NOT_FOUND) && !is_permanent(error);
+        let is_unanswered = |error: &&Error| error.kind() != ErrorKind::LeaseNotFound && !is_permanent(error);
         if let Some(error) = results.iter().filter_map(|result| result.as_ref().err()).find(is_unanswered) {
             return Err(at_source(error.clone()));
         }
@@ -132,7 +131,7 @@ impl Mirror<'_> {
     async fn write(&self, change: &Change) -> Result<(), Break> {
         let rewritten = rewrite(&self.member, change).await.map_err(at_source)?;
         let mut result = self.send(&rewritten).await;
-        if result.as_ref().is_err_and(|error| error.text() == Some(LEASE_NOT_FOUND)) {
+        if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::LeaseNotFound) {
             let ids = change.events.iter().filter_map(|event| event.kv.as_ref()).map(|kv| kv.lease);
             for id in ids.filter(|id| *id != 0).collect::<BTreeSet<_>>() {
                 let lease = self.migration.target.call(&pb::LeaseTimeToLiveRequest { id, keys: false }).await;
@@ -170,7 +169,7 @@ impl Mirror<'_> {
         self.keeper.record_grant(id);
         match self.member.call(&pb::LeaseGrantRequest { id, ttl }).await {
             Ok(_) => Ok(()),
-            Err(error) if error.text() == Some("etcdserver: lease already exists") => Ok(()),
+            Err(error) if error.kind() == ErrorKind::LeaseExists => Ok(()),
             Err(error) if is_permanent(&error) => {
                 Err(Break::Diverged(format!("the source refused a lease: {error}")))
             }
@@ -182,7 +181,7 @@ impl Mirror<'_> {
     pub(super) async fn compact(&mut self, revision: i64, mirrored: i64) -> Result<(), Break> {
         if revision > self.compacted && revision <= mirrored {
             match self.member.compact(&pb::CompactionRequest { revision, physical: false }).await {
-                Err(error) if error.text() != Some(COMPACTED) => return Err(at_source(error)),
+                Err(error) if error.kind() != ErrorKind::Compacted => return Err(at_source(error)),
                 _ => self.compacted = revision,
             }
         }
@@ -193,13 +192,10 @@ impl Mirror<'_> {
 
 /// Returns whether the request itself is refused, such as for its size or the quota.
 fn is_permanent(error: &Error) -> bool {
-    let is_about_request = |text: &str| {
-        ["too many operations", "duplicate key", "too large", "larger than max", "space exceeded"]
-            .iter()
-            .any(|cause| text.contains(cause))
-    };
-    matches!(error.code(), Some(Code::InvalidArgument | Code::ResourceExhausted | Code::OutOfRange))
-        && error.text().is_some_and(is_about_request)
+    matches!(
+        error.kind(),
+        ErrorKind::TooManyOperations | ErrorKind::DuplicateKey | ErrorKind::TooLarge | ErrorKind::NoSpace
+    )
 }
 
 #[cfg(test)]

@@ -27,6 +27,8 @@ pub enum LoadError {
     OutOfOrder(String),
     #[error("the target cluster refused the import: {0}")]
     Refused(String),
+    #[error("the target cluster refused the import: {0}")]
+    Compacted(String),
     /// The data exceeds the cluster's quota, memory or disk.
     #[error("the target cluster refused the import: {0}")]
     NoSpace(String),
@@ -41,6 +43,7 @@ impl From<Error> for LoadError {
             (Some(ReasonCode::StandbyOutOfOrder), _) => Self::OutOfOrder(text),
             (Some(ReasonCode::StandbyNoSpace), _) => Self::NoSpace(text),
             (Some(ReasonCode::StandbySealed), _) => Self::Sealed,
+            (_, ErrorKind::Compacted) => Self::Compacted(text),
             (_, ErrorKind::Unimplemented) => {
                 Self::Refused("it has no standby service; --endpoints must name Kvorum 0.2 or later".into())
             }
