@@ -20,7 +20,7 @@ pub use error::{Error, FileError};
 pub use export::Export;
 pub use file::{Checksum, compacted_revision, hash_kv, load_file, scan, status, summarize, validate, verify};
 #[doc(hidden)]
-pub use file::{applied, fingerprint};
+pub use file::{applied, fences, fingerprint};
 #[doc(hidden)]
 pub use import::Applied;
 pub use import::{Snapshot, Summary, load};
@@ -32,7 +32,7 @@ pub use status::Status;
 #[doc(hidden)]
 pub use status::read as read_status;
 #[doc(hidden)]
-pub use stream::StreamValidator;
+pub use stream::{RecordStream, StreamValidator};
 
 /// Receives the bytes processed so far and the total.
 pub type Progress<'a> = &'a (dyn Fn(u64, u64) + Sync);
