@@ -53,6 +53,7 @@ mod timing;
 mod tls;
 mod tls_operator;
 mod top;
+mod tour;
 mod traces;
 mod transfer;
 mod undo_apiserver;

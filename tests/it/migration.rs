@@ -12,5 +12,6 @@ mod promote;
 mod source_load;
 mod source_members;
 mod switch;
+mod tenants;
 mod unknown;
 mod way_back;
