@@ -47,7 +47,7 @@ fn backups_drills_and_restores_say_that_they_lack_the_limits_and_a_script_sets_t
 }
 
 #[test]
-fn an_undo_warns_of_a_quota_and_resumes_once_that_is_raised() {
+fn an_undo_beyond_a_quota_is_refused_until_that_is_raised() {
     kvorum_test(LIMIT, async |ctx| {
         let member = &start(ctx, 1, &[]).await.members[0];
         let [root, a, _] = enable_auth(member).await;
@@ -56,15 +56,16 @@ fn an_undo_warns_of_a_quota_and_resumes_once_that_is_raised() {
         let undo =
             format!("--user=a:pw undo /a/ --max-txn-ops=2 --to-revision={}", delete(&a, "/a/").await - 1);
         let plan = async || ctl(member, &format!("{undo} --dry-run")).await.unwrap();
-        assert!(!plan().await.contains("tenant"));
+        assert!(!plan().await.contains("does not fit"));
         set(&root, "a", 220_000).await;
         let plan = plan().await;
-        assert_has(&plan, "to tenant \"a\", whose quotas leave");
+        assert_has(&plan, "does not fit");
         let confirm = format!(
-            "{undo} --confirm={}",
+            "{undo} --rescue-dir={} --confirm={}",
+            ctx.dir().display(),
             plan.split(' ').skip_while(|word| *word != "--confirm").nth(1).unwrap()
         );
-        assert_has(&ctl(member, &confirm).await.unwrap_err(), "tenant \"a\" uses");
+        assert_has(&ctl(member, &confirm).await.unwrap_err(), "of tenant \"a\", which has");
         set(&root, "a", 320_000).await;
         ctl(member, &confirm).await.unwrap();
         assert_eq!(usage(&a, "a").await.keys, 6);
