@@ -52,11 +52,23 @@ pub struct Plan {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
     Cluster,
-    Store,
+    /// Computing the plan again needs the destination's history from this revision on.
+    Store {
+        needed_revision: i64,
+    },
     RescueFile,
 }
 
 impl Plan {
+    /// Returns how far the destination can be compacted without voiding the plan, once its values are saved.
+    #[doc(hidden)]
+    pub fn compaction_limit(&self) -> i64 {
+        match self.origin {
+            Origin::Store { needed_revision } => needed_revision,
+            Origin::Cluster | Origin::RescueFile => self.id.revision,
+        }
+    }
+
     pub(crate) fn creates(&self, key: &Bytes) -> bool {
         let found = self.writes.binary_search_by(|write| write.key.cmp(key));
         found.is_ok_and(|index| self.writes[index].kind() == Kind::Created)
@@ -176,7 +188,9 @@ impl Undo {
             return Err(mismatch(confirmed));
         }
         self.warn_of_neighbors(&writes, [&desired, &current]);
-        let origin = if desired.is_stored { Origin::Store } else { Origin::Cluster };
+        let until_in_cluster = until.as_ref().filter(|state| is_same_cluster && !state.is_stored);
+        let needed_revision = until_in_cluster.map_or(revision, |state| state.revision);
+        let origin = if desired.is_stored { Origin::Store { needed_revision } } else { Origin::Cluster };
         let leadership = self.target().cluster.leadership_of(revision).await?;
         Ok(Plan { id, desired, until_revision, writes, skipped, leadership, origin })
     }

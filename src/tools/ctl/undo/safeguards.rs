@@ -85,7 +85,7 @@ pub(super) fn check_space(
         true => format!(
             "Raise that limit, or free the space of deleted and replaced values with these commands. This plan's values \
              are safe, but they discard all other history:\n  {}\n  {}\nThen {repeat}",
-            context.suggest(&format!("compaction --physical {}", plan.id.revision)),
+            context.suggest(&format!("compaction --physical {}", plan.compaction_limit())),
             context.suggest("defrag --cluster --command-timeout=10m"),
         ),
         false => format!(
