@@ -164,6 +164,12 @@ fn an_undeclared_restore_wins_with_a_warning_and_fails_the_originals_drill() {
         store.ok(&advice).await;
         assert_eq!(store.ok("drill --schedule=s").await["history"], original);
         assert_eq!(store.ok(SAVE).await["unrelated"]["count"], 0);
+
+        let (undeclared, _) = store.restore("restore").await;
+        save(&store.at(&undeclared), "undeclared").await;
+        let (replacement, _) = store.restore("restore --replace").await;
+        save(&store.at(&replacement), "replacement").await;
+        assert!(latest(&store).await.1.contains(&format!("history {original} and may be a copy")));
     });
 }
 

@@ -82,16 +82,6 @@ impl<'a> History<'a> {
             .collect()
     }
 
-    /// Returns the ancestors of its own fork, without those that it inherited from them.
-    pub(crate) fn parents(&self) -> Vec<&'a Ancestor> {
-        let (all, source) =
-            (self.ancestors(), self.backups.first().and_then(|first| first.manifest.continues.first()));
-        let fork = all.iter().map(|ancestor| ancestor.seen_time).max().unwrap_or_default();
-        let is_own =
-            |ancestor: &&Ancestor| ancestor.seen_time == fork && (fork.is_some() || source == Some(ancestor));
-        all.into_iter().filter(is_own).collect()
-    }
-
     /// Returns whether no restore or migration separates the two, but at most a recovery, a rollback or a clone.
     pub(crate) fn has_volumes_of(&self, other: &History<'_>) -> bool {
         let incarnation = self.timeline().incarnation;
@@ -100,6 +90,17 @@ impl<'a> History<'a> {
 }
 
 impl<'a> Histories<'a> {
+    /// Returns the ancestors of a history's own fork, without those that it inherited from them.
+    pub(crate) fn parents(&self, history: &History<'a>) -> Vec<&'a Ancestor> {
+        let mut own = history.ancestors();
+        for parent in history.ancestors().into_iter().filter_map(|ancestor| self.get(&ancestor.history)) {
+            own = &own - &parent.ancestors();
+        }
+        // Only the times show what it inherited from a history that has been deleted.
+        let fork = own.iter().filter_map(|ancestor| ancestor.seen_time).max();
+        own.into_iter().filter(|ancestor| ancestor.seen_time == fork).collect()
+    }
+
     /// A cluster keeps the role of its restore through recoveries and rollbacks.
     pub(crate) fn role(&self, history: &History<'a>) -> Option<Role> {
         let earlier = history.predecessors().into_iter().filter_map(|id| self.get(id));
@@ -142,7 +143,7 @@ impl<'a> Histories<'a> {
 
     /// Returns the histories that `child` was declared to replace, whether or not they have lived on.
     pub(crate) fn replaced_by(&self, child: &History<'a>) -> Vec<&History<'a>> {
-        let parents = child.parents().into_iter().map(|parent| parent.history.as_str());
+        let parents = self.parents(child).into_iter().map(|parent| parent.history.as_str());
         let replaced = parents.chain(child.distinct_from());
         let replaced = replaced.filter(|id| self.role_towards(child, id) == Some(Role::Replacement));
         replaced.filter_map(|id| self.get(id)).collect()
@@ -153,7 +154,7 @@ impl<'a> Histories<'a> {
     pub(crate) fn forked_before(&self, parent: &str, time: Timestamp) -> Vec<(&History<'a>, bool)> {
         let last = self.get(parent).map_or(0, |parent| parent.summary().revision);
         let forks = self.iter().filter(|child| !self.is_copy_of(child.id, parent)).filter_map(|child| {
-            let fork = child.parents().into_iter().find(|fork| fork.history == parent)?;
+            let fork = self.parents(child).into_iter().find(|fork| fork.history == parent)?;
             let has_taken_over = self.role_towards(child, parent) == Some(Role::Replacement)
                 || (fork.migrated && last <= fork.revision);
             (fork.fork_time().unwrap_or_else(|| child.extent().start_time) < time)

@@ -84,6 +84,14 @@ impl ClusterIdentity {
         if time.is_some_and(|time| self.is_after_fork(all, history, revision, time)) {
             return Ancestry::No;
         }
+        // No leadership writes revision 1, which is the empty store.
+        if revision == 1
+            && self.may_own(history)
+            && self.member.leaderships.is_some()
+            && history.ends.iter().all(|end| end.revision == 1 || end.leaderships.is_some())
+        {
+            return Ancestry::Yes;
+        }
         let own = self.member.leaderships.as_ref();
         // An import gives the cluster new leaderships, so those of the point that it imported stand in for them.
         let table = match self.find_fork(all, history).filter(|_| {

@@ -29,12 +29,21 @@ pub(crate) fn find(catalog: &Catalog, selection: &Selection, chosen: &str) -> Ve
             ("forked", histories.forked_before(chosen.id, *time).first().map(|(child, _)| child.id))
         }
     };
-    let found = [
-        ("undeclared", find_possible_original(&histories, chosen, schedule.as_deref())),
-        ("skipped-copy", histories.iter().find(is_skipped).map(|copy| copy.id)),
-        rival,
-    ];
-    found.into_iter().filter_map(|(code, other)| Some(format!("{code}:{}:{}", chosen.id, other?))).collect()
+    // A possible copy stays one if it is recovered or replaced.
+    let sources = chosen.ancestors().into_iter().filter_map(|fork| {
+        histories.get(&fork.history).filter(|source| fork.revision > 0 || source.has_volumes_of(chosen))
+    });
+    let continued = histories.continued_by(chosen.id);
+    let undeclared = std::iter::once(chosen)
+        .chain(sources.filter(|source| continued.contains(source.id)))
+        .find_map(|copy| {
+            let original = find_possible_original(&histories, copy, schedule.as_deref())?;
+            Some(format!("undeclared:{}:{original}", copy.id))
+        });
+    let found = [("skipped-copy", histories.iter().find(is_skipped).map(|copy| copy.id)), rival];
+    let found =
+        found.into_iter().filter_map(|(code, other)| Some(format!("{code}:{}:{}", chosen.id, other?)));
+    undeclared.into_iter().chain(found).collect()
 }
 
 /// Returns the history that the restore would have chosen if `chosen` had been declared a copy.
@@ -44,7 +53,7 @@ fn find_possible_original<'a>(
     schedule: Option<&str>,
 ) -> Option<&'a str> {
     let continued = histories.continued_by(chosen.id);
-    let undeclared = chosen.parents().into_iter().filter_map(|fork| {
+    let undeclared = histories.parents(chosen).into_iter().filter_map(|fork| {
         let parent = histories.get(&fork.history).filter(|parent| continued.contains(parent.id))?;
         // A recovery, a migration or a new digest key is a sign of a copy only together with a new schedule.
         let is_restore =
@@ -62,7 +71,10 @@ fn find_possible_original<'a>(
 fn find_outliving<'a>(histories: &Histories<'a>, chosen: &History<'a>) -> Option<&'a str> {
     let has_written = |parent: &&History<'_>| {
         let revision = parent.summary().revision;
-        chosen.parents().iter().any(|fork| fork.history == parent.id && fork.seen_revision < revision)
+        histories
+            .parents(chosen)
+            .iter()
+            .any(|fork| fork.history == parent.id && fork.seen_revision < revision)
     };
     histories.replaced_by(chosen).into_iter().find(has_written).map(|parent| parent.id)
 }
