@@ -81,7 +81,10 @@ impl Model<'_> {
         if root(self.member()).range(&all_keys(revision)).await.is_err() {
             // The values are in the store, so a compaction up to the plan takes nothing from it.
             let _ = root(self.member())
-                .compact(&CompactionRequest { revision: self.revision(), physical: true })
+                .compact(&kvorum::proto::etcdserverpb::CompactionRequest {
+                    revision: self.revision(),
+                    physical: true,
+                })
                 .await;
         }
         let result = ctl.try_json(&confirm).await.unwrap();

@@ -63,8 +63,7 @@ fn a_compaction_during_the_prompt_loses_nothing() {
                 format!("undo a --to-revision={} --rescue-dir={directory}", set(&member, "a", "1").await);
             delete(&member, "a", "").await;
             let confirm = ctl.plan(&line).await;
-            let shell =
-                format!("{} --endpoints={} {line}", program("kvorumctl").display(), member.client_url);
+            let shell = format!("{} --endpoints={} {line}", program("kvorumctl"), member.client_url);
             let mut terminal = tokio::process::Command::new("script");
             terminal.args(["-qfec", &shell, "/dev/null"]).current_dir(ctx.dir()).kill_on_drop(true);
             let mut child = terminal
