@@ -12,6 +12,7 @@ parts=(
   install-registry
   upgrade-hosts upgrade-kubernetes
   guarantee-data guarantee-backups guarantee-availability guarantee-access guarantee-moving guarantee-operators
+  guarantee-tenants
   conformance-common conformance-e2e conformance-integration conformance-kubernetes conformance-robustness
 )
 last_release=0.4
@@ -97,6 +98,8 @@ part_guarantee_access() {
   run_tests it every_route_denies_by_default secrets_reach_neither_logs_nor_the_wal
   run_scenarios auth-required
 }
+
+part_guarantee_tenants() { run_tests it tenants:: a_user_that_holds_all_its_watchers_leaves_some_for_another; }
 
 part_guarantee_moving() {
   run_tests it a_cluster_under_load_keeps_every_write_and_cannot_return_to_its_original_files

@@ -202,7 +202,7 @@ fn the_guarantees_have_one_table_for_each_area() {
     let page = read(&root().join("docs/guarantees.md"));
     let sections = page.split("\n## ").filter(|section| table_rows(section).next().is_some());
     let areas: Vec<_> = sections.filter_map(|section| section.lines().next()).collect();
-    assert_eq!(areas, ["Data", "Backups", "Availability", "Access", "Moving", "Operators"]);
+    assert_eq!(areas, ["Data", "Backups", "Availability", "Access", "Tenants", "Moving", "Operators"]);
 }
 
 #[test]
