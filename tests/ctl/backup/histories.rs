@@ -153,12 +153,15 @@ fn a_cluster_continues_its_own_earlier_restores_unless_they_live_on() {
         }
         let mut replaced = Vec::new();
         for (index, backup) in ["too-old", "right", "after-0", "too-old"].into_iter().enumerate() {
-            let (restored, _) = store.restore(&format!("restore --backup={backup} --replace")).await;
+            let (restored, _) = store.restore(&format!("restore --backup={backup}")).await;
             replaced.push(std::mem::replace(&mut cluster, restored));
             let revision = put(&cluster, "new", 8).await;
             assert_eq!(save(&store.at(&cluster), &format!("after-{index}")).await.1, 0, "{backup}");
             let latest = store.ok("verify").await;
-            assert_eq!((&latest["revision"], warnings(&latest).as_str()), (&revision.into(), ""));
+            assert!(
+                latest["revision"] == revision && warnings(&latest).contains("may be a copy"),
+                "{latest}"
+            );
         }
         save(&store.at(&replaced[2]), "still-running").await;
         store.fails("verify", Reason::AmbiguousHistory).await;
@@ -289,6 +292,7 @@ fn a_forced_copy_does_not_replace_a_cluster_that_lives_on() {
             .await;
         copy.flags.push("--force-new-cluster".into());
         let (production, copy) = (start(production).await, start(copy).await);
+        super::lineage::register(ctx, &copy).await;
         assert_eq!(save(&store.at(&copy), "copy-1").await.1, 0);
         put(&production, "b", 8).await;
         save(&store, "production-2").await;

@@ -32,6 +32,12 @@ pub(super) async fn roll_back(ctx: &TestContext, mut member: Member) -> Member {
     start_on_copy(ctx, member).await
 }
 
+/// Puts a moved member's peer URL into the member list.
+pub(super) async fn register(ctx: &TestContext, member: &Member) {
+    let id = member.client().status().await.unwrap().header.unwrap().member_id;
+    administer(ctx, member, &[&format!("member update {id:x} --peer-urls={}", member.peer_url)]).await;
+}
+
 async fn save(store: &Store<'_>, name: &str) -> String {
     store.ok(&format!("{SAVE} --name={name}")).await["backup"]["history"].as_str().unwrap().to_owned()
 }
@@ -101,8 +107,7 @@ fn a_member_away_from_its_peer_url_prunes_nothing_until_it_is_registered() {
         assert!(latest(&store).await.1.contains("may be a copy"));
         assert_eq!(save(&store, "production-2").await, original);
 
-        let id = clone.client().status().await.unwrap().header.unwrap().member_id;
-        administer(ctx, &clone, &[&format!("member update {id:x} --peer-urls={}", clone.peer_url)]).await;
+        register(ctx, &clone).await;
         assert_eq!(save(&store.at(&clone), "clone-3").await, cloned);
         assert_eq!(save(&store, "production-3").await, original);
         assert_eq!(store.names().await, ["clone-3", "production-3"]);

@@ -82,7 +82,7 @@ impl<'a> Bases<'a> {
         let Archiver { monitor, flush_interval, .. } = self.archiver;
         // The first upload shows that the store works and that the cluster continues this chain.
         monitor.wait_for_upload(0, chain.header.start_time).await;
-        let mut has_waited = false;
+        let (mut has_waited, mut last_listing) = (false, Duration::ZERO);
         loop {
             let started = Instant::now();
             let base = match self.find_base(&chain).await {
@@ -98,7 +98,9 @@ impl<'a> Bases<'a> {
                 None => self.missing.wait().await,
                 Some(Base { is_readable: true, rules }) if auth.get() <= Some(rules) => {
                     monitor.set_error(Activity::Base, None);
-                    let idle = (started.elapsed() * IDLE_TIME_PER_LISTING_TIME).min(DELAY_MAX);
+                    // One slow listing may only mean that this process was paused.
+                    let usual = std::mem::replace(&mut last_listing, started.elapsed()).min(last_listing);
+                    let idle = (usual * IDLE_TIME_PER_LISTING_TIME).min(DELAY_MAX);
                     let idle = idle.max(*flush_interval * FLUSHES_PER_CHECK);
                     let _ = timeout(idle, auth.wait_for(|current| current > rules)).await;
                     continue;
