@@ -120,7 +120,7 @@ fn a_former_member_is_dropped_and_an_idle_etcd_3_4_is_named() {
         member.data_dir = ctx.dir().join("idle");
         assert_refused_unchanged(&member, "", &["This is etcd 3.4", "Upgrade all members"]).await;
 
-        member.data_dir = ctx.dir().join("restored");
+        member.flags.push(format!("--data-dir={}", ctx.dir().join("restored").display()));
         start(&mut member).await;
         assert_eq!(etcdctl(&member, "get k").await, "k\nv\n");
         assert_eq!(etcdctl(&member, "member list").await.lines().count(), 1);

@@ -76,11 +76,6 @@ pub async fn head(client: &Client) -> Result<Position, kvorum_client::Error> {
     Ok(Position { cluster_id: header.cluster_id, revision: header.revision })
 }
 
-/// Returns whether the credentials are missing, wrong or insufficient. An expired token does not count.
-pub fn is_denied(error: &kvorum_client::Error) -> bool {
-    error.is_denied()
-}
-
 pub struct Feed {
     watch: ResumingWatch,
     hold: Hold,
