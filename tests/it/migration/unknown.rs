@@ -77,7 +77,7 @@ fn a_missing_member_of_the_target_does_not_hide_a_direct_writer() {
         migrate.spawn(PROMOTE).assert_fails(ConfirmationRequired, "--accept=LowerLimits").await;
         let promote = format!("{PROMOTE} --accept=LowerLimits");
         tokio::select! {
-            () = migrate.spawn(&promote).assert_fails(ConfirmationRequired, "key \"direct\" may have been") => {}
+            () = migrate.spawn(&promote).assert_fails(ConfirmationRequired, "directly: \"direct\" (") => {}
             () = keep_writing(&etcd) => {}
         }
         assert_eq!(step(&migrate, &format!("{promote},DirectWrites")).await.mode, SwitchMode::Locked);

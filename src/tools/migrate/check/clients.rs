@@ -39,6 +39,7 @@ const EXPIRY_MILLIS: i64 = 3000;
 /// A running follower renews its claim within this time.
 const BEAT_TIMEOUT: Duration = Duration::from_secs(4);
 const OLD_TARGET: &str = "the target runs Kvorum 0.3, which does not report what it forwards; upgrade it";
+const NAMED_KEYS: usize = 5;
 const NAMED_LEASES: usize = 3;
 
 pub(crate) struct Clients {
@@ -206,18 +207,19 @@ impl Migration {
             );
             return Ok((rate, Verdict::Unknown(gap)));
         };
+        let keys = name_keys(&writes);
         let verdict = match direct::last_of_a_client(member, writes).await.map(|write| Key(write.key)) {
             None => Verdict::Passed,
             Some(key) if is_certain => Verdict::Failed(format!(
                 "a client has written key {key} at the source directly, and its writes would fail after the switch; \
                  move it to the target"
             )),
-            Some(key) if generations.is_none() => Verdict::Unknown(format!(
-                "key {key} may have been written at the source directly, and {MISSING_VOTER}"
+            Some(_) if generations.is_none() => Verdict::Unknown(format!(
+                "{MISSING_VOTER}; these keys may have been written at the source directly: {keys}"
             )),
-            Some(key) => Verdict::Unknown(format!(
-                "key {key} was written either at the source directly, or by a forwarded request whose response was \
-                 lost; make sure that its writer uses the target"
+            Some(_) => Verdict::Unknown(format!(
+                "a member has lost the response to a forwarded write, so direct writes cannot be told apart; make \
+                 sure that all writers of these keys use the target: {keys}"
             )),
         };
         Ok((rate, verdict))
@@ -370,6 +372,20 @@ async fn judge_rate(member: &Client, revisions: i64, elapsed: Duration) -> Resul
              could fall behind; switch at a quieter time, and run the follower near the source"
         )
     })))
+}
+
+/// Lists the most written keys first. A single key could be that of a lost response, and hide a direct writer.
+fn name_keys(writes: &[Write]) -> String {
+    let mut counts = BTreeMap::<_, usize>::new();
+    for write in writes {
+        *counts.entry(write.key.clone()).or_default() += 1;
+    }
+    let (total, mut counts) = (counts.len(), Vec::from_iter(counts));
+    counts.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+    let mut names: Vec<_> =
+        counts.into_iter().take(NAMED_KEYS).map(|(key, count)| format!("{} ({count}x)", Key(key))).collect();
+    names.extend((total > NAMED_KEYS).then(|| format!("and {} more", total - NAMED_KEYS)));
+    names.join(", ")
 }
 
 async fn name_leases(member: &Client, ids: &[i64]) -> String {
