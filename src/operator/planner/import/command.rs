@@ -7,7 +7,6 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::helper::short_hash;
-use crate::in_place::may_lower_revisions;
 use crate::observed::Observed;
 use crate::observed::import::JobKind;
 
@@ -125,7 +124,7 @@ fn restore_args(observed: &Observed, restore: &RestoreBootstrap) -> Vec<String> 
     // Without the flag, kvorumctl also skips beyond the clock. Only one that reports a size knows --above-revision.
     let is_default = restore.bump_revision == RestoreBootstrap::default().bump_revision;
     let knows_floor = observed.current_restore().is_some_and(|current| current.verified_bytes.is_some());
-    let lowers = may_lower_revisions(observed)
+    let lowers = observed.may_lower_revisions()
         && observed.restore_request().is_some_and(|request| request.lower_revisions);
     // With --lower-revisions, kvorumctl ignores a floor of more than 14 digits.
     let floor = observed.status.revision_floor.filter(|_| knows_floor && is_default);

@@ -46,8 +46,6 @@ const START_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 /// How long new members get to bootstrap while a cluster that could serve is stopped.
 const BOOTSTRAP_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 
-/// Begins a confirmation that also allows lower revisions.
-const LOWERING_WORD: &str = "lower-revisions";
 #[doc(hidden)]
 pub const LOWERING_WARNING: &str =
     "lowers the revisions, so fencing tokens fall and every client must restart";
@@ -94,16 +92,9 @@ pub fn is_for(confirmation: &str, request: &InPlaceRestore) -> bool {
     confirmation.starts_with(&prefix(request))
 }
 
-/// Returns whether the restore in progress was confirmed with `lowerRevisions`. A later edit cannot add that.
-pub(crate) fn may_lower_revisions(observed: &Observed) -> bool {
-    observed
-        .current_restore()
-        .is_some_and(|current| current.replaced.is_some() && current.confirmation.starts_with(LOWERING_WORD))
-}
-
 /// The word keeps YAML from reading a confirmation as a number.
 fn prefix(request: &InPlaceRestore) -> String {
-    let word = if request.lower_revisions { LOWERING_WORD } else { "restore" };
+    let word = if request.lower_revisions { Observed::LOWERING_WORD } else { "restore" };
     format!("{word}-{}-", short_hash(&json!(InPlaceRestore { confirm: None, ..request.clone() }).to_string()))
 }
 

@@ -276,7 +276,7 @@ fn lower_revisions_need_their_own_confirmation_and_feature_level() {
     let mut cluster = Cluster::restoring();
     cluster.request().lower_revisions = true;
     cluster.reconcile();
-    assert!(!may_lower_revisions(&cluster.0));
+    assert!(!cluster.0.may_lower_revisions());
 }
 
 #[test]

@@ -297,6 +297,16 @@ impl Observed {
         }
     }
 
+    /// Begins a confirmation that also allows lower revisions.
+    pub(crate) const LOWERING_WORD: &'static str = "lower-revisions";
+
+    /// Returns whether the restore in progress was confirmed with `lowerRevisions`. A later edit cannot add that.
+    pub(crate) fn may_lower_revisions(&self) -> bool {
+        self.current_restore().is_some_and(|current| {
+            current.replaced.is_some() && current.confirmation.starts_with(Self::LOWERING_WORD)
+        })
+    }
+
     /// Returns whether the user has withdrawn the confirmation of the restore in progress.
     pub(crate) fn is_restore_withdrawn(&self) -> bool {
         self.current_restore().is_some() && self.restore_request().is_none()

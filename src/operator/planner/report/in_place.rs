@@ -8,7 +8,7 @@ use kvorum_api::{
 };
 
 use crate::condition::{Event, Verdict};
-use crate::in_place::{LOWERING_WARNING, may_lower_revisions};
+use crate::in_place::LOWERING_WARNING;
 use crate::observed::Observed;
 use crate::reason::Reason;
 use crate::step::Plan;
@@ -115,7 +115,7 @@ pub(super) fn apply(
         recovery.since = None;
     }
     // The restore has succeeded. The next reconcile takes the floor from the new members.
-    if may_lower_revisions(observed)
+    if observed.may_lower_revisions()
         && phase.is_none()
         && before.is_some_and(|before| before.phase == InPlacePhase::Restoring)
     {
