@@ -59,6 +59,7 @@ const RULES: &[Rule] = &[
         except: &[
             "server/storage/",
             // These use other files, such as configuration, logs and manifests.
+            "server/bootstrap/steps/convert/check/",
             "server/daemon/rpc/access/options.rs",
             "server/daemon/rpc/memory/pressure.rs",
             "server/daemon/server/",

@@ -5,6 +5,7 @@
 //! none and a restore can keep the old one.
 
 use std::collections::BTreeMap;
+use std::io::Read;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -12,6 +13,7 @@ use kvorum_core::membership::Member;
 use prost::Message;
 
 use crate::etcd_wal::WalSummary;
+use crate::source::FileSource;
 
 const ADD_VOTER: i32 = 0;
 const REMOVE: i32 = 1;
@@ -71,8 +73,9 @@ impl SnapshotMarker {
             return Some(ConfState::default());
         }
         let from_file = || {
-            let bytes =
-                std::fs::read(snap_dir.join(format!("{:016x}-{:016x}.snap", self.term, self.index))).ok()?;
+            let path = snap_dir.join(format!("{:016x}-{:016x}.snap", self.term, self.index));
+            let mut bytes = Vec::new();
+            FileSource::open(&path).ok()?.reader().read_to_end(&mut bytes).ok()?;
             let file = SnapshotFile::decode(&bytes[..])
                 .ok()
                 .filter(|file| crc32c::crc32c(&file.snapshot) == file.crc)?;

@@ -24,7 +24,6 @@ mod undo;
 mod version;
 
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,7 +36,7 @@ use parking_lot::RwLock;
 
 use agreement::{Record, Status, Step};
 pub use check::{ConversionVerdict, check_conversion};
-use open::EtcdMember;
+use open::{EtcdMember, Failure};
 pub use open::{Opened, open_data_dir};
 pub(crate) use peers::routes;
 use safety::{Content, Report};
@@ -50,8 +49,6 @@ use crate::status::local_member::LocalMember;
 use crate::status::progress::ProgressLog;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-
-type Failure = Box<dyn Error + Send + Sync>;
 
 /// The state that the conversion shares with its routes.
 pub(crate) struct Conversion {

@@ -11,7 +11,6 @@ use kvorum_snapshot::{Applied, Checksum};
 use kvorum_state::apply::Image;
 use kvorum_storage::{DataDir, EtcdFiles, Layout, OpenError, Staging, write_json_durably};
 
-use super::Failure;
 use super::agreement::Record;
 use super::safety::{Content, Report};
 use crate::directory::identity::DirectoryId;
@@ -22,6 +21,8 @@ use crate::steps::restore::{RestoredMember, write_member};
 
 const HOW_TO_MIGRATE: &str = "No file was changed. Start etcd on this directory and stop it with SIGTERM. Or run \
      etcdctl snapshot save, and restore that file with kvorumctl snapshot restore (docs/move/convert-from-etcd.md)";
+
+pub(super) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// A data directory that this process has locked.
 pub enum Opened {
