@@ -326,10 +326,10 @@ spec:
                     nullable: true
                     properties:
                       accept:
-                        description: Findings that must not stop a step. `OpenAccess`, `LowerLimits`, `DirectWrites` and `DirectLeases` otherwise refuse one, and the others stop only `kubectl kvorum migrate switch`.
+                        description: Findings that must not stop a step. `OpenAccess`, `LowerLimits`, `DirectWrites` and `DirectLeases` otherwise refuse one, as does an unknown `Version`. The others stop only `kubectl kvorum migrate switch`. A name also covers an unknown result of its check.
                         items:
                           maxLength: 32
-                          pattern: ^(Version|Unreachable|Alarm|LowerLimits|HigherLimits|Quota|OpenAccess|WeakerTransport|Users|WriteRate|DirectWrites|DirectLeases|DirectWatches)$
+                          pattern: ^(Version|Unreachable|Alarm|LowerLimits|HigherLimits|Quota|OpenAccess|WeakerTransport|Users|WriteRate|DirectWrites|DirectLeases|DirectWatches|Compaction|V2Data|Endpoints)$
                           type: string
                         maxItems: 16
                         type: array
@@ -469,7 +469,7 @@ spec:
                         type: string
                       bumpRevision:
                         default: 1000000000
-                        description: Number of revisions to skip beyond the highest one in the store. History is then compacted, so that watchers list again. 0 keeps the revision and the history. Defaults to 1000000000, which also skips beyond a revision derived from the clock, so that two restores never give out the same revisions.
+                        description: Number of revisions to skip beyond the highest one in the store. History is then compacted, so that watchers list again. 0 keeps the revision and the history. Defaults to 1000000000, which also skips beyond a revision derived from the clock, so that two restores repeat no revision below an average of 40,000 writes a second.
                         format: int64
                         maximum: 1000000000000.0
                         minimum: 0.0
@@ -497,6 +497,14 @@ spec:
                         minLength: 1
                         nullable: true
                         pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        type: string
+                      role:
+                        description: Whether this cluster replaces the one that was backed up, or is a copy of it. If both back up to one store, later restores choose a `Replacement` and skip a `Copy`. Without a role, they choose this cluster with a warning. Needs Kvorum 0.5. After the restore, change it with `kvorumctl backup declare`.
+                        enum:
+                        - Replacement
+                        - Copy
+                        - null
+                        nullable: true
                         type: string
                       schedule:
                         description: KvorumBackupSchedule whose data to restore. Restores its latest recoverable state by default. `backupId` and `snapshot` can name anything in its store.
@@ -1424,6 +1432,15 @@ spec:
                       rule: '!self.exists(item, !item.matches(''(?i)^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))'
                     - messageExpression: '''spec.headlessService.annotations sets %s: the prefix kvorum.dev/ is reserved; use another key''.format([self.filter(item, item.startsWith(''kvorum.dev/''))[0]])'
                       rule: '!self.exists(item, item.startsWith(''kvorum.dev/''))'
+                  ipFamilyPolicy:
+                    description: IP families of the Service. Defaults to `SingleStack`. Changing it does not restart Pods.
+                    enum:
+                    - SingleStack
+                    - PreferDualStack
+                    - RequireDualStack
+                    - null
+                    nullable: true
+                    type: string
                   labels:
                     additionalProperties:
                       pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$
@@ -4973,6 +4990,17 @@ spec:
                         nullable: true
                         pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                         type: string
+                      lowerRevisions:
+                        description: Renumbers revisions of more than 14 digits, which a restore by Kvorum 0.4 gave and some clients round. Fencing tokens fall, and every client must restart. It counts only if it is set before you confirm. Defaults to false. Needs feature level 4.
+                        type: boolean
+                      role:
+                        description: Whether this cluster replaces the one that was backed up, or is a copy of it. Defaults to `Replacement` if the source is the cluster's own backup, schedule or store. Needs Kvorum 0.5.
+                        enum:
+                        - Replacement
+                        - Copy
+                        - null
+                        nullable: true
+                        type: string
                       schedule:
                         description: KvorumBackupSchedule whose data to restore. Restores its latest recoverable state by default.
                         nullable: true
@@ -5273,6 +5301,15 @@ spec:
                     - null
                     nullable: true
                     type: string
+                  ipFamilyPolicy:
+                    description: IP families of the Service and its aliases. Defaults to `SingleStack`. Changing it does not restart Pods.
+                    enum:
+                    - SingleStack
+                    - PreferDualStack
+                    - RequireDualStack
+                    - null
+                    nullable: true
+                    type: string
                   labels:
                     additionalProperties:
                       pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$
@@ -5459,6 +5496,77 @@ spec:
                   rule: '!has(self.autoGrow) || !has(self.allowShrink) || !self.allowShrink'
                 - messageExpression: '''spec.storage.quota is %s: must be at most half of spec.storage.size (%s), because a volume also holds a snapshot''.format([self.quota, self.size])'
                   rule: '!has(self.quota) || !isQuantity(self.quota) || quantity(self.quota).add(quantity(self.quota)).compareTo(quantity(self.size)) <= 0'
+              tenants:
+                description: Space quotas for roles, so that one full tenant does not stop the others. Needs `auth`, `autoCompaction` and feature level 4. Disabled by default. Changing it does not restart Pods, and removing it deletes no keys.
+                nullable: true
+                properties:
+                  defaults:
+                    description: Makes a tenant of each unlisted role whose only write permission is one prefix, such as the roles that Kamaji creates. Disabled by default. Changing it does not restart Pods.
+                    nullable: true
+                    properties:
+                      historyQuota:
+                        description: Additional space for each tenant's earlier values and tombstones. Defaults to `quota`.
+                        maxLength: 20
+                        nullable: true
+                        type: string
+                      quota:
+                        description: Limit for the current keys and values of each tenant, such as `400Mi`. If unset, tenants are only measured.
+                        maxLength: 20
+                        nullable: true
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - messageExpression: '''spec.tenants.defaults.quota is %s: must be a size above zero with a unit up to Ti, such as 400Mi''.format([self.quota])'
+                      rule: '!has(self.quota) || self.quota.matches(''^([1-9][0-9]{0,5}([.][0-9]{1,3})?|0[.][1-9][0-9]{0,2})([kMGT]|[KMGT]i)$'')'
+                    - messageExpression: '''spec.tenants.defaults.historyQuota is %s: must be a size above zero with a unit up to Ti, such as 400Mi''.format([self.historyQuota])'
+                      rule: '!has(self.historyQuota) || self.historyQuota.matches(''^([1-9][0-9]{0,5}([.][0-9]{1,3})?|0[.][1-9][0-9]{0,2})([kMGT]|[KMGT]i)$'')'
+                    - message: 'spec.tenants.defaults has a historyQuota but no quota: set quota too'
+                      rule: has(self.quota) || !has(self.historyQuota)
+                  roles:
+                    description: Roles with limits of their own. They take nothing from `defaults`. Changing it does not restart Pods.
+                    items:
+                      description: The limits of one role.
+                      properties:
+                        historyQuota:
+                          description: Additional space for earlier values and tombstones. Defaults to `quota`.
+                          maxLength: 20
+                          nullable: true
+                          type: string
+                        name:
+                          description: Name of the role. It need not be in `spec.auth.roles`.
+                          maxLength: 128
+                          minLength: 1
+                          type: string
+                        prefix:
+                          description: Prefix of the keys that count against the quota. Defaults to the only prefix that the role may write.
+                          maxLength: 128
+                          minLength: 1
+                          nullable: true
+                          type: string
+                        quota:
+                          description: Limit for the current keys and values, such as `2Gi`. If unset, the tenant is only measured.
+                          maxLength: 20
+                          nullable: true
+                          type: string
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-validations:
+                      - messageExpression: '''spec.tenants.roles[].quota is %s: must be a size above zero with a unit up to Ti, such as 400Mi''.format([self.quota])'
+                        rule: '!has(self.quota) || self.quota.matches(''^([1-9][0-9]{0,5}([.][0-9]{1,3})?|0[.][1-9][0-9]{0,2})([kMGT]|[KMGT]i)$'')'
+                      - messageExpression: '''spec.tenants.roles[].historyQuota is %s: must be a size above zero with a unit up to Ti, such as 400Mi''.format([self.historyQuota])'
+                        rule: '!has(self.historyQuota) || self.historyQuota.matches(''^([1-9][0-9]{0,5}([.][0-9]{1,3})?|0[.][1-9][0-9]{0,2})([kMGT]|[KMGT]i)$'')'
+                      - message: 'spec.tenants.roles[] has a historyQuota but no quota: set quota too'
+                        rule: has(self.quota) || !has(self.historyQuota)
+                      - message: 'spec.tenants.roles lists root, which cannot be a tenant: use a role with access to one prefix'
+                        rule: self.name != 'root'
+                    maxItems: 128
+                    type: array
+                type: object
+                x-kubernetes-map-type: atomic
+                x-kubernetes-validations:
+                - messageExpression: '''spec.tenants.roles lists %s more than once: merge the entries''.format([self.roles.filter(role, !self.roles.exists_one(other, other.name == role.name))[0].name])'
+                  rule: '!has(self.roles) || self.roles.all(role, self.roles.exists_one(other, other.name == role.name))'
               timing:
                 default:
                   electionTimeoutMs: 1000
@@ -5876,7 +5984,7 @@ spec:
                       - Unknown
                       type: string
                     type:
-                      description: '`Ready` (healthy and matching the spec), `AuthReady` (`spec.auth` is enforced), `Available` (a quorum is serving), `Progressing` (an operation is running), `Degraded` (needs attention), `MembershipDrift` (has members that the operator did not create), `QuotaPressure` (near the space quota), `QuorumLost`, `Recovery` (disaster recovery is in progress), `DataLost` (no volume is left), `DataDiffers` (hash mismatch), `ClockSkew` (over one second), `TimingMismatch` (Raft timing is too short for the network), `ConnectionSecretsReady` (`spec.connectionSecrets` is published), `TLSReady` (TLS is enforced with valid certificates), `DataImported` (the restore or migration has completed), `WayBackAvailable` (the migration''s source can become the primary again), `PlacementSafe` (the quorum survives the loss of any one node or zone), `EvenSize` (`spec.replicas` is even) or `FeatureLevelReady` (at the desired feature level). Later releases may add types.'
+                      description: '`Ready` (healthy and matching the spec), `AuthReady` (`spec.auth` is enforced), `Available` (a quorum is serving), `Progressing` (an operation is running), `Degraded` (needs attention), `MembershipDrift` (has members that the operator did not create), `QuotaPressure` (near the space quota), `QuorumLost`, `Recovery` (disaster recovery is in progress), `DataLost` (no volume is left), `DataDiffers` (hash mismatch), `ClockSkew` (over one second), `TimingMismatch` (Raft timing is too short for the network), `ConnectionSecretsReady` (`spec.connectionSecrets` is published), `TenantsReady` (`spec.tenants` is applied), `TenantPressure` (a tenant is near a limit), `TLSReady` (TLS is enforced with valid certificates), `DataImported` (the restore or migration has completed), `WayBackAvailable` (the migration''s source can become the primary again), `PlacementSafe` (the quorum survives the loss of any one node or zone), `EvenSize` (`spec.replicas` is even) or `FeatureLevelReady` (at the desired feature level). Later releases may add types.'
                       maxLength: 316
                       minLength: 1
                       type: string
@@ -6551,6 +6659,9 @@ spec:
                               description: Its name in `spec.bootstrap.migrate.accept`.
                               maxLength: 64
                               type: string
+                            unknown:
+                              description: Whether the check could not observe what it needs. Such a finding stops the same steps as a failure.
+                              type: boolean
                           required:
                           - message
                           - name
@@ -6640,6 +6751,9 @@ spec:
                         - Holding
                         - Finished
                         type: string
+                      returned:
+                        description: Whether the step `Return` has made the source the primary again.
+                        type: boolean
                       secondsWithoutDirectWrites:
                         description: How long no client has written to the source directly. Absent while that is unknown.
                         format: int64
@@ -7448,6 +7562,12 @@ spec:
         - messageExpression: '''spec.auth.users lists the Certificate user %s: set spec.tls, with requireClientCertificate true''.format([self.spec.auth.users.filter(user, user.authentication != ''Password'')[0].name])'
           reason: FieldValueInvalid
           rule: '!has(self.spec.auth) || !has(self.spec.auth.users) || has(self.spec.tls) && self.spec.tls.requireClientCertificate || self.spec.auth.users.all(user, user.authentication == ''Password'')'
+        - message: 'spec.tenants needs spec.auth, because a tenant is a role: set auth: {}, or remove spec.tenants'
+          reason: FieldValueInvalid
+          rule: '!has(self.spec.tenants) || has(self.spec.auth)'
+        - messageExpression: '''spec.autoCompaction.retention is %s: spec.tenants needs compaction to free history; set a retention, such as 5m in mode Periodic''.format([self.spec.autoCompaction.retention])'
+          reason: FieldValueInvalid
+          rule: '!has(self.spec.tenants) || self.spec.autoCompaction.retention.matches(''[1-9]'')'
         - messageExpression: '''metadata.name is %s, %d characters: must be at most 40 because Pod and Service names derive from it''.format([self.metadata.name, self.metadata.name.size()])'
           reason: FieldValueInvalid
           rule: self.metadata.name.size() <= 40
