@@ -180,9 +180,10 @@ fn end_unconfirmed(context: &Context, undo: &Undo, view: &View<'_>, plan: &Plan)
     }
 }
 
-/// Fails if the undo returns none of the keys that were lost.
+/// Fails if only leases keep the undo from returning any lost key.
 fn check_leases(plan: &Plan) -> Result<(), Failure> {
-    if plan.writes.is_empty() && plan.skipped.iter().any(|skip| skip.reason == SkipReason::HadLease) {
+    let has = |reason| plan.skipped.iter().any(|skip| skip.reason == reason);
+    if plan.writes.is_empty() && has(SkipReason::HadLease) && !has(SkipReason::ChangedLater) {
         return Err(Failure::failed(
             "every key that differs is skipped; to write those that had a lease, add --include-leased",
         ));

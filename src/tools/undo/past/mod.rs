@@ -208,10 +208,11 @@ impl Past {
             |branch: &&Branch| branch.last < revision && revision <= branch.outline.last_revision;
         if let Some(Branch { outline, last, .. }) = lineage.branches.iter().rfind(has_discarded) {
             problem += &format!(
-                "'s data of this cluster, which branched off at revision {last}. To read the discarded revision, add \
-                 --history={}",
+                "'s data of this cluster, which branched off at revision {last}. To read the discarded revision, set \
+                 --history to {}",
                 outline.id
             );
+            return Err(Reason::TargetOutsideWindow.error(problem));
         }
         Err(lineage.refuse(problem))
     }

@@ -96,6 +96,8 @@ fn an_ancestor_answers_only_for_times_before_the_restore() {
         archiver.reach(2).await;
         let (new, _) = store.restore("restore").await;
         let ctl = Ctl(store.at(&new));
+        // A write in the second of the promotion has no time.
+        quiet_time().await;
         set(&new, "a/1", "new").await;
         let after = quiet_time().await;
         let last = delete(&new, "a/1", "").await;
