@@ -24,8 +24,12 @@ pub(crate) async fn wait(session: &Session) {
         return;
     };
     let flags = &session.flags;
-    let source = if flags.has("source-endpoints") { flags.list("source-endpoints") } else { &[] };
-    // The target of an emergency return is lost.
+    // The source of a failover is lost, and so is the target of an emergency return.
+    let source = if flags.has("source-endpoints") && !session.command.ends_with("failover") {
+        flags.list("source-endpoints")
+    } else {
+        &[]
+    };
     let target =
         if session.command.ends_with("emergency-return") { &[] } else { globals.endpoints.as_slice() };
     let limit = if flags.changed("dial-timeout") { globals.timeouts.dial } else { TIMEOUT };
