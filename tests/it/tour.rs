@@ -24,8 +24,9 @@ fn the_tour_of_the_readme_runs_on_the_demo() {
         demo.launch.arguments = ["local", "-f", MANIFEST].map(String::from).into();
         demo.dir = dir.join(".kvorum/three-members");
         demo.start();
-        until("a suggestion", WAIT_TIMEOUT, async || {
-            holds(demo.log_text().contains("`. .kvorum/three-members/env.sh`"), demo.log_text())
+        demo.ready().await;
+        until("leader.pid", WAIT_TIMEOUT, async || {
+            holds(demo.dir.join("leader.pid").exists(), demo.log_text())
         })
         .await;
 

@@ -11,7 +11,7 @@ fn expected_errors(method: &str) -> [Option<&'static str>; 4] {
     match method {
         "Auth/Authenticate" | "Health/Check" | "Health/Watch" | "Standby/Status" => [None; 4],
         "Auth/AuthStatus" => [Some(INVALID_TOKEN), None, None, None],
-        "Cluster/MemberList" | "Lease/LeaseGrant" | "Maintenance/Status" => {
+        "Cluster/MemberList" | "Lease/LeaseGrant" | "Maintenance/Status" | "Timeline/Get" => {
             [Some(INVALID_TOKEN), Some(NO_USER), None, None]
         }
         _ => [Some(INVALID_TOKEN), Some(NO_USER), Some(DENIED), None],

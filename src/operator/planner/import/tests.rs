@@ -327,7 +327,7 @@ fn an_interrupted_promotion_is_not_repeated() {
         |observed| observed.spec.bootstrap.migrate.as_mut().unwrap().promotion_token = None,
         |observed| {
             set_state(observed, JobKind::Promote, JobState::Starting);
-            observed.now += SignedDuration::from_mins(2);
+            observed.now += SignedDuration::from_mins(5);
         },
     ];
     for interrupt in interruptions {

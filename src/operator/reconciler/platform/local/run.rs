@@ -189,12 +189,14 @@ async fn pass(
             let unwritten =
                 shell::update(local).err().map(|error| format!("cannot write env.sh or leader.pid: {error}"));
             let is_running = pass.report.status.phase == Some(kvorum_api::Phase::Running);
-            let suggestion =
-                (is_running && !std::mem::replace(&mut teller.has_suggested, true)).then(|| Event {
-                    warning: false,
-                    reason: "Try next".to_owned(),
-                    note: shell::suggestion(local, document.path()),
-                });
+            let suggestion = (is_running
+                && screen.terminal
+                && !std::mem::replace(&mut teller.has_suggested, true))
+            .then(|| Event {
+                warning: false,
+                reason: "Try next".to_owned(),
+                note: shell::suggestion(local, document.path()),
+            });
             let news = [teller.at_start(&pass.report), teller.failed(failure.or(unwritten)), suggestion];
             news.iter().flatten().for_each(|event| screen.say(event));
             pass.check_again_after.min(CHECK_AGAIN_MAX)

@@ -38,7 +38,7 @@ pub(super) struct View<'a> {
 }
 
 pub(super) struct Screen {
-    terminal: bool,
+    pub(super) terminal: bool,
     /// Lines of the table that stand there now, to be drawn over.
     drawn: usize,
     table: Vec<String>,
