@@ -106,6 +106,12 @@ fn an_ancestor_answers_only_for_times_before_the_restore() {
         assert_eq!([ctl.text(&read(before)).await, ctl.text(&read(after)).await], ["old\n", "new\n"]);
         assert_eq!(ctl.json("history a/1").await["gaps"], json!([]), "the bump is no gap");
         compact(&new, last).await;
+        ctl.fails(&read(after), "neither in the cluster nor in the store").await;
+        // A later compaction also drops the cluster's own record of that time.
+        for value in ["1", "2"] {
+            quiet_time().await;
+            compact(&new, set(&new, "a/2", value).await).await;
+        }
         ctl.fails(&read(after), "had branched off").await;
     });
 }
