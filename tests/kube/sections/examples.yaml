@@ -76,6 +76,11 @@ KvorumCluster:
       store: &volume {persistentVolumeClaim: {claimName: backups}}
 - bootstrap: {restore: {store: *bucket}}
 - bootstrap: {restore: {store: *volume}}
+- auth: {}
+  autoCompaction: {retention: 5m}
+  tenants:
+    defaults: {quota: 400Mi}
+    roles: [{name: orders, quota: 1Gi}]
 
 KvorumBackup:
 - clusterName: sections

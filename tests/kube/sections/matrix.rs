@@ -143,7 +143,8 @@ fn cases(bench: &Bench, examples: &BTreeMap<String, Vec<Value>>) -> Result<Vec<C
                 .with_context(|| format!("add {section} of {kind} to {EXAMPLES}"))?
                 .clone();
             let top = section.split('/').nth(1);
-            if let Some(fields) = spec.as_object_mut() {
+            // Tenants need the other sections of their example.
+            if let Some(fields) = spec.as_object_mut().filter(|_| top != Some("tenants")) {
                 fields.retain(|name, value| {
                     !value.is_object() || Some(name.as_str()) == top || is_required(schema, name)
                 });
