@@ -197,7 +197,10 @@ impl Migration {
             return Err(abandoned());
         }
         if standby.phase() != Phase::Promoted {
-            return Err(refused("the target is not promoted, so there is nothing to finish"));
+            return Err(refused(
+                "the target is not promoted, so there is nothing to finish; `kvorumctl migrate status` names the \
+                 next step",
+            ));
         }
         // The fence may have been disarmed since it was last seen.
         if standby.fence() == 0 {
@@ -299,7 +302,9 @@ pub(crate) fn check_not_lost(switch: &SwitchStatus) -> Result<(), TransferError>
 
 fn no_way_back(standby: &StandbyStatus) -> TransferError {
     refused(match (standby.phase(), standby.mode(), standby.message()) {
-        (_, Mode::Locked, _) => "the source is not current; run `kvorumctl migrate mirror` first".to_owned(),
+        (_, Mode::Locked, _) => {
+            "the source is not current; run `kvorumctl migrate mirror` first, beside a running follower".to_owned()
+        }
         (Phase::Promoted, _, "") => {
             "there is no way back, because the target was promoted without forwarding or the migration is finished"
                 .to_owned()

@@ -19,7 +19,10 @@ const USE_SNAPSHOT: &str =
 
 #[derive(Debug, thiserror::Error)]
 pub enum UndoError {
-    #[error("{0} was not converted from etcd by this release; check --data-dir")]
+    #[error(
+        "{0} was not converted from etcd by this release; check --data-dir. If this member's conversion never \
+         completed or is already undone, etcd's files are in place: undo any converted members, and then start etcd"
+    )]
     NotConverted(PathBuf),
     #[error(
         "the cluster has changed since the conversion, and etcd's original files lack those writes. No file was \
