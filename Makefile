@@ -42,7 +42,7 @@ SCRIPTS := .ci/run $(wildcard tests/*/*.sh tests/tools/*/*.sh manifests/*.sh man
 
 # The parts of `make test-long`. kube-NAME is a part in tests/kube/catalog.rs, and explore-NAME is a module in
 # src/operator/planner/plan/tests/explore/long.rs. tests/tidy checks that none is missing here.
-KUBE_PARTS    := kube-aging kube-backups kube-flux kube-ipv6 kube-mistakes kube-nodes kube-outages kube-platform kube-policies kube-recovery kube-security kube-upgrade
+KUBE_PARTS    := kube-aging kube-backups kube-commands kube-flux kube-ipv6 kube-mistakes kube-nodes kube-outages kube-platform kube-policies kube-recovery kube-security kube-upgrade
 EXPLORE_PARTS := explore-small explore-three explore-five explore-five-full explore-nodes \
                  explore-loss-small explore-loss-automatic explore-loss-confirm explore-loss-five
 LONG_PARTS    := upgrade differential conformance examples docs availability faults memory crash migration tenants backups stores \
