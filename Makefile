@@ -67,7 +67,7 @@ RESULTS := $(CARGO_TARGET_DIR)/release-check
 
 .PHONY: help build demo test test-unit test-slow timings test-long test-differential simulate explore mutants verify fix generate images bench figures \
         clients release-check publish advisories long-parts test-install \
-        dist push fleet workloads bulk large-store test-kube-external docs \
+        dist push fleet workloads bulk noisy-neighbour large-store test-kube-external docs \
         conformance fuzz kube-up kube-down kube-programs test-kube tools $(addprefix long-,$(LONG_PARTS))
 .NOTPARALLEL:
 
@@ -328,7 +328,7 @@ bench: build tools ## benchmark the server against etcd and update docs/benchmar
 	  --benchmark-tool $(TOOLS)/etcd-benchmark --rounds 4 --seconds 180 $(or $(BENCH_FLAGS),--out docs/benchmarks.md)
 	$(if $(BENCH_FLAGS),,@$(MAKE) --no-print-directory workloads)
 
-workloads bulk large-store: profile = $(or $(PROFILE),release)
+workloads bulk noisy-neighbour large-store: profile = $(or $(PROFILE),release)
 workloads: build tools ## benchmark idle, light and Kubernetes loads against etcd and update docs/benchmarks.md (needs root)
 	tests/tools/install.sh perf
 	$(BIN)/kvorum-bench workloads --kvorum $(BIN)/kvorum --etcd $(TOOLS)/etcd --out docs/benchmarks.md
@@ -336,6 +336,9 @@ workloads: build tools ## benchmark idle, light and Kubernetes loads against etc
 bulk: build tools ## benchmark moving data and distant members against etcd and update docs/benchmarks.md; MB=n
 	$(BIN)/kvorum-bench bulk --kvorum $(BIN)/kvorum --kvorumctl $(BIN)/kvorumctl --etcd $(TOOLS)/etcd \
 	  --etcdctl $(TOOLS)/etcdctl --etcdutl $(TOOLS)/etcdutl $(if $(MB),--mb $(MB) )$(or $(BENCH_FLAGS),--out docs/benchmarks.md)
+
+noisy-neighbour: build tools ## benchmark what one user's load does to another, beside etcd, and update docs/benchmarks.md
+	$(BIN)/kvorum-bench noisy-neighbour --kvorum $(BIN)/kvorum --etcd $(TOOLS)/etcd $(or $(BENCH_FLAGS),--out docs/benchmarks.md)
 
 large-store: build ## measure maintenance with 30 GB and update docs/benchmarks.md (needs root); GB=n
 	$(BIN)/kvorum-bench large-store --kvorum $(BIN)/kvorum --kvorumctl $(BIN)/kvorumctl \
