@@ -1,20 +1,25 @@
-//! Draws the main ratios as an SVG bar chart.
+//! Draws the main ratios as an SVG bar chart, followed by every result of the tables in which etcd is better.
 //!
 //! The chart has its own background, so it is readable even if the page's theme differs from the browser's.
 
 use std::fmt::Write;
 
 use super::results::{Metric, Results, format_value, ratio};
-use super::rows::Scale;
+use super::rows::{ROWS, Row, Scale};
+use super::tables::{LOAD_COLUMNS, OTHER_METRICS};
 
 const WIDTH: usize = 800;
 const LINE_HEIGHT: usize = 21;
+const DETAIL_HEIGHT: usize = 14;
 const PLOT_TOP: usize = 58;
-const BAR_LEFT: f64 = 320.0;
-const BAR_WIDTH_MAX: f64 = 300.0;
+const BAR_LEFT: f64 = 430.0;
+const BAR_WIDTH_MAX: f64 = 200.0;
 
 /// Longer bars end in an arrow, so that one outlier does not shrink the others.
 const RATIO_MAX: f64 = 2.0;
+
+/// A smaller ratio above 1 is printed as 1.00, and counts as a tie.
+const LOSS_MIN: f64 = 1.005;
 
 const STYLE: &str = "<style>
 text { fill: #1f2328 } .card { fill: #ffffff; stroke: #8c959f } line { stroke: #8c959f }
@@ -82,13 +87,16 @@ const GROUPS: [Group; 5] = [
 
 struct Bar {
     label: &'static str,
+    /// A second line, if the group's title does not say what was measured.
+    detail: Option<String>,
     ratio: f64,
     values: String,
 }
 
 /// Returns `None` if no charted row has results for both servers.
 pub(super) fn render(kvorum: &Results, etcd: &Results, scale: Scale) -> Option<String> {
-    let groups = GROUPS.map(|group| (group.title, group.measured_bars(kvorum, etcd)));
+    let mut groups = Vec::from(GROUPS.map(|group| (group.title, group.measured_bars(kvorum, etcd))));
+    groups.push(("Every result of this benchmark in which etcd is better", etcd_wins(kvorum, etcd)));
     let largest = groups.iter().flat_map(|(_, bars)| bars).map(|bar| bar.ratio).reduce(f64::max)?;
     let etcd_width = BAR_WIDTH_MAX / largest.clamp(1.0, RATIO_MAX);
     let (mut body, mut y) = (String::new(), PLOT_TOP - LINE_HEIGHT / 2);
@@ -98,6 +106,11 @@ pub(super) fn render(kvorum: &Results, etcd: &Results, scale: Scale) -> Option<S
         for bar in bars {
             y += LINE_HEIGHT;
             body += &bar.draw(y, etcd_width);
+            if let Some(detail) = &bar.detail {
+                y += DETAIL_HEIGHT;
+                let _ =
+                    writeln!(body, r#"<text x="28" y="{y}" font-size="11" opacity="0.75">{detail}</text>"#);
+            }
         }
     }
     let note = if scale == Scale::FULL { String::new() } else { format!(", data scaled by {}", scale.0) };
@@ -122,12 +135,39 @@ pub(super) fn render(kvorum: &Results, etcd: &Results, scale: Scale) -> Option<S
     ))
 }
 
+/// Returns a bar for each result in which etcd is better, with the largest difference first.
+fn etcd_wins(kvorum: &Results, etcd: &Results) -> Vec<Bar> {
+    let mut bars: Vec<Bar> = Vec::new();
+    for row in &ROWS {
+        let metrics = LOAD_COLUMNS.into_iter().chain(OTHER_METRICS);
+        bars.extend(metrics.filter_map(|metric| compare(row, metric, kvorum, etcd)));
+    }
+    bars.retain(|bar| bar.ratio >= LOSS_MIN);
+    bars.sort_by(|a, b| b.ratio.total_cmp(&a.ratio));
+    bars
+}
+
+/// Returns the bar of one result. If more is better, the ratio is inverted, so that a longer bar is always worse.
+fn compare(row: &Row, metric: Metric, kvorum: &Results, etcd: &Results) -> Option<Bar> {
+    let (ours, theirs) = (kvorum.median(row.id, metric), etcd.median(row.id, metric));
+    let (cost, note) = match metric {
+        Metric::Rate | Metric::Reclaimed => (ratio(theirs, ours)?, ", ratio inverted"),
+        _ => (ratio(ours, theirs)?, ""),
+    };
+    Some(Bar {
+        label: row.title,
+        detail: Some(format!("{}{note} ({})", metric.label(), row.setup.title())),
+        ratio: cost,
+        values: format!("{} / {}", format_value(ours?), format_value(theirs?)),
+    })
+}
+
 impl Group {
     fn measured_bars(&self, kvorum: &Results, etcd: &Results) -> Vec<Bar> {
         let bars = self.bars.iter().filter_map(|&(row, metric, label)| {
             let (ours, theirs) = (kvorum.median(row, metric), etcd.median(row, metric));
             let values = format!("{} / {} {}", format_value(ours?), format_value(theirs?), self.unit);
-            Some(Bar { label, ratio: ratio(ours, theirs)?, values })
+            Some(Bar { label, detail: None, ratio: ratio(ours, theirs)?, values })
         });
         bars.collect()
     }
@@ -136,7 +176,7 @@ impl Group {
 impl Bar {
     /// Draws one line of the chart, with its text baseline at `y`.
     fn draw(&self, y: usize, etcd_width: f64) -> String {
-        let Bar { label, ratio, values } = self;
+        let Bar { label, ratio, values, .. } = self;
         format!(
             r#"<text x="28" y="{y}">{label}</text>
 <text x="{ratio_x}" y="{y}" text-anchor="end" font-weight="bold">{number}</text>
@@ -157,7 +197,6 @@ impl Bar {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::versus::rows::ROWS;
 
     #[test]
     fn every_bar_names_a_row() {
@@ -174,6 +213,37 @@ mod tests {
         etcd.record("list", Ok([(Metric::ServerCpu, 400.0)].into()));
         let chart = render(&kvorum, &etcd, Scale::FULL).unwrap();
         assert_eq!(chart.matches("<path").count(), 1);
-        assert!(chart.contains(">0.25<") && chart.contains(" h75.0 "), "{chart}");
+        assert!(chart.contains(">0.25<") && chart.contains(" h50.0 "), "{chart}");
+        assert!(!chart.contains("etcd is better"), "{chart}");
+    }
+
+    #[test]
+    fn every_result_that_etcd_wins_is_drawn_with_the_largest_first() {
+        let (mut kvorum, mut etcd) = (Results::default(), Results::default());
+        for (row, metric, ours) in [
+            ("put-100", Metric::P999, 119.0),
+            ("put-1000", Metric::Rate, 300.0),
+            ("get-100", Metric::Rate, 80.0),
+            ("get-1000", Metric::P50, 100.1),
+            ("plain-memory", Metric::Anonymous, 90.0),
+        ] {
+            kvorum.record(row, Ok([(metric, ours)].into()));
+            etcd.record(row, Ok([(metric, 100.0)].into()));
+        }
+        let ratios: Vec<_> = etcd_wins(&kvorum, &etcd).iter().map(|bar| format_value(bar.ratio)).collect();
+        assert_eq!(ratios, ["1.25", "1.19"]);
+        let chart = render(&kvorum, &etcd, Scale::FULL).unwrap();
+        assert_eq!(chart.matches(r#"<path class="higher""#).count(), 2);
+        assert!(chart.contains(">put, 100 clients<") && chart.contains(">p99.9 ms (8 B keys"), "{chart}");
+    }
+
+    /// The widths are for DejaVu Sans, the usual fallback on Linux. `tests/docs/browser.sh` measures the real chart.
+    #[test]
+    fn every_label_ends_before_its_number() {
+        let (indent, letter, number) = (28.0, 7.2, 56.0);
+        let labels = GROUPS.iter().flat_map(|group| group.bars).map(|bar| bar.2);
+        for label in labels.chain(ROWS.iter().map(|row| row.title)) {
+            assert!(indent + letter * (label.len() as f64) + number <= BAR_LEFT, "{label}");
+        }
     }
 }

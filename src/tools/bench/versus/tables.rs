@@ -7,9 +7,9 @@ use super::rows::{COUNTED_REQUESTS, DISRUPTION_ROUNDS_MAX, Row, Scale};
 use super::{Contender, Plan, QUOTA_GIB, etcd_tool};
 use crate::machine;
 
-const LOAD_COLUMNS: [Metric; 6] =
+pub(super) const LOAD_COLUMNS: [Metric; 6] =
     [Metric::Rate, Metric::P50, Metric::P99, Metric::P999, Metric::ServerCpu, Metric::ClientCpu];
-const OTHER_METRICS: [Metric; 6] = [
+pub(super) const OTHER_METRICS: [Metric; 6] = [
     Metric::Written,
     Metric::Anonymous,
     Metric::Resident,
