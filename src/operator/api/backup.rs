@@ -143,7 +143,7 @@ pub struct KvorumBackupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
 
-    /// ID of the history that the backup belongs to. Absent if Kvorum 0.2 took it.
+    /// ID of the history that the backup belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<String>,
 

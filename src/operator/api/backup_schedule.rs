@@ -302,7 +302,7 @@ pub struct RecoverableWindow {
     /// Latest time that you can restore to.
     pub last_time: Time,
 
-    /// ID of the history that is archived. Absent if the archiver runs Kvorum 0.2, which records no gaps.
+    /// ID of the history that is archived.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<String>,
 

@@ -149,13 +149,13 @@ pub struct KvorumClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<crate::AuthSpec>,
 
-    /// Space quotas for roles, so that one full tenant does not stop the others. Needs `auth`, `autoCompaction` and
-    /// feature level 4. Disabled by default. Changing it does not restart Pods, and removing it deletes no keys.
+    /// Space quotas for roles, so that one full tenant does not stop the others. Needs `auth` and `autoCompaction`.
+    /// Disabled by default. Changing it does not restart Pods, and removing it deletes no keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenants: Option<crate::TenantsSpec>,
 
     /// Makes each member record writes and administrative calls on its standard output, as JSON and without
-    /// values or secrets. Needs feature level 2, so a new cluster starts recording after its first rolling
+    /// values or secrets. A new cluster starts recording after its first rolling
     /// update. Defaults to false. Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub audit_log: bool,
@@ -279,7 +279,7 @@ pub struct AutoCompaction {
     pub retention: String,
 
     /// If set, members compact early when history fills 75% of the quota, the disk or the memory, and keep at least
-    /// this much. It has the format of `retention`, and must not exceed it. Needs feature level 4. Disabled by default.
+    /// this much. It has the format of `retention`, and must not exceed it. Disabled by default.
     /// Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 32), regex(pattern = r"^([0-9]+|([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$"))]

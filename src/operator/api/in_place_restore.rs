@@ -54,7 +54,7 @@ pub struct InPlaceRestore {
     pub history: Option<String>,
 
     /// Whether this cluster replaces the one that was backed up, or is a copy of it. Defaults to `Replacement` if the
-    /// source is the cluster's own backup, schedule or store. Needs Kvorum 0.5.
+    /// source is the cluster's own backup, schedule or store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<crate::RestoreRole>,
 
@@ -76,9 +76,8 @@ pub struct InPlaceRestore {
     #[schemars(length(max = 64), extend("format" = "date-time"))]
     pub to_time: Option<String>,
 
-    /// Renumbers revisions of more than 14 digits, which a restore by Kvorum 0.4 gave and some clients round. Fencing
+    /// Renumbers revisions of more than 14 digits, which some clients round. Fencing
     /// tokens fall, and every client must restart. It counts only if it is set before you confirm. Defaults to false.
-    /// Needs feature level 4.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lower_revisions: bool,
 

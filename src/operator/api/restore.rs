@@ -52,7 +52,7 @@ pub struct RestoreBootstrap {
     pub identity_secret: Option<String>,
 
     /// ID of the history to restore, as `kvorumctl backup list` shows it. Required if several unrelated
-    /// histories contain the target. Quote it. Needs Kvorum 0.3.
+    /// histories contain the target. Quote it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     #[x_kube(validation = Rule::new("self.matches('^[0-9a-f]{16}$')")
@@ -97,7 +97,7 @@ pub struct RestoreBootstrap {
 
     /// Whether this cluster replaces the one that was backed up, or is a copy of it. If both back up to one store, later
     /// restores choose a `Replacement` and skip a `Copy`. Without a role, they choose this cluster with a warning.
-    /// Needs Kvorum 0.5. After the restore, change it with `kvorumctl backup declare`.
+    /// After the restore, change it with `kvorumctl backup declare`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<RestoreRole>,
 }
@@ -214,8 +214,7 @@ pub struct ImportStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<Time>,
 
-    /// ID of the history that was restored. Absent for a snapshot file, for a migration, and if Kvorum 0.2
-    /// ran the restore.
+    /// ID of the history that was restored. Absent for a snapshot file and for a migration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub history: Option<String>,

@@ -170,7 +170,7 @@ pub struct KvorumClusterStatus {
     #[serde(default, deserialize_with = "none_if_unknown", skip_serializing_if = "Option::is_none")]
     pub next_step: Option<crate::NextStep>,
 
-    /// Use of the tightest of the space quota, the disk and the memory. Absent below 1%, and before Kvorum 0.5.
+    /// Use of the tightest of the space quota, the disk and the memory. Absent below 1%.
     #[serde(default, deserialize_with = "none_if_unknown", skip_serializing_if = "Option::is_none")]
     pub capacity: Option<crate::CapacityStatus>,
 

@@ -59,8 +59,8 @@ pub struct BackupStore {
     #[serde(default)]
     pub workload_identity: bool,
 
-    /// Addresses the S3 bucket by host name instead of by path. Leave the bucket out of `endpoint`, because it
-    /// is added to the host name. Defaults to false.
+    /// Addresses the S3 bucket by host name instead of by path. The bucket is added to the host name of `endpoint`,
+    /// unless that name already begins with the bucket and a dot. Defaults to false.
     #[serde(default)]
     pub virtual_hosted_style: bool,
 
@@ -121,7 +121,7 @@ pub const IDENTITY_KEY: &str = "identity";
     validation = Rule::new("self.type == 'Age' || !(has(self.recipients) || has(self.identitySecret) || has(self.serverSide))")
     .message("store.encryption.recipients, identitySecret and serverSide require type Age; change the type or remove them"))]
 pub struct StoreEncryption {
-    /// `Age` encrypts to `recipients` before the upload, in any store, and needs Kvorum 0.4. `AES256` uses keys
+    /// `Age` encrypts to `recipients` before the upload, in any store. `AES256` uses keys
     /// managed by S3 (SSE-S3). `KMS` uses a KMS key (SSE-KMS).
     #[serde(rename = "type")]
     pub kind: EncryptionType,
