@@ -212,9 +212,9 @@ fn each_guarantee_names_tests_that_exist() {
     let sources: String = paths.iter().map(|path| read(path)).collect();
     let page = read(&root().join("docs/guarantees.md"));
     for row in page.split("\n## ").flat_map(table_rows) {
-        let cell = row.trim_end_matches('|').rsplit('|').next().unwrap_or_default();
-        let names: Vec<_> = cell.split('`').skip(1).step_by(2).collect();
-        assert!(!names.is_empty(), "no test checks: {row}");
+        let (_, comment) = row.split_once("<!-- Tests: ").unwrap_or_default();
+        let names: Vec<_> = comment.split('`').skip(1).step_by(2).collect();
+        assert!(!names.is_empty(), "end this row with <!-- Tests: `NAME` -->: {row}");
         for name in names {
             let is_scenario = sources.contains(&format!("\", \"{name}\", "));
             let before = sources.split_once(&format!("fn {name}(")).map(|(before, _)| before);
