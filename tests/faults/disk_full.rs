@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use kvorum::feature::FeatureLevel;
+use kvorum::proto::kvorumpb::{Tenant, TenantSetRequest};
 use kvorum_testkit::call::range;
 use kvorum_testkit::cluster::Cluster;
 use kvorum_testkit::context::{TestContext, kvorum_test};
@@ -261,5 +262,34 @@ fn the_alarm_of_a_full_volume_clears_itself() {
         })
         .await;
         load(member, 2).await;
+    });
+}
+
+#[test]
+fn a_tenant_whose_quota_exceeds_the_volume_is_refused_alone() {
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::prepare(ctx, plan(1, &[]));
+        let _volume = Volume::start(ctx, &mut cluster).await;
+        let client = cluster.members[0].client();
+        let (prefix, quota_bytes) = (put_request(0, VALUE_BYTES).key.slice(..1), Some(1 << 30));
+        let tenant = Some(Tenant { name: "a".into(), prefix, quota_bytes, ..Tenant::default() });
+        client.call(&TenantSetRequest { tenant }).await.unwrap();
+        let mut stored = 0;
+        let error = loop {
+            match put(client, stored, VALUE_BYTES).await {
+                Ok(_) => stored += 1,
+                Err(error) => break error.to_string(),
+            }
+        };
+        assert!(error.contains("its share of the member's disk") && stored > 200, "{stored}: {error}");
+        client.put(&kvorum_testkit::load::put_request("~other", "value")).await.unwrap();
+        assert_eq!(alarms(client).await, []);
+
+        delete(client, 0, stored).await.unwrap();
+        compact(client).await;
+        until("the tenant to resume", WAIT_TIMEOUT, async || {
+            put(client, 0, VALUE_BYTES).await.map_err(|error| error.to_string())
+        })
+        .await;
     });
 }

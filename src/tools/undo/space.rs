@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use kvorum_client::{Client, ErrorKind, ServerKind};
-use kvorum_core::space::Limit;
+use kvorum_core::space::{Limit, scale};
 use kvorum_proto::etcdserverpb::StatusResponse;
 use kvorum_proto::kvorumpb::{TenantListRequest, TenantStatus};
 use serde::Serialize;
@@ -79,24 +79,23 @@ async fn check_member(member: Client, writes: &[&Write], demand: Demand) -> Resu
         quota => quota,
     };
     let mut spaces = Vec::from_iter(check_quota(&status, quota, kind, demand));
-    let cluster_free = spaces.first().map(|quota| quota.free);
+    let mut cluster_free = spaces.first().map(|quota| quota.free);
     let tenants = match member.call(&TenantListRequest { serializable: true, permitted_only: true }).await {
         Err(error) if matches!(error.kind(), ErrorKind::Unimplemented | ErrorKind::FeatureLevelTooLow) => {
             Vec::new()
         }
         list => list.map_err(|error| error.to_string())?.tenants,
     };
-    spaces.extend(tenants.iter().filter_map(|status| check_tenant(status, writes, cluster_free)).flatten());
     if kind == ServerKind::Kvorum
         && let Ok(state) = member.state().await
         && let Some(disk) = state.limits.iter().find(|usage| usage.limit == Limit::Disk)
     {
-        spaces.push(Space::of_cluster(
-            disk.limit,
-            demand.bytes,
-            disk.limit_bytes.saturating_sub(disk.used_bytes),
-        ));
+        let free = disk.limit_bytes.saturating_sub(disk.used_bytes);
+        spaces.push(Space::of_cluster(disk.limit, demand.bytes, free));
+        let uncompressed = scale(free, status.db_size_in_use.unsigned_abs(), disk.used_bytes);
+        cluster_free = Some(uncompressed.min(cluster_free.unwrap_or(u64::MAX)));
     }
+    spaces.extend(tenants.iter().filter_map(|status| check_tenant(status, writes, cluster_free)).flatten());
     Ok(spaces)
 }
 
@@ -132,8 +131,8 @@ fn check_tenant(status: &TenantStatus, writes: &[&Write], cluster_free: Option<u
     let writes = &writes[writes.partition_point(|write| write.key[..] < tenant.prefix[..])..];
     let writes = &writes[..writes.partition_point(|write| write.key.starts_with(&tenant.prefix))];
     let added = writes.iter().filter_map(|write| stored_bytes(write)).reduce(u64::saturating_add)?;
-    // A tenant gets at most 80% of what the others leave of the cluster's quota.
-    let share = cluster_free.map_or(u64::MAX, |free| (total + free) / 5 * 4);
+    // A tenant gets at most 80% of what the others leave of the cluster's quota and of the disk.
+    let share = cluster_free.map_or(u64::MAX, |free| total.saturating_add(free) / 5 * 4);
     let total_max = share.min(quota + tenant.history_quota_bytes.unwrap_or(quota));
     let space = |name: &str, needed, free, counts_history| Space {
         limit: format!("{name} of tenant {:?}", tenant.name),

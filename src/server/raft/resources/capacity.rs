@@ -16,7 +16,7 @@ use kvorum_core::space::{Forecast, Limit, Usage, scale};
 use kvorum_core::types::MemberId;
 use kvorum_state::apply::{AlarmCause, Command, Rejection, State};
 use kvorum_state::engine::Reclaim;
-use kvorum_state::tenant::Free;
+use kvorum_state::tenant::{Free, FreeDisk};
 use kvorum_storage::Ballast;
 use kvorum_storage::fs::Space;
 use kvorum_storage::segments::Segments;
@@ -71,6 +71,8 @@ pub(crate) struct Capacity {
     is_memory_wasted: AtomicBool,
     /// The size that the segments may reach, as of the last check.
     disk_limit: Mutex<Option<u64>>,
+    /// The disk space that tenants share as of the last check, and the store's size in use at that time.
+    shared_disk: Mutex<Option<(FreeDisk, u64)>>,
     growth: Mutex<Growth>,
     pub holds: Mutex<Holds>,
 }
@@ -280,11 +282,24 @@ impl CapacityCheck {
 
     pub(crate) fn free_space(&self) -> Free {
         let Resources { quota_bytes, memory_bytes, .. } = self.capacity.resources;
+        let in_use = self.state.store().size_in_use_in_bytes();
+        let shared_disk = *self.capacity.shared_disk.lock();
         Free {
-            quota_bytes: quota_bytes
-                .map(|quota| quota.saturating_sub(self.state.store().size_in_use_in_bytes())),
+            quota_bytes: quota_bytes.map(|quota| quota.saturating_sub(in_use)),
+            disk: shared_disk.map(|(disk, in_use_before)| FreeDisk {
+                bytes: disk.bytes.saturating_add(in_use_before).saturating_sub(in_use),
+                ..disk
+            }),
             memory_bytes: memory_bytes.map(|_| self.index_memory().slack()),
         }
+    }
+
+    /// Compacted records count as free, because they are reclaimed when space is low.
+    fn measure_shared_disk(&self, volume: Volume) -> (FreeDisk, u64) {
+        let (store, stored) = (self.state.store(), self.disk_bytes());
+        let (size, in_use) = (store.size_in_bytes(), store.size_in_use_in_bytes());
+        let bytes = volume.slack().saturating_add(scale(stored, size.saturating_sub(in_use), size));
+        (FreeDisk { bytes, stored_percent: scale(100, stored, size).max(1) }, in_use)
     }
 
     /// Returns the use of each limit, and records it for the forecast.
@@ -543,6 +558,9 @@ impl CapacityCheck {
         let has_disk_margin = !is_short && volume.is_some_and(|volume| volume.slack() >= volume.margin());
         let is_filled = volume.is_some_and(|volume| self.is_filled(volume, is_short, has_disk_margin, now));
         let full = volume.filter(|_| is_short || is_filled);
+        // A member with a full volume raises the alarm or steps aside, and a tenant's error must not hide that.
+        let shared = sized.filter(|volume| volume.name == "data" && full.is_none());
+        *self.capacity.shared_disk.lock() = shared.map(|volume| self.measure_shared_disk(volume));
         Measured {
             shortage: full.map(Shortage::Disk).or((index.slack() == 0).then_some(Shortage::Memory(index))),
             is_filled,

@@ -5,6 +5,7 @@
 //! | The quota | Live bytes | Overwrites that grow by at most 1 KiB |
 //! | The quota plus the history quota | Live bytes and history | Overwrites of at most 2 KiB |
 //! | 80% of the cluster's quota that the others leave | The same | The same |
+//! | 80% of the usable disk space that the others leave | The same, compressed | The same |
 //! | 80% of the index memory that the others leave | Records and leases | The same |
 //!
 //! A limit never refuses a write that adds nothing to it. At 80%, a tenant holds four times what is still free.
@@ -33,6 +34,14 @@ pub struct Usage {
 pub struct Free {
     pub quota_bytes: Option<u64>,
     pub memory_bytes: Option<u64>,
+    pub disk: Option<FreeDisk>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct FreeDisk {
+    pub bytes: u64,
+    /// The store's size on disk, in percent of its uncompressed size. It is taken to hold for each tenant.
+    pub stored_percent: u64,
 }
 
 impl Free {
@@ -40,6 +49,7 @@ impl Free {
         Free {
             quota_bytes: self.quota_bytes.map(|free| free.saturating_sub(charge.bytes)),
             memory_bytes: self.memory_bytes.map(|free| free.saturating_sub(charge.memory_bytes)),
+            disk: self.disk.map(|disk| FreeDisk { bytes: disk.bytes.saturating_sub(charge.bytes), ..disk }),
         }
     }
 }
@@ -49,6 +59,7 @@ pub enum Limit {
     Quota,
     History,
     ClusterQuota,
+    ClusterDisk,
     ClusterMemory,
 }
 
@@ -58,6 +69,7 @@ impl Limit {
             Limit::Quota => "quota",
             Limit::History => "history",
             Limit::ClusterQuota => "cluster-quota",
+            Limit::ClusterDisk => "cluster-disk",
             Limit::ClusterMemory => "cluster-memory",
         }
     }
@@ -65,7 +77,7 @@ impl Limit {
     fn share_of(self, charge: &Charge) -> u64 {
         match self {
             Limit::Quota => charge.live_bytes,
-            Limit::History | Limit::ClusterQuota => charge.bytes,
+            Limit::History | Limit::ClusterQuota | Limit::ClusterDisk => charge.bytes,
             Limit::ClusterMemory => charge.memory_bytes,
         }
     }
@@ -85,6 +97,9 @@ impl fmt::Display for Exceeded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [used, limit, needed] = [self.used_bytes, self.limit_bytes, self.needed_bytes].map(format_size);
         let (scope, fix) = match self.limit {
+            Limit::Quota if self.needed_bytes > self.limit_bytes => {
+                ("", "write less at once or raise its quota")
+            }
             Limit::Quota => ("", "delete keys or raise its quota"),
             Limit::History => (
                 " with its history",
@@ -93,6 +108,10 @@ impl fmt::Display for Exceeded {
             Limit::ClusterQuota => (
                 ", its share of the cluster's space quota",
                 "delete keys and wait for the next compaction, or raise the cluster's quota",
+            ),
+            Limit::ClusterDisk => (
+                ", its share of the member's disk",
+                "delete keys and wait for the next compaction, or expand the volume",
             ),
             Limit::ClusterMemory => (
                 ", its share of the index memory",
@@ -118,6 +137,9 @@ impl Tenant {
                 Some((Limit::Quota, usage.live_bytes, quota)),
                 Some((Limit::History, total, quota.saturating_add(history_quota))),
                 share(Limit::ClusterQuota, total, free.quota_bytes),
+                free.disk.and_then(|disk| {
+                    share(Limit::ClusterDisk, scale(total, disk.stored_percent, 100), Some(disk.bytes))
+                }),
                 share(Limit::ClusterMemory, usage.memory_bytes, free.memory_bytes),
             ]
         });

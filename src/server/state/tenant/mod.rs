@@ -13,7 +13,7 @@ pub(crate) mod tests;
 use std::sync::Arc;
 
 pub use charge::{Charge, Charges, Precision};
-pub use limits::{Exceeded, Free, Limit, Usage};
+pub use limits::{Exceeded, Free, FreeDisk, Limit, Usage};
 pub use table::{Refusal, Settings, Tenant, Tenants};
 
 use crate::apply::State;
