@@ -45,7 +45,10 @@ fn history_counts_until_a_compaction() {
         let client = &cluster.client();
         set(client, "a", 500_000).await;
         put(client, "/a/lease", 500).await.unwrap();
-        assert_has(&fill(client, "/a/", 1).await, "deleting keys frees no history");
+        assert_has(&refusal(put(client, "/a/huge", 600_000).await.unwrap_err()), "write less at once");
+        let error = fill(client, "/a/", 1).await;
+        assert_has(&error, "deleting keys frees no history");
+        assert_has(&error, "automatic compaction is off");
         refusal(
             client.put(&pb::PutRequest { ignore_value: true, ..put_request("/a/0", "") }).await.unwrap_err(),
         );
@@ -131,7 +134,23 @@ fn only_root_changes_limits_and_a_user_sees_only_its_own() {
             async |user: &str, line: &str| ctl(member, &format!("--user={user}:pw tenant {line}")).await;
         put(&a, "/a/key", VALUE_BYTES).await.unwrap();
         assert_has(&run("root", "set a --prefix=/a/ --quota=1Ki").await.unwrap(), "Kubernetes cannot delete");
-        assert_has(&run("root", "set a").await.unwrap(), "no longer has its quota of 1.0 KiB");
+        for (flag, limits) in [
+            ("--history-quota=5k", "--quota=1024 --history-quota=5000"),
+            ("--quota=2k", "--quota=2000 --history-quota=5000"),
+            ("--prefix=/typo/", "--quota=2000 --history-quota=5000"),
+            ("--prefix=/a/ --history-quota=auto", "--quota=2000 --history-quota=auto"),
+            ("--history-quota=5k", "--quota=2000 --history-quota=5000"),
+            ("--quota=none", "--quota=none --history-quota=auto"),
+        ] {
+            let printed = run("root", &format!("set a {flag}")).await.unwrap();
+            assert_eq!(printed.contains("may write outside the prefix"), flag.contains("typo"), "{printed}");
+            assert_has(&run("root", "list --commands").await.unwrap(), limits);
+        }
+        let tenant =
+            kvorumpb::Tenant { name: "m".into(), prefix: "/m/".into(), managed: true, ..Default::default() };
+        root.call(&kvorumpb::TenantSetRequest { tenant: Some(tenant) }).await.unwrap();
+        usage(&root, "m").await;
+        assert_has(&run("root", "list --commands").await.unwrap(), "\n# Set by the operator: kvorumctl");
         assert_has(&run("root", "set typo --prefix=/t/").await.unwrap(), "role \"typo\" does not exist");
         set(&root, "b", 1 << 20).await;
         let before = run("root", "list -w json").await.unwrap();
@@ -153,7 +172,7 @@ fn only_root_changes_limits_and_a_user_sees_only_its_own() {
             ("set b --quota=400m", "--quota=\"400m\": use a size"),
             ("set b --quota=", "--quota=\"\": use a size"),
             ("set b --prefix=", "prefix has 0 bytes"),
-            ("set b --history-quota=1Gi", "without a quota"),
+            ("set a --history-quota=1Gi", "without a quota"),
             ("set c", "set its --prefix"),
             ("remove c", "tenant \"c\" does not exist"),
         ] {
@@ -172,6 +191,7 @@ fn top_and_the_metrics_show_a_tenant_until_it_is_removed() {
         let [root, a, _] = enable_auth(member).await;
         set(&root, "a", 125_000).await;
         fill(&a, "/a/", 1000).await;
+        assert_has(&ctl(member, "--user=root:pw status").await.unwrap(), "A tenant uses 80% of a limit");
         let top = "--user=root:pw top --once --interval=100ms";
         assert_has(&ctl(member, top).await.unwrap(), "80%        1  a\n");
         let report: Value =

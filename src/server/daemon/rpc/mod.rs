@@ -224,7 +224,13 @@ impl Services {
             self.draining.clone(),
         );
         self.standby(reads.clone(), forwarder.clone(), settings).register(&mut routes, &dispatcher);
-        self.register_data_services(&mut routes, &dispatcher, reads.clone(), forwarder.clone());
+        self.register_data_services(
+            &mut routes,
+            &dispatcher,
+            reads.clone(),
+            forwarder.clone(),
+            migration.auto_compacts,
+        );
         self.register_admin_services(&mut routes, &dispatcher, reads, forwarder.clone());
         let grpc = routes.router().route("/{service}/{method}", any(unknown));
         let gateway = if self.gateway { self.gateway_routes(grpc.clone(), &routes) } else { Router::new() };
@@ -267,6 +273,7 @@ impl Services {
         dispatcher: &Dispatcher,
         reads: Arc<Reads>,
         forwarder: Arc<Forwarder>,
+        auto_compacts: bool,
     ) {
         let limits = &self.limits;
         let quota = Quota {
@@ -274,7 +281,7 @@ impl Services {
             handle: self.handle.clone(),
             state: self.state.clone(),
             bytes: u64::try_from(limits.quota_bytes).ok(),
-            tenants: TenantQuotas::new(self.state.clone(), self.consensus()),
+            tenants: TenantQuotas::new(self.state.clone(), self.consensus(), auto_compacts),
         };
         let kv = Kv::new(
             self.headers(),

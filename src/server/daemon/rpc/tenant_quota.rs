@@ -10,7 +10,7 @@ use std::sync::Arc;
 use kvorum_core::reason::ReasonCode;
 use kvorum_state::apply::State;
 use kvorum_state::mvcc::{PutOp, TxnOp};
-use kvorum_state::tenant::{Charge, Charges, Exceeded, Precision};
+use kvorum_state::tenant::{Charge, Charges, Exceeded, Limit, Precision};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tonic::{Code, Status};
@@ -29,6 +29,7 @@ pub(super) enum Write<'a> {
 pub(super) struct TenantQuotas {
     state: State,
     consensus: Consensus,
+    auto_compacts: bool,
     in_flight: Mutex<InFlight>,
     released: Notify,
 }
@@ -74,8 +75,14 @@ enum Obstacle {
 }
 
 impl TenantQuotas {
-    pub(super) fn new(state: State, consensus: Consensus) -> Arc<Self> {
-        Arc::new(TenantQuotas { state, consensus, in_flight: Mutex::default(), released: Notify::new() })
+    pub(super) fn new(state: State, consensus: Consensus, auto_compacts: bool) -> Arc<Self> {
+        Arc::new(TenantQuotas {
+            state,
+            consensus,
+            auto_compacts,
+            in_flight: Mutex::default(),
+            released: Notify::new(),
+        })
     }
 
     pub(super) async fn admit(&self, write: Write<'_>) -> Result<Reserved<'_>, Status> {
@@ -103,7 +110,10 @@ impl TenantQuotas {
                 Err(Obstacle::Limit(exceeded)) => {
                     self.consensus.metrics.tenants.refused.with_label_values(&[&exceeded.tenant]).inc();
                     // The suffix keeps Go clients from taking it for ErrNoSpace, whose remedy is to disarm an alarm.
-                    let text = format!("mvcc: database space exceeded: {exceeded}");
+                    let mut text = format!("mvcc: database space exceeded: {exceeded}");
+                    if exceeded.limit != Limit::Quota && !self.auto_compacts {
+                        text += "; automatic compaction is off, so compact as root or set --auto-compaction-retention";
+                    }
                     return Err(status::with_reason(
                         Code::ResourceExhausted,
                         ReasonCode::TenantQuotaExceeded,

@@ -6,11 +6,11 @@ use crate::tenant;
 
 pub(super) fn command() -> Command {
     let subcommands = [
-        online("set <ROLE>", "Creates a tenant, or replaces its limits", tenant::set)
+        online("set <ROLE>", "Creates a tenant, or changes the limits that you name", tenant::set)
             .flags([
                 text("prefix", "", "Prefix of the tenant's keys (default: its current prefix)"),
-                text("quota", "", "Limit of its current keys and values, such as 2Gi (default: only measure)").value_name("SIZE"),
-                text("history-quota", "", "Additional space for its history (default: --quota)").value_name("SIZE"),
+                text("quota", "", "Limit of its current keys and values, such as 2Gi, or none to only measure (default: unchanged, at first none)").value_name("SIZE"),
+                text("history-quota", "", "Additional space for its history, or auto to follow --quota (default: unchanged, at first auto)").value_name("SIZE"),
             ])
             .details("$ kvorumctl tenant set orders --prefix /orders/ --quota 2Gi --history-quota 4Gi")
             .exact(),

@@ -273,6 +273,12 @@ impl Summary {
                  that limit."
 ));
         }
+        let ratios = probes.iter().flat_map(|probe| probe.values("kvorum_tenant_used_ratio"));
+        let fullest = ratios.map(|ratio| (ratio * 100.0).round() as i64).max();
+        if let Some(percent) = fullest.filter(|percent| *percent >= QUOTA_WARNING_PERCENT) {
+            warnings
+                .push(format!("A tenant uses {percent}% of a limit. Find it with `kvorumctl tenant list`."));
+        }
         if let Some(time) = self.certificate_expiry.filter(|time| time.duration_since(now) < EXPIRY_WARNING) {
             warnings.push(format!("A member's certificate or CA {}. Renew it.", screen::expiry(time, now)));
         }

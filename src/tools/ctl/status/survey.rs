@@ -76,10 +76,15 @@ impl Probe {
 
     /// Returns the values of a metric, for all its labels.
     pub(super) fn gauges<'a>(&'a self, name: &'a str) -> impl Iterator<Item = i64> + 'a {
+        self.values(name).map(|value| value as i64)
+    }
+
+    /// Like [`Probe::gauges`], but keeps fractions.
+    pub(super) fn values<'a>(&'a self, name: &'a str) -> impl Iterator<Item = f64> + 'a {
         let series = self.metrics.lines().filter_map(move |line| line.strip_prefix(name));
         let values =
             series.filter(|rest| rest.starts_with([' ', '{'])).filter_map(|rest| rest.rsplit(' ').next());
-        values.filter_map(|value| value.parse::<f64>().ok()).map(|value| value as i64)
+        values.filter_map(|value| value.parse::<f64>().ok())
     }
 }
 

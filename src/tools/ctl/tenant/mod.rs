@@ -26,8 +26,8 @@ const COUNT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) async fn set(mut session: Session) -> Result<(), Failure> {
     let [name] = session.text_args("tenant set takes one argument, the name of a role")?;
-    let quota_bytes = size(&session.flags, "quota")?;
-    let history_quota_bytes = size(&session.flags, "history-quota")?;
+    let quota_bytes = size(&session.flags, "quota", "none")?;
+    let history_quota_bytes = size(&session.flags, "history-quota", "auto")?;
     let (client, is_json) = connect(&mut session).await?;
     let previous = match read(&client, &name).await {
         Err(error) if error.reason() == Some(ReasonCode::TenantNotFound) => None,
@@ -38,6 +38,9 @@ pub(super) async fn set(mut session: Session) -> Result<(), Failure> {
         Some(previous) => previous.prefix.clone(),
         None => return Err(Failure::bad_args(format!("tenant {name:?} is new; set its --prefix"))),
     };
+    let kept = previous.clone().unwrap_or_default();
+    let quota_bytes = quota_bytes.unwrap_or(kept.quota_bytes);
+    let history_quota_bytes = history_quota_bytes.unwrap_or(quota_bytes.and(kept.history_quota_bytes));
     let tenant = Tenant { name, prefix, quota_bytes, history_quota_bytes, managed: false };
     client.call(&TenantSetRequest { tenant: Some(tenant.clone()) }).await.map_err(failure)?;
 
@@ -46,7 +49,7 @@ pub(super) async fn set(mut session: Session) -> Result<(), Failure> {
     let status =
         counted.unwrap_or_else(|| TenantStatus { tenant: Some(tenant.clone()), ..Default::default() });
     warn(&warnings::of_change(previous.as_ref(), &tenant, status.usage));
-    warn(check_role(&client, &tenant.name).await.as_slice());
+    warn(check_role(&client, &tenant).await.as_slice());
     print_one(&status, is_json)
 }
 
@@ -82,10 +85,16 @@ pub(super) async fn remove(mut session: Session) -> Result<(), Failure> {
     }
 }
 
-fn size(flags: &Flags, flag: &str) -> Result<Option<u64>, Failure> {
+/// Returns `None` without the flag, and `Some(None)` if its value is the word `unset`.
+fn size(flags: &Flags, flag: &str, unset: &str) -> Result<Option<Option<u64>>, Failure> {
     let value = flags.text(flag);
-    let parsed = flags.changed(flag).then(|| parse_size(value)).transpose();
-    parsed.map_err(|fix| Failure::bad_args(format!("--{flag}={}: {fix}", text::quote(value.as_bytes()))))
+    let parsed = flags
+        .changed(flag)
+        .then(|| if value == unset { Ok(None) } else { parse_size(value).map(Some) })
+        .transpose();
+    parsed.map_err(|fix| {
+        Failure::bad_args(format!("--{flag}={}: {fix}, or {unset}", text::quote(value.as_bytes())))
+    })
 }
 
 /// Also returns whether to print JSON.
@@ -112,10 +121,14 @@ async fn wait_for_count(client: &Client, name: &str, timeout: Duration) -> Optio
     }
 }
 
-/// Returns a warning if no user can count for the tenant.
-async fn check_role(client: &Client, role: &str) -> Option<String> {
+/// Returns a warning if no user can count for the tenant, or if its users can write outside its prefix.
+async fn check_role(client: &Client, tenant: &Tenant) -> Option<String> {
+    let role = &tenant.name;
     let cause = if client.call(&AuthStatusRequest {}).await.ok()?.enabled {
-        let error = client.call(&AuthRoleGetRequest { role: role.to_owned() }).await.err()?;
+        let error = match client.call(&AuthRoleGetRequest { role: role.clone() }).await {
+            Ok(found) => return warnings::of_permissions(tenant, &found.perm),
+            Err(error) => error,
+        };
         (error.code() == Some(Code::FailedPrecondition)).then(|| format!("role {role:?} does not exist"))?
     } else {
         "authentication is disabled".to_owned()

@@ -85,9 +85,16 @@ pub(super) fn table(rows: &[Row]) -> String {
 pub(super) fn script<'a>(tenants: impl Iterator<Item = &'a Tenant>) -> String {
     let mut script = "#!/bin/bash\nset -e\n".to_owned();
     for tenant in tenants {
+        // Setting it by hand would take the tenant out of `spec.tenants.defaults`.
+        if tenant.managed {
+            script += "# Set by the operator: ";
+        }
         script += &format!("kvorumctl \"$@\" tenant set --prefix={}", shell_word(&tenant.prefix));
-        script.extend(tenant.quota_bytes.map(|bytes| format!(" --quota={bytes}")));
-        script.extend(tenant.history_quota_bytes.map(|bytes| format!(" --history-quota={bytes}")));
+        let size = |bytes: Option<u64>, unset: &str| {
+            bytes.map_or_else(|| unset.to_owned(), |bytes| bytes.to_string())
+        };
+        script += &format!(" --quota={}", size(tenant.quota_bytes, "none"));
+        script += &format!(" --history-quota={}", size(tenant.history_quota_bytes, "auto"));
         script += &format!(" -- {}\n", shell_word(tenant.name.as_bytes()));
     }
     script

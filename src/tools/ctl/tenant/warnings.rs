@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use kvorum_client::{Client, Code, Error};
 use kvorum_core::tenant::{format_size, with_grace};
+use kvorum_proto::authpb::Permission;
+use kvorum_proto::authpb::permission::Type;
 use kvorum_proto::kvorumpb::{Tenant, TenantListRequest, TenantStatus, TenantUsage};
 
 use crate::backup::output::warn;
-use crate::say;
+use crate::kv::prefix_end;
+use crate::{say, text};
 
 /// A warning must not hold up the command that it accompanies.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -51,24 +54,30 @@ pub(super) fn if_managed(tenant: &Tenant) -> Option<String> {
     })
 }
 
+/// Finds a mistyped prefix, with which the quota would limit nothing.
+pub(super) fn of_permissions(tenant: &Tenant, permissions: &[Permission]) -> Option<String> {
+    let (prefix, end) = (&tenant.prefix[..], prefix_end(&tenant.prefix));
+    let is_inside = |range: &Permission| {
+        let range_end = &range.range_end[..];
+        range.key.starts_with(prefix)
+            && (range_end.is_empty() || range_end.starts_with(prefix) || range_end == end.as_slice())
+    };
+    let outside = permissions.iter().find(|&range| range.perm_type() != Type::Read && !is_inside(range))?;
+    Some(format!(
+        "role {:?} may write outside the prefix {}, through its permission for {}, and the quota does not limit \
+         those keys; correct --prefix or the permission",
+        tenant.name,
+        text::quote(prefix),
+        text::quote(&outside.key[..])
+    ))
+}
+
 pub(super) fn of_change(
     previous: Option<&Tenant>,
     tenant: &Tenant,
     usage: Option<TenantUsage>,
 ) -> Vec<String> {
     let (mut warnings, name) = (Vec::from_iter(previous.and_then(if_managed)), &tenant.name);
-    for (flag, before, after) in [
-        ("quota", previous.and_then(|previous| previous.quota_bytes), tenant.quota_bytes),
-        (
-            "history-quota",
-            previous.and_then(|previous| previous.history_quota_bytes),
-            tenant.history_quota_bytes,
-        ),
-    ] {
-        warnings.extend(before.filter(|_| after.is_none()).map(|bytes| {
-            format!("tenant {name:?} no longer has its {flag} of {}; to keep it, repeat the command with --{flag}={bytes}", format_size(bytes))
-        }));
-    }
     match (tenant.quota_bytes, usage) {
         (Some(quota), Some(usage)) if usage.live_bytes >= quota => {
             let effect = match usage.live_bytes >= with_grace(quota) {
