@@ -77,14 +77,19 @@ struct Served {
 
 /// What the client port serves.
 pub fn routes(facts: Latest, metrics: Metrics) -> Router {
-    metrics_routes(facts.clone(), metrics.clone())
+    probe_routes(facts.clone(), metrics.clone(), Metrics::render_for_clients)
         .merge(version_route(facts, metrics))
         .route("/debug/vars", any(debug_vars))
 }
 
 /// What `--listen-metrics-urls` serves: probes and metrics.
 pub fn metrics_routes(facts: Latest, metrics: Metrics) -> Router {
-    let mut router = Router::new().route("/health", any(health)).route("/metrics", any(show_metrics));
+    probe_routes(facts, metrics, Metrics::render)
+}
+
+fn probe_routes(facts: Latest, metrics: Metrics, render: fn(&Metrics) -> String) -> Router {
+    let show = move |State(served): State<Served>| show_metrics(served, render);
+    let mut router = Router::new().route("/health", any(health)).route("/metrics", any(show));
     // Clients produce `//version` by appending a path to an endpoint with a trailing slash.
     router = router.route("//{*path}", any(async |uri: Uri| redirect_to_clean_path(&uri)));
     for probe in [&LIVEZ, &READYZ] {
@@ -108,13 +113,13 @@ pub fn version_route(facts: Latest, metrics: Metrics) -> Router {
 
 /// Renders on the blocking pool, because counting file descriptors takes time for every connection. Scrapes take
 /// turns, so a flood of them occupies one thread.
-async fn show_metrics(State(served): State<Served>) -> Response {
+async fn show_metrics(served: Served, render: fn(&Metrics) -> String) -> Response {
     static RENDERING: Mutex<()> = Mutex::const_new(());
     let turn = RENDERING.lock().await;
     let rendered = tokio::task::spawn_blocking(move || {
         let _turn = turn;
         served.facts.get().refresh(&served.metrics);
-        served.metrics.render()
+        render(&served.metrics)
     });
     match rendered.await {
         Ok(text) => {

@@ -2,6 +2,7 @@
 
 use futures::future::join_all;
 use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::member::TIMEOUTS;
 use serde_json::Value;
 
 use super::*;
@@ -187,7 +188,13 @@ fn only_root_changes_limits_and_a_user_sees_only_its_own() {
 #[test]
 fn top_and_the_metrics_show_a_tenant_until_it_is_removed() {
     kvorum_test(LIMIT, async |ctx| {
-        let member = &start(ctx, 1, &[]).await.members[0];
+        let flags = vec!["--bcrypt-cost=4".into()];
+        let mut cluster =
+            Cluster::prepare(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() });
+        let metrics_url = cluster.members[0].client_url.replace(":2379", ":2381");
+        cluster.members[0].flags.push(format!("--listen-metrics-urls={metrics_url}"));
+        cluster.start().await;
+        let member = &cluster.members[0];
         let [root, a, _] = enable_auth(member).await;
         set(&root, "a", 125_000).await;
         fill(&a, "/a/", 1000).await;
@@ -199,7 +206,10 @@ fn top_and_the_metrics_show_a_tenant_until_it_is_removed() {
         let live = &report["tenants"][0]["liveBytes"];
         assert_eq!(live, &report["storage"]["total"]["liveBytes"]);
 
-        let scrape = async || member.client().http_get("/metrics").await.unwrap().text();
+        let public = a.http_get("/metrics").await.unwrap().text();
+        assert!(public.contains("used_ratio{tenant=") && !public.contains("_bytes{tenant="), "{public}");
+        let monitor = Client::connect([&metrics_url], TIMEOUTS).unwrap().with_call_timeout(WAIT_TIMEOUT);
+        let scrape = async || monitor.http_get("/metrics").await.unwrap().text();
         let metrics = scrape().await;
         let live = live.to_string();
         for (name, value) in [

@@ -23,13 +23,16 @@ pub(crate) fn network_policies(validated: &Validated, operator_namespace: &str) 
         namespace_selector: Some(match_labels(&[("kubernetes.io/metadata.name", operator_namespace)])),
         ..pods(OPERATOR_LABEL, "true")
     };
+    // The metrics port shows the quotas of all tenants.
+    let client_ports: &[u16] =
+        if validated.spec.tenants.is_some() { &[CLIENT_PORT] } else { &[CLIENT_PORT, METRICS_PORT] };
     let rules = [
         allow(&[PEER_PORT], vec![members.clone()]),
         allow(
             &[CLIENT_PORT, METRICS_PORT],
             vec![members.clone(), operator.clone(), pods(HELPER_LABEL, cluster)],
         ),
-        allow(&[CLIENT_PORT, METRICS_PORT], settings.clients.clone()),
+        allow(client_ports, settings.clients.clone()),
         allow(&[METRICS_PORT], settings.metrics.clone()),
     ];
     let mut policies =

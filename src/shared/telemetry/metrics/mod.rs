@@ -327,8 +327,19 @@ impl Metrics {
 
     /// The text that `/metrics` answers.
     pub fn render(&self) -> String {
+        self.render_matching(|_| true)
+    }
+
+    /// Leaves out the tenants' quotas, and their sizes, from which the used ratio would give the quotas.
+    pub(crate) fn render_for_clients(&self) -> String {
+        self.render_matching(|name| !(name.starts_with("kvorum_tenant_") && name.ends_with("_bytes")))
+    }
+
+    fn render_matching(&self, is_shown: fn(&str) -> bool) -> String {
         self.disk.count_files();
-        prometheus::TextEncoder::new().encode_to_string(&self.registry.gather()).unwrap_or_default()
+        let mut families = self.registry.gather();
+        families.retain(|family| is_shown(family.name()));
+        prometheus::TextEncoder::new().encode_to_string(&families).unwrap_or_default()
     }
 }
 
