@@ -355,6 +355,8 @@ pub enum ConditionReason {
     TenantNearlyFull,
     /// No tenant is close to a limit.
     TenantsWithinLimits,
+    /// A tenant was set with `kvorumctl`, so a restore would lose its limits.
+    TenantsUndeclared,
 }
 
 /// Returns the JSON schema of the reasons that this release writes, for the API reference.

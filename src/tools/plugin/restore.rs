@@ -166,9 +166,10 @@ fn progress(cluster: &KvorumCluster) -> Result<Progress> {
     }
     Ok(match is_true(cluster, ConditionType::Ready) {
         true => Progress::Done(format!(
-            "{name} is restored to {} and ready at {}. It has no backup schedule, and generated passwords and CAs are new.",
+            "{name} is restored to {} and ready at {}. It has no backup schedule, and generated passwords and CAs are new. Also, {}.",
             describe_point(&restore),
-            status.endpoints.join(", ")
+            status.endpoints.join(", "),
+            kvorum_planner::tenants::NOT_IMPORTED
         )),
         false => Progress::Running(message(ConditionType::Ready)),
     })

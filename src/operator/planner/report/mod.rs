@@ -77,7 +77,9 @@ impl Report {
             ),
             ConditionType::TenantsReady => matches!(
                 condition.reason,
-                ConditionReason::TenantsFailed | ConditionReason::DefaultsNotApplied
+                ConditionReason::TenantsFailed
+                    | ConditionReason::DefaultsNotApplied
+                    | ConditionReason::TenantsUndeclared
             ),
             ConditionType::TLSReady => tls::is_warning(condition.reason),
             ConditionType::Progressing => condition.reason == ConditionReason::AwaitingConfirmation,

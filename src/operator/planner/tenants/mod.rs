@@ -8,6 +8,7 @@ mod diff;
 mod tests;
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use kvorum_api::ConditionStatus::{False, True, Unknown};
 use kvorum_api::{Condition, ConditionReason as Reason, ConditionType};
@@ -18,6 +19,10 @@ use crate::condition::Verdict;
 use crate::feature::cluster_level;
 use crate::observed::Observed;
 pub use crate::observed::tenants::{StoredTenant, TenantLimits, TenantsView, WritableRanges};
+
+/// Ends the report of every import, which cannot know whether its source had tenants.
+#[doc(hidden)]
+pub const NOT_IMPORTED: &str = "if the source had tenant limits that are not in spec.tenants, set them again";
 
 const PRESSURE_PERCENT: u64 = 80;
 /// The tenants or roles that a message names.
@@ -74,7 +79,7 @@ fn readiness(observed: &Observed, diff: Option<Diff>) -> Verdict {
     let current =
         published(observed).filter(|condition| condition.observed_generation == observed.generation);
     match (diff, &observed.tenants.sync_error, current) {
-        (Some(diff), ..) if diff.is_settled() => settled(&diff, stored.len()),
+        (Some(diff), ..) if diff.is_settled() => settled(&diff, stored),
         _ if observed.spec.paused => waiting("spec.paused to be false"),
         (_, Some(error), _) => Verdict::new(False, Reason::TenantsFailed, error),
         // Most changes to the auth store concern no tenant. The roles are read within this reconcile.
@@ -83,11 +88,18 @@ fn readiness(observed: &Observed, diff: Option<Diff>) -> Verdict {
     }
 }
 
-fn settled(diff: &Diff, count: usize) -> Verdict {
+fn settled(diff: &Diff, stored: &BTreeMap<String, StoredTenant>) -> Verdict {
+    let count = stored.len();
+    let undeclared = stored.iter().filter(|(_, tenant)| !tenant.is_managed).map(|(name, _)| {
+        format!("tenant {name:?} was set with kvorumctl, so a restore loses its limits unless spec.tenants.roles lists it")
+    });
+    let warnings = Vec::from_iter(diff.warnings.iter().cloned().chain(undeclared));
     if !diff.errors.is_empty() {
         Verdict::new(False, Reason::TenantsFailed, list(&diff.errors))
     } else if !diff.warnings.is_empty() {
-        Verdict::new(True, Reason::DefaultsNotApplied, list(&diff.warnings))
+        Verdict::new(True, Reason::DefaultsNotApplied, list(&warnings))
+    } else if !warnings.is_empty() {
+        Verdict::new(True, Reason::TenantsUndeclared, list(&warnings))
     } else {
         Verdict::new(
             True,

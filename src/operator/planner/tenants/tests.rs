@@ -140,3 +140,14 @@ fn invalid_tenants_are_refused_with_the_field_and_the_fix() {
         assert!(message.starts_with(error) && message.is_empty() == error.is_empty(), "{message}");
     }
 }
+
+#[test]
+fn a_tenant_that_a_restore_would_lose_is_reported_until_the_spec_lists_it() {
+    let table = &mut Table::from([("a".to_owned(), StoredTenant::default())]);
+    let diff = converge(table, &json!({}), "a=/a/");
+    let verdict = settled(&diff, table);
+    assert_eq!((verdict.status, verdict.reason), (True, Reason::TenantsUndeclared));
+    assert!(verdict.message.starts_with(r#"tenant "a" was set with kvorumctl"#), "{}", verdict.message);
+    let diff = converge(table, &json!({"roles": [{"name": "a"}]}), "a=/a/");
+    assert_eq!(settled(&diff, table).reason, Reason::TenantsApplied);
+}
