@@ -1,4 +1,4 @@
-//! docs/start/walk-through.md, typed as it stands there.
+//! Runs the commands of the walk-through, the backup tutorial and the runbooks for members on hosts.
 
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
@@ -49,6 +49,66 @@ fn every_command_of_the_walk_through_does_what_the_page_says() {
     });
 }
 
+/// The prefix of the hosts' addresses in the runbooks.
+const HOSTS: &str = "10.0.0.";
+
+/// Starts the cluster that the runbooks assume. Servers run in the background, because all hosts share one shell.
+/// A refused command is repeated, as the runbooks advise.
+const THREE_HOSTS: &str = r#"
+kvorum() { env kvorum "$@" & }
+kvorumctl() { for _ in {1..120}; do env kvorumctl "$@" && return; sleep 0.5; done; return 1; }
+for n in 1 2 3; do
+  kvorum --name=m$n --listen-peer-urls=http://10.0.0.$n:2380 --initial-advertise-peer-urls=http://10.0.0.$n:2380 \
+    --listen-client-urls=http://10.0.0.$n:2379 --advertise-client-urls=http://10.0.0.$n:2379 \
+    --initial-cluster=m1=http://10.0.0.1:2380,m2=http://10.0.0.2:2380,m3=http://10.0.0.3:2380
+done
+m3=$!
+kvorumctl --endpoints=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 endpoint health
+"#;
+
+#[test]
+fn the_backup_tutorial_restores_the_last_write() {
+    kvorum_test(LIMIT, async |ctx| {
+        follow(ctx, "docs/start/backup-tutorial.md", ADDRESSES, "").await;
+    });
+}
+
+#[test]
+fn the_runbook_for_hosts_adds_and_removes_a_member() {
+    kvorum_test(LIMIT, async |ctx| {
+        follow(ctx, "docs/hosts/add-member.md", HOSTS, THREE_HOSTS).await;
+    });
+}
+
+#[test]
+fn the_runbook_for_hosts_replaces_a_failed_member() {
+    kvorum_test(LIMIT, async |ctx| {
+        let setup = format!("{THREE_HOSTS}kill -9 $m3; wait $m3");
+        follow(ctx, "docs/hosts/replace-member.md", HOSTS, &setup).await;
+    });
+}
+
+/// Runs `setup` and then the page, with a loopback network in place of the prefix `addresses`.
+async fn follow(ctx: &TestContext, path: &str, addresses: &str, setup: &str) {
+    let mut blocks = page::blocks(&Path::new(env!("CARGO_MANIFEST_DIR")).join(path));
+    for block in blocks.iter_mut().filter(|block| block.language == "text") {
+        block.text = block.text.lines().map(mask_numbers).collect::<Vec<_>>().join("\n");
+    }
+    let net = Subnet::claim();
+    let script = page::script(&blocks).replace(addresses, &net.prefix());
+    let mut shell = Shell::start(ctx, &script, &setup.replace(addresses, &net.prefix()));
+    let ended = shell.end().await;
+    let output = read_log(&shell.output);
+    assert!(ended.is_ok(), "{path}: {ended:?}\n{output}");
+    page::compare(&blocks, &output).unwrap_or_else(|wrong| panic!("{path}: {wrong}"));
+}
+
+/// Replaces each word that has several digits with a wildcard, because IDs, times and sizes vary between runs.
+fn mask_numbers(line: &str) -> String {
+    let varies = |word: &str| word.chars().filter(char::is_ascii_digit).count() > 1;
+    line.split(' ').map(|word| if varies(word) { "..." } else { word }).collect::<Vec<_>>().join(" ")
+}
+
 /// A shell in a folder of its own, with our programs under all their names.
 struct Shell {
     child: Child,
@@ -58,7 +118,7 @@ struct Shell {
 }
 
 impl Shell {
-    fn start(ctx: &TestContext, script: &str, variable: &str) -> Shell {
+    fn start(ctx: &TestContext, script: &str, setup: &str) -> Shell {
         let folder = ctx.cluster_dir().path;
         let programs = folder.join("programs");
         fs::create_dir(&programs).expect("a folder");
@@ -83,7 +143,7 @@ impl Shell {
         let ports = PortBlock::claim();
         let child = command
             .envs([ports.variable()])
-            .args(["-c", &format!("{variable}\n{script}")])
+            .args(["-c", &format!("{setup}\n{script}")])
             .env("PATH", format!("{}:{path}", programs.display()))
             // The page waits for the servers; five seconds may be too few where the machine stalls.
             .env("ETCDCTL_COMMAND_TIMEOUT", "60s")

@@ -23,7 +23,13 @@ const MARK: &str = "@@ block of line ";
 pub fn blocks(path: &Path) -> Vec<Block> {
     let page = std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     let (mut chapter, mut found, mut open) = (String::new(), Vec::new(), None);
+    let mut indent = "";
     for (at, line) in page.lines().enumerate() {
+        // A block in a numbered step is indented like its opening fence.
+        if open.is_none() {
+            indent = &line[..line.len() - line.trim_start().len()];
+        }
+        let line = line.strip_prefix(indent).unwrap_or(line);
         match (&mut open, line.strip_prefix("```")) {
             (None, Some(language)) => {
                 let (chapter, language) = (chapter.clone(), language.to_owned());
