@@ -91,7 +91,7 @@ fn readiness(observed: &Observed, diff: Option<Diff>) -> Verdict {
 fn settled(diff: &Diff, stored: &BTreeMap<String, StoredTenant>) -> Verdict {
     let count = stored.len();
     let undeclared = stored.iter().filter(|(_, tenant)| !tenant.is_managed).map(|(name, _)| {
-        format!("tenant {name:?} was set with kvorumctl, so a restore loses its limits unless spec.tenants.roles lists it")
+        format!("tenant {name:?} was set with kvorumctl, so a restore loses its limits: list it with its quotas in spec.tenants.roles")
     });
     let warnings = Vec::from_iter(diff.warnings.iter().cloned().chain(undeclared));
     if !diff.errors.is_empty() {
