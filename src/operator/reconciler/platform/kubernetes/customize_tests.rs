@@ -87,6 +87,16 @@ fn removing_a_service_setting_is_drift() {
 }
 
 #[test]
+fn the_clients_of_a_cluster_with_tenants_cannot_reach_the_metrics_port() {
+    let shared = with_spec(json!({
+        "networkPolicy": { "clients": [{ "podSelector": {} }] },
+        "auth": {}, "autoCompaction": { "retention": "5m" }, "tenants": {},
+    }));
+    let policies = build::network_policies(&shared, "system");
+    assert_eq!(json!(policies[0].spec)["ingress"][2]["ports"], json!([{ "port": 2379, "protocol": "TCP" }]));
+}
+
+#[test]
 fn policies_admit_only_the_listed_sources() {
     let custom = with_spec(json!({
         "networkPolicy": { "metrics": [{ "namespaceSelector": { "matchLabels": {} } }] },
