@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use kvorum_core::types::MemberId;
 use rand::Rng;
 use rand::rngs::StdRng;
 
 use crate::cluster::Cluster;
 use crate::scenario::check_liveness;
 use crate::trace::{count, fail, log};
-use crate::world::{Id, config, machine, pick, world};
+use crate::world::{Id, World, config, machine, pick, world};
 use crate::{copies, network};
 
 pub(crate) fn run(cluster: &mut Cluster, plan: &mut StdRng) {
@@ -29,11 +30,39 @@ pub(crate) fn run(cluster: &mut Cluster, plan: &mut StdRng) {
         cluster.run_for(plan.random_range(Duration::ZERO..election));
         cluster.kill(pick(plan, &members));
         cluster.run_for(plan.random_range(election..3 * election));
-        for id in &members {
-            let ip = network::current_ip(*id);
-            world(|world| world.network.records.insert(*id, Some(ip)));
-        }
+        refresh_dns(&members);
         settle(cluster);
+    }
+    lose_admitting_leader(cluster, &members, plan);
+}
+
+/// The leader commits an admission, and fails before another member learns of the commit. A bare quorum remains.
+fn lose_admitting_leader(cluster: &mut Cluster, members: &[Id], plan: &mut StdRng) {
+    let leader = world(|world| world.leader()).expect("a settled cluster has a leader");
+    let mut followers = members.iter().copied().filter(|id| *id != leader);
+    let moved = followers.next().expect("the cluster has followers");
+    let number = |world: &World| -> Option<u64> {
+        Some(world.machines[&leader].state()?.incarnation(MemberId(moved))?.number)
+    };
+    let before = world(|world| number(world));
+    recreate(cluster, moved, plan);
+    if !cluster.run_until(config().recovery_limit(), |world| number(world) > before) {
+        fail("liveness", format_args!("m{moved} was not admitted at its new address"));
+    }
+    let lost: Vec<Id> = std::iter::once(leader).chain(followers).take(config().minority()).collect();
+    for id in &lost {
+        cluster.cut_power(*id);
+        machine(*id, |machine| machine.is_held_down = true);
+    }
+    refresh_dns(members);
+    check_liveness(cluster, &lost);
+    settle(cluster);
+}
+
+fn refresh_dns(members: &[Id]) {
+    for id in members {
+        let ip = network::current_ip(*id);
+        world(|world| world.network.records.insert(*id, Some(ip)));
     }
 }
 

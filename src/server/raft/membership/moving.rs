@@ -14,6 +14,10 @@
 //! with a name asks the leader at each start, without waiting. If the leader reaches it only at the source address of
 //! its request, the incarnation records that address, and every member dials it beside the name. The record is
 //! replicated because a peer that restarts next may have no working name at all. Without a quorum, only DNS helps.
+//!
+//! If the leader fails before such an entry is known to be committed, the next one may need the vote of that process. So
+//! the entry bars it only once applied. Until then, no member dials the recorded address, and the process counts only as it
+//! would without the entry: if its name leads to it. An older copy that is reached by name is a rolled-back volume.
 
 use std::io;
 use std::net::IpAddr;
@@ -53,8 +57,10 @@ impl Moves {
         let Dialer { identity, state, placement, incarnations, .. } = &*self.dialer;
         if state.members().voters().map(|voter| voter.id).eq([identity.me]) {
             // A recovery has dropped the number. The vote for this member's next term stores it again.
-            incarnations
-                .set_own(OwnIncarnation { number: incarnations.required(state, identity.me), pending: None });
+            incarnations.set_own(OwnIncarnation {
+                number: incarnations.required(state, identity.me, None),
+                pending: None,
+            });
         } else if identity.levels.get().stored >= INCARNATION_FEATURE_LEVEL {
             placement.send_replace(Placement {
                 is_waiting: self.dialer.is_away(),

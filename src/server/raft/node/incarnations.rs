@@ -46,12 +46,34 @@ impl Incarnations {
         }
     }
 
-    /// Returns the lowest number with which a process counts as `member`.
-    pub(crate) fn required(&self, state: &State, member: MemberId) -> u64 {
+    /// Returns the lowest number with which `process` counts as `member`. An entry that records the address of that
+    /// very process binds it only once applied, because the entry may need its vote to commit.
+    pub(crate) fn required(&self, state: &State, member: MemberId, process: Option<u64>) -> u64 {
         let mut known = self.0.lock();
         known.logged.retain(|index, _| *index >= state.applied().0.0);
-        let entries = known.logged.values().copied().chain(state.incarnation(member));
+        let binds = |entry: &Incarnation| entry.process == 0 || Some(entry.process) != process;
+        let entries = known.logged.values().copied().filter(binds).chain(state.incarnation(member));
         let numbers = entries.filter(|entry| entry.member == member.0).map(|entry| entry.number);
         numbers.chain(known.presented.get(&member).copied()).max().unwrap_or(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_state::apply::Applier;
+
+    use super::*;
+
+    #[test]
+    fn an_uncommitted_entry_bars_all_but_the_process_whose_address_it_records() {
+        let (known, state, member) = (Incarnations::default(), Applier::new().state(), MemberId(3));
+        let required =
+            || [Some(7), Some(8), Some(0), None].map(|process| known.required(&state, member, process));
+        let entry = |process| Incarnation { member: member.0, number: 1, process, ..Default::default() };
+        known.record_entry(5, entry(7));
+        assert_eq!(required(), [0, 1, 1, 1]);
+        // The entry of a process with other URLs records no address.
+        known.record_entry(5, entry(0));
+        assert_eq!(required(), [1; 4]);
     }
 }

@@ -60,6 +60,7 @@ impl Acceptor {
         let hello = Hello::get(timeout(self.timing.dial_timeout(), reader.next()).await??)?;
         let (mut welcome, lineage) = (self.check(&hello), &self.identity.lineage);
         let is_probe = hello.process.is_some_and(|process| process.is_probe);
+        let dialer_id = hello.process.map(|process| process.id);
         let is_away = address::is_dialer_away(&self.state.members(), &hello);
         if welcome == Welcome::Accepted && !(is_probe && hello.link == Link::Move) {
             // Any other probe goes only to a registered address.
@@ -72,7 +73,7 @@ impl Acceptor {
         let counts = !is_probe && !matches!(hello.link, Link::Move | Link::Repair);
         if welcome == Welcome::Accepted && !is_probe {
             timeout(self.timing.dial_timeout(), self.dialer.until_cleared()).await?;
-            let is_current = self.dialer.is_current(hello.from, hello.claims.incarnation);
+            let is_current = self.dialer.is_current(hello.from, dialer_id, hello.claims.incarnation);
             if is_away {
                 welcome = self.check_unregistered(&hello).await;
             }
@@ -124,7 +125,7 @@ impl Acceptor {
             None => self.metrics.network.peer(self.identity.me, hello.from),
         };
         if counts {
-            reader = self.dialer.while_current(reader, hello.from, hello.claims.incarnation);
+            reader = self.dialer.while_current(reader, hello.from, dialer_id, hello.claims.incarnation);
         }
         let reader = reader.counted_by(metrics.received_bytes.clone());
         let writer = FrameWriter::new(writer).counted_by(metrics.sent_bytes.clone());

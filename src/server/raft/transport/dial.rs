@@ -98,16 +98,22 @@ impl Dialer {
     }
 
     /// Returns whether a process that presents this incarnation counts as `member`.
-    pub(super) fn is_current(&self, member: MemberId, number: u64) -> bool {
+    pub(super) fn is_current(&self, member: MemberId, process: Option<u64>, number: u64) -> bool {
         self.incarnations.record_presented(member, number);
         let own = if member == self.identity.me { self.incarnations.own().number } else { 0 };
-        number >= own.max(self.incarnations.required(&self.state, member))
+        number >= own.max(self.incarnations.required(&self.state, member, process))
     }
 
     /// Makes a link end when its peer no longer counts.
-    pub(super) fn while_current(&self, reader: FrameReader, member: MemberId, number: u64) -> FrameReader {
+    pub(super) fn while_current(
+        &self,
+        reader: FrameReader,
+        member: MemberId,
+        process: Option<u64>,
+        number: u64,
+    ) -> FrameReader {
         let (incarnations, state) = (self.incarnations.clone(), self.state.clone());
-        reader.only_while(move || number >= incarnations.required(&state, member))
+        reader.only_while(move || number >= incarnations.required(&state, member, process))
     }
 
     pub(super) fn registered_urls(&self, peer: &Peer) -> Vec<String> {
@@ -122,7 +128,7 @@ impl Dialer {
             let Greeting { welcome, process_id, incarnation, .. } = greeting;
             let lists_dialer = welcome == Welcome::Accepted && process_id.is_some();
             let is_member = matches!(welcome, Welcome::Accepted | Welcome::Unregistered)
-                && self.is_current(member, incarnation);
+                && self.is_current(member, None, incarnation);
             is_member.then_some(Probed { url, process_id, lists_dialer })
         };
         let probes: FuturesUnordered<_> =
@@ -289,10 +295,12 @@ impl Dialer {
     async fn handshake(&self, peer: &Peer, link: Link, stream: PeerStream) -> io::Result<Connection> {
         let (greeting, reader, writer) =
             greet(stream, self.hello(peer.id, link, false), Some(&peer.metrics)).await?;
-        if greeting.welcome == Welcome::Accepted && !self.is_current(peer.id, greeting.incarnation) {
+        if greeting.welcome == Welcome::Accepted
+            && !self.is_current(peer.id, greeting.process_id, greeting.incarnation)
+        {
             return Err(superseded());
         }
-        let reader = self.while_current(reader, peer.id, greeting.incarnation);
+        let reader = self.while_current(reader, peer.id, greeting.process_id, greeting.incarnation);
         self.admit((greeting, reader, writer)).await
     }
 
