@@ -76,6 +76,10 @@ impl Connection {
             config.proxy_url =
                 crate::proxy::from_environment(&config.cluster_url, |name| std::env::var(name).ok())?;
         }
+        config.proxy_url = config.proxy_url.take().map(crate::proxy::escape_credentials).transpose()?;
+        if let Some(warning) = config.proxy_url.as_ref().and_then(crate::proxy::check_credentials) {
+            crate::output::note(warning);
+        }
         if let Some(namespace) = &self.namespace {
             config.default_namespace = crate::session::check_name(namespace)?.to_owned();
         }

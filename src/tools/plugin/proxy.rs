@@ -33,6 +33,28 @@ pub(crate) fn from_environment(
     url.parse().map(Some).with_context(|| format!("{name} is not a URL; use http://HOST:PORT"))
 }
 
+/// Escapes each `@` in the user and password, as in `me@corp:secret@proxy`. kubectl ends them at the last one, and kube at the first.
+pub(crate) fn escape_credentials(proxy: Uri) -> Result<Uri> {
+    let Some((credentials, address)) = split_credentials(&proxy) else { return Ok(proxy) };
+    let scheme = proxy.scheme_str().unwrap_or("http");
+    Ok(format!("{scheme}://{}@{address}", credentials.replace('@', "%40")).parse::<Uri>()?)
+}
+
+/// Returns a warning if kube would drop the credentials. That is no error, because the proxy may not need them.
+pub(crate) fn check_credentials(proxy: &Uri) -> Option<String> {
+    let (_, address) = split_credentials(proxy)?;
+    proxy.scheme_str()?.starts_with("socks").then(|| {
+        format!(
+            "warning: the plugin cannot send a user and password to the SOCKS proxy {address}. If the proxy requires them, \
+             set HTTPS_PROXY or the kubeconfig's proxy-url to an HTTP proxy"
+        )
+    })
+}
+
+fn split_credentials(proxy: &Uri) -> Option<(&str, &str)> {
+    proxy.authority()?.as_str().rsplit_once('@')
+}
+
 /// `example.com` covers that host and its subdomains. `.example.com` and `*.example.com` cover only the subdomains.
 fn exempts(entry: &str, host: &str, port: u16) -> bool {
     let name = match entry.rsplit_once(':').filter(|(name, _)| name.ends_with(']') || !name.contains(':')) {
@@ -86,6 +108,21 @@ pub(crate) fn restart_with_valid_exemptions() -> anyhow::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn credentials_end_at_the_last_at_sign() {
+        let escape = |url: &'static str| escape_credentials(Uri::from_static(url)).unwrap().to_string();
+        assert_eq!(escape("http://me@corp:p@s%3A@proxy:1"), "http://me%40corp:p%40s%3A@proxy:1/");
+        assert_eq!(escape("http://proxy:1"), "http://proxy:1/");
+    }
+
+    #[test]
+    fn socks_credentials_get_a_warning_without_the_password() {
+        let check = |url: &'static str| check_credentials(&Uri::from_static(url));
+        let warning = check("socks5://me:secret@proxy:1").unwrap();
+        assert!(warning.contains("proxy:1") && !warning.contains("secret"), "{warning}");
+        assert_eq!(["socks5://proxy:1", "http://me:secret@proxy:1"].map(check), [None, None]);
+    }
 
     #[test]
     fn no_proxy_matches_domains_ranges_and_ports() {
