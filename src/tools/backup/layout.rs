@@ -212,6 +212,9 @@ pub(crate) struct Manifest {
     /// The cluster has given up the high revisions of its ancestors. See `restore::lower`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub revisions_lowered: bool,
+    /// The release that saved the backup. Absent before Kvorum 0.5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub saved_by: Option<String>,
     /// The snapshot's access rules. Absent in manifests of Kvorum 0.3 and earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<AuthVersion>,

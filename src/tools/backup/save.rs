@@ -226,6 +226,7 @@ impl Save<'_> {
         (manifest.samples, manifest.auth) = (Some(scan.samples), Some(scan.auth));
         manifest.for_auth_change = self.options.for_auth_change;
         manifest.revisions_lowered = member.is_lowered;
+        manifest.saved_by = Some(env!("CARGO_PKG_VERSION").to_owned());
         manifest.leaderships = manifest.leaderships.map(|table| table.up_to(scan.revision));
         (manifest.role, manifest.away_at) = (member.role, member.away_at.clone());
         if let Some(key_digest) = key_digest.finish(scan.revision).await {

@@ -7,7 +7,7 @@ use kvorum_testkit::context::{TestContext, kvorum_test};
 use serde_json::Value;
 
 use super::LIMIT;
-use super::fixture::{Store, execute, keys, put, source};
+use super::fixture::{Store, execute, keys, put, source, warnings};
 
 async fn unpack<'a>(ctx: &'a TestContext, release: &str, name: &str) -> Store<'a> {
     let archive = format!("{}/tests/golden/store-{release}.tar.gz", env!("CARGO_MANIFEST_DIR"));
@@ -51,6 +51,24 @@ fn an_encrypted_store_of_0_4_restores_its_backup_and_its_archive() {
         assert_restores(&store, "restore --backup=manual", "sealed", 3).await;
         assert_restores(&store, "restore --to-revision=5", "sealed", 5).await;
         assert_restores(&store, "restore", "sealed", 6).await;
+    });
+}
+
+#[test]
+fn a_restore_warns_that_0_4_may_have_given_higher_revisions() {
+    const FLAG: &str = "--above-revision=100000000000000";
+    kvorum_test(LIMIT, async |ctx| {
+        let store = unpack(ctx, "0.4", "single").await;
+        let given_by_0_4 = jiff::Timestamp::now().as_microsecond();
+        let (restored, low) = store.restore("restore").await;
+        assert!(warnings(&low).contains(FLAG), "{low}");
+        let (_, high) = store.restore(&format!("restore {FLAG}")).await;
+        assert!(
+            high["revision"].as_i64().unwrap() > given_by_0_4 && !warnings(&high).contains(FLAG),
+            "{high}"
+        );
+        store.at(&restored).ok("save").await;
+        assert!(!warnings(&store.restore("restore").await.1).contains(FLAG));
     });
 }
 

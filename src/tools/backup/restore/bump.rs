@@ -64,6 +64,9 @@ pub(super) struct Seen {
     pub newest_time: Timestamp,
     /// The revisions from [`SAFE_LIMIT`] on no longer count.
     pub is_lowered: bool,
+    /// Only releases up to 0.4 have saved to the store, and the user has named no revision. So 0.4 may have restored
+    /// a cluster from it that saved nothing, and whose revisions were beyond [`SAFE_LIMIT`].
+    pub may_lack_high: bool,
 }
 
 impl Seen {
@@ -72,7 +75,7 @@ impl Seen {
         let mut points = Vec::from_iter(points);
         let newest_time = points.iter().map(|(_, time)| *time).max().unwrap_or_default();
         points.push((above, newest_time));
-        Self { points, newest_time, is_lowered: false }
+        Self { points, newest_time, is_lowered: false, may_lack_high: false }
     }
 
     /// A backup also counts from the start of its history, so that the result does not fall when retention deletes
@@ -82,7 +85,8 @@ impl Seen {
             let start = backup.manifest.continues.iter().filter_map(|ancestor| ancestor.seen_time).max()?;
             Some((backup.info().revision, start.min(backup.time())))
         });
-        Self::new(catalog.points().chain(from_start), above)
+        let is_old = catalog.backups.iter().all(|backup| backup.manifest.saved_by.is_none());
+        Self { may_lack_high: is_old && above == 0, ..Self::new(catalog.points().chain(from_start), above) }
     }
 
     pub(super) fn lowered_if(mut self, is_lowered: bool) -> Self {

@@ -18,6 +18,7 @@ pub(crate) enum Caveat {
     Copy,
     Unproven,
     Clock,
+    OldStore,
 }
 
 /// Each with its code, which restored clusters store, and its text.
@@ -75,6 +76,12 @@ const ALL: &[(Caveat, &str, &str)] = &[
         "high",
         "the revision has more than 14 digits, which clients with lua-cjson, such as APISIX, round; if you have such \
          clients, restore again with --lower-revisions, or with spec.recovery.restore.lowerRevisions",
+    ),
+    (
+        Caveat::OldStore,
+        "old-store",
+        "if Kvorum 0.4 has restored from this store before, that cluster's clients have seen higher revisions; restart \
+         them and reset their fencing tokens, or restore into a new cluster with --above-revision=100000000000000",
     ),
 ];
 

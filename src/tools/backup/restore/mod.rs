@@ -313,6 +313,7 @@ impl Restore<'_> {
             (bump == Bump::Lower || self.renumbers(seen, revision)).then_some(Caveat::Lowered),
             (bump.uses_clock() && seen.is_ahead_of(now)).then_some(Caveat::Clock),
             (target >= SAFE_LIMIT).then_some(Caveat::High),
+            (bump == Bump::Clock && seen.may_lack_high && target < SAFE_LIMIT).then_some(Caveat::OldStore),
         ];
         label.caveats.extend(caveats.into_iter().flatten().map(Caveat::code));
         label.caveats.extend((seen.is_lowered && target < SAFE_LIMIT).then(|| lower::MARK.to_owned()));
