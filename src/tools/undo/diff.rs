@@ -65,9 +65,11 @@ pub async fn diff(past: &mut Past, keys: &Keys, from: Point, to: Point) -> Resul
 }
 
 /// Compares the last hour. If that lost no key or its start is unknown, it goes back a fixed number of revisions.
+/// If the cluster shows no deletion and has compacted some of those revisions, it also searches the store.
 #[doc(hidden)]
 pub async fn diff_recent(past: &mut Past, keys: &Keys) -> Result<Diff> {
-    let hour = match past.look_up(Timestamp::now() - RECENT_TIME).await? {
+    let start_time = Timestamp::now() - RECENT_TIME;
+    let hour = match past.look_up(start_time).await? {
         Lookup::Exact(revision) => Some(revision),
         Lookup::Within(row) => Some(row.revisions.first - 1),
         Lookup::Unknown(_) => None,
@@ -77,8 +79,44 @@ pub async fn diff_recent(past: &mut Past, keys: &Keys) -> Result<Diff> {
         let first = past.cluster.first_readable(revision).await?;
         diff(past, keys, Point::Revision(first), Point::Now).await
     };
-    let recent = since(hour.unwrap_or(oldest)).await?;
-    if recent.deletions.is_empty() && hour > Some(oldest) { since(oldest).await } else { Ok(recent) }
+    let mut wanted = hour.unwrap_or(oldest);
+    let mut recent = since(wanted).await?;
+    if recent.deletions.is_empty() && wanted > oldest {
+        wanted = oldest;
+        recent = since(wanted).await?;
+    }
+    let compacted = recent.before.revision;
+    if compacted <= wanted {
+        return Ok(recent);
+    }
+    if recent.deletions.is_empty() && past.has_store() {
+        match diff_stored(past, keys, start_time, Revisions::between(wanted, compacted)).await {
+            Ok(Some(stored)) => return Ok(stored),
+            Ok(None) => {}
+            Err(error) => past.warn(format!("cannot search the store: {error}")),
+        }
+    }
+    let flag = if past.has_store() { "--from-time or --from-revision" } else { "--store" };
+    past.warn(format!(
+        "the cluster has compacted its history up to revision {compacted}, so earlier deletions are not shown; to \
+         search backups for them, set {flag}"
+    ));
+    Ok(recent)
+}
+
+/// Returns `None` if the store has no recent point from before the compaction.
+async fn diff_stored(
+    past: &mut Past,
+    keys: &Keys,
+    time: Timestamp,
+    compacted: Revisions,
+) -> Result<Option<Diff>> {
+    match past.find_stored_start(keys, time, compacted).await? {
+        Some(start) if start < compacted.last => {
+            diff(past, keys, Point::Revision(start), Point::Now).await.map(Some)
+        }
+        _ => Ok(None),
+    }
 }
 
 impl Diff {

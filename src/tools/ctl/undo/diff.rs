@@ -71,6 +71,10 @@ pub(crate) async fn run(session: Session) -> Result<(), Failure> {
         out.line(format!("    {}", context.suggest_recovery(deletion)))?;
     }
     match diff.other_deletions {
+        0 if diff.deletions.is_empty() && deleted > 0 => out.line(format!(
+            "The keys were deleted in revisions that could not be searched. `undo` with --to-revision {first} \
+             --only-deleted returns them, including any that were deleted on purpose."
+        ))?,
         0 if diff.deletions.is_empty() => out.line("No deletion was found.")?,
         0 => {}
         count => out.line(format!(

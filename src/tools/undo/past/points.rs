@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::Past;
 use crate::store::Request;
 use crate::times::{Lookup, Row, Times};
-use crate::{Received, Result, Source};
+use crate::{Coverage, Keys, Received, Result, Revisions, Source, Version};
 
 const RECENT: SignedDuration = SignedDuration::from_mins(1);
 /// `history` prints the end of a row of times, which can be this far ahead.
@@ -154,6 +154,31 @@ impl Past {
         };
         Err(after_fork
             .unwrap_or_else(|| lineage.refuse(format!("no archive has the revision at time {time}{advice}"))))
+    }
+
+    /// Returns a stored revision from which to search for recent deletions: the archive's at `time`, or else the first
+    /// from which the store has changes in `compacted`. That search starts after the second-last backup before the
+    /// compaction, because it downloads each backup.
+    pub(crate) async fn find_stored_start(
+        &mut self,
+        keys: &Keys,
+        time: Timestamp,
+        compacted: Revisions,
+    ) -> Result<Option<i64>> {
+        if let Ok(revision) = self.stored_revision_at(time).await {
+            return Ok(Some(revision));
+        }
+        let (lineage, mut backups) = (self.lineage().await?, BTreeSet::<i64>::new());
+        for branch in &lineage.branches {
+            let revisions = branch.outline.backups.iter().map(|(revision, _)| *revision);
+            backups
+                .extend(revisions.filter(|revision| *revision <= branch.last && *revision < compacted.last));
+        }
+        let newest = backups.pop_last();
+        let first = backups.pop_last().map_or(compacted.first, |older| compacted.first.max(older + 1));
+        let mut coverage = Coverage::new(Revisions { first, ..compacted });
+        self.search_store(keys, &mut coverage, &mut |_: Version| {}).await?;
+        Ok(coverage.searched.first().map(|part| part.first - 1).or(newest))
     }
 
     /// Returns the revision of a backup, for an undo. The backup must be in the cluster's past, or in the selected history.

@@ -161,3 +161,25 @@ fn a_limit_searches_only_the_newest_revisions() {
         }
     });
 }
+
+#[test]
+fn a_diff_without_a_point_finds_a_compacted_deletion_in_the_store() {
+    kvorum_test(LIMIT, async |ctx| {
+        let member = source(ctx).await;
+        let ctl = Ctl(Store::directory(ctx).at(&member));
+        set(&member, "a/1", "1").await;
+        compact(&member, set(&member, "b/1", "1").await).await;
+        delete(&member, "a/1", "").await;
+        ctl.0.ok("save").await;
+        delete(&member, "b/1", "").await;
+        compact(&member, set(&member, "a/new", "1").await).await;
+
+        let alone = Ctl::without_store(ctx, &member).json("diff a/").await;
+        assert_contains(&alone["warnings"].to_string(), &["up to revision 6", "--store"]);
+        assert_contains(&ctl.text("diff a/").await, &["undo a/1 --to-revision 3 --until-revision 4"]);
+        assert_contains(&ctl.text("diff b/").await, &["--to-revision 3 --only-deleted returns them"]);
+        ctl.undo("undo a/1 --to-revision=3 --until-revision=4 --only-deleted").await;
+        ctl.undo("undo b/ --to-revision=3 --only-deleted").await;
+        assert_eq!(contents(&member).await, "a/1=1 a/new=1 b/1=1");
+    });
+}
