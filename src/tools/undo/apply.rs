@@ -19,10 +19,13 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::cluster::{Cluster, RETRY_DELAY, RETRY_TIME};
 use crate::creations::{Creation, Creations};
-use crate::{Drift, Kind, Plan, Result, State, Undo, Version, Write};
+use crate::{Drift, Kind, Plan, Result, State, Undo, Version, Write, space};
 
 /// A third of etcd's default limit. A larger value is sent alone.
 const TRANSACTION_BYTES: u64 = 512 << 10;
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// After a slow check of the space, such as with an endpoint that is down, the undo writes this many times as long.
+const WRITE_TIME_FACTOR: u32 = 10;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
@@ -105,6 +108,7 @@ pub async fn apply(
         queue,
         keys_max: pace.keys_per_transaction.min(per_second.unwrap_or(usize::MAX)).max(1),
         bytes_max: TRANSACTION_BYTES,
+        next_space_check: undo.checks_space.then(|| Instant::now() + SPACE_CHECK_INTERVAL),
     };
     let progress = |report: &Report, next: Option<&Write>| {
         if let Some(file) = &undo.rescue_file {
@@ -137,6 +141,8 @@ struct Writer<'a> {
     queue: VecDeque<&'a Write>,
     keys_max: usize,
     bytes_max: u64,
+    /// Absent if the user has turned the check off.
+    next_space_check: Option<Instant>,
 }
 
 impl<'a> Writer<'a> {
@@ -146,9 +152,13 @@ impl<'a> Writer<'a> {
         report: &mut Report,
         progress: impl Fn(&Report, Option<&Write>),
     ) -> Result<()> {
-        let mut next_start = Instant::now();
+        let (mut next_start, mut fits) = (Instant::now(), Ok(()));
         while !self.queue.is_empty() {
             sleep_until(next_start).await;
+            fits = self.check_space().await;
+            if fits.is_err() {
+                break;
+            }
             self.check_deletions(report).await?;
             let (deleted, batch): (Vec<_>, Vec<_>) =
                 self.next_batch().into_iter().partition(|write| self.creations.is_deleted(&write.key));
@@ -163,7 +173,26 @@ impl<'a> Writer<'a> {
         // The last creation is an event too, so the watch reaches it without a progress notification.
         let last = self.creations.last_revision;
         self.watched.wait_for(|revision| *revision >= last).await.expect("the sender outlives the writer");
-        self.check_deletions(report).await
+        self.check_deletions(report).await.and(fits)
+    }
+
+    /// Fails if other clients have taken the space that the remaining writes need. They may use the spare part that the
+    /// first check left them. As in that check, limits that cannot be read do not stop the undo.
+    async fn check_space(&mut self) -> Result<()> {
+        let start = Instant::now();
+        if self.next_space_check.is_none_or(|due| start < due) {
+            return Ok(());
+        }
+        let limits = space::check(&self.cluster.client, self.queue.make_contiguous()).await;
+        self.next_space_check =
+            Some(Instant::now() + SPACE_CHECK_INTERVAL.max(start.elapsed() * WRITE_TIME_FACTOR));
+        match limits.unwrap_or_default().into_iter().find(|space| space.needed > space.free) {
+            Some(space) => Err(Reason::ClusterUnavailable.error(format!(
+                "the remaining keys no longer fit the {}. Do not compact yet: the next run shows how to free space safely",
+                space.limit
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Reports the creations that have overwritten a client's deletion, and takes the undo's own back.

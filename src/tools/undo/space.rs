@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use kvorum_client::{Client, ErrorKind, ServerKind};
+use kvorum_core::feature::FeatureLevel;
 use kvorum_core::space::Limit;
 use kvorum_proto::etcdserverpb::StatusResponse;
 use kvorum_proto::kvorumpb::{TenantListRequest, TenantStatus};
@@ -15,6 +16,8 @@ use crate::{Kind, Write};
 
 /// What a stored version needs beside its key and value, rounded up.
 const RECORD_BYTES: u64 = 64;
+/// What a put or a deletion adds to the key index at most, beside a copy of its key.
+const INDEX_BYTES: u64 = 150;
 /// The quota charges this much for each put of the transaction that it admits.
 const ADMISSION_BYTES: u64 = 256;
 const TRANSACTION_PUTS: u64 = 128;
@@ -40,6 +43,7 @@ pub struct Space {
 struct Demand {
     puts: u64,
     bytes: u64,
+    index_bytes: u64,
 }
 
 impl Space {
@@ -57,7 +61,9 @@ impl Space {
 /// Returns each limit at the endpoint on which it is tightest. The error says why no endpoint shows its quota.
 pub(crate) async fn check(client: &Client, writes: &[&Write]) -> Result<Vec<Space>, String> {
     let sizes = writes.iter().filter_map(|write| stored_bytes(write));
-    let demand = Demand { puts: sizes.clone().count() as u64, bytes: sizes.sum() };
+    let index_bytes = writes.iter().map(|write| INDEX_BYTES + write.key.len() as u64).sum();
+    let demand = Demand { puts: sizes.clone().count() as u64, bytes: sizes.sum(), index_bytes };
+    // Deleting is the way out of a full cluster, so a plan that only deletes is never refused.
     if demand.puts == 0 {
         return Ok(Vec::new());
     }
@@ -89,13 +95,21 @@ async fn check_member(member: Client, writes: &[&Write], demand: Demand) -> Resu
     spaces.extend(tenants.iter().filter_map(|status| check_tenant(status, writes, cluster_free)).flatten());
     if kind == ServerKind::Kvorum
         && let Ok(state) = member.state().await
-        && let Some(disk) = state.limits.iter().find(|usage| usage.limit == Limit::Disk)
     {
-        spaces.push(Space::of_cluster(
-            disk.limit,
-            demand.bytes,
-            disk.limit_bytes.saturating_sub(disk.used_bytes),
-        ));
+        // At the base level, the values stay in memory too.
+        let values = if state.feature_level == Some(FeatureLevel::BASE) { demand.bytes } else { 0 };
+        for usage in &state.limits {
+            let needed = match usage.limit {
+                Limit::Quota => continue,
+                Limit::Disk => demand.bytes,
+                Limit::Memory => demand.index_bytes + values,
+            };
+            spaces.push(Space::of_cluster(
+                usage.limit,
+                needed,
+                usage.limit_bytes.saturating_sub(usage.used_bytes),
+            ));
+        }
     }
     Ok(spaces)
 }

@@ -33,6 +33,9 @@ pub struct Undo {
     /// The file that holds the plan, once it is saved or found.
     #[doc(hidden)]
     pub rescue_file: Option<RescueFile>,
+    /// Stop writing if the rest of the plan no longer fits.
+    #[doc(hidden)]
+    pub checks_space: bool,
 }
 
 pub struct Plan {
@@ -398,6 +401,8 @@ fn mismatch(id: PlanId) -> TransferError {
 fn expired(revision: i64) -> TransferError {
     Reason::ConfirmationRequired.error(format!(
         "the plan's revision {revision} has been compacted, and the plan has no rescue file here; nothing was written. \
-         Make a new plan and review it: it also reverts what clients have written since, unless you add --only-deleted"
+         If an earlier run saved one elsewhere, set --rescue-dir to its directory. Otherwise make a new plan, \
+         with --store if its point is compacted too, and review it: it also reverts what clients have written since, \
+         unless you add --only-deleted"
     ))
 }

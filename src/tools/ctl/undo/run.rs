@@ -122,6 +122,7 @@ async fn open(context: &mut Context) -> Result<Undo, Failure> {
         wording,
         rescue_dir,
         rescue_file: None,
+        checks_space: !context.flags.bool("skip-space-check"),
     })
 }
 

@@ -127,7 +127,7 @@ fn an_undo_needs_a_confirmation_and_leaves_leases_and_later_changes_alone() {
         assert_eq!(contents(&member).await, before.replace("b=2", "b=3"));
         let confirm = ctl.plan(&line).await;
         compact(&member, set(&member, "b", "4").await).await;
-        ctl.fails(&confirm, "Make a new plan").await;
+        ctl.fails(&confirm, "set --rescue-dir to its directory. Otherwise make a new plan").await;
     });
 }
 

@@ -5,9 +5,10 @@ use std::os::unix::fs::MetadataExt;
 use kvorum::proto::kvorumpb::{Tenant, TenantSetRequest};
 use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::programs::program;
+use kvorum_testkit::wait::{holds, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::super::fixture::{compact, delete, put, source};
+use super::super::fixture::{compact, delete, prepare, put, source, start};
 use super::{Ctl, LIMIT, contents, on_both, set, values};
 use crate::tool::assert_contains;
 
@@ -112,5 +113,51 @@ fn the_quotas_of_a_tenant_count_too() {
         ctl.follow(&refusal).await;
         ctl.json(&confirm).await;
         assert!(values(&member).await == expected);
+    });
+}
+
+#[test]
+fn the_memory_limit_counts_too() {
+    kvorum_test(LIMIT, async |ctx| {
+        let mut member = prepare(ctx, &ctx.server);
+        member.flags.push("--kvorum-memory-limit-bytes=67108864".into());
+        let member = start(member).await;
+        member.wait_for_level(kvorum::feature::FeatureLevel::LATEST).await;
+        let (ctl, mut good) = (Ctl::without_store(ctx, &member), 0);
+        // The index may take 16 MiB. The keys, their tombstones and the undo need 6 MB each.
+        for index in 0..60 {
+            good = put(&member, &format!("a/{index}{}", "k".repeat(100_000)), 1).await;
+        }
+        delete(&member, "a/", "a0").await;
+        let confirm = ctl.plan(&format!("undo a/ --to-revision={good} --summary")).await;
+        let refusal = ctl.try_json(&confirm).await.unwrap_err();
+        assert_contains(&refusal, &["nothing was written", "index memory"]);
+        ctl.follow(&refusal).await;
+        assert_eq!(ctl.json(&confirm).await["result"]["written"], 60);
+        set(&member, "b", "1").await;
+    });
+}
+
+#[test]
+fn an_undo_stops_if_another_client_takes_its_space() {
+    kvorum_test(LIMIT, async |ctx| {
+        let mut member = prepare(ctx, &ctx.server);
+        member.flags.push("--quota-backend-bytes=1500000".into());
+        let member = start(member).await;
+        let (ctl, mut good) = (Ctl::without_store(ctx, &member), 0);
+        for index in 0..50 {
+            good = put(&member, &format!("a/{index}"), 10_000).await;
+        }
+        delete(&member, "a/", "a0").await;
+        let confirm = ctl.plan(&format!("undo a/ --to-revision={good}")).await;
+        let child = ctl.command(&format!("{confirm} --rate=1")).spawn().unwrap();
+        until("the first write", LIMIT, async || holds(!values(&member).await.is_empty(), "no key")).await;
+        put(&member, "b", 600_000).await;
+        let output = child.wait_with_output().await.unwrap();
+        assert_contains(&String::from_utf8_lossy(&output.stderr), &["no longer fit the space quota"]);
+        set(&member, "c", "1").await;
+        ctl.follow(&ctl.try_json(&confirm).await.unwrap_err()).await;
+        ctl.json(&confirm).await;
+        assert_eq!(values(&member).await.len(), 52);
     });
 }
