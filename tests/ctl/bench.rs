@@ -130,6 +130,7 @@ fn the_wrapper_and_the_benchmark_have_the_same_flags() {
             let names = help.split([' ', '[', '\n']).filter(|word| word.starts_with("--"));
             let mut names: Vec<_> = names.map(str::to_owned).collect();
             names.sort();
+            names.dedup();
             names
         };
         let own = flags(program("kvorum-bench"), "versus-etcd --help").await;

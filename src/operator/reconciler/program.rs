@@ -28,6 +28,7 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// Run one cluster on this machine, without Kubernetes, and apply edits to its manifest.
+    #[command(after_help = "Example:\n  kvorum-operator local --file cluster.yaml")]
     Local {
         /// Path to the KvorumCluster manifest.
         #[arg(short, long)]
@@ -44,8 +45,10 @@ enum Command {
         first_port: u16,
     },
     /// Manage clusters on Kubernetes, using the kubeconfig or the in-cluster configuration.
+    #[command(after_help = "Example:\n  kvorum-operator run --watch-namespaces team-a,team-b")]
     Run(Box<controller::Options>),
     /// Print the CustomResourceDefinitions as YAML.
+    #[command(after_help = "Example:\n  kvorum-operator crds --apply")]
     Crds {
         /// Create or update them on Kubernetes instead.
         #[arg(long)]
@@ -130,4 +133,19 @@ fn run_in_kubernetes(options: controller::Options) -> anyhow::Result<()> {
         });
         Ok(controller::run(options, stop).await?)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_command_has_an_example_that_parses() {
+        for command in Arguments::command().get_subcommands() {
+            let help = command.get_after_help().expect("each command has an example").to_string();
+            let words = help.strip_prefix("Example:").unwrap().split_whitespace();
+            let matches = Arguments::command().try_get_matches_from(words).unwrap();
+            assert_eq!(matches.subcommand_name(), Some(command.get_name()));
+        }
+    }
 }

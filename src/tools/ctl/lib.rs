@@ -21,6 +21,8 @@ mod events;
 mod fail;
 mod first_contact;
 mod globals;
+#[doc(hidden)]
+pub mod help;
 mod interrupt;
 mod kv;
 mod lease;

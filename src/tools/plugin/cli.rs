@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
+use kvorum_core::flags::GoDuration;
 use kvorum_ctl::past_flags;
 
 use crate::kubeconfig::Connection;
@@ -31,7 +32,6 @@ pub(crate) enum Command {
     /// Show the largest prefixes, the hottest keys and the busiest clients
     Top(top::Args),
     /// List the tenants with their usage and quotas
-    #[command(after_help = "Example:\n  kubectl kvorum tenants db -o json")]
     Tenants(Target),
     /// Run an etcdctl command against a cluster
     Ctl(ctl::Args),
@@ -78,34 +78,26 @@ pub(crate) struct Wait {
     #[arg(long)]
     pub no_wait: bool,
     /// How long to wait. The operation continues after a timeout
-    #[arg(long, default_value = "30m", value_parser = parse_duration)]
+    #[arg(long, default_value = "30m", value_name = "DURATION", value_parser = parse_duration)]
     pub timeout: Duration,
 }
 
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let duration = text.parse::<kube::core::Duration>().ok().filter(|duration| !duration.is_negative());
-    duration.map(Into::into).ok_or_else(|| "use a duration such as 30s, 5m or 1h".to_owned())
+    let nanos =
+        GoDuration::parse_with_days(text).ok().and_then(|duration| u64::try_from(duration.nanos).ok());
+    nanos.map(Duration::from_nanos).ok_or_else(|| "use a duration such as 30s, 5m, 1h or 7d".to_owned())
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]
-    fn help_wraps_to_the_terminal_width() {
-        let commands =
-            Cli::command().get_subcommands().map(|command| command.get_name().to_owned()).collect::<Vec<_>>();
-        for command in commands.iter().map(String::as_str).chain([""]) {
-            for flag in ["-h", "--help"] {
-                let words = ["kubectl-kvorum", command, flag].into_iter().filter(|word| !word.is_empty());
-                let help = Cli::command().term_width(60).try_get_matches_from(words).unwrap_err().to_string();
-                assert!(help.contains("Options:"), "{help}");
-                // clap never wraps the usage line.
-                let too_long = help.lines().find(|line| line.len() > 60 && !line.starts_with("Usage:"));
-                assert_eq!(too_long, None, "{command} {flag}");
-            }
-        }
+    fn durations_may_have_days() {
+        let seconds = |text: &str| parse_duration(text).ok().map(|duration| duration.as_secs());
+        assert_eq!(
+            ["0", "1m30s", "1d", "-1s", "7"].map(seconds),
+            [Some(0), Some(90), Some(86_400), None, None]
+        );
     }
 }

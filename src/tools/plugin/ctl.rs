@@ -19,7 +19,6 @@ use crate::session::{Session, status_of};
 use crate::{members, output};
 
 #[derive(clap::Args)]
-#[command(after_help = "Example:\n  kubectl kvorum ctl db -- get /config --prefix")]
 pub(crate) struct Args {
     #[command(flatten)]
     target: Target,

@@ -13,6 +13,7 @@ mod ctl;
 #[cfg(test)]
 mod fixture;
 mod forward;
+mod guide;
 mod in_place;
 mod kubeconfig;
 mod logs;
@@ -38,7 +39,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::Result;
-use clap::Parser;
+use clap::FromArgMatches;
 
 use self::cli::{Cli, Command};
 use self::session::Session;
@@ -62,7 +63,10 @@ fn run_to_completion(argv: Vec<OsString>) -> Result<u8> {
         Some((program, words)) if Path::new(program).ends_with(completion::PROGRAM) => {
             runtime.block_on(completion::run(words)).map(|()| 0)
         }
-        _ => runtime.block_on(dispatch(Cli::parse_from(argv))),
+        _ => {
+            let matches = guide::parser(output::width()).get_matches_from(argv);
+            runtime.block_on(dispatch(Cli::from_arg_matches(&matches)?))
+        }
     };
     runtime.shutdown_background();
     result

@@ -24,6 +24,9 @@ pub(crate) struct Args {
     /// Confirm the plan with this ID instead of asking
     #[arg(long, value_name = "PLAN")]
     confirm: Option<String>,
+    /// Do not ask. The plan is then confirmed only with --confirm
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     wait: Wait,
 }
@@ -47,6 +50,9 @@ pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
         match &args.confirm {
             Some(id) => {
                 ensure!(*id == plan.id, "--confirm={id} is not the current plan {}; review it first", plan.id)
+            }
+            None if args.yes => {
+                bail!("--yes does not confirm a plan; review it and add --confirm={}", plan.id)
             }
             None => output::confirm(&args.cluster, &format!("--confirm={}", plan.id))?,
         }

@@ -31,7 +31,7 @@ pub(crate) struct Args {
     #[arg(long, requires = "in_place")]
     lower_revisions: bool,
     /// Do not ask for confirmation
-    #[arg(short, long, requires = "in_place")]
+    #[arg(short, long)]
     yes: bool,
     /// Restore this KvorumBackup
     #[arg(long)]

@@ -207,7 +207,7 @@ impl NotStarted {
     pub fn report(&self) -> String {
         match self {
             NotStarted::Asked(text) => text.clone(),
-            NotStarted::Usage(problem) => format!("{problem}\n{}\n", flags::usage()),
+            NotStarted::Usage(problem) => format!("{problem}\n{}\n", flags::usage_for(program_name())),
             NotStarted::Invalid(problem) => {
                 tracing::warn!(error = problem, "failed to verify flags");
                 String::new()
@@ -222,6 +222,12 @@ impl NotStarted {
             }
         }
     }
+}
+
+/// Returns the name for the help, which is `etcd` if the server runs through a link of that name.
+fn program_name() -> &'static str {
+    let path = std::env::args_os().next().unwrap_or_default();
+    if std::path::Path::new(&path).ends_with("etcd") { "etcd" } else { "kvorum" }
 }
 
 impl From<flags::Error> for NotStarted {
@@ -254,7 +260,7 @@ impl Config {
                 config.advice.insert(0, Advice::FromFile(path));
                 Ok(config)
             }
-            Asked::Help => Err(NotStarted::Asked(flags::help())),
+            Asked::Help => Err(NotStarted::Asked(flags::help_for(program_name()))),
             Asked::Version => Err(NotStarted::Asked(version())),
         }
     }

@@ -23,6 +23,33 @@ impl GoDuration {
     pub fn parse(text: &str) -> Option<GoDuration> {
         text.parse().ok()
     }
+
+    /// Parses a duration of one of Kvorum's own settings, which may start with days of 24 hours, as in `1d12h`.
+    #[doc(hidden)]
+    pub fn parse_with_days(text: &str) -> Result<GoDuration, String> {
+        let invalid = || "expected a duration of at most 290 years, such as 90s, 1h30m or 7d".to_owned();
+        let nanos = |text: &str| GoDuration::parse(text).map(|duration| duration.nanos);
+        let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+        let total = match text.split_once('d') {
+            None => nanos(text),
+            Some((days, rest)) if is_number(days) && !rest.starts_with(['-', '+']) => {
+                let days = nanos(&format!("{days}h")).and_then(|hours| hours.checked_mul(24));
+                let rest = if rest.is_empty() { Some(0) } else { nanos(rest) };
+                days.zip(rest).and_then(|(days, rest)| days.checked_add(rest))
+            }
+            Some(_) => None,
+        };
+        total.map(|nanos| GoDuration { nanos }).ok_or_else(invalid)
+    }
+
+    /// Rewrites whole days as hours for a flag that takes no days. Any other text is returned unchanged.
+    #[doc(hidden)]
+    pub fn days_to_hours(text: &str) -> String {
+        match text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok()) {
+            Some(days) => format!("{}h", u64::from(days) * 24),
+            None => text.to_owned(),
+        }
+    }
 }
 
 impl FromStr for GoDuration {

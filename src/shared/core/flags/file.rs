@@ -170,8 +170,9 @@ fn read_map(
                     .to_owned(),
             }),
             Some(flag) if section.is_primary(&key, flag) => {
-                let value =
-                    convert(flag.kind, node).map_err(|problem| invalid_value(flag, node, &problem))?;
+                let value = convert(flag.kind, node)
+                    .or_else(|problem| node.text().and_then(|text| flag.parse_with_unit(text)).ok_or(problem))
+                    .map_err(|problem| invalid_value(flag, node, &problem))?;
                 settings.set(flag.name, value);
             }
             Some(flag) => leftovers.push(Leftover {

@@ -4,30 +4,46 @@ use std::fmt::Write;
 
 use super::{Effect, Flag, Group, Releases, SECTIONS};
 
+const WIDTH: usize = 80;
+
 /// The short text: how the program is called.
 pub fn usage() -> String {
-    "Usage:
+    usage_for("etcd")
+}
 
-  etcd [flags]
+/// Like [`usage`], for a program with this name.
+#[doc(hidden)]
+pub fn usage_for(program: &str) -> String {
+    format!(
+        "Usage:
+
+  {program} [flags]
     Start a server.
 
-  etcd --version
+  {program} --version
     Show the version.
 
-  etcd -h | --help
+  {program} -h | --help
     Show every flag.
 
-  etcd --config-file FILE
-    Start a server with the settings of a YAML or JSON file; other flags and variables are ignored,
-    except --kvorum-hold and --kvorum-standby.
-    Durations in the file are whole numbers of nanoseconds (600000000000 for 10m).
+  {program} --config-file FILE
+    Start a server with the settings of a YAML or JSON file; other flags and
+    variables are ignored, except --kvorum-hold and --kvorum-standby.
+    etcd's durations in the file are nanoseconds (600000000000 for 10m).
 "
-    .to_owned()
+    )
 }
 
 /// The long text: every flag with its default, its meaning, and what it does here if that is not the same.
 pub fn help() -> String {
-    let mut text = usage();
+    help_for("etcd")
+}
+
+/// Like [`help`], for a program with this name.
+#[doc(hidden)]
+pub fn help_for(program: &str) -> String {
+    let mut text = usage_for(program);
+    let _ = writeln!(text, "\nExample:\n  {program} --data-dir ./data --kvorum-memory-limit-bytes 2Gi");
     for (group, flags) in SECTIONS {
         if *group != Group::Usage {
             let _ = writeln!(text, "\n{}:", group.title());
@@ -46,12 +62,14 @@ fn describe(flag: &Flag, text: &mut String) {
         let _ = writeln!(text, "  --{} '{}'", flag.name, flag.default);
     }
     let range = if flag.range.is_empty() { String::new() } else { format!(" ({})", flag.range) };
-    let _ = writeln!(text, "    {}{range}", flag.help);
-    let _ = match flag.effect {
-        Effect::Accepted(would) => writeln!(text, "    No effect in Kvorum. In etcd it would {would}."),
-        Effect::Refused(reason) => writeln!(text, "    Refused: {reason}."),
-        Effect::SameAs(target) => writeln!(text, "    Alias of --{target}."),
-        Effect::Gate(gate) => writeln!(text, "    Alias of --feature-gates={gate}=..."),
-        Effect::Effective | Effect::Ignored => Ok(()),
+    let effect = match flag.effect {
+        Effect::Accepted(would) => format!("\nNo effect in Kvorum. In etcd it would {would}."),
+        Effect::Refused(reason) => format!("\nRefused: {reason}."),
+        Effect::SameAs(target) => format!("\nAlias of --{target}."),
+        Effect::Gate(gate) => format!("\nAlias of --feature-gates={gate}=..."),
+        Effect::Effective | Effect::Ignored => String::new(),
     };
+    let options = textwrap::Options::new(WIDTH).initial_indent("    ").subsequent_indent("    ");
+    let options = options.break_words(false).word_splitter(textwrap::WordSplitter::NoHyphenation);
+    let _ = writeln!(text, "{}", textwrap::fill(&format!("{}{range}{effect}", flag.help), options));
 }

@@ -22,7 +22,7 @@ mod tests;
 pub use duration::GoDuration;
 pub use file::from_file;
 pub use gates::{GATES, Gate};
-pub use help::{help, usage};
+pub use help::{help, help_for, usage, usage_for};
 pub use markdown::markdown;
 pub use read::{Asked, Error, read, read_beside_file, texts};
 pub use settings::{Note, Settings};

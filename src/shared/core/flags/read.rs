@@ -156,7 +156,7 @@ fn read_argv(
                 value.into_string().map_err(|_| not_utf8(&argument))?
             }
         };
-        given.set(flag.name, flag.kind.parse(&value).map_err(|problem| bad_flag(flag, &value, &problem))?);
+        given.set(flag.name, flag.parse(&value).map_err(|problem| bad_flag(flag, &value, &problem))?);
         names.insert(flag.name);
     }
     Ok(Some(names.into_iter().map(|name| (name, given.value(name))).collect()))
@@ -213,7 +213,7 @@ fn read_environment(
             continue;
         }
         let Some(value) = environment.get(&variable).filter(|value| !value.is_empty()) else { continue };
-        let parsed = flag.kind.parse(value);
+        let parsed = flag.parse(value);
         let bad = |problem| Error::Invalid(format!("invalid value {value:?} for {variable}: {problem}"));
         used.insert(variable.clone());
         if !is_leftover(flag) {

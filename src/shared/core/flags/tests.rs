@@ -472,3 +472,27 @@ fn help_and_documentation_name_every_flag() {
         assert!(help.contains(&format!("--{}", flag.name)), "--{}", flag.name);
     }
 }
+
+#[test]
+fn help_has_the_programs_name_and_wraps_descriptions() {
+    let text = super::help_for("kvorum");
+    assert!(text.contains("  kvorum [flags]"));
+    // A default value and a single word are never broken.
+    for line in text.lines().filter(|line| line.starts_with("    ") && line.trim().contains(' ')) {
+        assert!(line.chars().count() <= 80, "{line}");
+    }
+}
+
+#[test]
+fn only_own_flags_take_days_and_sizes() {
+    let parse = |name: &str, text: &str| find(name).unwrap().parse(text).ok().map(|value| value.to_string());
+    assert_eq!(parse("kvorum-memory-limit-bytes", "1Gi").as_deref(), Some("1073741824"));
+    assert_eq!(parse("kvorum-corruption-check-time", "1d").as_deref(), Some("24h0m0s"));
+    for (name, text) in
+        [("quota-backend-bytes", "1Gi"), ("corrupt-check-time", "1d"), ("kvorum-api-threads", "1k")]
+    {
+        assert_eq!(parse(name, text), None, "{name}");
+    }
+    let settings = from_file("kvorum-memory-limit-bytes: 1Gi").unwrap();
+    assert_eq!(settings.int("kvorum-memory-limit-bytes"), 1 << 30);
+}

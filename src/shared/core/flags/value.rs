@@ -99,6 +99,25 @@ impl Kind {
     }
 }
 
+impl super::Flag {
+    /// Reads the flag's value from a command line or a variable.
+    pub(super) fn parse(&self, text: &str) -> Result<Value, String> {
+        self.kind.parse(text).or_else(|problem| self.parse_with_unit(text).ok_or(problem))
+    }
+
+    /// Reads a value such as `7d` or `2Gi`, which only Kvorum's own flags take.
+    pub(super) fn parse_with_unit(&self, text: &str) -> Option<Value> {
+        match self.kind {
+            _ if !self.name.starts_with("kvorum-") || !text.ends_with(char::is_alphabetic) => None,
+            Kind::Duration => GoDuration::parse_with_days(text).ok().map(Value::Duration),
+            Kind::Int | Kind::Uint if self.name.contains("-bytes") => {
+                self.kind.parse(&crate::tenant::parse_size(text).ok()?.to_string()).ok()
+            }
+            _ => None,
+        }
+    }
+}
+
 /// Comma-separated words, each once, in order; an empty text has none.
 fn words(text: &str) -> Vec<String> {
     let mut seen = BTreeSet::new();

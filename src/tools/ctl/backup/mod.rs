@@ -44,7 +44,7 @@ pub(super) async fn list(session: Session) -> Result<(), Failure> {
 pub(super) async fn verify(session: Session) -> Result<(), Failure> {
     run(session, 1, output::verified, async |session| {
         session.printer()?;
-        let selection = options::selection(&session.flags, options::name_arg(&session.flags))?;
+        let selection = options::selection(&session.flags, options::backup_name(&session.flags)?)?;
         let (store, scratch) =
             (options::store(&session.flags)?.open()?, options::scratch_dir(&session.flags));
         let verified = kvorum_backup::verify(&store, &selection, &scratch, &progress()).await;
@@ -67,7 +67,7 @@ pub(super) async fn fetch(session: Session) -> Result<(), Failure> {
     run(session, 1, output::fetched, async |session| {
         session.printer()?;
         let flags = &session.flags;
-        let selection = options::scope(flags, options::name_arg(flags))?;
+        let selection = options::scope(flags, options::backup_name(flags)?)?;
         let (path, store) = (options::required(flags, "output")?, options::store(flags)?.open()?);
         kvorum_backup::fetch(&store, &selection, path.as_ref(), &progress()).await
     })
@@ -94,7 +94,7 @@ pub(super) async fn delete(session: Session) -> Result<(), Failure> {
     run(session, 1, output::pruned, async |session| {
         session.printer()?;
         let (flags, dry_run) = (&session.flags, session.flags.bool("dry-run"));
-        let name = options::name_arg(flags).filter(|name| !name.is_empty());
+        let name = options::backup_name(flags)?.filter(|name| !name.is_empty());
         let name = &name
             .ok_or_else(|| options::invalid("name the backup; `kvorumctl backup list` shows the names"))?;
         let (store, scratch_dir) = (options::store(flags)?.open()?, &options::scratch_dir(flags));
@@ -131,7 +131,7 @@ pub(super) async fn declare(session: Session) -> Result<(), Failure> {
 }
 
 pub(super) async fn restore(session: Session) -> Result<(), Failure> {
-    run(session, 0, output::restored, async |session| {
+    run(session, 1, output::restored, async |session| {
         let client = client(session)?;
         crate::first_contact::wait(session).await;
         let restored = kvorum_backup::restore(&client, &options::restore(&session.flags)?, &progress()).await;

@@ -1,14 +1,14 @@
 //! Validates the flags of the `backup` commands.
 
 use std::num::NonZeroUsize;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
 use kvorum_backup::{
     Bump, DrillOptions, Freshness, Identities, Keys, RestoreOptions, RestoreSource, Retention, SaveOptions,
     Selection, StoreConfig, Target,
 };
-use kvorum_core::transfer::{FailureReason, TransferError, check_name, check_object_path};
+use kvorum_core::transfer::{FailureReason, StoreUrl, TransferError, check_name, check_object_path};
 use kvorum_snapshot::Checksum;
 
 use crate::cli::Flags;
@@ -35,7 +35,8 @@ pub(crate) fn store(flags: &Flags) -> Result<StoreConfig> {
     let text = |flag| flags.non_empty(flag).map(str::to_owned);
     let variables = std::env::vars_os();
     Ok(StoreConfig {
-        url: required(flags, "store")?.parse().map_err(|problem| invalid(format!("--store: {problem}")))?,
+        url: store_url(required(flags, "store")?)
+            .map_err(|problem| invalid(format!("--store: {problem}")))?,
         endpoint: text("store-endpoint"),
         region: text("store-region"),
         account: text("store-account"),
@@ -56,6 +57,31 @@ pub(crate) fn store(flags: &Flags) -> Result<StoreConfig> {
             .collect(),
         keys: Keys::for_reading(identities(flags)?),
     })
+}
+
+/// Accepts a URL or a path. `backups/db` is refused, because it may be a bucket without its scheme.
+fn store_url(text: &str) -> std::result::Result<StoreUrl, String> {
+    let mut parts = Path::new(text).components().peekable();
+    let mut path = match parts.peek() {
+        Some(Component::RootDir) => PathBuf::new(),
+        Some(Component::CurDir | Component::ParentDir) => std::env::current_dir()
+            .map_err(|error| format!("cannot read the working directory: {error}; use an absolute path"))?,
+        _ if text.contains("://") => return text.parse(),
+        _ => {
+            return text
+                .parse::<StoreUrl>()
+                .map_err(|problem| format!("{problem}. Start a relative path with ./"));
+        }
+    };
+    // The working directory has no symbolic links, so `..` removes its last part.
+    while let Some(part) = parts.next_if(|part| matches!(part, Component::CurDir | Component::ParentDir)) {
+        if part == Component::ParentDir {
+            path.pop();
+        }
+    }
+    path.extend(parts);
+    let absolute = path.to_str().ok_or_else(|| format!("{path:?} is not UTF-8; use another directory"))?;
+    format!("file://{absolute}").parse()
 }
 
 fn identities(flags: &Flags) -> Result<Identities> {
@@ -95,6 +121,14 @@ pub(super) fn name(flags: &Flags, flag: &str) -> Result<Option<String>> {
 
 pub(super) fn name_arg(flags: &Flags) -> Option<String> {
     flags.args.first().map(|name| lossy(name))
+}
+
+/// Returns the backup that the argument or `--backup` names.
+pub(super) fn backup_name(flags: &Flags) -> Result<Option<String>> {
+    match (name_arg(flags), name(flags, "backup")?) {
+        (Some(_), Some(_)) => Err(invalid("set only one of the argument NAME and --backup")),
+        (argument, flag) => Ok(argument.or(flag)),
+    }
 }
 
 pub(super) fn check_args(flags: &Flags, count_max: usize) -> Result<()> {
@@ -219,12 +253,20 @@ pub(super) fn role(flags: &Flags) -> Result<Option<kvorum_backup::Role>> {
 }
 
 fn restore_source(flags: &Flags) -> Result<RestoreSource> {
+    if let Some(name) = name_arg(flags) {
+        check_name(&name).map_err(|problem| {
+            invalid(format!("the backup name {problem}; to restore a file, use --snapshot"))
+        })?;
+        if flags.changed("snapshot") {
+            return Err(invalid("set only one of the argument NAME and --snapshot"));
+        }
+    }
     let skips_hash = flags.bool("skip-hash-check");
     if !flags.changed("snapshot") {
         if skips_hash {
             return Err(invalid("--skip-hash-check applies only to --snapshot"));
         }
-        let selection = selection(flags, name(flags, "backup")?)?;
+        let selection = selection(flags, backup_name(flags)?)?;
         return Ok(RestoreSource::Backups { store: store(flags)?, selection });
     }
     if let Some(flag) = ["backup", "history", "schedule", "to-revision", "to-time"]
@@ -307,6 +349,9 @@ mod tests {
             ("--to-revision=0", "--to-revision=0"),
             ("--to-revision=1 --to-time=2026-03-01T14:30:00Z", "only one"),
             ("--backup=", "--backup"),
+            ("a --backup=b", "only one"),
+            ("a --snapshot=b", "only one"),
+            ("./a.db", "use --snapshot"),
             ("--copy --replace", "only one"),
             ("--history=", "--history"),
             ("--history=abc", "16 hexadecimal digits"),
@@ -322,6 +367,27 @@ mod tests {
             let error =
                 restore(&session(&format!("backup restore --store=file:///b {flags}")).flags).err().unwrap();
             assert!(error.message.contains(expected), "{flags}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_store_can_be_a_path() {
+        let here = std::env::current_dir().unwrap();
+        for (text, path) in
+            [("./a/", here.join("a")), ("../a", here.with_file_name("a")), ("/a/b", PathBuf::from("/a/b"))]
+        {
+            assert_eq!(store_url(text).unwrap().to_string(), format!("file://{}", path.display()));
+        }
+        assert!(store_url("bucket/db").unwrap_err().contains("with ./"));
+    }
+
+    #[test]
+    fn a_backup_is_named_by_an_argument_or_a_flag() {
+        for command in ["restore", "verify", "fetch", "delete"] {
+            for words in ["a", "--backup=a"] {
+                let flags = session(&format!("backup {command} {words}")).flags;
+                assert_eq!(backup_name(&flags).unwrap().as_deref(), Some("a"));
+            }
         }
     }
 

@@ -8,8 +8,9 @@ use crate::backup;
 
 pub(super) fn command() -> Command {
     let dry_run = || switch("dry-run", "Only show what would be deleted");
+    let name = || text("backup", "", "Same as the argument NAME").value_name("NAME");
     let subcommands = [
-        online("save", "Uploads and verifies a compressed snapshot", backup::save)
+        online("save --store=<STORE>", "Uploads and verifies a compressed snapshot", backup::save)
             .flags([
                 text("name", "", "Name of the backup (default: the time and a random suffix)"),
                 text(
@@ -22,15 +23,15 @@ pub(super) fn command() -> Command {
             ])
             .flags(retention_flags())
             .flags(encryption_flags()),
-        online("list", "Lists the backups, recoverable windows and histories", backup::list)
+        online("list --store=<STORE>", "Lists the backups, recoverable windows and histories", backup::list)
             .flags(scope_flags()),
-        online("verify [NAME]", "Checks all data that a restore would read", backup::verify)
+        online("verify [NAME] --store=<STORE>", "Checks all data that a restore would read", backup::verify).flags([name()])
             .flags(scope_flags())
             .flags(target_flags()),
-        online("fetch [NAME]", "Downloads a backup as an etcd snapshot (default: the newest)", backup::fetch)
-            .flags([path("output", "", "File to write")])
+        online("fetch [NAME] --store=<STORE> --output=<PATH>", "Downloads a backup as an etcd snapshot (default: the newest)", backup::fetch)
+            .flags([name(), path("output", "", "File to write")])
             .flags(scope_flags()),
-        online("prune", "Deletes a schedule's old backups and archive segments", backup::prune)
+        online("prune --store=<STORE> --schedule=<NAME> <--keep-last=<INT>|--keep-within=<DURATION>>", "Deletes a schedule's old backups and archive segments", backup::prune)
             .flags([
                 text("schedule", "", "Schedule to prune"),
                 text("history", "", "History to prune (default: the one that the schedule wrote last)"),
@@ -38,38 +39,36 @@ pub(super) fn command() -> Command {
             ])
             .flags(retention_flags())
             .exact(),
-        online("delete <NAME>", "Deletes one backup", backup::delete)
-            .flags([dry_run(), switch("force", "Delete it even if recoverable points are lost")])
+        online("delete <NAME> --store=<STORE>", "Deletes one backup", backup::delete)
+            .flags([name(), dry_run(), switch("force", "Delete it even if recoverable points are lost")])
             .details(
                 "Refuses if an archive needs the backup as its base, or if it is the newest or the last restorable \
                  point of its history. It first downloads and checks the backups that take over.",
             )
             .exact(),
         online(
-            "delete-history ID",
+            "delete-history <ID> --store=<STORE>",
             "Deletes all backups and archive segments of a history",
             backup::delete_history,
         )
         .flags([dry_run()])
         .exact(),
-        online("require-encryption", "Makes save and archive refuse to store plaintext", backup::require_encryption)
+        online("require-encryption --store=<STORE>", "Makes save and archive refuse to store plaintext", backup::require_encryption)
             .flags([switch("off", "Allow plaintext again")])
-            .details("Example:\n  kvorumctl backup require-encryption --store s3://my-bucket/db")
             .exact(),
-        online("declare ID", "Declares a history a replacement or a copy of the one that it came from", backup::declare)
+        online("declare <ID> --store=<STORE> <--replace|--copy>", "Declares a history a replacement or a copy of the one that it came from", backup::declare)
             .flags(role_flags())
-            .details("Example:\n  kvorumctl backup declare 3f9a1c07d2b64e58 --copy --store=s3://backups/db")
             .exact(),
-        online("archive", "Archives changes continuously for point-in-time recovery", backup::archive).flags(
+        online("archive --store=<STORE> --schedule=<NAME>", "Archives changes continuously for point-in-time recovery", backup::archive).flags(
             [
                 text("schedule", "", "Schedule that owns the archive and its base backups"),
                 duration("flush-interval", 5, "Time between uploads, from 100ms to 1h"),
                 text("status-listen", "", "IP address and port on which to serve /status"),
             ],
         ).flags(encryption_flags()),
-        online("restore", "Restores into a new cluster that runs with --kvorum-standby", backup::restore)
+        online("restore [NAME] <--store=<STORE>|--snapshot=<PATH>>", "Restores into a new cluster that runs with --kvorum-standby", backup::restore)
             .flags([
-                text("backup", "", "Name of the backup (default: the latest recoverable point)"),
+                name().help("Same as the argument NAME (default: the latest recoverable point)"),
                 path(
                     "snapshot",
                     "",
@@ -91,7 +90,7 @@ pub(super) fn command() -> Command {
             .flags(target_flags())
             .flags(role_flags())
             .exact(),
-        online("drill", "Restores into a throwaway member and compares it with the cluster", backup::drill)
+        online("drill --store=<STORE>", "Restores into a throwaway member and compares it with the cluster", backup::drill)
             .flags([
                 text("schedule", "", "Consider only the backups and archive of this schedule"),
                 duration(
@@ -131,8 +130,10 @@ pub(super) fn store_flags() -> Vec<Arg> {
         text(
             "store",
             "",
-            "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIRECTORY",
-        ),
+            "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or a directory such as ./backups \
+             (default: $ETCDCTL_STORE)",
+        )
+        .value_name("STORE"),
         text("store-endpoint", "", "URL of the storage service (default: the provider's)"),
         path("store-cacert", "", "Additional CAs for the storage service, or its self-signed certificate"),
         text("store-region", "", "S3 region (default: $AWS_REGION or us-east-1)"),

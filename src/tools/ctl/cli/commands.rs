@@ -13,7 +13,7 @@ pub(super) fn root(program: &'static str) -> Command {
 }
 
 pub(super) fn client_root(program: &'static str) -> Command {
-    let own = extensions::all().into_iter().map(Command::own).collect();
+    let own = extensions::all().into_iter().map(Command::own).map(Command::accept_yes).collect();
     let sections = [key_value(), maintenance(), concurrency(), authentication(), own, utility()];
     group(program, "A command-line client for Kvorum and etcd clusters", sections.into_iter().flatten())
 }

@@ -1,7 +1,9 @@
 //! `completion`: generates a shell completion script.
 
+use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, ValueHint};
 use clap_complete::Shell;
+use kvorum_core::transfer::check::Hazard;
 
 use super::{Command, commands, flags};
 use crate::fail::{Exit, Failure};
@@ -30,11 +32,21 @@ fn describe_command(command: &Command) -> clap::Command {
     let is_group = command.handler.is_none();
     let takes_paths = ["<FILE", "<DIR"].iter().any(|name| command.synopsis.contains(name));
     let hint = if takes_paths { ValueHint::AnyPath } else { ValueHint::Other };
+    let args = match command.name {
+        "completion" => Arg::new("shell").value_parser(clap::value_parser!(Shell)),
+        _ => Arg::new("args").action(ArgAction::Append).value_hint(hint),
+    };
     clap::Command::new(command.name)
         .about(command.about)
         .disable_help_subcommand(true)
-        .args(command.flags.iter().map(|flag| describe_flag(flag).global(is_group)))
-        .args((!is_group).then(|| Arg::new("args").action(ArgAction::Append).value_hint(hint)))
+        .args(
+            command
+                .flags
+                .iter()
+                .filter(|flag| !flag.is_hide_set())
+                .map(|flag| describe_flag(flag).global(is_group)),
+        )
+        .args((!is_group).then_some(args))
         .subcommands(command.subcommands.iter().map(describe_command))
 }
 
@@ -49,6 +61,8 @@ fn describe_flag(flag: &Arg) -> Arg {
         _ if flags::is_boolean(flag) => arg.action(ArgAction::SetTrue),
         _ if flag.get_value_hint() == ValueHint::AnyPath => arg.value_hint(ValueHint::AnyPath),
         "write-out" => arg.value_parser(["fields", "json", "protobuf", "simple", "table"]),
+        "accept" => arg.value_parser(PossibleValuesParser::new(Hazard::ALL.map(|name| name.to_string()))),
+        "store" => arg.value_hint(ValueHint::DirPath),
         "consistency" => arg.value_parser(["l", "s"]),
         "order" => arg.value_parser(["ASCEND", "DESCEND"]),
         "sort-by" => arg.value_parser(["CREATE", "KEY", "MODIFY", "VALUE", "VERSION"]),

@@ -13,7 +13,7 @@ use crate::{Session, print};
 
 pub(super) fn command() -> Command {
     let undo = super::command(
-        "undo",
+        "undo --data-dir=<PATH>",
         "Moves etcd's original files back into a stopped member's directory",
         undo,
     )
@@ -25,7 +25,7 @@ pub(super) fn command() -> Command {
     .details(
         "Fails if the cluster has changed since the conversion. Check all members with --dry-run first.",
     );
-    let check = super::online("check", "Checks whether a running etcd member can be converted", check)
+    let check = super::online("check --data-dir=<PATH>", "Checks whether a running etcd member can be converted", check)
     .flags([
         path("data-dir", "", "etcd's --data-dir"),
         path("wal-dir", "", "etcd's --wal-dir, if it has one"),
@@ -33,8 +33,7 @@ pub(super) fn command() -> Command {
     ])
     .details(
         "Run it as root on each member's host, with the endpoints of all members. It changes nothing, and exits with 1 \
-         if a check has failed or its result is unknown. -w json prints JSON.\n\n\
-         Example:\n  kvorumctl convert check --data-dir=/var/lib/etcd --endpoints=m1:2379,m2:2379,m3:2379",
+         if a check has failed or its result is unknown. -w json prints JSON.",
     );
     group("convert", "Manages the in-place conversion from etcd", [check, undo.exact()])
 }

@@ -1,6 +1,6 @@
 //! The commands that etcdctl does not have.
 
-use super::flags::{duration, int, list, path, switch, text};
+use super::flags::{duration, int, list, path, size, switch, text};
 use super::{Command, command, group, online};
 use crate::{bench, discovery, recover, top};
 
@@ -22,10 +22,12 @@ pub(super) fn all() -> Vec<Command> {
 }
 
 fn status() -> Command {
-    online("status", "Shows the members, storage, alarms and what to do", crate::status::run).details(
-        "It asks every member, and works without a leader. -w json prints JSON.\n\
+    online("status", "Shows the members, storage, alarms and what to do", crate::status::run)
+        .flags([switch("watch", "Refresh every two seconds until interrupted")])
+        .details(
+            "It asks every member, and works without a leader. -w json prints JSON.\n\
          It exits with 1 if the cluster cannot serve reads, or if an alarm blocks writes.",
-    )
+        )
 }
 
 fn top() -> Command {
@@ -132,8 +134,8 @@ fn bench() -> Command {
     let subcommands = [
         put.flags([
             int("total", 10000, "Total number of requests"),
-            int("key-size", 8, "Key size in bytes"),
-            int("val-size", 8, "Value size in bytes"),
+            size("key-size", 8, "Key size, in bytes or with a unit"),
+            size("val-size", 8, "Value size, such as 256 or 4Ki"),
             int("key-space-size", 1, "Number of distinct keys"),
             switch("sequential-keys", "Use sequential keys instead of random ones"),
         ]),

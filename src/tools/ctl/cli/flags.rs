@@ -32,23 +32,6 @@ enum Syntax {
     WithDays,
 }
 
-/// Returns the nanoseconds of a Go duration that may start with days of 24 hours.
-fn parse_with_days(text: &str) -> Result<i64, String> {
-    let invalid = || "expected a duration of at most 290 years, such as 90s, 1h30m or 7d".to_owned();
-    let nanos = |text: &str| GoDuration::parse(text).map(|duration| duration.nanos);
-    let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
-    let total = match text.split_once('d') {
-        None => nanos(text),
-        Some((days, rest)) if is_number(days) && !rest.starts_with(['-', '+']) => {
-            let days = nanos(&format!("{days}h")).and_then(|hours| hours.checked_mul(24));
-            let rest = if rest.is_empty() { Some(0) } else { nanos(rest) };
-            days.zip(rest).and_then(|(days, rest)| days.checked_add(rest))
-        }
-        Some(_) => None,
-    };
-    total.ok_or_else(invalid)
-}
-
 impl Value {
     /// Parses `text` as a value of the same type. A negative duration becomes zero.
     fn parse_like(&self, text: &str) -> Result<Value, String> {
@@ -59,7 +42,7 @@ impl Value {
             Value::Duration(_, syntax) => {
                 let nanos = match syntax {
                     Syntax::Go => text.parse::<GoDuration>()?.nanos,
-                    Syntax::WithDays => parse_with_days(text)?,
+                    Syntax::WithDays => GoDuration::parse_with_days(text)?.nanos,
                 };
                 Value::Duration(Duration::from_nanos(u64::try_from(nanos).unwrap_or_default()), *syntax)
             }
@@ -133,6 +116,19 @@ pub(super) fn is_boolean(flag: &Arg) -> bool {
 /// Defines a boolean flag that is off by default.
 pub(super) fn switch(name: &'static str, help: &'static str) -> Arg {
     boolean(name, false, help)
+}
+
+pub(super) fn yes(help: &'static str) -> Arg {
+    switch("yes", help).short('y')
+}
+
+/// Defines a number of bytes that may have a unit, as in `4Ki`.
+pub(super) fn size(name: &'static str, default: i64, help: &'static str) -> Arg {
+    let parse = |text: &str| match text.ends_with(char::is_alphabetic) && !text.contains(['x', 'X']) {
+        true => kvorum_core::tenant::parse_size(text).map(|bytes| Value::Int(bytes as i64)),
+        false => Value::Int(0).parse_like(text),
+    };
+    int(name, default, help).value_name("SIZE").value_parser(parse)
 }
 
 pub(super) fn int(name: &'static str, default: i64, help: &'static str) -> Arg {

@@ -2,9 +2,12 @@
 
 use clap::Arg;
 
-use super::flags::{duration, int, list, path, switch, text};
+use super::flags::{duration, int, list, path, switch, text, yes};
 use super::{Command, group, online};
 use crate::migrate::{self, guide, switch as steps};
+
+const SOURCE: &str = "<--source-endpoints=<LIST>|--config-file=<PATH>>";
+const SOURCE_CUT_OFF: &str = "<--source-endpoints=<LIST>|--config-file=<PATH>> --clients-cut-off";
 
 pub(super) fn command() -> Command {
     let follow = online("follow", "Copies a running etcd and follows it until promotion", migrate::follow)
@@ -38,9 +41,16 @@ pub(super) fn command() -> Command {
         ]);
     let steps = [promote].into_iter().chain(switch_commands()).map(Command::exact);
     let commands = guided_commands().into_iter().chain([follow.exact(), status]).chain(steps);
+    let commands = commands.map(|command| match command.name {
+        "status" | "failover" => command,
+        "mirror" => Command { synopsis: SOURCE_CUT_OFF, ..command },
+        _ => Command { synopsis: SOURCE, ..command },
+    });
     group("migrate", "Migrates a running etcd cluster to Kvorum", commands).details(
         "--endpoints and the other global options address the new Kvorum cluster. The --source- options address \
-         etcd. --config-file can hold both. check, follow and promote only read etcd, unless you use --fence or the other commands.",
+         etcd. --config-file can hold both.\n\n\
+         check, status and follow only read etcd, and so does promote without --fence. The other commands can \
+         lock etcd or write to it. After the switch, a running follow copies new writes back to etcd.",
     )
 }
 
@@ -55,7 +65,7 @@ fn guided_commands() -> [Command; 2] {
         .flags([
             duration("quiet-period", 10, "How long no client may use the source directly before the switch"),
             duration("timeout", 5, "Abort the switch if the source is locked for longer without a promotion"),
-            switch("yes", "Switch without asking, once all clients have moved"),
+            yes("Switch without asking, once all clients have moved"),
             switch("clients-cut-off", "Confirm that no client can reach the source after the switch"),
         ]);
     [check, guided].map(|command| command.flags(step_flags()).exact())

@@ -10,6 +10,7 @@ mod convert;
 pub(crate) mod etcdutl;
 mod extensions;
 mod flags;
+mod guide;
 mod migrate;
 mod tenant;
 mod undo;
@@ -32,7 +33,7 @@ type Handler = Box<dyn Fn(Session) -> Result<(), Failure>>;
 /// A command, or a group of subcommands.
 struct Command {
     name: &'static str,
-    /// The positional arguments on the usage line.
+    /// The arguments and required flags on the usage line.
     synopsis: &'static str,
     about: &'static str,
     details: &'static str,
@@ -110,6 +111,15 @@ impl Command {
 
     fn own(self) -> Command {
         Command { is_own: true, ..self }
+    }
+
+    /// Lets a script pass `--yes` to this command and its subcommands, even if they ask nothing.
+    fn accept_yes(mut self) -> Command {
+        if self.handler.is_some() && !self.flags.iter().any(|flag| flag.get_id() == "yes") {
+            self.flags.push(flags::yes("No effect, because this command asks nothing").hide(true));
+        }
+        self.subcommands = self.subcommands.into_iter().map(Command::accept_yes).collect();
+        self
     }
 
     fn exact(self) -> Command {
@@ -208,7 +218,11 @@ impl Resolved {
     }
 
     fn help(&self) -> String {
-        self.parser().render_help().to_string()
+        let (program, mut parser) = (self.path[0], self.parser());
+        if program != etcdutl::PROGRAM {
+            parser = guide::GUIDE.lay_out(parser, program, &self.path[1..].join(" "), crate::screen::width());
+        }
+        parser.render_help().to_string()
     }
 }
 

@@ -9,18 +9,22 @@ pub(super) fn command() -> Command {
         online("set <ROLE>", "Creates a tenant, or replaces its limits", tenant::set)
             .flags([
                 text("prefix", "", "Prefix of the tenant's keys (default: its current prefix)"),
-                text("quota", "", "Limit of its current keys and values, such as 2Gi (default: only measure)").value_name("SIZE"),
-                text("history-quota", "", "Additional space for its history (default: --quota)").value_name("SIZE"),
+                text(
+                    "quota",
+                    "",
+                    "Limit of its current keys and values, such as 2Gi (default: only measure)",
+                )
+                .value_name("SIZE"),
+                text("history-quota", "", "Additional space for its history (default: --quota)")
+                    .value_name("SIZE"),
             ])
-            .details("$ kvorumctl tenant set orders --prefix /orders/ --quota 2Gi --history-quota 4Gi")
             .exact(),
         online("get <ROLE>", "Shows a tenant's usage and limits", tenant::get)
-            .details("The tenant's own users may run it. -w json prints JSON.\n\n$ kvorumctl tenant get orders"),
+            .details("The tenant's own users may run it. -w json prints JSON."),
         online("list", "Shows the usage and limits of all tenants", tenant::list)
             .flags([switch("commands", "Print a bash script that sets the same limits again")])
-            .details("-w json prints JSON.\n\n$ kvorumctl tenant list\n$ kvorumctl tenant list --commands > tenants.sh"),
+            .details("-w json prints JSON."),
         online("remove <ROLE>", "Removes a tenant's limits, and keeps its keys and its role", tenant::remove)
-            .details("$ kvorumctl tenant remove orders")
             .exact(),
     ];
     group("tenant", "Limits the space of a role's key prefix", subcommands)

@@ -112,7 +112,11 @@ fn every_command_has_help() {
         let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(words(&help).starts_with(&words(command.about)), "{line}: {help}");
         for subcommand in &command.subcommands {
-            assert!(help.contains(subcommand.name), "{line}: {help}");
+            assert!(
+                help.contains(&format!("\n  {}  ", subcommand.name))
+                    || help.contains(&format!("\n  {}\n", subcommand.name)),
+                "{line}: {help}"
+            );
             check(&format!("{line} {}", subcommand.name), subcommand);
         }
     }
@@ -133,9 +137,55 @@ fn bash_completes_commands_flags_and_values() {
         ("lease k", "keep-alive"),
         ("lease keep-alive --on", "--once"),
         ("member list -w t", "table"),
+        ("migrate switch --accept Q", "Quota"),
+        ("completion z", "zsh"),
     ] {
         let mut bash = std::process::Command::new("bash");
         let output = bash.args(["-c", complete]).arg(script.path()).args(line.split(' ')).output().unwrap();
         assert_eq!(lossy(&output.stdout).trim(), expected, "{line}");
     }
+}
+
+#[test]
+fn every_own_command_has_examples_that_parse_and_set_the_required_flags() {
+    fn check(path: &str, command: &Command) -> usize {
+        if command.handler.is_none() {
+            return command
+                .subcommands
+                .iter()
+                .map(|inner| check(&format!("{path} {}", inner.name), inner))
+                .sum();
+        }
+        let Ok(Invocation::Help(help)) = parse_line(&format!("{path} --help")) else { panic!("{path}") };
+        let examples = guide::GUIDE.examples_of(path);
+        assert!(!examples.is_empty(), "add an example of {path} to guide.rs");
+        for &(comment, line) in &examples {
+            assert!(comment.starts_with("# ") && help.contains(comment), "{line}: {help}");
+            let flags = session(line).flags;
+            for required in command.synopsis.split_whitespace().filter(|word| !word.starts_with('[')) {
+                let mut names =
+                    required.split(['<', '>', '|', '=']).filter_map(|word| word.strip_prefix("--"));
+                let is_given = match required.contains("--") {
+                    true => names.any(|name| flags.changed(name)),
+                    false => !flags.args.is_empty(),
+                };
+                assert!(is_given, "{line} lacks {required}");
+            }
+        }
+        examples.len()
+    }
+    let root = commands::root("kvorumctl");
+    let own = root.subcommands.iter().filter(|command| command.is_own);
+    let checked: usize = own.map(|command| check(command.name, command)).sum();
+    assert_eq!(checked, guide::GUIDE.examples_of("").len(), "an example names no command");
+}
+
+#[test]
+fn own_commands_take_yes_and_sizes() {
+    for line in ["migrate switch -y", "migrate finish --yes", "undo -y /a/", "backup delete a --yes"] {
+        assert!(session(line).flags.bool("yes"), "{line}");
+    }
+    assert!(parse_line("del a --yes").is_err());
+    let size = |text: &str| session(&format!("bench put --val-size={text}")).flags.int("val-size");
+    assert_eq!(["0", "256", "0x1B", "4Ki", "1MB"].map(size), [0, 256, 27, 4096, 1_000_000]);
 }

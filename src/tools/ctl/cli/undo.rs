@@ -4,7 +4,7 @@ use clap::Arg;
 
 use super::backup::{scope_flags, store_flags};
 use super::commands::destination_flags;
-use super::flags::{boolean, list, path, revision, switch, text, uint};
+use super::flags::{boolean, list, path, revision, switch, text, uint, yes};
 use super::{Command, online};
 use crate::undo;
 
@@ -20,7 +20,7 @@ pub(super) fn history() -> Command {
             uint("limit", 0, "List only the newest versions (0: no limit)"),
         ])
         .flags(source_flags())
-        .details("It reads the cluster, and --store for compacted revisions and finer times.\n\nExample:\n  kvorumctl history /app/config --at-time 10m")
+        .details("It reads the cluster, and --store for compacted revisions and finer times.")
 }
 
 pub(super) fn diff() -> Command {
@@ -35,13 +35,12 @@ pub(super) fn diff() -> Command {
         .flags(source_flags())
         .details(
             "Without a point, it shows the recent deletions, each with the command that undoes it.\n\
-             It reads the cluster, and --store for compacted revisions and finer times.\n\n\
-             Example:\n  kvorumctl diff /app/ --from-time 10m",
+             It reads the cluster, and --store for compacted revisions and finer times.",
         )
 }
 
 pub(super) fn undo() -> Command {
-    online("undo <PREFIX>", "Returns a prefix to an earlier point, or copies it elsewhere", undo::undo)
+    online("undo <PREFIX> <--to-time=<TIME>|--to-revision=<INT>|--backup=<NAME>>", "Returns a prefix to an earlier point, or copies it elsewhere", undo::undo)
         .flags([
             revision("to-revision", "Return to this revision"),
             text("to-time", "", "Return to this time, such as 10m (ago) or 2026-03-01T14:30:00Z"),
@@ -52,6 +51,7 @@ pub(super) fn undo() -> Command {
             switch("include-leased", "Also change keys that have or had a lease. They are written without one"),
             switch("dry-run", "Only show the plan and its ID"),
             text("confirm", "", "Apply or resume the plan with this ID").value_name("ID"),
+            yes("Do not ask. The plan is then applied only with --confirm"),
             path("rescue-dir", "", "Keep the values here until the undo is complete (default: ~/.local/state/kvorum/undo)"),
             switch("skip-space-check", "Write even if the plan seems not to fit. A full cluster refuses all clients' puts"),
             uint("rate", 10_000, "Maximum number of keys per second (0: no limit)"),
@@ -65,8 +65,8 @@ pub(super) fn undo() -> Command {
         .details(
             "It shows a plan, and asks on a terminal. Elsewhere, it needs --dry-run or --confirm.\n\
              It writes new revisions in several transactions, so it is not atomic. A key that changed after the\n\
-             plan was made is left alone, and the exit code is then 1.\n\n\
-             Example:\n  kvorumctl undo /app/ --to-time 10m",
+             plan was made is left alone, and the exit code is then 1.\n\
+             A copy with --dest-prefix or --dest-endpoints needs no time or revision.",
         )
         .exact()
 }

@@ -8,12 +8,19 @@ mod survey;
 mod tests;
 mod view;
 
+use std::io::IsTerminal;
+use std::time::Duration;
+
 use jiff::Timestamp;
 
 use self::summary::Summary;
 use crate::fail::{Exit, Failure};
+use crate::globals::Globals;
 use crate::print::Format;
 use crate::{Session, print, screen};
+
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+const CLEAR_SCREEN: &str = "\x1b[H\x1b[J";
 
 pub(super) async fn run(mut session: Session) -> Result<(), Failure> {
     let [] = session.text_args("status takes no arguments; select the cluster with --endpoints")?;
@@ -23,16 +30,39 @@ pub(super) async fn run(mut session: Session) -> Result<(), Failure> {
         let message = format!("status has no --write-out={format}; use simple or json");
         return Err(Failure::new(Exit::BadFeature, message));
     }
-    let survey = survey::run(&globals).await?;
-    let now = Timestamp::now();
-    let summary = Summary::new(&survey, now);
-    let text = match printer.format {
-        Format::Json => view::json(&summary),
-        _ => view::render(&summary, now, screen::width()),
-    };
-    print(text + "\n")?;
+    let (summary, text) = report(&globals, printer.format).await?;
+    if session.flags.bool("watch") {
+        return watch(&globals, printer.format, text).await;
+    }
+    print(text)?;
     match summary.phase.failure() {
         Some(message) => Err(Failure::failed(message)),
         None => Ok(()),
+    }
+}
+
+async fn report(globals: &Globals, format: Format) -> Result<(Summary, String), Failure> {
+    let survey = survey::run(globals).await?;
+    let now = Timestamp::now();
+    let summary = Summary::new(&survey, now);
+    let text = match format {
+        Format::Json => view::json(&summary),
+        _ => view::render(&summary, now, screen::width()),
+    };
+    Ok((summary, text + "\n"))
+}
+
+/// Prints the first report, and then a new one after each interval. An outage does not end it.
+async fn watch(globals: &Globals, format: Format, first: String) -> Result<(), Failure> {
+    let mut latest: Result<String, Failure> = Ok(first);
+    loop {
+        match latest {
+            Ok(text) if format == Format::Json => print(text)?,
+            Ok(text) if std::io::stdout().is_terminal() => print(format!("{CLEAR_SCREEN}{text}"))?,
+            Ok(text) => print(text + "\n")?,
+            Err(failure) => crate::say(&failure.text),
+        }
+        tokio::time::sleep(REFRESH_INTERVAL).await;
+        latest = report(globals, format).await.map(|(_, text)| text);
     }
 }

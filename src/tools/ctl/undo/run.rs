@@ -31,8 +31,10 @@ pub(crate) async fn run(session: Session) -> Result<(), Failure> {
     if !context.is_json {
         view.print_plan(confirmed.is_some(), undo.source.time_of(plan.desired.revision).await)?;
     }
-    let is_interactive =
-        !context.is_json && std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
+    let is_interactive = !context.is_json
+        && !context.flags.bool("yes")
+        && std::io::stdin().is_terminal()
+        && std::io::stdout().is_terminal();
     if confirmed.is_none() && (!is_interactive || context.flags.bool("dry-run") || plan.writes.is_empty()) {
         return end_unconfirmed(&context, &undo, &view, &plan);
     }

@@ -261,7 +261,7 @@ fn help_version_and_mistakes_have_their_exit_codes() {
     let version = load("--version").expect_err("a version").to_string();
     let first = version.lines().next();
     assert_eq!(first, Some("etcd Version: 3.7.3"));
-    assert!(load("--bogus").expect_err("a mistake").report().contains("etcd [flags]"));
+    assert!(load("--bogus").expect_err("a mistake").report().contains("kvorum [flags]"));
 }
 
 #[test]
