@@ -33,9 +33,9 @@ spec:
   snapshotCount: {{ int64 .Values.snapshotCount }}
   autoCompaction:
     mode: {{ .Values.autoCompaction.mode }}
-    retention: {{ .Values.autoCompaction.retention | quote }}
+    retention: {{ .Values.autoCompaction.retention | toJson | trimAll "\"" | quote }}
     {{- with .Values.autoCompaction.minRetention }}
-    minRetention: {{ quote . }}
+    minRetention: {{ toJson . | trimAll "\"" | quote }}
     {{- end }}
   corruptionCheck:
     {{- toYaml .Values.corruptionCheck | nindent 4 }}

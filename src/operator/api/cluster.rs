@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::bootstrap::Bootstrap;
+use super::compaction::{RETENTION_PATTERN, minimum_rule, revision_rule, tenants_rule};
 use super::network::{HeadlessServiceSettings, NetworkPolicySettings, ServiceSettings};
 use super::pod::PodSettings;
 use super::status::KvorumClusterStatus;
@@ -67,7 +68,7 @@ pub const ELECTION_TIMEOUT_MS_MAX: i32 = 50_000;
     validation = Rule::new("!has(self.spec.tenants) || has(self.spec.auth)")
         .message("spec.tenants needs spec.auth, because a tenant is a role: set auth: {}, or remove spec.tenants")
         .reason(Reason::FieldValueInvalid),
-    validation = Rule::new("!has(self.spec.tenants) || self.spec.autoCompaction.retention.matches('[1-9]')")
+    validation = Rule::new(tenants_rule())
         .message(Message::Expression("'spec.autoCompaction.retention is %s: spec.tenants needs compaction to free history; set a retention, such as 5m in mode Periodic'.format([self.spec.autoCompaction.retention])".into()))
         .reason(Reason::FieldValueInvalid),
     validation = Rule::new("self.metadata.name.size() <= 40")
@@ -257,12 +258,12 @@ pub enum TimingMode {
 /// Automatic compaction of key history.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("self.mode != 'Revision' || self.retention.matches('^[0-9]+$')")
-    .message(Message::Expression("'spec.autoCompaction.retention is ' + self.retention + ': with mode Revision it must be a number of revisions, such as 10000'".into()))
+#[x_kube(validation = Rule::new(revision_rule())
+    .message(Message::Expression("'spec.autoCompaction.retention is %s: with mode Revision it must be a number of revisions, such as 10000'.format([self.retention])".into()))
     .reason(Reason::FieldValueInvalid)
     .field_path(".retention"))]
-#[x_kube(validation = Rule::new("!has(self.minRetention) || (self.mode == 'Revision' ? self.minRetention.matches('^[0-9]+$') && self.retention.matches('^[0-9]+$') && double(self.minRetention) <= double(self.retention) : duration(self.minRetention + (self.minRetention.matches('^[0-9]+$') ? 'h' : '')) <= duration(self.retention + (self.retention.matches('^[0-9]+$') ? 'h' : '')))")
-    .message(Message::Expression("'spec.autoCompaction.minRetention is ' + self.minRetention + ': must have the unit of spec.autoCompaction.retention and be at most that, which is ' + self.retention".into()))
+#[x_kube(validation = Rule::new(minimum_rule())
+    .message(Message::Expression("'spec.autoCompaction.minRetention is %s: must have the unit of spec.autoCompaction.retention and be at most that, which is %s'.format([self.minRetention, self.retention])".into()))
     .reason(Reason::FieldValueInvalid)
     .field_path(".minRetention"))]
 pub struct AutoCompaction {
@@ -271,18 +272,19 @@ pub struct AutoCompaction {
     #[serde(default)]
     pub mode: AutoCompactionMode,
 
-    /// History to retain. For `Periodic`, a duration such as `30m` or `8h`, or a number of hours. For
+    /// History to retain. For `Periodic`, a duration such as `30m`, `8h` or `7d`, or a number of hours. For
     /// `Revision`, a number of revisions. Defaults to `0`, which disables compaction. Changing it triggers a
     /// rolling update.
-    #[serde(default = "default_retention")]
-    #[schemars(length(min = 1, max = 32), regex(pattern = r"^([0-9]+|([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$"))]
+    #[serde(default = "default_retention", deserialize_with = "crate::compaction::read")]
+    #[schemars(length(min = 1, max = 32), regex(pattern = RETENTION_PATTERN))]
     pub retention: String,
 
     /// If set, members compact early when history fills 75% of the quota, the disk or the memory, and keep at least
     /// this much. It has the format of `retention`, and must not exceed it. Disabled by default.
     /// Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 32), regex(pattern = r"^([0-9]+|([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$"))]
+    #[schemars(length(min = 1, max = 32), regex(pattern = RETENTION_PATTERN))]
+    #[serde(deserialize_with = "crate::compaction::read_optional")]
     pub min_retention: Option<String>,
 }
 

@@ -42,6 +42,7 @@ fn patch_schema(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
     let versions = crd.spec.versions.iter_mut();
     for root in versions.filter_map(|version| version.schema.as_mut()?.open_api_v3_schema.as_mut()) {
         visit(root, bound_int32);
+        visit(root, super::compaction::allow_integer);
         visit(root, join_lines);
         visit(root, trim_affinity);
         visit(root, trim_quantities);

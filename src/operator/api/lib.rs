@@ -10,6 +10,7 @@ mod backup;
 mod backup_schedule;
 mod bootstrap;
 mod cluster;
+mod compaction;
 mod condition;
 mod connection;
 mod crds;

@@ -2,6 +2,7 @@
 
 use k8s_openapi::api::core::v1::EnvVar;
 use kvorum_api::{AutoCompactionMode, KvorumClusterSpec, MembershipMode};
+use kvorum_core::flags::GoDuration;
 
 use super::names::{Addressing, with_scheme};
 use super::settings::TlsMode;
@@ -68,7 +69,7 @@ pub fn arguments(
         ("kvorum-managed-membership", managed.then(|| "true".to_owned())),
         ("kvorum-standby", spec.bootstrap.imports_data().then(|| "true".to_owned())),
         ("auto-compaction-mode", Some(mode.to_owned())),
-        ("auto-compaction-retention", Some(spec.auto_compaction.retention.clone())),
+        ("auto-compaction-retention", Some(GoDuration::days_to_hours(&spec.auto_compaction.retention))),
         ("watch-progress-notify-interval", (!has_progress).then(|| "5s".to_owned())),
         ("kvorum-corruption-check-time", compare.map(|seconds| format!("{seconds}s"))),
         ("kvorum-audit-log", audits.then(|| "stdout".to_owned())),
@@ -105,7 +106,10 @@ pub fn environment(spec: &KvorumClusterSpec) -> Vec<EnvVar> {
     let has_own_urls = spec.bootstrap.srv.as_ref().is_none_or(|srv| srv.domain.is_none());
     let settings = [
         ("kvorum-max-feature-level", spec.feature_level.map(|level| level.to_string())),
-        ("kvorum-auto-compaction-min-retention", spec.auto_compaction.min_retention.clone()),
+        (
+            "kvorum-auto-compaction-min-retention",
+            spec.auto_compaction.min_retention.as_deref().map(GoDuration::days_to_hours),
+        ),
         ("kvorum-strict-peer-urls", has_own_urls.then(|| "true".to_owned())),
     ];
     let unset = settings.into_iter().filter(|(flag, value)| value.is_some() && !names(spec, &[flag]));

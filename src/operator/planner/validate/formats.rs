@@ -7,9 +7,11 @@ use kvorum_core::flags::GoDuration;
 pub(super) fn check(spec: &KvorumClusterSpec) -> Vec<String> {
     let mut errors = Vec::new();
     let retention = &spec.auto_compaction.retention;
-    if spec.auto_compaction.mode == AutoCompactionMode::Periodic && !is_retention(retention) {
+    if spec.auto_compaction.mode == AutoCompactionMode::Periodic
+        && !is_retention(&GoDuration::days_to_hours(retention))
+    {
         errors.push(format!(
-            "spec.autoCompaction.retention is {retention}: must be a number of hours, or a span such as 30m or 8h"
+            "spec.autoCompaction.retention is {retention}: must be a number of hours, or a span such as 30m, 8h or 7d"
         ));
     }
     let size = &spec.storage.size;

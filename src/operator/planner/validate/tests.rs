@@ -57,11 +57,33 @@ fn wrong_documents_are_told_field_value_and_what_would_be_right() {
         ),
         (
             json!({ "autoCompaction": { "retention": "1 day" } }),
-            "spec.autoCompaction.retention is 1 day: must be a number of hours, or a span such as 30m or 8h",
+            "spec.autoCompaction.retention is 1 day: must be a number of hours, or a span such as 30m, 8h or 7d",
         ),
     ];
     for (spec, message) in story {
         assert_eq!(said_of(&with(spec)), [message]);
+    }
+}
+
+#[test]
+fn a_retention_may_be_days_or_an_unquoted_number() {
+    let manifest = |compaction: Value| with(json!({ "autoCompaction": compaction }));
+    let spec = |compaction: Value| {
+        document(&manifest(compaction).to_string(), None).map_err(|invalid| invalid.0).unwrap().spec
+    };
+    let revisions = spec(json!({ "mode": "Revision", "retention": 1000, "minRetention": 10 }));
+    assert_eq!(revisions.auto_compaction.retention, "1000");
+    let days = spec(json!({ "retention": "7d", "minRetention": "2d" }));
+    assert!(
+        crate::arguments::environment(&days).iter().any(|variable| variable.value.as_deref() == Some("48h"))
+    );
+    for (compaction, expected) in [
+        (json!({ "retention": -1 }), "0 or more"),
+        (json!({ "retention": 23, "minRetention": "1d" }), "which is 23"),
+        (json!({ "mode": "Revision", "retention": "7d" }), "number of revisions"),
+    ] {
+        let errors = said_of(&manifest(compaction)).concat();
+        assert!(errors.contains(expected), "{errors}");
     }
 }
 

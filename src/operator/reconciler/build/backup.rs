@@ -3,6 +3,7 @@
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Resource, ResourceExt};
 use kvorum_api::{BackupStore, KvorumBackup, KvorumCluster, KvorumClusterSpec};
+use kvorum_core::flags::GoDuration;
 use kvorum_planner::backup::{ClusterState, adoption, attempt, encryption};
 
 use super::Image;
@@ -37,7 +38,10 @@ pub(crate) fn backup_pod(
         if let Some(retention) = spec.retention.as_ref().filter(|_| !is_suspect) {
             args.extend(retention.keep_last.map(|count| format!("--keep-last={count}")));
             args.extend(
-                retention.max_age.as_deref().map(|age| format!("--keep-within={}", go_duration(age))),
+                retention
+                    .max_age
+                    .as_deref()
+                    .map(|age| format!("--keep-within={}", GoDuration::days_to_hours(age))),
             );
         }
         access(cluster?, &spec.store)?
@@ -77,12 +81,4 @@ pub(super) fn access(cluster: &KvorumCluster, store: &BackupStore) -> Option<Acc
 pub(super) fn pinned_image(cluster: &KvorumCluster, default: &Image) -> Image {
     let name = cluster.status.as_ref().and_then(|status| status.image.as_ref()).unwrap_or(&default.name);
     Image { name: name.clone(), pull_policy: default.pull_policy.clone() }
-}
-
-/// Converts days to hours, the largest unit of a duration flag.
-fn go_duration(age: &str) -> String {
-    match age.strip_suffix('d').and_then(|days| days.parse::<u32>().ok()) {
-        Some(days) => format!("{}h", u64::from(days) * 24),
-        None => age.to_owned(),
-    }
 }
