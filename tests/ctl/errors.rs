@@ -1,8 +1,11 @@
 //! The last line of an error names its cause, except under the name `etcdctl`.
 
+use std::process::Stdio;
+
 use kvorum_testkit::address::Address;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::programs::program;
 use kvorum_testkit::tools;
 use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
@@ -62,5 +65,25 @@ fn a_lost_quorum_names_the_members_that_are_down() {
             let error = Tool::kvorumctl().error(&line, &left.client_url, 1).await;
             assert_contains(&error, &["no leader: 2 of 3 voters are needed", &down[0], &down[1]]);
         }
+    });
+}
+
+#[test]
+fn a_wait_is_shown_only_on_a_terminal_and_the_error_starts_with_its_cause() {
+    kvorum_test(LIMIT, async |_| {
+        let closed = Address::claim();
+        let (ctl, url) = (program("kvorumctl"), closed.client_url());
+        let run = async |redirection: &str| {
+            let line = format!("{ctl} --endpoints={url} get a --command-timeout=6s {redirection}");
+            // `script` runs the line on a pseudo-terminal.
+            let mut script = tokio::process::Command::new("script");
+            script.args(["-qc", line.as_str(), "/dev/null"]).env("SHELL", "/bin/sh").env("TERM", "xterm");
+            let output = script.stdin(Stdio::null()).kill_on_drop(true).output().await.unwrap();
+            String::from_utf8_lossy(&output.stdout).into_owned()
+        };
+        let (terminal, piped) = tokio::join!(run(""), run("2>&1 | cat"));
+        let error = format!("Error: {url} refuses connections");
+        assert_contains(&terminal, &["Still working (", &format!("\r\x1b[2K{error}")]);
+        assert!(piped.starts_with(&error), "{piped}");
     });
 }

@@ -19,6 +19,7 @@ pub(super) async fn run(
     args: &[Vec<u8>],
     variables: &[(&str, Vec<u8>)],
 ) -> Result<(), ChildError> {
+    let _pause = crate::waiting::pause();
     let status = tokio::process::Command::new(OsStr::from_bytes(program))
         .args(args.iter().map(|arg| OsStr::from_bytes(arg)))
         .envs(variables.iter().map(|(name, value)| (name, OsStr::from_bytes(value))))

@@ -15,9 +15,11 @@ use crate::screen::printable;
 /// A member without a leader waits up to a second for its peers before it responds.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
+const DEADLINE: &str = "context deadline exceeded";
+
 /// Parts of the errors that hide their cause. They are matched as text because each command wraps them differently.
 const SYMPTOMS: [&str; 11] = [
-    "context deadline exceeded",
+    DEADLINE,
     "Timeout expired",
     "cannot read from the cluster",
     "no response within",
@@ -38,17 +40,23 @@ enum Cause {
     Endpoint(String),
 }
 
-/// Appends the cause to the last line of `failure`, if that hides one.
+/// Adds the cause to the last line of `failure`, if that hides one. It replaces the log lines that hint at it.
 pub(super) async fn explain(failure: Failure, globals: &Globals) -> Failure {
     let line = failure.text.lines().last().unwrap_or_default();
     match cause_of(line, globals, &globals.endpoints).await {
-        Some(cause) => Failure { text: append(failure.text.trim_end(), &cause) + "\n", ..failure },
+        Some(cause) => {
+            let plain = Vec::from_iter(failure.text.lines().filter(|line| !line.starts_with("{\"level\":")));
+            Failure { text: append(&plain.join("\n"), &cause) + "\n", exit: failure.exit }
+        }
         None => failure,
     }
 }
 
 /// Joins an error and its cause. The gRPC status of a port that serves no gRPC would only mislead.
 pub(super) fn append(error: &str, cause: &str) -> String {
+    if let Some(context) = error.strip_suffix(DEADLINE) {
+        return format!("{context}{cause} ({DEADLINE})");
+    }
     match error.rsplit_once("rpc error: ").filter(|(_, status)| status.contains("grpc-status header missing"))
     {
         Some((context, _)) => format!("{context}{cause}"),

@@ -18,7 +18,8 @@ const PROBE_KEY: &[u8] = b"health";
 pub(super) async fn health(mut session: Session) -> Result<(), Failure> {
     let (globals, printer) = session.globals()?;
     let endpoints = endpoints(&session, &globals).await?;
-    let found = futures::future::join_all(endpoints.iter().map(|endpoint| probe(&globals, endpoint))).await;
+    let found =
+        futures::future::join_all(endpoints.iter().map(|endpoint| probe(&session, &globals, endpoint))).await;
     let output = printer.endpoint_health(&found)?;
     say(&output.err);
     print(output.out)?;
@@ -119,7 +120,7 @@ async fn endpoints(session: &Session, globals: &Globals) -> Result<Vec<String>, 
 }
 
 /// An endpoint is healthy when a linearizable read takes effect there and no alarm is raised.
-async fn probe(globals: &Globals, endpoint: &str) -> EndpointHealth {
+async fn probe(session: &Session, globals: &Globals, endpoint: &str) -> EndpointHealth {
     let mut found = EndpointHealth {
         endpoint: endpoint.to_owned(),
         healthy: false,
@@ -141,7 +142,7 @@ async fn probe(globals: &Globals, endpoint: &str) -> EndpointHealth {
         // Whoever is refused the key has learnt all the same that the cluster answers.
         Err(error) if error.code() == Some(Code::PermissionDenied) => {}
         Err(error) => {
-            note_unreached(endpoint, &error);
+            note_unreached(session, endpoint, &error);
             found.error = describe(&error);
             return found;
         }
@@ -168,18 +169,24 @@ fn describe_alarms(alarms: &[pb::AlarmMember]) -> String {
 
 /// Describes the failure of one endpoint, with its cause unless the program runs as etcdctl.
 async fn explain(session: &Session, globals: &Globals, endpoint: &str, error: &Error) -> String {
-    note_unreached(endpoint, error);
     let text = describe(error);
     if session.is_etcdctl() {
+        note_unreached(session, endpoint, error);
         return text;
     }
     let cause = diagnosis::cause_of(&text, globals, &[endpoint.to_owned()]).await;
+    if cause.is_none() {
+        note_unreached(session, endpoint, error);
+    }
     cause.map(|cause| diagnosis::append(&text, &cause)).unwrap_or(text)
 }
 
-/// "context deadline exceeded" hides why; the reason goes to standard error as a log line.
-fn note_unreached(endpoint: &str, error: &Error) {
+/// "context deadline exceeded" hides why; the reason goes to standard error, as a log line for etcdctl.
+fn note_unreached(session: &Session, endpoint: &str, error: &Error) {
     if let Error::Deadline { last: Some(last), .. } = error {
-        say(&log_line("warn", "call failed", &[("endpoint", endpoint), ("error", &last.to_string())]));
+        say(&match session.is_etcdctl() {
+            true => log_line("warn", "call failed", &[("endpoint", endpoint), ("error", &last.to_string())]),
+            false => crate::screen::printable(&last.to_string()) + "\n",
+        });
     }
 }

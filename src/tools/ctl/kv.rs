@@ -42,7 +42,9 @@ pub(super) async fn get(mut session: Session) -> Result<(), Failure> {
 }
 
 pub(super) async fn put(mut session: Session) -> Result<(), Failure> {
+    let typing = crate::waiting::pause();
     let request = put_request(&session.flags, &mut std::io::stdin())?;
+    drop(typing);
     let (client, printer) = session.connect().await?;
     print(printer.put(&client.put(&request).await?)?)
 }

@@ -46,6 +46,8 @@ mod top;
 mod transfer;
 mod txn;
 mod undo;
+#[doc(hidden)]
+pub mod waiting;
 mod watch;
 
 use std::ffi::OsString;
@@ -108,7 +110,10 @@ fn dispatch(
 ) -> Result<(), Failure> {
     match cli::parse(program, line, environment)? {
         Invocation::Help(text) => print(text),
-        Invocation::Run(handler, session) => handler(Session { remote: remote.map(Box::new), ..session }),
+        Invocation::Run(handler, session) => {
+            let _notice = waiting::show(session.notice());
+            handler(Session { remote: remote.map(Box::new), ..session })
+        }
     }
 }
 
@@ -139,6 +144,7 @@ fn version(session: Session) -> Result<(), Failure> {
 
 /// Writes to standard output and flushes it. A broken pipe ends the program silently.
 fn print(bytes: impl AsRef<[u8]>) -> Result<(), Failure> {
+    let _pause = waiting::pause_for(bytes.as_ref());
     let mut out = std::io::stdout().lock();
     out.write_all(bytes.as_ref()).and_then(|()| out.flush()).map_err(|error| match error.kind() {
         std::io::ErrorKind::BrokenPipe => Failure::silent(Exit::Failed),
@@ -148,5 +154,6 @@ fn print(bytes: impl AsRef<[u8]>) -> Result<(), Failure> {
 
 /// Writes to standard error, ignoring failures.
 fn say(text: &str) {
+    let _pause = waiting::pause_for(text.as_bytes());
     let _ = std::io::stderr().lock().write_all(text.as_bytes());
 }

@@ -8,6 +8,7 @@ use crate::cli::{self, Flags};
 use crate::fail::{Exit, Failure};
 use crate::globals::{self, Environment, Globals, log_line};
 use crate::print::Printer;
+use crate::waiting::Notice;
 use crate::{Remote, block_on, discovery, say, watch};
 
 pub(crate) struct Session {
@@ -29,6 +30,25 @@ impl Session {
     /// Returns whether the program runs as `etcdctl` or `etcdutl`, and so must fail as they do.
     pub(crate) fn is_etcdctl(&self) -> bool {
         self.program != "kvorumctl"
+    }
+
+    /// Returns what the command shows on a terminal while it is silent.
+    pub(crate) fn notice(&self) -> Notice {
+        match self.command {
+            _ if self.is_etcdctl() => Notice::Never,
+            // These are services, or leave the terminal to the user or to another program.
+            "archive" | "serve" | "relay" | "txn" | "versus-etcd" => Notice::Never,
+            "watch" if self.flags.bool("interactive") => Notice::Never,
+            "watch" => Notice::UntilOutput("No events yet"),
+            "lock" => Notice::UntilOutput("Waiting for the lock"),
+            "elect" => Notice::UntilOutput("Waiting for the election"),
+            "status" | "top" | "keep-alive" | "follow" | "make-mirror" => {
+                Notice::UntilOutput("Waiting for the cluster")
+            }
+            "list" if self.flags.has("store") => Notice::Always("Waiting for the backup store"),
+            "put" | "range" if self.flags.has("total") => Notice::Always("Running the benchmark"),
+            _ => Notice::Always("Still working"),
+        }
     }
 
     pub(crate) fn args(&self) -> &[Vec<u8>] {

@@ -8,10 +8,11 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::fail::Failure;
-use crate::print;
+use crate::{print, waiting};
 
 /// Asks for a password without echo. If standard input is not a terminal, reads one line from it.
 pub(super) fn ask_password(prompt: &str) -> Result<String, Failure> {
+    let _pause = waiting::pause();
     let password = if std::io::stdin().is_terminal() {
         rpassword::prompt_password(prompt)
             .map_err(|error| Failure::failed(format!("failed to ask password: {error}")))?
@@ -23,6 +24,7 @@ pub(super) fn ask_password(prompt: &str) -> Result<String, Failure> {
 }
 
 pub(super) fn read_line() -> Result<String, Failure> {
+    let _pause = waiting::pause();
     let mut line = String::new();
     std::io::stdin()
         .read_line(&mut line)
@@ -49,6 +51,7 @@ pub(super) fn progress_bar(message: &'static str, unit: Unit) -> ProgressBar {
     let style = style.expect("the template is valid").progress_chars("=> ");
     let bar = ProgressBar::no_length().with_style(style).with_message(message);
     if !bar.is_hidden() {
+        waiting::yield_to(&bar);
         bar.enable_steady_tick(Duration::from_millis(200));
     }
     bar

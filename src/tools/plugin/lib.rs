@@ -39,6 +39,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use clap::Parser;
+use kvorum_ctl::waiting::{self, Notice};
 
 use self::cli::{Cli, Command};
 use self::session::Session;
@@ -69,6 +70,10 @@ fn run_to_completion(argv: Vec<OsString>) -> Result<u8> {
 }
 
 async fn dispatch(cli: Cli) -> Result<u8> {
+    let _notice = waiting::show(match &cli.command {
+        Command::Status(_) | Command::Logs(_) => Notice::UntilOutput("Waiting for the cluster"),
+        _ => Notice::Always("Still working"),
+    });
     let session = &Session::open(&cli.connection, cli.output).await?;
     match cli.command {
         Command::Ctl(args) => return ctl::run(session, args).await,

@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal, Write};
 
 use anyhow::{Result, ensure};
 pub(crate) use kvorum_ctl::screen::{bytes, labeled, printable, relative, table, width};
+use kvorum_ctl::waiting;
 use serde::Serialize;
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -24,10 +25,13 @@ impl Format {
 }
 
 pub(crate) fn print(text: &str) -> Result<()> {
-    Ok(writeln!(io::stdout(), "{}", text.trim_end())?)
+    let text = format!("{}\n", text.trim_end());
+    let _pause = waiting::pause_for(text.as_bytes());
+    Ok(io::stdout().write_all(text.as_bytes())?)
 }
 
 pub(crate) fn note(text: impl AsRef<str>) {
+    let _pause = waiting::pause();
     for line in text.as_ref().lines() {
         let _ = writeln!(io::stderr(), "{}", printable(line));
     }
@@ -36,6 +40,7 @@ pub(crate) fn note(text: impl AsRef<str>) {
 /// Succeeds only if the user types the cluster's name. `flag` is the alternative for scripts.
 pub(crate) fn confirm(cluster: &str, flag: &str) -> Result<()> {
     ensure!(io::stdin().is_terminal(), "standard input is not a terminal; confirm with {flag}");
+    let _pause = waiting::pause();
     write!(io::stderr(), "\nType the cluster name ({cluster}) to continue: ")?;
     let mut typed = String::new();
     io::stdin().read_line(&mut typed)?;

@@ -49,7 +49,10 @@ pub(crate) struct Session {
 
 impl Session {
     pub(crate) async fn open(connection: &Connection, format: Option<Format>) -> Result<Self> {
-        Ok(Self { client: Client::try_from(connection.config().await?)?, format })
+        let config = connection.config().await?;
+        // A credential plugin may prompt.
+        let _pause = kvorum_ctl::waiting::pause();
+        Ok(Self { client: Client::try_from(config)?, format })
     }
 
     pub(crate) fn namespace(&self) -> &str {
