@@ -5,6 +5,8 @@ use console::{Alignment, Style, measure_text_width, pad_str, style};
 use jiff::Timestamp;
 
 pub const NO_ACTION: &str = "No action needed.";
+/// The width of output that does not go to a terminal.
+pub(crate) const DEFAULT_WIDTH: usize = 100;
 const BAR_CELLS: usize = 20;
 
 /// The parts of the screen, from top to bottom. The caller makes `title` and `members` [`printable`].
@@ -88,7 +90,7 @@ pub fn labeled(label: &str, text: &str, width: usize) -> String {
 }
 
 pub fn width() -> usize {
-    console::Term::stdout().size_checked().map_or(100, |(_, columns)| columns.into())
+    console::Term::stdout().size_checked().map_or(DEFAULT_WIDTH, |(_, columns)| columns.into())
 }
 
 pub fn bytes(count: i64) -> String {

@@ -1,10 +1,14 @@
 //! Turns a [`Summary`] into the status screen or JSON.
 
-use console::{Style, style};
+use console::{Style, measure_text_width, style};
 use jiff::Timestamp;
 
 use super::summary::{Member, Phase, Role, State, Summary};
-use crate::screen::{Screen, bytes, expiry, printable, storage};
+use crate::screen::{DEFAULT_WIDTH, Screen, bytes, expiry, printable, storage, table};
+
+const COLUMNS: [&str; 7] = ["MEMBER", "ID", "ROLE", "STATE", "LAG", "SIZE", "ENDPOINT"];
+/// The indexes of ID and ENDPOINT, which a narrow terminal loses in this order. `member list` shows both.
+const OPTIONAL_COLUMNS: [usize; 2] = [1, 6];
 
 pub(super) fn render(summary: &Summary, now: Timestamp, width: usize) -> String {
     let alarms = summary.alarms.as_ref().map(|alarms| {
@@ -29,8 +33,8 @@ pub(super) fn render(summary: &Summary, now: Timestamp, width: usize) -> String 
     let screen = Screen {
         title: title(summary),
         facts: &facts,
-        columns: ["MEMBER", "ID", "ROLE", "STATE", "LAG", "SIZE", "ENDPOINT"],
-        members: summary.members.iter().map(|member| row(member, summary.leader.is_some())).collect(),
+        columns: COLUMNS,
+        members: rows(summary, width),
         operation: summary.operation.as_deref(),
         warnings: &summary.warnings,
         action: summary.action.as_deref(),
@@ -75,6 +79,17 @@ fn tls(summary: &Summary, now: Timestamp) -> Option<String> {
     let first =
         summary.certificate_expiry.map(|time| format!("; the first certificate {}", expiry(time, now)));
     Some(text + &first.unwrap_or_default())
+}
+
+fn rows(summary: &Summary, width: usize) -> Vec<[String; 7]> {
+    let mut rows = vec![COLUMNS.map(str::to_owned)];
+    rows.extend(summary.members.iter().map(|member| row(member, summary.leader.is_some())));
+    for column in OPTIONAL_COLUMNS {
+        if width < DEFAULT_WIDTH && table(&rows).iter().any(|line| measure_text_width(line) > width) {
+            rows.iter_mut().for_each(|cells| cells[column].clear());
+        }
+    }
+    rows.split_off(1)
 }
 
 fn row(member: &Member, has_leader: bool) -> [String; 7] {

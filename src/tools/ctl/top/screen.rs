@@ -1,8 +1,9 @@
 //! Lays a report out as text. All of it is ASCII, so a byte is a column.
 
+use kvorum_core::tenant::format_size;
+
 use super::report::{ClientRow, KeyRow, PrefixRow, Rates, Report, Storage};
 use crate::tenant::output::Row as TenantRow;
-use crate::text;
 
 const RATE_HEADS: &str = "   REQ/S  WRITE/S     IN/S    OUT/S";
 
@@ -84,9 +85,8 @@ fn prefixes(storage: &Storage, rows: usize, width: usize) -> Vec<String> {
     let size = |row: &PrefixRow| row.live_bytes.saturating_add(row.history_bytes);
     let Storage { total, revision, age_seconds, .. } = storage;
     let scope = if total.prefix.is_empty() { String::new() } else { format!(" in {}", total.prefix) };
-    let quota =
-        storage.quota_bytes.map(|quota| format!(", quota {}", text::bytes(quota))).unwrap_or_default();
-    let (live, history) = (text::bytes(total.live_bytes), text::bytes(total.history_bytes));
+    let quota = storage.quota_bytes.map(|quota| format!(", quota {}", size_cell(quota))).unwrap_or_default();
+    let (live, history) = (size_cell(total.live_bytes), size_cell(total.history_bytes));
     let heads = [
         format!(
             "Storage{scope}: {live} live, {history} history{quota} (revision {revision}, {age_seconds}s ago)"
@@ -94,7 +94,7 @@ fn prefixes(storage: &Storage, rows: usize, width: usize) -> Vec<String> {
         "    KEYS     LIVE  HISTORY    SHARE  PREFIX".to_owned(),
     ];
     let line = |row: &PrefixRow| {
-        let (live, history) = (text::bytes(row.live_bytes), text::bytes(row.history_bytes));
+        let (live, history) = (size_cell(row.live_bytes), size_cell(row.history_bytes));
         let percent = 100.0 * size(row) as f64 / size(total).max(1) as f64;
         let name = if row.prefix.is_empty() { "(no prefix)" } else { &row.prefix };
         fit(format!("{:>8} {live:>8} {history:>8} {percent:>7.0}%", row.keys), name, width)
@@ -105,9 +105,9 @@ fn prefixes(storage: &Storage, rows: usize, width: usize) -> Vec<String> {
 fn tenant(row: &TenantRow, width: usize) -> String {
     let cells = [
         row.keys.map(|keys| keys.to_string()),
-        row.live_bytes.map(text::bytes),
-        row.history_bytes.map(text::bytes),
-        row.quota_bytes.map(text::bytes),
+        row.live_bytes.map(size_cell),
+        row.history_bytes.map(size_cell),
+        row.quota_bytes.map(size_cell),
         row.used_percent.map(|percent| format!("{percent}%")),
         Some(row.refused.to_string()),
     ];
@@ -150,7 +150,16 @@ fn count(rate: f64) -> String {
 }
 
 fn bytes(rate: f64) -> String {
-    text::bytes(rate.round() as u64)
+    size_cell(rate.round() as u64)
+}
+
+/// Formats a size in binary units, as `status` does, in at most eight columns.
+fn size_cell(bytes: u64) -> String {
+    let text = format_size(bytes);
+    match text.split_once('.') {
+        Some((whole, rest)) if whole.len() > 2 => format!("{whole}{}", &rest[1..]),
+        _ => text,
+    }
 }
 
 #[cfg(test)]
@@ -186,6 +195,11 @@ mod tests {
         let tenant = Some(Tenant { name: text.clone(), prefix: text.into(), ..Tenant::default() });
         let tenants = vec![TenantRow::new(&TenantStatus { tenant, ..TenantStatus::default() })];
         Report::new(jiff::Timestamp::UNIX_EPOCH, &samples, None, Ok(tenants))
+    }
+
+    #[test]
+    fn sizes_are_binary_and_fit_their_column() {
+        assert_eq!([92, 1023 << 10, 2 << 30].map(size_cell), ["92 B", "1023 KiB", "2.0 GiB"]);
     }
 
     #[test]
