@@ -93,9 +93,9 @@ fn describe_loss(revision: i64, is_locked: bool) -> String {
     };
     format!(
         "an emergency return loses every write that the target acknowledged after revision {revision}; {extent}; \
-         it also loses the target's changes to users and roles, and leases may have ended; the source will reuse \
-         revisions that clients have seen, so you must restart every client; make sure that the target is stopped \
-         or that no client can reach it, and add --target-stopped"
+         it also loses the target's changes to users and roles, and its tenant limits; leases may have ended; \
+         the source will reuse revisions that clients have seen, so you must restart every client; make sure that \
+         the target is stopped or that no client can reach it, and add --target-stopped"
     )
 }
 

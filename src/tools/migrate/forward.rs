@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use kvorum_client::{Client, Error, ErrorKind};
 use kvorum_core::reason::ReasonCode;
-use kvorum_core::transfer::migration::MigrationStatus;
+use kvorum_core::transfer::migration::{MigrationPhase, MigrationStatus};
 use kvorum_core::transfer::switch::SwitchMode as Mode;
 use kvorum_core::transfer::{FailureReason, TransferError};
 use kvorum_proto::etcdserverpb::AuthStatusResponse;
@@ -19,6 +19,8 @@ use crate::{Migration, Stop, describe, position, source, source_changed};
 use kvorum_transfer::load::{Import, LoadError};
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
+/// The end of the error of a member that was given no source.
+const NO_SOURCE: &str = "--kvorum-source-endpoints is not set";
 pub(crate) const NEEDS_CREDENTIALS: &str = "the source has auth enabled, so the target will require credentials too; \
     give this command and the follower --user or --cert of a user with the root role at the source";
 
@@ -128,4 +130,26 @@ pub(crate) async fn check_members(target: &Client) -> Result<(), TransferError> 
         }
     }
     Ok(())
+}
+
+/// Returns why a member cannot use the source, for example because it cannot read its `--kvorum-source-config-file`.
+#[doc(hidden)]
+pub async fn find_forwarding_problem(target: &Client, status: &MigrationStatus) -> Option<String> {
+    let mode = status.switch.as_ref().map_or(Mode::Idle, |switch| switch.mode);
+    let may_forward = status.phase == MigrationPhase::Following || mode.is_mirroring();
+    if !may_forward || mode.blocks_writes() {
+        return None;
+    }
+    let results = inspect_members(target, InspectRequest { check_source: true, ..no_lists() }).await;
+    let (has_passed, mut unknown) = (results.iter().any(Result::is_ok), None);
+    for (endpoint, result) in target.endpoints().zip(results) {
+        let Err(error) = result else { continue };
+        let text = format!("{endpoint}: {error}");
+        if error.reason() != Some(ReasonCode::ForwardingUnavailable) {
+            unknown = Some(format!("cannot check whether the members reach the source: {text}"));
+        } else if mode.is_forwarding() || !text.contains(NO_SOURCE) {
+            return Some(text);
+        }
+    }
+    unknown.filter(|_| mode.is_forwarding() && !has_passed)
 }

@@ -50,7 +50,7 @@ use kvorum_transfer::load::{self, LoadError};
 pub use emergency::{Assurance, emergency_return};
 pub use failover::{FailoverOptions, fail_over};
 pub use follow::FollowOptions;
-pub use forward::stop_forwarding;
+pub use forward::{find_forwarding_problem, stop_forwarding};
 pub use guide::{Console, Question};
 pub use outage::OUTAGE_LIMIT;
 use state::SwitchState;

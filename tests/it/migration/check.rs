@@ -148,3 +148,20 @@ fn the_guided_command_waits_for_clients_asks_and_continues() {
         assert_eq!(contents(etcd.client()).await.0, revision);
     });
 }
+
+#[test]
+fn the_status_names_a_source_file_that_a_member_cannot_read() {
+    test(async |ctx| {
+        let (etcd, file) = (started_etcd(ctx).await, ctx.dir().join("move.yaml"));
+        let flags =
+            vec!["--kvorum-standby".to_owned(), format!("--kvorum-source-config-file={}", file.display())];
+        let target =
+            Cluster::start_new(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() }).await;
+        let migrate = Migrate::new(ctx, &etcd.client_url, &target.members);
+        let follower = migrate.follow("");
+        follower.wait_for_revision(put(etcd.client(), "key", "").await).await;
+        assert!(migrate.status().await.error.unwrap().contains("move.yaml"));
+        std::fs::write(&file, format!("source-endpoints: {}\n", etcd.client_url)).unwrap();
+        assert_eq!(migrate.status().await.error, None);
+    });
+}

@@ -34,8 +34,11 @@ fn a_target_that_returns_after_an_emergency_refuses_clients_and_disarms_its_fenc
         target.kill();
         migrate.spawn("emergency-return").assert_fails(ConfirmationRequired, "after revision 2").await;
         assert_locked(&etcd).await;
+        migrate.spawn("emergency-return").assert_fails(ConfirmationRequired, "tenant limits").await;
         for _ in 0..2 {
-            migrate.spawn("emergency-return --target-stopped").succeed().await;
+            let returning = migrate.spawn("emergency-return --target-stopped");
+            returning.wait_for_line("tenant limits are not copied").await;
+            returning.succeed().await;
         }
         put(etcd.client(), "key", "").await;
 

@@ -75,6 +75,8 @@ fn status_disarm_and_snapshots_know_the_fence() {
             .await;
         assert_prints(&etcd, &format!("backup save --store=file://{dir}/store"), true, "behind the fence")
             .await;
+        let (empty, restore) = (standby(ctx, 1).await, format!("backup restore --snapshot={dir}/last.db"));
+        assert_prints(&empty.members[0], &restore, true, "behind the fence").await;
 
         for flag in ["", "--force-fence=4b56"] {
             assert_prints(&etcd, &format!("alarm disarm {flag}"), false, &force).await;

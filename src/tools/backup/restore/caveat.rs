@@ -18,6 +18,7 @@ pub(crate) enum Caveat {
     Copy,
     Unproven,
     Clock,
+    Fenced,
 }
 
 /// Each with its code, which restored clusters store, and its text.
@@ -33,6 +34,12 @@ const ALL: &[(Caveat, &str, &str)] = &[
         "old-rules",
         "authentication settings, users, passwords or roles changed after the base backup was taken, and the restored \
          data has the old ones; repeat those changes before clients can connect",
+    ),
+    (
+        Caveat::Fenced,
+        "fenced",
+        "the snapshot was taken behind the fence of a switch, so it lacks later writes to the new cluster; if you need \
+         them, restore a backup of that cluster instead",
     ),
     (
         Caveat::Lowered,

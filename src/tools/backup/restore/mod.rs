@@ -263,8 +263,11 @@ impl Restore<'_> {
         let survey = self.survey(&input, lowers).await?;
         let seen =
             Seen::new([(survey.base.revision, modified)], self.options.above_revision).lowered_if(lowers);
-        let label =
+        let mut label =
             Label { restore_id: self.options.source.id(), role: self.options.role, ..Label::default() };
+        let local_path = input.file.path();
+        let fences = load::blocking(move || kvorum_snapshot::fences(&local_path)).await;
+        label.caveats.extend(fences.is_ok_and(|ids| !ids.is_empty()).then(|| Caveat::Fenced.code()));
         self.import(&input, survey, seen, label).await
     }
 

@@ -88,8 +88,8 @@ impl Console for Terminal<'_> {
             Question::Switch => ("yes", format!("Switch now? Note that {FENCE_NOTICE}."), "the source is still the primary"),
             Question::ClientsCutOff => (
                 "clients-cut-off",
-                "The way back unlocks the source, and a write that a client sends there is lost. Can only the target \
-                 and its follower reach the source?"
+                "The way back unlocks the source, and a write that a client sends there is lost. Only the target \
+                 and its follower may connect to it. Have you blocked all applications from reaching the source?"
                     .to_owned(),
                 "the target is the primary, and the source stays locked",
             ),

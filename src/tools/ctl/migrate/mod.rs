@@ -11,6 +11,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use kvorum_core::transfer::migration::{MigrationPhase, MigrationStatus};
 use kvorum_core::transfer::next_step::NextStep;
+use kvorum_core::transfer::switch::SwitchMode;
 use kvorum_core::transfer::{FailureReason, TransferError};
 use kvorum_migrate::{self as migrate, FollowOptions, Migration};
 use tokio::sync::watch;
@@ -106,7 +107,11 @@ async fn perform(
 
 pub(super) async fn status(mut session: Session) -> Result<(), Failure> {
     let (target, source) = read_clients(&mut session)?;
-    print_status(&session, migrate::status(&target, source.as_ref()).await.map_err(Failure::failed)?)
+    let mut status = migrate::status(&target, source.as_ref()).await.map_err(Failure::failed)?;
+    if status.error.is_none() {
+        status.error = migrate::find_forwarding_problem(&target, &status).await;
+    }
+    print_status(&session, status)
 }
 
 fn check_deadline(text: &str, now: Timestamp) -> Result<(), TransferError> {
@@ -133,12 +138,23 @@ async fn log_progress(mut updates: watch::Receiver<MigrationStatus>) -> Infallib
                 || status.is_spare != logged.is_spare
         };
         drop(timeout(LOG_INTERVAL_MAX, updates.wait_for(has_changed)).await);
-        logged = updates.borrow().clone();
+        logged = without_old_abort(updates.borrow().clone(), &logged);
         let fields = fields(&logged);
         let fields: Vec<_> = fields.iter().map(|(name, value)| (*name, value.as_str())).collect();
         say(&log_line(if logged.error.is_some() { "warn" } else { "info" }, "migration status", &fields));
         sleep(LOG_INTERVAL_MIN).await;
     }
+}
+
+/// The target keeps the cause of an abort until its mode changes again. The log has it only when it happens.
+fn without_old_abort(mut status: MigrationStatus, previous: &MigrationStatus) -> MigrationStatus {
+    if let Some(switch) = &mut status.switch
+        && switch.mode != SwitchMode::Finished
+        && previous.switch.as_ref().is_none_or(|before| before.epoch == switch.epoch)
+    {
+        switch.message = None;
+    }
+    status
 }
 
 fn command_line(flags: &Flags, verb: &str, arguments: &str) -> String {
@@ -192,4 +208,26 @@ fn fields(status: &MigrationStatus) -> Vec<(&'static str, String)> {
     let switch = status.switch.iter().flat_map(switch::fields);
     let next = [("next-step", status.next_step.clone())];
     fields.into_iter().chain(switch).chain(next).filter_map(|(name, value)| Some((name, value?))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_core::transfer::switch::SwitchStatus;
+
+    use super::*;
+
+    #[test]
+    fn an_abort_is_logged_only_when_it_happens() {
+        let at = |mode: SwitchMode, epoch: u64| MigrationStatus {
+            switch: Some(SwitchStatus { mode, epoch, message: Some("cause".into()), ..Default::default() }),
+            ..Default::default()
+        };
+        let is_logged = |mode: SwitchMode, previous: MigrationStatus| {
+            without_old_abort(at(mode, 3), &previous).switch.unwrap().message.is_some()
+        };
+        assert!(is_logged(SwitchMode::Forwarding, at(SwitchMode::Switching, 2)));
+        assert!(!is_logged(SwitchMode::Forwarding, at(SwitchMode::Forwarding, 3)));
+        assert!(!is_logged(SwitchMode::Forwarding, MigrationStatus::default()));
+        assert!(is_logged(SwitchMode::Finished, MigrationStatus::default()));
+    }
 }

@@ -20,6 +20,10 @@ const TIMEOUT_MAX: Duration = Duration::from_mins(10);
 pub(super) const FENCE_NOTICE: &str = "this raises a CORRUPT alarm at the source: its /health and /readyz will fail, \
     and alerts on them will fire; a restart does not unlock it; do not disarm the alarm with etcdctl";
 
+/// The target is down during an emergency return, so its tenants cannot be listed.
+const TENANT_LIMITS_LOST: &str =
+    "tenant limits are not copied to the source; if the target had any, they no longer apply";
+
 pub(crate) async fn forward(mut session: Session) -> Result<(), Failure> {
     if session.flags.bool("stop") {
         let clients = read_clients(&mut session);
@@ -76,6 +80,7 @@ pub(crate) async fn emergency_return(mut session: Session) -> Result<(), Failure
         migrate::emergency_return(&source, target.as_ref(), assurance).await
     };
     let status = perform(&session, work).await?;
+    say(&log_line("warn", TENANT_LIMITS_LOST, &[]));
     if flags.text("write-out") == "json" {
         return print_status(&session, status);
     }
