@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::etcd_dir::stop_etcd;
 use super::fixture::*;
 
-/// Returns a line for each check that did not pass.
+/// Returns a line for each check that did not pass, and then the error.
 async fn check(directory: &Path, endpoints: &[Member], extra: &str) -> String {
     let endpoints = Vec::from_iter(endpoints.iter().map(|member| member.client_url.as_str())).join(",");
     let line =
@@ -26,7 +26,7 @@ async fn check(directory: &Path, endpoints: &[Member], extra: &str) -> String {
     let lines =
         Vec::from_iter(open.map(|(name, check)| format!("{name} {}: {}", check["result"], check["message"])));
     assert_eq!(output.status.success(), lines.is_empty());
-    lines.join("\n").replace(['"', '\\'], "")
+    lines.join("\n").replace(['"', '\\'], "") + std::str::from_utf8(&output.stderr).unwrap()
 }
 
 /// etcd commits a change of members to its database a moment after it responds.
@@ -63,6 +63,15 @@ fn a_busy_cluster_passes_only_if_every_member_responds() {
         assert_reports(&check(&directory, &cluster.members, "").await, &["members failed", &advice]);
         remove_member(&cluster.client(), id).await;
         wait_until_passed(&directory, &cluster.members, "").await;
+
+        stop_etcd(&mut cluster.members[0]).await;
+        cluster.members[0].program = ctx.server.path.clone();
+        cluster.members[0].start();
+        until("the check to notice the conversion", WAIT_TIMEOUT, async || {
+            let report = check(&directory, &cluster.members, "").await;
+            holds(report.contains("Error: the conversion has begun"), report)
+        })
+        .await;
     });
 }
 
@@ -76,7 +85,10 @@ fn a_refused_flag_missing_credentials_and_a_damaged_wal_are_reported() {
         assert_reports(&check(&directory, &members, "").await, &["flags failed", "enable-v2"]);
         members[0].flags.pop();
         stop_etcd(&mut members[0]).await;
-        assert_reports(&check(&directory, &members, "").await, &["cluster unknown", "flags unknown"]);
+        assert_reports(
+            &check(&directory, &members, "").await,
+            &["cluster unknown", "flags unknown", "start etcd and repeat"],
+        );
         start(&mut members[0]).await;
         wait_until_passed(&directory, &members, "").await;
 

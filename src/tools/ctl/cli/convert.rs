@@ -52,7 +52,8 @@ async fn check(mut session: Session) -> Result<(), Failure> {
         Failure::failed(format!("cannot create a file in {scratch_dir:?}: {error}; set --scratch-dir"))
     })?;
     let scratch = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
-    let checks = kvorum_bootstrap::check_conversion(&client, &directory, wal_dir.as_deref(), &scratch).await;
+    let (checks, advice) =
+        kvorum_bootstrap::check_conversion(&client, &directory, wal_dir.as_deref(), &scratch).await;
     if printer.format == Format::Json {
         let checks: serde_json::Map<_, _> =
             checks.iter().map(|(name, verdict)| (name.to_string(), serde_json::json!(verdict))).collect();
@@ -73,9 +74,7 @@ async fn check(mut session: Session) -> Result<(), Failure> {
     let open = checks.iter().filter(|(_, verdict)| !matches!(verdict, ConversionVerdict::Passed(_)));
     match open.map(|(name, _)| *name).collect::<Vec<_>>().join(", ") {
         names if names.is_empty() => Ok(()),
-        names => {
-            Err(Failure::failed(format!("keep etcd running, because these checks did not pass: {names}")))
-        }
+        names => Err(Failure::failed(format!("{advice}. These checks did not pass: {names}"))),
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
-use kvorum_client::{Client, Consistency, Error, ServerKind};
+use kvorum_client::{Client, Consistency, Error, ServerKind, ServerState};
 use kvorum_core::types::{MemberId, Revision};
 use kvorum_proto::etcdserverpb as pb;
 
@@ -28,9 +28,20 @@ pub(super) struct Survey {
 fn cannot_ask(error: Error) -> ConversionVerdict {
     let advice = match error.is_denied() {
         true => "Pass the --user or certificate of a user with the root role",
-        false => "Check --endpoints and the TLS flags, and that etcd is healthy",
+        false => "Check --endpoints and the TLS flags, and that etcd is running",
     };
     unknown(format!("cannot ask etcd: {error}. {advice}"))
+}
+
+/// Returns the report of an endpoint at which Kvorum has been started, but does not serve yet.
+pub(super) async fn find_starting_kvorum(client: &Client) -> Option<String> {
+    let members: Vec<_> = client.clone().patient(false).each().collect();
+    let states = join_all(members.iter().map(|member| member.state())).await;
+    client.endpoints().zip(states).find_map(|(endpoint, state)| {
+        let state = state.ok()?;
+        matches!(state.state, ServerState::Starting | ServerState::Refused)
+            .then(|| format!("{endpoint} already runs Kvorum, which reports {:?}", state.reason))
+    })
 }
 
 impl Survey {

@@ -46,15 +46,30 @@ fn needs<'a, T>(input: &'a Checked<T>, check: &str) -> Checked<&'a T> {
 }
 
 /// Checks the member that runs on `root`, and its cluster. `scratch` is a file for a snapshot. It blocks on file reads.
+/// Also returns what to do with the member if a check has not passed.
 pub async fn check_conversion(
     client: &Client,
     root: &Path,
     wal_dir: Option<&Path>,
     scratch: &Path,
-) -> Vec<(&'static str, ConversionVerdict)> {
+) -> (Vec<(&'static str, ConversionVerdict)>, &'static str) {
     let layout = Layout::new(root, wal_dir);
-    let survey = Survey::take(client).await;
+    let starting = cluster::find_starting_kvorum(client).await;
+    let survey = match &starting {
+        Some(report) => Err(failed(report)),
+        None => Survey::take(client).await,
+    };
     let files = Files::read(&layout);
+    let advice = match &files {
+        Err(_) if survey.is_err() && layout.identity().exists() => {
+            "this member needs no conversion; see `kvorumctl status`"
+        }
+        _ if starting.is_some() => "the conversion has begun; follow Kvorum's report in the cluster check",
+        Ok(files) if process::find_lock_holder(&files.database).is_none() => {
+            "no etcd was found on this directory; unless the conversion has begun, start etcd and repeat the check as root"
+        }
+        _ => "do not start the conversion yet",
+    };
     let process = needs(&files, "directory").and_then(|files| Process::read(&files.database));
     let (cluster, directory) = (|| needs(&survey, "cluster"), || needs(&files, "directory"));
     let database = async { cluster()?.check_database(directory()?.member, scratch).await }.await;
@@ -71,7 +86,7 @@ pub async fn check_conversion(
         ("flags", process.as_ref().map(Process::describe).map_err(Clone::clone)),
         ("tls", needs(&process, "flags").and_then(Process::check_tls)),
     ];
-    results
-        .map(|(name, result)| (name, result.map_or_else(|verdict| verdict, ConversionVerdict::Passed)))
-        .into()
+    let verdicts = results
+        .map(|(name, result)| (name, result.map_or_else(|verdict| verdict, ConversionVerdict::Passed)));
+    (verdicts.into(), advice)
 }

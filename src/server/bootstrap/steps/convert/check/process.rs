@@ -129,7 +129,7 @@ fn read_strings(path: &Path) -> Checked<Vec<OsString>> {
 
 /// A line of `/proc/locks` reads `1: FLOCK ADVISORY WRITE PID MAJOR:MINOR:INODE 0 EOF`. Its device differs from the
 /// file's on some file systems, so the process's open files decide.
-fn find_lock_holder(file: &Path) -> Option<PathBuf> {
+pub(super) fn find_lock_holder(file: &Path) -> Option<PathBuf> {
     let identify = |path: &Path| path.metadata().ok().map(|metadata| (metadata.dev(), metadata.ino()));
     let id = identify(file)?;
     fs::read_to_string("/proc/locks").ok()?.lines().find_map(|line| {
