@@ -146,6 +146,7 @@ fn a_member_that_is_gone_is_told_of_once_and_met_soon_when_it_returns() {
         })
         .await;
         assert!(told[0].contains("lost connection to peer"), "{told:#?}");
+        assert!(told.iter().all(|line| line.contains("\"peer-name\":\"m")), "{told:#?}");
         assert_eq!(told.len(), 2, "one line when it goes and one when it returns: {told:#?}");
         cluster.assert_equal_stores().await;
         load.verify(&mut cluster).await;

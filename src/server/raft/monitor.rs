@@ -141,7 +141,12 @@ impl Monitor {
 
     fn on_leader_change(&self, status: &Status) {
         match status.leader {
-            Some(leader) => tracing::info!(%leader, term = %status.term, "leader elected"),
+            Some(leader) => {
+                let members = self.state.members();
+                let leader_name =
+                    members.get(leader).map(|member| member.name.as_str()).filter(|name| !name.is_empty());
+                tracing::info!(%leader, leader_name, term = %status.term, "leader elected");
+            }
             None => tracing::warn!(term = %status.term, "no leader"),
         }
         self.running.set_running(status.leader.is_some());

@@ -56,8 +56,12 @@ impl ProgressLog {
         let summary = local.own_report().summary();
         let quiet = state == ServerState::Starting && self.since.elapsed() < QUIET;
         if summary != self.last_logged && !quiet {
-            let (message, state) = (self.message, state.as_str());
-            tracing::warn!(state, reason = summary, "{message}");
+            if state == ServerState::Safe {
+                tracing::error!(reason_code = %ReasonCode::DataLost, reason = summary, "member cannot start: its peers reject this data directory");
+            } else {
+                let (message, state) = (self.message, state.as_str());
+                tracing::warn!(state, reason = summary, "{message}");
+            }
             self.last_logged = summary;
         }
     }

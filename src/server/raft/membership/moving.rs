@@ -191,7 +191,7 @@ impl Moves {
     async fn ask(&self, peer: Arc<Peer>, request: MoveRequest) -> io::Result<MoveReply> {
         let dialed = self.dialer.dial(&peer, Link::Move).await;
         let Connection { mut reader, mut writer, .. } =
-            dialed.inspect_err(|error| peer.on_dial_failed(error))?;
+            dialed.inspect_err(|error| peer.on_dial_failed(&self.dialer.name_of(&peer), error))?;
         let mut out = BytesMut::new();
         request.put(&mut out);
         writer.send(&mut out).await?;

@@ -50,7 +50,7 @@ impl LevelStore {
             self.stored.fetch_max(level.0, Ordering::Release);
             tracing::info!(
                 feature_level = level.0,
-                "upgraded the data directory; older releases cannot open it"
+                "recorded the feature level in the data directory; releases without that level cannot open it"
             );
         }
         Ok(())

@@ -111,16 +111,17 @@ impl ControlTask {
             match context.dialer.dial(&peer, Link::Control).await {
                 Ok(connection) => {
                     peer.on_connected(
+                        &context.dialer.name_of(&peer),
                         connection.peer_levels,
                         connection.process_id.filter(|_| connection.is_registered),
                     );
                     self.up.send_replace(true);
                     let error = self.exchange_messages(connection, &context, &peer).await;
                     self.up.send_replace(false);
-                    peer.on_disconnected(&error);
+                    peer.on_disconnected(&context.dialer.name_of(&peer), &error);
                     backoff = REDIAL_FIRST;
                 }
-                Err(error) => peer.on_dial_failed(&error),
+                Err(error) => peer.on_dial_failed(&context.dialer.name_of(&peer), &error),
             }
             // Dropping the queued requests fails them.
             while self.requests.try_recv().is_ok() {}

@@ -114,6 +114,13 @@ impl Dialer {
         self.state.members().get(peer.id).unwrap_or(&peer.added_as).peer_urls.clone()
     }
 
+    /// Returns the peer's name for the log, or its URLs if it has not published a name yet.
+    pub(crate) fn name_of(&self, peer: &Peer) -> String {
+        let members = self.state.members();
+        let member = members.get(peer.id).unwrap_or(&peer.added_as);
+        if member.has_started() { member.name.clone() } else { member.peer_urls.join(",") }
+    }
+
     /// Returns the first response from a process that runs as `member` at one of `urls`.
     pub(super) async fn probe(&self, member: MemberId, urls: &[String]) -> Option<Probed> {
         let probe = |url: HostUrl| async move {

@@ -173,21 +173,26 @@ impl Peer {
         self.health.lock().levels
     }
 
-    pub(crate) fn on_connected(&self, levels: MemberLevels, registered_process: Option<u64>) {
+    pub(crate) fn on_connected(
+        &self,
+        peer_name: &str,
+        levels: MemberLevels,
+        registered_process: Option<u64>,
+    ) {
         let (active_since, levels) = (Some(Instant::now()), Some(levels));
         *self.health.lock() = Health { active_since, levels, registered_process, ..Health::default() };
         // etcd's text, which start scripts wait for.
-        tracing::info!(peer = %self.id, "established TCP streaming connection with remote peer");
+        tracing::info!(peer = %self.id, peer_name, "established TCP streaming connection with remote peer");
     }
 
-    pub(crate) fn on_disconnected(&self, reason: &std::io::Error) {
+    pub(crate) fn on_disconnected(&self, peer_name: &str, reason: &std::io::Error) {
         *self.health.lock() = Health { has_logged_outage: true, ..Health::default() };
         self.metrics.disconnected.inc();
-        tracing::warn!(peer = %self.id, %reason, "lost connection to peer");
+        tracing::warn!(peer = %self.id, peer_name, %reason, "lost connection to peer");
     }
 
     /// Records a failed dial. Warns once per outage, and once more if the peer returns with an incompatible release.
-    pub(crate) fn on_dial_failed(&self, error: &std::io::Error) {
+    pub(crate) fn on_dial_failed(&self, peer_name: &str, error: &std::io::Error) {
         self.metrics.sent_failures.inc();
         let mut health = self.health.lock();
         let has_logged = match error.kind() {
@@ -197,7 +202,7 @@ impl Peer {
         if std::mem::replace(has_logged, true) {
             tracing::debug!(peer = %self.id, %error, "peer still cannot be reached");
         } else {
-            tracing::warn!(peer = %self.id, %error, "peer cannot be reached");
+            tracing::warn!(peer = %self.id, peer_name, %error, "peer cannot be reached");
         }
     }
 
