@@ -56,7 +56,7 @@ pub(super) async fn hash_kv(mut session: Session) -> Result<(), Failure> {
         match globals.connect_to(&endpoint).await?.hash_kv(revision).await {
             Ok(hash) => found.push((endpoint, hash)),
             Err(error) => {
-                note_unreached(&endpoint, &error);
+                note_unreached(&session, &endpoint, &error);
                 say(&format!("Failed to get the hash of endpoint {endpoint} ({})\n", describe(&error)));
                 last = Some(error);
             }

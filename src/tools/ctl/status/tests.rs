@@ -74,6 +74,14 @@ No action needed.";
 }
 
 #[test]
+fn a_narrow_terminal_loses_the_ids_and_then_the_endpoints() {
+    for (width, expected) in [(62, [true, true]), (61, [false, true]), (57, [false, false])] {
+        let text = view::render(&summarize(|_| {}), NOW.parse().unwrap(), width);
+        assert_eq!(["ID", "ENDPOINT"].map(|column| text.contains(column)), expected, "{text}");
+    }
+}
+
+#[test]
 fn a_lagging_member_degrades_the_cluster() {
     let summary = summarize(|survey| status(survey, 2).raft_applied_index = 10);
     assert_eq!((summary.phase, summary.members[2].state), (Phase::Degraded, State::CatchingUp));
