@@ -45,11 +45,16 @@ pub(super) async fn explain(failure: Failure, globals: &Globals) -> Failure {
     let line = failure.text.lines().last().unwrap_or_default();
     match cause_of(line, globals, &globals.endpoints).await {
         Some(cause) => {
-            let plain = Vec::from_iter(failure.text.lines().filter(|line| !line.starts_with("{\"level\":")));
+            let plain = Vec::from_iter(failure.text.lines().filter(|line| !is_connection_log(line)));
             Failure { text: append(&plain.join("\n"), &cause) + "\n", exit: failure.exit }
         }
         None => failure,
     }
+}
+
+/// A log line with a member's own response stays, because the probes may not find that.
+fn is_connection_log(line: &str) -> bool {
+    line.starts_with("{\"level\":") && !line.contains("etcdserver: ")
 }
 
 /// Joins an error and its cause. The gRPC status of a port that serves no gRPC would only mislead.

@@ -175,7 +175,7 @@ async fn explain(session: &Session, globals: &Globals, endpoint: &str, error: &E
         return text;
     }
     let cause = diagnosis::cause_of(&text, globals, &[endpoint.to_owned()]).await;
-    if cause.is_none() {
+    if cause.is_none() || matches!(error, Error::Deadline { last: Some(last), .. } if last.code().is_some()) {
         note_unreached(session, endpoint, error);
     }
     cause.map(|cause| diagnosis::append(&text, &cause)).unwrap_or(text)

@@ -136,7 +136,7 @@ pub(crate) async fn check_members(target: &Client) -> Result<(), TransferError> 
 #[doc(hidden)]
 pub async fn find_forwarding_problem(target: &Client, status: &MigrationStatus) -> Option<String> {
     let mode = status.switch.as_ref().map_or(Mode::Idle, |switch| switch.mode);
-    let may_forward = status.phase == MigrationPhase::Following || mode.is_mirroring();
+    let may_forward = status.phase != MigrationPhase::Promoted || mode.is_mirroring();
     if !may_forward || mode.blocks_writes() {
         return None;
     }
