@@ -39,8 +39,8 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::Result;
-use kvorum_ctl::waiting::{self, Notice};
 use clap::FromArgMatches;
+use kvorum_ctl::waiting::{self, Notice};
 
 use self::cli::{Cli, Command};
 use self::session::Session;

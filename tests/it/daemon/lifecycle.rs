@@ -54,6 +54,10 @@ fn a_member_that_is_not_running_serves_state_but_no_grpc() {
         member.wipe();
         member.start();
         let reason = says(member, "safe", "").await;
+        until("the error in the log", WAIT_TIMEOUT, async || {
+            holds(member.log_text().contains("its peers reject this data directory"), member.log_text())
+        })
+        .await;
 
         assert!(!speaks_http2(member).await);
         assert!(member.client().http_get("/livez").await.unwrap().is_success());
