@@ -18,6 +18,8 @@ pub(crate) enum Caveat {
     Copy,
     Unproven,
     Clock,
+    Fenced,
+    OldStore,
 }
 
 /// Each with its code, which restored clusters store, and its text.
@@ -33,6 +35,12 @@ const ALL: &[(Caveat, &str, &str)] = &[
         "old-rules",
         "authentication settings, users, passwords or roles changed after the base backup was taken, and the restored \
          data has the old ones; repeat those changes before clients can connect",
+    ),
+    (
+        Caveat::Fenced,
+        "fenced",
+        "the snapshot was taken behind the fence of a switch, so it lacks later writes to the new cluster; if you need \
+         them, restore a backup of that cluster instead",
     ),
     (
         Caveat::Lowered,
@@ -75,6 +83,12 @@ const ALL: &[(Caveat, &str, &str)] = &[
         "high",
         "the revision has more than 14 digits, which clients with lua-cjson, such as APISIX, round; if you have such \
          clients, restore again with --lower-revisions, or with spec.recovery.restore.lowerRevisions",
+    ),
+    (
+        Caveat::OldStore,
+        "old-store",
+        "if Kvorum 0.4 has restored from this store before, that cluster's clients have seen higher revisions; restart \
+         them and reset their fencing tokens, or restore into a new cluster with --above-revision=100000000000000",
     ),
 ];
 

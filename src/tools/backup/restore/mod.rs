@@ -263,8 +263,11 @@ impl Restore<'_> {
         let survey = self.survey(&input, lowers).await?;
         let seen =
             Seen::new([(survey.base.revision, modified)], self.options.above_revision).lowered_if(lowers);
-        let label =
+        let mut label =
             Label { restore_id: self.options.source.id(), role: self.options.role, ..Label::default() };
+        let local_path = input.file.path();
+        let fences = load::blocking(move || kvorum_snapshot::fences(&local_path)).await;
+        label.caveats.extend(fences.is_ok_and(|ids| !ids.is_empty()).then(|| Caveat::Fenced.code()));
         self.import(&input, survey, seen, label).await
     }
 
@@ -313,6 +316,7 @@ impl Restore<'_> {
             (bump == Bump::Lower || self.renumbers(seen, revision)).then_some(Caveat::Lowered),
             (bump.uses_clock() && seen.is_ahead_of(now)).then_some(Caveat::Clock),
             (target >= SAFE_LIMIT).then_some(Caveat::High),
+            (bump == Bump::Clock && seen.may_lack_high && target < SAFE_LIMIT).then_some(Caveat::OldStore),
         ];
         label.caveats.extend(caveats.into_iter().flatten().map(Caveat::code));
         label.caveats.extend((seen.is_lowered && target < SAFE_LIMIT).then(|| lower::MARK.to_owned()));
