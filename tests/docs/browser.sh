@@ -17,8 +17,10 @@ main() {
   check_redirects
   check_repository_files
   check_wide_tables
+  check_page_widths
   check_pictures light
   check_pictures navy
+  check_labels
   echo "The manual works in Chromium. Screenshots are in $screenshots"
 }
 
@@ -77,6 +79,39 @@ check_wide_tables() {
       screenshot "table-${page//\//-}-$width"
     done
   done
+}
+
+check_page_widths() {
+  local page wide problems=''
+  call window/rect '{"width": 1400, "height": 1000}' >/dev/null
+  for page in $(cd "$site" && grep -rlE --include='*.html' '<(table|pre)>' .); do
+    open "$page"
+    wide=$(run "return document.fonts.ready.then(() => [...document.querySelectorAll('main .table-wrapper, main pre > code')]
+      .filter(box => box.scrollWidth > box.clientWidth + 1).map(box => box.scrollWidth + 'px: ' + box.innerText.slice(0, 50)))")
+    [[ $wide == '[]' ]] || problems+=$'\n'"$page: $wide"
+  done
+  [[ -z $problems ]] || fail "tables or code blocks are wider than the page:$problems"
+  echo "ok: no table or code block scrolls at 1400 pixels"
+}
+
+# No label overprints another or crosses the edge of a box in DejaVu, the wide font that Linux usually falls back to.
+check_labels() {
+  local picture labels problems=''
+  [[ -n $(fc-list 'DejaVu Sans') ]] || fail "install the font DejaVu Sans (fonts-dejavu-core)"
+  for picture in $(cd "$site" && find docs -name '*.svg'); do
+    open "$picture"
+    labels=$(run "
+      const svg = document.documentElement, all = name => [...svg.querySelectorAll(name)];
+      svg.style.fontFamily = /monospace/.test(svg.getAttribute('font-family')) ? 'DejaVu Sans Mono' : 'DejaVu Sans';
+      const box = element => element.getBoundingClientRect();
+      const meet = (a, b) => a.left < b.right && b.left < a.right && a.top + 2 < b.bottom && b.top + 2 < a.bottom;
+      const leaves = (a, b) => meet(a, b) && (a.left < b.left || a.right > b.right);
+      return all('text').filter(text => all('text').some(other => other != text && meet(box(text), box(other))) ||
+        all('rect').some(rect => leaves(box(text), box(rect)))).map(text => text.textContent)")
+    [[ $labels == '[]' ]] || problems+=$'\n'"$picture: $labels"
+  done
+  [[ -z $problems ]] || fail "labels do not fit:$problems"
+  echo "ok: the labels of all pictures fit"
 }
 
 # check_pictures THEME: every picture is on a page, loads, and follows the theme.
