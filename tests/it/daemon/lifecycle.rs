@@ -54,6 +54,10 @@ fn a_member_that_is_not_running_serves_state_but_no_grpc() {
         member.wipe();
         member.start();
         let reason = says(member, "safe", "").await;
+        until("the error in the log", WAIT_TIMEOUT, async || {
+            holds(member.log_text().contains("its peers reject this data directory"), member.log_text())
+        })
+        .await;
 
         assert!(!speaks_http2(member).await);
         assert!(member.client().http_get("/livez").await.unwrap().is_success());
@@ -91,7 +95,7 @@ fn kvorumctl_waits_for_its_only_endpoint_to_start() {
         let stderr = String::from_utf8_lossy(&expired.stderr);
         assert!(started.elapsed() >= Duration::from_secs(4), "{stderr}");
         assert!(stderr.contains("member is not running: "), "{stderr}");
-        assert!(stderr.contains("Error: context deadline exceeded: "), "{stderr}");
+        assert!(stderr.contains("(context deadline exceeded)"), "{stderr}");
 
         cluster.members[1].start();
         for (output, expected) in [(put.await.unwrap(), "OK\n"), (get.await.unwrap(), "")] {
