@@ -2,6 +2,7 @@
 
 use futures::future::join_all;
 use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::member::TIMEOUTS;
 use serde_json::Value;
 
 use super::*;
@@ -45,7 +46,10 @@ fn history_counts_until_a_compaction() {
         let client = &cluster.client();
         set(client, "a", 500_000).await;
         put(client, "/a/lease", 500).await.unwrap();
-        assert_has(&fill(client, "/a/", 1).await, "deleting keys frees no history");
+        assert_has(&refusal(put(client, "/a/huge", 600_000).await.unwrap_err()), "write less at once");
+        let error = fill(client, "/a/", 1).await;
+        assert_has(&error, "deleting keys frees no history");
+        assert_has(&error, "automatic compaction is off");
         refusal(
             client.put(&pb::PutRequest { ignore_value: true, ..put_request("/a/0", "") }).await.unwrap_err(),
         );
@@ -131,7 +135,23 @@ fn only_root_changes_limits_and_a_user_sees_only_its_own() {
             async |user: &str, line: &str| ctl(member, &format!("--user={user}:pw tenant {line}")).await;
         put(&a, "/a/key", VALUE_BYTES).await.unwrap();
         assert_has(&run("root", "set a --prefix=/a/ --quota=1Ki").await.unwrap(), "Kubernetes cannot delete");
-        assert_has(&run("root", "set a").await.unwrap(), "no longer has its quota of 1.0 KiB");
+        for (flag, limits) in [
+            ("--history-quota=5k", "--quota=1024 --history-quota=5000"),
+            ("--quota=2k", "--quota=2000 --history-quota=5000"),
+            ("--prefix=/typo/", "--quota=2000 --history-quota=5000"),
+            ("--prefix=/a/ --history-quota=auto", "--quota=2000 --history-quota=auto"),
+            ("--history-quota=5k", "--quota=2000 --history-quota=5000"),
+            ("--quota=none", "--quota=none --history-quota=auto"),
+        ] {
+            let printed = run("root", &format!("set a {flag}")).await.unwrap();
+            assert_eq!(printed.contains("may write outside the prefix"), flag.contains("typo"), "{printed}");
+            assert_has(&run("root", "list --commands").await.unwrap(), limits);
+        }
+        let tenant =
+            kvorumpb::Tenant { name: "m".into(), prefix: "/m/".into(), managed: true, ..Default::default() };
+        root.call(&kvorumpb::TenantSetRequest { tenant: Some(tenant) }).await.unwrap();
+        usage(&root, "m").await;
+        assert_has(&run("root", "list --commands").await.unwrap(), "\n# Set by the operator: kvorumctl");
         assert_has(&run("root", "set typo --prefix=/t/").await.unwrap(), "role \"typo\" does not exist");
         set(&root, "b", 1 << 20).await;
         let before = run("root", "list -w json").await.unwrap();
@@ -153,7 +173,7 @@ fn only_root_changes_limits_and_a_user_sees_only_its_own() {
             ("set b --quota=400m", "--quota=\"400m\": use a size"),
             ("set b --quota=", "--quota=\"\": use a size"),
             ("set b --prefix=", "prefix has 0 bytes"),
-            ("set b --history-quota=1Gi", "without a quota"),
+            ("set a --history-quota=1Gi", "without a quota"),
             ("set c", "set its --prefix"),
             ("remove c", "tenant \"c\" does not exist"),
         ] {
@@ -168,10 +188,17 @@ fn only_root_changes_limits_and_a_user_sees_only_its_own() {
 #[test]
 fn top_and_the_metrics_show_a_tenant_until_it_is_removed() {
     kvorum_test(LIMIT, async |ctx| {
-        let member = &start(ctx, 1, &[]).await.members[0];
+        let flags = vec!["--bcrypt-cost=4".into()];
+        let mut cluster =
+            Cluster::prepare(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() });
+        let metrics_url = cluster.members[0].client_url.replace(":2379", ":2381");
+        cluster.members[0].flags.push(format!("--listen-metrics-urls={metrics_url}"));
+        cluster.start().await;
+        let member = &cluster.members[0];
         let [root, a, _] = enable_auth(member).await;
         set(&root, "a", 125_000).await;
         fill(&a, "/a/", 1000).await;
+        assert_has(&ctl(member, "--user=root:pw status").await.unwrap(), "A tenant uses 80% of a limit");
         let top = "--user=root:pw top --once --interval=100ms";
         assert_has(&ctl(member, top).await.unwrap(), "80%        1  a\n");
         let report: Value =
@@ -179,7 +206,10 @@ fn top_and_the_metrics_show_a_tenant_until_it_is_removed() {
         let live = &report["tenants"][0]["liveBytes"];
         assert_eq!(live, &report["storage"]["total"]["liveBytes"]);
 
-        let scrape = async || member.client().http_get("/metrics").await.unwrap().text();
+        let public = a.http_get("/metrics").await.unwrap().text();
+        assert!(public.contains("used_ratio{tenant=") && !public.contains("_bytes{tenant="), "{public}");
+        let monitor = Client::connect([&metrics_url], TIMEOUTS).unwrap().with_call_timeout(WAIT_TIMEOUT);
+        let scrape = async || monitor.http_get("/metrics").await.unwrap().text();
         let metrics = scrape().await;
         let live = live.to_string();
         for (name, value) in [
