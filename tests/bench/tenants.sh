@@ -4,7 +4,7 @@
 #   [ROUNDS=9] tenants.sh DIRECTORY
 #
 # DIRECTORY holds kvorum and kvorumctl. Two single members with authentication run on loopback, one without tenants and
-# one with 1,000. They take turns, and the medians are compared.
+# one with 1,000. Both get their load at once, because a virtual machine's speed varies more than the difference.
 set -euo pipefail
 
 programs=${1:?usage: tenants.sh DIRECTORY (with kvorum and kvorumctl)}
@@ -32,11 +32,13 @@ start() {
     sleep 0.1
   done
   ctl "$1" tenant remove first
-  for ((number = 0; number < $1; number++)); do ctl "$1" tenant set "t$number" "--prefix=/t$number/" --quota=1Mi; done
+  for ((number = 0; number < $1; number++)); do
+    ctl "$1" tenant set "t$number" "--prefix=/t$number/" --quota=1Mi 2>"$work/error" || fail "$(<"$work/error")"
+  done
   ctl "$1" put key value
   ctl "$1" user add "$login"
   ctl "$1" auth enable
-} >"$work/setup.log"
+} >/dev/null
 
 # measure TENANTS COMMAND ARGUMENT...
 measure() {
@@ -44,7 +46,12 @@ measure() {
     sed -nE 's/.*"serverCpuMicrosecondsPerRequest": *([0-9.]+).*/\1/p' >>"$work/$2-$1"
 }
 
-median() { sort -n "$work/$1" | sed -n "$(((rounds + 1) / 2))p"; }
+# measure_both COMMAND ARGUMENT...
+measure_both() {
+  measure 0 "$@" &
+  measure 1000 "$@"
+  wait $!
+}
 
 [[ $rounds =~ ^[1-9][0-9]*$ ]] || fail "ROUNDS must be a positive integer, not '$rounds'"
 work=$(mktemp -d)
@@ -52,10 +59,11 @@ trap '{ jobs -pr | xargs -r kill -KILL; wait; } 2>/dev/null || true; rm -rf "$wo
 start 0
 start 1000
 for ((round = 1; round <= rounds; round++)); do
-  for tenants in 0 1000; do measure $tenants put --val-size=256 --key-space-size=10000; done
-  for tenants in 0 1000; do measure $tenants range key; done
+  measure_both put --val-size=256 --key-space-size=10000
+  measure_both range key
 done
 for call in put range; do
-  awk -v call=$call -v none="$(median $call-0)" -v many="$(median $call-1000)" \
-    'BEGIN { printf "%s: %.1f us, and %.1f us with 1,000 tenants, %+.1f %%\n", call, none, many, 100 * (many / none - 1) }'
+  paste "$work/$call"-{0,1000} | awk -v call=$call '{ none += $1; many += $2 } END {
+    printf "%s: %.1f us, and %.1f us with 1,000 tenants, %+.1f %%\n", call, none / NR, many / NR, 100 * (many / none - 1)
+  }'
 done

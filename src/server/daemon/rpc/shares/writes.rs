@@ -21,13 +21,13 @@ use super::Account;
 use super::gate::{InFlight, Limit, Pass};
 
 /// The narrowest window.
-const WINDOW_BYTES_MIN: usize = 512 << 10;
-/// A write counts as at least this size, so the narrowest window holds 32.
+const WINDOW_BYTES_MIN: usize = 256 << 10;
+/// A write counts as at least this size, so the narrowest window holds 16.
 const WRITE_BYTES_MIN: usize = 16 << 10;
 /// What each operation of a transaction counts beside its data.
 const OPERATION_BYTES: usize = 2 << 10;
 /// Commits are fast up to this multiple of the baseline.
-const TOLERANCE: f64 = 1.5;
+const TOLERANCE: f64 = 1.2;
 /// After this many rounds, the window narrows to measure the baseline again.
 const BASELINE_ROUNDS: u64 = 512;
 /// Even a single account leaves space in the table of proposals, for another user's first write.
@@ -186,9 +186,9 @@ mod tests {
     #[test]
     fn the_window_is_wide_on_a_long_link_and_narrow_on_a_short_one() {
         let mut controller = Controller::new();
-        assert!((32..64).contains(&flood(&mut controller, 0)));
-        assert!((750..1400).contains(&flood(&mut controller, 100)));
-        assert!((32..64).contains(&flood(&mut controller, 0)));
+        assert!((16..32).contains(&flood(&mut controller, 0)));
+        assert!((300..560).contains(&flood(&mut controller, 100)));
+        assert!((16..32).contains(&flood(&mut controller, 0)));
     }
 
     #[tokio::test]
@@ -206,7 +206,7 @@ mod tests {
         assert_eq!(fill(&noisy, &write).len(), 1000);
         users.record("quiet");
         let held = [&noisy, &quiet, &account(Owner::Service)].map(|account| fill(account, &write));
-        assert_eq!(held.each_ref().map(Vec::len), [32, 32, 1000]);
+        assert_eq!(held.each_ref().map(Vec::len), [16, 16, 1000]);
         assert_eq!(fill(&noisy, &Command::Compact { revision: Revision(1), physical: false }).len(), 1000);
     }
 }
