@@ -57,22 +57,26 @@ fn member_causes<'a>(
     roster: Option<&Roster<'_>>,
     is_degraded: bool,
 ) -> BTreeMap<&'a str, Vec<String>> {
-    let stuck = observed.processes.iter().filter_map(|(name, process)| {
-        let cause = match &process.state {
-            ProcessState::Starting { detail } => {
-                let grace = if process.node.is_some() { CREATION_GRACE } else { STARTUP_GRACE };
-                is_older(observed, process, grace).then_some(detail.as_str())
-            }
-            _ => process
-                .down()
-                .or(process.sidecar_failure.as_deref())
-                .filter(|_| is_degraded || is_older(observed, process, STARTUP_GRACE)),
-        };
-        Some((name, cause?))
-    });
-    let rejected = observed.start_failures.iter().filter(|(name, _)| {
-        !observed.processes.contains_key(*name) && roster.is_none_or(|roster| roster.seat(name).is_some())
-    });
+    // A removed member exits before its Pod is deleted.
+    let is_member = |name| roster.is_none_or(|roster| roster.seat(name).is_some());
+    let stuck =
+        observed.processes.iter().filter(|(name, _)| is_member(*name)).filter_map(|(name, process)| {
+            let cause = match &process.state {
+                ProcessState::Starting { detail } => {
+                    let grace = if process.node.is_some() { CREATION_GRACE } else { STARTUP_GRACE };
+                    is_older(observed, process, grace).then_some(detail.as_str())
+                }
+                _ => process
+                    .down()
+                    .or(process.sidecar_failure.as_deref())
+                    .filter(|_| is_degraded || is_older(observed, process, STARTUP_GRACE)),
+            };
+            Some((name, cause?))
+        });
+    let rejected = observed
+        .start_failures
+        .iter()
+        .filter(|(name, _)| !observed.processes.contains_key(*name) && is_member(*name));
     let mut causes = BTreeMap::<_, Vec<_>>::new();
     for (name, cause) in stuck.chain(rejected.map(|(name, error)| (name, error.as_str()))) {
         causes.entry(cause).or_default().push(name.to_string());

@@ -187,8 +187,8 @@ fn row(
         (MemberState::Stopped, _) => style("stopped").red(),
         _ if status.stepped_aside => style("stepped aside").red(),
         _ if status.damage.is_some() => style("repairing").yellow(),
-        // The status has this state for every silent member whose Pod exists, even if its node is down.
-        (MemberState::Starting, _) if status.unhealthy_since.is_some() => style("not responding").red(),
+        // The Pod exists. Its node may be down, or it may be held for a recovery.
+        (MemberState::Starting, _) if status.unhealthy_since.is_some() => style("not serving").red(),
         (MemberState::Starting, _) => style("starting").yellow(),
         (_, MemberHealth::Unknown) => style("unreachable").red(),
         (_, MemberHealth::Unhealthy) => style("unhealthy").red(),
@@ -300,7 +300,7 @@ mod tests {
         (member.state, member.health) = (MemberState::Starting, MemberHealth::Unknown);
         member.unhealthy_since = serde_json::from_value("2026-03-01T11:59:26Z".into()).unwrap();
         let text = render(&Summary::new(&cluster, &[Sample::default()]), fixture::NOW.parse().unwrap(), 80);
-        assert!(text.contains("not responding (34s)"), "{text}");
+        assert!(text.contains("not serving (34s)"), "{text}");
     }
 
     #[test]

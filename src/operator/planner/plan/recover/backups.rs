@@ -51,6 +51,12 @@ pub(crate) fn compare_with_backups(observed: &Observed, plan: &recovery::Plan) -
                         "{survivor} is at revision {revision}, and {backup}, but the archiver stopped before it reported its last revisions; `kvorumctl backup list` shows them"
                     ),
                 ),
+                Some((revision, 0)) => (
+                    NewerSource::Survivor,
+                    format!(
+                        "{survivor} is at revision {revision}, as are the backups: {backup}; a restore would gain nothing"
+                    ),
+                ),
                 Some((revision, lead)) => (
                     NewerSource::Survivor,
                     format!(

@@ -5,6 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, Replaced};
 
 use super::{holds, look, told_of};
+use crate::names::MemberName;
 use crate::observed::{Answer, DiskState, Observed, ProcessState};
 
 fn degraded(observed: &Observed) -> (ConditionReason, String) {
@@ -43,6 +44,16 @@ fn unschedulable_pods_degrade_a_new_cluster_after_30_seconds() {
         degraded(&observed),
         (ConditionReason::MemberCannotStart, "db-0, db-1, db-2: no node".to_owned())
     );
+}
+
+#[test]
+fn a_removed_member_that_has_exited_degrades_nothing() {
+    let mut observed = look(&[]);
+    let mut process = observed.processes.values().next().unwrap().clone();
+    process.state = ProcessState::Failing { detail: "the container exited with code 0".to_owned() };
+    process.created = Some(observed.now - SignedDuration::from_hours(1));
+    observed.processes.insert(MemberName::new("db", 7), process);
+    assert_eq!(degraded(&observed).0, ConditionReason::Settled);
 }
 
 #[test]
