@@ -3,6 +3,7 @@
 //! gRPC reports "context deadline exceeded" for a closed port, a wrong scheme and a lost quorum alike. The probes run
 //! only after a command has failed. They go to its own endpoints and carry no password or token.
 
+use std::io::IsTerminal;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -59,7 +60,8 @@ fn is_connection_log(line: &str) -> bool {
 
 /// Joins an error and its cause. The gRPC status of a port that serves no gRPC would only mislead.
 pub(super) fn append(error: &str, cause: &str) -> String {
-    if let Some(context) = error.strip_suffix(DEADLINE) {
+    // A person needs the cause first. Scripts match the start of the error.
+    if let Some(context) = error.strip_suffix(DEADLINE).filter(|_| std::io::stderr().is_terminal()) {
         return format!("{context}{cause} ({DEADLINE})");
     }
     match error.rsplit_once("rpc error: ").filter(|(_, status)| status.contains("grpc-status header missing"))

@@ -95,7 +95,7 @@ fn kvorumctl_waits_for_its_only_endpoint_to_start() {
         let stderr = String::from_utf8_lossy(&expired.stderr);
         assert!(started.elapsed() >= Duration::from_secs(4), "{stderr}");
         assert!(stderr.contains("member is not running: "), "{stderr}");
-        assert!(stderr.contains("(context deadline exceeded)"), "{stderr}");
+        assert!(stderr.contains("Error: context deadline exceeded: "), "{stderr}");
 
         cluster.members[1].start();
         for (output, expected) in [(put.await.unwrap(), "OK\n"), (get.await.unwrap(), "")] {
