@@ -218,7 +218,7 @@ pub(crate) struct Manifest {
     /// The snapshot's access rules. Absent in manifests of Kvorum 0.3 and earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<AuthVersion>,
-    /// An archiver took it only because the access rules or its recipients had changed, or all members had restarted.
+    /// An archiver took it only because the access rules or its recipients had changed. In 0.4, a restart also did.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub for_auth_change: bool,
     /// It started its history because the samples of an earlier one have another digest key.

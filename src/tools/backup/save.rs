@@ -37,7 +37,7 @@ pub struct SaveOptions {
     pub request_id: Option<String>,
     /// Verifies and returns the existing backup of this name, and takes none.
     pub adopt: bool,
-    /// The backup is an archive's base for new access rules, new recipients or a restart. It displaces no scheduled backup.
+    /// The backup is an archive's base for new access rules or recipients. It displaces no scheduled backup.
     pub for_auth_change: bool,
     pub retention: Option<Retention>,
     pub scratch_dir: PathBuf,
