@@ -756,7 +756,7 @@ spec:
                         pattern: ^(AES256|KMS)$
                         type: string
                       type:
-                        description: '`Age` encrypts to `recipients` before the upload, in any store, and needs Kvorum 0.4. `AES256` uses keys managed by S3 (SSE-S3). `KMS` uses a KMS key (SSE-KMS).'
+                        description: '`Age` encrypts to `recipients` before the upload, in any store. `AES256` uses keys managed by S3 (SSE-S3). `KMS` uses a KMS key (SSE-KMS).'
                         enum:
                         - AES256
                         - KMS
@@ -828,7 +828,7 @@ spec:
                       rule: self.matches('^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[^?#]*)?$')
                   virtualHostedStyle:
                     default: false
-                    description: Addresses the S3 bucket by host name instead of by path. Leave the bucket out of `endpoint`, because it is added to the host name. Defaults to false.
+                    description: Addresses the S3 bucket by host name instead of by path. The bucket is added to the host name of `endpoint`, unless that name already begins with the bucket and a dot. Defaults to false.
                     type: boolean
                   workloadIdentity:
                     default: false
@@ -929,7 +929,7 @@ spec:
                 minimum: -2147483648.0
                 type: integer
               history:
-                description: ID of the history that the backup belongs to. Absent if Kvorum 0.2 took it.
+                description: ID of the history that the backup belongs to.
                 nullable: true
                 type: string
               lastFailure:

@@ -865,7 +865,7 @@ spec:
                         pattern: ^(AES256|KMS)$
                         type: string
                       type:
-                        description: '`Age` encrypts to `recipients` before the upload, in any store, and needs Kvorum 0.4. `AES256` uses keys managed by S3 (SSE-S3). `KMS` uses a KMS key (SSE-KMS).'
+                        description: '`Age` encrypts to `recipients` before the upload, in any store. `AES256` uses keys managed by S3 (SSE-S3). `KMS` uses a KMS key (SSE-KMS).'
                         enum:
                         - AES256
                         - KMS
@@ -937,7 +937,7 @@ spec:
                       rule: self.matches('^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[^?#]*)?$')
                   virtualHostedStyle:
                     default: false
-                    description: Addresses the S3 bucket by host name instead of by path. Leave the bucket out of `endpoint`, because it is added to the host name. Defaults to false.
+                    description: Addresses the S3 bucket by host name instead of by path. The bucket is added to the host name of `endpoint`, unless that name already begins with the bucket and a dot. Defaults to false.
                     type: boolean
                   workloadIdentity:
                     default: false
@@ -1335,7 +1335,7 @@ spec:
                       type: object
                     type: array
                   history:
-                    description: ID of the history that is archived. Absent if the archiver runs Kvorum 0.2, which records no gaps.
+                    description: ID of the history that is archived.
                     nullable: true
                     type: string
                   lastRevision:

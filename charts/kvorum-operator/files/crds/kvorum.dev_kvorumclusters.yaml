@@ -71,7 +71,7 @@ spec:
             description: Desired state of the cluster. A rolling update restarts members one at a time, the leader last.
             properties:
               auditLog:
-                description: Makes each member record writes and administrative calls on its standard output, as JSON and without values or secrets. Needs feature level 2, so a new cluster starts recording after its first rolling update. Defaults to false. Changing it triggers a rolling update.
+                description: Makes each member record writes and administrative calls on its standard output, as JSON and without values or secrets. A new cluster starts recording after its first rolling update. Defaults to false. Changing it triggers a rolling update.
                 type: boolean
               auth:
                 description: 'Authentication, users and roles. `auth: {}` enables it with a generated root password in the Secret `NAME-root`. Disabled by default. Adding or removing it triggers a rolling update, unless the cluster has `tls` or was restored or migrated. Removing it deletes the users and roles that it declared.'
@@ -229,12 +229,13 @@ spec:
                 description: Automatic compaction of key history. Disabled by default.
                 properties:
                   minRetention:
-                    description: If set, members compact early when history fills 75% of the quota, the disk or the memory, and keep at least this much. It has the format of `retention`, and must not exceed it. Needs feature level 4. Disabled by default. Changing it triggers a rolling update.
+                    description: If set, members compact early when history fills 75% of the quota, the disk or the memory, and keep at least this much. It has the format of `retention`, and must not exceed it. Disabled by default. Changing it triggers a rolling update.
                     maxLength: 32
                     minLength: 1
+                    minimum: 0.0
                     nullable: true
-                    pattern: ^([0-9]+|([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$
-                    type: string
+                    pattern: ^([0-9]+|[0-9]{1,5}d|([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$
+                    x-kubernetes-int-or-string: true
                   mode:
                     default: Periodic
                     description: '`Periodic` (default) retains history for a duration. `Revision` retains a number of revisions. Changing it triggers a rolling update.'
@@ -244,21 +245,22 @@ spec:
                     type: string
                   retention:
                     default: '0'
-                    description: History to retain. For `Periodic`, a duration such as `30m` or `8h`, or a number of hours. For `Revision`, a number of revisions. Defaults to `0`, which disables compaction. Changing it triggers a rolling update.
+                    description: History to retain. For `Periodic`, a duration such as `30m`, `8h` or `7d`, or a number of hours. For `Revision`, a number of revisions. Defaults to `0`, which disables compaction. Changing it triggers a rolling update.
                     maxLength: 32
                     minLength: 1
-                    pattern: ^([0-9]+|([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$
-                    type: string
+                    minimum: 0.0
+                    pattern: ^([0-9]+|[0-9]{1,5}d|([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$
+                    x-kubernetes-int-or-string: true
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .retention
-                  messageExpression: '''spec.autoCompaction.retention is '' + self.retention + '': with mode Revision it must be a number of revisions, such as 10000'''
+                  messageExpression: '''spec.autoCompaction.retention is %s: with mode Revision it must be a number of revisions, such as 10000''.format([self.retention])'
                   reason: FieldValueInvalid
-                  rule: self.mode != 'Revision' || self.retention.matches('^[0-9]+$')
+                  rule: self.mode != 'Revision' || (self.retention != string(self.retention) || self.retention.matches('^[0-9]+$'))
                 - fieldPath: .minRetention
-                  messageExpression: '''spec.autoCompaction.minRetention is '' + self.minRetention + '': must have the unit of spec.autoCompaction.retention and be at most that, which is '' + self.retention'
+                  messageExpression: '''spec.autoCompaction.minRetention is %s: must have the unit of spec.autoCompaction.retention and be at most that, which is %s''.format([self.minRetention, self.retention])'
                   reason: FieldValueInvalid
-                  rule: '!has(self.minRetention) || (self.mode == ''Revision'' ? self.minRetention.matches(''^[0-9]+$'') && self.retention.matches(''^[0-9]+$'') && double(self.minRetention) <= double(self.retention) : duration(self.minRetention + (self.minRetention.matches(''^[0-9]+$'') ? ''h'' : '''')) <= duration(self.retention + (self.retention.matches(''^[0-9]+$'') ? ''h'' : '''')))'
+                  rule: '!has(self.minRetention) || (self.mode == ''Revision'' ? (self.minRetention != string(self.minRetention) || self.minRetention.matches(''^[0-9]+$'')) && (self.retention != string(self.retention) || self.retention.matches(''^[0-9]+$'')) && double(self.minRetention) <= double(self.retention) : duration((self.minRetention != string(self.minRetention) || self.minRetention.matches(''^[0-9]+$'')) ? ''%sh''.format([self.minRetention]) : self.minRetention.endsWith(''d'') ? ''%dh''.format([int(self.minRetention.replace(''d'', '''')) * 24]) : self.minRetention) <= duration((self.retention != string(self.retention) || self.retention.matches(''^[0-9]+$'')) ? ''%sh''.format([self.retention]) : self.retention.endsWith(''d'') ? ''%dh''.format([int(self.retention.replace(''d'', '''')) * 24]) : self.retention))'
               bootstrap:
                 default:
                   static: {}
@@ -484,7 +486,7 @@ spec:
                         - messageExpression: '''spec.bootstrap.restore.directory is '' + self + '': must be an absolute path'''
                           rule: self.startsWith('/')
                       history:
-                        description: ID of the history to restore, as `kvorumctl backup list` shows it. Required if several unrelated histories contain the target. Quote it. Needs Kvorum 0.3.
+                        description: ID of the history to restore, as `kvorumctl backup list` shows it. Required if several unrelated histories contain the target. Quote it.
                         maxLength: 64
                         nullable: true
                         type: string
@@ -499,7 +501,7 @@ spec:
                         pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                         type: string
                       role:
-                        description: Whether this cluster replaces the one that was backed up, or is a copy of it. If both back up to one store, later restores choose a `Replacement` and skip a `Copy`. Without a role, they choose this cluster with a warning. Needs Kvorum 0.5. After the restore, change it with `kvorumctl backup declare`.
+                        description: Whether this cluster replaces the one that was backed up, or is a copy of it. If both back up to one store, later restores choose a `Replacement` and skip a `Copy`. Without a role, they choose this cluster with a warning. After the restore, change it with `kvorumctl backup declare`.
                         enum:
                         - Replacement
                         - Copy
@@ -584,7 +586,7 @@ spec:
                                 pattern: ^(AES256|KMS)$
                                 type: string
                               type:
-                                description: '`Age` encrypts to `recipients` before the upload, in any store, and needs Kvorum 0.4. `AES256` uses keys managed by S3 (SSE-S3). `KMS` uses a KMS key (SSE-KMS).'
+                                description: '`Age` encrypts to `recipients` before the upload, in any store. `AES256` uses keys managed by S3 (SSE-S3). `KMS` uses a KMS key (SSE-KMS).'
                                 enum:
                                 - AES256
                                 - KMS
@@ -654,7 +656,7 @@ spec:
                               rule: self.matches('^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[^?#]*)?$')
                           virtualHostedStyle:
                             default: false
-                            description: Addresses the S3 bucket by host name instead of by path. Leave the bucket out of `endpoint`, because it is added to the host name. Defaults to false.
+                            description: Addresses the S3 bucket by host name instead of by path. The bucket is added to the host name of `endpoint`, unless that name already begins with the bucket and a dot. Defaults to false.
                             type: boolean
                           workloadIdentity:
                             default: false
@@ -4991,10 +4993,10 @@ spec:
                         pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                         type: string
                       lowerRevisions:
-                        description: Renumbers revisions of more than 14 digits, which a restore by Kvorum 0.4 gave and some clients round. Fencing tokens fall, and every client must restart. It counts only if it is set before you confirm. Defaults to false. Needs feature level 4.
+                        description: Renumbers revisions of more than 14 digits, which some clients round. Fencing tokens fall, and every client must restart. It counts only if it is set before you confirm. Defaults to false.
                         type: boolean
                       role:
-                        description: Whether this cluster replaces the one that was backed up, or is a copy of it. Defaults to `Replacement` if the source is the cluster's own backup, schedule or store. Needs Kvorum 0.5.
+                        description: Whether this cluster replaces the one that was backed up, or is a copy of it. Defaults to `Replacement` if the source is the cluster's own backup, schedule or store.
                         enum:
                         - Replacement
                         - Copy
@@ -5068,7 +5070,7 @@ spec:
                                 pattern: ^(AES256|KMS)$
                                 type: string
                               type:
-                                description: '`Age` encrypts to `recipients` before the upload, in any store, and needs Kvorum 0.4. `AES256` uses keys managed by S3 (SSE-S3). `KMS` uses a KMS key (SSE-KMS).'
+                                description: '`Age` encrypts to `recipients` before the upload, in any store. `AES256` uses keys managed by S3 (SSE-S3). `KMS` uses a KMS key (SSE-KMS).'
                                 enum:
                                 - AES256
                                 - KMS
@@ -5138,7 +5140,7 @@ spec:
                               rule: self.matches('^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[^?#]*)?$')
                           virtualHostedStyle:
                             default: false
-                            description: Addresses the S3 bucket by host name instead of by path. Leave the bucket out of `endpoint`, because it is added to the host name. Defaults to false.
+                            description: Addresses the S3 bucket by host name instead of by path. The bucket is added to the host name of `endpoint`, unless that name already begins with the bucket and a dot. Defaults to false.
                             type: boolean
                           workloadIdentity:
                             default: false
@@ -5497,7 +5499,7 @@ spec:
                 - messageExpression: '''spec.storage.quota is %s: must be at most half of spec.storage.size (%s), because a volume also holds a snapshot''.format([self.quota, self.size])'
                   rule: '!has(self.quota) || !isQuantity(self.quota) || quantity(self.quota).add(quantity(self.quota)).compareTo(quantity(self.size)) <= 0'
               tenants:
-                description: Space quotas for roles, so that one full tenant does not stop the others. Needs `auth`, `autoCompaction` and feature level 4. Disabled by default. Changing it does not restart Pods, and removing it deletes no keys.
+                description: Space quotas for roles, so that one full tenant does not stop the others. Needs `auth` and `autoCompaction`. Disabled by default. Changing it does not restart Pods, and removing it deletes no keys.
                 nullable: true
                 properties:
                   defaults:
@@ -5903,7 +5905,7 @@ spec:
                     type: string
                 type: object
               capacity:
-                description: Use of the tightest of the space quota, the disk and the memory. Absent below 1%, and before Kvorum 0.5.
+                description: Use of the tightest of the space quota, the disk and the memory. Absent below 1%.
                 nullable: true
                 properties:
                   fullTime:
@@ -6556,7 +6558,7 @@ spec:
                     nullable: true
                     type: string
                   history:
-                    description: ID of the history that was restored. Absent for a snapshot file, for a migration, and if Kvorum 0.2 ran the restore.
+                    description: ID of the history that was restored. Absent for a snapshot file and for a migration.
                     maxLength: 1024
                     nullable: true
                     type: string
@@ -7376,7 +7378,7 @@ spec:
                     nullable: true
                     type: string
                   history:
-                    description: ID of the history that was restored. Absent for a snapshot file, for a migration, and if Kvorum 0.2 ran the restore.
+                    description: ID of the history that was restored. Absent for a snapshot file and for a migration.
                     maxLength: 1024
                     nullable: true
                     type: string
@@ -7567,7 +7569,7 @@ spec:
           rule: '!has(self.spec.tenants) || has(self.spec.auth)'
         - messageExpression: '''spec.autoCompaction.retention is %s: spec.tenants needs compaction to free history; set a retention, such as 5m in mode Periodic''.format([self.spec.autoCompaction.retention])'
           reason: FieldValueInvalid
-          rule: '!has(self.spec.tenants) || self.spec.autoCompaction.retention.matches(''[1-9]'')'
+          rule: '!has(self.spec.tenants) || (self.spec.autoCompaction.retention != string(self.spec.autoCompaction.retention) ? self.spec.autoCompaction.retention > 0 : self.spec.autoCompaction.retention.matches(''[1-9]''))'
         - messageExpression: '''metadata.name is %s, %d characters: must be at most 40 because Pod and Service names derive from it''.format([self.metadata.name, self.metadata.name.size()])'
           reason: FieldValueInvalid
           rule: self.metadata.name.size() <= 40
