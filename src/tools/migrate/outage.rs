@@ -79,7 +79,8 @@ impl LeaseKeeper {
         }
     }
 
-    fn confirm(&self, standby: StandbyStatus, listed: Option<BTreeSet<i64>>) {
+    /// `standby` must be read after `listed`.
+    pub(crate) fn confirm(&self, standby: StandbyStatus, listed: Option<BTreeSet<i64>>) {
         let (now, has_way_back) = (Instant::now(), standby.mode().has_way_back());
         *self.confirmed.lock() = has_way_back.then_some((standby, now));
         if listed.is_some() || !has_way_back {

@@ -156,7 +156,14 @@ impl Mirror<'_> {
             }
             Some(cause) => drop(end_way_back(&self.import, standby, cause).await?),
             None if standby.mode() == Mode::Locked => self.guard_fence(&standby).await?,
-            None => self.mirror(standby).await?,
+            None => {
+                if self.equal_at.is_none() {
+                    // An outage may begin as soon as the source is unlocked, before the keeper has polled.
+                    let leases = source::leases(&self.member).await.ok();
+                    self.keeper.confirm(self.import.state().await?, leases);
+                }
+                self.mirror(standby).await?;
+            }
         }
         Ok(true)
     }
