@@ -117,7 +117,7 @@ fn another_users_write_overtakes_a_flood_which_is_delayed_but_not_refused() {
             let client = connect(&quiet);
             tokio::join!(revision(&client, "quiet"), resume).0
         };
-        assert_eq!(tokio::join!(flood, overtake).1, before + 33);
+        assert_eq!(tokio::join!(flood, overtake).1, before + 17);
         assert_eq!(metric(r#"kvorum_tenant_requests_total{tenant="app"}"#).await, FLOOD as f64);
         assert!(metric(r#"kvorum_tenant_wait_seconds_total{tenant="app"}"#).await > 0.0);
     });

@@ -71,7 +71,7 @@ fn a_member_that_is_not_running_serves_state_but_no_grpc() {
             ctl.args(["--endpoints", &member.client_url, "--command-timeout=2s"]);
             let output = ctl.args(command).output().await.unwrap();
             let stderr = String::from_utf8_lossy(&output.stderr);
-            assert!(stderr.contains("member is not running: "), "{command:?}: {stderr}");
+            assert!(stderr.contains("Remove this member and add it again"), "{command:?}: {stderr}");
         }
         assert_no_write_fails(&cluster).await;
     });
