@@ -118,16 +118,20 @@ fn loaded_rules(prometheus: &Prometheus) -> Result<Vec<Value>> {
     Ok(rules)
 }
 
-/// Returns the series selectors of all rules, without the matchers that only match after a failure.
+/// Returns the series selectors of all rules. If a label matches only after a failure or a switch, it must merely exist.
 fn rule_selectors(prometheus: &Prometheus) -> Result<Vec<String>> {
     let mut selectors = Vec::new();
     for rule in loaded_rules(prometheus)? {
         for (head, matchers) in text(&rule["query"]).split('}').filter_map(|part| part.split_once('{')) {
             let metric = head.rsplit([' ', '(']).next().unwrap_or_default();
-            let is_outcome = |matcher: &str| {
-                ["state", "status", "reason", "result"].iter().any(|it| matcher.starts_with(it))
+            let outcomes = ["state", "status", "reason", "result", r#"condition="WayBackAvailable""#];
+            let relax = |matcher: &str| match matcher.split_once(['=', '!']) {
+                Some((label, _)) if outcomes.iter().any(|outcome| matcher.starts_with(outcome)) => {
+                    format!(r#"{label}!="""#)
+                }
+                _ => matcher.to_owned(),
             };
-            let matchers: Vec<_> = matchers.split(',').filter(|matcher| !is_outcome(matcher)).collect();
+            let matchers: Vec<_> = matchers.split(',').map(relax).collect();
             selectors.push(format!("{metric}{{{}}}", matchers.join(",")));
         }
     }

@@ -608,11 +608,11 @@ tests:
   - name: KvorumWayBackAtRisk
     interval: 1m
     input_series:
-      - series: kvorum_cluster_condition{kvorum_cluster="stalled", condition="WayBackAvailable", status="Unknown", reason="MirrorStalled"}
+      - series: kvorum_cluster_condition{kvorum_cluster="stalled", condition="WayBackAvailable", status="Unknown"}
         values: 1x1450
-      - series: kvorum_cluster_condition{kvorum_cluster="lost", condition="WayBackAvailable", status="False", reason="WayBackLost"}
+      - series: kvorum_cluster_condition{kvorum_cluster="lost", condition="WayBackAvailable", status="False"}
         values: 1x1450
-      - series: kvorum_cluster_condition{kvorum_cluster="good", condition="WayBackAvailable", status="True", reason="Mirroring"}
+      - series: kvorum_cluster_condition{kvorum_cluster="good", condition="WayBackAvailable", status="True"}
         values: 1x1450
     promql_expr_test:
       - expr: &firing count by (alertname, kvorum_cluster) (ALERTS{alertname="KvorumWayBackAtRisk", alertstate="firing"})

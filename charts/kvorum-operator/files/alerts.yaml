@@ -458,9 +458,9 @@ groups:
       - alert: KvorumWayBackAtRisk
         expr: |-
           max by (namespace, kvorum_cluster) (
-            kvorum_cluster_condition{kvorum_cluster!="", condition="WayBackAvailable", reason=~"MirrorStalled|WayBackLost"}
+            kvorum_cluster_condition{kvorum_cluster!="", condition="WayBackAvailable", status!="True"}
             unless on (namespace, kvorum_cluster)
-            kvorum_cluster_condition{kvorum_cluster!="", condition="WayBackAvailable", reason="WayBackLost"} offset 1d
+            kvorum_cluster_condition{kvorum_cluster!="", condition="WayBackAvailable", status="False"} offset 1d
           ) == 1
         for: 5m
         labels: {severity: warning}
