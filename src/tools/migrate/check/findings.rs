@@ -11,8 +11,8 @@ use crate::forward::NEEDS_CREDENTIALS;
 const VERSION_MIN: [u64; 3] = [3, 5, 13];
 /// What gRPC accepts beyond `--max-request-bytes`.
 const MESSAGE_OVERHEAD_BYTES: u64 = 512 << 10;
-pub(super) const MISSING_VOTER: &str =
-    "not every voter of the target responds; list them all in --endpoints, and start those that are down";
+pub(super) const MISSING_VOTER: &str = "not every voter of the target responds; list them all in --endpoints, and start those that are down; \
+     if one has just got a new address, wait 30 s for DNS";
 
 impl Target {
     fn first(&self, is_meant: impl Fn(&MemberFacts) -> bool) -> Option<&str> {
