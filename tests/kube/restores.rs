@@ -206,10 +206,6 @@ pub(crate) fn switch(bench: &'static Bench) -> Result<()> {
     etcdctl(&["put", "key", "returned"])?;
     ensure_value(&cluster, "returned")?;
 
-    // The check dials each member by name, and DNS may still have the deleted Pod's address.
-    bench.wait("the check reaches the recreated member", STEP, || {
-        plugin.prints("migrate check switched --timeout=2m", "No findings").map(|_| true)
-    })?;
     plugin
         .prints("migrate switch switched --yes --clients-cut-off --timeout=2m", "keeps the source current")?;
     plugin.prints("migrate finish switched --yes --timeout=2m", "locked for good")?;

@@ -134,6 +134,9 @@ impl Steps for OperatorSteps<'_> {
 
     const CHECKS_BEFORE_COPY: bool = false;
 
+    /// The step Forward recreates the members' Pods, and DNS caches keep their old addresses for 30 s.
+    const UNREACHABLE_WAIT: std::time::Duration = std::time::Duration::from_secs(45);
+
     fn say(&mut self, text: &str) {
         if text != self.shown {
             output::note(text);

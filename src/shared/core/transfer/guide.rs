@@ -6,10 +6,13 @@
 //! |---|---|
 //! | A wrong setting | Stops, and names the override |
 //! | A client that has not moved | Waits |
+//! | An unreachable member, on Kubernetes | Repeats the check until DNS can have caught up |
 //! | Only unknown results | Repeats the check, and then stops and names the override |
 //! | Nothing | Goes on |
 
 use std::time::Duration;
+
+use tokio::time::Instant;
 
 use super::check::{Finding, Hazard, Report};
 use super::next_step::NextStep;
@@ -34,6 +37,9 @@ pub trait Steps {
 
     /// Whether a check is possible before the target has a copy of the source.
     const CHECKS_BEFORE_COPY: bool;
+
+    /// How long a member may be unreachable before the guide stops.
+    const UNREACHABLE_WAIT: Duration = Duration::ZERO;
 
     /// Shows progress. The same text may come many times in a row.
     fn say(&mut self, text: &str);
@@ -91,6 +97,7 @@ struct Guide {
     has_checked_settings: bool,
     /// The checks in a row whose only findings were unknown.
     unknown_rounds: u32,
+    unreachable_since: Option<Instant>,
     /// The hazards that no check can see, as far as they were shown.
     listed: Vec<String>,
 }
@@ -158,6 +165,12 @@ impl Guide {
         }
         let list =
             |findings: &[Finding]| String::from_iter(findings.iter().map(|finding| format!("\n  {finding}")));
+        if self.waits_for_members(&findings, Instant::now(), S::UNREACHABLE_WAIT) {
+            steps.say(
+                "Repeating the check, because a member is unreachable. DNS may still have its old address.",
+            );
+            return Ok(false);
+        }
         let heading = match self.decide(&findings) {
             Decision::Proceed => return Ok(true),
             Decision::WaitForClients => {
@@ -174,6 +187,12 @@ impl Guide {
         };
         steps.say(&format!("{heading}:{}", list(&findings)));
         Ok(false)
+    }
+
+    fn waits_for_members(&mut self, findings: &[Finding], now: Instant, limit: Duration) -> bool {
+        let is_unreachable = findings.iter().any(|finding| finding.hazard == Hazard::Unreachable);
+        self.unreachable_since = is_unreachable.then_some(self.unreachable_since.unwrap_or(now));
+        self.unreachable_since.is_some_and(|since| now - since < limit)
     }
 
     fn decide(&mut self, findings: &[Finding]) -> Decision {
@@ -223,6 +242,20 @@ mod tests {
                 [Repeat, Proceed, Repeat, WaitForClients, Repeat, Repeat, Stop(unknown.clone())]
             );
         }
+    }
+
+    #[test]
+    fn the_wait_for_an_unreachable_member_ends_and_starts_again() {
+        let (mut guide, start, down) = (Guide::default(), Instant::now(), [Hazard::Unreachable.finding("x")]);
+        let waits =
+            [(&down[..], 0), (&down, 44), (&down, 45), (&[], 46), (&down, 47)].map(|(findings, seconds)| {
+                guide.waits_for_members(
+                    findings,
+                    start + Duration::from_secs(seconds),
+                    Duration::from_secs(45),
+                )
+            });
+        assert_eq!(waits, [true, true, false, false, true]);
     }
 
     #[test]
