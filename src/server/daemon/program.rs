@@ -29,7 +29,15 @@ pub fn main() -> ExitCode {
         return refuse(&NotStarted::Invalid(error.to_string()));
     }
     panics::exit_on_panic();
-    let runtime = match server::api_runtime(config.api_threads) {
+    let threads = server::fit_threads(config.api_threads, config.memory_bytes);
+    if threads < config.api_threads {
+        tracing::warn!(
+            threads,
+            requested = config.api_threads,
+            "the memory limit allows fewer threads than --kvorum-api-threads; raise the limit to use them all"
+        );
+    }
+    let runtime = match server::api_runtime(threads) {
         Ok(runtime) => runtime,
         Err(error) => return refuse(&NotStarted::Invalid(error.to_string())),
     };

@@ -15,7 +15,7 @@ use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 
 use super::requests::{KINDS, Outcome, Target};
-use super::{SMALL_LIMIT_BYTES, prepare};
+use super::{SMALL_LIMIT_BYTES, prepare, scale};
 use crate::space::{BULK_TIMEOUT, disarm, metric, plan, range_request};
 
 const KINDS_AT_ONCE: usize = 6;
@@ -27,7 +27,8 @@ fn the_largest_requests_of_every_kind_fit_in_128_mib() {
     kvorum_test(3 * BULK_TIMEOUT, async |ctx| {
         let seed = ctx.use_seed(kvorum_testkit::context::seed_or(1));
         let mut random = StdRng::seed_from_u64(seed);
-        let (_cgroups, mut cluster) = prepare(ctx, plan(3, FLAGS), SMALL_LIMIT_BYTES);
+
+        let (_cgroups, mut cluster) = prepare(ctx, plan(3, FLAGS), scale() as u64 * SMALL_LIMIT_BYTES);
         cluster.start().await;
         let mut outcomes = BTreeMap::<_, BTreeMap<Outcome, usize>>::new();
         let mut kinds = KINDS.to_vec();
@@ -60,7 +61,9 @@ fn the_largest_requests_of_every_kind_fit_in_128_mib() {
         outcomes.iter().for_each(|(kind, counts)| ctx.note(&format!("{kind:?}: {counts:?}")));
         for (kind, counts) in outcomes {
             // Other kinds in its rounds may have raised the alarm or used up the memory.
-            if !counts.contains_key(&kind.expected()) {
+            // With more memory, a kind may fit that is otherwise refused.
+            let fits = scale() > 1 && counts.contains_key(&Outcome::Served);
+            if !counts.contains_key(&kind.expected()) && !fits {
                 refill(&cluster).await;
                 let alone = Target::new(&cluster, 0).send(kind).await;
                 assert!(alone.contains(&kind.expected()), "{kind:?} alone: {alone:?}");

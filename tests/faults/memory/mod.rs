@@ -29,6 +29,11 @@ use crate::space::{compact, defragment, delete, disarm, metric, plan, put, put_r
 const LIMIT: Duration = Duration::from_secs(120);
 const SMALL_LIMIT_BYTES: u64 = 128 << 20;
 
+/// Returns the multiple of the small limit that a member needs for its API threads.
+fn scale() -> usize {
+    if std::env::var("KVORUM_API_THREADS").is_ok_and(|threads| threads != "1") { 2 } else { 1 }
+}
+
 fn confine<'a>(ctx: &'a TestContext, member: &mut Member, limit_bytes: u64) -> Cgroup<'a> {
     let cgroup = Cgroup::new(ctx, &member.name, limit_bytes);
     cgroup.wrap(&mut member.program, &mut member.flags);

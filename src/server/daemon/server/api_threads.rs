@@ -11,6 +11,9 @@ use tokio::runtime::{Builder, Runtime};
 
 /// Raft applies writes on one thread, which limits the use of more.
 const DEFAULT_THREADS_MAX: usize = 8;
+/// Each thread has its own heap, which no budget counts. Below this limit, the budgets leave space for only one.
+const SEVERAL_THREADS_BYTES_MIN: u64 = 256 << 20;
+const BYTES_PER_THREAD: u64 = SEVERAL_THREADS_BYTES_MIN / DEFAULT_THREADS_MAX as u64;
 /// The allocator cannot reuse or return the memory of an idle thread, even after other threads have freed it.
 const BLOCKING_THREAD_IDLE_MAX: Duration = Duration::from_millis(20);
 
@@ -27,6 +30,15 @@ pub fn api_runtime(threads: usize) -> io::Result<Runtime> {
     builder.thread_keep_alive(BLOCKING_THREAD_IDLE_MAX).enable_all().build()
 }
 
+/// Lowers `--kvorum-api-threads` to what the memory limit allows.
+pub(crate) fn fit_threads(threads: usize, memory_bytes: Option<u64>) -> usize {
+    match memory_bytes {
+        None => threads,
+        Some(..SEVERAL_THREADS_BYTES_MIN) => 1,
+        Some(bytes) => (bytes / BYTES_PER_THREAD).min(threads as u64) as usize,
+    }
+}
+
 /// Leaves half of the CPUs to Raft, the WAL and the storage engine.
 fn default_threads(cpus: usize) -> usize {
     cpus.div_ceil(2).min(DEFAULT_THREADS_MAX)
@@ -35,6 +47,12 @@ fn default_threads(cpus: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_small_memory_limit_lowers_the_thread_count() {
+        let fit = |mib: Option<u64>| [0, 8, 64].map(|threads| fit_threads(threads, mib.map(|mib| mib << 20)));
+        assert_eq!([Some(255), Some(256), None].map(fit), [[1, 1, 1], [0, 8, 8], [0, 8, 64]]);
+    }
 
     #[test]
     fn the_thread_count_follows_the_cpus_unless_it_is_set() {

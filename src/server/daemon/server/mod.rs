@@ -42,4 +42,5 @@ mod tls;
 mod unread_body;
 
 pub use api_threads::api_runtime;
+pub(crate) use api_threads::fit_threads;
 pub use run::{Ended, Error, run};

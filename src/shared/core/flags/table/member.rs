@@ -24,7 +24,8 @@ pub(super) const KVORUM: &[Flag] = &[
     Flag::uint("kvorum-api-threads", "0")
         .releases(Releases::Kvorum)
         .range("0 to 256")
-        .help("Threads that serve client requests. 0 selects 1 for up to 2 CPUs, otherwise half of the CPUs, up to 8."),
+        .help("Threads that serve client requests. 0 selects 1 for up to 2 CPUs, otherwise half of the CPUs, up to 8. \
+               A memory limit allows one for each 32 MiB, and only one below 256 MiB."),
     Flag::bool("kvorum-hold-when-removed", "false")
         .releases(Releases::Kvorum)
         .help("If this member is removed from the cluster, stay up in state removed and serve probes \
