@@ -179,7 +179,8 @@ impl Target {
         for number in 0..PREFIXES {
             self.fill_prefix(&format!("p{number}"), KEYS_PER_PREFIX, 2000, Bytes::new(), 0).await?;
         }
-        let extra = (super::scale() - 1) * (LEASED_KEYS + PREFIXES * KEYS_PER_PREFIX);
+        // Twice the small limit allows three times the index.
+        let extra = (super::scale() - 1) * 800_000;
         self.fill_prefix("extra", extra, 2000, Bytes::new(), 0).await?;
         Ok(())
     }
