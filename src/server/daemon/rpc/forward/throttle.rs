@@ -1,7 +1,8 @@
 //! Slows clients' writes while `return` waits for a source that does not catch up.
 //!
 //! The follower writes one revision after another, so it is slower than concurrent clients can be. Each member
-//! compares its own progress with the source's, and delays writes until the source advances twice as fast.
+//! compares its own progress with the source's, and delays writes until the source advances twice as fast, or is about
+//! to catch up.
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,6 +17,8 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 const DELAY_MILLIS_MIN: u64 = 4;
 /// Well below the timeouts of clients.
 const DELAY_MILLIS_MAX: u64 = 512;
+/// A source that catches up within this many samples needs no slower clients.
+const CATCH_UP_SAMPLES: i64 = 20;
 
 #[derive(Default)]
 pub(super) struct Throttle {
@@ -57,9 +60,11 @@ async fn sample(forwarder: &Forwarder) -> Option<Sample> {
 /// A source that stands still is being compared, or has no follower. Slower clients would not help then.
 fn next_delay(millis: u64, previous: Sample, current: Sample) -> u64 {
     let (mirrored, written) = (current.source - previous.source, current.own - previous.own);
-    if mirrored <= 0 {
+    let catches_up_soon = current.own - current.source <= CATCH_UP_SAMPLES * (mirrored - written);
+    // Samples vary, so a delay that could only grow would end at its maximum.
+    if mirrored <= 0 || 4 * written < mirrored {
         millis / 2
-    } else if 2 * written > mirrored {
+    } else if 2 * written > mirrored && !catches_up_soon {
         (2 * millis).clamp(DELAY_MILLIS_MIN, DELAY_MILLIS_MAX)
     } else {
         millis
@@ -82,5 +87,14 @@ mod tests {
         assert_eq!([next(0, 100, 80), next(4, 100, 80), next(512, 100, 80)], [4, 8, 512]);
         assert_eq!([next(0, 100, 50), next(64, 100, 50)], [0, 64]);
         assert_eq!([next(0, 0, 80), next(64, 0, 80)], [0, 32]);
+        assert_eq!(next(64, 100, 24), 32);
+    }
+
+    #[test]
+    fn a_backlog_that_is_about_to_end_slows_no_client() {
+        let next = |lag: i64| {
+            next_delay(0, Sample { source: 0, own: lag + 20 }, Sample { source: 100, own: lag + 100 })
+        };
+        assert_eq!([next(0), next(400), next(401)], [0, 0, 4]);
     }
 }
