@@ -435,7 +435,6 @@ fn is_gate_enabled(settings: &Settings, name: &str) -> bool {
     settings.all_gates().iter().any(|(gate, on)| gate.name == name && *on)
 }
 
-/// Clamps a level that this release does not know, so that flags written for a later release survive a rollback.
 fn api_threads(settings: &Settings) -> Result<usize, String> {
     match settings.uint("kvorum-api-threads") {
         threads @ ..=256 => Ok(threads as usize),
@@ -443,6 +442,7 @@ fn api_threads(settings: &Settings) -> Result<usize, String> {
     }
 }
 
+/// Clamps a level that this release does not know, so that flags written for a later release survive a rollback.
 fn max_feature_level(settings: &Settings) -> Result<FeatureLevel, String> {
     match settings.text("kvorum-max-feature-level").as_str() {
         "" => Ok(FeatureLevel::LATEST),
