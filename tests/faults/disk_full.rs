@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use kvorum::feature::FeatureLevel;
-use kvorum::proto::kvorumpb::{Tenant, TenantSetRequest};
+use kvorum::proto::kvorumpb::{Tenant, TenantGetRequest, TenantSetRequest};
 use kvorum_testkit::call::range;
 use kvorum_testkit::cluster::Cluster;
 use kvorum_testkit::context::{TestContext, kvorum_test};
@@ -267,21 +267,44 @@ fn the_alarm_of_a_full_volume_clears_itself() {
 
 #[test]
 fn a_tenant_whose_quota_exceeds_the_volume_is_refused_alone() {
+    fill_a_tenant(1);
+}
+
+#[test]
+fn a_tenant_is_refused_before_it_fills_the_smaller_volume_of_another_member() {
+    fill_a_tenant(3);
+}
+
+/// Writes through the last member, while the first has the small volume.
+fn fill_a_tenant(members: usize) {
     kvorum_test(LIMIT, async |ctx| {
-        let mut cluster = Cluster::prepare(ctx, plan(1, &[]));
+        let mut cluster = Cluster::prepare(ctx, plan(members, &[]));
         let _volume = Volume::start(ctx, &mut cluster).await;
-        let client = cluster.members[0].client();
+        let writer = &cluster.members[members - 1];
+        writer.wait_for_level(FeatureLevel::LATEST).await;
+        let client = writer.client();
         let (prefix, quota_bytes) = (put_request(0, VALUE_BYTES).key.slice(..1), Some(1 << 30));
         let tenant = Some(Tenant { name: "a".into(), prefix, quota_bytes, ..Tenant::default() });
         client.call(&TenantSetRequest { tenant }).await.unwrap();
-        let mut stored = 0;
+        let mut stored = 100;
+        load(writer, stored).await;
+        until("the small volume to count", WAIT_TIMEOUT, async || {
+            let status = client.call(&TenantGetRequest { name: "a".into() }).await.unwrap().status.unwrap();
+            holds(status.used_percent >= Some(5), status)
+        })
+        .await;
         let error = loop {
+            // The member with the small volume stays in sync.
+            range(cluster.members[0].client(), &range_request(0, 0)).await;
             match put(client, stored, VALUE_BYTES).await {
                 Ok(_) => stored += 1,
                 Err(error) => break error.to_string(),
             }
         };
-        assert!(error.contains("its share of the member's disk") && stored > 200, "{stored}: {error}");
+        assert!(
+            error.contains("its share of the fullest member's disk") && stored > 200,
+            "{stored}: {error}"
+        );
         client.put(&kvorum_testkit::load::put_request("~other", "value")).await.unwrap();
         assert_eq!(alarms(client).await, []);
 

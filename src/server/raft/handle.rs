@@ -342,7 +342,7 @@ impl Handle {
         self.parts.admission.capacity.limits(tokio::time::Instant::now())
     }
 
-    /// Returns what is left of this member's quota, disk and index memory.
+    /// Returns what is left of this member's quota and index memory, and of the fullest voter's disk.
     #[doc(hidden)]
     pub fn free_space(&self) -> kvorum_state::tenant::Free {
         self.parts.admission.capacity.free_space()

@@ -207,6 +207,7 @@ impl ControlService {
                     is_fit: own.is_fit(),
                     lacks_space: own.lacks_space,
                     progress: Some(self.stall.progress()),
+                    disk_ceiling: self.capacity.disk_ceiling().filter(|_| !own.is_stuck),
                     needed: self
                         .capacity
                         .holds

@@ -121,7 +121,7 @@ fn pressure(observed: &Observed) -> Verdict {
         let limit = match tenant.tightest_limit.as_str() {
             "history" => "quota and historyQuota",
             "cluster-quota" => "share of the cluster's quota",
-            "cluster-disk" => "share of the leader's disk",
+            "cluster-disk" => "share of the fullest member's disk",
             "cluster-memory" => "share of the members' memory",
             other => other,
         };

@@ -16,7 +16,7 @@ use kvorum_core::space::{Forecast, Limit, Usage, scale};
 use kvorum_core::types::MemberId;
 use kvorum_state::apply::{AlarmCause, Command, Rejection, State};
 use kvorum_state::engine::Reclaim;
-use kvorum_state::tenant::{Free, FreeDisk};
+use kvorum_state::tenant::Free;
 use kvorum_storage::Ballast;
 use kvorum_storage::fs::Space;
 use kvorum_storage::segments::Segments;
@@ -31,6 +31,7 @@ use super::engine::AsyncEngine;
 use super::flush::Flusher;
 use super::growth::Growth;
 use super::neighbours::{History, Sample};
+use super::shared_disk::{OwnDisk, PeerCeilings, SharedDisk};
 use super::wal_pressure::WalPressure;
 use crate::error::Error;
 use crate::host::Host;
@@ -71,8 +72,8 @@ pub(crate) struct Capacity {
     is_memory_wasted: AtomicBool,
     /// The size that the segments may reach, as of the last check.
     disk_limit: Mutex<Option<u64>>,
-    /// The disk space that tenants share as of the last check, and the store's size in use at that time.
-    shared_disk: Mutex<Option<(FreeDisk, u64)>>,
+    shared_disk: Mutex<SharedDisk>,
+    peer_disks_due: Notify,
     growth: Mutex<Growth>,
     pub holds: Mutex<Holds>,
 }
@@ -87,6 +88,11 @@ impl Capacity {
         if (1..=bytes).contains(&self.bytes_until_check.fetch_sub(bytes, Ordering::Relaxed)) {
             self.due.notify_one();
         }
+    }
+
+    /// Returns the ceiling to report to peers (see [`super::shared_disk`]).
+    pub(crate) fn disk_ceiling(&self) -> Option<u64> {
+        self.shared_disk.lock().reported_ceiling()
     }
 
     /// Returns how much garbage is worth reclaiming now.
@@ -190,6 +196,8 @@ pub(crate) struct Neighbours {
     histories: Option<[History; 2]>,
     sampled_at: Option<Instant>,
     was_short: bool,
+    /// Whether a shortage would have been theirs at the last sample.
+    are_blamed: bool,
     /// It stays set until there is a margin again.
     have_filled_volume: bool,
 }
@@ -283,23 +291,45 @@ impl CapacityCheck {
     pub(crate) fn free_space(&self) -> Free {
         let Resources { quota_bytes, memory_bytes, .. } = self.capacity.resources;
         let in_use = self.state.store().size_in_use_in_bytes();
-        let shared_disk = *self.capacity.shared_disk.lock();
+        let disk = self.capacity.shared_disk.lock().free(in_use);
         Free {
             quota_bytes: quota_bytes.map(|quota| quota.saturating_sub(in_use)),
-            disk: shared_disk.map(|(disk, in_use_before)| FreeDisk {
-                bytes: disk.bytes.saturating_add(in_use_before).saturating_sub(in_use),
-                ..disk
-            }),
+            disk,
             memory_bytes: memory_bytes.map(|_| self.index_memory().slack()),
         }
     }
 
     /// Compacted records count as free, because they are reclaimed when space is low.
-    fn measure_shared_disk(&self, volume: Volume) -> (FreeDisk, u64) {
+    fn measure_shared_disk(&self, volume: Option<Volume>, is_full: bool) -> OwnDisk {
         let (store, stored) = (self.state.store(), self.disk_bytes());
         let (size, in_use) = (store.size_in_bytes(), store.size_in_use_in_bytes());
-        let bytes = volume.slack().saturating_add(scale(stored, size.saturating_sub(in_use), size));
-        (FreeDisk { bytes, stored_percent: scale(100, stored, size).max(1) }, in_use)
+        let compacted = scale(stored, size.saturating_sub(in_use), size);
+        let blames_neighbours = self.neighbours.lock().are_blamed;
+        OwnDisk {
+            ceiling: volume.map(|volume| volume.slack().saturating_add(compacted).saturating_add(in_use)),
+            stored_percent: scale(100, stored, size).max(1),
+            is_full,
+            blames_neighbours,
+        }
+    }
+
+    /// Asks the other voters for their ceilings after each check, if there are tenants. It is a separate task, so that a
+    /// slow peer cannot delay this member's alarm.
+    pub(crate) async fn poll_peer_disks(self: Arc<Self>) {
+        let mut known = PeerCeilings::default();
+        loop {
+            self.capacity.peer_disks_due.notified().await;
+            let voters: Vec<MemberId> = self.state.members().voters().map(|voter| voter.id).collect();
+            let reports = self.peers.ask_fitness(voters.clone()).await;
+            let ceilings = reports.into_iter().map(|(id, report)| (id, report.disk_ceiling));
+            let lowest = known.update(&voters, ceilings, Instant::now());
+            self.capacity.shared_disk.lock().peer_ceiling = lowest;
+            if let Some(ceiling) = lowest {
+                // A peer's WAL lowers its ceiling as it grows, so ask twice as often as that peer measures.
+                let safe_bytes = ceiling.saturating_sub(self.state.store().size_in_use_in_bytes()) / 8;
+                self.capacity.bytes_until_check.fetch_min(gauge(safe_bytes.max(64 << 10)), Ordering::Relaxed);
+            }
+        }
     }
 
     /// Returns the use of each limit, and records it for the forecast.
@@ -346,6 +376,11 @@ impl CapacityCheck {
             let quota = if size > before { self.check_quota().await } else { Ok(()) };
             if let Err(error) = self.check().await.and(quota) {
                 tracing::warn!(%error, "failed to raise or clear the NOSPACE alarm");
+            }
+            if self.state.tenants().is_empty() {
+                self.capacity.shared_disk.lock().peer_ceiling = None;
+            } else {
+                self.capacity.peer_disks_due.notify_one();
             }
             let _ = timeout_at(self.host.next_tick(CHECK_INTERVAL), self.capacity.due.notified()).await;
         }
@@ -558,9 +593,8 @@ impl CapacityCheck {
         let has_disk_margin = !is_short && volume.is_some_and(|volume| volume.slack() >= volume.margin());
         let is_filled = volume.is_some_and(|volume| self.is_filled(volume, is_short, has_disk_margin, now));
         let full = volume.filter(|_| is_short || is_filled);
-        // A member with a full volume raises the alarm or steps aside, and a tenant's error must not hide that.
-        let shared = sized.filter(|volume| volume.name == "data" && full.is_none());
-        *self.capacity.shared_disk.lock() = shared.map(|volume| self.measure_shared_disk(volume));
+        let own = self.measure_shared_disk(sized.filter(|volume| volume.name == "data"), full.is_some());
+        self.capacity.shared_disk.lock().own = own;
         Measured {
             shortage: full.map(Shortage::Disk).or((index.slack() == 0).then_some(Shortage::Memory(index))),
             is_filled,
@@ -587,6 +621,7 @@ impl CapacityCheck {
             None => !self.state.alarm_causes().contains(&(self.me, AlarmCause::Disk)),
         };
         known.have_filled_volume |= is_short && is_blamed;
+        known.are_blamed = is_blamed && known.histories.is_some();
         known.sampled_at = Some(now);
         let histories = known.histories.get_or_insert_with(|| samples.each_ref().map(History::new));
         histories.iter_mut().zip(&samples).for_each(|(history, sample)| history.add(sample));

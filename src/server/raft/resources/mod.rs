@@ -10,3 +10,4 @@ pub(crate) mod flush;
 pub(crate) mod neighbours;
 pub(crate) mod wal_pressure;
 mod growth;
+mod shared_disk;

@@ -791,6 +791,7 @@ impl Builder {
         self.tasks.spawn(retention.make_checkpoints());
         if has_resources {
             self.tasks.spawn(parts.admission.capacity.clone().run());
+            self.tasks.spawn(parts.admission.capacity.clone().poll_peer_disks());
         }
     }
 }

@@ -135,6 +135,9 @@ pub(crate) struct PeerFitness {
     pub progress: Option<Progress>,
     /// It is sent only after `progress`.
     pub needed: Needed,
+    /// The store's size in use at which the member would raise the alarm for its disk. It is sent only after `needed`,
+    /// and `None` takes no bytes.
+    pub disk_ceiling: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -503,6 +506,9 @@ impl Reply {
                     body.put_u8(progress.has_stalled.into());
                     body.put_i64_le(fitness.needed.oldest.map_or(0, |revision| revision.0));
                     body.put_u8(fitness.needed.is_incomplete.into());
+                    if let Some(ceiling) = fitness.disk_ceiling {
+                        body.put_u64_le(ceiling);
+                    }
                 }
             }),
             Self::Pong(clock) => put_frame(to, kind::PING, id, |body| body.put_i64_le(*clock)),
@@ -549,7 +555,8 @@ impl Reply {
                         is_incomplete: get_u8(body)? != 0,
                     },
                 };
-                Self::Fitness(PeerFitness { is_fit, lacks_space, progress, needed })
+                let disk_ceiling = if body.is_empty() { None } else { Some(get_u64(body)?) };
+                Self::Fitness(PeerFitness { is_fit, lacks_space, progress, needed, disk_ceiling })
             }
             kind::PING => Self::Pong(get_u64(body)?.cast_signed()),
             kind::SNAPSHOT => Self::Snapshot(codec::get_vote(body)?),

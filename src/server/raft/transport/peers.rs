@@ -114,7 +114,13 @@ impl Peers {
             if peer.levels()?.supported < REPAIR_FEATURE_LEVEL {
                 return Some((
                     id,
-                    PeerFitness { is_fit: true, lacks_space: false, progress: None, needed: Needed::UNKNOWN },
+                    PeerFitness {
+                        is_fit: true,
+                        lacks_space: false,
+                        progress: None,
+                        needed: Needed::UNKNOWN,
+                        disk_ceiling: None,
+                    },
                 ));
             }
             match peer.control.request(Request::Fitness, self.control.timing.election).await {

@@ -29,7 +29,7 @@ pub struct Usage {
     pub is_complete: bool,
 }
 
-/// What is left of a member's own limits. `None` means that it has no such limit.
+/// What is left of a member's own limits, and of the fullest voter's disk. `None` means that there is no such limit.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Free {
     pub quota_bytes: Option<u64>,
@@ -110,7 +110,7 @@ impl fmt::Display for Exceeded {
                 "delete keys and wait for the next compaction, or raise the cluster's quota",
             ),
             Limit::ClusterDisk => (
-                ", its share of the member's disk",
+                ", its share of the fullest member's disk",
                 "delete keys and wait for the next compaction, or expand the volume",
             ),
             Limit::ClusterMemory => (
