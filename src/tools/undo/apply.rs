@@ -183,10 +183,12 @@ impl<'a> Writer<'a> {
         if self.next_space_check.is_none_or(|due| start < due) {
             return Ok(());
         }
-        let limits = space::check(&self.cluster.client, self.queue.make_contiguous()).await;
+        let limits =
+            space::recheck(&self.cluster.client, &self.cluster.other_members, self.queue.make_contiguous())
+                .await;
         self.next_space_check =
             Some(Instant::now() + SPACE_CHECK_INTERVAL.max(start.elapsed() * WRITE_TIME_FACTOR));
-        match limits.unwrap_or_default().into_iter().find(|space| space.needed > space.free) {
+        match limits.into_iter().find(|space| space.needed > space.free) {
             Some(space) => Err(Reason::ClusterUnavailable.error(format!(
                 "the remaining keys no longer fit the {}. Do not compact yet: the next run shows how to free space safely",
                 space.limit

@@ -1,13 +1,14 @@
 //! Estimates whether a plan fits. Deleted values count until a compaction, so an undo needs their space a second time,
-//! and a write beyond the cluster's limits raises an alarm that stops every client.
+//! and a write beyond the cluster's limits raises an alarm that stops every client. A deletion needs space too, for its
+//! tombstone. Any member can raise the alarm, so the check reads each of them, and reports those that it cannot read.
 
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use kvorum_client::{Client, ErrorKind, ServerKind};
+use kvorum_client::{Client, Consistency, ErrorKind, ServerKind};
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::space::{Limit, scale};
-use kvorum_proto::etcdserverpb::StatusResponse;
+use kvorum_proto::etcdserverpb::{Member, StatusResponse};
 use kvorum_proto::kvorumpb::{TenantListRequest, TenantStatus};
 use serde::Serialize;
 
@@ -37,6 +38,29 @@ pub struct Space {
     /// A compaction can free some of it.
     #[serde(skip)]
     pub counts_history: bool,
+    /// The endpoint of the member on which this limit is tightest.
+    pub endpoint: String,
+}
+
+/// The result of the check before the first write.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct SpaceCheck {
+    /// Absent if no member shows its quota.
+    pub limits: Option<Vec<Space>>,
+    /// What could not be checked, each with the cause. The plan is known to fit only if this is empty.
+    pub unchecked: Vec<String>,
+}
+
+/// The limits of one member.
+struct MemberSpace {
+    client: Client,
+    /// The IDs of the cluster and the member.
+    ids: (u64, u64),
+    spaces: Vec<Space>,
+    has_alarm: bool,
+    /// Why the disk and the memory of a Kvorum member are unknown.
+    state_error: Option<String>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -44,6 +68,19 @@ struct Demand {
     puts: u64,
     bytes: u64,
     index_bytes: u64,
+}
+
+impl Demand {
+    fn of(writes: &[&Write]) -> Self {
+        let mut demand = Self::default();
+        for write in writes {
+            let key_bytes = write.key.len() as u64;
+            demand.puts += u64::from(write.desired.is_some());
+            demand.bytes += stored_bytes(write).unwrap_or(RECORD_BYTES + key_bytes);
+            demand.index_bytes += INDEX_BYTES + key_bytes;
+        }
+        demand
+    }
 }
 
 impl Space {
@@ -54,30 +91,100 @@ impl Space {
             free,
             fits: needed <= free - free / SPARE_DIVISOR,
             counts_history: true,
+            endpoint: String::new(),
         }
     }
 }
 
-/// Returns each limit at the endpoint on which it is tightest. The error says why no endpoint shows its quota.
-pub(crate) async fn check(client: &Client, writes: &[&Write]) -> Result<Vec<Space>, String> {
-    let sizes = writes.iter().filter_map(|write| stored_bytes(write));
-    let index_bytes = writes.iter().map(|write| INDEX_BYTES + write.key.len() as u64).sum();
-    let demand = Demand { puts: sizes.clone().count() as u64, bytes: sizes.sum(), index_bytes };
-    // Deleting is the way out of a full cluster, so a plan that only deletes is never refused.
-    if demand.puts == 0 {
-        return Ok(Vec::new());
+/// Checks all members. It also returns those that responded outside the client's endpoints, for [`recheck`].
+pub(crate) async fn check(client: &Client, writes: &[&Write]) -> (SpaceCheck, Vec<Client>) {
+    if writes.is_empty() {
+        return (SpaceCheck { limits: Some(Vec::new()), unchecked: Vec::new() }, Vec::new());
     }
-    let client = client.clone().patient(false).with_call_timeout(MEMBER_TIMEOUT);
-    let mut members = join_all(client.each().map(|member| check_member(member, writes, demand))).await;
-    if members.iter().all(Result::is_err) {
-        return members.pop().unwrap_or_else(|| Err("there is no endpoint".into()));
+    let (client, demand) =
+        (client.clone().patient(false).with_call_timeout(MEMBER_TIMEOUT), Demand::of(writes));
+    let endpoints = join_all(client.each().map(|member| check_member(member, writes, demand)));
+    let (results, list) = tokio::join!(endpoints, client.members(Consistency::Serializable));
+    let endpoint_error = results.iter().find_map(|result| result.as_ref().err().cloned());
+    let mut checked: Vec<MemberSpace> = results.into_iter().flatten().collect();
+    let (mut unchecked, mut others) = (Vec::new(), Vec::new());
+    let list = list.map_err(|error| unchecked.push(format!("all members: {error}"))).unwrap_or_default();
+    let (cluster_id, members) = (list.header.unwrap_or_default().cluster_id, list.members);
+    let covered: Vec<u64> = checked.iter().map(|found| found.ids.1).collect();
+    if members.iter().any(|member| !covered.contains(&member.id)) {
+        // The covered members are read again, because a load balancer can send each call to another member.
+        let reads =
+            members.iter().map(|member| check_advertised(&client, cluster_id, member, writes, demand));
+        let results = join_all(reads).await;
+        for (member, result) in members.iter().zip(results) {
+            match result {
+                Ok(found) => {
+                    others.extend(found.client.select(|url| client.endpoints().all(|own| own != url)));
+                    checked.push(found);
+                }
+                Err(_) if covered.contains(&member.id) => {}
+                Err(cause) => unchecked.push(format!("member {:?} ({:x}): {cause}", member.name, member.id)),
+            }
+        }
     }
-    let mut all = Vec::from_iter(members.into_iter().flatten().flatten());
-    all.sort_by_key(|space| std::cmp::Reverse(space.free));
-    Ok(BTreeMap::from_iter(all.into_iter().map(|space| (space.limit.clone(), space))).into_values().collect())
+    let state_errors: BTreeMap<u64, Option<&String>> =
+        checked.iter().map(|found| (found.ids.1, found.state_error.as_ref())).collect();
+    for (id, error) in state_errors {
+        unchecked.extend(error.map(|error| format!("the disk and memory of member {id:x}: {error}")));
+    }
+    if let Some(error) = endpoint_error.filter(|_| checked.is_empty()) {
+        unchecked = vec![format!("the quota: {error}")];
+    }
+    let limits = if checked.is_empty() { None } else { Some(find_tightest(checked, demand)) };
+    (SpaceCheck { limits, unchecked }, others)
 }
 
-async fn check_member(member: Client, writes: &[&Write], demand: Demand) -> Result<Vec<Space>, String> {
+/// Checks the endpoints and `others` again, and leaves out those that do not respond. It looks for no further members,
+/// because each check through a port-forward would then wait for them.
+pub(crate) async fn recheck(client: &Client, others: &[Client], writes: &[&Write]) -> Vec<Space> {
+    let (client, demand) =
+        (client.clone().patient(false).with_call_timeout(MEMBER_TIMEOUT), Demand::of(writes));
+    let members: Vec<Client> = client.each().chain(others.to_vec()).collect();
+    let results = join_all(members.into_iter().map(|member| check_member(member, writes, demand))).await;
+    find_tightest(results.into_iter().flatten().collect(), demand)
+}
+
+/// Returns each limit at the member on which it is tightest.
+fn find_tightest(members: Vec<MemberSpace>, demand: Demand) -> Vec<Space> {
+    // Puts fail already, and deleting is the way out of a full cluster.
+    if demand.puts == 0 && members.iter().any(|member| member.has_alarm) {
+        return Vec::new();
+    }
+    let mut all = Vec::from_iter(members.into_iter().flat_map(|member| member.spaces));
+    all.sort_by_key(|space| std::cmp::Reverse(space.free));
+    BTreeMap::from_iter(all.into_iter().map(|space| (space.limit.clone(), space))).into_values().collect()
+}
+
+/// Reads a member at the first of its client URLs that leads to it.
+async fn check_advertised(
+    client: &Client,
+    cluster_id: u64,
+    member: &Member,
+    writes: &[&Write],
+    demand: Demand,
+) -> Result<MemberSpace, String> {
+    let mut cause = "it has no client URL".to_owned();
+    for url in &member.client_ur_ls {
+        cause = match client.only(url) {
+            Err(error) => error.to_string(),
+            // The calls carry the user's credentials.
+            Ok(direct) if client.uses_tls() && !direct.uses_tls() => format!("{url} does not use TLS"),
+            Ok(direct) => match check_member(direct, writes, demand).await {
+                Ok(found) if found.ids == (cluster_id, member.id) => return Ok(found),
+                Ok(_) => format!("{url} leads to another member"),
+                Err(error) => error,
+            },
+        };
+    }
+    Err(cause)
+}
+
+async fn check_member(member: Client, writes: &[&Write], demand: Demand) -> Result<MemberSpace, String> {
     let (status, kind) =
         tokio::try_join!(member.status(), member.server_kind()).map_err(|error| error.to_string())?;
     let quota = match status.db_size_quota {
@@ -92,9 +199,8 @@ async fn check_member(member: Client, writes: &[&Write], demand: Demand) -> Resu
         }
         list => list.map_err(|error| error.to_string())?.tenants,
     };
-    if kind == ServerKind::Kvorum
-        && let Ok(state) = member.state().await
-    {
+    let state = if kind == ServerKind::Kvorum { Some(member.state().await) } else { None };
+    if let Some(Ok(state)) = &state {
         // At the base level, the values stay in memory too.
         let values = if state.feature_level == Some(FeatureLevel::BASE) { demand.bytes } else { 0 };
         for usage in &state.limits {
@@ -116,7 +222,19 @@ async fn check_member(member: Client, writes: &[&Write], demand: Demand) -> Resu
         }
     }
     spaces.extend(tenants.iter().filter_map(|status| check_tenant(status, writes, cluster_free)).flatten());
-    Ok(spaces)
+    for space in &mut spaces {
+        space.endpoint = member.endpoints().collect();
+    }
+    let has_alarm = status.errors.iter().any(|error| error.contains("NOSPACE"));
+    let state_error = state.and_then(Result::err).map(|error| error.to_string());
+    let header = status.header.unwrap_or_default();
+    Ok(MemberSpace {
+        client: member,
+        ids: (header.cluster_id, header.member_id),
+        spaces,
+        has_alarm,
+        state_error,
+    })
 }
 
 /// etcd before 3.6 has no quota in its status.
@@ -160,6 +278,7 @@ fn check_tenant(status: &TenantStatus, writes: &[&Write], cluster_free: Option<u
         free,
         fits: needed <= free,
         counts_history,
+        endpoint: String::new(),
     };
     Some([
         space("quota", peak_growth(writes), quota.saturating_sub(usage.live_bytes), false),

@@ -9,8 +9,8 @@ use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 
 use crate::plan::Inputs;
 use crate::{
-    Coverage, Filter, Keys, Kind, Past, PlanId, Point, RescueFile, Result, Revisions, Skip, Space, State,
-    Version, Write, rescue, space,
+    Coverage, Filter, Keys, Kind, Past, PlanId, Point, RescueFile, Result, Revisions, Skip, SpaceCheck,
+    State, Version, Write, rescue, space,
 };
 
 /// A request to make `destination` equal to `keys` at the point `to`.
@@ -227,10 +227,10 @@ impl Undo {
         Ok(Some(plan))
     }
 
-    /// Saves the plan to [`Self::rescue_file`], unless its values are in a store or a file already, or it has none.
+    /// Saves the plan to [`Self::rescue_file`], unless its values are in a store or a file already, or it has no writes.
     #[doc(hidden)]
     pub fn rescue(&mut self, plan: &Plan) -> Result<(), String> {
-        if plan.origin == Origin::Cluster && plan.writes.iter().any(|write| write.desired.is_some()) {
+        if plan.origin == Origin::Cluster && !plan.writes.is_empty() {
             let directory = self.rescue_directory().ok_or("the user has no home directory")?;
             self.rescue_file =
                 Some(directory.save(plan).map_err(|error| format!("{}: {error}", directory.path.display()))?);
@@ -244,12 +244,15 @@ impl Undo {
         self.source.cluster.first_readable(plan.desired.revision).await == Ok(plan.desired.revision)
     }
 
-    /// Returns what the writes that remain need of each limit, or else why that is unknown.
+    /// Returns what the writes that remain need of each limit, and which limits are unknown.
     #[doc(hidden)]
-    pub async fn check_space(&mut self, plan: &Plan, drift: &Drift) -> Result<Vec<Space>, String> {
+    pub async fn check_space(&mut self, plan: &Plan, drift: &Drift) -> SpaceCheck {
         let remaining =
             Vec::from_iter(plan.writes.iter().filter(|write| !drift.changes.contains_key(&write.key)));
-        space::check(&self.target().cluster.client, &remaining).await
+        let cluster = &mut self.target().cluster;
+        let (check, others) = space::check(&cluster.client, &remaining).await;
+        cluster.other_members = others;
+        check
     }
 
     /// Reads the changes since the plan. A transaction's comparison alone would miss a key that was created and

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal;
 
 use bytes::Bytes;
-use kvorum_undo::{Counts, Kind, Plan, Received, Report, Skip, SkipReason, Space, Undo, Write, summarize};
+use kvorum_undo::{
+    Counts, Kind, Plan, Received, Report, Skip, SkipReason, SpaceCheck, Undo, Write, summarize,
+};
 use serde_json::{Value, json};
 
 use super::output::{self, Output, with_bytes};
@@ -19,8 +21,7 @@ pub(super) struct View<'a> {
     plan: &'a Plan,
     destination: &'a [u8],
     groups: BTreeMap<&'a [u8], Counts>,
-    /// Absent if the limits could not be read.
-    pub space: Option<Vec<Space>>,
+    pub space: SpaceCheck,
 }
 
 impl<'a> View<'a> {
@@ -28,7 +29,7 @@ impl<'a> View<'a> {
         context: &'a Context,
         plan: &'a Plan,
         destination: &'a [u8],
-        space: Option<Vec<Space>>,
+        space: SpaceCheck,
     ) -> Self {
         let changes = plan.writes.iter().map(|write| (&write.key, write.kind()));
         Self {
@@ -66,6 +67,7 @@ impl<'a> View<'a> {
             skipped.len()
         ))?;
         self.space
+            .limits
             .iter()
             .flatten()
             .try_for_each(|space| out.line(format!("It {}.", safeguards::describe(space))))?;
@@ -145,7 +147,8 @@ impl<'a> View<'a> {
             "summary": output::summary_json(&self.groups),
             "skipped": Value::from_iter(skipped),
             "times": undo.source.resolved,
-            "space": self.space,
+            "space": self.space.limits,
+            "spaceUnchecked": self.space.unchecked,
             "rescueFile": undo.rescue_file.as_ref().map(|file| file.path.to_string_lossy()),
             "warnings": undo.source.warnings,
         });

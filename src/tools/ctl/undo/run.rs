@@ -40,7 +40,7 @@ pub(crate) async fn run(session: Session) -> Result<(), Failure> {
     }
     let is_saved = safeguards::save_values(&mut undo, &plan);
     let check_space =
-        |view: &View<'_>| safeguards::check_space(&context, &plan, view.space.as_deref(), is_saved);
+        |view: &View<'_>| safeguards::check_space(&context, &plan, view.space.limits.as_deref(), is_saved);
     check_space(&view)?;
     if !plan.writes.is_empty() {
         if context.is_json { say(&view.caution()) } else { print(view.caution())? }
@@ -168,7 +168,7 @@ fn end_unconfirmed(context: &Context, undo: &Undo, view: &View<'_>, plan: &Plan)
     if plan.writes.is_empty() {
         return check_leases(plan);
     }
-    if safeguards::find_shortage(context, view.space.as_deref()).is_some() {
+    if safeguards::find_shortage(context, view.space.limits.as_deref()).is_some() {
         warn(&["the plan does not fit. Do not compact yet: confirm it first, which writes no key, keeps the values \
                 safe and shows the next steps".to_owned()]);
     }

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use kvorum_undo::{Drift, Plan, Space, Undo};
+use kvorum_undo::{Drift, Plan, Space, SpaceCheck, Undo};
 
 use super::Context;
 use crate::backup::output::warn;
@@ -55,11 +55,13 @@ pub(super) fn release_values(undo: &mut Undo, is_unneeded: bool) {
     }
 }
 
-pub(super) async fn measure(undo: &mut Undo, plan: &Plan, drift: &Drift) -> Option<Vec<Space>> {
-    let space = undo.check_space(plan, drift).await;
-    space
-        .map_err(|cause| add_warning(undo, format!("cannot check whether the undo fits the quota: {cause}")))
-        .ok()
+pub(super) async fn measure(undo: &mut Undo, plan: &Plan, drift: &Drift) -> SpaceCheck {
+    let check = undo.check_space(plan, drift).await;
+    for unchecked in &check.unchecked {
+        let risk = "If a member lacks the space, its NOSPACE alarm stops all puts";
+        add_warning(undo, format!("cannot check whether the undo fits {unchecked}. {risk}"));
+    }
+    check
 }
 
 pub(super) fn describe(space: &Space) -> String {
@@ -80,7 +82,7 @@ pub(super) fn check_space(
 ) -> Result<(), Failure> {
     let Some(space) = find_shortage(context, limits) else { return Ok(()) };
     let repeat = format!("repeat the command with --confirm {}", plan.id);
-    let advice = match is_saved {
+    let mut advice = match is_saved {
         true if !space.counts_history => format!("Raise that quota or delete other keys, and {repeat}"),
         true => format!(
             "Raise that limit, or free the space of deleted and replaced values with these commands. This plan's values \
@@ -92,7 +94,11 @@ pub(super) fn check_space(
             "Do not compact, because only the cluster's history has the values. Raise that limit or set --rescue-dir, and {repeat}"
         ),
     };
-    let problem = describe(space);
+    if plan.writes.iter().all(|write| write.desired.is_none()) {
+        advice += ". To delete the keys without that space, add --skip-space-check; all puts may then fail until you \
+                   compact, defragment and disarm the alarm";
+    }
+    let problem = format!("{} at {}", describe(space), space.endpoint);
     Err(Failure::failed(format!(
         "nothing was written, because the undo would leave no room for other writes: it {problem}. {advice}"
     )))

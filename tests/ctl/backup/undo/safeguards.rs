@@ -2,9 +2,12 @@
 
 use std::os::unix::fs::MetadataExt;
 
+use kvorum::proto::etcdserverpb::PutRequest;
 use kvorum::proto::kvorumpb::{Tenant, TenantSetRequest};
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::programs::program;
+use kvorum_testkit::tools::etcd;
 use kvorum_testkit::wait::{holds, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -49,6 +52,51 @@ fn an_undo_that_does_not_fit_is_refused_and_its_advice_works() {
         std::fs::write(&file, intact).unwrap();
         ctl.json(&confirm).await;
         assert!(values(&member).await == expected && !file.exists());
+    });
+}
+
+#[test]
+fn a_member_outside_the_endpoints_is_checked_or_else_named() {
+    for is_etcd in [false, true] {
+        kvorum_test(LIMIT, async |ctx| {
+            let server = if is_etcd { etcd() } else { ctx.server.clone() };
+            let mut cluster =
+                Cluster::prepare(ctx, ClusterConfig { server, members: 3, ..ClusterConfig::default() });
+            cluster.members[2].flags.push("--quota-backend-bytes=900000".into());
+            cluster.start().await;
+            cluster.move_leader_to(0).await;
+            let ctl = Ctl::without_store(ctx, &cluster.members[0]);
+            put(&cluster.members[0], "a/1", 500_000).await;
+            assert_eq!(values(&cluster.members[2]).await.len(), 1);
+            let confirm = ctl.plan("undo a/ --dest-prefix=b/").await;
+            ctl.fails(&confirm, &format!("free at {}", cluster.members[2].client_url)).await;
+
+            cluster.members[2].kill();
+            let result = ctl.json(&confirm).await;
+            assert_eq!(result["result"]["written"], 1);
+            for field in ["spaceUnchecked", "warnings"] {
+                assert_contains(&result[field].to_string(), &[cluster.members[2].name.as_str()]);
+            }
+        });
+    }
+}
+
+#[test]
+fn deletions_must_fit_unless_the_alarm_is_raised() {
+    on_both(&["--quota-backend-bytes=2000000"], async |ctx, member| {
+        let (ctl, good) = (Ctl::without_store(ctx, &member), set(&member, "b", "1").await);
+        for index in 0..55 {
+            put(&member, &format!("a/{index}{}", "k".repeat(20_000)), 1).await;
+        }
+        let confirm = ctl.plan(&format!("undo a/ --to-revision={good} --summary")).await;
+        let refusal = ctl.try_json(&confirm).await.unwrap_err();
+        assert_contains(&refusal, &["nothing was written", "--skip-space-check"]);
+        // The plan must outlast the advised compaction.
+        ctl.follow(&refusal).await;
+        let (key, value) = ("c".into(), vec![0_u8; 1_000_000].into());
+        member.client().put(&PutRequest { key, value, ..Default::default() }).await.unwrap_err();
+        assert_eq!(ctl.json(&confirm).await["result"]["written"], 55);
+        assert_eq!(contents(&member).await, "b=1");
     });
 }
 
