@@ -293,6 +293,18 @@ impl Summary {
             .join(", ")
     }
 
+    /// A learner counts as ready, so an unfinished replacement would otherwise look like a complete cluster.
+    fn action_for_learners(&self) -> Option<String> {
+        let learner = self
+            .members
+            .iter()
+            .find(|member| member.role == Role::Learner && member.state == State::InSync)?;
+        Some(format!(
+            "{} does not vote. To make it a voter, run `kvorumctl member promote {}`.",
+            learner.name, learner.id
+        ))
+    }
+
     /// A new voter joins only if most of the other voters confirm that it has never run. Starting it cannot replace them.
     fn action_for_pending_votes(&self) -> Option<String> {
         let pending = Some(self.names(|member| member.vote_pending)).filter(|names| !names.is_empty())?;
@@ -389,7 +401,7 @@ Phase::Unavailable if migration.is_some() => return migration,
             _ if down.is_empty() && !damaged.is_empty() => {
                 format!("Wait for the repair of {damaged}. If it stalls, see docs/operations/data-differ.md.")
             }
-            _ if down.is_empty() => return migration,
+            _ if down.is_empty() => return migration.or_else(|| self.action_for_learners()),
             _ => format!(
                 "Start or replace {down}. Further failures that the cluster survives: {}.",
                 up.saturating_sub(quorum)
@@ -523,7 +535,14 @@ fn judge_silence(
 ) -> (State, Option<String>) {
     let states = || probes.iter().filter_map(|probe| probe.state.as_ref());
     let problem = survey.probes.iter().find(|probe| listed.client_urls.contains(&probe.url)).map(|probe| {
-        format!("{} {}", probe.url, probe.problem.as_deref().unwrap_or("leads to another member"))
+        match (&probe.problem, &probe.state) {
+            (Some(problem), _) => format!("{} {problem}", probe.url),
+            // A process that cannot open its data directory does not know its ID.
+            (None, Some(state)) if !is_running(state) && probe.member_id().is_none() => {
+                format!("{} is not serving: {}", probe.url, state.summary())
+            }
+            (None, _) => format!("{} leads to another member", probe.url),
+        }
     });
     if let Some(peer) = states().flat_map(|state| &state.waiting_for).find(|peer| peer.member == *id) {
         return (State::Unreachable, problem.or_else(|| Some(peer.because.clone())));

@@ -103,6 +103,22 @@ fn a_member_that_only_this_client_cannot_reach_is_not_down() {
 }
 
 #[test]
+fn a_process_without_an_id_is_not_called_another_member() {
+    let summary = summarize(|survey| {
+        (survey.probes[2].status, survey.probes[2].read) = (None, None);
+        survey.probes[2].state.as_mut().unwrap().state = ServerState::Safe;
+    });
+    assert!(summary.warnings[0].starts_with("m3: http://m3:2379 is not serving"), "{summary:?}");
+}
+
+#[test]
+fn a_learner_that_is_in_sync_is_offered_for_promotion() {
+    let summary = summarize(|survey| survey.list.as_mut().unwrap()[2].is_learner = true);
+    assert_eq!(summary.phase, Phase::Running);
+    assert!(summary.action.unwrap().ends_with("run `kvorumctl member promote 3`."));
+}
+
+#[test]
 fn another_cluster_does_not_count() {
     let summary = summarize(|survey| {
         status(survey, 1).header.as_mut().unwrap().cluster_id = 0xd;
