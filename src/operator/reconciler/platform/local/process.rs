@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::OwnedFd;
+use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;
@@ -181,7 +182,10 @@ impl Processes {
 
     async fn watch(self, name: String, mut child: Child, log: PathBuf) {
         let detail = match child.wait().await {
-            Ok(status) if status.success() => format!("process ended with {status}"),
+            // After SIGKILL, the last line of the log is not the cause.
+            Ok(status) if status.success() || status.signal() == Some(Signal::KILL.as_raw()) => {
+                format!("process ended with {status}")
+            }
             Ok(status) => {
                 let log = fs::read(&log).unwrap_or_default();
                 format!("process ended with {status}{}", last_error(&String::from_utf8_lossy(&log)))
