@@ -193,6 +193,29 @@ fn a_chain_without_its_header_or_base_is_not_passed_over() {
 }
 
 #[test]
+fn a_manual_backup_is_offered_in_place_of_a_lost_base() {
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
+        put(&source, "a", 8).await;
+        store.ok("save --name=manual").await;
+        let archiver = store.archive("100ms");
+        archiver.reach(2).await;
+        archiver.reach(put(&source, "b", 8).await).await;
+        archiver.stop().await;
+        let base = store.files("backups").into_iter().find(|path| !path.ends_with("manual")).unwrap();
+        fs::remove_dir_all(base).unwrap();
+
+        let message = store.fails("verify", Reason::BackupCorrupt).await;
+        assert!(message.contains("restore backup manual to revision 3"), "{message}");
+        assert_eq!(
+            keys(&store.restore("restore manual --to-revision=3").await.0, 0).await,
+            keys(&source, 0).await
+        );
+    });
+}
+
+#[test]
 fn an_idle_archiver_does_not_join_two_clusters_with_one_id() {
     for server in [kvorum_testkit::tools::server(), kvorum_testkit::tools::etcd()] {
         kvorum_test(LIMIT, async |ctx| {

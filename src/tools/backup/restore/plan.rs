@@ -188,6 +188,16 @@ impl<'a> Choice<'a> {
         }
     }
 
+    /// Returns the newest backup from which the archive of another schedule reaches `revision`.
+    fn spare_base(&self, revision: i64) -> Option<&'a Backup> {
+        let span = self.history.spans().into_iter().rfind(|span| span.last == revision)?;
+        self.history.backups.iter().copied().rfind(|backup| {
+            backup.is_good()
+                && !backup.belongs_to(&span.chain.header.schedule)
+                && span.window_from(backup).is_some()
+        })
+    }
+
     fn latest(&self) -> Result<Plan> {
         let history = &self.history;
         select::check_backups(self.catalog, history, &self.selection)?;
@@ -197,9 +207,12 @@ impl<'a> Choice<'a> {
         let saved =
             history.backups.iter().filter(|backup| backup.is_good()).map(|backup| backup.info().revision);
         let reachable = windows.iter().map(|window| window.end_revision).chain(saved).max();
-        let advice = match reachable {
-            Some(revision) => format!("restore to revision {revision} to accept the loss of later changes"),
-            None => "the history has no other backup".to_owned(),
+        let advice = match (self.spare_base(highest), reachable) {
+            (Some(base), _) => format!("restore backup {} to revision {highest} instead", base.info().name),
+            (None, Some(revision)) => {
+                format!("restore to revision {revision} to accept the loss of later changes")
+            }
+            (None, None) => "the history has no other backup".to_owned(),
         };
         // Even at the same revision, the last backup may have other users and roles.
         if let Some(last) = history.backups.last().filter(|last| !last.is_good()) {
