@@ -490,6 +490,10 @@ fn ready(
         Some(PendingChange { field, wanted, members, .. })
             if complete && progressing.reason == ConditionReason::Settled =>
         {
+            let grown = observed.status.auto_grow.as_ref().and_then(|growth| growth.size.as_ref());
+            let is_grown =
+                field == "spec.storage.size" && grown.is_some_and(|size| format!("{size:?}") == *wanted);
+            let field = if is_grown { "status.autoGrow.size" } else { field };
             let message = format!("{field} {wanted} is not yet applied to {}", members.join(", "));
             Verdict::new(ConditionStatus::False, ConditionReason::Maintaining, message)
         }

@@ -295,14 +295,19 @@ impl Summary {
 
     /// A learner counts as ready, so an unfinished replacement would otherwise look like a complete cluster.
     fn action_for_learners(&self) -> Option<String> {
-        let learner = self
-            .members
-            .iter()
-            .find(|member| member.role == Role::Learner && member.state == State::InSync)?;
-        Some(format!(
-            "{} does not vote. To make it a voter, run `kvorumctl member promote {}`.",
-            learner.name, learner.id
-        ))
+        let mut learners = self.members.iter().filter(|member| member.role == Role::Learner);
+        learners.find_map(|learner| {
+            let (name, id) = (&learner.name, &learner.id);
+            match learner.state {
+                State::InSync => Some(format!(
+                    "{name} does not vote. To make it a voter, run `kvorumctl member promote {id}`."
+                )),
+                state if state.is_down() => {
+                    Some(format!("Start the learner {name}, or run `kvorumctl member remove {id}`."))
+                }
+                _ => None,
+            }
+        })
     }
 
     /// A new voter joins only if most of the other voters confirm that it has never run. Starting it cannot replace them.

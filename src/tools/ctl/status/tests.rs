@@ -119,6 +119,15 @@ fn a_learner_that_is_in_sync_is_offered_for_promotion() {
 }
 
 #[test]
+fn a_learner_that_is_down_needs_an_action() {
+    let summary = summarize(|survey| {
+        survey.list.as_mut().unwrap()[2].is_learner = true;
+        survey.probes.pop();
+    });
+    assert_eq!(summary.action.unwrap(), "Start the learner m3, or run `kvorumctl member remove 3`.");
+}
+
+#[test]
 fn another_cluster_does_not_count() {
     let summary = summarize(|survey| {
         status(survey, 1).header.as_mut().unwrap().cluster_id = 0xd;

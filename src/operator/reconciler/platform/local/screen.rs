@@ -228,7 +228,7 @@ fn hanging(head: &str, text: &str, columns: usize) -> Vec<String> {
         letters.chunks(room).map(String::from_iter).collect::<Vec<_>>()
     };
     let (mut lines, mut line) = (Vec::new(), String::new());
-    for part in words(text).iter().flat_map(cut) {
+    for part in join_commands(&words(text), room).iter().flat_map(cut) {
         let needed = line.chars().count() + 1 + part.chars().count();
         if !line.is_empty() && needed > room {
             lines.push(std::mem::take(&mut line));
@@ -246,6 +246,20 @@ fn hanging(head: &str, text: &str, columns: usize) -> Vec<String> {
     lines.into_iter().enumerate().map(beside).collect()
 }
 
+/// Keeps a command in backticks on one line if it fits, so that it can be copied.
+fn join_commands(words: &[String], room: usize) -> Vec<String> {
+    let mut is_open = false;
+    let ends_group = |word: &String| {
+        is_open ^= word.matches('`').count() % 2 == 1;
+        !is_open
+    };
+    let join = |group: &[String]| match group.join(" ") {
+        joined if joined.chars().count() <= room => vec![joined],
+        _ => group.to_vec(),
+    };
+    words.split_inclusive(ends_group).flat_map(join).collect()
+}
+
 /// What comes from documents and programs may hold anything; a terminal obeys some of it.
 fn words(text: &str) -> Vec<String> {
     let plain = text.split_whitespace().map(|word| word.chars().filter(|c| !c.is_control()).collect());
@@ -256,6 +270,12 @@ fn words(text: &str) -> Vec<String> {
 mod tests {
     use super::*;
     use kvorum_api::{Operation, OperationKind, Phase};
+
+    #[test]
+    fn a_command_is_wrapped_only_if_it_fits_no_line() {
+        assert_eq!(hanging("", "now run `kill -9 1`, ok", 16), ["now run", "`kill -9 1`, ok"]);
+        assert_eq!(hanging("", "`kill -9 1`", 9), ["`kill -9", "1`"]);
+    }
 
     fn member(cluster: &str, ordinal: u32, leader: bool) -> MemberStatus {
         MemberStatus {
