@@ -172,6 +172,9 @@ where
     let filter = Targets::new()
         .with_default(libraries)
         .with_target("openraft", consensus)
+        // These log each call that meets a stopped Raft, as during a shutdown. The caller gets the same error.
+        .with_target("openraft::raft::raft_inner", LevelFilter::OFF)
+        .with_target("openraft::raft::stream_append", LevelFilter::OFF)
         .with_target("kvorum", options.level);
     tracing_subscriber::registry()
         .with(Lines { format: options.format, throttles, write }.with_filter(filter))
@@ -374,6 +377,16 @@ mod tests {
         assert_eq!(text.lines().count(), 2, "{text}");
         let text = written(Format::Json, LevelFilter::ERROR, || tracing::warn!("not serious"));
         assert_eq!(text, "");
+    }
+
+    #[test]
+    fn a_call_to_a_stopped_raft_logs_no_error_but_a_failure_of_raft_does() {
+        let text = written(Format::Json, LevelFilter::INFO, || {
+            tracing::error!(target: "openraft::raft::raft_inner", "raft stopped");
+            tracing::error!(target: "openraft::raft::stream_append", "raft stopped");
+            tracing::error!(target: "openraft::core::raft_core", "storage failed");
+        });
+        assert!(text.contains("storage failed") && !text.contains("raft stopped"), "{text}");
     }
 
     #[test]
