@@ -48,7 +48,7 @@ const ROWS: &[(&str, Cell)] = &[
     ("Repair while 5% of members hang, ms", |column| {
         column.repair_beside_hung.map(milliseconds).unwrap_or_default()
     }),
-    ("Growth from the previous size, s", |column| format!("{:.1}", column.creation_seconds)),
+    ("Creation of the clusters, s", |column| format!("{:.1}", column.creation_seconds)),
     ("Operator restart, s", |column| format!("{:.1}", column.restart.seconds)),
     ("Operator restart: writes", |column| column.restart.writes.to_string()),
     ("Peak memory, MiB", |column| format!("{:.0}", column.peak_mib.max(column.restart.peak_mib))),
