@@ -5,7 +5,7 @@ test_releases() {
   local started generated members
   helm lint --strict --quiet --kube-version 1.33.0 "$work"/parent/charts/kvorum-etcd*
   started=$SECONDS
-  helm install one "$work/parent" --set etcd.replicaCount=3 >/dev/null
+  helm install one "$work/parent" --set etcd.replicaCount=3 --wait >/dev/null
   k wait kvc/one-etcd-kv --for condition=Ready --timeout "${timeout}s" >/dev/null
   say "three members were Ready $((SECONDS - started)) s after the start of helm install"
   await_client one

@@ -115,8 +115,14 @@ helm() {
     "${KVORUM_HELM:-$tools/helm}" --kubeconfig "$state/kubeconfig" "$@"
 }
 
-# release NAME FLAG...: installs or upgrades the parent chart.
-release() { helm upgrade --install "$1" "$work/parent" "${@:2}" >/dev/null; }
+# release NAME FLAG...: installs or upgrades the parent chart. Some releases never become ready, so it cannot use
+# --wait. Helm 4 then does not wait for new CRDs either, and the manual says to repeat the command.
+release() {
+  local command=(helm upgrade --install "$1" "$work/parent" "${@:2}") error
+  error=$("${command[@]}" 2>&1 >/dev/null) && return
+  echo "$error" >&2
+  [[ $error == *"ensure CRDs are installed first"* ]] && await_crd && "${command[@]}" >/dev/null
+}
 
 # install_operator NAME NAMESPACE FLAG...
 install_operator() {
