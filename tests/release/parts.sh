@@ -52,11 +52,13 @@ released() {
     KVORUM_KUBE_SERVER="$programs/kvorum" KVORUM_UPGRADE_FROM="$last_release" "$@"
 }
 
-# run_tests SUITE NAME...: fails unless each name matches a test that passes.
+# run_tests SUITE NAME...: fails unless each name matches a test that passes. A name must not match an ignored test,
+# unless the caller sets $include_ignored.
 run_tests() {
   local name
   for name in "${@:2}"; do
-    released cargo test --test "$1" -- --nocapture --test-threads 2 "$name" | tee "$work/output"
+    released cargo test --test "$1" -- --nocapture --test-threads 2 ${include_ignored:+--include-ignored} "$name" |
+      tee "$work/output"
     grep -qE '^test result: ok\. [1-9][0-9]* passed; 0 failed; 0 ignored' "$work/output" ||
       fail "'$name' matches no test of $1, or an ignored one"
   done
@@ -99,7 +101,10 @@ part_guarantee_access() {
   run_scenarios auth-required
 }
 
-part_guarantee_tenants() { run_tests it tenants:: a_user_that_holds_all_its_watchers_leaves_some_for_another; }
+# The test with two API servers is ignored by default, because it needs Kubernetes' programs.
+part_guarantee_tenants() {
+  include_ignored=yes run_tests it tenants:: a_user_that_holds_all_its_watchers_leaves_some_for_another
+}
 
 part_guarantee_moving() {
   run_tests it a_cluster_under_load_keeps_every_write_and_cannot_return_to_its_original_files
