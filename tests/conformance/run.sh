@@ -89,7 +89,7 @@ prepare() {
   ln -s "$tools/etcd-tests/fixtures" "$work"
 }
 
-# A test that skips itself counts as failed.
+# run_test TEST [ATTEMPT]. A test that skips itself counts as failed.
 run_test() {
   local test=$1 result=passed suite=${1%%/*} name=${1#*/} started=$SECONDS log program directory
   local failure=FAILED seconds=${timeout:-600}
@@ -112,7 +112,19 @@ run_test() {
     if grep -qF ': harness error: ' "$log"; then result=HARNESS; fi
   fi
   rm -rf "$directory"
+  if [[ $result == FAILED ]] && ((${2:-1} < 3)) && has_failed_only_to_clean_up "$log"; then
+    echo "repeating $test, which deleted its server's directory before the server had stopped"
+    run_test "$test" $((${2:-1} + 1))
+    return
+  fi
   printf '%-7s %s (%d s)\n' "$result" "$test" $((SECONDS - started)) | tee -a "$work/results"
+}
+
+# Some tests send SIGTERM and delete the data directory at once, while the member still records the end of its WAL.
+has_failed_only_to_clean_up() {
+  local messages
+  messages=$(grep -E '^ +[[:alnum:]_]+\.go:[0-9]+: |^panic: ' "$1") &&
+    ! grep -qv 'TempDir RemoveAll cleanup: .* directory not empty' <<<"$messages"
 }
 
 program_of() {
