@@ -342,10 +342,22 @@ impl Handle {
         self.parts.admission.capacity.limits(tokio::time::Instant::now())
     }
 
-    /// Returns what is left of this member's quota and index memory, and of the fullest voter's disk.
+    /// Returns what is left of the quota, the disk and the index memory, each on the voter that has the least.
     #[doc(hidden)]
     pub fn free_space(&self) -> kvorum_state::tenant::Free {
         self.parts.admission.capacity.free_space()
+    }
+
+    /// Returns whether [`Self::free_space`] covers every voter that responds.
+    #[doc(hidden)]
+    pub fn knows_free_space(&self) -> bool {
+        self.parts.admission.capacity.knows_free_space()
+    }
+
+    /// Asks the other voters for their limits. If there is a leader, it waits for about one election timeout at most.
+    #[doc(hidden)]
+    pub async fn learn_free_space(&self) {
+        self.parts.admission.capacity.learn_free_space().await;
     }
 
     /// Records that a reader needs the history from `revision` on.

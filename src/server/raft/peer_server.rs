@@ -35,7 +35,7 @@ use crate::requests::read_index::ReadIndex;
 use crate::resources::capacity::Capacity;
 use crate::transport::accept::{Accepted, Acceptor};
 use crate::transport::frame::{FrameReader, FrameWriter};
-use crate::transport::message::{Hello, Link, PeerFitness, Reply, Request};
+use crate::transport::message::{Ceilings, Hello, Link, PeerFitness, Reply, Request};
 use crate::types::StoredMembership;
 
 /// The maximum number of concurrent control requests from one peer.
@@ -207,7 +207,8 @@ impl ControlService {
                     is_fit: own.is_fit(),
                     lacks_space: own.lacks_space,
                     progress: Some(self.stall.progress()),
-                    disk_ceiling: self.capacity.disk_ceiling().filter(|_| !own.is_stuck),
+                    // A stuck member raises no alarm.
+                    ceilings: if own.is_stuck { Some(Ceilings::default()) } else { self.capacity.ceilings() },
                     needed: self
                         .capacity
                         .holds

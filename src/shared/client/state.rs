@@ -74,6 +74,10 @@ pub struct MemberState {
     #[doc(hidden)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub limits: Vec<kvorum_core::space::Usage>,
+    /// The other voters that have responded. Present only for [`Client::state_with_peers`], from Kvorum 0.5.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub peer_limits: Option<Vec<kvorum_core::space::PeerFree>>,
     /// The hexadecimal IDs of the members whose NOSPACE alarm the space quota has raised, from feature level 4.
     #[doc(hidden)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -292,8 +296,18 @@ impl Client {
         }
     }
 
+    /// Like [`Self::state`], and the member also asks the other voters for their free space.
+    #[doc(hidden)]
+    pub async fn state_with_peers(&self) -> Result<MemberState, Error> {
+        self.read_state(self.next_endpoint(), &format!("{PATH}?peers")).await
+    }
+
     pub(super) async fn state_at(&self, endpoint: &Endpoint) -> Result<MemberState, Error> {
-        let answer = self.http_at(endpoint, Method::GET, PATH).await?;
+        self.read_state(endpoint, PATH).await
+    }
+
+    async fn read_state(&self, endpoint: &Endpoint, path: &str) -> Result<MemberState, Error> {
+        let answer = self.http_at(endpoint, Method::GET, path).await?;
         let fail =
             |reason: String| Error::Http { endpoint: endpoint.text().to_owned(), path: PATH.into(), reason };
         if !answer.is_success() {

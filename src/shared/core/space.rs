@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::types::MemberId;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Limit {
@@ -61,6 +63,29 @@ impl Usage {
     /// Returns the limit of which the largest share is used.
     pub fn tightest(usages: impl IntoIterator<Item = Usage>) -> Option<Usage> {
         usages.into_iter().max_by_key(|usage| scale(1 << 40, usage.used_bytes, usage.limit_bytes))
+    }
+}
+
+/// The free bytes of each limit of another voter. `None` means that it has no such limit.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PeerFree {
+    pub member: MemberId,
+    pub quota_bytes: Option<u64>,
+    pub disk_bytes: Option<u64>,
+    pub memory_bytes: Option<u64>,
+}
+
+impl PeerFree {
+    /// Returns `None` if the member has reported no limits, because it is starting or runs an older release.
+    pub fn of(member: MemberId, limits: &[Usage]) -> Option<Self> {
+        let [quota_bytes, disk_bytes, memory_bytes] =
+            [Limit::Quota, Limit::Disk, Limit::Memory].map(|limit| {
+                let usage = limits.iter().find(|usage| usage.limit == limit)?;
+                Some(usage.limit_bytes.saturating_sub(usage.used_bytes))
+            });
+        (!limits.is_empty()).then_some(Self { member, quota_bytes, disk_bytes, memory_bytes })
     }
 }
 

@@ -1,6 +1,7 @@
 //! Each limit, the commands and the access rules.
 
 use futures::future::join_all;
+use kvorum::feature::FeatureLevel;
 use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::member::TIMEOUTS;
 use serde_json::Value;
@@ -93,6 +94,50 @@ fn a_flood_through_all_members_raises_no_alarm() {
         ctx.note(&format!("{:?}", usage(&cluster.client(), "a").await));
         put(&cluster.client(), "other", 1000).await.unwrap();
         assert_no_alarm(&cluster.client()).await;
+    });
+}
+
+#[test]
+fn the_lowest_quota_of_any_voter_counts_from_the_first_write() {
+    outgrow_another_member("--quota-backend-bytes=900000", 0, "its share of the cluster's space quota");
+}
+
+#[test]
+fn the_lowest_memory_limit_of_any_voter_counts_from_the_first_write() {
+    // Long keys take all but 1 MiB of the 32 MiB of index memory.
+    outgrow_another_member("--kvorum-memory-limit-bytes=134217728", 31, "its share of the index memory");
+}
+
+/// Sends a write that fits every member but the one with `flag`.
+fn outgrow_another_member(flag: &str, long_keys: usize, expected: &str) {
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::prepare(ctx, ClusterConfig { members: 3, ..ClusterConfig::steady() });
+        cluster.members[0].flags.push(flag.into());
+        cluster.start().await;
+        let (client, long) = (cluster.members[2].client().clone(), "k".repeat(1 << 20));
+        cluster.members[2].wait_for_level(FeatureLevel::LATEST).await;
+        for number in 0..long_keys {
+            put(&client, &format!("{number}{long}"), 0).await.unwrap();
+        }
+        let assert_refused = async || {
+            assert_has(&refusal(put(&client, &format!("/a/{long}"), 0).await.unwrap_err()), expected);
+            put(&client, "/a/small", 100).await.unwrap();
+            assert_no_alarm(&client).await;
+        };
+        set(&client, "a", 1 << 30).await;
+        assert_refused().await;
+
+        cluster.members[2].kill();
+        cluster.members[2].start();
+        assert_refused().await;
+
+        cluster.members[0].kill();
+        assert_refused().await;
+
+        // A voter that has never reported does not stop the tenant.
+        cluster.members[2].kill();
+        cluster.members[2].start();
+        put(&client, "/a/small", 100).await.unwrap();
     });
 }
 

@@ -10,7 +10,10 @@ use kvorum_client::MemberState;
 use kvorum_core::flags::HostUrl;
 use kvorum_core::membership::Member;
 use kvorum_core::recovery::Epoch;
+use kvorum_core::space::PeerFree;
 use kvorum_core::types::{ClusterId, MemberId};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 use crate::decide::handshake::{Handshake, Reply};
 use crate::directory::identity::InitialMember;
@@ -24,6 +27,8 @@ use crate::status::report;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 const LIST_TIMEOUT: Duration = Duration::from_secs(3);
 const STATE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Any client can ask for the limits of the peers, so this bounds the rate of requests to them.
+const LIMITS_REUSE_TIME: Duration = Duration::from_millis(200);
 
 /// A running cluster, as one of its members reports it.
 pub(crate) struct MemberList {
@@ -76,6 +81,27 @@ pub(crate) async fn full_report(local: &LocalMember) -> MemberState {
         peers.extend(join_all(others.map(|member| ask_state(local, member))).await);
     }
     local.with_levels(report::running(&standing, &members, &peers))
+}
+
+/// The free space that the other voters last reported, and when.
+#[derive(Default)]
+pub(crate) struct PeerLimits(Mutex<Option<(Instant, Vec<PeerFree>)>>);
+
+impl PeerLimits {
+    /// Leaves out the voters that do not respond. Returns `None` until this member runs.
+    pub(crate) async fn ask(&self, local: &LocalMember) -> Option<Vec<PeerFree>> {
+        let mut last = self.0.lock().await;
+        if let Some((_, limits)) = last.as_ref().filter(|(at, _)| at.elapsed() < LIMITS_REUSE_TIME) {
+            return Some(limits.clone());
+        }
+        let (members, me) = (local.members()?, local.directory.document()?.me);
+        let voters = members.iter().filter(|member| member.id != me && !member.is_learner);
+        let states = join_all(voters.map(|member| ask_state(local, member))).await;
+        let limits = states.into_iter().filter_map(|(id, state)| {
+            PeerFree::of(id, &state.ok().filter(|state| state.position.member_id == id.to_string())?.limits)
+        });
+        Some(last.insert((Instant::now(), limits.collect())).1.clone())
+    }
 }
 
 async fn ask_state(local: &LocalMember, member: &Member) -> (MemberId, Result<MemberState, String>) {

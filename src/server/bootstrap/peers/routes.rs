@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Path, State};
+use axum::extract::{Path, RawQuery, State};
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post};
@@ -11,7 +11,7 @@ use kvorum_client::{CredentialCheck, MemberState, ServiceRole};
 use kvorum_telemetry::http_guard::plain;
 
 use crate::decide::handshake::Handshake;
-use crate::peers::client::full_report;
+use crate::peers::client::{PeerLimits, full_report};
 use crate::peers::wire::{
     CLUSTER_ID_HEADER, EPOCH_HEADER, HELLO_PATH, MEMBERS_PATH, OWN_STATE_PATH, as_etcd,
 };
@@ -27,7 +27,7 @@ pub(crate) fn peer(local: Arc<LocalMember>) -> Router {
 
 pub(crate) fn client(local: Arc<LocalMember>) -> Router {
     Router::new()
-        .route("/kvorum/state", get(state))
+        .route("/kvorum/state", get(state).layer(Extension(Arc::new(PeerLimits::default()))))
         .route("/kvorum/founding/grant/{disk}", post(grant))
         .with_state(local)
 }
@@ -73,9 +73,20 @@ async fn grant(
 }
 
 /// The reason includes the peers' details, because many tools show only that field.
-async fn state(State(local): State<Arc<LocalMember>>, credential: Credential) -> Json<MemberState> {
+async fn state(
+    State(local): State<Arc<LocalMember>>,
+    Extension(peers): Extension<Arc<PeerLimits>>,
+    RawQuery(query): RawQuery,
+    credential: Credential,
+) -> Json<MemberState> {
     let report = full_report(&local).await;
-    Json(MemberState { reason: report.summary(), operator_authorized: is_operator(credential), ..report })
+    let peer_limits = if query.as_deref() == Some("peers") { peers.ask(&local).await } else { None };
+    Json(MemberState {
+        reason: report.summary(),
+        operator_authorized: is_operator(credential),
+        peer_limits,
+        ..report
+    })
 }
 
 /// Serves the member list in etcd's JSON, or 503 until Raft runs.

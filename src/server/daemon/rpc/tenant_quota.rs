@@ -72,6 +72,8 @@ impl Drop for Reserved<'_> {
 enum Obstacle {
     Limit(Exceeded),
     WritesInFlight,
+    /// The other voters have not reported their limits yet.
+    UnknownLimits,
 }
 
 impl TenantQuotas {
@@ -102,6 +104,7 @@ impl TenantQuotas {
             match self.reserve(write, Precision::Exact) {
                 Ok(reserved) => return Ok(reserved),
                 Err(Obstacle::WritesInFlight) => released.await,
+                Err(Obstacle::UnknownLimits) => self.consensus.handle.learn_free_space().await,
                 // The client may just have deleted keys, or raised the quota, through another member.
                 Err(Obstacle::Limit(_)) if !has_caught_up => {
                     self.consensus.read_index().await?;
@@ -132,6 +135,10 @@ impl TenantQuotas {
             Write::Txn(op) => Charges::of_txn(&tenants, store, op, precision),
             Write::LeaseGrant(caller) => Charges::of_lease(self.state.tenant_of_user(caller.user())),
         };
+        let has_quota = charges.0.iter().any(|(tenant, _)| tenant.quota_bytes.is_some());
+        if has_quota && !self.consensus.handle.knows_free_space() {
+            return Err(Obstacle::UnknownLimits);
+        }
         if !charges.0.is_empty() {
             // The usage is read under this lock, so that each write is either in it or still reserved.
             let mut in_flight = self.in_flight.lock();

@@ -16,7 +16,6 @@ use kvorum_core::space::{Forecast, Limit, Usage, scale};
 use kvorum_core::types::MemberId;
 use kvorum_state::apply::{AlarmCause, Command, Rejection, State};
 use kvorum_state::engine::Reclaim;
-use kvorum_state::tenant::Free;
 use kvorum_storage::Ballast;
 use kvorum_storage::fs::Space;
 use kvorum_storage::segments::Segments;
@@ -31,7 +30,7 @@ use super::engine::AsyncEngine;
 use super::flush::Flusher;
 use super::growth::Growth;
 use super::neighbours::{History, Sample};
-use super::shared_disk::{OwnDisk, PeerCeilings, SharedDisk};
+use super::shared_limits::{OwnLimits, SharedLimits};
 use super::wal_pressure::WalPressure;
 use crate::error::Error;
 use crate::host::Host;
@@ -41,6 +40,7 @@ use crate::node::status::StatusCell;
 use crate::pending::proposals::Proposals;
 use crate::pending::reads::Reads;
 use crate::timing::Timing;
+use crate::transport::message::Ceilings;
 use crate::transport::peers::Peers;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -64,6 +64,8 @@ pub struct Resources {
 #[derive(Default)]
 pub(crate) struct Capacity {
     pub resources: Resources,
+    /// False if the member runs without checks of its resources.
+    pub is_checked: bool,
     due: Notify,
     /// The next check is due after this many bytes of entries.
     bytes_until_check: AtomicI64,
@@ -72,15 +74,16 @@ pub(crate) struct Capacity {
     is_memory_wasted: AtomicBool,
     /// The size that the segments may reach, as of the last check.
     disk_limit: Mutex<Option<u64>>,
-    shared_disk: Mutex<SharedDisk>,
-    peer_disks_due: Notify,
+    pub(super) shared: Mutex<SharedLimits>,
+    pub(super) peers_due: Notify,
+    pub(super) peers_polled: Notify,
     growth: Mutex<Growth>,
     pub holds: Mutex<Holds>,
 }
 
 impl Capacity {
-    pub(crate) fn new(resources: Resources) -> Self {
-        Self { resources, ..Self::default() }
+    pub(crate) fn new(resources: Option<Resources>) -> Self {
+        Self { is_checked: resources.is_some(), resources: resources.unwrap_or_default(), ..Self::default() }
     }
 
     pub(crate) fn count_applied(&self, bytes: u64) {
@@ -90,9 +93,14 @@ impl Capacity {
         }
     }
 
-    /// Returns the ceiling to report to peers (see [`super::shared_disk`]).
-    pub(crate) fn disk_ceiling(&self) -> Option<u64> {
-        self.shared_disk.lock().reported_ceiling()
+    /// Makes the next check due after at most this many bytes of entries.
+    pub(super) fn check_within(&self, bytes: u64) {
+        self.bytes_until_check.fetch_min(gauge(bytes.max(64 << 10)), Ordering::Relaxed);
+    }
+
+    /// Returns the ceilings to report to peers (see [`super::shared_limits`]).
+    pub(crate) fn ceilings(&self) -> Option<Ceilings> {
+        self.shared.lock().reported_ceilings()
     }
 
     /// Returns how much garbage is worth reclaiming now.
@@ -152,7 +160,7 @@ impl IndexMemory {
     }
 
     /// Leaves out compacted records up to a margin, so that they are reclaimed before they raise the alarm.
-    fn counted_bytes(&self) -> u64 {
+    pub(super) fn counted_bytes(&self) -> u64 {
         self.bytes.saturating_sub(self.dead_bytes.min(self.alarm_bytes / 4))
     }
 
@@ -288,47 +296,22 @@ impl CapacityCheck {
         IndexMemory { dead_bytes: if is_flushing { store.dead_index_bytes() } else { 0 }, ..index }
     }
 
-    pub(crate) fn free_space(&self) -> Free {
-        let Resources { quota_bytes, memory_bytes, .. } = self.capacity.resources;
-        let in_use = self.state.store().size_in_use_in_bytes();
-        let disk = self.capacity.shared_disk.lock().free(in_use);
-        Free {
-            quota_bytes: quota_bytes.map(|quota| quota.saturating_sub(in_use)),
-            disk,
-            memory_bytes: memory_bytes.map(|_| self.index_memory().slack()),
-        }
-    }
-
     /// Compacted records count as free, because they are reclaimed when space is low.
-    fn measure_shared_disk(&self, volume: Option<Volume>, is_full: bool) -> OwnDisk {
+    fn measure_ceilings(&self, volume: Option<Volume>, index: IndexMemory, is_disk_full: bool) -> OwnLimits {
         let (store, stored) = (self.state.store(), self.disk_bytes());
         let (size, in_use) = (store.size_in_bytes(), store.size_in_use_in_bytes());
         let compacted = scale(stored, size.saturating_sub(in_use), size);
+        let ceilings = Ceilings {
+            disk: volume.map(|volume| volume.slack().saturating_add(compacted).saturating_add(in_use)),
+            quota: self.capacity.resources.quota_bytes,
+            memory: self.memory_limit().map(|_| index.alarm_bytes),
+        };
         let blames_neighbours = self.neighbours.lock().are_blamed;
-        OwnDisk {
-            ceiling: volume.map(|volume| volume.slack().saturating_add(compacted).saturating_add(in_use)),
-            stored_percent: scale(100, stored, size).max(1),
-            is_full,
+        OwnLimits {
+            ceilings,
+            saved_bytes: in_use.saturating_sub(stored - compacted),
+            is_disk_full,
             blames_neighbours,
-        }
-    }
-
-    /// Asks the other voters for their ceilings after each check, if there are tenants. It is a separate task, so that a
-    /// slow peer cannot delay this member's alarm.
-    pub(crate) async fn poll_peer_disks(self: Arc<Self>) {
-        let mut known = PeerCeilings::default();
-        loop {
-            self.capacity.peer_disks_due.notified().await;
-            let voters: Vec<MemberId> = self.state.members().voters().map(|voter| voter.id).collect();
-            let reports = self.peers.ask_fitness(voters.clone()).await;
-            let ceilings = reports.into_iter().map(|(id, report)| (id, report.disk_ceiling));
-            let lowest = known.update(&voters, ceilings, Instant::now());
-            self.capacity.shared_disk.lock().peer_ceiling = lowest;
-            if let Some(ceiling) = lowest {
-                // A peer's WAL lowers its ceiling as it grows, so ask twice as often as that peer measures.
-                let safe_bytes = ceiling.saturating_sub(self.state.store().size_in_use_in_bytes()) / 8;
-                self.capacity.bytes_until_check.fetch_min(gauge(safe_bytes.max(64 << 10)), Ordering::Relaxed);
-            }
         }
     }
 
@@ -378,9 +361,9 @@ impl CapacityCheck {
                 tracing::warn!(%error, "failed to raise or clear the NOSPACE alarm");
             }
             if self.state.tenants().is_empty() {
-                self.capacity.shared_disk.lock().peer_ceiling = None;
+                self.capacity.shared.lock().forget_peers();
             } else {
-                self.capacity.peer_disks_due.notify_one();
+                self.capacity.peers_due.notify_one();
             }
             let _ = timeout_at(self.host.next_tick(CHECK_INTERVAL), self.capacity.due.notified()).await;
         }
@@ -593,8 +576,8 @@ impl CapacityCheck {
         let has_disk_margin = !is_short && volume.is_some_and(|volume| volume.slack() >= volume.margin());
         let is_filled = volume.is_some_and(|volume| self.is_filled(volume, is_short, has_disk_margin, now));
         let full = volume.filter(|_| is_short || is_filled);
-        let own = self.measure_shared_disk(sized.filter(|volume| volume.name == "data"), full.is_some());
-        self.capacity.shared_disk.lock().own = own;
+        let own = self.measure_ceilings(sized.filter(|volume| volume.name == "data"), index, full.is_some());
+        self.capacity.shared.lock().own = Some(own);
         Measured {
             shortage: full.map(Shortage::Disk).or((index.slack() == 0).then_some(Shortage::Memory(index))),
             is_filled,

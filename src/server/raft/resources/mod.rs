@@ -10,4 +10,5 @@ pub(crate) mod flush;
 pub(crate) mod neighbours;
 pub(crate) mod wal_pressure;
 mod growth;
-mod shared_disk;
+mod peer_limits;
+mod shared_limits;

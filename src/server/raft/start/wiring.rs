@@ -112,7 +112,7 @@ pub(super) async fn open(
     host: Host,
     callers: &Callers,
 ) -> Result<Handle, StartError> {
-    let (pre_vote, has_resources) = (start.pre_vote, start.resources.is_some());
+    let pre_vote = start.pre_vote;
     let scrub_bytes_per_second = start.scrub_bytes_per_second;
     let (builder, mut log, mut state_machine) = open_storage(start, host, callers)?;
     // Replaying the WAL writes the values after the checkpoint again, so their old segments must go first.
@@ -126,7 +126,7 @@ pub(super) async fn open(
     network.appends.lag_policy.raft_metrics.get_or_init(|| raft.metrics());
     let parts = builder.parts(raft);
     builder.spawn_consensus_tasks(&parts, callers, pre_vote);
-    builder.spawn_storage_tasks(&parts, has_resources);
+    builder.spawn_storage_tasks(&parts);
     builder.spawn_repair_tasks(&parts, scrub_bytes_per_second);
     Ok(Handle { parts: Arc::new(parts) })
 }
@@ -306,7 +306,7 @@ impl Builder {
             commit_hint: log.commit_hint.clone(),
             sync_gate: log.sync_gate.clone(),
             flusher: Arc::new(Flusher::new(engine.clone())),
-            capacity: Arc::new(Capacity::new(start.resources.clone().unwrap_or_default())),
+            capacity: Arc::new(Capacity::new(start.resources.clone())),
             wal_pressure: Arc::default(),
             metrics,
             tasks,
@@ -765,7 +765,7 @@ impl Builder {
         }
     }
 
-    fn spawn_storage_tasks(&self, parts: &Parts, has_resources: bool) {
+    fn spawn_storage_tasks(&self, parts: &Parts) {
         let retention = Arc::new(Retention {
             timing: self.timing,
             raft: parts.raft.clone(),
@@ -789,9 +789,9 @@ impl Builder {
         self.tasks.spawn(parts.reclaimer.clone().run());
         self.tasks.spawn(retention.clone().limit_wal());
         self.tasks.spawn(retention.make_checkpoints());
-        if has_resources {
+        if self.capacity.is_checked {
             self.tasks.spawn(parts.admission.capacity.clone().run());
-            self.tasks.spawn(parts.admission.capacity.clone().poll_peer_disks());
+            self.tasks.spawn(parts.admission.capacity.clone().poll_peer_limits());
         }
     }
 }

@@ -135,9 +135,18 @@ pub(crate) struct PeerFitness {
     pub progress: Option<Progress>,
     /// It is sent only after `progress`.
     pub needed: Needed,
-    /// The store's size in use at which the member would raise the alarm for its disk. It is sent only after `needed`,
-    /// and `None` takes no bytes.
-    pub disk_ceiling: Option<u64>,
+    /// It is sent only after `needed`, and `None` takes no bytes.
+    pub ceilings: Option<Ceilings>,
+}
+
+/// The sizes at which a member would raise the NOSPACE alarm. `None` is no limit, and is sent as `u64::MAX`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Ceilings {
+    /// The store's size in use that would fill the data volume. `None` also if the WAL's volume is fuller.
+    pub disk: Option<u64>,
+    pub quota: Option<u64>,
+    /// The size of the key index.
+    pub memory: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -506,8 +515,10 @@ impl Reply {
                     body.put_u8(progress.has_stalled.into());
                     body.put_i64_le(fitness.needed.oldest.map_or(0, |revision| revision.0));
                     body.put_u8(fitness.needed.is_incomplete.into());
-                    if let Some(ceiling) = fitness.disk_ceiling {
-                        body.put_u64_le(ceiling);
+                    if let Some(Ceilings { disk, quota, memory }) = fitness.ceilings {
+                        for ceiling in [disk, quota, memory] {
+                            body.put_u64_le(ceiling.unwrap_or(u64::MAX));
+                        }
                     }
                 }
             }),
@@ -555,8 +566,15 @@ impl Reply {
                         is_incomplete: get_u8(body)? != 0,
                     },
                 };
-                let disk_ceiling = if body.is_empty() { None } else { Some(get_u64(body)?) };
-                Self::Fitness(PeerFitness { is_fit, lacks_space, progress, needed, disk_ceiling })
+                let ceilings = match body.is_empty() {
+                    true => None,
+                    false => {
+                        let [disk, quota, memory] = [get_u64(body)?, get_u64(body)?, get_u64(body)?]
+                            .map(|bytes| (bytes != u64::MAX).then_some(bytes));
+                        Some(Ceilings { disk, quota, memory })
+                    }
+                };
+                Self::Fitness(PeerFitness { is_fit, lacks_space, progress, needed, ceilings })
             }
             kind::PING => Self::Pong(get_u64(body)?.cast_signed()),
             kind::SNAPSHOT => Self::Snapshot(codec::get_vote(body)?),

@@ -119,7 +119,7 @@ impl Peers {
                         lacks_space: false,
                         progress: None,
                         needed: Needed::UNKNOWN,
-                        disk_ceiling: None,
+                        ceilings: None,
                     },
                 ));
             }

@@ -5,7 +5,7 @@
 //! | The quota | Live bytes | Overwrites that grow by at most 1 KiB |
 //! | The quota plus the history quota | Live bytes and history | Overwrites of at most 2 KiB |
 //! | 80% of the cluster's quota that the others leave | The same | The same |
-//! | 80% of the usable disk space that the others leave | The same, compressed | The same |
+//! | 80% of the usable disk space that the others leave | The same, up to the size of the whole store on disk | The same |
 //! | 80% of the index memory that the others leave | Records and leases | The same |
 //!
 //! A limit never refuses a write that adds nothing to it. At 80%, a tenant holds four times what is still free.
@@ -29,7 +29,7 @@ pub struct Usage {
     pub is_complete: bool,
 }
 
-/// What is left of a member's own limits, and of the fullest voter's disk. `None` means that there is no such limit.
+/// What is left of each limit on the voter that has the least. `None` means that there is no such limit.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Free {
     pub quota_bytes: Option<u64>,
@@ -40,8 +40,8 @@ pub struct Free {
 #[derive(Clone, Copy, Debug)]
 pub struct FreeDisk {
     pub bytes: u64,
-    /// The store's size on disk, in percent of its uncompressed size. It is taken to hold for each tenant.
-    pub stored_percent: u64,
+    /// The compressed size of the whole store. How well one tenant's data compresses is unknown, but it takes no more.
+    pub stored_bytes: u64,
 }
 
 impl Free {
@@ -107,7 +107,7 @@ impl fmt::Display for Exceeded {
             ),
             Limit::ClusterQuota => (
                 ", its share of the cluster's space quota",
-                "delete keys and wait for the next compaction, or raise the cluster's quota",
+                "delete keys and wait for the next compaction, or raise the cluster's quota on all members",
             ),
             Limit::ClusterDisk => (
                 ", its share of the fullest member's disk",
@@ -138,7 +138,7 @@ impl Tenant {
                 Some((Limit::History, total, quota.saturating_add(history_quota))),
                 share(Limit::ClusterQuota, total, free.quota_bytes),
                 free.disk.and_then(|disk| {
-                    share(Limit::ClusterDisk, scale(total, disk.stored_percent, 100), Some(disk.bytes))
+                    share(Limit::ClusterDisk, total.min(disk.stored_bytes), Some(disk.bytes))
                 }),
                 share(Limit::ClusterMemory, usage.memory_bytes, free.memory_bytes),
             ]

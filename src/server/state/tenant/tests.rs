@@ -70,7 +70,7 @@ fn a_full_tenant_keeps_its_small_overwrites_up_to_110_percent() {
         |bytes| Free { quota_bytes: Some(bytes), ..Free::default() },
         |bytes| Free { memory_bytes: Some(bytes), ..Free::default() },
     );
-    let disk = |bytes, stored_percent| Free { disk: Some(FreeDisk { bytes, stored_percent }), ..roomy };
+    let disk = |bytes, stored_bytes| Free { disk: Some(FreeDisk { bytes, stored_bytes }), ..roomy };
     for (live_bytes, history_bytes, free, limit, refused) in [
         (90_000, 90_000, roomy, Limit::Quota, "....."),
         (100_000, 0, roomy, Limit::Quota, "xx..."),
@@ -81,9 +81,9 @@ fn a_full_tenant_keeps_its_small_overwrites_up_to_110_percent() {
         (40_000, 40_000, quota(20_000), Limit::ClusterQuota, "x.x.."),
         (40_000, 48_000, quota(12_000), Limit::ClusterQuota, "xxxx."),
         (0, 0, quota(12_000), Limit::ClusterQuota, "....."),
-        (40_000, 40_000, disk(20_000, 100), Limit::ClusterDisk, "x.x.."),
-        (40_000, 48_000, disk(12_000, 100), Limit::ClusterDisk, "xxxx."),
-        (40_000, 40_000, disk(20_000, 25), Limit::ClusterDisk, "....."),
+        (40_000, 40_000, disk(20_000, 100_000), Limit::ClusterDisk, "x.x.."),
+        (40_000, 48_000, disk(12_000, 100_000), Limit::ClusterDisk, "xxxx."),
+        (40_000, 40_000, disk(20_000, 20_000), Limit::ClusterDisk, "....."),
         (0, 0, memory(20_000), Limit::ClusterMemory, "x.x.x"),
         (0, 0, memory(10_000), Limit::ClusterMemory, "xxxxx"),
     ] {

@@ -1,0 +1,65 @@
+//! Asks the other voters for their ceilings while there are tenants. [`super::shared_limits`] has the rules.
+
+use std::sync::Arc;
+
+use kvorum_core::types::MemberId;
+use kvorum_state::tenant::Free;
+use tokio::time::{Instant, sleep};
+
+use super::capacity::CapacityCheck;
+
+impl CapacityCheck {
+    pub(crate) fn free_space(&self) -> Free {
+        let in_use = self.state.store().size_in_use_in_bytes();
+        self.capacity.shared.lock().free(in_use, || self.index_memory().counted_bytes())
+    }
+
+    /// Returns whether [`Self::free_space`] covers every voter that responds.
+    pub(crate) fn knows_free_space(&self) -> bool {
+        let members = self.state.members();
+        let peers = members.voters().map(|voter| voter.id).filter(|id| *id != self.me);
+        !self.capacity.is_checked || self.capacity.shared.lock().knows(peers)
+    }
+
+    /// Waits until [`Self::knows_free_space`] holds, or there are no tenants.
+    pub(crate) async fn learn_free_space(&self) {
+        loop {
+            let polled = self.capacity.peers_polled.notified();
+            if self.knows_free_space() || self.state.tenants().is_empty() {
+                return;
+            }
+            self.capacity.peers_due.notify_one();
+            polled.await;
+        }
+    }
+
+    /// Runs after each check. It is a separate task, so that a slow peer cannot delay this member's alarm.
+    pub(crate) async fn poll_peer_limits(self: Arc<Self>) {
+        loop {
+            self.capacity.peers_due.notified().await;
+            // Without a leader there are no writes, and the other voters may still be starting.
+            if self.status.get().leader.is_some() {
+                self.ask_peers().await;
+            }
+            self.capacity.peers_polled.notify_waiters();
+            if !self.knows_free_space() {
+                sleep(self.timing.heartbeat).await;
+            }
+        }
+    }
+
+    async fn ask_peers(&self) {
+        let peers: Vec<MemberId> =
+            self.state.members().voters().map(|voter| voter.id).filter(|id| *id != self.me).collect();
+        let asked_at = Instant::now();
+        let reports = self.peers.ask_fitness(peers.clone()).await;
+        let responses = peers.iter().map(|id| (*id, reports.get(id).and_then(|report| report.ceilings)));
+        let in_use = self.state.store().size_in_use_in_bytes();
+        let mut shared = self.capacity.shared.lock();
+        shared.record(responses, asked_at, Instant::now(), self.timing.election);
+        if let Some(ceiling) = shared.peer_ceilings().filter_map(|ceilings| ceilings.disk).min() {
+            // A peer's WAL lowers its ceiling as it grows, so ask twice as often as that peer measures.
+            self.capacity.check_within(ceiling.saturating_sub(in_use) / 8);
+        }
+    }
+}
