@@ -1,13 +1,15 @@
 //! Estimates whether a plan fits. Deleted values count until a compaction, so an undo needs their space a second time,
 //! and a write beyond the cluster's limits raises an alarm that stops every client. A deletion needs space too, for its
-//! tombstone. Any member can raise the alarm, so the check reads each of them, and reports those that it cannot read.
+//! tombstone. Any voter can raise the alarm, so the check reads each of them. If it cannot reach a voter, it uses the
+//! free space that the voter has reported to its peers. A voter with neither is unchecked, which blocks a large plan.
 
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use kvorum_client::{Client, Consistency, ErrorKind, ServerKind};
+use kvorum_client::{Client, Consistency, ErrorKind, MemberState, ServerKind};
 use kvorum_core::feature::FeatureLevel;
-use kvorum_core::space::{Limit, scale};
+use kvorum_core::space::{Limit, PeerFree, scale};
+use kvorum_core::types::MemberId;
 use kvorum_proto::etcdserverpb::{Member, StatusResponse};
 use kvorum_proto::kvorumpb::{TenantListRequest, TenantStatus};
 use serde::Serialize;
@@ -24,6 +26,8 @@ const ADMISSION_BYTES: u64 = 256;
 const TRANSACTION_PUTS: u64 = 128;
 /// An undo leaves one part in this many of the cluster's free space to other clients.
 const SPARE_DIVISOR: u64 = 10;
+/// The default of `--max-request-bytes`. A plan up to this size risks no more than one request of any client.
+const UNCHECKED_BYTES_MAX: u64 = 1536 * 1024;
 
 /// What a plan needs of one limit.
 #[doc(hidden)]
@@ -38,8 +42,11 @@ pub struct Space {
     /// A compaction can free some of it.
     #[serde(skip)]
     pub counts_history: bool,
-    /// The endpoint of the member on which this limit is tightest.
+    /// The endpoint of the member on which this limit is tightest, or of the peer that reported it.
     pub endpoint: String,
+    /// The member's ID in hex, if the limit is known from a report.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub member: Option<String>,
 }
 
 /// The result of the check before the first write.
@@ -50,6 +57,8 @@ pub struct SpaceCheck {
     pub limits: Option<Vec<Space>>,
     /// What could not be checked, each with the cause. The plan is known to fit only if this is empty.
     pub unchecked: Vec<String>,
+    /// The plan must not be written without the user's override, because of `unchecked`.
+    pub needs_override: bool,
 }
 
 /// The limits of one member.
@@ -58,6 +67,9 @@ struct MemberSpace {
     /// The IDs of the cluster and the member.
     ids: (u64, u64),
     spaces: Vec<Space>,
+    /// The limits of each voter that `/kvorum/state` has shown, by member ID.
+    reports: BTreeMap<u64, Vec<Space>>,
+    kind: ServerKind,
     has_alarm: bool,
     /// Why the disk and the memory of a Kvorum member are unknown.
     state_error: Option<String>,
@@ -81,6 +93,17 @@ impl Demand {
         }
         demand
     }
+
+    /// Returns the bytes that the writes need of `limit` at this cluster feature level.
+    fn needed(self, limit: Limit, level: Option<FeatureLevel>) -> u64 {
+        match limit {
+            Limit::Quota => self.bytes + ADMISSION_BYTES * self.puts.min(TRANSACTION_PUTS),
+            Limit::Disk => self.bytes,
+            // At the base level, the values stay in memory too.
+            Limit::Memory if level == Some(FeatureLevel::BASE) => self.index_bytes + self.bytes,
+            Limit::Memory => self.index_bytes,
+        }
+    }
 }
 
 impl Space {
@@ -92,6 +115,7 @@ impl Space {
             fits: needed <= free - free / SPARE_DIVISOR,
             counts_history: true,
             endpoint: String::new(),
+            member: None,
         }
     }
 }
@@ -99,7 +123,7 @@ impl Space {
 /// Checks all members. It also returns those that responded outside the client's endpoints, for [`recheck`].
 pub(crate) async fn check(client: &Client, writes: &[&Write]) -> (SpaceCheck, Vec<Client>) {
     if writes.is_empty() {
-        return (SpaceCheck { limits: Some(Vec::new()), unchecked: Vec::new() }, Vec::new());
+        return (SpaceCheck { limits: Some(Vec::new()), ..SpaceCheck::default() }, Vec::new());
     }
     let (client, demand) =
         (client.clone().patient(false).with_call_timeout(MEMBER_TIMEOUT), Demand::of(writes));
@@ -111,6 +135,7 @@ pub(crate) async fn check(client: &Client, writes: &[&Write]) -> (SpaceCheck, Ve
     let list = list.map_err(|error| unchecked.push(format!("all members: {error}"))).unwrap_or_default();
     let (cluster_id, members) = (list.header.unwrap_or_default().cluster_id, list.members);
     let covered: Vec<u64> = checked.iter().map(|found| found.ids.1).collect();
+    let mut unreached = Vec::new();
     if members.iter().any(|member| !covered.contains(&member.id)) {
         // The covered members are read again, because a load balancer can send each call to another member.
         let reads =
@@ -123,39 +148,65 @@ pub(crate) async fn check(client: &Client, writes: &[&Write]) -> (SpaceCheck, Ve
                     checked.push(found);
                 }
                 Err(_) if covered.contains(&member.id) => {}
-                Err(cause) => unchecked.push(format!("member {:?} ({:x}): {cause}", member.name, member.id)),
+                Err(cause) => unreached.push((member, cause)),
             }
         }
     }
+    // A learner raises the alarm only in etcd.
+    let is_kvorum = checked.iter().all(|found| found.kind == ServerKind::Kvorum);
+    let is_settled = |id: u64| {
+        (is_kvorum && members.iter().any(|member| member.id == id && member.is_learner))
+            || is_read(&checked, id)
+            || checked.iter().any(|found| found.reports.contains_key(&id))
+    };
+    for (member, cause) in unreached.into_iter().filter(|(member, _)| !is_settled(member.id)) {
+        unchecked.push(format!("member {:?} ({:x}): {cause}", member.name, member.id));
+    }
     let state_errors: BTreeMap<u64, Option<&String>> =
         checked.iter().map(|found| (found.ids.1, found.state_error.as_ref())).collect();
-    for (id, error) in state_errors {
+    for (id, error) in state_errors.into_iter().filter(|(id, _)| !is_settled(*id)) {
         unchecked.extend(error.map(|error| format!("the disk and memory of member {id:x}: {error}")));
     }
     if let Some(error) = endpoint_error.filter(|_| checked.is_empty()) {
         unchecked = vec![format!("the quota: {error}")];
     }
-    let limits = if checked.is_empty() { None } else { Some(find_tightest(checked, demand)) };
-    (SpaceCheck { limits, unchecked }, others)
+    let needs_override =
+        !unchecked.is_empty() && demand.bytes > UNCHECKED_BYTES_MAX && !deletes_under_alarm(&checked, demand);
+    let limits = if checked.is_empty() { None } else { Some(find_tightest(&checked, demand)) };
+    (SpaceCheck { limits, unchecked, needs_override }, others)
 }
 
-/// Checks the endpoints and `others` again, and leaves out those that do not respond. It looks for no further members,
-/// because each check through a port-forward would then wait for them.
+/// Checks the endpoints, `others` and the voters that they report again. It leaves out a member that has become unknown,
+/// so that an undo outlasts a failover. It dials no further members, because each check through a port-forward would
+/// then wait for them.
 pub(crate) async fn recheck(client: &Client, others: &[Client], writes: &[&Write]) -> Vec<Space> {
     let (client, demand) =
         (client.clone().patient(false).with_call_timeout(MEMBER_TIMEOUT), Demand::of(writes));
     let members: Vec<Client> = client.each().chain(others.to_vec()).collect();
     let results = join_all(members.into_iter().map(|member| check_member(member, writes, demand))).await;
-    find_tightest(results.into_iter().flatten().collect(), demand)
+    let checked: Vec<MemberSpace> = results.into_iter().flatten().collect();
+    find_tightest(&checked, demand)
+}
+
+/// Such a plan needs no space check: puts fail already, and deleting is the way out of a full cluster.
+fn deletes_under_alarm(members: &[MemberSpace], demand: Demand) -> bool {
+    demand.puts == 0 && members.iter().any(|member| member.has_alarm)
+}
+
+/// Returns whether the member itself has shown its limits.
+fn is_read(members: &[MemberSpace], id: u64) -> bool {
+    members.iter().any(|member| member.ids.1 == id && member.state_error.is_none())
 }
 
 /// Returns each limit at the member on which it is tightest.
-fn find_tightest(members: Vec<MemberSpace>, demand: Demand) -> Vec<Space> {
-    // Puts fail already, and deleting is the way out of a full cluster.
-    if demand.puts == 0 && members.iter().any(|member| member.has_alarm) {
+fn find_tightest(members: &[MemberSpace], demand: Demand) -> Vec<Space> {
+    if deletes_under_alarm(members, demand) {
         return Vec::new();
     }
-    let mut all = Vec::from_iter(members.into_iter().flat_map(|member| member.spaces));
+    // A member's own response is newer than a report, which may be from before a compaction.
+    let reports = members.iter().flat_map(|member| &member.reports).filter(|(id, _)| !is_read(members, **id));
+    let own = members.iter().flat_map(|member| &member.spaces);
+    let mut all = Vec::from_iter(reports.flat_map(|(_, spaces)| spaces).chain(own).cloned());
     all.sort_by_key(|space| std::cmp::Reverse(space.free));
     BTreeMap::from_iter(all.into_iter().map(|space| (space.limit.clone(), space))).into_values().collect()
 }
@@ -199,19 +250,14 @@ async fn check_member(member: Client, writes: &[&Write], demand: Demand) -> Resu
         }
         list => list.map_err(|error| error.to_string())?.tenants,
     };
-    let state = if kind == ServerKind::Kvorum { Some(member.state().await) } else { None };
+    let state = if kind == ServerKind::Kvorum { Some(member.state_with_peers().await) } else { None };
+    let mut reports = BTreeMap::new();
     if let Some(Ok(state)) = &state {
-        // At the base level, the values stay in memory too.
-        let values = if state.feature_level == Some(FeatureLevel::BASE) { demand.bytes } else { 0 };
-        for usage in &state.limits {
-            let needed = match usage.limit {
-                Limit::Quota => continue,
-                Limit::Disk => demand.bytes,
-                Limit::Memory => demand.index_bytes + values,
-            };
+        reports = check_reports(state, demand);
+        for usage in state.limits.iter().filter(|usage| usage.limit != Limit::Quota) {
             spaces.push(Space::of_cluster(
                 usage.limit,
-                needed,
+                demand.needed(usage.limit, state.feature_level),
                 usage.limit_bytes.saturating_sub(usage.used_bytes),
             ));
         }
@@ -222,19 +268,57 @@ async fn check_member(member: Client, writes: &[&Write], demand: Demand) -> Resu
         }
     }
     spaces.extend(tenants.iter().filter_map(|status| check_tenant(status, writes, cluster_free)).flatten());
-    for space in &mut spaces {
+    for space in spaces.iter_mut().chain(reports.values_mut().flatten()) {
         space.endpoint = member.endpoints().collect();
     }
     let has_alarm = status.errors.iter().any(|error| error.contains("NOSPACE"));
-    let state_error = state.and_then(Result::err).map(|error| error.to_string());
     let header = status.header.unwrap_or_default();
+    let state_error = match state {
+        Some(Err(error)) => Some(error.to_string()),
+        Some(Ok(state)) if state.position.member_id != MemberId(header.member_id).to_string() => {
+            Some("another member responded at its address".to_owned())
+        }
+        _ => None,
+    };
     Ok(MemberSpace {
         client: member,
         ids: (header.cluster_id, header.member_id),
         spaces,
+        reports,
+        kind,
         has_alarm,
         state_error,
     })
+}
+
+/// Returns the limits of each member that `state` shows. That includes its sender, because a load balancer can send the
+/// status request to another member.
+fn check_reports(state: &MemberState, demand: Demand) -> BTreeMap<u64, Vec<Space>> {
+    let own_free = |limit: Limit| {
+        let usage = state.limits.iter().find(|usage| usage.limit == limit)?;
+        Some(usage.limit_bytes.saturating_sub(usage.used_bytes))
+    };
+    let sender = state.position.member_id.parse::<MemberId>().ok().filter(|_| !state.limits.is_empty());
+    let own = sender.map(|member| PeerFree {
+        member,
+        quota_bytes: own_free(Limit::Quota),
+        disk_bytes: own_free(Limit::Disk),
+        memory_bytes: own_free(Limit::Memory),
+    });
+    let mut reports = BTreeMap::new();
+    for peer in state.peer_limits.iter().flatten().chain(&own) {
+        let limits = [
+            (Limit::Quota, peer.quota_bytes),
+            (Limit::Disk, peer.disk_bytes),
+            (Limit::Memory, peer.memory_bytes),
+        ];
+        let spaces = limits.into_iter().filter_map(|(limit, free)| {
+            let space = Space::of_cluster(limit, demand.needed(limit, state.feature_level), free?);
+            Some(Space { member: Some(peer.member.to_string()), ..space })
+        });
+        reports.insert(peer.member.0, Vec::from_iter(spaces));
+    }
+    reports
 }
 
 /// etcd before 3.6 has no quota in its status.
@@ -250,7 +334,7 @@ async fn read_quota_metric(member: &Client) -> Option<i64> {
 /// Returns `None` for a negative quota, which is no limit.
 fn check_quota(status: &StatusResponse, quota: i64, kind: ServerKind, demand: Demand) -> Option<Space> {
     let quota = u64::try_from(quota).ok()?;
-    let needed = demand.bytes + ADMISSION_BYTES * demand.puts.min(TRANSACTION_PUTS);
+    let needed = demand.needed(Limit::Quota, None);
     // etcd counts its whole file, whose pages can be half empty.
     let (needed, used) =
         if kind == ServerKind::Etcd { (2 * needed, status.db_size) } else { (needed, status.db_size_in_use) };
@@ -279,6 +363,7 @@ fn check_tenant(status: &TenantStatus, writes: &[&Write], cluster_free: Option<u
         fits: needed <= free,
         counts_history,
         endpoint: String::new(),
+        member: None,
     };
     Some([
         space("quota", peak_growth(writes), quota.saturating_sub(usage.live_bytes), false),

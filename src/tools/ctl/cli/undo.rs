@@ -53,7 +53,7 @@ pub(super) fn undo() -> Command {
             text("confirm", "", "Apply or resume the plan with this ID").value_name("ID"),
             yes("Do not ask. The plan is then applied only with --confirm"),
             path("rescue-dir", "", "Keep the values here until the undo is complete (default: ~/.local/state/kvorum/undo)"),
-            switch("skip-space-check", "Write even if the plan seems not to fit. A full cluster refuses all clients' puts"),
+            switch("skip-space-check", "Write even if the plan is not known to fit. A full cluster refuses all clients' puts"),
             uint("rate", 10_000, "Maximum number of keys per second (0: no limit)"),
             uint("max-txn-ops", 128, "Maximum number of keys per transaction"),
             text("dest-prefix", "", "Write to this prefix instead"),

@@ -39,8 +39,7 @@ pub(crate) async fn run(session: Session) -> Result<(), Failure> {
         return end_unconfirmed(&context, &undo, &view, &plan);
     }
     let is_saved = safeguards::save_values(&mut undo, &plan);
-    let check_space =
-        |view: &View<'_>| safeguards::check_space(&context, &plan, view.space.limits.as_deref(), is_saved);
+    let check_space = |view: &View<'_>| safeguards::check_space(&context, &plan, &view.space, is_saved);
     check_space(&view)?;
     if !plan.writes.is_empty() {
         if context.is_json { say(&view.caution()) } else { print(view.caution())? }
@@ -171,6 +170,8 @@ fn end_unconfirmed(context: &Context, undo: &Undo, view: &View<'_>, plan: &Plan)
     if safeguards::find_shortage(context, view.space.limits.as_deref()).is_some() {
         warn(&["the plan does not fit. Do not compact yet: confirm it first, which writes no key, keeps the values \
                 safe and shows the next steps".to_owned()]);
+    } else if let Some(cause) = safeguards::explain_unchecked(context, &view.space) {
+        warn(&[format!("the plan will be refused, because {cause}")]);
     }
     let advice = format!("repeat the command with --confirm {}", plan.id);
     if !context.is_json {

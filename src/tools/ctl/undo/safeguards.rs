@@ -1,5 +1,5 @@
-//! What `undo` does before its first write: it saves the values, and checks that they fit. A safeguard that is not
-//! available is only a warning, because the undo itself may be urgent.
+//! What `undo` does before its first write: it saves the values, and checks that they fit. A missing rescue file is
+//! only a warning, because the undo may be urgent. Unknown space blocks a large plan, because an alarm stops all clients.
 
 use std::path::PathBuf;
 
@@ -73,15 +73,32 @@ pub(super) fn find_shortage<'a>(context: &Context, limits: Option<&'a [Space]>) 
     limits?.iter().find(|space| !space.fits && !context.flags.bool("skip-space-check"))
 }
 
-/// Refuses a plan that does not fit. It advises a compaction only if that cannot lose the values.
+/// Returns why unchecked members block the plan, and what to do.
+pub(super) fn explain_unchecked(context: &Context, check: &SpaceCheck) -> Option<String> {
+    if !check.needs_override || context.flags.bool("skip-space-check") {
+        return None;
+    }
+    let flag = if context.flags.changed("dest-endpoints") { "--dest-endpoints" } else { "--endpoints" };
+    Some(format!(
+        "the undo is not known to fit {}. Make sure that each member runs and that {flag} reaches it, or add \
+         --skip-space-check to accept the risk of a NOSPACE alarm",
+        check.unchecked.join("; ")
+    ))
+}
+
+/// Refuses a plan that does not fit, or that unchecked members block.
+/// It advises a compaction only if that cannot lose the values.
 pub(super) fn check_space(
     context: &Context,
     plan: &Plan,
-    limits: Option<&[Space]>,
+    check: &SpaceCheck,
     is_saved: bool,
 ) -> Result<(), Failure> {
-    let Some(space) = find_shortage(context, limits) else { return Ok(()) };
     let repeat = format!("repeat the command with --confirm {}", plan.id);
+    let Some(space) = find_shortage(context, check.limits.as_deref()) else {
+        let Some(cause) = explain_unchecked(context, check) else { return Ok(()) };
+        return Err(Failure::failed(format!("nothing was written, because {cause}. Then {repeat}")));
+    };
     let mut advice = match is_saved {
         true if !space.counts_history => format!("Raise that quota or delete other keys, and {repeat}"),
         true => format!(
@@ -98,7 +115,10 @@ pub(super) fn check_space(
         advice += ". To delete the keys without that space, add --skip-space-check; all puts may then fail until you \
                    compact, defragment and disarm the alarm";
     }
-    let problem = format!("{} at {}", describe(space), space.endpoint);
+    let problem = match &space.member {
+        Some(id) => format!("{} on member {id}, according to {}", describe(space), space.endpoint),
+        None => format!("{} at {}", describe(space), space.endpoint),
+    };
     Err(Failure::failed(format!(
         "nothing was written, because the undo would leave no room for other writes: it {problem}. {advice}"
     )))

@@ -72,6 +72,7 @@ fn a_member_outside_the_endpoints_is_checked_or_else_named() {
             ctl.fails(&confirm, &format!("free at {}", cluster.members[2].client_url)).await;
 
             cluster.members[2].kill();
+            wait_for_unchecked(&ctl, 1).await;
             let result = ctl.json(&confirm).await;
             assert_eq!(result["result"]["written"], 1);
             for field in ["spaceUnchecked", "warnings"] {
@@ -79,6 +80,69 @@ fn a_member_outside_the_endpoints_is_checked_or_else_named() {
             }
         });
     }
+}
+
+/// Waits until the peers' reports have arrived or expired, so that `count` members are unchecked.
+async fn wait_for_unchecked(ctl: &Ctl<'_>, count: usize) {
+    until("the reports of free space", LIMIT, async || {
+        let plan = ctl.try_json("undo a/ --dest-prefix=probe/ --dry-run").await?;
+        holds(plan["spaceUnchecked"].as_array().unwrap().len() == count, &plan)
+    })
+    .await;
+}
+
+#[test]
+fn an_unchecked_voter_blocks_a_large_plan() {
+    for is_etcd in [false, true] {
+        kvorum_test(LIMIT, async |ctx| {
+            let server = if is_etcd { etcd() } else { ctx.server.clone() };
+            let mut cluster =
+                Cluster::prepare(ctx, ClusterConfig { server, members: 3, ..ClusterConfig::default() });
+            cluster.start().await;
+            cluster.move_leader_to(0).await;
+            cluster.members[2].kill();
+            let member = &cluster.members[0];
+            let ctl = Ctl::without_store(ctx, member);
+            put(member, "a/1", 900_000).await;
+            put(member, "a/2", 900_000).await;
+            wait_for_unchecked(&ctl, 1).await;
+            let confirm = ctl.plan("undo a/ --dest-prefix=b/").await;
+            let output = ctl.try_json(&confirm).await.unwrap_err();
+            let (_, refusal) = output.split_once("nothing was written").expect(&output);
+            assert_contains(refusal, &[cluster.members[2].name.as_str(), "--skip-space-check"]);
+            assert_eq!((values(member).await.len(), ctl.rescue_files().len()), (2, 1));
+            assert_eq!(ctl.json(&format!("{confirm} --skip-space-check")).await["result"]["written"], 2);
+        });
+    }
+}
+
+#[test]
+fn an_unreachable_voter_is_checked_through_its_peers() {
+    kvorum_test(LIMIT, async |ctx| {
+        let server = ctx.server.clone();
+        let mut cluster =
+            Cluster::prepare(ctx, ClusterConfig { server, members: 3, ..ClusterConfig::default() });
+        // The advertised URL leads to another member, as that of a load balancer can.
+        let advertise = format!("--advertise-client-urls={}", cluster.members[0].client_url);
+        cluster.members[2].flags.extend([advertise, "--quota-backend-bytes=5000000".into()]);
+        cluster.start().await;
+        cluster.move_leader_to(0).await;
+        let (member, hidden) = (&cluster.members[0], cluster.members[2].id().await.to_string());
+        let ctl = Ctl::without_store(ctx, member);
+        put(member, "a/1", 900_000).await;
+        put(member, "a/2", 900_000).await;
+        wait_for_unchecked(&ctl, 0).await;
+        assert_eq!(ctl.undo("undo a/ --dest-prefix=b/").await["result"]["written"], 2);
+
+        until("a report that includes the copy", LIMIT, async || {
+            let plan = ctl.try_json("undo a/ --dest-prefix=c/ --dry-run").await?;
+            holds(plan["space"].as_array().unwrap().iter().any(|space| space["fits"] == false), &plan)
+        })
+        .await;
+        ctl.fails(&ctl.plan("undo a/ --dest-prefix=c/").await, &format!("free on member {hidden}")).await;
+        set(member, "d", "1").await;
+        assert_eq!(values(member).await.len(), 5);
+    });
 }
 
 #[test]
