@@ -4,28 +4,33 @@
 //! what they know. What only matters at the first start (who is in `--initial-cluster`) is checked by
 //! [`FirstStart`], because after it those flags are ignored.
 
+mod bootstrap;
+mod compaction;
+mod logging;
 mod notes;
 pub(super) mod tls;
+mod urls;
 mod working_directory;
 
 use std::ffi::OsString;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use kvorum_bootstrap::discovery::{ServiceUrl, ServiceV3, parse_proxy};
-use kvorum_bootstrap::{ClusterState, FirstStart, Recover, Source, SrvSource};
-use kvorum_client::{Identity, Timeouts, Tls, User};
+use bootstrap::{first_start, name_servers};
+use compaction::{min_retention, retention};
+use kvorum_bootstrap::FirstStart;
 use kvorum_core::feature::FeatureLevel;
-use kvorum_core::flags::{self, Asked, GoDuration, HostUrl, Note, Settings};
+use kvorum_core::flags::{self, Asked, HostUrl, Note, Settings};
 use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION};
 use kvorum_core::yaml::{self, InvalidBytes};
 use kvorum_telemetry::logs;
+use logging::{audit_log, log_options};
 use notes::{Advice, DEPRECATIONS, log_advice, log_note};
 use tls::TlsConfig;
+use urls::{advertise, listen};
 
 use super::memory_limit;
-use super::socket::is_same_address;
 use super::source::SourceConfig;
 use crate::rpc::AuthOptions;
 
@@ -471,142 +476,6 @@ fn unless_any(words: Vec<String>) -> Option<Vec<String>> {
     (!any).then_some(words)
 }
 
-fn log_options(settings: &Settings) -> Result<logs::Options, String> {
-    match settings.text("logger").as_str() {
-        "zap" => {}
-        "capnslog" => return Err("--logger=capnslog is removed in v3.5".to_owned()),
-        other => return Err(format!("unknown logger option {other:?}")),
-    }
-    let outputs = settings.list("log-outputs");
-    if outputs.len() > 1 && outputs.iter().any(|output| output == "default") {
-        return Err(r#"multi logoutput for "default" is not supported yet"#.to_owned());
-    }
-    let mut outputs: Vec<_> = outputs.iter().map(|output| logs::Output::parse(output)).collect();
-    if outputs.is_empty() {
-        outputs.push(logs::Output::Stderr);
-    }
-    if settings.bool("enable-log-rotation") {
-        outputs = logs::with_rotation(outputs, &settings.text("log-rotation-config-json"))?;
-    }
-    Ok(logs::Options {
-        level: logs::parse_level(&settings.text("log-level"))?,
-        format: logs::Format::parse(&settings.text("log-format"))?,
-        outputs,
-    })
-}
-
-fn audit_log(settings: &Settings) -> Result<Option<logs::Output>, String> {
-    let output = match settings.text("kvorum-audit-log").as_str() {
-        "" => return Ok(None),
-        text @ ("true" | "false") => {
-            return Err(format!(
-                "--kvorum-audit-log={text} names no destination; use stdout, stderr or a file, or omit the flag"
-            ));
-        }
-        text => logs::Output::parse(text),
-    };
-    let is_shared = settings.list("log-outputs").iter().any(|other| logs::Output::parse(other) == output);
-    if let logs::Output::File(path) = &output
-        && is_shared
-    {
-        return Err(format!(
-            "--kvorum-audit-log={} is also in --log-outputs; use another file",
-            path.display()
-        ));
-    }
-    if !settings.bool("enable-log-rotation") {
-        return Ok(Some(output));
-    }
-    Ok(logs::with_rotation(vec![output], &settings.text("log-rotation-config-json"))?.pop())
-}
-
-fn listen(settings: &Settings) -> Result<Listen, String> {
-    let bind = |name: &str| -> Result<Vec<HostUrl>, String> {
-        let urls = settings.urls(name);
-        for url in &urls {
-            if url.scheme().is_unix() && url.host().is_empty() {
-                return Err(format!("--{name} {url} has no socket path; use {url}/path/to/socket"));
-            }
-            if !url.scheme().is_unix() && url.ip().is_none() && url.host() != "localhost" {
-                return Err(format!("expected IP in URL for binding ({url})"));
-            }
-        }
-        Ok(urls)
-    };
-    let listen = Listen {
-        peer: bind("listen-peer-urls")?,
-        client: bind("listen-client-urls")?,
-        client_http: bind("listen-client-http-urls")?,
-        metrics: bind("listen-metrics-urls")?,
-    };
-    match listen.client_http.iter().find(|url| listen.client.iter().any(|other| is_same_address(url, other)))
-    {
-        Some(url) => Err(format!(
-            "cannot bind both --listen-client-urls and --listen-client-http-urls on the same url {url}"
-        )),
-        None => Ok(listen),
-    }
-}
-
-/// URLs for peers and for clients, and what to say about them.
-type Advertised = (Vec<HostUrl>, Vec<HostUrl>, Vec<Advice>);
-
-/// The advertised URLs; where they are the defaults and the server listens everywhere, the machine's own
-/// address takes the place of localhost, as in etcd.
-fn advertise(settings: &Settings, listen: &Listen) -> Result<Advertised, String> {
-    let mut peer = settings.urls("initial-advertise-peer-urls");
-    let mut client = settings.urls("advertise-client-urls");
-    check_hosts(&peer).map_err(|(urls, cause)| {
-        format!(r#"--initial-advertise-peer-urls {urls:?} must be "host:port" ({cause})"#)
-    })?;
-    check_hosts(&client).map_err(|(urls, cause)| {
-        format!(
-            r#"--advertise-client-urls {urls:?} must be in the format "host:port", "unix:/path/to/socket" or "unixs:/path/to/socket" ({cause})"#
-        )
-    })?;
-    let listens_explicitly = settings.is_set("listen-client-urls") && !settings.from_file();
-    if listens_explicitly && !settings.is_set("advertise-client-urls") {
-        return Err(
-            "--advertise-client-urls is required when --listen-client-urls is set explicitly".to_owned()
-        );
-    }
-    let mut advice = Vec::new();
-    for (urls, bound, default) in [
-        (&mut peer, &listen.peer, "http://localhost:2380"),
-        (&mut client, &listen.client, "http://localhost:2379"),
-    ] {
-        let everywhere = bound.first().filter(|url| url.host() == "0.0.0.0");
-        let [only] = urls.as_mut_slice() else { continue };
-        if let Some(bound) = everywhere.filter(|_| only.as_str() == default) {
-            match default_host() {
-                Ok(host) => {
-                    *only = bound.with_host(&host);
-                    advice.push(Advice::DefaultHost(host));
-                }
-                Err(error) => advice.push(Advice::NoDefaultHost(error.to_string())),
-            }
-        }
-    }
-    Ok((peer, client, advice))
-}
-
-fn check_hosts(urls: &[HostUrl]) -> Result<(), (String, String)> {
-    match urls.iter().find(|url| url.host().is_empty()) {
-        Some(url) => {
-            let all: Vec<&str> = urls.iter().map(HostUrl::as_str).collect();
-            Err((all.join(","), format!("unexpected empty host ({url})")))
-        }
-        None => Ok(()),
-    }
-}
-
-/// The address from which this machine would speak to the world; nothing is sent.
-fn default_host() -> std::io::Result<String> {
-    let socket = UdpSocket::bind("0.0.0.0:0")?;
-    socket.connect("192.0.2.1:9")?;
-    Ok(socket.local_addr()?.ip().to_string())
-}
-
 fn timing(settings: &Settings) -> Result<(Duration, Duration), String> {
     let heartbeat = settings.uint("heartbeat-interval");
     let election = settings.uint("election-timeout");
@@ -628,200 +497,6 @@ fn timing(settings: &Settings) -> Result<(Duration, Duration), String> {
         ));
     }
     Ok((Duration::from_millis(heartbeat), Duration::from_millis(election)))
-}
-
-fn first_start(settings: &Settings, name: &str, advertise_peer: &[HostUrl]) -> Result<FirstStart, String> {
-    let state = match settings.text("initial-cluster-state").as_str() {
-        "new" => ClusterState::New,
-        "existing" => ClusterState::Existing,
-        other => return Err(format!("unexpected clusterState {other:?}")),
-    };
-    Ok(FirstStart {
-        name: name.to_owned(),
-        state,
-        token: settings.text("initial-cluster-token"),
-        source: source(settings, name, advertise_peer)?,
-        size: usize::try_from(settings.uint("kvorum-discovery-size")).ok().filter(|size| *size > 0),
-        advertise_peer: advertise_peer.to_vec(),
-        managed: settings.bool("kvorum-managed-membership"),
-        await_grant: settings.bool("kvorum-await-founding-grant"),
-        hold: settings.bool("kvorum-hold"),
-        recover: recover(settings)?,
-        max_feature_level: max_feature_level(settings)?,
-        patience: settings
-            .duration("kvorum-discovery-timeout")
-            .positive()
-            .ok_or("--kvorum-discovery-timeout must be above 0, for example 5m")?,
-    })
-}
-
-/// What the flags say about beginning anew, alone.
-fn recover(settings: &Settings) -> Result<Recover, String> {
-    let token = settings.text("kvorum-recover");
-    if !settings.bool("force-new-cluster") {
-        return match token.as_str() {
-            "" => Ok(Recover::No),
-            text => text.parse().map(Recover::With).map_err(|error| format!("--kvorum-recover: {error}")),
-        };
-    }
-    if !token.is_empty() {
-        return Err(
-            "--force-new-cluster and --kvorum-recover cannot be used together; remove one of them".to_owned()
-        );
-    }
-    if settings.bool("kvorum-managed-membership") {
-        return Err("--force-new-cluster cannot be used with --kvorum-managed-membership because it would \
-                    split the cluster; use the operator's quorum-loss recovery (spec.recovery)"
-            .to_owned());
-    }
-    Ok(Recover::Forced)
-}
-
-/// The one flag that lists the members, or leads to the list.
-fn source(settings: &Settings, name: &str, advertise_peer: &[HostUrl]) -> Result<Source, String> {
-    let given = |flag: &str| Some(settings.text(flag)).filter(|text| !text.is_empty());
-    let ways = ["initial-cluster", "discovery", "discovery-endpoints", "discovery-srv"];
-    if ways.iter().filter(|flag| given(flag).is_some()).count() > 1 {
-        return Err(r#"multiple discovery or bootstrap flags are set. Choose one of "initial-cluster", "discovery", "discovery-endpoints" or "discovery-srv""#.to_owned());
-    }
-    if let Some(url) = given("discovery") {
-        if let Some(flag) = asks_for_tls(settings) {
-            return Err(format!(
-                "{flag} applies only to --discovery-endpoints, not to --discovery={url}; to trust a \
-                 private CA, set SSL_CERT_FILE"
-            ));
-        }
-        let proxy = given("discovery-proxy").map(|proxy| parse_proxy(&proxy)).transpose()?;
-        return Ok(Source::DiscoveryV2 { url: ServiceUrl::parse(&url)?, proxy });
-    }
-    if let Some(service) = service_v3(settings)? {
-        return Ok(Source::DiscoveryV3(service));
-    }
-    if let Some(domain) = given("discovery-srv") {
-        return Ok(Source::Srv(SrvSource {
-            domain: domain.trim_end_matches('.').to_owned(),
-            suffix: settings.text("discovery-srv-name"),
-        }));
-    }
-    let alone = || advertise_peer.iter().map(|url| format!("{name}={url}")).collect::<Vec<_>>().join(",");
-    Ok(Source::Listed(given("initial-cluster").unwrap_or_else(alone)))
-}
-
-fn service_v3(settings: &Settings) -> Result<Option<ServiceV3>, String> {
-    let (token, endpoints) = (settings.text("discovery-token"), settings.list("discovery-endpoints"));
-    if token.is_empty() != endpoints.is_empty() {
-        return Err("both --discovery-token and --discovery-endpoints must be set".to_owned());
-    }
-    if endpoints.is_empty() {
-        return Ok(None);
-    }
-    if endpoints.iter().any(|endpoint| endpoint.trim().is_empty()) {
-        return Err("--discovery-endpoints must not contain empty endpoints".to_owned());
-    }
-    let positive = |flag: &str| {
-        let wrong = || format!("--{flag} must be above 0 (set to {})", settings.duration(flag));
-        settings.duration(flag).positive().ok_or_else(wrong)
-    };
-    let timeouts =
-        Timeouts { dial: positive("discovery-dial-timeout")?, call: positive("discovery-request-timeout")? };
-    let (tls, user) = (discovery_tls(settings, &endpoints)?, discovery_user(settings)?);
-    Ok(Some(ServiceV3 { token, endpoints, timeouts, tls, user }))
-}
-
-/// How TLS is spoken to the v3 discovery service, and whether to endpoints without a scheme as well.
-fn discovery_tls(settings: &Settings, endpoints: &[String]) -> Result<Tls, String> {
-    let file = |flag: &str| Some(settings.text(flag)).filter(|path| !path.is_empty()).map(PathBuf::from);
-    let (ca, skip_verify) = (file("discovery-cacert"), settings.bool("discovery-insecure-skip-tls-verify"));
-    let identity = match (file("discovery-cert"), file("discovery-key")) {
-        (Some(certificate), Some(key)) => Some(Identity { certificate, key }),
-        (None, None) => None,
-        _ => return Err("both --discovery-cert and --discovery-key must be set".to_owned()),
-    };
-    let begins = |scheme: &str| endpoints.iter().find(|endpoint| endpoint.trim().starts_with(scheme));
-    let asks = asks_for_tls(settings).or(begins("https://").map(String::as_str));
-    match (asks, begins("http://").or(begins("unix:"))) {
-        (Some(asks), Some(plain)) => Err(format!(
-            "--discovery-endpoints={plain} is plain text, but {asks} requires TLS; use https://HOST:PORT"
-        )),
-        _ => Ok(Tls { ca, identity, skip_verify, by_default: asks.is_some() }),
-    }
-}
-
-/// The flag, if any, that wants TLS to the v3 discovery service whatever its endpoints begin with.
-fn asks_for_tls(settings: &Settings) -> Option<&'static str> {
-    let names = |flag: &str| !settings.text(flag).is_empty();
-    let asks = [
-        ("--discovery-cacert", names("discovery-cacert")),
-        ("--discovery-cert", names("discovery-cert")),
-        ("--discovery-key", names("discovery-key")),
-        ("--discovery-insecure-skip-tls-verify", settings.bool("discovery-insecure-skip-tls-verify")),
-        ("--discovery-insecure-transport=false", !settings.bool("discovery-insecure-transport")),
-    ];
-    asks.into_iter().find_map(|(flag, does)| does.then_some(flag))
-}
-
-/// Whom the v3 discovery service is to take this member for.
-fn discovery_user(settings: &Settings) -> Result<Option<User>, String> {
-    let (user, password) = (settings.text("discovery-user"), settings.text("discovery-password"));
-    match (user.split_once(':'), user.is_empty(), password.is_empty()) {
-        (_, true, true) => Ok(None),
-        (_, true, false) => Err("--discovery-password needs --discovery-user".to_owned()),
-        (_, false, false) => Ok(Some(User { name: user, password })),
-        (Some((name, password)), false, true) if !name.is_empty() && !password.is_empty() => {
-            Ok(Some(User { name: name.to_owned(), password: password.to_owned() }))
-        }
-        (_, false, true) => Err("--discovery-user has no password; set --discovery-password=PASSWORD or \
-                              --discovery-user=NAME:PASSWORD"
-            .to_owned()),
-    }
-}
-
-/// The name servers to ask instead of the system's; a port may be left out.
-fn name_servers(settings: &Settings) -> Result<Vec<SocketAddr>, String> {
-    let parse = |text: &String| {
-        let address = text.parse().or_else(|_| text.parse().map(|ip: IpAddr| SocketAddr::new(ip, 53)));
-        address.map_err(|_| format!("--kvorum-name-servers={text}: expected IP or IP:PORT"))
-    };
-    settings.list("kvorum-name-servers").iter().map(parse).collect()
-}
-
-fn min_retention(settings: &Settings) -> Result<Option<AutoCompaction>, String> {
-    use AutoCompaction::{Periodic, Revision};
-    const FLAG: &str = "kvorum-auto-compaction-min-retention";
-    let text = settings.text(FLAG);
-    match (retention(settings, FLAG), retention(settings, "auto-compaction-retention")?) {
-        (Ok(None), _) if !text.starts_with('-') => Ok(None),
-        (Ok(Some(Periodic(floor))), Some(Periodic(usual))) if floor <= usual => Ok(Some(Periodic(floor))),
-        (Ok(Some(Revision(floor))), Some(Revision(usual))) if floor <= usual => Ok(Some(Revision(floor))),
-        _ => Err(format!(
-            "--{FLAG}={text}: use a value from 0 to --auto-compaction-retention, which is {:?}",
-            settings.text("auto-compaction-retention")
-        )),
-    }
-}
-
-fn retention(settings: &Settings, flag: &str) -> Result<Option<AutoCompaction>, String> {
-    let mode = settings.text("auto-compaction-mode");
-    let retention = match settings.text(flag) {
-        text if text.is_empty() => "0".to_owned(),
-        text => text,
-    };
-    let nanos = match (mode.as_str(), retention.parse::<i64>()) {
-        ("periodic", Ok(hours)) if hours >= 0 => hours.saturating_mul(3_600_000_000_000),
-        ("revision", Ok(revisions)) if revisions >= 0 => revisions,
-        ("periodic" | "revision", _) => {
-            GoDuration::parse(&retention).map(|duration| duration.nanos).ok_or_else(|| {
-                format!("error parsing CompactionRetention: time: invalid duration {retention:?}")
-            })?
-        }
-        ("", _) => return Err("undefined auto-compaction-mode".to_owned()),
-        _ => return Err(format!("unknown auto-compaction-mode {mode:?}")),
-    };
-    Ok(match (mode.as_str(), u64::try_from(nanos)) {
-        (_, Ok(0) | Err(_)) => None,
-        ("revision", Ok(_)) => Some(AutoCompaction::Revision(nanos)),
-        (_, Ok(nanos)) => Some(AutoCompaction::Periodic(Duration::from_nanos(nanos))),
-    })
 }
 
 /// What etcd checks of features that have no effect here.

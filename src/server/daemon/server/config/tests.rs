@@ -1,5 +1,9 @@
 //! Settings that go together, and those that do not, in etcd's words.
 
+use kvorum_bootstrap::discovery::ServiceV3;
+use kvorum_bootstrap::{ClusterState, Source};
+use kvorum_client::Timeouts;
+
 use super::*;
 
 fn load(line: &str) -> Result<Config, NotStarted> {
