@@ -1,9 +1,10 @@
 //! The reported size and the warning before the space quota is reached.
 
+use kvorum_api::AutoGrowStatus;
 use kvorum_core::space::{Forecast, Limit, Usage};
 
 use super::*;
-use crate::observed::MemberSpace;
+use crate::observed::{Growth, MemberSpace};
 
 #[test]
 fn size_and_warning_change_only_beyond_their_margins() {
@@ -91,5 +92,27 @@ fn while_puts_fail_the_advice_helps_at_once() {
         assert_eq!(status.capacity.unwrap().full_time.unwrap().0 <= observed.now, used == 99);
         let message = status.next_step.unwrap().message;
         assert!(message.contains(advice), "{message}");
+    }
+}
+
+#[test]
+fn a_pending_size_names_the_field_that_requested_it() {
+    for (declared, grown, cause) in [
+        ("5Gi", None, r#"spec.storage.size "5Gi""#),
+        ("5Gi", Some("10Gi"), r#"status.autoGrow.size "10Gi""#),
+        ("20Gi", Some("10Gi"), r#"spec.storage.size "20Gi""#),
+    ] {
+        let mut observed = look(&[]);
+        observed.spec.storage.size = declared.to_owned();
+        observed.status.auto_grow =
+            grown.map(|size| AutoGrowStatus { size: Some(size.to_owned()), ..AutoGrowStatus::default() });
+        crate::space::apply(&mut observed.spec.storage, Some(&observed.status), 0.0, 0.0);
+        let name = observed.member(1);
+        observed.disks.get_mut(&name).unwrap().smaller = Some(Growth::Growing);
+
+        let report = told_of(&observed);
+        holds(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::Maintaining);
+        let ready = report.status.conditions.iter().find(|condition| condition.kind == ConditionType::Ready);
+        assert_eq!(ready.unwrap().message, format!("{cause} is not yet applied to db-1"));
     }
 }
