@@ -14,12 +14,14 @@ use kvorum_proto::{etcdserverpb as pb, kvorumpb};
 use kvorum_state::apply::Command;
 use kvorum_state::auth::{Identity, ROOT};
 use kvorum_state::standby::{CopyLag, Import, Mode, Observation, Request, Route, Step};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::{Forwarder, RETRY_INTERVAL, throttle};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A held write waits at most this much longer than its handover.
+const MODE_INTERVAL: Duration = Duration::from_millis(10);
 /// Well below etcd's shortest TTL.
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(250);
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -55,14 +57,13 @@ fn needs_supervision(forwarder: &Forwarder) -> bool {
 
 /// Wakes held requests and watch streams, until the switch has ended.
 async fn publish_changes(forwarder: &Forwarder) {
-    let (mut status, mut published) = (forwarder.consensus.handle.subscribe(), None);
+    let mut published = None;
     while needs_supervision(forwarder) {
         let epoch = forwarder.state().route().map(|route| route.epoch);
         if std::mem::replace(&mut published, epoch) != epoch {
             forwarder.changes.send_replace(());
         }
-        // The status includes the applied index.
-        let _ = timeout(RETRY_INTERVAL, status.changed()).await;
+        sleep(if epoch.is_some() { MODE_INTERVAL } else { RETRY_INTERVAL }).await;
     }
     forwarder.changes.send_replace(());
 }
