@@ -74,12 +74,24 @@ impl Monitor {
         let mut tick = self.host.interval(self.timing.heartbeat.min(TICK_MAX));
         // A tick has run since the last wake-up from idle.
         let mut has_ticked = false;
+        let mut last_election = None;
         loop {
             let is_idle = self.update(&metrics.borrow_watched(), &mut observed) && has_ticked;
             let idle_tick = self.host.next_tick(self.idle_period(&observed));
+            let next_election = async {
+                while WatchReceiver::changed(&mut elections).await.is_ok() {
+                    let mut current = elections.borrow_watched().clone();
+                    // Every append changes this field, and publishing the status wakes the API thread.
+                    current.last_leader_contact = None;
+                    if last_election.replace(current) != last_election {
+                        return true;
+                    }
+                }
+                false
+            };
             tokio::select! {
-                changed = WatchReceiver::changed(&mut elections) => {
-                    if changed.is_err() {
+                is_running = next_election => {
+                    if !is_running {
                         // openraft has exited. Its last metrics hold the reason, unless it ended abruptly.
                         self.update(&metrics.borrow_watched(), &mut observed);
                         if !self.stop.is_cancelled() {
