@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use futures::future::join_all;
 use kvorum_client::{Client, Consistency, ErrorKind, MemberState, ServerKind};
 use kvorum_core::feature::FeatureLevel;
-use kvorum_core::space::{Limit, PeerFree, scale};
+use kvorum_core::space::{Limit, PeerFree};
 use kvorum_core::types::MemberId;
 use kvorum_proto::etcdserverpb::{Member, StatusResponse};
 use kvorum_proto::kvorumpb::{TenantListRequest, TenantStatus};
@@ -103,6 +103,33 @@ impl Demand {
             Limit::Memory if level == Some(FeatureLevel::BASE) => self.index_bytes + self.bytes,
             Limit::Memory => self.index_bytes,
         }
+    }
+}
+
+/// The free space that tenants share, on the voters that have the least.
+#[derive(Clone, Copy, Default)]
+struct SharedSpace {
+    quota_free: Option<u64>,
+    disk_free: Option<u64>,
+    /// The compressed size of the store.
+    stored_bytes: Option<u64>,
+}
+
+impl SharedSpace {
+    fn include(&mut self, state: &MemberState) {
+        self.quota_free =
+            list_free_space(state).filter_map(|free| free.quota_bytes).chain(self.quota_free).min();
+        self.disk_free = list_free_space(state).filter_map(|free| free.disk_bytes).min();
+        self.stored_bytes =
+            state.limits.iter().find(|usage| usage.limit == Limit::Disk).map(|disk| disk.used_bytes);
+    }
+
+    /// Returns what a tenant of `total` bytes may add. As in the server, it gets 80% of what the others leave.
+    fn left_for(self, total: u64) -> u64 {
+        let left = |used: u64, free: Option<u64>| {
+            free.map_or(u64::MAX, |free| (used.saturating_add(free) / 5 * 4).saturating_sub(used))
+        };
+        left(total, self.quota_free).min(left(total.min(self.stored_bytes.unwrap_or(total)), self.disk_free))
     }
 }
 
@@ -243,7 +270,8 @@ async fn check_member(member: Client, writes: &[&Write], demand: Demand) -> Resu
         quota => quota,
     };
     let mut spaces = Vec::from_iter(check_quota(&status, quota, kind, demand));
-    let mut cluster_free = spaces.first().map(|quota| quota.free);
+    let mut shared =
+        SharedSpace { quota_free: spaces.first().map(|quota| quota.free), ..SharedSpace::default() };
     let tenants = match member.call(&TenantListRequest { serializable: true, permitted_only: true }).await {
         Err(error) if matches!(error.kind(), ErrorKind::Unimplemented | ErrorKind::FeatureLevelTooLow) => {
             Vec::new()
@@ -261,13 +289,9 @@ async fn check_member(member: Client, writes: &[&Write], demand: Demand) -> Resu
                 usage.limit_bytes.saturating_sub(usage.used_bytes),
             ));
         }
-        if let Some(disk) = state.limits.iter().find(|usage| usage.limit == Limit::Disk) {
-            let free = disk.limit_bytes.saturating_sub(disk.used_bytes);
-            let uncompressed = scale(free, status.db_size_in_use.unsigned_abs(), disk.used_bytes);
-            cluster_free = Some(uncompressed.min(cluster_free.unwrap_or(u64::MAX)));
-        }
+        shared.include(state);
     }
-    spaces.extend(tenants.iter().filter_map(|status| check_tenant(status, writes, cluster_free)).flatten());
+    spaces.extend(tenants.iter().filter_map(|status| check_tenant(status, writes, shared)).flatten());
     for space in spaces.iter_mut().chain(reports.values_mut().flatten()) {
         space.endpoint = member.endpoints().collect();
     }
@@ -294,19 +318,8 @@ async fn check_member(member: Client, writes: &[&Write], demand: Demand) -> Resu
 /// Returns the limits of each member that `state` shows. That includes its sender, because a load balancer can send the
 /// status request to another member.
 fn check_reports(state: &MemberState, demand: Demand) -> BTreeMap<u64, Vec<Space>> {
-    let own_free = |limit: Limit| {
-        let usage = state.limits.iter().find(|usage| usage.limit == limit)?;
-        Some(usage.limit_bytes.saturating_sub(usage.used_bytes))
-    };
-    let sender = state.position.member_id.parse::<MemberId>().ok().filter(|_| !state.limits.is_empty());
-    let own = sender.map(|member| PeerFree {
-        member,
-        quota_bytes: own_free(Limit::Quota),
-        disk_bytes: own_free(Limit::Disk),
-        memory_bytes: own_free(Limit::Memory),
-    });
     let mut reports = BTreeMap::new();
-    for peer in state.peer_limits.iter().flatten().chain(&own) {
+    for peer in list_free_space(state) {
         let limits = [
             (Limit::Quota, peer.quota_bytes),
             (Limit::Disk, peer.disk_bytes),
@@ -319,6 +332,11 @@ fn check_reports(state: &MemberState, demand: Demand) -> BTreeMap<u64, Vec<Space
         reports.insert(peer.member.0, Vec::from_iter(spaces));
     }
     reports
+}
+
+fn list_free_space(state: &MemberState) -> impl Iterator<Item = PeerFree> {
+    let own = state.position.member_id.parse().ok().and_then(|member| PeerFree::of(member, &state.limits));
+    state.peer_limits.iter().flatten().copied().chain(own)
 }
 
 /// etcd before 3.6 has no quota in its status.
@@ -347,15 +365,13 @@ fn stored_bytes(write: &Write) -> Option<u64> {
 }
 
 /// Returns `None` unless the plan puts keys of this tenant, and the member has counted them against a quota.
-fn check_tenant(status: &TenantStatus, writes: &[&Write], cluster_free: Option<u64>) -> Option<[Space; 2]> {
+fn check_tenant(status: &TenantStatus, writes: &[&Write], shared: SharedSpace) -> Option<[Space; 2]> {
     let (tenant, usage) = (status.tenant.as_ref()?, status.usage.as_ref()?);
     let (quota, total) = (tenant.quota_bytes?, usage.live_bytes + usage.history_bytes);
     let writes = &writes[writes.partition_point(|write| write.key[..] < tenant.prefix[..])..];
     let writes = &writes[..writes.partition_point(|write| write.key.starts_with(&tenant.prefix))];
     let added = writes.iter().filter_map(|write| stored_bytes(write)).reduce(u64::saturating_add)?;
-    // A tenant gets at most 80% of what the others leave of the cluster's quota and of the disk.
-    let share = cluster_free.map_or(u64::MAX, |free| total.saturating_add(free) / 5 * 4);
-    let total_max = share.min(quota + tenant.history_quota_bytes.unwrap_or(quota));
+    let total_max = quota + tenant.history_quota_bytes.unwrap_or(quota);
     let space = |name: &str, needed, free, counts_history| Space {
         limit: format!("{name} of tenant {:?}", tenant.name),
         needed,
@@ -367,7 +383,7 @@ fn check_tenant(status: &TenantStatus, writes: &[&Write], cluster_free: Option<u
     };
     Some([
         space("quota", peak_growth(writes), quota.saturating_sub(usage.live_bytes), false),
-        space("quota with history", added, total_max.saturating_sub(total), true),
+        space("quota with history", added, total_max.saturating_sub(total).min(shared.left_for(total)), true),
     ])
 }
 
