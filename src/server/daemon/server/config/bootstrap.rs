@@ -39,7 +39,7 @@ pub(super) fn first_start(
     })
 }
 
-/// What the flags say about beginning anew, alone.
+/// Parses the flags that force a new one-member cluster.
 fn recover(settings: &Settings) -> Result<Recover, String> {
     let token = settings.text("kvorum-recover");
     if !settings.bool("force-new-cluster") {
