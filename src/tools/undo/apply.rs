@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::cluster::{Cluster, RETRY_DELAY, RETRY_TIME};
 use crate::creations::{Creation, Creations};
-use crate::{Drift, Kind, Plan, Result, State, Undo, Version, Write, space};
+use crate::{Drift, Kind, Plan, Result, Space, State, Undo, Version, Write, space};
 
 /// A third of etcd's default limit. A larger value is sent alone.
 const TRANSACTION_BYTES: u64 = 512 << 10;
@@ -177,18 +177,22 @@ impl<'a> Writer<'a> {
     }
 
     /// Fails if other clients have taken the space that the remaining writes need. They may use the spare part that the
-    /// first check left them. As in that check, limits that cannot be read do not stop the undo.
+    /// first check left them.
     async fn check_space(&mut self) -> Result<()> {
         let start = Instant::now();
         if self.next_space_check.is_none_or(|due| start < due) {
             return Ok(());
         }
         let limits =
-            space::recheck(&self.cluster.client, &self.cluster.other_members, self.queue.make_contiguous())
+            space::recheck(&self.cluster.client, &self.cluster.space_baseline, self.queue.make_contiguous())
                 .await;
         self.next_space_check =
             Some(Instant::now() + SPACE_CHECK_INTERVAL.max(start.elapsed() * WRITE_TIME_FACTOR));
         match limits.into_iter().find(|space| space.needed > space.free) {
+            Some(Space { limit, member: Some(id), .. }) => Err(Reason::ClusterUnavailable.error(format!(
+                "the remaining keys no longer fit the {limit} of member {id}. If that member is down, start it before \
+                 the next run. Do not compact yet: that run shows how to free space safely"
+            ))),
             Some(space) => Err(Reason::ClusterUnavailable.error(format!(
                 "the remaining keys no longer fit the {}. Do not compact yet: the next run shows how to free space safely",
                 space.limit

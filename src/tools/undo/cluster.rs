@@ -16,6 +16,7 @@ use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 use crate::continuity::parse_start_time;
+use crate::space::Baseline;
 use crate::{Coverage, Result, Revisions, Searched, Source, Version};
 
 const SAMPLED_KEYS: i64 = 256;
@@ -27,8 +28,7 @@ pub(crate) const RETRY_TIME: Duration = Duration::from_secs(30);
 
 pub(crate) struct Cluster {
     pub client: Client,
-    /// The members outside the client's endpoints that responded to the space check.
-    pub other_members: Vec<Client>,
+    pub space_baseline: Baseline,
     /// A key that the user may read.
     probe: Bytes,
     /// The position when the command started. It is what "now" means.
@@ -47,7 +47,13 @@ impl Cluster {
     pub(crate) async fn open(client: Client, range: &KeyRange) -> Result<Self> {
         let request = pb::RangeRequest { count_only: true, ..range_request(range, 0) };
         let start = position(client.range(&request).await.map_err(read_error)?);
-        Ok(Self { client, other_members: Vec::new(), probe: request.key, start, timeline: OnceCell::new() })
+        Ok(Self {
+            client,
+            space_baseline: Baseline::default(),
+            probe: request.key,
+            start,
+            timeline: OnceCell::new(),
+        })
     }
 
     pub(crate) async fn head(&self) -> Result<Position> {

@@ -21,6 +21,7 @@ mod history;
 mod lineage;
 mod past;
 mod plan;
+mod projection;
 mod state;
 mod store;
 mod undo;

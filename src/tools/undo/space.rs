@@ -15,6 +15,7 @@ use kvorum_proto::kvorumpb::{TenantListRequest, TenantStatus};
 use serde::Serialize;
 
 use crate::cluster::MEMBER_TIMEOUT;
+use crate::projection::{Readings, project_missing};
 use crate::{Kind, Write};
 
 /// What a stored version needs beside its key and value, rounded up.
@@ -59,6 +60,14 @@ pub struct SpaceCheck {
     pub unchecked: Vec<String>,
     /// The plan must not be written without the user's override, because of `unchecked`.
     pub needs_override: bool,
+}
+
+/// What [`recheck`] needs of the first check.
+#[derive(Default)]
+pub(crate) struct Baseline {
+    /// The members outside the client's endpoints that responded.
+    others: Vec<Client>,
+    readings: Readings,
 }
 
 /// The limits of one member.
@@ -134,7 +143,7 @@ impl SharedSpace {
 }
 
 impl Space {
-    fn of_cluster(limit: Limit, needed: u64, free: u64) -> Self {
+    pub(crate) fn of_cluster(limit: Limit, needed: u64, free: u64) -> Self {
         Self {
             limit: limit.to_string(),
             needed,
@@ -147,10 +156,10 @@ impl Space {
     }
 }
 
-/// Checks all members. It also returns those that responded outside the client's endpoints, for [`recheck`].
-pub(crate) async fn check(client: &Client, writes: &[&Write]) -> (SpaceCheck, Vec<Client>) {
+/// Checks all members.
+pub(crate) async fn check(client: &Client, writes: &[&Write]) -> (SpaceCheck, Baseline) {
     if writes.is_empty() {
-        return (SpaceCheck { limits: Some(Vec::new()), ..SpaceCheck::default() }, Vec::new());
+        return (SpaceCheck { limits: Some(Vec::new()), ..SpaceCheck::default() }, Baseline::default());
     }
     let (client, demand) =
         (client.clone().patient(false).with_call_timeout(MEMBER_TIMEOUT), Demand::of(writes));
@@ -200,19 +209,23 @@ pub(crate) async fn check(client: &Client, writes: &[&Write]) -> (SpaceCheck, Ve
     let needs_override =
         !unchecked.is_empty() && demand.bytes > UNCHECKED_BYTES_MAX && !deletes_under_alarm(&checked, demand);
     let limits = if checked.is_empty() { None } else { Some(find_tightest(&checked, demand)) };
-    (SpaceCheck { limits, unchecked, needs_override }, others)
+    (SpaceCheck { limits, unchecked, needs_override }, Baseline { others, readings: list_readings(&checked) })
 }
 
-/// Checks the endpoints, `others` and the voters that they report again. It leaves out a member that has become unknown,
-/// so that an undo outlasts a failover. It dials no further members, because each check through a port-forward would
-/// then wait for them.
-pub(crate) async fn recheck(client: &Client, others: &[Client], writes: &[&Write]) -> Vec<Space> {
+/// Returns the limits of all members again. Those of a member that has stopped responding are estimated, so that an
+/// undo outlasts a failover. It dials no further members, because each check through a port-forward would wait for them.
+pub(crate) async fn recheck(client: &Client, baseline: &Baseline, writes: &[&Write]) -> Vec<Space> {
     let (client, demand) =
         (client.clone().patient(false).with_call_timeout(MEMBER_TIMEOUT), Demand::of(writes));
-    let members: Vec<Client> = client.each().chain(others.to_vec()).collect();
+    let members: Vec<Client> = client.each().chain(baseline.others.clone()).collect();
     let results = join_all(members.into_iter().map(|member| check_member(member, writes, demand))).await;
     let checked: Vec<MemberSpace> = results.into_iter().flatten().collect();
-    find_tightest(&checked, demand)
+    if deletes_under_alarm(&checked, demand) {
+        return Vec::new();
+    }
+    let mut limits = find_tightest(&checked, demand);
+    limits.extend(project_missing(&baseline.readings, &list_readings(&checked)));
+    limits
 }
 
 /// Such a plan needs no space check: puts fail already, and deleting is the way out of a full cluster.
@@ -225,16 +238,24 @@ fn is_read(members: &[MemberSpace], id: u64) -> bool {
     members.iter().any(|member| member.ids.1 == id && member.state_error.is_none())
 }
 
+/// Returns each limit of each member. If one was read twice, the lower reading counts.
+fn list_readings(members: &[MemberSpace]) -> Readings {
+    // A member's own response is newer than a report, which may be from before a compaction.
+    let reports = members.iter().flat_map(|member| &member.reports).filter(|(id, _)| !is_read(members, **id));
+    let own = members.iter().map(|member| (&member.ids.1, &member.spaces));
+    let mut all =
+        Vec::from_iter(reports.chain(own).flat_map(|(id, spaces)| spaces.iter().map(|space| (*id, space))));
+    all.sort_by_key(|(_, space)| std::cmp::Reverse(space.free));
+    all.into_iter().map(|(id, space)| ((id, space.limit.clone()), space.clone())).collect()
+}
+
 /// Returns each limit at the member on which it is tightest.
 fn find_tightest(members: &[MemberSpace], demand: Demand) -> Vec<Space> {
     if deletes_under_alarm(members, demand) {
         return Vec::new();
     }
-    // A member's own response is newer than a report, which may be from before a compaction.
-    let reports = members.iter().flat_map(|member| &member.reports).filter(|(id, _)| !is_read(members, **id));
-    let own = members.iter().flat_map(|member| &member.spaces);
-    let mut all = Vec::from_iter(reports.flat_map(|(_, spaces)| spaces).chain(own).cloned());
-    all.sort_by_key(|space| std::cmp::Reverse(space.free));
+    let mut all = Vec::from_iter(list_readings(members).into_values());
+    all.sort_by_key(|space| (std::cmp::Reverse(space.free), space.member.is_none()));
     BTreeMap::from_iter(all.into_iter().map(|space| (space.limit.clone(), space))).into_values().collect()
 }
 

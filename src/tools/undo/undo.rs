@@ -250,8 +250,8 @@ impl Undo {
         let remaining =
             Vec::from_iter(plan.writes.iter().filter(|write| !drift.changes.contains_key(&write.key)));
         let cluster = &mut self.target().cluster;
-        let (check, others) = space::check(&cluster.client, &remaining).await;
-        cluster.other_members = others;
+        let (check, baseline) = space::check(&cluster.client, &remaining).await;
+        cluster.space_baseline = baseline;
         check
     }
 

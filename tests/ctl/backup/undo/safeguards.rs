@@ -273,3 +273,39 @@ fn an_undo_stops_if_another_client_takes_its_space() {
         assert_eq!(values(&member).await.len(), 52);
     });
 }
+
+#[test]
+fn an_undo_continues_without_a_member_but_stops_before_it_outgrows_it() {
+    for is_etcd in [false, true] {
+        kvorum_test(LIMIT, async |ctx| {
+            let server = if is_etcd { etcd() } else { ctx.server.clone() };
+            let mut cluster =
+                Cluster::prepare(ctx, ClusterConfig { server, members: 3, ..ClusterConfig::default() });
+            let quota = if is_etcd { 5_000_000 } else { 2_600_000 };
+            cluster.members[2].flags.push(format!("--quota-backend-bytes={quota}"));
+            cluster.start().await;
+            cluster.move_leader_to(0).await;
+            let [member, _, small] = &mut cluster.members[..] else { unreachable!() };
+            let (ctl, id) = (Ctl::without_store(ctx, member), small.id().await);
+            for index in 0..100 {
+                put(member, &format!("a/{index}"), 10_000).await;
+            }
+            let confirm = ctl.plan("undo a/ --dest-prefix=b/").await;
+            let child = ctl.command(&format!("{confirm} --rate=1")).spawn().unwrap();
+            let wait_for_writes = async |count: usize| {
+                let goal = values(member).await.len() + count;
+                until("more writes", LIMIT, async || holds(values(member).await.len() >= goal, goal)).await;
+            };
+            wait_for_writes(1).await;
+            small.kill();
+            wait_for_unchecked(&ctl, 1).await;
+            wait_for_writes(2).await;
+            while member.client().status().await.unwrap().db_size < quota - 400_000 {
+                put(member, "c", 100_000).await;
+            }
+            let output = child.wait_with_output().await.unwrap();
+            let expected = format!("no longer fit the space quota of member {id}");
+            assert_contains(&String::from_utf8_lossy(&output.stderr), &[expected.as_str()]);
+        });
+    }
+}
