@@ -110,11 +110,11 @@ result_of() { cat "$results/$1" 2>/dev/null || echo "NOT-RUN 0"; }
 
 print_table() {
   local part result seconds total=0 passed=0
-  printf '\nKvorum %s, files %s\n\n| %-22s | %-7s | %7s |\n' "$version" "${results##*/}" Part Result Seconds
-  echo "|------------------------|---------|--------:|"
+  printf '\nKvorum %s, files %s\n\n| %-23s | %-7s | %7s |\n' "$version" "${results##*/}" Part Result Seconds
+  echo "|-------------------------|---------|--------:|"
   for part in "${parts[@]}"; do
     read -r result seconds _ < <(result_of "$part")
-    printf '| %-22s | %-7s | %7d |\n' "$part" "${result/-/ }" "$seconds"
+    printf '| %-23s | %-7s | %7d |\n' "$part" "${result/-/ }" "$seconds"
     total=$((total + seconds))
     [[ $result != passed ]] || passed=$((passed + 1))
   done

@@ -17,11 +17,11 @@ runs() { [[ $(xargs <runs) == "$1" ]] || fail "the first part ran on '$(xargs <r
 refuses "has no release files" "${check[@]}"
 release a
 refuses "PART is 'third'" "${check[@]}" third
-refuses "| second                 | NOT RUN |" "${check[@]}" install
+refuses "| second                  | NOT RUN |" "${check[@]}" install
 echo 'false; echo continued' >second.sh
-refuses "| second                 | FAILED  |" "${check[@]}"
+refuses "| second                  | FAILED  |" "${check[@]}"
 echo 'echo "skipped: needs root"' >second.sh
-refuses "| second                 | SKIPPED |" "${check[@]}"
+refuses "| second                  | SKIPPED |" "${check[@]}"
 
 # shellcheck disable=SC2016  # the part expands the variables
 echo 'sleep 600 & echo $! >"$STATE/sleeper"; wait' >second.sh
@@ -33,7 +33,7 @@ kill "$running"
 ! wait "$running" || fail "an interrupted check succeeded"
 has_ended() { ! grep -qs '^State:.[RSD]' "/proc/$1/status"; }
 wait_for interrupted.log has_ended "$(cat sleeper)"
-refuses "| second                 | NOT RUN |" "${check[0]}" --status files results
+refuses "| second                  | NOT RUN |" "${check[0]}" --status files results
 
 echo true >second.sh
 prints "2 passed, 0 failed" "${check[@]}"
