@@ -141,6 +141,33 @@ fn bootstrap_flags_are_ignored_once_there_are_data() {
 }
 
 #[test]
+fn a_learner_is_promoted_only_once_the_data_fits_its_quota() {
+    kvorum_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
+        cluster.put("large", &"v".repeat(1 << 20)).await;
+        let follower = (cluster.leadership().await.leader + 1) % 3;
+        let client = cluster.members[follower].client().clone();
+        let peer_url = cluster.prepare_joining().peer_url.clone();
+        let learner = add_member(&client, &peer_url, Role::Learner).await;
+        cluster.members[3].flags.push("--quota-backend-bytes=900000".into());
+        cluster.members[3].start();
+        until("the refusal", WAIT_TIMEOUT, async || {
+            let error = client.promote_member(learner, None).await.unwrap_err().to_string();
+            holds(error.contains("its space quota is 900000 bytes"), &error)
+        })
+        .await;
+        cluster.put("key", "1").await;
+
+        cluster.members[3].kill();
+        cluster.members[3].flags.pop();
+        cluster.members[3].start();
+        promote_member(&client, learner).await;
+        cluster.put("key", "2").await;
+        assert!(client.alarms().await.unwrap().alarms.is_empty());
+    });
+}
+
+#[test]
 fn a_learner_joins_catches_up_and_is_promoted() {
     server_test(Duration::from_secs(60), async |ctx| {
         let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;

@@ -2,6 +2,7 @@
 
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::Refusal;
+use kvorum_core::space::Limit;
 use kvorum_state::apply::Rejection;
 
 /// The variants follow etcd's errors of the same names; `rpc::status` gives them their texts and codes.
@@ -77,6 +78,12 @@ pub enum Error {
          per transaction"
     )]
     CopyTooLarge { bytes: u64, allowed: u64 },
+    #[doc(hidden)]
+    #[error(
+        "the learner would raise the NOSPACE alarm as a voter: its {limit} is {allowed} bytes, and the data takes \
+         {used}; restart it with the --quota-backend-bytes and the memory limit of the voters, and promote it again"
+    )]
+    LearnerTooSmall { limit: Limit, used: u64, allowed: u64 },
 }
 
 /// Why this member cannot continue. Its process must exit.

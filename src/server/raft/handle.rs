@@ -191,6 +191,15 @@ impl Handle {
         self.parts.changes.change(&change, condition).await
     }
 
+    /// Checks that the data fits a learner's quota and memory limit.
+    ///
+    /// # Errors
+    /// [`Error::LearnerTooSmall`], or [`Error::Refused`] if the learner does not respond.
+    #[doc(hidden)]
+    pub async fn admit_voter(&self, learner: MemberId) -> Result<(), Error> {
+        self.parts.admission.capacity.admit_voter(learner).await
+    }
+
     /// Moves the leadership to a voter.
     ///
     /// # Errors

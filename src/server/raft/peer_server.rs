@@ -207,8 +207,13 @@ impl ControlService {
                     is_fit: own.is_fit(),
                     lacks_space: own.lacks_space,
                     progress: Some(self.stall.progress()),
-                    // A stuck member raises no alarm.
-                    ceilings: if own.is_stuck { Some(Ceilings::default()) } else { self.capacity.ceilings() },
+                    // A stuck member raises no alarm, but its quota and memory limit apply again once it recovers.
+                    ceilings: match self.capacity.ceilings() {
+                        ceilings if own.is_stuck => {
+                            Some(Ceilings { disk: None, ..ceilings.unwrap_or_default() })
+                        }
+                        ceilings => ceilings,
+                    },
                     needed: self
                         .capacity
                         .holds

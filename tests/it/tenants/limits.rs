@@ -108,6 +108,35 @@ fn the_lowest_memory_limit_of_any_voter_counts_from_the_first_write() {
     outgrow_another_member("--kvorum-memory-limit-bytes=134217728", 31, "its share of the index memory");
 }
 
+#[test]
+fn the_quota_of_a_voter_that_is_down_counts_after_the_restart_of_another() {
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::prepare(ctx, ClusterConfig { members: 5, ..ClusterConfig::steady() });
+        cluster.members[0].flags.push("--quota-backend-bytes=900000".into());
+        cluster.start().await;
+        cluster.move_leader_to(1).await;
+        for member in &cluster.members {
+            member.wait_for_level(FeatureLevel::LATEST).await;
+            set(member.client(), "a", 1 << 30).await;
+            put(member.client(), "/a/small", 100).await.unwrap();
+        }
+        cluster.members[0].kill();
+        cluster.members[2].kill();
+        cluster.members[2].start();
+        cluster.members[2].ready().await;
+        let client = cluster.members[2].client();
+        // The branch is charged but never taken, so an attempt before the next report stores nothing.
+        let request =
+            Some(pb::request_op::Request::RequestPut(put_request("/a/large", &"v".repeat(1 << 20))));
+        let probe = pb::TxnRequest { failure: vec![pb::RequestOp { request }], ..Default::default() };
+        let error =
+            until("the refusal", LIMIT, async || client.txn(&probe).await.err().ok_or("accepted".to_owned()))
+                .await;
+        assert_has(&refusal(error), "its share of the cluster's space quota");
+        put(client, "/a/small", 100).await.unwrap();
+    });
+}
+
 /// Sends a write that fits every member but the one with `flag`.
 fn outgrow_another_member(flag: &str, long_keys: usize, expected: &str) {
     kvorum_test(LIMIT, async |ctx| {

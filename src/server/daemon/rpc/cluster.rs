@@ -66,7 +66,12 @@ impl Cluster {
         self: Arc<Self>,
         call: Call<pb::MemberPromoteRequest>,
     ) -> Result<pb::MemberPromoteResponse, Status> {
-        let members = self.change(&call, Change::Promote(MemberId(call.message.id))).await?;
+        let learner = MemberId(call.message.id);
+        // The operator gives all members the same limits.
+        if self.strict && !self.by_manager(&call)? {
+            self.handle.admit_voter(learner).await.map_err(status::of_raft)?;
+        }
+        let members = self.change(&call, Change::Promote(learner)).await?;
         Ok(pb::MemberPromoteResponse { header: self.headers.without_revision(), members })
     }
 

@@ -279,6 +279,9 @@ pub(super) fn of_raft(error: raft::Error) -> Status {
         raft::Error::DamagedValue { .. } => {
             with_reason(Code::Unavailable, ReasonCode::Repairing, &error.to_string())
         }
+        raft::Error::LearnerTooSmall { .. } => {
+            with_reason(Code::FailedPrecondition, ReasonCode::LearnerNotReady, &error.to_string())
+        }
         raft::Error::SteppedAside => {
             with_reason(Code::Unavailable, ReasonCode::SteppedAside, &error.to_string())
         }

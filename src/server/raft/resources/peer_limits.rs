@@ -1,12 +1,20 @@
-//! Asks the other voters for their ceilings while there are tenants. [`super::shared_limits`] has the rules.
+//! Asks the other voters for their ceilings while there are tenants, and a learner before its promotion.
+//! [`super::shared_limits`] has the rules.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use kvorum_core::membership::Refusal;
 use kvorum_core::types::MemberId;
 use kvorum_state::tenant::Free;
 use tokio::time::{Instant, sleep};
 
 use super::capacity::CapacityCheck;
+use super::shared_limits::find_outgrown;
+use crate::error::Error;
+
+/// A learner that has just started may be connected only to the leader. This covers several attempts to dial it.
+const LEARNER_WAIT: Duration = Duration::from_millis(500);
 
 impl CapacityCheck {
     pub(crate) fn free_space(&self) -> Free {
@@ -30,6 +38,30 @@ impl CapacityCheck {
             }
             self.capacity.peers_due.notify_one();
             polled.await;
+        }
+    }
+
+    /// Fails if this learner would raise the alarm as a voter, or does not respond. The leader checks all other rules.
+    pub(crate) async fn admit_voter(&self, id: MemberId) -> Result<(), Error> {
+        let is_learner = self.state.members().get(id).is_some_and(|member| member.is_learner);
+        if !is_learner || id == self.me {
+            return Ok(());
+        }
+        let deadline = Instant::now() + LEARNER_WAIT;
+        let report = loop {
+            match self.peers.ask_fitness([id]).await.remove(&id) {
+                Some(report) => break report,
+                None if Instant::now() >= deadline => return Err(Refusal::LearnerNotReady.into()),
+                None => sleep(LEARNER_WAIT / 10).await,
+            }
+        };
+        // Kvorum 0.4 reports no ceilings.
+        let Some(learner) = report.ceilings else { return Ok(()) };
+        let own = self.capacity.ceilings().unwrap_or_default();
+        let in_use = self.state.store().size_in_use_in_bytes();
+        match find_outgrown(learner, own, in_use, self.index_memory().counted_bytes()) {
+            Some((limit, used, allowed)) => Err(Error::LearnerTooSmall { limit, used, allowed }),
+            None => Ok(()),
         }
     }
 

@@ -3,18 +3,22 @@
 //! Every voter stores every write and can raise the alarm, so the lowest of each limit counts. Each member measures its
 //! *ceilings*, which are the sizes at which it would raise the alarm, and reports them with its fitness.
 //! Unlike the free space, a ceiling changes little with the writes that follow the measurement.
+//!
+//! A voter that is down would raise the alarm on its return, so its quota and memory limit count until it is removed.
+//! The other members include them in their own reports meanwhile, because a member forgets them when it restarts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kvorum_core::space::Limit;
 use kvorum_core::types::MemberId;
 use kvorum_state::tenant::{Free, FreeDisk};
 use tokio::time::Instant;
 
 use crate::transport::message::Ceilings;
 
-/// How long the ceilings of a silent voter count, so that a tenant cannot outgrow a member during its restart.
-const REPORT_LIFETIME: Duration = Duration::from_secs(600);
+/// How long the disk of a silent voter counts. A member that runs out of space while it catches up raises no alarm.
+const DISK_LIFETIME: Duration = Duration::from_secs(600);
 
 /// This member's last measurement.
 #[derive(Clone, Copy, Default)]
@@ -32,6 +36,8 @@ enum Report {
     /// The voter has been asked since this time, and has not responded.
     Awaited(Instant),
     Received(Ceilings, Instant),
+    /// The voter has not responded since this report.
+    Silent(Ceilings, Instant),
     /// The voter is taken to be down, so writes do not wait for it.
     Missing,
 }
@@ -67,20 +73,30 @@ impl SharedLimits {
     pub(super) fn reported_ceilings(&self) -> Option<Ceilings> {
         let own = self.own?;
         let disk = own.ceilings.disk.filter(|_| !own.is_disk_full && !own.blames_neighbours);
-        Some(Ceilings { disk, ..own.ceilings })
+        let lowest = |limit: fn(Ceilings) -> Option<u64>| {
+            let silent = self.peers.values().filter_map(|report| match report {
+                Report::Silent(ceilings, _) => limit(*ceilings),
+                Report::Awaited(_) | Report::Received(..) | Report::Missing => None,
+            });
+            silent.chain(limit(own.ceilings)).min()
+        };
+        Some(Ceilings {
+            disk,
+            quota: lowest(|ceilings| ceilings.quota),
+            memory: lowest(|ceilings| ceilings.memory),
+        })
     }
 
     pub(super) fn peer_ceilings(&self) -> impl Iterator<Item = Ceilings> {
         self.peers.values().filter_map(|report| match report {
-            Report::Received(ceilings, _) => Some(*ceilings),
+            Report::Received(ceilings, _) | Report::Silent(ceilings, _) => Some(*ceilings),
             Report::Awaited(_) | Report::Missing => None,
         })
     }
 
     /// Returns whether this member has measured itself, and each of `peers` has reported or is taken to be down.
     pub(super) fn knows(&self, mut peers: impl Iterator<Item = MemberId>) -> bool {
-        self.own.is_some()
-            && peers.all(|id| matches!(self.peers.get(&id), Some(Report::Received(..) | Report::Missing)))
+        self.own.is_some() && peers.all(|id| !matches!(self.peers.get(&id), None | Some(Report::Awaited(_))))
     }
 
     /// Records the response of each other voter, and forgets all other members. A first report is awaited for `timeout`.
@@ -95,7 +111,10 @@ impl SharedLimits {
             let report = match (response, self.peers.get(&id).copied().unwrap_or(Report::Awaited(asked_at))) {
                 (Some(ceilings), _) => Report::Received(ceilings, now),
                 (None, Report::Awaited(since)) if now - since >= timeout => Report::Missing,
-                (None, Report::Received(_, at)) if now - at >= REPORT_LIFETIME => Report::Missing,
+                (None, Report::Received(ceilings, at) | Report::Silent(ceilings, at)) => {
+                    let disk = ceilings.disk.filter(|_| now - at < DISK_LIFETIME);
+                    Report::Silent(Ceilings { disk, ..ceilings }, at)
+                }
                 (None, report) => report,
             };
             (id, report)
@@ -106,6 +125,24 @@ impl SharedLimits {
     pub(super) fn forget_peers(&mut self) {
         self.peers.clear();
     }
+}
+
+/// Returns the limit of a learner that the data has reached, with the used and the allowed bytes. A limit that this member
+/// has reached too does not count, so that a full cluster can replace its members.
+pub(super) fn find_outgrown(
+    learner: Ceilings,
+    own: Ceilings,
+    in_use: u64,
+    index_bytes: u64,
+) -> Option<(Limit, u64, u64)> {
+    let limits = [
+        (Limit::Quota, in_use, learner.quota, own.quota),
+        (Limit::Memory, index_bytes, learner.memory, own.memory),
+    ];
+    limits.into_iter().find_map(|(limit, used, allowed, own)| {
+        let allowed = allowed.filter(|allowed| used >= *allowed && own.is_none_or(|own| used < own))?;
+        Some((limit, used, allowed))
+    })
 }
 
 #[cfg(test)]
@@ -145,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_is_awaited_and_then_counts_until_it_is_withdrawn_or_expires_or_its_voter_leaves() {
+    fn a_report_is_awaited_and_then_counts_until_it_is_withdrawn_or_its_voter_leaves() {
         let mut limits = SharedLimits { own: Some(OwnLimits::default()), ..SharedLimits::default() };
         let ([a, b], start) = ([1, 2].map(MemberId), Instant::now());
         let quota = |bytes| Some(ceilings(None, bytes, None));
@@ -157,6 +194,31 @@ mod tests {
         assert_eq!(record(&[(a, None), (b, None)], TIMEOUT), (true, Some(10)));
         assert_eq!(record(&[(a, quota(None)), (b, quota(Some(20)))], TIMEOUT), (true, Some(20)));
         assert_eq!(record(&[(a, quota(Some(30)))], TIMEOUT), (false, Some(30)));
-        assert_eq!(record(&[(a, None), (b, quota(None))], TIMEOUT + REPORT_LIFETIME), (true, None));
+        assert_eq!(record(&[(a, None), (b, quota(None))], TIMEOUT + DISK_LIFETIME), (true, Some(30)));
+    }
+
+    #[test]
+    fn the_settings_of_a_silent_voter_are_passed_on_until_it_responds_but_its_disk_expires() {
+        let mut limits = SharedLimits { own: Some(OwnLimits::default()), ..SharedLimits::default() };
+        let (start, small) = (Instant::now(), Some(ceilings(Some(1), Some(2), Some(3))));
+        let mut record = |response, after: Duration| {
+            limits.record([(MemberId(1), response)], start + after, start + after, TIMEOUT);
+            (limits.free(0, || 0).disk.is_some(), limits.reported_ceilings().unwrap())
+        };
+        let settings = ceilings(None, Some(2), Some(3));
+        assert_eq!(record(small, Duration::ZERO), (true, Ceilings::default()));
+        assert_eq!(record(None, TIMEOUT), (true, settings));
+        assert_eq!(record(None, DISK_LIFETIME), (false, settings));
+        assert_eq!(record(small, DISK_LIFETIME), (true, Ceilings::default()));
+    }
+
+    #[test]
+    fn a_learner_is_outgrown_only_if_the_data_fits_this_member() {
+        let (learner, own) = (ceilings(Some(0), Some(100), Some(10)), ceilings(None, Some(200), None));
+        assert_eq!(find_outgrown(learner, own, 99, 9), None);
+        assert_eq!(find_outgrown(learner, own, 100, 9), Some((Limit::Quota, 100, 100)));
+        assert_eq!(find_outgrown(learner, own, 99, 11), Some((Limit::Memory, 11, 10)));
+        assert_eq!(find_outgrown(learner, own, 200, 9), None);
+        assert_eq!(find_outgrown(Ceilings::default(), own, 199, 99), None);
     }
 }
