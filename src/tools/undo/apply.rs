@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::cluster::{Cluster, RETRY_DELAY, RETRY_TIME};
 use crate::creations::{Creation, Creations};
+use crate::projection::UnknownLimit;
 use crate::{Drift, Kind, Plan, Result, Space, State, Undo, Version, Write, space};
 
 /// A third of etcd's default limit. A larger value is sent alone.
@@ -185,7 +186,11 @@ impl<'a> Writer<'a> {
         }
         let limits =
             space::recheck(&self.cluster.client, &self.cluster.space_baseline, self.queue.make_contiguous())
-                .await;
+                .await.map_err(|UnknownLimit { member, limit }| {
+ Reason::ClusterUnavailable.error(format!(
+                        "cannot check the {limit} of member {member:x}, because it has stopped responding. Start that \
+                         member before the next run"
+ ))})?;
         self.next_space_check =
             Some(Instant::now() + SPACE_CHECK_INTERVAL.max(start.elapsed() * WRITE_TIME_FACTOR));
         match limits.into_iter().find(|space| space.needed > space.free) {

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use kvorum_core::space::Limit;
+
 use crate::Space;
 
 /// The limits of one check, by member ID and name of the limit.
@@ -24,9 +26,29 @@ pub(crate) fn project_missing(first: &Readings, current: &Readings) -> Vec<Space
     missing.filter_map(|((id, _), space)| project(*id, space)).collect()
 }
 
+/// A limit of a silent member that cannot be estimated, because no other member has a limit of that kind.
+#[derive(Debug, PartialEq)]
+pub(crate) struct UnknownLimit {
+    pub member: u64,
+    pub limit: Limit,
+}
+
+/// `known` has the members whose limits are all in `current`. If it is empty, the whole cluster is unreachable, and the
+/// writes wait for it.
+pub(crate) fn find_unknown(first: &Readings, current: &Readings, known: &[u64]) -> Option<UnknownLimit> {
+    if known.is_empty() {
+        return None;
+    }
+    [Limit::Quota, Limit::Memory].into_iter().find_map(|limit| {
+        let name = limit.to_string();
+        let (member, _) = first.keys().find(|(id, found)| *found == name && !known.contains(id))?;
+        current.values().all(|space| space.limit != name).then_some(UnknownLimit { member: *member, limit })
+    })
+}
+
 #[cfg(test)]
 mod tests {
-    use kvorum_core::space::Limit::{self, Disk, Quota};
+    use kvorum_core::space::Limit::{Disk, Memory, Quota};
 
     use super::*;
 
@@ -35,6 +57,16 @@ mod tests {
             ((id, limit.to_string()), Space::of_cluster(limit, 1, free))
         };
         rows.iter().map(reading).collect()
+    }
+
+    #[test]
+    fn a_limit_is_unknown_if_only_a_silent_member_has_it() {
+        let first = readings(&[(1, Quota, 9), (2, Quota, 9), (2, Memory, 9), (3, Quota, 9), (3, Memory, 9)]);
+        let find = |rows: &[(u64, Limit, u64)], known: &[u64]| find_unknown(&first, &readings(rows), known);
+        assert_eq!(find(&[(1, Quota, 9)], &[1]), Some(UnknownLimit { member: 2, limit: Memory }));
+        assert_eq!(find(&[(2, Quota, 9), (2, Memory, 9)], &[2]), None);
+        assert_eq!(find(&[(1, Quota, 9)], &[1, 2, 3]), None, "they have restarted without limits");
+        assert_eq!(find(&[], &[]), None);
     }
 
     #[test]

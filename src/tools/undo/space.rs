@@ -15,7 +15,7 @@ use kvorum_proto::kvorumpb::{TenantListRequest, TenantStatus};
 use serde::Serialize;
 
 use crate::cluster::MEMBER_TIMEOUT;
-use crate::projection::{Readings, project_missing};
+use crate::projection::{Readings, UnknownLimit, find_unknown, project_missing};
 use crate::{Kind, Write};
 
 /// What a stored version needs beside its key and value, rounded up.
@@ -214,18 +214,28 @@ pub(crate) async fn check(client: &Client, writes: &[&Write]) -> (SpaceCheck, Ba
 
 /// Returns the limits of all members again. Those of a member that has stopped responding are estimated, so that an
 /// undo outlasts a failover. It dials no further members, because each check through a port-forward would wait for them.
-pub(crate) async fn recheck(client: &Client, baseline: &Baseline, writes: &[&Write]) -> Vec<Space> {
+pub(crate) async fn recheck(
+    client: &Client,
+    baseline: &Baseline,
+    writes: &[&Write],
+) -> Result<Vec<Space>, UnknownLimit> {
     let (client, demand) =
         (client.clone().patient(false).with_call_timeout(MEMBER_TIMEOUT), Demand::of(writes));
     let members: Vec<Client> = client.each().chain(baseline.others.clone()).collect();
     let results = join_all(members.into_iter().map(|member| check_member(member, writes, demand))).await;
     let checked: Vec<MemberSpace> = results.into_iter().flatten().collect();
     if deletes_under_alarm(&checked, demand) {
-        return Vec::new();
+        return Ok(Vec::new());
+    }
+    let current = list_readings(&checked);
+    let read = checked.iter().filter(|member| member.state_error.is_none());
+    let known = Vec::from_iter(read.flat_map(|member| member.reports.keys().copied().chain([member.ids.1])));
+    if let Some(unknown) = find_unknown(&baseline.readings, &current, &known) {
+        return Err(unknown);
     }
     let mut limits = find_tightest(&checked, demand);
-    limits.extend(project_missing(&baseline.readings, &list_readings(&checked)));
-    limits
+    limits.extend(project_missing(&baseline.readings, &current));
+    Ok(limits)
 }
 
 /// Such a plan needs no space check: puts fail already, and deleting is the way out of a full cluster.

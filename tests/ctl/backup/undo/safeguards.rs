@@ -282,6 +282,10 @@ fn an_undo_continues_without_a_member_but_stops_before_it_outgrows_it() {
             let mut cluster =
                 Cluster::prepare(ctx, ClusterConfig { server, members: 3, ..ClusterConfig::default() });
             let quota = if is_etcd { 5_000_000 } else { 2_600_000 };
+            // By default, etcd's size lags behind its writes, and the other client below would exceed the quota.
+            for member in &mut cluster.members {
+                member.flags.push("--backend-batch-limit=1".into());
+            }
             cluster.members[2].flags.push(format!("--quota-backend-bytes={quota}"));
             cluster.start().await;
             cluster.move_leader_to(0).await;
@@ -301,11 +305,49 @@ fn an_undo_continues_without_a_member_but_stops_before_it_outgrows_it() {
             wait_for_unchecked(&ctl, 1).await;
             wait_for_writes(2).await;
             while member.client().status().await.unwrap().db_size < quota - 400_000 {
-                put(member, "c", 100_000).await;
+                put(member, "c", 25_000).await;
             }
             let output = child.wait_with_output().await.unwrap();
             let expected = format!("no longer fit the space quota of member {id}");
             assert_contains(&String::from_utf8_lossy(&output.stderr), &[expected.as_str()]);
+
+            small.start();
+            small.ready().await;
+            wait_for_unchecked(&ctl, 0).await;
+            assert_contains(
+                &ctl.try_json(&confirm).await.unwrap_err(),
+                &["nothing was written", "space quota"],
+            );
+            set(small, "d", "1").await;
         });
     }
+}
+
+#[test]
+fn an_undo_stops_until_the_only_member_with_a_quota_returns() {
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::prepare(ctx, ClusterConfig::steady());
+        for member in &mut cluster.members[..2] {
+            member.flags.push("--quota-backend-bytes=-1".into());
+        }
+        cluster.start().await;
+        cluster.move_leader_to(0).await;
+        let [member, _, limited] = &mut cluster.members[..] else { unreachable!() };
+        let (ctl, id) = (Ctl::without_store(ctx, member), limited.id().await);
+        for index in 0..100 {
+            put(member, &format!("a/{index}"), 1).await;
+        }
+        let confirm = ctl.plan("undo a/ --dest-prefix=b/").await;
+        let child = ctl.command(&format!("{confirm} --rate=1")).spawn().unwrap();
+        until("the first write", LIMIT, async || holds(values(member).await.len() > 100, "no key")).await;
+        limited.kill();
+        let output = child.wait_with_output().await.unwrap();
+        let expected = format!("cannot check the space quota of member {id}");
+        assert_contains(&String::from_utf8_lossy(&output.stderr), &[expected.as_str()]);
+
+        limited.start();
+        limited.ready().await;
+        ctl.json(&confirm).await;
+        assert_eq!(values(member).await.len(), 200);
+    });
 }
