@@ -168,6 +168,24 @@ fn a_learner_is_promoted_only_once_the_data_fits_its_quota() {
 }
 
 #[test]
+fn a_learner_with_a_low_quota_is_promoted_without_the_strict_check() {
+    kvorum_test(Duration::from_secs(60), async |ctx| {
+        let mut cluster = Cluster::prepare(ctx, ClusterConfig { members: 1, ..ClusterConfig::steady() });
+        cluster.members[0].flags.push("--strict-reconfig-check=false".into());
+        cluster.start().await;
+        cluster.put("large", &"v".repeat(1 << 20)).await;
+        let client = cluster.members[0].client().clone();
+        let peer_url = cluster.prepare_joining().peer_url.clone();
+        let learner = add_member(&client, &peer_url, Role::Learner).await;
+        cluster.members[1].flags.push("--quota-backend-bytes=900000".into());
+        cluster.members[1].start();
+        promote_member(&client, learner).await;
+        let members = client.members(Consistency::Linearizable).await.unwrap().members;
+        assert_eq!(members.iter().filter(|member| !member.is_learner).count(), 2);
+    });
+}
+
+#[test]
 fn a_learner_joins_catches_up_and_is_promoted() {
     server_test(Duration::from_secs(60), async |ctx| {
         let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::Refusal;
 use kvorum_core::types::MemberId;
 use kvorum_state::tenant::Free;
@@ -15,6 +16,8 @@ use crate::error::Error;
 
 /// A learner that has just started may be connected only to the leader. This covers several attempts to dial it.
 const LEARNER_WAIT: Duration = Duration::from_millis(500);
+/// From this cluster level on, every member reports its ceilings once it has measured them.
+const CEILINGS_FEATURE_LEVEL: FeatureLevel = FeatureLevel(4);
 
 impl CapacityCheck {
     pub(crate) fn free_space(&self) -> Free {
@@ -41,22 +44,27 @@ impl CapacityCheck {
         }
     }
 
-    /// Fails if this learner would raise the alarm as a voter, or does not respond. The leader checks all other rules.
+    /// Fails if this learner would raise the alarm as a voter, or has not reported its limits. The leader checks all other rules.
     pub(crate) async fn admit_voter(&self, id: MemberId) -> Result<(), Error> {
         let is_learner = self.state.members().get(id).is_some_and(|member| member.is_learner);
         if !is_learner || id == self.me {
             return Ok(());
         }
         let deadline = Instant::now() + LEARNER_WAIT;
-        let report = loop {
-            match self.peers.ask_fitness([id]).await.remove(&id) {
-                Some(report) => break report,
-                None if Instant::now() >= deadline => return Err(Refusal::LearnerNotReady.into()),
-                None => sleep(LEARNER_WAIT / 10).await,
+        let learner = loop {
+            match self.peers.ask_fitness([id]).await.remove(&id).map(|report| report.ceilings) {
+                Some(Some(ceilings)) => break ceilings,
+                Some(None) if self.state.feature_level() < CEILINGS_FEATURE_LEVEL => {
+                    tracing::warn!(
+                        learner = %id,
+                        "cannot check the learner's limits; give it the quota and the memory limit of the voters"
+                    );
+                    return Ok(());
+                }
+                _ if Instant::now() >= deadline => return Err(Refusal::LearnerNotReady.into()),
+                _ => sleep(LEARNER_WAIT / 10).await,
             }
         };
-        // Kvorum 0.4 reports no ceilings.
-        let Some(learner) = report.ceilings else { return Ok(()) };
         let own = self.capacity.ceilings().unwrap_or_default();
         let in_use = self.state.store().size_in_use_in_bytes();
         match find_outgrown(learner, own, in_use, self.index_memory().counted_bytes()) {
