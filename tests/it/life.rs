@@ -101,11 +101,12 @@ fn a_roll_that_breaks_its_first_member_halts_and_is_taken_back() {
         load.wait_for_writes(20, WAIT_TIMEOUT).await;
         assert_eq!(local.processes(), others);
         local.restore_disks(&[1]);
-        until("the new settings to be everywhere", WAIT_TIMEOUT, async || {
-            let status = local.status()?;
-            holds(is_ready(&status) && status.pending_changes.is_empty(), &status.operation)
-        })
-        .await;
+        local
+            .until("the new settings to be everywhere", async || {
+                let status = local.status()?;
+                holds(is_ready(&status) && status.pending_changes.is_empty(), &status.operation)
+            })
+            .await;
         assert!(others.iter().all(|(name, pid)| local.processes()[name] != *pid), "{others:?}");
         local.verify_and_stop(ctx, load).await;
     });

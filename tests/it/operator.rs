@@ -131,11 +131,12 @@ fn a_document_becomes_a_cluster_that_changes_one_member_at_a_time() {
         let arguments = local.launch.arguments.iter_mut().filter(|argument| **argument == folder);
         arguments.for_each(|argument| *argument = link.display().to_string());
         local.start();
-        until("five members", WAIT_TIMEOUT, async || {
-            let status = local.status()?;
-            holds(is_ready(&status) && status.replicas == 5, &status.operation)
-        })
-        .await;
+        local
+            .until("five members", async || {
+                let status = local.status()?;
+                holds(is_ready(&status) && status.replicas == 5, &status.operation)
+            })
+            .await;
         let processes = local.processes();
         assert!(left_behind.iter().all(|(name, pid)| processes.get(name) == Some(pid)), "{processes:?}");
         load.wait_for_writes(50, WAIT_TIMEOUT).await;

@@ -140,13 +140,15 @@ fn an_operator_that_dies_again_and_again_gets_there_all_the_same() {
             let before = local.status().expect("a status").observed_generation;
             local.write(spec);
             local.kill_operator_repeatedly(&mut random).await;
-            until(&format!("{spec} to be followed"), 2 * WAIT_TIMEOUT, async || {
-                let status = local.status()?;
-                let is_whole = is_ready(&status) && voters(&status).len() == size;
-                let is_followed = status.observed_generation > before && status.pending_changes.is_empty();
-                holds(is_whole && is_followed, &status.operation)
-            })
-            .await;
+            local
+                .until(&format!("{spec} to be followed"), async || {
+                    let status = local.status()?;
+                    let is_whole = is_ready(&status) && voters(&status).len() == size;
+                    let is_followed =
+                        status.observed_generation > before && status.pending_changes.is_empty();
+                    holds(is_whole && is_followed, &status.operation)
+                })
+                .await;
         }
         load.wait_for_writes(20, WAIT_TIMEOUT).await;
         stop.cancel();

@@ -75,12 +75,13 @@ fn rotation_waits_for_every_member_and_fails_no_write() {
 
         let mut others = status.endpoints.clone();
         others.remove(follower);
-        until("the rotation to finish", WAIT_TIMEOUT, async || {
-            connect(&client_secret(&local), &others).put(&put_request("key", "value")).await.unwrap();
-            let (_, reason) = condition(&local.status()?, ConditionType::TLSReady);
-            holds(reason == ConditionReason::CertificatesValid, reason)
-        })
-        .await;
+        local
+            .until("the rotation to finish", async || {
+                connect(&client_secret(&local), &others).put(&put_request("key", "value")).await.unwrap();
+                let (_, reason) = condition(&local.status()?, ConditionType::TLSReady);
+                holds(reason == ConditionReason::CertificatesValid, reason)
+            })
+            .await;
         assert_eq!(local.processes(), processes);
         assert!(connect(&old.with_ca(&client_secret(&local).ca), &others).status().await.is_err());
 
@@ -107,12 +108,13 @@ fn rotation_finishes_with_auth_enabled() {
         assert!(local.status().unwrap().auth.unwrap().enabled);
         let old = client_secret(&local);
         local.write(&spec(1));
-        until("the old CA to be retired", WAIT_TIMEOUT, async || {
-            let (_, reason) = condition(&local.status()?, ConditionType::TLSReady);
-            let is_retired = !client_secret(&local).ca.contains(old.ca.trim());
-            holds(is_retired && reason == ConditionReason::CertificatesValid, reason)
-        })
-        .await;
+        local
+            .until("the old CA to be retired", async || {
+                let (_, reason) = condition(&local.status()?, ConditionType::TLSReady);
+                let is_retired = !client_secret(&local).ca.contains(old.ca.trim());
+                holds(is_retired && reason == ConditionReason::CertificatesValid, reason)
+            })
+            .await;
         local.stop().await;
     });
 }

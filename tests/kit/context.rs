@@ -8,7 +8,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -16,6 +16,7 @@ use tempfile::TempDir;
 
 use crate::process::read_log;
 use crate::tools::{self, Server};
+use crate::wait::report_if_close;
 
 /// How many times longer a test may take on a busy machine than on an idle one.
 const BUSY_FACTOR: u32 = 5;
@@ -45,8 +46,10 @@ fn run(limit: Duration, test: BoxedTest<'_>) {
         tokio::runtime::Builder::new_current_thread().enable_all().build().expect("start a runtime");
     runtime.block_on(async {
         let ctx = TestContext::new();
+        let started = Instant::now();
         let result = tokio::time::timeout(limit, test(&ctx, &&())).await;
         assert!(result.is_ok(), "the test did not end within {limit:?}");
+        report_if_close("its end", started.elapsed(), limit);
     });
 }
 

@@ -20,7 +20,7 @@ use crate::context::{Logs, TestContext};
 use crate::load::Load;
 use crate::process::{Launch, Process, is_alive, kill, read_log};
 use crate::programs::program;
-use crate::wait::{WAIT_TIMEOUT, holds, until};
+use crate::wait::{WAIT_TIMEOUT, holds, until, until_with_steps};
 
 /// The timings of a spec with which a stall of several seconds causes no election.
 pub const STEADY: &str = "timing: {heartbeatIntervalMs: 500, electionTimeoutMs: 5000}";
@@ -125,13 +125,26 @@ impl LocalCluster {
         fs::write(&self.manifest, text).expect("the manifest is written");
     }
 
+    /// Waits for the operator. Each of its steps gets [`WAIT_TIMEOUT`], so six new members demand no more speed than one.
+    pub async fn until<T>(&self, what: &str, check: impl AsyncFnMut() -> Result<T, String>) -> T {
+        until_with_steps(what, WAIT_TIMEOUT, || self.current_step(), check).await
+    }
+
+    fn current_step(&self) -> Option<String> {
+        let status = self.status().ok()?;
+        let operation = status.operation.as_ref().map(|it| (it.kind, &it.member, &it.step));
+        Some(format!("{operation:?} {:?} {:?}", voters(&status), status.tls))
+    }
+
     /// Waits until the cluster is ready with exactly these voters.
     pub async fn wait_for_voters(&self, expected: &[&str]) {
         self.wait_for_voters_within(WAIT_TIMEOUT, expected).await;
     }
 
+    /// Like [`Self::wait_for_voters`], with `within` as the timeout of each step.
     pub async fn wait_for_voters_within(&self, within: Duration, expected: &[&str]) {
-        until(&format!("{expected:?} to be the voters"), within, async || {
+        let step = || self.current_step();
+        until_with_steps(&format!("{expected:?} to be the voters"), within, step, async || {
             let status = self.status()?;
             holds(is_ready(&status) && voters(&status) == expected, (&status.members, &status.operation))
         })
@@ -142,7 +155,7 @@ impl LocalCluster {
     pub async fn apply(&self, spec: &str, voters: usize) -> KvorumClusterStatus {
         let before = self.status().map(|status| status.observed_generation).unwrap_or_default();
         self.write(spec);
-        until(&format!("{spec} to be followed"), WAIT_TIMEOUT, async || {
+        self.until(&format!("{spec} to be followed"), async || {
             let status = self.status()?;
             let followed = status.observed_generation > before;
             let ready = status.ready_members.as_deref() == Some(&format!("{voters}/{voters}"));
@@ -152,7 +165,7 @@ impl LocalCluster {
     }
 
     pub async fn ready(&self) -> KvorumClusterStatus {
-        until("Ready", WAIT_TIMEOUT, async || {
+        self.until("Ready", async || {
             let status = self.status()?;
             holds(is_ready(&status), &status.operation).map(|()| status)
         })
@@ -165,7 +178,7 @@ impl LocalCluster {
         status: ConditionStatus,
         reason: ConditionReason,
     ) {
-        until(&format!("{kind:?} to be {status:?} for {reason:?}"), WAIT_TIMEOUT, async || {
+        self.until(&format!("{kind:?} to be {status:?} for {reason:?}"), async || {
             let current = self.status()?;
             let found = condition(&current, kind);
             holds(found == (status, reason), (found, &current.operation))

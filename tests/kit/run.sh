@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs tests in cargo-nextest's queue, and prints the slowest twenty.
+# Runs tests in cargo-nextest's queue, and prints the slowest twenty and the waits that came close to their timeouts.
 #
 #   run.sh PROFILE [ARGUMENT...]   a profile of .config/nextest.toml, and arguments of `cargo nextest run`
 #
@@ -40,6 +40,7 @@ print_slowest() {
   echo "The slowest tests, in seconds ($report has all):"
   sed -nE 's/^ *<testcase name="([^"]*)" classname="([^"]*)".* time="([0-9.]*)".*/\3 \2 \1/p' "$report" |
     LC_ALL=C sort -rn | awk 'NR <= 20 { printf "%8.1f  %s %s\n", $1, $2, $3 }'
+  grep -o 'Close to a timeout: [^<]*' "$report" | sed 's/&quot;/"/g' || true
 }
 
 # A killed test cannot stop its servers, and the local operator's have their own process groups. All inherit this mark.
