@@ -5,7 +5,7 @@ use std::future::Future;
 use anyhow::{Context, bail};
 use kvorum::client::Role;
 use kvorum::proto::etcdserverpb as pb;
-use kvorum_testkit::wait::{WAIT_TIMEOUT, until};
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use pb::request_op::Request;
 
 use crate::answers::{self, Answer};
@@ -401,19 +401,29 @@ async fn watches(pair: &mut Pair) -> anyhow::Result<()> {
             fragment,
             ..Default::default()
         };
-        let mut told = Vec::new();
-        for cluster in &pair.clusters {
-            let mut stream = watch_stream(&cluster.members[0], watch.clone(), false).await?;
-            let mut parts = Vec::new();
-            while parts.iter().map(|(events, _)| events).sum::<usize>() < 6 {
-                let response = stream.message().await?.context("the stream ends early")?;
-                parts.push((response.events.len(), response.fragment));
-            }
-            told.push(Answer { text: format!("{parts:?}"), revision: 0 });
-        }
-        pair.compare("a large message, whole or in fragments", told);
+        let [ours, etcd] = &pair.clusters;
+        let our_parts = read_parts(&ours.members[0], &watch).await?;
+        // etcd ignores `fragment` for events that are ready before it has confirmed the watch.
+        let etcd_parts = until("etcd to apply `fragment`", WAIT_TIMEOUT, async || {
+            let parts = read_parts(&etcd.members[0], &watch).await.map_err(|error| error.to_string())?;
+            holds(parts.iter().any(|(_, is_fragment)| *is_fragment) == fragment, &parts).map(|()| parts)
+        })
+        .await;
+        let answers = [our_parts, etcd_parts].map(|parts| Answer { text: format!("{parts:?}"), revision: 0 });
+        pair.compare("a large message, whole or in fragments", answers.into());
     }
     Ok(())
+}
+
+/// Watches six events, and returns the event count and the `fragment` flag of each response.
+async fn read_parts(member: &Clients, watch: &pb::WatchCreateRequest) -> anyhow::Result<Vec<(usize, bool)>> {
+    let mut stream = watch_stream(member, watch.clone(), false).await?;
+    let mut parts = Vec::new();
+    while parts.iter().map(|(events, _)| events).sum::<usize>() < 6 {
+        let response = stream.message().await?.context("the stream ends early")?;
+        parts.push((response.events.len(), response.fragment));
+    }
+    Ok(parts)
 }
 
 /// Opens a stream with one watcher. etcd answers nothing before there is something to say, so the request
