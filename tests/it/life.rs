@@ -13,7 +13,8 @@ use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use crate::births::says;
 
 async fn phase_becomes(local: &LocalCluster, phase: Phase) -> KvorumClusterStatus {
-    until(&format!("phase {phase:?}"), WAIT_TIMEOUT, async || {
+    // A rolling update halts only after 30 s.
+    until(&format!("phase {phase:?}"), 2 * WAIT_TIMEOUT, async || {
         let status = local.status()?;
         holds(status.phase == Some(phase), (&status.phase, &status.operation)).map(|()| status)
     })

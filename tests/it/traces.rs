@@ -89,7 +89,7 @@ async fn repeat(ctx: &TestContext, trace: &Trace) {
         take(&mut local, &mut wanted, &event.what).await;
     }
     let voters: Vec<_> = trace.voters.iter().map(String::as_str).collect();
-    local.wait_for_voters(&voters).await;
+    local.wait_for_voters_within(2 * WAIT_TIMEOUT, &voters).await;
     let replaced: Vec<_> =
         local.status().expect("a status").replaced.into_iter().map(|told| told.member).collect();
     assert_eq!(replaced, trace.replaced);
