@@ -52,7 +52,9 @@ UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
 
 SHARD ?= 0/200
 # The releases that the upgrade tests start from. `make test-kube SCENARIOS=upgrade` takes the last one.
-FROM  ?= 0.1 0.2 0.3 0.4
+FROM  ?= 0.1 0.2 0.3 0.4 0.5
+# These compile the newest Kubernetes. The other targets use a packaged one; see tests/tools/install.sh.
+test-long release-check figures fleet: export KVORUM_KUBE_VERSION ?= 1.37
 
 # REPOSITORY=owner/name on GitHub sets the three addresses of a release.
 ifdef REPOSITORY
@@ -353,10 +355,14 @@ kube-up: ## start a three-node test Kubernetes on this machine (needs root)
 kube-down: ## stop the test Kubernetes and delete its state
 	tests/kube/down.sh
 
+# CI needs neither an object store nor Prometheus.
+kube-tools = $(if $(filter-out ci,$(or $(SCENARIOS),all)),all,kube)
+test-install: kube-tools = kube
+
 # A recipe rather than a prerequisite, because its callers use different profiles.
 define prepare-kube
 tests/kube/up.sh --check
-tests/tools/install.sh all
+tests/tools/install.sh $(kube-tools)
 cargo test $(BUILD) --no-run --test kube
 KVORUM_BINARIES=$(BIN) manifests/images/build.sh $(TEST_IMAGES)
 endef

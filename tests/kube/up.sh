@@ -26,7 +26,7 @@ main() {
   mkdir -p "$state"/{log,pid,pki}
   make_identities
   make_network
-  say "starting the control plane"
+  say "starting the control plane of $("$tools/kube-apiserver" --version)"
   start_store
   start_apiserver
   start_controllers

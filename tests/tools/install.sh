@@ -4,7 +4,7 @@
 #   install.sh test         what `make test` runs: the sets etcd, helm and nextest (needs root if git, openssl, zip or Lua is missing)
 #   install.sh nextest      cargo-nextest
 #   install.sh etcd         etcd 3.7 and 3.5, x509-chains, go-lookup, age, zstd, and discovery.etcd.io if apt has it
-#   install.sh kube         Kubernetes, CoreDNS, Helm 3 and 4, and Debian's container packages (needs root)
+#   install.sh kube         Kubernetes, CoreDNS, Helm 3 and 4, etcd 3.7 and Debian's container packages (needs root)
 #   install.sh all          etcd, kube, SeaweedFS and Prometheus (the default)
 #   install.sh stores       SeaweedFS for S3, and Azurite for Azure (needs root if npm or curl is missing)
 #   install.sh helm         Helm 4
@@ -34,7 +34,10 @@
 #   install.sh flux         Flux's source and kustomize controllers
 #   install.sh policies     kube-router (needs root if ipset is missing)
 #   install.sh go           Go, if this machine's is missing or too old
-#   install.sh kvorum-0.4   the programs of Kvorum 0.4, for the upgrade tests; likewise kvorum-0.1 to kvorum-0.3
+#   install.sh kvorum-0.5   the programs of Kvorum 0.5, for the upgrade tests; likewise kvorum-0.1 to kvorum-0.4
+#
+# KVORUM_KUBE_VERSION selects Kubernetes: 1.31 or 1.34 from conda-forge, or 1.37, which is compiled. The default is
+# 1.34, or 1.37 if this machine cannot get it. The tests use the version that was installed last.
 #
 # The last line of output is the directory that holds the programs. Each directory
 # beside this script is one part, built by its build.sh. A part is rebuilt only
@@ -49,7 +52,7 @@ main() {
   local wanted=${1:-all}
   case $wanted in
     etcd | kube | all | stores | helm | lint | mutants | faults | conformance | examples | patroni) ;;
-    benchmark | perf | cert-manager | prometheus | go | kvorum-0.[1-4] | publish) ;;
+    benchmark | perf | cert-manager | prometheus | go | kvorum-0.[1-5] | publish) ;;
     test | nextest | mdbook | browser | age | flux | policies) ;;
     kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
@@ -71,15 +74,23 @@ main() {
       lua5.1 -e 'require "cjson"' 2>/dev/null || apt_install lua5.1 lua-cjson
       ;;
   esac
-  case $wanted in kube | all) install_packages; install_parts kube coredns; install_go_program helm helm3 ;; esac
+  case $wanted in
+    kube | all)
+      need_programs curl
+      install_packages
+      install_parts etcd
+      install_kubernetes coredns
+      install_go_program helm helm3
+      ;;
+  esac
   case $wanted in
     all) install_go_program seaweedfs; install_parts prometheus ;;
     stores) need_programs curl npm; install_go_program seaweedfs; install_parts azurite ;;
     test) need_programs git openssl; install_parts nextest; install_go_program helm ;;
     helm) install_go_program helm ;;
-    kube-clients) need_programs curl; install_parts etcd kube; install_go_program helm helm3 ;;
-    switch) need_programs curl; install_parts etcd etcd-3.5 etcd-3.6 kube switch-trial ;;
-    fleet) need_programs curl ip:iproute2 openssl; install_parts kube ;;
+    kube-clients) need_programs curl; install_parts etcd; install_kubernetes; install_go_program helm helm3 ;;
+    switch) need_programs curl; install_parts etcd etcd-3.5 etcd-3.6 switch-trial; install_kubernetes ;;
+    fleet) need_programs curl ip:iproute2 openssl; install_kubernetes ;;
     convert) install_parts etcd etcd-3.5 etcd-3.6 ;;
     packages) need_programs jq rpmbuild:rpm; install_parts cargo-deb; install_go_program helm ;;
     push) need_programs skopeo jq; install_go_program helm ;;
@@ -112,7 +123,7 @@ main() {
       ;;
     go) need_go; echo "$(go env GOROOT)/bin"; return ;;
     lint) install_parts lint machete; install_go_program actionlint ;;
-    nextest | mutants | benchmark | cert-manager | prometheus | kvorum-0.[1-4]) install_parts "$wanted" ;;
+    nextest | mutants | benchmark | cert-manager | prometheus | kvorum-0.[1-5]) install_parts "$wanted" ;;
   esac
   echo "$cache/bin"
 }
@@ -123,6 +134,20 @@ install_parts() {
     is_built "$part" || build "$part"
     link "$part"
   done
+}
+
+# install_kubernetes [coredns]: conda-forge's parts include CoreDNS. It is compiled only if the caller names it.
+install_kubernetes() {
+  case ${KVORUM_KUBE_VERSION:-} in
+    1.31 | 1.34) install_parts "kube-$KVORUM_KUBE_VERSION" ;;
+    1.37) install_parts kube "$@" ;;
+    "")
+      (install_parts kube-1.34) && return
+      say "Kubernetes 1.34 is not available on this machine; using 1.37, which is compiled"
+      install_parts kube "$@"
+      ;;
+    *) fail "KVORUM_KUBE_VERSION is '$KVORUM_KUBE_VERSION': use 1.31, 1.34 or 1.37" ;;
+  esac
 }
 
 # A part counts as missing if it is empty, or if one of its linked programs has been deleted.

@@ -25,10 +25,10 @@ apt_unpack() {
     dpkg-deb -x "$1/apt/$package"_*.deb "$1"
 }
 
-# conda_unpack DIRECTORY PACKAGE[=VERSION]: unpacks one package, without its dependencies. Needs micromamba.
+# conda_unpack DIRECTORY PACKAGE[=VERSION]...: unpacks packages, without their dependencies. Needs micromamba.
 conda_unpack() {
   command -v micromamba >/dev/null &&
-    micromamba create --quiet --yes --no-deps --override-channels --channel conda-forge --prefix "$1" "$2" >&2
+    micromamba create --quiet --yes --no-deps --override-channels --channel conda-forge --prefix "$@" >&2
 }
 
 # cargo_install DIRECTORY CRATE VERSION: builds DIRECTORY/bin/CRATE, unoptimized because that is much faster.

@@ -1,0 +1,3 @@
+#!/usr/bin/env bash
+# Puts conda-forge's Kubernetes 1.31 and CoreDNS into the directory $1.
+exec "$(dirname "$0")/../conda-kube.sh" 1.31.4 1.8.4 "$1"
