@@ -19,7 +19,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 automountServiceAccountToken: true
 
 ---
@@ -28,7 +28,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   labels:
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
   name: kvorumbackups.kvorum.dev
 spec:
   group: kvorum.dev
@@ -1250,7 +1250,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   labels:
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
   name: kvorumbackupschedules.kvorum.dev
 spec:
   group: kvorum.dev
@@ -2904,7 +2904,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   labels:
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
   name: kvorumclusters.kvorum.dev
 spec:
   group: kvorum.dev
@@ -11587,7 +11587,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 rules:
   - apiGroups: [kvorum.dev]
     resources: [kvorumclusters]
@@ -11651,7 +11651,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -11676,7 +11676,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -11702,7 +11702,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -11721,7 +11721,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -11741,7 +11741,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -11763,7 +11763,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -11780,7 +11780,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -11801,7 +11801,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 spec:
   selector:
     app.kubernetes.io/name: kvorum-operator
@@ -11823,7 +11823,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 spec:
   replicas: 1
   selector:
@@ -11837,7 +11837,7 @@ spec:
         app.kubernetes.io/instance: kvorum-operator
         app.kubernetes.io/name: kvorum-operator
         app.kubernetes.io/part-of: kvorum
-        app.kubernetes.io/version: 0.5.0
+        app.kubernetes.io/version: 0.6.0
         # The NetworkPolicies of clusters admit this label.
         kvorum.dev/operator: "true"
     spec:
@@ -11852,13 +11852,13 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: kvorum-operator:0.5.0
+          image: kvorum-operator:0.6.0
           imagePullPolicy: IfNotPresent
           args:
             - run
           env:
             - name: KVORUM_SERVER_IMAGE
-              value: kvorum:0.5.0
+              value: kvorum:0.6.0
             - name: KVORUM_IMAGE_PULL_POLICY
               value: IfNotPresent
             - name: KVORUM_WATCH_NAMESPACES
@@ -11928,7 +11928,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -11955,7 +11955,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 spec:
   failurePolicy: Fail
   paramKind:
@@ -11988,7 +11988,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 spec:
   # PVCs outlive the CRD, and must stay deletable without it.
   failurePolicy: Ignore
@@ -12023,7 +12023,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -12067,7 +12067,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -12121,7 +12121,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 spec:
   policyName: kvorum-operator-deletion-protection
   validationActions: [Deny]
@@ -12136,7 +12136,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 spec:
   policyName: kvorum-operator-schedule-protection
   validationActions: [Deny]
@@ -12155,7 +12155,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 spec:
   policyName: kvorum-operator-volume-protection
   validationActions: [Deny]
@@ -12173,7 +12173,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 spec:
   policyName: kvorum-operator-null-sections
   validationActions: [Deny]
@@ -12188,7 +12188,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 spec:
   policyName: kvorum-operator-even-size
   validationActions: [Warn]
