@@ -16,6 +16,8 @@ declare -A copies=(
   ["$root/charts/kvorum-etcd/crds"]=$root/crds
   ["$root/charts/kvorum-etcd/files/crd-downgrade-policy.yaml"]=$chart/files/crd-downgrade-policy.yaml
   ["$root/charts/kvorum-etcd/templates/_rules.tpl"]=$chart/templates/_rules.tpl
+  ["$root/charts/kvorum-etcd/templates/version-check.yaml"]=$chart/templates/version-check.yaml
+  ["$root/charts/kvorum-cluster/templates/version-check.yaml"]=$chart/templates/version-check.yaml
 )
 
 main() {

@@ -4,7 +4,7 @@ description: An etcd-compatible cluster with its own operator, as a replacement 
 type: application
 version: 0.6.0
 appVersion: 0.6.0
-kubeVersion: ">=1.33.0-0"
+kubeVersion: ">=1.31.0-0"
 keywords: [etcd, raft, kvorum]
 annotations:
   artifacthub.io/category: database

@@ -4,7 +4,7 @@ description: Operator for etcd-compatible clusters, with quorum-safe scaling, ro
 type: application
 version: 0.6.0
 appVersion: 0.6.0
-kubeVersion: ">=1.33.0-0"
+kubeVersion: ">=1.31.0-0"
 keywords: [etcd, raft, operator, kvorum]
 annotations:
   artifacthub.io/category: database

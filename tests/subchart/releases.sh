@@ -3,7 +3,7 @@
 
 test_releases() {
   local started generated members
-  helm lint --strict --quiet --kube-version 1.33.0 "$work"/parent/charts/kvorum-etcd*
+  helm lint --strict --quiet --kube-version 1.31.0 "$work"/parent/charts/kvorum-etcd*
   started=$SECONDS
   helm install one "$work/parent" --set etcd.replicaCount=3 --wait >/dev/null
   k wait kvc/one-etcd-kv --for condition=Ready --timeout "${timeout}s" >/dev/null
