@@ -1,13 +1,20 @@
 #!/usr/bin/env bash
 # Installs Kvorum on a new, empty Kubernetes with the commands that the manual shows. Needs root.
 #
-#   kubernetes.sh IMAGES manifest   README's commands, through a put and a scale
-#   kubernetes.sh IMAGES chart      the Helm commands of the install page, and a cluster from the cluster chart
+#   kubernetes.sh IMAGES manifest        README's commands, through a put and a scale
+#   kubernetes.sh IMAGES chart           the Helm commands of the install page, and a cluster from the cluster chart
+#   kubernetes.sh IMAGES local-volumes   the install page's recipe for a Kubernetes without a StorageClass
+#   kubernetes.sh IMAGES client-side     the upgrade of a client-side install, and the rollback with kubectl
+#   kubernetes.sh IMAGES helm-rollback   the upgrade and the rollback with Helm
 #
+# KVORUM_UPGRADE_FROM    the release that the last two start from
+# KVORUM_HELM            path of another helm, such as Helm 3
 # KVORUM_RELEASE_FILES   the commands find these release files in place of the checkout's manifest and charts
 source "$(dirname "$0")/../kube/lib.sh"
 source "$here/../../manifests/programs.sh"
-[[ $# == 2 && $2 =~ ^(manifest|chart)$ ]] || fail "usage: kubernetes.sh IMAGES manifest|chart"
+source "$(dirname "$0")/upgrades.sh"
+cases='manifest|chart|local-volumes|client-side|helm-rollback'
+[[ $# == 2 && $2 =~ ^($cases)$ ]] || fail "usage: kubernetes.sh IMAGES $cases"
 images=$(realpath "$1")
 work=$(mktemp -d)
 trap finish EXIT
@@ -19,9 +26,9 @@ main() {
   local found
   found=$(kubectl get crds,validatingadmissionpolicies,clusterroles,namespaces --output name)
   ! grep kvorum <<<"$found" || fail "the new Kubernetes already has parts of Kvorum"
-  "install_$1"
+  "test_${1//-/_}"
   "$here/down.sh" >/dev/null
-  echo "ok: the $1 installs on an empty Kubernetes, and its cluster serves, scales and outlives the operator"
+  echo "ok: $1, on $("$tools/kube-apiserver" --version)"
 }
 
 finish() {
@@ -36,7 +43,8 @@ finish() {
 
 lay_out_files() {
   local chart
-  mkdir "$work/manifests"
+  mkdir "$work/manifests" "$work/bin"
+  ln -s "$(realpath "${KVORUM_HELM:-$tools/helm}")" "$work/bin/helm"
   cp -R "$root/manifests/samples" "$work/manifests"
   if [[ -z ${KVORUM_RELEASE_FILES:-} ]]; then
     ln -s "$root/manifests/install.yaml" "$work/manifests"
@@ -51,25 +59,25 @@ lay_out_files() {
   done
 }
 
-# commands PAGE HEADING: prints the first sh block of that section.
+# commands PAGE HEADING [NUMBER]: prints the first sh block of that section, or the one with this number.
 commands() {
-  awk -v heading="## $2" '
+  awk -v heading="$2" -v number="${3:-1}" '
     code && /^```/ { exit }
     code { print; found = 1; next }
-    /^## / { on = $0 == heading }
-    on && $0 == "```sh" { code = 1 }
+    sub(/^##+ /, "") { on = $0 == heading }
+    on && $0 == "```sh" && --number == 0 { code = 1 }
     END { exit !found }' "$root/$1" || fail "$1 has no commands under '$2'"
 }
 
 # Runs a script as a user whose kubeconfig selects the new Kubernetes.
 as_user() {
-  (cd "$work" && env --ignore-environment "PATH=$tools:$PATH" "HOME=$work" "KUBECONFIG=$state/kubeconfig" \
+  (cd "$work" && env --ignore-environment "PATH=$work/bin:$tools:$PATH" "HOME=$work" "KUBECONFIG=$state/kubeconfig" \
     bash -euxo pipefail -c "$1")
 }
 
 follow() {
   local script
-  script=$(commands "$1" "$2")
+  script=$(commands "$@")
   as_user "$script"
 }
 
@@ -83,7 +91,7 @@ check_cluster() {
   done
 }
 
-install_manifest() {
+test_manifest() {
   follow README.md "On Kubernetes"
   check_cluster three-members 5
   # Applying the same file again must neither conflict nor restart anything.
@@ -99,7 +107,7 @@ install_manifest() {
   check_cluster three-members 5
 }
 
-install_chart() {
+test_chart() {
   follow docs/start/install.md "Install with Helm"
   as_user '
     helm install db charts/kvorum-cluster
@@ -110,6 +118,20 @@ install_chart() {
   check_cluster db 5
   as_user "$(commands docs/start/install.md Uninstall | grep '^helm')"
   check_cluster db 5
+}
+
+test_local_volumes() {
+  local section=(docs/start/install.md "If you have no StorageClass") script number
+  stop volumes
+  forget volumes
+  kubectl delete persistentvolumes,storageclasses --all >/dev/null
+  script=$(commands "${section[@]}")
+  for number in "${node_numbers[@]}"; do
+    nsenter --target "$(pid_of "node-$number")" --mount bash -euc "${script//sudo /}"
+  done
+  follow "${section[@]}" 2
+  follow README.md "On Kubernetes"
+  check_cluster three-members 5
 }
 
 main "$2"

@@ -10,12 +10,12 @@
 parts=(
   install-manifest install-chart install-subchart install-kubeadm install-image install-archive install-packages
   install-registry
-  upgrade-hosts upgrade-kubernetes
+  upgrade-hosts upgrade-kubernetes upgrade-client-side upgrade-helm-rollback
   guarantee-data guarantee-backups guarantee-availability guarantee-access guarantee-moving guarantee-operators
   guarantee-tenants
   conformance-common conformance-e2e conformance-integration conformance-kubernetes conformance-robustness
 )
-last_release=0.4
+last_release=0.5
 
 # The C dependencies are rebuilt whenever this changes, so the drivers could not share their build with `make test`.
 export -n SOURCE_DATE_EPOCH
@@ -37,6 +37,7 @@ prepare() {
       install-kubeadm) sets+=(all kubeadm) ;;
       upgrade-hosts) sets+=("kvorum-$last_release") drivers+=(--test upgrade) ;;
       upgrade-kubernetes) sets+=(all "kvorum-$last_release") drivers+=(--test kube) ;;
+      upgrade-*) sets+=(kube "kvorum-$last_release") ;;
       guarantee-*) sets+=(all faults switch) drivers+=(--test it --test ctl --test faults --test kube) ;;
       conformance-*) sets+=(conformance) ;;
     esac
@@ -79,6 +80,8 @@ part_install_registry() { tests/dist/pull.sh "$files"; }
 
 part_upgrade_hosts() { run_tests upgrade "from_${last_release//./_}::"; }
 part_upgrade_kubernetes() { run_scenarios upgrade; }
+part_upgrade_client_side() { released tests/dist/kubernetes.sh "$images" client-side; }
+part_upgrade_helm_rollback() { released tests/dist/kubernetes.sh "$images" helm-rollback; }
 
 part_guarantee_data() {
   run_tests it killing_each_member_and_then_all_loses_nothing golden:: \
