@@ -38,15 +38,15 @@ TEST_IMAGES = $(BIN)/test-images
 TOOLS   := $(or $(KVORUM_TOOLS_BIN),$(or $(KVORUM_TOOLS),$(HOME)/.cache/kvorum-tools)/bin)
 export KVORUM_TOOLS_BIN := $(TOOLS)
 FUZZ    := --manifest-path tests/fuzz/Cargo.toml
-SCRIPTS := .ci/run $(wildcard tests/*/*.sh tests/tools/*/*.sh manifests/*.sh manifests/*/*.sh docs/examples/*/*.sh docs/site/*.sh)
 
 # The parts of `make test-long`. kube-NAME is a part in tests/kube/catalog.rs, and explore-NAME is a module in
 # src/operator/planner/plan/tests/explore/long.rs. tests/tidy checks that none is missing here.
-KUBE_PARTS    := kube-aging kube-backups kube-commands kube-flux kube-ipv6 kube-mistakes kube-nodes kube-outages kube-platform kube-policies kube-recovery kube-security kube-upgrade
+KUBE_PARTS    := kube-aging kube-backups kube-basics kube-commands kube-flux kube-ipv6 kube-mistakes kube-nodes kube-outages kube-platform kube-policies kube-recovery kube-security kube-upgrade
 EXPLORE_PARTS := explore-small explore-three explore-five explore-five-full explore-nodes \
                  explore-loss-small explore-loss-automatic explore-loss-confirm explore-loss-five
 LONG_PARTS    := upgrade differential conformance examples docs availability faults memory crash migration tenants backups stores \
-                 fault-table switch convert dist arm64 kubeadm fleet simulation patroni subchart threads timings $(KUBE_PARTS) $(EXPLORE_PARTS)
+                 fault-table switch convert dist arm64 kubeadm fleet simulation patroni subchart threads timings \
+                 install oldest rustdoc licenses $(KUBE_PARTS) $(EXPLORE_PARTS)
 comma         := ,
 UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
 
@@ -67,7 +67,7 @@ endif
 DIST    := $(CARGO_TARGET_DIR)/dist
 RESULTS := $(CARGO_TARGET_DIR)/release-check
 
-.PHONY: help build demo test test-unit test-slow timings test-long test-differential simulate explore mutants verify fix generate images bench figures \
+.PHONY: help build demo test test-unit test-slow timings test-long test-differential simulate explore mutants lint verify fix generate images bench figures \
         clients release-check publish advisories long-parts test-install \
         dist push fleet workloads bulk noisy-neighbour large-store test-kube-external docs \
         conformance fuzz kube-up kube-down kube-programs test-kube tools $(addprefix long-,$(LONG_PARTS))
@@ -107,7 +107,7 @@ test-slow: tools ## run the tests that `make test` leaves out; CI runs both
 timings: tools ## benchmark elections, failovers and stops against their limits, on an idle machine; SERVER=path
 	KVORUM_TIMED=1 $(if $(SERVER),KVORUM_TEST_SERVER=$(abspath $(SERVER)) )JOBS=1 $(call run-tests,timings) --test it
 
-test-long: ## run the long tests, or one part with PART=name (kube-* and subchart need root)
+test-long: ## run the long tests, or one part with PART=name (the parts on Kubernetes need root)
 	$(if $(UNKNOWN_PARTS),$(error unknown PART '$(UNKNOWN_PARTS)': use one of $(LONG_PARTS)))
 	@$(MAKE) --no-print-directory --keep-going $(addprefix long-,$(or $(PART),$(LONG_PARTS)))
 
@@ -210,6 +210,25 @@ long-subchart:
 	$(prepare-kube)
 	tests/subchart/run.sh $(BIN) $(TEST_IMAGES) $(SCENARIOS)
 
+long-install:
+	@$(MAKE) test-install CASES="manifest chart local-volumes client-side helm-rollback"
+
+# The oldest Kubernetes and Helm that docs/start/install.md supports.
+long-oldest: export KVORUM_HELM = $(TOOLS)/helm-3.14
+long-oldest:
+	tests/tools/install.sh old-helms
+	tests/tidy/charts.sh $(KVORUM_HELM) $(TOOLS)/helm-3.9
+	@$(MAKE) KVORUM_KUBE_VERSION=1.31 test-install CASES="manifest chart helm-rollback"
+	@$(MAKE) KVORUM_KUBE_VERSION=1.31 test-kube SCENARIOS="ci wrong-specs platform-validation backup-validation"
+	@$(MAKE) KVORUM_KUBE_VERSION=1.31 long-subchart SCENARIOS=releases
+
+long-rustdoc:
+	$(if $(HOST),RUSTDOCFLAGS="-D warnings -A rustdoc::private_intra_doc_links" cargo doc --no-deps --document-private-items --quiet)
+
+long-licenses:
+	$(if $(HOST),tests/tools/install.sh deny)
+	$(TOOLS)/cargo-deny --workspace --log-level error check licenses bans sources
+
 long-memory: build
 	tests/tools/install.sh faults
 	KVORUM_TEST_PROGRAMS=$(dir $(BIN))release $(LONG_TESTS) --test faults -- memory:: disk_full::
@@ -221,7 +240,11 @@ long-threads:
 long-kube-upgrade:
 	@for release in $(FROM); do $(MAKE) test-kube SCENARIOS=upgrade FROM=$$release || exit; done
 
-$(addprefix long-,$(filter-out kube-upgrade,$(KUBE_PARTS))): long-kube-%:
+# Includes CI's scenarios, so that they also run on the newest Kubernetes.
+long-kube-basics:
+	@$(MAKE) test-kube SCENARIOS="ci basics"
+
+$(addprefix long-,$(filter-out kube-basics kube-upgrade,$(KUBE_PARTS))): long-kube-%:
 	@$(MAKE) test-kube SCENARIOS=$*
 
 $(addprefix long-,$(EXPLORE_PARTS)): long-explore-%:
@@ -250,27 +273,28 @@ mutants: ## run cargo-mutants on the planner for up to 15 minutes; SHARD=k/n sel
 	$(if $(HOST),tests/tools/install.sh mutants)
 	PATH="$(TOOLS):$$PATH" tests/mutants/planner.sh $(SHARD) $(abspath $(CARGO_TARGET_DIR))
 
-verify: ## check formatting, lints, doc comments, licenses and dependencies
+verify: lint long-rustdoc long-licenses ## run the linters, and check doc comments and licenses
+
+lint: ## check the formatting and lints of every language, the charts and the dependencies
 	$(if $(HOST),tests/tools/install.sh lint)
 	cargo fmt --all --check
 	cargo fmt $(FUZZ) --check
-	$(TOOLS)/shellcheck --external-sources --source-path SCRIPTDIR $(SCRIPTS)
+	tests/tidy/files.sh shell | xargs -d '\n' $(TOOLS)/shellcheck --external-sources --source-path SCRIPTDIR
 	$(TOOLS)/actionlint -shellcheck $(TOOLS)/shellcheck
+	tests/tidy/charts.sh $(TOOLS)/helm
 	tests/tidy/go.sh
 	tests/tidy/examples.sh
 	tests/tidy/dependencies.sh
 	$(TOOLS)/cargo-machete --with-metadata --skip-target-dir
-	$(TOOLS)/cargo-deny --workspace --log-level error check licenses bans sources
 	cargo clippy --all-targets --locked -- -D warnings
 # --all-targets omits the tests with `test = false`. Only those are compiled here.
 	cargo clippy --test '*' --locked -- -D warnings
 # CUSTOM_LIBFUZZER_PATH skips the C++ build of libFuzzer, which clippy does not link.
 	CUSTOM_LIBFUZZER_PATH=/unused/libfuzzer.a \
 	  cargo clippy $(FUZZ) --target-dir $(CARGO_TARGET_DIR) --locked -- -D warnings
-	RUSTDOCFLAGS="-D warnings -A rustdoc::private_intra_doc_links" cargo doc --no-deps --document-private-items --quiet
 
 advisories: ## check the dependencies against RustSec's advisories (needs the internet)
-	$(if $(HOST),tests/tools/install.sh lint)
+	$(if $(HOST),tests/tools/install.sh deny)
 	$(TOOLS)/cargo-deny --workspace --locked check advisories
 
 fix: generate ## format the code, apply lint fixes and update generated files
@@ -370,9 +394,12 @@ endef
 kube-programs:
 	$(prepare-kube)
 
-test-install: ## run README's commands on an empty Kubernetes (needs root)
+test-install: ## run README's commands on an empty Kubernetes, or other CASES of tests/dist/kubernetes.sh (needs root)
 	$(prepare-kube)
-	KVORUM_KUBE_SERVER=$(BIN)/kvorum tests/dist/kubernetes.sh $(TEST_IMAGES) manifest
+	$(if $(filter client-side helm-rollback,$(CASES)),tests/tools/install.sh kvorum-$(lastword $(FROM)))
+	for case in $(or $(CASES),manifest); do \
+	  KVORUM_UPGRADE_FROM=$(lastword $(FROM)) KVORUM_KUBE_SERVER=$(BIN)/kvorum tests/dist/kubernetes.sh $(TEST_IMAGES) $$case; \
+	done
 
 test-kube: export KVORUM_KUBE_NETWORK = $(filter ipv6 policies,$(SCENARIOS))
 test-kube: ## run the Kubernetes scenarios, or some with SCENARIOS="name ..." (needs root)

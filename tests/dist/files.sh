@@ -23,7 +23,7 @@ prints "runbook_url: $KVORUM_SOURCE_URL/docs/monitoring.md#" \
 "$root/tests/dist/archive.sh" "$files"
 "$root/tests/dist/pull.sh" "$files"
 "$root/tests/dist/publish.sh" "$files"
-if [[ $(id -u) == 0 ]]; then
+if [[ $(id -u) == 0 || ${CI:-} == true ]]; then
   "$root/tests/dist/packages.sh" "$files"
 else
   echo "skipped: installing the deb and the rpm needs root"

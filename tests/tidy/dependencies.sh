@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks the dependency graph without compiling anything. Part of `make verify`.
+# Checks the dependency graph without compiling anything. Part of `make lint`.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 

@@ -8,6 +8,7 @@
 #   install.sh all          etcd, kube, SeaweedFS and Prometheus (the default)
 #   install.sh stores       SeaweedFS for S3, and Azurite for Azure (needs root if npm or curl is missing)
 #   install.sh helm         Helm 4
+#   install.sh old-helms    Helm 3.14 and 3.9 (needs micromamba)
 #   install.sh prometheus   Prometheus and promtool
 #   install.sh kube-clients Kubernetes, Helm 3 and 4, and etcd 3.7, without the container packages
 #   install.sh fleet        the Kubernetes programs (needs root if curl, ip or openssl is missing)
@@ -19,7 +20,8 @@
 #   install.sh qemu         QEMU's user-mode emulator (needs root if it is missing)
 #   install.sh age          age and zstd
 #   install.sh kubeadm      kubeadm
-#   install.sh lint         shellcheck, cargo-deny, cargo-machete and actionlint
+#   install.sh lint         shellcheck, cargo-machete, actionlint and Helm 4 (needs root if git is missing)
+#   install.sh deny         cargo-deny
 #   install.sh mdbook       mdbook
 #   install.sh browser      Chromium and its WebDriver (needs root if they, curl or jq are missing)
 #   install.sh mutants      cargo-mutants
@@ -53,7 +55,7 @@ main() {
   case $wanted in
     etcd | kube | all | stores | helm | lint | mutants | faults | conformance | examples | patroni) ;;
     benchmark | perf | cert-manager | prometheus | go | kvorum-0.[1-5] | publish) ;;
-    test | nextest | mdbook | browser | age | flux | policies) ;;
+    test | nextest | mdbook | browser | age | flux | policies | deny | old-helms) ;;
     kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
   esac
@@ -122,8 +124,8 @@ main() {
       install_parts etcd patroni
       ;;
     go) need_go; echo "$(go env GOROOT)/bin"; return ;;
-    lint) install_parts lint machete; install_go_program actionlint ;;
-    nextest | mutants | benchmark | cert-manager | prometheus | kvorum-0.[1-5]) install_parts "$wanted" ;;
+    lint) need_programs git; install_parts lint machete; install_go_program actionlint helm ;;
+    deny | old-helms | nextest | mutants | benchmark | cert-manager | prometheus | kvorum-0.[1-5]) install_parts "$wanted" ;;
   esac
   echo "$cache/bin"
 }
@@ -166,9 +168,9 @@ install_go_program() {
   install_parts "$@"
 }
 
-# Not every machine can install this part. Its test reports that it was skipped.
+# Not every machine can install this part. Its test reports that it was skipped, or fails if CI is true.
 install_optional() {
-  (install_parts "$1") || say "$1 is not available on this machine; its test is skipped"
+  (install_parts "$1") || say "$1 is not available on this machine; its test cannot run"
 }
 
 # The folder of a part is named after a hash of what the part is made from.

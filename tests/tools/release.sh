@@ -1,5 +1,8 @@
 #!/usr/bin/env bash
 # release.sh RELEASE COMMIT DIRECTORY: builds an earlier Kvorum from this repository's history, for the upgrade tests.
+#
+# KVORUM_RELEASE_TARGET_DIR   a copy of Cargo's target directory, whose compiled dependencies the build reuses. Do not
+#                             name the original, because the build replaces its programs.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -13,10 +16,18 @@ source=$(mktemp -d)
 trap 'rm -rf "$source"' EXIT
 git archive "$commit" | tar -x -C "$source"
 
+target=$source/target
+targets=(--bins)
+if [[ -n ${KVORUM_RELEASE_TARGET_DIR:-} ]]; then
+  target=$(realpath "$KVORUM_RELEASE_TARGET_DIR")
+  # As in the Makefile, this resolves the features of dependencies as `cargo test` does.
+  targets+=(--examples)
+fi
+
 # Static, so that the programs also run in the container images.
 cd "$source"
 CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false RUSTFLAGS='-C target-feature=+crt-static' \
-  cargo build --locked --bins --target "$host" --target-dir target
+  cargo build --locked "${targets[@]}" --target "$host" --target-dir "$target"
 for program in kvorum kvorumctl kvorum-operator; do
-  install -m 755 "target/$host/debug/$program" "$directory/$program-$release"
+  install -m 755 "$target/$host/debug/$program" "$directory/$program-$release"
 done

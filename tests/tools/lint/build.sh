@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Puts shellcheck and cargo-deny into the directory $1. Prefers conda-forge's builds.
+# Puts shellcheck into the directory $1. Prefers conda-forge's build.
 set -euo pipefail
 cd "$(dirname "$0")"
 source ../packages.sh
@@ -18,10 +18,5 @@ else
   exit 1
 fi
 
-deny=0.19.0
-conda_unpack "$work/deny" "cargo-deny=$deny" || cargo_install "$work/deny" cargo-deny "$deny"
-cp "$work/deny/bin/cargo-deny" "$1"
-
 # Fails here if a shared library is missing.
 "$1/shellcheck" --version
-"$1/cargo-deny" --version
