@@ -45,7 +45,7 @@ KUBE_PARTS    := kube-aging kube-backups kube-basics kube-commands kube-flux kub
 EXPLORE_PARTS := explore-small explore-three explore-five explore-five-full explore-nodes \
                  explore-loss-small explore-loss-automatic explore-loss-confirm explore-loss-five
 LONG_PARTS    := upgrade differential conformance examples docs availability faults memory crash migration tenants backups stores \
-                 fault-table switch convert dist arm64 kubeadm fleet simulation patroni subchart threads timings \
+                 fault-table switch convert dist arm64 kubeadm fleet simulation patroni subchart threads timings clients \
                  install oldest rustdoc licenses $(KUBE_PARTS) $(EXPLORE_PARTS)
 comma         := ,
 UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
@@ -128,6 +128,10 @@ long-timings: timings
 long-examples:
 	$(if $(SERVER),,$(PROGRAMS))
 	tests/examples/run.sh $(or $(SERVER),$(BIN)/kvorum)
+
+long-clients:
+	$(if $(SERVER),,$(PROGRAMS))
+	tests/clients/run.sh $(or $(SERVER),$(BIN)/kvorum)
 
 long-docs: docs
 	tests/tools/install.sh browser

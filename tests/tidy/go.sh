@@ -17,13 +17,13 @@ fi
     # Vetting these wrappers would compile Kubernetes and cert-manager.
     kube | cert-manager) ;;
     # See below.
-    etcd-integration | etcd-integration/external | etcd-robustness | kubernetes-tests/server/embed) ;;
+    etcd-integration | etcd-integration/external | etcd-robustness | go-clients | kubernetes-tests/server/embed) ;;
     # -trimpath shares the build cache with build.sh.
     *) "$bin/go" -C "../../$package" vet -trimpath . ;;
   esac
 done
 # Vetting all of the suites' adapters would compile the suites, so their build.sh does that. These packages need
 # only etcd's client, and borrow the module that has just been vetted.
-for package in etcd-integration/external kubernetes-tests/server/embed; do
+for package in etcd-integration/external go-clients kubernetes-tests/server/embed; do
   "$bin/go" -C clientv3-writer vet -trimpath "$PWD/$package"/*.go
 done

@@ -29,6 +29,7 @@
 #   install.sh switch       etcd 3.5, 3.6 and 3.7, the Kubernetes programs and switch-trial
 #   install.sh conformance  etcd 3.7, its test suites and Kubernetes' storage tests
 #   install.sh examples     clients and linters for docs/examples (needs root if pip, a JDK, Maven or jq is missing)
+#   install.sh clients      etcd 3.7, five releases of its Go client, grpcio and jetcd (needs root if pip, a JDK or Maven is missing)
 #   install.sh patroni      Patroni, PostgreSQL and etcdctl (needs root if pip or PostgreSQL is missing)
 #   install.sh benchmark    etcd's benchmark tool
 #   install.sh perf         Linux's perf (needs root if it is missing)
@@ -53,7 +54,7 @@ cache=${KVORUM_TOOLS:-$HOME/.cache/kvorum-tools}
 main() {
   local wanted=${1:-all}
   case $wanted in
-    etcd | kube | all | stores | helm | lint | mutants | faults | conformance | examples | patroni) ;;
+    etcd | kube | all | stores | helm | lint | mutants | faults | conformance | examples | clients | patroni) ;;
     benchmark | perf | cert-manager | prometheus | go | kvorum-0.[1-5] | publish) ;;
     test | nextest | mdbook | browser | age | flux | policies | deny | old-helms) ;;
     kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm) ;;
@@ -117,6 +118,11 @@ main() {
     examples)
       need_programs curl jq ip:iproute2 pip3:python3-pip javac:default-jdk-headless mvn:maven
       install_parts python java
+      ;;
+    clients)
+      need_programs curl openssl ip:iproute2 pip3:python3-pip javac:default-jdk-headless mvn:maven
+      install_parts etcd python java
+      install_go_program go-clients
       ;;
     patroni)
       need_programs curl openssl ip:iproute2 pip3:python3-pip
