@@ -60,8 +60,8 @@ fn a_document_becomes_a_cluster_that_changes_one_member_at_a_time() {
 
         // A member that is on its way turns back when it is not wanted any more.
         local.write(&spec(5, 5000));
-        until("db-3 to be started", WAIT_TIMEOUT, async || {
-            holds(local.processes().contains_key("db-3"), local.log_text())
+        until("db-3 to be added", WAIT_TIMEOUT, async || {
+            holds(local.log_text().contains("learner db-3 is"), local.log_text())
         })
         .await;
         assert_eq!(voters(&local.apply(&spec(3, 5000), 3).await), ["db-0", "db-1", "db-2"]);

@@ -41,6 +41,7 @@ mod production;
 mod prometheus;
 mod recovery;
 mod restores;
+mod room;
 mod scenes;
 mod sections;
 mod sources;

@@ -164,6 +164,15 @@ fn no_import_cycle_is_large() {
 }
 
 #[test]
+fn the_planning_rules_have_no_import_cycle() {
+    let mut graph = crate_graph(PLANNER);
+    let is_rule = |module: &Module| module.first().is_some_and(|top| top == "plan");
+    graph.retain(|module, _| is_rule(module));
+    graph.values_mut().for_each(|imports| imports.retain(is_rule));
+    assert_eq!(largest_cycle(&graph).len(), 1, "{:?}", largest_cycle(&graph));
+}
+
+#[test]
 fn the_observed_state_imports_no_decisions() {
     let graph = crate_graph(PLANNER);
     let facts = graph.iter().filter(|(module, _)| module.first().is_some_and(|top| top == "observed"));

@@ -34,6 +34,7 @@ macro_rules! release {
             server::an_old_member_gets_no_data_from_a_raised_cluster_until_it_is_upgraded,
             server::old_and_new_members_bootstrap_a_cluster_together,
             tenants::a_tenant_is_refused_until_every_member_enforces_it,
+            operator::old_members_join_and_leave_an_open_cluster,
             operator::the_new_operator_takes_over_upgrades_and_rolls_back
         ]);
     };

@@ -57,3 +57,22 @@ pub(crate) fn the_new_operator_takes_over_upgrades_and_rolls_back(old: Old) {
         local.verify_and_stop(ctx, load).await;
     });
 }
+
+/// With an open membership, an old server exits if it starts before it is added. The third member does, because the
+/// second must first stay connected for five seconds.
+pub(crate) fn old_members_join_and_leave_an_open_cluster(old: Old) {
+    kvorum_test(Duration::from_secs(240), async |ctx| {
+        let mut local = LocalCluster::new(ctx);
+        let operator = local.launch.program.clone();
+        let spec = |replicas| format!("{{{STEADY}, membership: Open, replicas: {replicas}}}");
+        local.write(&spec(1));
+        restart_operator(&mut local, &operator, &old.program("kvorum"));
+        local.ready().await;
+        let load = local.load();
+        local.write(&spec(3));
+        local.wait_for_voters(&["db-0", "db-1", "db-2"]).await;
+        local.write_with_annotation(&spec(3), "replace", "db-1");
+        local.wait_for_voters(&["db-0", "db-2", "db-3"]).await;
+        local.verify_and_stop(ctx, load).await;
+    });
+}

@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::names::MemberName;
-use crate::observed::roster::Roster;
-use crate::observed::{Avoid, Nodes, Topology};
+use crate::observed::roster::{Roster, Seat};
+use crate::observed::{Avoid, Nodes, Observed, Topology};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Level {
@@ -46,10 +46,7 @@ pub(crate) struct Placement<'o> {
 impl<'o> Placement<'o> {
     /// Returns `None` if a voter has no node, or if a cluster of `size` cannot lose any voter.
     pub(crate) fn of(roster: &Roster<'o>, size: usize) -> Option<Self> {
-        let voters = roster.voting_seats().map(|seat| {
-            let running = seat.process.and_then(|process| process.node.as_deref());
-            Some((seat.name.clone(), running.or_else(|| seat.disk?.node.as_deref())?))
-        });
+        let voters = roster.voting_seats().map(|seat| Some((seat.name.clone(), seat.node()?)));
         let nodes = match &roster.observed.topology {
             Topology::Irrelevant => return None,
             Topology::Known(nodes) => Some(nodes),
@@ -134,5 +131,33 @@ impl<'o> Placement<'o> {
         let closed = self.load(level, None).into_iter().filter(|(domain, _)| !open.contains(domain));
         let kept: usize = closed.map(|(_, members)| members.len().min(self.capacity())).sum();
         Some(open.len() * self.capacity() + kept >= self.size)
+    }
+}
+
+/// Counts the other `members` in the zone of `member`, and on its node. A node without a zone is a zone of its own.
+pub(crate) fn neighbors<'r, 'o: 'r>(
+    observed: &Observed,
+    member: &Seat<'_>,
+    members: impl Iterator<Item = &'r Seat<'o>>,
+) -> [usize; 2] {
+    let Some(own) = member.node() else { return [0, 0] };
+    let zone = observed.topology.zone_of(own);
+    let nodes: Vec<_> = members.filter(|other| other.name != member.name).filter_map(Seat::node).collect();
+    let in_zone = nodes
+        .iter()
+        .filter(|node| **node == own || (zone.is_some() && observed.topology.zone_of(node) == zone));
+    [in_zone.count(), nodes.iter().filter(|node| **node == own).count()]
+}
+
+/// Returns the preferences that keep the spread when `predecessor` is replaced. They never keep a Pod from a node.
+pub(crate) fn for_successor(roster: &Roster<'_>, predecessor: &MemberName) -> Avoid {
+    let topology = &roster.observed.topology;
+    let nodes = || roster.voting_seats().filter(|seat| seat.name != *predecessor).filter_map(Seat::node);
+    let has_karpenter = matches!(topology, Topology::Known(nodes) if nodes.has_karpenter);
+    Avoid {
+        predecessor: Some(predecessor.clone()),
+        occupied_nodes: nodes().filter(|_| !has_karpenter).map(str::to_owned).collect(),
+        occupied_zones: nodes().filter_map(|node| topology.zone_of(node)).map(str::to_owned).collect(),
+        ..Avoid::default()
     }
 }

@@ -111,6 +111,18 @@ pub enum Reason {
     StorageClassChanged { member: MemberName, class: String },
     /// A learner's Pod holds ResourceQuota that a voter needs.
     VoterNeedsQuota { learner: MemberName, voter: MemberName },
+    /// The Pod of a member that has not been added yet could take the room of a voter.
+    #[doc(hidden)]
+    VotersGoFirst { member: MemberName },
+    /// The Pod or the PVC of a member that was never added is not needed, or cannot be used.
+    #[doc(hidden)]
+    ReservationUnused { member: MemberName },
+    /// The Pod of a failed member may hold the room that its successor lacks.
+    #[doc(hidden)]
+    SuccessorNeedsRoom { member: MemberName, successor: MemberName },
+    /// A learner that never started has no node or no volume.
+    #[doc(hidden)]
+    LearnerWithoutRoom { member: MemberName },
     /// The CORRUPT alarm is active.
     CorruptAlarm,
     /// TLS is being turned on or off.
@@ -253,6 +265,9 @@ pub enum WaitingOn {
     /// A member has stepped aside because its volume is full.
     #[doc(hidden)]
     FreeSpace { member: MemberName },
+    /// A new member needs a node and a volume. `detail` says what is missing.
+    #[doc(hidden)]
+    Room { member: MemberName, detail: String },
 }
 
 impl fmt::Display for Reason {
@@ -394,6 +409,16 @@ impl fmt::Display for Reason {
             Self::VoterNeedsQuota { learner, voter } => {
                 write!(f, "voter {voter} needs the ResourceQuota that learner {learner} uses")
             }
+            Self::VotersGoFirst { member } => {
+                write!(f, "{member} is not a member yet, and must not take the room of a voter")
+            }
+            Self::ReservationUnused { member } => write!(f, "{member} was never added and is not needed now"),
+            Self::SuccessorNeedsRoom { member, successor } => {
+                write!(f, "{member} has failed, and its Pod may hold the room that {successor} needs")
+            }
+            Self::LearnerWithoutRoom { member } => {
+                write!(f, "learner {member} never started, and has no node or no volume")
+            }
             Self::CorruptAlarm => f.write_str("the CORRUPT alarm is active and the cluster rejects writes"),
             Self::BeginEmpty { cluster } => {
                 write!(f, "cluster {cluster} lost all volumes; starting an empty cluster as confirmed")
@@ -426,6 +451,7 @@ impl WaitingOn {
             Self::LedAway { .. } => "wait for Service endpoints",
             Self::CatchUp { .. } => "wait for the learner",
             Self::Repair { .. } => "wait for a repair",
+            Self::Room { .. } => "wait for a node and a volume",
             Self::FreeSpace { .. } => "wait for free space",
             Self::Health { .. } | Self::Return { .. } | Self::Successor { .. } | Self::Answers => {
                 "wait for healthy members"
@@ -453,6 +479,7 @@ impl fmt::Display for WaitingOn {
             }
             Self::CatchUp { member } => write!(f, "{member} to catch up"),
             Self::Repair { member } => write!(f, "{member} to repair its files"),
+            Self::Room { member, detail } => write!(f, "room for {member}: {detail}"),
             Self::FreeSpace { member } => write!(f, "free space on the volume of {member}"),
             Self::Health { members, healthy, needed } => {
                 write!(

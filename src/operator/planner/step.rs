@@ -272,6 +272,7 @@ impl Step {
             Self::Form { .. } | Self::Start(_) => {
                 Some(WaitingOn::Starting { members: self.starts().into_iter().cloned().collect() })
             }
+            Self::AddLearner { member, .. } => Some(WaitingOn::Starting { members: vec![member.clone()] }),
             Self::Grant { grants } => {
                 let members = grants.iter().map(|grant| grant.member.clone()).collect();
                 Some(WaitingOn::Formation { members })

@@ -188,7 +188,7 @@ fn blocker(observed: &Observed) -> Option<String> {
     if observed.auth.enabled != Some(false) {
         return None;
     }
-    let unprepared = observed.processes.iter().filter(|(name, process)| match observed.told_by(name) {
+    let unprepared = observed.member_pods().filter(|(name, process)| match observed.told_by(name) {
         Some(_) => !observed.auth.accepted_by.contains(name),
         None => !process.settings.has_credentials() && !process.state.is_stopping(),
     });

@@ -12,6 +12,7 @@ pub(crate) mod import;
 mod member;
 mod pod;
 pub(crate) mod previous;
+mod reservation;
 pub(crate) mod roster;
 pub(crate) mod tenants;
 pub(crate) mod tls;
@@ -24,7 +25,7 @@ use std::time::Duration;
 use jiff::SignedDuration;
 use kvorum_api::{
     Condition, ConditionReason, ConditionType, CurrentRestore, InPlacePhase, InPlaceRestore,
-    KvorumClusterSpec, KvorumClusterStatus, PrefixUsage,
+    KvorumClusterSpec, KvorumClusterStatus, OperationKind, PrefixUsage,
 };
 use kvorum_core::read_time::read_time;
 use kvorum_core::recovery::{Epoch, Position};
@@ -317,6 +318,24 @@ impl Observed {
         self.status.in_place_restore.as_ref().is_some_and(|status| status.first_ordinal.is_some())
     }
 
+    /// Returns the operation that the last status shows.
+    pub(crate) fn last_operation(&self) -> Option<OperationKind> {
+        self.status.operation.as_ref().map(|operation| operation.kind)
+    }
+
+    /// Returns whether the last status shows a rolling update that has not ended.
+    pub(crate) fn is_rolling(&self) -> bool {
+        self.status
+            .history
+            .first()
+            .is_some_and(|last| last.kind == OperationKind::Roll && last.ended.is_none())
+    }
+
+    /// Returns whether a ResourceQuota has rejected the member's last start. The API server has no reason code for it.
+    pub(crate) fn lacks_quota(&self, name: &MemberName) -> bool {
+        self.start_failures.get(name).is_some_and(|error| error.contains("exceeded quota"))
+    }
+
     /// Returns the name of the member with this ordinal.
     pub fn member(&self, ordinal: u32) -> MemberName {
         MemberName::new(&self.cluster.name, ordinal)
@@ -460,10 +479,16 @@ impl Observed {
 
     /// Returns an ordinal above that of every current or former member, Pod and PVC.
     pub fn next_ordinal(&self) -> u32 {
+        self.disks.keys().map(|name| name.ordinal() + 1).fold(self.first_unused_ordinal(), u32::max)
+    }
+
+    /// Like [`Self::next_ordinal`], but a reservation does not use up its name.
+    pub(crate) fn first_unused_ordinal(&self) -> u32 {
         let objects = self
             .processes
             .keys()
             .chain(self.disks.keys())
+            .filter(|name| !self.awaits_member_id(name))
             .chain(self.replaced_disks.keys())
             .map(MemberName::ordinal);
         let listed = self.list().into_iter().flat_map(|list| &list.members);

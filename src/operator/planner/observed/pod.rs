@@ -79,6 +79,20 @@ impl ProcessState {
 }
 
 impl Process {
+    /// Returns whether it has a node and is not leaving it. A local process needs none.
+    pub(crate) fn is_scheduled(&self) -> bool {
+        match self.state {
+            ProcessState::Starting { .. } => self.node.is_some(),
+            ProcessState::Running | ProcessState::Failing { .. } => true,
+            ProcessState::Stopping | ProcessState::Ended { .. } => false,
+        }
+    }
+
+    /// Returns whether it is known to have existed for at least `age`.
+    pub(crate) fn is_older(&self, now: jiff::Timestamp, age: jiff::SignedDuration) -> bool {
+        self.created.is_some_and(|created| now.duration_since(created) >= age)
+    }
+
     /// Returns the cause if it has failed or terminated.
     pub fn down(&self) -> Option<&str> {
         match &self.state {

@@ -198,6 +198,16 @@ impl<'a> Seat<'a> {
         fields
     }
 
+    /// Returns whether its Pod has a node and is not leaving it.
+    pub(crate) fn is_scheduled(&self) -> bool {
+        self.process.is_some_and(Process::is_scheduled)
+    }
+
+    /// Returns the node of its Pod, or else the node that its volume is bound to.
+    pub(crate) fn node(&self) -> Option<&'a str> {
+        self.process.and_then(|process| process.node.as_deref()).or_else(|| self.disk?.node.as_deref())
+    }
+
     /// Returns whether its Pod runs, even if the member does not respond.
     pub(crate) fn running(&self) -> bool {
         self.process.is_some_and(|process| process.state == ProcessState::Running)

@@ -21,9 +21,11 @@ pub struct Nodes {
     pub zones: BTreeMap<String, String>,
     /// Ready nodes that accept a member's Pod. A large zone is cut off after more nodes than a cluster has members.
     pub suitable: Vec<String>,
+    /// Karpenter provides some of the nodes. It adds none for a Pod that selects nodes by name.
+    pub has_karpenter: bool,
 }
 
-/// The nodes and zones that a new member must not be scheduled to.
+/// The nodes and zones that a new member must not or should not be scheduled to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Avoid {
     pub nodes: Vec<String>,
@@ -34,4 +36,18 @@ pub struct Avoid {
     /// The members that stay on `nodes`.
     #[doc(hidden)]
     pub neighbors: Vec<String>,
+    /// The node of each voter that stays. Other nodes are only preferred.
+    #[doc(hidden)]
+    pub occupied_nodes: Vec<String>,
+    /// The zone of each voter that stays. Other zones are only preferred.
+    #[doc(hidden)]
+    pub occupied_zones: Vec<String>,
+}
+
+impl Topology {
+    /// Returns the node's zone, if it is known.
+    pub(crate) fn zone_of(&self, node: &str) -> Option<&str> {
+        let Self::Known(nodes) = self else { return None };
+        nodes.zones.get(node).map(String::as_str)
+    }
 }

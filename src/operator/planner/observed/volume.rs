@@ -93,6 +93,11 @@ impl Disk {
         self.state == DiskState::Leaving
     }
 
+    /// Returns whether its member has been replaced, or is being replaced.
+    pub(crate) fn is_quarantined(&self) -> bool {
+        self.mark.as_ref().is_some_and(|mark| mark.quarantined.is_some())
+    }
+
     /// Returns whether its data is gone.
     pub fn is_lost(&self) -> bool {
         self.state == DiskState::Lost

@@ -9,7 +9,7 @@ use kvorum_api::{NextAction, OperationKind};
 use kvorum_core::recovery::Position;
 
 use super::action::{act, wait};
-use super::{health, restart};
+use super::{health, launch};
 use crate::advice::Advice;
 use crate::names::MemberName;
 use crate::observed::previous::UNKNOWN_OWNER;
@@ -64,7 +64,7 @@ fn read(validated: &Validated, observed: &Observed, name: &MemberName) -> Plan {
         None if is_leaving => WaitingOn::DiskLeaving { member },
         None => {
             let mark = DiskMark { cluster_id: None, ..DiskMark::unknown(observed) };
-            let launch = Launch { hold: true, ..restart::resume(validated, observed, name, &mark) };
+            let launch = Launch { hold: true, ..launch::resume(validated, observed, name, &mark) };
             return act(Step::Start(launch), reason, OPERATION, Some(name));
         }
         Some(_) => match observed.answers.get(name) {

@@ -1,7 +1,7 @@
 //! Compares PVCs with `spec.storage`.
 //!
 //! The class of a PVC is immutable and its size cannot shrink. A PVC that never bound contains no data, so it is
-//! deleted and recreated. A member whose bound PVC has another class, or is to shrink, migrates; see `removal`.
+//! deleted and recreated. A member whose bound PVC has another class, or is to shrink, migrates; see `membership`.
 
 use kvorum_api::{OperationKind, RetentionPolicy};
 

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use kvorum_api::{MemberRole, OperationKind, RetentionPolicy};
 
 use super::action::act;
-use super::{adoption, initial_members, removal, replace, safety, scale};
+use super::launch::mark_of;
+use super::{adoption, initial_members, membership, safety};
 use crate::names::MemberName;
 use crate::observed::roster::{Roster, Seat};
 use crate::observed::{DiskMark, Observed};
@@ -29,7 +30,10 @@ pub fn surroundings(validated: &Validated, observed: &Observed) -> Surroundings 
     Surroundings {
         finalizer: validated.retention.on_delete == RetentionPolicy::Delete,
         names: names(validated, observed, voters.len()),
-        leaving: roster.as_ref().map(|roster| scale::leaving(validated, roster)).unwrap_or_default(),
+        leaving: roster
+            .as_ref()
+            .map(|roster| membership::leaving_voters(validated, roster))
+            .unwrap_or_default(),
         min_available: min_available(voters.len(), validated.replicas, roster.as_ref()),
         marks: marks(validated, observed),
         voters,
@@ -65,7 +69,9 @@ fn voters(validated: &Validated, observed: &Observed) -> BTreeSet<MemberName> {
     let published = observed.status.members.iter().filter(|member| member.role == MemberRole::Voter);
     let published: BTreeSet<_> =
         published.filter_map(|member| MemberName::parse(&observed.cluster.name, &member.name)).collect();
-    if !published.is_empty() || observed.status.cluster_id.is_some() {
+    // A new cluster has its ID before its first leader, and so before its first member list.
+    let is_forming = observed.last_operation() == Some(OperationKind::Form);
+    if !published.is_empty() || (observed.status.cluster_id.is_some() && !is_forming) {
         return published;
     }
     initial_members::ordinals(validated, observed)
@@ -101,9 +107,7 @@ fn marks(validated: &Validated, observed: &Observed) -> BTreeMap<MemberName, Dis
         });
         return kept.collect();
     };
-    let failed = replace::failed(validated, &roster).map(|failed| failed.seat);
-    let replaced: BTreeSet<_> =
-        failed.chain(removal::migrating_member(validated, &roster)).map(|seat| &seat.name).collect();
+    let replaced = membership::replaced_members(validated, &roster);
     let seats = roster.seats.iter().filter(|seat| seat.disk.is_some());
     let mut all: BTreeMap<_, _> = kept(observed).collect();
     let marks = seats.map(|seat| {
@@ -136,27 +140,6 @@ fn in_its_life(observed: &Observed, name: &MemberName, mark: &DiskMark) -> Optio
         token: None,
         ..mark.clone()
     })
-}
-
-/// What is to stand on the disk of a listed member that stays.
-pub(super) fn mark_of(validated: &Validated, roster: &Roster<'_>, seat: &Seat<'_>) -> DiskMark {
-    let observed = roster.observed;
-    DiskMark {
-        owner: validated.uid.clone(),
-        cluster_id: observed.cluster_id(),
-        member_id: Some(seat.listed.id),
-        voters: roster.voting_seats().map(|seat| seat.name.ordinal()).collect(),
-        next_ordinal: observed.next_ordinal(),
-        // What a claim was made with cannot be taken back by applying less.
-        attempt: seat.attempt(),
-        leave: seat.leave(),
-        epoch: observed.epoch(),
-        token: None,
-        quarantined: None,
-        retired: false,
-        tls: validated.settings.tls().mode,
-        origin: observed.own_origin(seat.disk),
-    }
 }
 
 /// Disks that are kept, whatever becomes of others: those of the cluster's lives before its last recovery, and those of

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kvorum_api::OperationKind;
 
 use super::action::wait;
-use super::restart;
+use super::launch;
 use crate::names::MemberName;
 use crate::observed::Observed;
 use crate::observed::roster::Roster;
@@ -24,7 +24,7 @@ pub fn launch_to_check(validated: &Validated, observed: &Observed, plan: &Plan) 
         _ => return None,
     };
     let roster = Roster::of(observed)?;
-    Some(restart::join(validated, &roster, roster.seat(member)?))
+    Some(launch::join(validated, &roster, roster.seat(member)?))
 }
 
 /// Returns the plan that replaces a step whose dry run failed.

@@ -88,12 +88,10 @@ pub(super) fn restart_too_old(validated: &Validated, observed: &Observed) -> Opt
 /// Returns an updated member that is overdue while no member is healthy with the spec's settings.
 fn on_trial(validated: &Validated, observed: &Observed) -> Option<(MemberName, Halt)> {
     let wanted = &validated.settings;
-    let members = || observed.processes.iter().filter(|(_, process)| !process.holds);
+    let members = || observed.member_pods().filter(|(_, process)| !process.holds);
     let new = |process: &Process| process.settings == *wanted;
     let old = members().find(|(_, process)| !new(process));
-    let rolls = observed.status.history.first();
-    let rolls = rolls.is_some_and(|last| last.kind == OperationKind::Roll && last.ended.is_none());
-    if old.is_none() && !rolls {
+    if old.is_none() && !observed.is_rolling() {
         return None;
     }
     let fields = old.map(|(_, process)| outdated(process, wanted)).unwrap_or_default();
@@ -102,16 +100,16 @@ fn on_trial(validated: &Validated, observed: &Observed) -> Option<(MemberName, H
             let since = unhealthy_since(observed, name)?;
             // An outage that predates the Pod says nothing about its settings.
             let since = process.created.map_or(since, |created| since.max(created));
-            let overdue = observed.now.duration_since(since) >= startup_timeout(validated, observed, process);
+            let overdue = observed.now.duration_since(since) >= startup_timeout(observed, process);
             overdue.then(|| (name.clone(), Halt::NotBack { since, fields: fields.clone() }))
         },
     )
 }
 
-fn startup_timeout(validated: &Validated, observed: &Observed, process: &Process) -> SignedDuration {
+fn startup_timeout(observed: &Observed, process: &Process) -> SignedDuration {
     match process.down().is_some() || process.tried_again {
         true => FAILING_FOR,
-        false => health::timeout(validated, observed),
+        false => health::timeout(observed),
     }
 }
 

@@ -12,7 +12,9 @@ use crate::names::MemberName;
 use crate::observed::roster::{Roster, Seat};
 use crate::observed::{Answer, Disk, DiskFault, Node, Observed, Process, ProcessState, Unborn};
 use crate::reason::WaitingOn;
-use crate::validate::Validated;
+
+/// A member that is down for a shorter time may only be restarting.
+pub(super) const RESTARTED_WITHIN: SignedDuration = SignedDuration::from_secs(30);
 
 /// The usual time for a Pod to be scheduled and for its PVC to bind.
 const SCHEDULED_WITHIN: SignedDuration = SignedDuration::from_secs(10);
@@ -49,9 +51,14 @@ pub(crate) enum Health {
 }
 
 /// Returns how long a member may be out of contact. It contacts no leader before it has read its data.
-pub(super) fn timeout(validated: &Validated, observed: &Observed) -> SignedDuration {
-    SignedDuration::from_secs(validated.spec.replacement.unhealthy_after_seconds.into())
+pub(super) fn timeout(observed: &Observed) -> SignedDuration {
+    SignedDuration::from_secs(observed.spec.replacement.unhealthy_after_seconds.into())
         .max(observed.read_time())
+}
+
+/// Returns when a member that has been unreachable `since` then counts as failed.
+pub(super) fn failure_time(observed: &Observed, since: Timestamp) -> Timestamp {
+    since.saturating_add(timeout(observed)).unwrap_or(Timestamp::MAX)
 }
 
 /// Classifies the health of a listed member.
@@ -98,7 +105,7 @@ pub(crate) fn classify(roster: &Roster<'_>, seat: &Seat<'_>) -> Health {
     }
     match node_of(roster, seat) {
         Some((node, Node::Gone)) => return Health::NodeGone { node: node.to_owned() },
-        Some((node, Node::Cordoned | Node::Emptied)) if is_off_its_node(seat) => {
+        Some((node, Node::Cordoned | Node::Emptied)) if !seat.is_scheduled() => {
             return Health::Drained { node: node.to_owned() };
         }
         Some((_, Node::Usable | Node::Cordoned | Node::Emptied)) | None => {}
@@ -134,7 +141,7 @@ fn is_founder_on(seat: &Seat<'_>, unborn: &Unborn) -> bool {
 pub(crate) fn driven_from<'o>(roster: &Roster<'o>, seat: &Seat<'o>) -> Option<&'o str> {
     match node_of(roster, seat)? {
         (node, Node::Emptied) => Some(node),
-        (node, Node::Cordoned) if is_off_its_node(seat) => Some(node),
+        (node, Node::Cordoned) if !seat.is_scheduled() => Some(node),
         (_, Node::Usable | Node::Cordoned | Node::Gone) => None,
     }
 }
@@ -149,15 +156,6 @@ pub(crate) fn kept_on<'o>(roster: &Roster<'o>, seat: &Seat<'o>) -> Option<&'o st
     roster.observed.closed_node_of(seat.disk?)
 }
 
-/// Its process has gone from the node, is going, or waits for one.
-fn is_off_its_node(seat: &Seat<'_>) -> bool {
-    seat.process.is_none_or(|process| match process.state {
-        ProcessState::Starting { .. } => process.node.is_none(),
-        ProcessState::Stopping | ProcessState::Ended { .. } => true,
-        ProcessState::Running | ProcessState::Failing { .. } => false,
-    })
-}
-
 /// Since when a leader has had no contact with the member: from this look on if the last status
 /// did not know of it. A look that tells nothing changes nothing.
 ///
@@ -170,14 +168,17 @@ pub(crate) fn unreachable_since(roster: &Roster<'_>, seat: &Seat<'_>) -> Option<
     let name = seat.name.to_string();
     let before = observed.status.members.iter().find(|before| before.name == name);
     let before = before.and_then(|before| before.unreachable_since.as_ref()).map(|since| since.0);
+    // A new Pod does not reset the clock of a failed member, or its successor would be given up.
+    let has_failed = seat.disk.is_some_and(Disk::is_quarantined)
+        && before.is_some_and(|since| observed.now >= failure_time(observed, since));
     match is_linked(roster, seat) {
         _ if seat.healthy() || driven_from(roster, seat).is_some() => None,
         Some(true) => None,
         // Neither has failed: one returns by itself, and the other waits for the user.
         _ if seat.has_volume_fault() || observed.is_set_aside(&seat.name) => None,
         _ if crate::tls::may_cause_outage(observed, &seat.name) => None,
-        Some(false) if observed.spec.paused || seat.process.is_none() => None,
-        Some(false) if is_on_trial(roster, seat) || has_yet_no_node(seat) => None,
+        Some(false) if observed.spec.paused || has_yet_no_node(seat) => None,
+        Some(false) if !has_failed && (seat.process.is_none() || is_on_trial(roster, seat)) => None,
         Some(false) if incompatible_members(observed).any(|name| *name == seat.name) => None,
         Some(false) => Some(before.filter(|since| were_together(observed, *since)).unwrap_or(observed.now)),
         None => before,
@@ -240,4 +241,34 @@ pub(super) fn unhealthy_since(observed: &Observed, name: &MemberName) -> Option<
     let name = name.to_string();
     let told = observed.status.members.iter().find(|told| told.name == name)?;
     told.unhealthy_since.as_ref().map(|since| since.0)
+}
+
+/// Returns whether the member has been unhealthy for at least `time`.
+pub(super) fn is_down_for(observed: &Observed, seat: &Seat<'_>, time: SignedDuration) -> bool {
+    !seat.healthy()
+        && unhealthy_since(observed, &seat.name)
+            .is_some_and(|since| observed.now.duration_since(since) >= time)
+}
+
+/// Returns what the first of these unhealthy `members` is known to wait for.
+pub(super) fn unhealthy_waits(roster: &Roster<'_>, members: &[MemberName]) -> Option<WaitingOn> {
+    let mut seats = members.iter().filter_map(|name| roster.seat(name));
+    seats.find_map(|seat| {
+        let member = seat.name.clone();
+        match &seat.process?.state {
+            ProcessState::Starting { detail } | ProcessState::Failing { detail } => {
+                Some(WaitingOn::Process { member, detail: detail.clone() })
+            }
+            ProcessState::Stopping => Some(WaitingOn::Stopping { members: vec![member] }),
+            ProcessState::Running if seat.is_damaged() => Some(WaitingOn::Repair { member }),
+            ProcessState::Running if seat.has_volume_fault() => Some(WaitingOn::FreeSpace { member }),
+            ProcessState::Running if seat.told.is_none() => {
+                Some(WaitingOn::Starting { members: vec![member] })
+            }
+            ProcessState::Running => {
+                Some(WaitingOn::Process { member, detail: seat.process?.sidecar_failure.clone()? })
+            }
+            ProcessState::Ended { .. } => None,
+        }
+    })
 }

@@ -5,7 +5,7 @@ use jiff::SignedDuration;
 use kvorum_api::{InPlacePhase, OperationKind};
 
 use super::action::{act, wait};
-use super::{claims, health, restart};
+use super::{claims, health, launch};
 use crate::advice::Advice;
 use crate::names::MemberName;
 use crate::observed::roster::Roster;
@@ -41,7 +41,7 @@ pub(super) fn plan(observed: &Observed) -> Option<Plan> {
 /// Returns a launch like that of the first new member, for the platform to check.
 pub fn new_member_launch(validated: &Validated, observed: &Observed) -> Launch {
     let member = observed.member(observed.next_ordinal());
-    restart::resume(validated, observed, &member, &DiskMark::unknown(observed))
+    launch::resume(validated, observed, &member, &DiskMark::unknown(observed))
 }
 
 /// Stops the old members. Only the removal of a Pod proves that it no longer serves.

@@ -22,17 +22,17 @@ mod health;
 mod hibernate;
 mod in_place;
 mod initial_members;
+mod launch;
 mod lockout;
+mod membership;
 mod leader_zone;
 mod retime;
 mod quarantine;
 mod recover;
-mod removal;
-mod replace;
 mod restart;
 mod rollout;
 mod safety;
-mod scale;
+mod steady;
 mod tls;
 
 pub(super) use bootstrap::founding;
@@ -44,14 +44,15 @@ pub(super) use health::unreachable_since;
 pub use in_place::new_member_launch;
 pub(super) use in_place::unproven_settings;
 pub(super) use leader_zone::{leader_move, leader_zone_problem};
+pub(super) use membership::{is_move_stuck, misplaced_member};
 pub(super) use quarantine::{Kept, kept};
 pub(super) use recover::compare_with_backups;
 #[doc(hidden)]
 pub use recover::record_guard;
 pub(super) use recover::{record, record_change, take_back};
-pub(super) use removal::{is_move_stuck, misplaced_member};
 
 use self::action::{act, idle, wait};
+use self::membership::{Change, Progress};
 use self::restart::is_restart;
 use super::observed::Observed;
 use super::observed::roster::Roster;
@@ -118,28 +119,61 @@ fn plan_members(validated: &Validated, observed: &Observed, failed: &[Step]) -> 
         let plan = hibernate::woken(observed, recover::plan(validated, observed));
         return recover::explain(validated, observed, halt::explain(validated, observed, plan));
     };
-    let restarts = restart::processes(validated, &roster);
-    let plan = restarts.due.or_else(|| restart::quorum(&roster)).unwrap_or_else(|| {
-        clean_up_first(restart::leftovers(validated, &roster), failed, || plan_changes(validated, &roster))
+    let change = membership::choose(validated, &roster);
+    let change = change.as_ref();
+    let release = membership::release_pod(&roster, change.and_then(Change::new_member));
+    let restarts = restart::processes(validated, &roster, change);
+    let plan = clean_up_first(release, failed, || {
+        restarts.due.or_else(|| restart::quorum(&roster)).unwrap_or_else(|| {
+            let cleanup = membership::clean_up(validated, &roster, change.is_some());
+            clean_up_first(cleanup, failed, || plan_changes(validated, &roster, change))
+        })
     });
     let is_stuck = plan.step == Step::Nothing || has_failed(&plan, failed);
     halt::explain(validated, observed, restarts.retry.filter(|_| is_stuck).unwrap_or(plan))
 }
 
-fn plan_changes(validated: &Validated, roster: &Roster<'_>) -> Plan {
+fn plan_changes(validated: &Validated, roster: &Roster<'_>, change: Option<&Change<'_, '_>>) -> Plan {
+    // An incompatible image halts every change of members except the removal of a failed one.
+    let may_halt = !matches!(change, Some(Change::RemoveFailed(_)));
     copy::update_peer_url(validated, roster)
-        .or_else(|| replace::plan(validated, roster))
-        .or_else(|| halt::check_versions(validated, roster))
-        .or_else(|| scale::plan(validated, roster))
-        .or_else(|| replace::later(validated, roster))
-        .or_else(|| rollout::plan(validated, roster))
-        .or_else(|| tls::update_peer_url(validated, roster))
+        .or_else(|| halt::check_versions(validated, roster).filter(|_| may_halt))
+        .or_else(|| match membership::advance(validated, roster, change?) {
+            Progress::Active(plan) => Some(plan),
+            Progress::Stalled(plan) => overtake(validated, roster, &plan).or(Some(plan)),
+        })
+        .or_else(|| plan_update(validated, roster))
         .or_else(|| quarantine::plan(validated, roster))
         .or_else(|| rollout::later(validated, roster))
         .unwrap_or_else(|| {
-            let health = restart::check_health(validated, roster);
+            let health = steady::check_health(validated, roster);
             leader_zone::plan(roster).filter(|_| health.reason == Reason::AsSpecified).unwrap_or(health)
         })
+}
+
+fn plan_update(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
+    membership::wait_for_rate_limit(validated, roster)
+        .or_else(|| rollout::plan(validated, roster))
+        .or_else(|| tls::update_peer_url(validated, roster))
+}
+
+/// Returns the work that goes before a change of members that has `stalled` for lack of room.
+fn overtake(validated: &Validated, roster: &Roster<'_>, stalled: &Plan) -> Option<Plan> {
+    let observed = roster.observed;
+    // Only an update can free the ResourceQuota that the voters' Pods hold.
+    let needs_quota = stalled
+        .member
+        .as_ref()
+        .is_some_and(|new| observed.disks.contains_key(new) && observed.lacks_quota(new));
+    let may_restart = needs_quota || !safety::lacks_spare_voter(roster, validated.replicas);
+    // A blocked update must not hold back the new member in turn.
+    let is_advancing = |update: &Plan| {
+        update.step != Step::Nothing || (observed.is_rolling() && rollout::is_restart_in_progress(roster))
+    };
+    match plan_update(validated, roster).filter(|update| may_restart && is_advancing(update)) {
+        Some(update) => membership::delete_waiting_pod(observed, OperationKind::Roll).or(Some(update)),
+        None => quarantine::plan(validated, roster),
+    }
 }
 
 /// Returns `cleanup`, unless it has just failed and there is other work.

@@ -1,28 +1,21 @@
-//! Recreates missing Pods on their existing volumes, and cleans up after removed members.
+//! Recreates missing Pods on their existing volumes.
 //!
 //! A member that lost its volume is never restarted on an empty one, because it would forget its Raft vote.
-//! `replace` handles that case.
+//! `membership` replaces it.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kvorum_api::{OperationKind, RetentionPolicy};
+use kvorum_api::OperationKind;
 
-use super::action::{act, idle, wait};
+use super::action::{act, wait};
 use super::health::{self, Health};
-use super::{claims, drift, removal, replace, safety};
-use crate::advice::{Advice, VolumeProblem};
+use super::launch::{join, resume};
+use super::membership::{self, Change};
+use super::{claims, safety};
 use crate::names::MemberName;
-use crate::observed::roster::{Roster, Seat, outdated};
-use crate::observed::{Answer, Avoid, Disk, DiskMark, Observed, Process, ProcessState};
+use crate::observed::roster::{Roster, outdated};
+use crate::observed::{Answer, Disk, DiskMark, Observed, Process, ProcessState};
 use crate::reason::{Reason, WaitingOn};
-use crate::step::{Birth, Launch, Plan, Step, Way};
+use crate::step::{Launch, Plan, Step};
 use crate::validate::Validated;
-
-/// A restarted member is not reported as a fault for this long: it looks for the leader, and it
-/// may be the one that was to lead.
-const COMES_UP_WITHIN: jiff::SignedDuration = jiff::SignedDuration::from_secs(30);
-
-/// Part of the API server's message when a ResourceQuota rejects an object. There is no reason code for it.
-const QUOTA_EXCEEDED: &str = "exceeded quota";
 
 /// The next steps for members that are not running.
 pub(super) struct Restarts {
@@ -41,7 +34,7 @@ fn prioritize(
 ) -> Restarts {
     let error = |plan: &Plan| observed.start_failures.get(*plan.step.starts().first()?);
     let (for_learner, mut plans): (Vec<_>, Vec<_>) = plans.partition(|plan| plan.member.as_ref() == learner);
-    let starved = plans.iter().find(|plan| error(plan).is_some_and(|error| error.contains(QUOTA_EXCEEDED)));
+    let starved = plans.iter().find(|plan| plan.step.starts().iter().any(|name| observed.lacks_quota(name)));
     match starved.and_then(|plan| plan.member.clone()).zip(learner) {
         Some((voter, learner)) => plans.extend(free_quota(observed, learner, voter)),
         None => {
@@ -65,8 +58,19 @@ fn free_quota(observed: &Observed, learner: &MemberName, voter: MemberName) -> O
 /// incident.
 pub(super) fn without_list(validated: &Validated, observed: &Observed) -> Plan {
     let disks = observed.disks.iter().filter_map(|(name, disk)| Some((name, disk, disk.mark.as_ref()?)));
-    let members: Vec<_> =
-        disks.filter(|(_, disk, mark)| is_there(observed, disk) && observed.is_in_use(mark)).collect();
+    let members: Vec<_> = disks
+        .filter(|(name, disk, mark)| {
+            is_there(observed, disk) && observed.is_in_use(mark) && !observed.is_reservation(name)
+        })
+        .collect();
+    let lacks_node = |name| !observed.processes.get(name).is_some_and(Process::is_scheduled);
+    let has_pod = |name| observed.processes.get(name).is_some_and(|pod| !pod.state.is_stopping());
+    if let Some((reserved, _)) = observed.reservations().find(|(name, _)| has_pod(*name))
+        && members.iter().any(|(name, ..)| lacks_node(*name))
+    {
+        let reason = Reason::VotersGoFirst { member: reserved.clone() };
+        return act(Step::Stop { member: reserved.clone() }, reason, OperationKind::Restore, Some(reserved));
+    }
     let plans = members.iter().filter_map(|(name, _, mark)| {
         let process = observed.processes.get(*name);
         let launch = || resume(validated, observed, name, mark);
@@ -100,8 +104,8 @@ fn hangs(validated: &Validated, observed: &Observed, name: &MemberName, voters: 
     let runs = process.state == ProcessState::Running && !process.holds;
     let silent = matches!(observed.answers.get(name), None | Some(Answer::Silent { .. }));
     let since = health::unhealthy_since(observed, name)?;
-    let for_long = observed.now.duration_since(since) >= COMES_UP_WITHIN;
-    let changing = observed.processes.iter().any(|(other, process)| {
+    let for_long = observed.now.duration_since(since) >= health::RESTARTED_WITHIN;
+    let changing = observed.member_pods().any(|(other, process)| {
         let changed = process.state != ProcessState::Running || process.settings == validated.settings;
         other != name && changed && observed.told_by(other).is_none()
     });
@@ -140,11 +144,17 @@ fn without_list_waits(observed: &Observed, members: &[(&MemberName, &Disk, &Disk
 }
 
 /// Plans the creation of missing Pods for listed members.
-pub(super) fn processes(validated: &Validated, roster: &Roster<'_>) -> Restarts {
-    let shrinks = roster.foreign.is_empty() && roster.seats.len() > removal::target_size(validated, roster);
+pub(super) fn processes(
+    validated: &Validated,
+    roster: &Roster<'_>,
+    change: Option<&Change<'_, '_>>,
+) -> Restarts {
+    let new_member = change.and_then(Change::new_member);
     let plans = roster.seats.iter().filter_map(|seat| {
-        // `scale` removes this learner next.
-        if seat.listed.learner && shrinks {
+        let is_unwanted = seat.listed.learner && change.is_some_and(|change| change.removes(&seat.name));
+        let makes_room =
+            new_member.is_some_and(|new| membership::successor_needs_quota(roster.observed, new, &seat.name));
+        if is_unwanted || makes_room {
             return None;
         }
         if !seat.listed.started()
@@ -199,68 +209,6 @@ fn recreate(
         .then(|| act(Step::Stop { member: name.clone() }, reason, OperationKind::Roll, Some(name)))
 }
 
-/// How a listed member is started, for the first time or again. The list is handed to it as it is
-/// now; a disk that holds data makes the server ignore it.
-pub(super) fn join(validated: &Validated, roster: &Roster<'_>, seat: &Seat<'_>) -> Launch {
-    // DNS records may have given other URLs to the first members than the platform does.
-    let ours = roster
-        .seats
-        .iter()
-        .flat_map(|seat| seat.listed.peer_urls.iter().map(|url| (seat.name.to_string(), url.clone())));
-    let foreign = roster.foreign.iter().flat_map(|listed| {
-        let name = listed.called();
-        listed.peer_urls.iter().map(move |url| (name.clone(), url.clone()))
-    });
-    let mark = drift::mark_of(validated, roster, seat);
-    let is_new = !seat.listed.started() && seat.disk.is_none_or(claims::is_unbound);
-    let predecessor =
-        removal::migrating_member(validated, roster).filter(|_| is_new).map(|old| old.name.clone());
-    let misplaced = removal::misplaced_member(validated, roster).filter(|_| is_new);
-    Launch {
-        avoid: misplaced.map_or(Avoid { predecessor, ..Avoid::default() }, |misplaced| misplaced.avoid),
-        ..joining(validated, &seat.name, ours.chain(foreign).collect(), mark)
-    }
-}
-
-pub(super) fn resume(
-    validated: &Validated,
-    observed: &Observed,
-    name: &MemberName,
-    mark: &DiskMark,
-) -> Launch {
-    let mut all = mark.voters.clone();
-    all.insert(name.ordinal());
-    let all = all.into_iter().map(|ordinal| observed.member(ordinal));
-    let all = all
-        .map(|name| {
-            (name.to_string(), validated.settings.tls().mode.url(&observed.addressing.peer_url(&name)))
-        })
-        .collect();
-    let launch =
-        joining(validated, name, all, DiskMark { owner: observed.owner_to_record(mark), ..mark.clone() });
-    Launch { hold: observed.is_fenced(), ..launch }
-}
-
-/// Any start but a founder's.
-pub(super) fn joining(
-    validated: &Validated,
-    member: &MemberName,
-    initial_cluster: Vec<(String, String)>,
-    mark: DiskMark,
-) -> Launch {
-    Launch {
-        member: member.clone(),
-        birth: Birth::Join,
-        way: Way::List,
-        initial_cluster,
-        token: validated.uid.clone(),
-        settings: validated.settings.clone(),
-        hold: false,
-        avoid: Default::default(),
-        mark,
-    }
-}
-
 /// With fewer healthy voters than a quorum nothing is begun, whatever else is to be done.
 pub(super) fn quorum(roster: &Roster<'_>) -> Option<Plan> {
     let (healthy, voters) = (roster.healthy_voters(), roster.voters());
@@ -277,133 +225,13 @@ pub(super) fn quorum(roster: &Roster<'_>) -> Option<Plan> {
     None
 }
 
-/// What is left of members that have gone. A process that is stopping holds nothing up: on a
-/// dead node it may be so for long.
-pub(super) fn leftovers(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
-    let observed = roster.observed;
-    let gone = |name: &MemberName| roster.seat(name).is_none() && !may_be_listed(roster, name);
-    for (name, process) in &observed.processes {
-        if gone(name) && !process.state.is_stopping() {
-            let reason = Reason::ProcessWithoutMember { member: name.clone() };
-            return Some(act(
-                Step::Stop { member: name.clone() },
-                reason,
-                OperationKind::ScaleIn,
-                Some(name),
-            ));
-        }
-    }
-    // Until the cluster that began anew is whole again, a disk of an earlier life may be all that is left.
-    let last = observed.status.recovery.as_ref().and_then(|recovery| recovery.history.last());
-    let is_whole = last.is_none_or(|last| last.whole_at.is_some());
-    for (name, disk) in &observed.disks {
-        let unused = gone(name) && !observed.processes.contains_key(name) && !disk.is_leaving();
-        let earlier = |mark: &DiskMark| is_whole && observed.is_of_earlier_life(mark);
-        let ours = |mark: &&DiskMark| observed.is_in_use(mark) || earlier(mark);
-        if unused && let Some(mark) = disk.mark.as_ref().filter(ours) {
-            let reason = Reason::DiskWithoutMember { member: name.clone() };
-            let kept = mark.quarantined.is_some() || observed.is_of_earlier_life(mark);
-            let policy = match kept {
-                _ if claims::is_unbound(disk) && !mark.voters.contains(&name.ordinal()) => {
-                    RetentionPolicy::Delete
-                }
-                true => RetentionPolicy::Retain,
-                false => validated.retention.on_scale_in,
-            };
-            let step = Step::ReleaseDisk { member: name.clone(), policy };
-            return Some(act(step, reason, OperationKind::ScaleIn, Some(name)));
-        }
-    }
-    None
-}
-
-/// A founder by the records of a domain is known by its identity alone. As long as nobody has told or
-/// written that down, it may be any member of the list that nobody knows.
-fn may_be_listed(roster: &Roster<'_>, name: &MemberName) -> bool {
-    let mark = roster.observed.disks.get(name).and_then(|disk| disk.mark.as_ref());
-    !roster.foreign.is_empty() && mark.is_some_and(|mark| mark.member_id.is_none())
-}
-
-/// Nothing is to be done: is all well?
-pub(super) fn check_health(validated: &Validated, roster: &Roster<'_>) -> Plan {
-    if let Some(seat) = roster.seats.iter().find(|seat| seat.disk.is_none() && seat.listed.started()) {
-        let advice = Advice::ReplaceMember { member: seat.name.clone(), volume: VolumeProblem::Missing };
-        let reason = Reason::DiskMissing { member: seat.name.clone() };
-        return wait(reason, Some(advice.into()), None, Some(&seat.name));
-    }
-    if !roster.foreign.is_empty() {
-        return idle(Reason::ForeignMembers { names: roster.foreign_names() });
-    }
-    let members = roster.unhealthy_voters();
-    if !members.is_empty() {
-        let (healthy, needed) = (roster.healthy_voters(), roster.voters());
-        let waiting_on = replace::return_of(validated, roster)
-            .or_else(|| unhealthy_waits(roster, &members))
-            .unwrap_or(WaitingOn::Health { members: members.clone(), healthy, needed });
-        let operation = under_way(roster, &members);
-        return wait(Reason::MemberUnhealthy { members }, Some(waiting_on), operation, None);
-    }
-    let stopping = roster.observed.processes.iter().filter(|(_, process)| process.state.is_stopping());
-    let stopping: Vec<_> = stopping.map(|(name, _)| name.clone()).collect();
-    if let Some(first) = stopping.first() {
-        let reason = Reason::ProcessWithoutMember { member: first.clone() };
-        return wait(reason, Some(WaitingOn::Stopping { members: stopping.clone() }), None, None);
-    }
-    match safety::corrupt_alarm(roster) {
-        Some(waiting_on) => Plan { waiting_on: Some(waiting_on), ..idle(Reason::CorruptAlarm) },
-        None => idle(Reason::AsSpecified),
-    }
-}
-
-/// Returns the operation that explains why `members` are unhealthy, or `None` for a fault. For display only.
-fn under_way(roster: &Roster<'_>, members: &[MemberName]) -> Option<OperationKind> {
-    let observed = roster.observed;
-    let is_recent = |time| observed.now.duration_since(time) < COMES_UP_WITHIN;
-    // The last member of a long rolling update gets as much time as the first.
-    let is_new =
-        |name| observed.processes.get(name).and_then(|process| process.created).is_some_and(is_recent);
-    let last = observed.status.operation.as_ref().filter(|last| {
-        last.started_at.as_ref().is_some_and(|Time(time)| is_recent(*time)) || members.iter().all(is_new)
-    });
-    let last = last.map(|last| last.kind);
-    if let Some(kind @ (OperationKind::Roll | OperationKind::Restore)) = last {
-        return Some(kind);
-    }
-    let faulty = |name: &MemberName| {
-        roster.seat(name).is_some_and(|seat| {
-            let responds = seat.told.is_some() || seat.has_volume_fault() || observed.is_set_aside(name);
-            seat.running() && responds
-        })
-    };
-    (!members.iter().any(faulty)).then_some(OperationKind::Restore)
-}
-
-pub(super) fn unhealthy_waits(roster: &Roster<'_>, members: &[MemberName]) -> Option<WaitingOn> {
-    let mut seats = members.iter().filter_map(|name| roster.seat(name));
-    seats.find_map(|seat| {
-        let member = seat.name.clone();
-        match &seat.process?.state {
-            ProcessState::Starting { detail } | ProcessState::Failing { detail } => {
-                Some(WaitingOn::Process { member, detail: detail.clone() })
-            }
-            ProcessState::Stopping => Some(WaitingOn::Stopping { members: vec![member] }),
-            ProcessState::Running if seat.is_damaged() => Some(WaitingOn::Repair { member }),
-            ProcessState::Running if seat.has_volume_fault() => Some(WaitingOn::FreeSpace { member }),
-            ProcessState::Running if seat.told.is_none() => {
-                Some(WaitingOn::Starting { members: vec![member] })
-            }
-            ProcessState::Running => {
-                Some(WaitingOn::Process { member, detail: seat.process?.sidecar_failure.clone()? })
-            }
-            ProcessState::Ended { .. } => None,
-        }
-    })
-}
-
-/// Returns whether the plan only recreates a Pod.
+/// Returns whether the plan only recreates a Pod, or makes room for that.
 pub(super) fn is_restart(plan: &Plan) -> bool {
     matches!(
         plan.reason,
-        Reason::MemberWithoutProcess { .. } | Reason::ProcessEnded { .. } | Reason::ProcessOutdated { .. }
+        Reason::MemberWithoutProcess { .. }
+            | Reason::ProcessEnded { .. }
+            | Reason::ProcessOutdated { .. }
+            | Reason::VotersGoFirst { .. }
     )
 }

@@ -8,7 +8,7 @@ use jiff::SignedDuration;
 use kvorum_api::OperationKind;
 
 use super::action::{act, wait};
-use super::{recover, restart};
+use super::{launch, recover};
 use crate::names::MemberName;
 use crate::observed::{DiskMark, Observed, Process, ProcessState};
 use crate::reason::{Reason, WaitingOn};
@@ -71,7 +71,7 @@ fn start(validated: &Validated, observed: &Observed, name: &MemberName) -> Optio
         let peers = observed.told().filter_map(|(peer, _)| observed.processes.get(peer));
         let settings = peers.map(|peer| peer.settings.clone().with_timing_of(&validated.settings));
         let settings = settings.min_by_key(|settings| *settings == validated.settings)?;
-        let launch = Launch { settings, ..restart::resume(validated, observed, name, mark) };
+        let launch = Launch { settings, ..launch::resume(validated, observed, name, mark) };
         return (!observed.start_failures.contains_key(name))
             .then(|| act(Step::Start(launch), REASON, OPERATION, Some(name)));
     };

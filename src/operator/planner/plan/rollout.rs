@@ -6,7 +6,7 @@
 use kvorum_api::OperationKind;
 
 use super::action::{act, wait};
-use super::{health, removal, restart, safety};
+use super::{health, membership, safety};
 use crate::observed::roster::{Roster, Seat};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
@@ -31,7 +31,7 @@ pub(super) fn plan(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
     }
     if roster.is_leader(next.listed.id) && roster.voters() > 1 {
         let leaving = [next.name.clone()];
-        return Some(removal::transfer_leadership(roster, next, &leaving, OperationKind::Roll));
+        return Some(membership::transfer_leadership(roster, next, &leaving, OperationKind::Roll));
     }
     Some(act(Step::Stop { member: next.name.clone() }, reason, OperationKind::Roll, Some(&next.name)))
 }
@@ -76,5 +76,14 @@ fn last_one_back(validated: &Validated, roster: &Roster<'_>) -> Option<WaitingOn
     if members.is_empty() {
         return None;
     }
-    Some(restart::unhealthy_waits(roster, &members).unwrap_or(WaitingOn::Starting { members }))
+    Some(health::unhealthy_waits(roster, &members).unwrap_or(WaitingOn::Starting { members }))
+}
+
+/// Returns whether a voter does not serve clients, and has been down for no longer than a restart takes.
+pub(super) fn is_restart_in_progress(roster: &Roster<'_>) -> bool {
+    let observed = roster.observed;
+    roster.voting_seats().any(|seat| match seat.process {
+        Some(pod) if seat.healthy() => !pod.ready && !pod.is_older(observed.now, health::RESTARTED_WITHIN),
+        _ => !health::is_down_for(observed, seat, health::RESTARTED_WITHIN),
+    })
 }

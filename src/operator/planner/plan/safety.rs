@@ -40,11 +40,23 @@ pub(crate) fn quorum(voters: usize) -> usize {
 
 /// Does not wait for all voters, because that would keep a weakened cluster from being repaired.
 pub(super) fn against_adding(roster: &Roster<'_>) -> Option<WaitingOn> {
-    let voters = roster.voters();
-    let needed = if voters > 1 { quorum(voters + 1) } else { 1 };
+    let needed = needed_to_add(roster.voters());
     require_agreed_data(roster)
-        .or_else(|| (roster.healthy_voters() < needed).then(|| wait_for_voters(roster, needed)))
+        .or_else(|| (!has_voters_to_add(roster)).then(|| wait_for_voters(roster, needed)))
         .or_else(|| require_stable_connections(roster, needed))
+}
+
+pub(super) fn has_voters_to_add(roster: &Roster<'_>) -> bool {
+    roster.healthy_voters() >= needed_to_add(roster.voters())
+}
+
+fn needed_to_add(voters: usize) -> usize {
+    if voters > 1 { quorum(voters + 1) } else { 1 }
+}
+
+/// Returns whether a restart would cost the quorum of a cluster whose spec asks for enough members to survive one.
+pub(super) fn lacks_spare_voter(roster: &Roster<'_>, replicas: usize) -> bool {
+    roster.voters() <= 2 && replicas > 2
 }
 
 pub(super) fn against_promoting(roster: &Roster<'_>, learner: &Seat<'_>) -> Option<WaitingOn> {
@@ -103,8 +115,7 @@ pub(super) fn against_losing_disks(
 /// for a replacement.
 fn require_agreed_data(roster: &Roster<'_>) -> Option<WaitingOn> {
     let observed = roster.observed;
-    let replacing =
-        || observed.status.operation.as_ref().is_some_and(|last| last.kind == OperationKind::Replace);
+    let replacing = || observed.last_operation() == Some(OperationKind::Replace);
     // A member that is down leaves before another takes its place.
     let decided = |asked: MemberName| roster.seat(&asked).is_some() || replacing();
     let decided = observed.asked_to_move().is_some_and(decided);

@@ -8,7 +8,8 @@ use kvorum_api::{ConditionReason, ConditionStatus, ConditionType};
 use super::outcome::Outcome;
 use crate::condition::Verdict;
 use crate::observed::roster::Roster;
-use crate::observed::{Observed, Process, ProcessState};
+use crate::observed::{Observed, ProcessState};
+use crate::reason::WaitingOn;
 use crate::step::Step;
 
 /// Time for a new Pod to be scheduled and to stop failing before the cluster counts as degraded.
@@ -30,8 +31,8 @@ pub(super) fn diagnose(
     }
     let is_degraded = degraded.is_true();
     let mut causes = member_causes(observed, roster, is_degraded);
-    if causes.is_empty()
-        && matches!(plan.step, Step::Form { .. } | Step::Start(_) | Step::ServeDiscovery { .. })
+    let is_unexplained = causes.is_empty() || matches!(plan.waiting_on, Some(WaitingOn::Room { .. }));
+    if is_unexplained && matches!(plan.step, Step::Form { .. } | Step::Start(_) | Step::ServeDiscovery { .. })
     {
         causes.extend(failed.map(|error| (error, vec![format!("cannot {}", plan.step)])));
     }
@@ -58,18 +59,19 @@ fn member_causes<'a>(
     is_degraded: bool,
 ) -> BTreeMap<&'a str, Vec<String>> {
     // A removed member exits before its Pod is deleted.
-    let is_member = |name| roster.is_none_or(|roster| roster.seat(name).is_some());
+    let is_member =
+        |name| roster.is_none_or(|roster| roster.seat(name).is_some() || observed.is_reservation(name));
     let stuck =
         observed.processes.iter().filter(|(name, _)| is_member(*name)).filter_map(|(name, process)| {
             let cause = match &process.state {
                 ProcessState::Starting { detail } => {
                     let grace = if process.node.is_some() { CREATION_GRACE } else { STARTUP_GRACE };
-                    is_older(observed, process, grace).then_some(detail.as_str())
+                    process.is_older(observed.now, grace).then_some(detail.as_str())
                 }
                 _ => process
                     .down()
                     .or(process.sidecar_failure.as_deref())
-                    .filter(|_| is_degraded || is_older(observed, process, STARTUP_GRACE)),
+                    .filter(|_| is_degraded || process.is_older(observed.now, STARTUP_GRACE)),
             };
             Some((name, cause?))
         });
@@ -82,10 +84,6 @@ fn member_causes<'a>(
         causes.entry(cause).or_default().push(name.to_string());
     }
     causes
-}
-
-fn is_older(observed: &Observed, process: &Process, age: SignedDuration) -> bool {
-    process.created.is_some_and(|created| observed.now.duration_since(created) >= age)
 }
 
 /// Distinguishes a replacement from a scale-out: a voter has failed since the cluster was last ready.
@@ -103,7 +101,7 @@ fn missing_voter(roster: &Roster<'_>) -> Option<Verdict> {
 }
 
 fn broken_service(observed: &Observed) -> Option<Verdict> {
-    let is_overdue = observed.processes.values().all(|process| is_older(observed, process, STARTUP_GRACE));
+    let is_overdue = observed.processes.values().all(|process| process.is_older(observed.now, STARTUP_GRACE));
     let message = no_endpoints(observed).filter(|_| is_overdue)?;
     let message = format!("{message}; check its selector and the readiness of the Pods");
     Some(Verdict::new(ConditionStatus::True, ConditionReason::NoEndpoints, message))

@@ -205,7 +205,7 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
         replicas: members::voters(&members, roster.as_ref()),
         ready_members: Some(format!("{ready}/{}", observed.spec.replicas)),
         selector: Some(selector(&observed.cluster.name)),
-        next_ordinal: i32::try_from(observed.next_ordinal()).unwrap_or(i32::MAX),
+        next_ordinal: i32::try_from(observed.first_unused_ordinal()).unwrap_or(i32::MAX),
         pending_changes: pending,
         waiting: outcome
             .plan()

@@ -50,6 +50,9 @@ fn of_plan(plan: &Plan) -> Option<Advice> {
             NextAction::UncordonNode,
             format!("uncordon node {node} when it is ready to run {member}"),
         ),
+        (_, Some(WaitingOn::Room { member, detail })) => {
+            reported(NextAction::FixPod, format!("make room for the new member {member}: {detail}"))
+        }
         (Reason::Paused, _) => {
             reported(NextAction::Resume, "Set spec.paused to false to resume repairs and updates.")
         }

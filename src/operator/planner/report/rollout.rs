@@ -20,17 +20,17 @@ const RESTART_GRACE: SignedDuration = SignedDuration::from_secs(60);
 /// Returns whether a rolling update is restarting a member, and nothing else is wrong with the members.
 pub(super) fn is_restarting(observed: &Observed, roster: Option<&Roster<'_>>, outcome: Outcome<'_>) -> bool {
     let Outcome::Planned { validated, plan, failed: None, .. } = outcome else { return false };
-    if !is_rolling(observed) || !is_routine(plan) || has_failure(observed) {
+    if !observed.is_rolling() || !is_routine(plan) || has_failure(observed) {
         return false;
     }
     let is_updating = |name: &MemberName| is_updating(validated, observed, name);
     if let Some(roster) = roster {
         return matches!(&roster.unhealthy_voters()[..], [member] if is_updating(member));
     }
-    let members = observed
-        .disks
-        .iter()
-        .filter_map(|(name, disk)| Some((name, disk.mark.as_ref().filter(|mark| observed.is_in_use(mark))?)));
+    let members =
+        observed.disks.iter().filter(|(name, _)| !observed.is_reservation(name)).filter_map(
+            |(name, disk)| Some((name, disk.mark.as_ref().filter(|mark| observed.is_in_use(mark))?)),
+        );
     let silent = members.clone().filter(|(name, _)| observed.told_by(name).is_none());
     // A larger cluster keeps its quorum during a restart.
     members.clone().all(|(_, mark)| mark.voters.len() <= 2)
@@ -54,11 +54,6 @@ pub(super) fn is_quiet_wait(plan: &Plan, is_restarting: bool) -> bool {
             }
             _ => is_restarting,
         }
-}
-
-fn is_rolling(observed: &Observed) -> bool {
-    let last = observed.status.history.first();
-    last.is_some_and(|last| last.kind == OperationKind::Roll && last.ended.is_none())
 }
 
 fn is_routine(plan: &Plan) -> bool {

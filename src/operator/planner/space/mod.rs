@@ -113,7 +113,7 @@ pub fn decide(observed: &Observed) -> Decision {
         .as_ref()
         .is_none_or(|time| observed.now.duration_since(time.0).abs() >= DISARM_INTERVAL);
     // A member that is restarting may still have the old quota.
-    let all_respond = observed.processes.keys().all(|name| observed.told_by(name).is_some());
+    let all_respond = observed.member_pods().all(|(name, _)| observed.told_by(name).is_some());
     let has_alarm = members(observed).any(|member| member.no_space) && manages_alarm(observed);
     let disarm = has_alarm && !is_full && is_due && (all_respond || has_settled(observed));
     if disarm {
@@ -173,7 +173,7 @@ pub(crate) fn pending_size(observed: &Observed) -> Option<&str> {
 }
 
 fn have_volumes_grown(observed: &Observed) -> bool {
-    observed.processes.keys().filter_map(|name| observed.disks.get(name)).all(|disk| disk.smaller.is_none())
+    observed.member_pods().filter_map(|(name, _)| observed.disks.get(name)).all(|disk| disk.smaller.is_none())
 }
 
 /// Returns whether the last growth has reached every volume and every member that responds.
@@ -183,7 +183,7 @@ fn has_settled(observed: &Observed) -> bool {
     observed.status.auto_grow.as_ref().is_none_or(|status| status.next_quota.is_none())
         && have_volumes_grown(observed)
         && members(observed).all(has_quota)
-        && observed.processes.values().all(|process| !process.quota_outdated)
+        && observed.member_pods().all(|(_, process)| !process.quota_outdated)
 }
 
 /// Returns the next size and quota, or why the cluster cannot grow.
@@ -208,7 +208,7 @@ fn next_step(observed: &Observed) -> Result<(f64, f64), String> {
 
 /// Returns why a volume cannot be expanded. An unbound one can be once it is bound.
 fn refusal(observed: &Observed) -> Option<&str> {
-    observed.processes.keys().filter_map(|name| observed.disks.get(name)).find_map(|disk| {
+    observed.member_pods().filter_map(|(name, _)| observed.disks.get(name)).find_map(|disk| {
         match &disk.smaller {
             Some(Growth::Refused(why)) if disk.claim.as_ref()?.ever_bound => Some(why.as_str()),
             _ => None,

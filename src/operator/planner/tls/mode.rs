@@ -61,7 +61,8 @@ fn next_mode(observed: &Observed) -> TlsMode {
 
 /// Takes the highest mode, so that a PVC with missing annotations cannot open a plaintext port.
 fn recorded_mode(observed: &Observed, roster: Option<&Roster<'_>>) -> Option<TlsMode> {
-    let is_member = |name| roster.is_none_or(|roster| roster.seat(name).is_some());
+    let is_member =
+        |name| roster.map_or_else(|| !observed.is_reservation(name), |roster| roster.seat(name).is_some());
     let disks =
         observed.disks.iter().filter(|(name, disk)| is_member(name) && !disk.is_leaving() && !disk.is_lost());
     let marks = disks.filter_map(|(_, disk)| disk.mark.as_ref()).filter(|mark| observed.is_in_use(mark));

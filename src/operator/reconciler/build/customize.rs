@@ -4,19 +4,22 @@
 
 use k8s_openapi::api::core::v1::{
     Affinity, Capabilities, Container, NodeSelectorRequirement, NodeSelectorTerm, Pod, PodAffinityTerm,
-    PodAntiAffinity, PodSecurityContext, SeccompProfile, SecurityContext, TopologySpreadConstraint,
-    WeightedPodAffinityTerm,
+    PodAntiAffinity, PodSecurityContext, PreferredSchedulingTerm, SeccompProfile, SecurityContext,
+    TopologySpreadConstraint, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelectorRequirement;
 use kvorum_api::PodSettings;
 
 use super::pod::some_list;
 use super::{CLUSTER_LABEL, USER, match_labels};
-use crate::names::MemberName;
 use crate::observed::Avoid;
 
 const NODE: &str = "kubernetes.io/hostname";
 pub(crate) const ZONE: &str = "topology.kubernetes.io/zone";
+
+/// Sharing a node is worse than sharing a zone.
+const NODE_WEIGHT: i32 = 100;
+const ZONE_WEIGHT: i32 = 50;
 
 /// Returns the security context of all Pods of a cluster. The defaults meet the restricted Pod Security Standard.
 pub(crate) fn pod_security_context(settings: &PodSettings) -> PodSecurityContext {
@@ -65,13 +68,16 @@ pub(super) fn spread(cluster: &str, settings: &PodSettings) -> Vec<TopologySprea
 ///
 /// This is not a second spread constraint, because the scheduler scores only nodes that have the keys of all
 /// constraints. Nodes without a zone label would lose the spread across nodes.
-pub(super) fn affinity(
-    cluster: &str,
-    settings: &PodSettings,
-    predecessor: Option<&MemberName>,
-) -> Option<Affinity> {
+pub(super) fn affinity(cluster: &str, settings: &PodSettings, places: &Avoid) -> Option<Affinity> {
     let mut affinity = settings.affinity.clone().unwrap_or_default();
-    if !settings.topology_spread_constraints.is_empty() || affinity.pod_affinity.is_some() {
+    let anti_affinity = affinity.pod_anti_affinity.as_ref();
+    let has_own_spread = !settings.topology_spread_constraints.is_empty()
+        || anti_affinity
+            .is_some_and(|own| own.preferred_during_scheduling_ignored_during_execution.is_some());
+    if has_own_spread {
+        return prefer_free_places(settings.affinity.clone(), places);
+    }
+    if affinity.pod_affinity.is_some() {
         return settings.affinity.clone();
     }
     let avoid = |key: &str, weight| WeightedPodAffinityTerm {
@@ -83,10 +89,9 @@ pub(super) fn affinity(
         },
     };
     let anti_affinity = affinity.pod_anti_affinity.get_or_insert_with(PodAntiAffinity::default);
-    // Sharing a node is worse than sharing a zone.
-    let mut terms = vec![avoid(NODE, 100), avoid(ZONE, 50)];
+    let mut terms = vec![avoid(NODE, NODE_WEIGHT), avoid(ZONE, ZONE_WEIGHT)];
     // The members that stay count twice. If every node has a member, the predecessor's node is therefore the best.
-    if let Some(predecessor) = predecessor {
+    if let Some(predecessor) = &places.predecessor {
         let staying = LabelSelectorRequirement {
             key: super::MEMBER_LABEL.to_owned(),
             operator: "NotIn".to_owned(),
@@ -100,6 +105,30 @@ pub(super) fn affinity(
     }
     anti_affinity.preferred_during_scheduling_ignored_during_execution.get_or_insert(terms);
     Some(affinity)
+}
+
+/// Makes a successor prefer the nodes and zones with the fewest voters that stay. The user's own rules count its
+/// predecessor too, so they would rate that member's place no higher than the others.
+fn prefer_free_places(mut affinity: Option<Affinity>, places: &Avoid) -> Option<Affinity> {
+    let nodes = places.occupied_nodes.chunks(1).map(|node| {
+        let match_fields = Some(vec![rule("metadata.name", "NotIn", node)]);
+        (NODE_WEIGHT, NodeSelectorTerm { match_fields, match_expressions: None })
+    });
+    let zones = places.occupied_zones.chunks(1).map(|zone| {
+        let match_expressions = Some(vec![rule(ZONE, "NotIn", zone)]);
+        (ZONE_WEIGHT, NodeSelectorTerm { match_fields: None, match_expressions })
+    });
+    for (weight, preference) in nodes.chain(zones) {
+        let node_affinity = affinity.get_or_insert_default().node_affinity.get_or_insert_default();
+        let terms =
+            node_affinity.preferred_during_scheduling_ignored_during_execution.get_or_insert_default();
+        terms.push(PreferredSchedulingTerm { weight, preference });
+    }
+    affinity
+}
+
+fn rule(key: &str, operator: &str, values: &[String]) -> NodeSelectorRequirement {
+    NodeSelectorRequirement { key: key.to_owned(), operator: operator.to_owned(), values: some_list(values) }
 }
 
 /// Adds `avoid` to each required term of the node affinity, because the terms are alternatives.
@@ -121,11 +150,6 @@ pub(super) fn avoiding(mut affinity: Option<Affinity>, avoid: &Avoid) -> Option<
     if nodes.is_empty() && avoid.zones.is_empty() {
         return affinity;
     }
-    let rule = |key: &str, operator: &str, values: &[String]| NodeSelectorRequirement {
-        key: key.to_owned(),
-        operator: operator.to_owned(),
-        values: some_list(values),
-    };
     let mut affinity = affinity.unwrap_or_default();
     let node_affinity = affinity.node_affinity.get_or_insert_default();
     let terms = &mut node_affinity
@@ -168,13 +192,30 @@ mod tests {
     use super::*;
 
     #[test]
+    fn beside_spread_constraints_a_successor_only_prefers_free_places() {
+        let settings =
+            PodSettings { topology_spread_constraints: vec![Default::default()], ..Default::default() };
+        assert_eq!(affinity("db", &settings, &Avoid::default()), None);
+        let places = Avoid {
+            occupied_nodes: vec!["node-1".to_owned()],
+            occupied_zones: vec!["zone-a".to_owned()],
+            ..Avoid::default()
+        };
+        let text = serde_json::json!(avoiding(affinity("db", &settings, &places), &places)).to_string();
+        assert_eq!(
+            ["node-1", "zone-a", "required", "podAntiAffinity"].map(|part| text.contains(part)),
+            [true, true, false, false]
+        );
+    }
+
+    #[test]
     fn a_crowded_node_is_avoided_without_its_name() {
         let list = |item: &str| vec![item.to_owned()];
         let avoid = Avoid {
             nodes: list("node-1"),
             zones: list("zone-a"),
             neighbors: list("db-0"),
-            predecessor: None,
+            ..Avoid::default()
         };
         let text = serde_json::json!(avoiding(None, &avoid)).to_string();
         assert_eq!(

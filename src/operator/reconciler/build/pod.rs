@@ -125,7 +125,7 @@ fn pod_spec(validated: &Validated, launch: &Launch, image: &Image, quota: Option
         node_selector: some_map(&settings.node_selector),
         tolerations: some_list(&settings.tolerations),
         affinity: customize::avoiding(
-            customize::affinity(&validated.name, settings, launch.avoid.predecessor.as_ref()),
+            customize::affinity(&validated.name, settings, &launch.avoid),
             &launch.avoid,
         ),
         topology_spread_constraints: Some(customize::spread(&validated.name, settings)),

@@ -118,7 +118,7 @@ impl Certificates {
         deployment: Option<&Deployment>,
     ) -> Delivery {
         let mut probes = Vec::new();
-        for (member, process) in &observed.processes {
+        for (member, process) in observed.member_pods() {
             if process.settings.tls().mode.is_off() {
                 continue;
             }

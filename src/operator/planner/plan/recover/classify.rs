@@ -257,12 +257,12 @@ fn later(survivors: &[Survivor], observed: &Observed) -> Vec<Survivor> {
     damaged.filter(|survivor| is_later(&survivor.position)).collect()
 }
 
-/// Returns the volumes in use whose members the record lacks.
+/// Returns the volumes in use whose members the record lacks. A volume without a member ID has never voted.
 fn unrecorded(recorded: &RecordedMembership, observed: &Observed) -> BTreeSet<String> {
     let known: BTreeSet<_> =
         recorded.voters.iter().chain(&recorded.learners).map(|member| &*member.name).collect();
-    let in_use = observed.disks.iter().filter(|(_, disk)| {
-        let mark = disk.mark.as_ref();
+    let in_use = observed.disks.iter().filter(|(name, disk)| {
+        let mark = disk.mark.as_ref().filter(|_| !observed.awaits_member_id(name));
         mark.is_some_and(|mark| mark.cluster_id.is_some() && observed.is_in_use(mark))
     });
     in_use.map(|(name, _)| name.to_string()).filter(|name| !known.contains(name.as_str())).collect()
@@ -293,7 +293,16 @@ fn recorded_members(recorded: &RecordedMembership, observed: &Observed) -> Vec<R
         let display_name = if member.name.is_empty() { member.id.clone() } else { member.name.clone() };
         (name, display_name, member.id.clone(), votes)
     });
-    named.collect()
+    let mut members: Vec<_> = named.collect();
+    // The outcome of the last addition is unknown, so its volume may hold a learner's data.
+    for name in
+        observed.disks.keys().filter(|name| observed.awaits_member_id(name) && !observed.is_reservation(name))
+    {
+        if members.iter().all(|(known, ..)| known.as_ref() != Some(name)) {
+            members.push((Some(name.clone()), name.to_string(), String::new(), false));
+        }
+    }
+    members
 }
 
 fn last_voters(observed: &Observed) -> BTreeSet<MemberName> {
@@ -311,7 +320,7 @@ fn marked_members(
         .disks
         .iter()
         .filter_map(|(name, disk)| Some((name, disk.mark.as_ref()?)))
-        .filter(|(_, mark)| belong(mark))
+        .filter(|(name, mark)| belong(mark) && !observed.is_reservation(name))
         .collect();
     voters.extend(marks.values().flat_map(|mark| &mark.voters).map(|ordinal| observed.member(*ordinal)));
     // A learner's volume may be the only one that is left of a previous resource.

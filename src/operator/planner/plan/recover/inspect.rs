@@ -7,7 +7,7 @@ use super::classify::{Fate, Members, response_timeout};
 use super::stage::{recovery_reason, wait_at};
 use crate::observed::{Observed, Process, ProcessState};
 use crate::plan::action::act;
-use crate::plan::restart;
+use crate::plan::launch;
 use crate::reason::{RecoveryStage, WaitingOn};
 use crate::step::{Launch, Plan, Step};
 use crate::validate::Validated;
@@ -45,7 +45,7 @@ pub(super) fn inspect(
         match observed.processes.get(name) {
             Some(process) if process.state.is_stopping() => coming.push(name.clone()),
             None | Some(Process { state: ProcessState::Ended { .. }, .. }) => {
-                let launch = Launch { hold: true, ..restart::resume(validated, observed, name, mark) };
+                let launch = Launch { hold: true, ..launch::resume(validated, observed, name, mark) };
                 let start = act(Step::Start(launch), reason(), OperationKind::Recover, Some(name));
                 if !observed.start_failures.contains_key(name) {
                     return Some(start);

@@ -8,7 +8,7 @@ use crate::advice::Advice;
 use crate::names::MemberName;
 use crate::observed::{Answer, Disk, DiskMark, Observed, ProcessState, Stand};
 use crate::plan::action::{act, wait};
-use crate::plan::restart;
+use crate::plan::launch;
 use crate::reason::{Halt, Reason, RecoveryStage, WaitingOn};
 use crate::step::{Launch, Plan, Step};
 use crate::validate::Validated;
@@ -127,5 +127,5 @@ fn launch(
     };
     let alone =
         vec![(source.to_string(), validated.settings.tls().mode.url(&observed.addressing.peer_url(source)))];
-    Some(restart::joining(validated, source, alone, mark))
+    Some(launch::joining(validated, source, alone, mark))
 }

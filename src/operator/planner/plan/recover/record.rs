@@ -162,7 +162,7 @@ fn listed(observed: &Observed) -> Option<RecordedMembership> {
     };
     let index = i64::try_from(list.seen?.0).unwrap_or(i64::MAX);
     let (voters, learners) = (of(false), of(true));
-    let next_ordinal = i32::try_from(observed.next_ordinal()).unwrap_or(i32::MAX);
+    let next_ordinal = i32::try_from(observed.first_unused_ordinal()).unwrap_or(i32::MAX);
     let (changing, managed, unsynced) = (false, false, false);
     Some(RecordedMembership { index, voters, learners, changing, managed, next_ordinal, unsynced })
 }

@@ -151,8 +151,8 @@ fn a_member_that_was_removed_by_hand_is_followed_by_another() {
         &without_marks(world.settle()),
         "
         stop db-1: db-1 is no longer a member
+        start db-3: the cluster has 2 members, spec.replicas is 3
         add db-3 as learner: the cluster has 2 members, spec.replicas is 3
-        start db-3: db-3 is not running
         waits for db-3 to start
         retain the volume of db-1: db-1 was removed from the cluster
         waits for db-3 to start

@@ -23,12 +23,19 @@ struct Namespace {
     denied: Option<MemberName>,
     claims: BTreeMap<MemberName, Claim>,
     start_failures: BTreeMap<MemberName, String>,
+    created: BTreeMap<MemberName, jiff::Timestamp>,
 }
 
 impl Namespace {
     fn new(world: World, max_pods: usize) -> Self {
-        let mut namespace =
-            Self { world, max_pods, denied: None, claims: BTreeMap::new(), start_failures: BTreeMap::new() };
+        let mut namespace = Self {
+            world,
+            max_pods,
+            denied: None,
+            claims: BTreeMap::new(),
+            start_failures: BTreeMap::new(),
+            created: BTreeMap::new(),
+        };
         namespace.provision();
         namespace
     }
@@ -55,8 +62,8 @@ impl Namespace {
         for (name, disk) in &mut observed.disks {
             disk.claim = self.claims.get(name).cloned();
         }
-        for process in observed.processes.values_mut() {
-            process.created = Some(jiff::Timestamp::UNIX_EPOCH);
+        for (name, process) in &mut observed.processes {
+            process.created = Some(self.created.get(name).copied().unwrap_or_default());
         }
     }
 
@@ -67,6 +74,9 @@ impl Namespace {
         let plan = self.world.pass_seeing(&look);
         for member in plan.step.starts() {
             self.start_failures.remove(member);
+            if !names.contains(member) {
+                self.created.insert(member.clone(), self.world.now);
+            }
             let quota = (self.world.processes.len() > self.max_pods).then_some("exceeded quota: q");
             if let Some(error) = quota.or((self.denied.as_ref() == Some(member)).then_some("denied")) {
                 self.world.processes.remove(member);
@@ -110,11 +120,11 @@ fn plan(observed: &Observed) -> Plan {
 }
 
 #[test]
-fn an_unwanted_learner_is_removed_without_being_started() {
+fn an_unwanted_reservation_is_dropped_without_being_started() {
     let mut namespace = scaled_past_quota();
     namespace.world.spec.replicas = 3;
     namespace.start_failures.clear();
-    assert_eq!(namespace.reconcile().step.to_string(), "remove member db-3");
+    assert_eq!(namespace.reconcile().step.to_string(), "delete the volume of db-3");
     namespace.assert_settles_with(&[0, 1, 2]);
 }
 
@@ -146,6 +156,37 @@ fn a_learner_gives_its_quota_to_a_voter() {
 }
 
 #[test]
+fn an_unreachable_voter_gives_its_quota_to_its_successor() {
+    let mut namespace = Namespace::new(World::settled(3), 3);
+    namespace.world.spec.replacement.unhealthy_after_seconds = 30;
+    namespace.world.cut_off(&namespace.world.name(1));
+    namespace.assert_settles_with(&[0, 2, 3]);
+}
+
+#[test]
+fn an_unreachable_voter_gets_its_quota_back_from_a_successor_without_a_volume() {
+    let mut namespace = Namespace::new(World::settled(3), 3);
+    let sick = namespace.world.name(1);
+    namespace.world.spec.replacement.unhealthy_after_seconds = 30;
+    namespace.world.spec.storage.size = "500Gi".to_owned();
+    namespace.world.cut_off(&sick);
+    let _plan = namespace.run();
+    namespace.world.come_back(&sick);
+    namespace.assert_settles_with(&[0, 1, 2]);
+}
+
+#[test]
+fn a_successor_replaces_its_own_predecessor_after_another_voter_restarts() {
+    let mut namespace = Namespace::new(World::settled(3), 9);
+    namespace.world.spec.storage.class_name = Some("fast".to_owned());
+    let promotion = (0..50).map(|_| namespace.reconcile()).find(|plan| plan.step.kind() == "Promote");
+    assert!(promotion.is_some());
+    namespace.world.lose_process(&namespace.world.name(0));
+    let removal = (0..50).map(|_| namespace.reconcile()).find(|plan| plan.step.kind() == "Remove");
+    assert_eq!(removal.unwrap().step.to_string(), "remove member db-1");
+}
+
+#[test]
 fn a_failing_start_blocks_neither_restarts_nor_replacements() {
     let mut namespace = Namespace::new(World::settled(5), 9);
     namespace.denied = Some(namespace.world.name(0));
@@ -167,11 +208,11 @@ fn a_failing_sync_or_cleanup_yields_to_other_work() {
     let drifted = ["PVC db-0".to_owned()];
     let mut world = World::settled(3);
     let mut leftover = world.disks[&world.name(0)].clone();
-    leftover.mark.member_id = None;
+    leftover.mark.member_id = Some(kvorum_core::types::MemberId(77));
     world.disks.insert(MemberName::new("db", 7), leftover);
     assert_eq!(after_failure(&world, &[]), ("ReleaseDisk", "ReleaseDisk"));
     world.spec.replicas = 4;
-    assert_eq!(after_failure(&world, &[]), ("ReleaseDisk", "AddLearner"));
+    assert_eq!(after_failure(&world, &[]), ("ReleaseDisk", "Start"));
     assert_eq!(after_failure(&world, &drifted), ("Apply", "Apply"));
     world.lose_process(&world.name(1));
     assert_eq!(after_failure(&world, &drifted), ("Apply", "Start"));
@@ -191,7 +232,10 @@ fn a_storage_typo_is_corrected_during_bootstrap_or_scale_up() {
             namespace.world.spec.storage.class_name = class.map(str::to_owned);
             namespace.world.spec.storage.size = size.to_owned();
             let stuck = namespace.run();
-            assert!(matches!(stuck.waiting_on, Some(WaitingOn::Process { .. })), "{stuck:?}");
+            assert!(
+                matches!(stuck.waiting_on, Some(WaitingOn::Process { .. } | WaitingOn::Room { .. })),
+                "{stuck:?}"
+            );
             namespace.world.spec.storage = good;
             namespace.assert_settles_with(&[0, 1, 2]);
         }

@@ -8,6 +8,7 @@ mod expand;
 mod long;
 mod moves;
 mod search;
+mod site;
 
 use std::io::Write;
 use std::time::Instant;
@@ -42,6 +43,8 @@ enum Scope {
     Spared,
     /// Nodes and processes, with the same bound.
     Nodes,
+    /// Pods and nodes of a site with zones and scarce room, with the same bound. No data is lost.
+    Site,
     /// Members, disks, nodes and links, whoever is left; whoever is merely away may come back at any time, and
     /// clients write all the while. What befalls the operator counts as a race.
     Lost,
@@ -86,6 +89,7 @@ impl Scope {
     /// What a world is to be from which nothing goes on by itself.
     fn assert_at_rest(self, world: &World, plan: &Plan) {
         match self {
+            Scope::Site => world.assert_no_worse(),
             _ if world.can_be_mended() => world.assert_as_specified(),
             Scope::Spared | Scope::Nodes if !world.list.is_empty() => {}
             // People have done all that a recovery asked them for.

@@ -12,14 +12,14 @@ use crate::settings::Settings;
 use crate::step::Step;
 
 const REPLACED: &str = "
-    start db-3: db-3 is not running
+    add db-3 as learner: the cluster has 2 members, spec.replicas is 3
     waits for db-3 to start
     waits for db-3 to catch up
     promote db-3: learner db-3 is in sync
     rests: the cluster matches the spec";
 
 fn then_replaced(first: &str) -> String {
-    format!("{first}\nadd db-3 as learner: the cluster has 2 members, spec.replicas is 3{REPLACED}")
+    format!("{first}\nstart db-3: the cluster has 2 members, spec.replicas is 3{REPLACED}")
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn a_member_without_contact_is_replaced_after_a_while_and_not_before() {
     world.wait(300);
     let story = without_marks(world.settle());
     assert!(
-        story[0].starts_with("remove member db-2: db-2 has failed: unreachable from the leader"),
+        story[1].starts_with("remove member db-2: db-2 has failed: unreachable from the leader"),
         "{story:?}"
     );
     world.cut_off.clear();
@@ -163,7 +163,7 @@ fn the_time_without_a_leader_counts_against_nobody() {
     // From now on there is somebody who misses it.
     world.wait(300);
     let story = without_marks(world.settle());
-    assert!(story[0].starts_with("remove member db-2"), "{story:?}");
+    assert!(story[1].starts_with("remove member db-2"), "{story:?}");
 }
 
 /// Nobody saw that no majority served, but those that were not connected either.
@@ -182,7 +182,7 @@ fn an_outage_while_the_operator_is_away_counts_against_nobody() {
     }
     world.together_for = Some(Duration::from_secs(402));
     let story = without_marks(world.settle());
-    assert!(story[0].starts_with("remove member db-2"), "{story:?}");
+    assert!(story[1].starts_with("remove member db-2"), "{story:?}");
 }
 
 /// The leader reaches it, and it does not serve: it would be waited for without end.
@@ -231,7 +231,7 @@ fn a_member_that_is_silent_for_a_moment_still_leaves_last() {
     assert!(story.iter().all(|line| line.starts_with("waits")), "{story:?}");
     world.out_of_sight.clear();
     let story = without_marks(world.settle());
-    assert!(story[0].starts_with("add db-3 as learner"), "{story:?}");
+    assert!(story[1].starts_with("add db-3 as learner"), "{story:?}");
     world.assert_at_rest();
 }
 
@@ -280,10 +280,10 @@ fn a_learner_that_nobody_has_room_for_is_not_replaced() {
         world.wait(3600);
     }
     assert!(world.processes.contains_key(&learner) && world.status.replaced.is_empty());
-    // It gets as long as any other to come up once there is room.
+    // The wait does not count against it.
     world.processes.get_mut(&learner).expect("it waits").state = ProcessState::Running;
     let plan = world.pass(1.0, true);
-    assert_eq!(plan.step, Step::Nothing, "{}", plan.reason);
+    assert_eq!(plan.step.kind(), "AddLearner", "{}", plan.reason);
     world.nodes.clear();
     world.settle();
     world.assert_at_rest();
@@ -594,8 +594,8 @@ fn a_member_that_is_asked_to_move_leaves_when_another_serves_in_its_place() {
     told(
         &without_marks(world.settle()),
         &format!(
-            "add db-3 as learner: {asks}
-            start db-3: db-3 is not running
+            "start db-3: {asks}
+            add db-3 as learner: {asks}
             waits for db-3 to start
             waits for db-3 to catch up
             promote db-3: learner db-3 is in sync
@@ -650,7 +650,7 @@ fn whose_data_a_person_calls_wrong_hands_over_before_another_joins() {
     world.asked_to_move = Some(0);
     let story = without_marks(world.settle());
     assert!(story[0].starts_with("transfer leadership from db-0"), "{story:?}");
-    assert!(story[1].starts_with("add db-3"), "{story:?}");
+    assert!(story[2].starts_with("add db-3"), "{story:?}");
     assert!(!world.votes(&world.name(0)));
 }
 
@@ -723,7 +723,7 @@ fn an_election_gives_a_dead_member_no_more_time() {
     world.settle();
     world.wait(60);
     let story = without_marks(world.settle());
-    assert!(story[0].starts_with("remove member db-2"), "{story:?}");
+    assert!(story[1].starts_with("remove member db-2"), "{story:?}");
 }
 
 /// It may be the operator that is cut off, and the new settings that break members.

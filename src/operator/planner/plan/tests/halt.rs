@@ -142,8 +142,11 @@ fn the_history_tells_each_operation_once_and_how_long_it_took() {
     world.settle();
     world.assert_at_rest();
     let told: Vec<_> = world.status.history.iter().map(|told| (told.kind, told.member.as_deref())).collect();
-    let expected =
-        [(OperationKind::ScaleOut, None), (OperationKind::Roll, Some("db-1")), (OperationKind::Form, None)];
+    let expected = [
+        (OperationKind::ScaleOut, Some("db-3")),
+        (OperationKind::Roll, Some("db-1")),
+        (OperationKind::Form, None),
+    ];
     assert_eq!(told, expected);
     for told in &world.status.history {
         let ended = told.ended.as_ref().expect("it is over").0;

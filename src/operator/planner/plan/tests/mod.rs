@@ -18,6 +18,7 @@ mod nodes;
 mod quarantine;
 mod recovery;
 mod rollout_events;
+mod room;
 mod runs;
 mod stories;
 mod sweep;

@@ -10,6 +10,7 @@ mod pass;
 mod perform;
 mod rest;
 mod shared;
+mod site;
 mod user;
 mod volumes;
 
@@ -22,9 +23,11 @@ use self::logs::Log;
 pub(super) use self::look::Look;
 pub(super) use self::pass::Decision;
 use self::shared::Shared;
+use self::site::NodeName;
+pub(super) use self::site::Site;
 use crate::names::{Addressing, MemberName};
 use crate::observed::{
-    Compared, Confirmed, DiskMark, DiskState, Listed, Node, ProcessState, Service, Stand, TokenState,
+    Avoid, Compared, Confirmed, DiskMark, DiskState, Listed, Node, ProcessState, Service, Stand, TokenState,
 };
 use crate::plan::safety::quorum;
 use crate::report::Event;
@@ -92,6 +95,7 @@ pub(super) struct World {
     pub(super) round_trip: Duration,
     /// How the node is that a member's disk is bound to; usable where nothing stands.
     pub(super) nodes: BTreeMap<MemberName, Node>,
+    pub(super) site: Option<Site>,
     /// Why the operator may not see nodes.
     pub(super) nodes_hidden: Option<String>,
     /// Members that never catch up.
@@ -170,6 +174,8 @@ pub(super) struct WorldDisk {
     epoch: Epoch,
     pub(super) log: Log,
     pub(super) state: DiskState,
+    /// The node of the site that its volume is on.
+    node: Option<NodeName>,
 }
 
 #[derive(Clone, PartialEq)]
@@ -187,6 +193,9 @@ pub(super) struct WorldProcess {
     birth: Birth,
     way: Way,
     founders: usize,
+    /// Its node on the site.
+    pub(super) node: Option<NodeName>,
+    avoid: Shared<Avoid>,
     led_away_since: Option<jiff::Timestamp>,
 }
 
@@ -221,6 +230,7 @@ impl World {
             compared: None,
             round_trip: Duration::from_millis(1),
             nodes: BTreeMap::new(),
+            site: None,
             nodes_hidden: None,
             slow: BTreeSet::new(),
             stuck: BTreeSet::new(),
@@ -391,9 +401,10 @@ impl World {
     /// Whatever can go on with the member goes on by one move. `false` when there is nothing.
     pub(super) fn advance(&mut self, member: &MemberName) -> bool {
         let disk = self.disks.get(member).map(|disk| disk.state);
-        let has_place = self.node(member) == Node::Usable
-            && self.disks.get(member).is_some_and(|disk| self.is_bound(disk))
-            && disk.is_some_and(|disk| disk != DiskState::Lost);
+        if self.site.is_some() && self.pending_pods().contains(&member) {
+            return self.schedule(member);
+        }
+        let has_place = self.has_place(member);
         let is_broken = self.processes.get(member).is_some_and(|process| self.is_broken(process));
         let is_too_old = self.processes.get(member).is_some_and(|process| self.is_too_old(process));
         let state = self.processes.get(member).map(|process| process.state.clone());
@@ -427,6 +438,11 @@ impl World {
         self.elect();
         self.check();
         true
+    }
+
+    fn has_place(&self, member: &MemberName) -> bool {
+        self.node(member) == Node::Usable
+            && self.disks.get(member).is_some_and(|disk| self.is_bound(disk) && disk.state != DiskState::Lost)
     }
 
     fn serve(&mut self, member: &MemberName) -> bool {

@@ -112,7 +112,7 @@ fn a_member_on_a_node_that_is_being_emptied_leaves_when_another_serves_in_its_pl
     world.nodes.insert(driven.clone(), Node::Emptied);
     let story = without_marks(world.settle());
     let moves = "migrating db-1: its volume is bound to drained node node-of-db-1";
-    assert_eq!(story[0], format!("add db-3 as learner: {moves}"));
+    assert_eq!(story[1], format!("add db-3 as learner: {moves}"));
     let at = |line: &str| story.iter().position(|told| told.starts_with(line)).expect(line);
     assert!(at("promote db-3") < at(&format!("remove member db-1: {moves}")), "{story:#?}");
     world.assert_at_rest();
@@ -157,7 +157,7 @@ fn nodes_that_cannot_be_seen_are_no_reason_to_move() {
     world.wait(300);
     let story = without_marks(world.settle());
     assert!(
-        story[0].starts_with("remove member db-1: db-1 has failed: unreachable from the leader"),
+        story[1].starts_with("remove member db-1: db-1 has failed: unreachable from the leader"),
         "{story:#?}"
     );
 }

@@ -164,6 +164,7 @@ fn whatever_makes_the_record_doubtful_makes_half_of_the_disks_no_proof() {
         ("change was in progress", &|world| {
             // Asked for and called off; the call may be on its way still.
             world.spec.replicas = 5;
+            world.settle_until(|plan| plan.step.kind() == "Start");
             while !matches!(world.pass(0.0, true).step, Step::AddLearner { .. }) {}
             world.spec.replicas = 4;
             let _plan = world.pass(1.0, true);

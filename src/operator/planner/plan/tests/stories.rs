@@ -51,13 +51,13 @@ fn members_join_one_at_a_time_as_learners() {
     told(
         &without_marks(world.settle()),
         "
+        start db-3: the cluster has 3 members, spec.replicas is 5
         add db-3 as learner: the cluster has 3 members, spec.replicas is 5
-        start db-3: db-3 is not running
         waits for db-3 to start
         waits for db-3 to catch up
         promote db-3: learner db-3 is in sync
+        start db-4: the cluster has 4 members, spec.replicas is 5
         add db-4 as learner: the cluster has 4 members, spec.replicas is 5
-        start db-4: db-4 is not running
         waits for db-4 to start
         waits for db-4 to catch up
         promote db-4: learner db-4 is in sync
@@ -368,7 +368,7 @@ pub(super) fn with_a_learner_about_to_start(replicas: i32) -> World {
     let mut world = World::settled(replicas);
     world.spec.replicas += 1;
     let learner = world.name(replicas.unsigned_abs());
-    while !world.processes.contains_key(&learner) {
+    while world.disks.get(&learner).is_none_or(|disk| disk.mark.member_id.is_none()) {
         let _plan = world.pass(1.0, true);
     }
     world

@@ -4,10 +4,9 @@ use jiff::SignedDuration;
 use kvorum_api::ConditionReason::*;
 use kvorum_api::ConditionStatus::{False, True, Unknown};
 use kvorum_api::ConditionType::PlacementSafe;
-use kvorum_core::types::MemberId;
 
 use super::{holds, look, told_of};
-use crate::observed::{Answer, Avoid, Listed, Nodes, Observed, ProcessState, Topology};
+use crate::observed::{Avoid, Disk, Nodes, Observed, ProcessState, Topology};
 use crate::step::Step;
 use crate::validate::validate;
 
@@ -19,22 +18,13 @@ fn cluster(members: [&str; 3], suitable: &[&str]) -> Observed {
     }
     let zones = members.iter().chain(suitable).map(|node| ((*node).to_owned(), node[..1].to_owned()));
     let suitable = suitable.iter().map(|node| (*node).to_owned()).collect();
-    observed.topology = Topology::Known(Nodes { zones: zones.collect(), suitable });
+    observed.topology = Topology::Known(Nodes { zones: zones.collect(), suitable, has_karpenter: false });
     observed.spec.replacement.rebalance = true;
     observed
 }
 
 fn step(observed: &Observed) -> Step {
     crate::plan(&validate(observed).unwrap(), observed, &[]).step
-}
-
-fn add_learner(observed: &mut Observed) {
-    let peer_urls = vec![observed.addressing.peer_url(&observed.member(3))];
-    let learner = Listed { id: MemberId(4), name: String::new(), peer_urls, learner: true };
-    for answer in observed.answers.values_mut() {
-        let Answer::Told(status) = answer else { continue };
-        status.list.as_mut().unwrap().members.push(learner.clone());
-    }
 }
 
 #[test]
@@ -51,11 +41,7 @@ fn a_member_moves_only_if_better_placement_is_possible() {
         let mut observed = cluster(members, suitable);
         let is_avoidable = matches!(reason, QuorumOnOneNode | QuorumInOneZone);
         holds(&told_of(&observed), PlacementSafe, status, reason);
-        assert_eq!(
-            matches!(step(&observed), Step::AddLearner { .. }),
-            is_avoidable,
-            "{members:?} {suitable:?}"
-        );
+        assert_eq!(matches!(step(&observed), Step::Start(_)), is_avoidable, "{members:?} {suitable:?}");
 
         observed.spec.replacement.rebalance = false;
         assert_eq!(step(&observed), Step::Nothing);
@@ -83,7 +69,6 @@ fn no_move_starts_while_a_member_is_unhealthy() {
 #[test]
 fn the_new_member_avoids_full_domains_and_is_given_up_if_it_finds_no_node() {
     let mut observed = cluster(["a1", "a1", "b1"], &["a1", "a2", "b1", "c1"]);
-    add_learner(&mut observed);
     let Step::Start(launch) = step(&observed) else { panic!("{:?}", step(&observed)) };
     let names = |names: [&str; 2]| names.map(str::to_owned).to_vec();
     let neighbors = launch.avoid.neighbors.clone();
@@ -101,30 +86,41 @@ fn the_new_member_avoids_full_domains_and_is_given_up_if_it_finds_no_node() {
     assert_eq!(neighbors.iter().map(node_of).collect::<Vec<_>>(), ["a1", "b1"]);
     assert_eq!(
         launch.avoid,
-        Avoid { nodes: names(["a1", "b1"]), zones: names(["a", "b"]), predecessor: None, neighbors }
+        Avoid { nodes: names(["a1", "b1"]), zones: names(["a", "b"]), neighbors, ..Avoid::default() }
     );
 
     let mut pending = observed.processes[&observed.member(0)].clone();
     pending.state = ProcessState::Starting { detail: "Insufficient memory".to_owned() };
     (pending.node, pending.created) = (None, Some(observed.now));
+    observed.disks.insert(launch.member.clone(), Disk::usable(Some(launch.mark)));
     observed.processes.insert(launch.member.clone(), pending);
     assert_eq!((step(&observed), told_of(&observed).status.rebalance_retry_time), (Step::Nothing, None));
 
     observed.now += SignedDuration::from_mins(2);
     observed.status = told_of(&observed).status;
-    assert_eq!(step(&observed), Step::Remove { member: launch.member, id: MemberId(4) });
+    assert_eq!(step(&observed), Step::Stop { member: launch.member });
     let mut later =
         Observed { status: observed.status, now: observed.now, ..cluster(["a1", "a1", "b1"], &["c1"]) };
     assert_eq!(step(&later), Step::Nothing);
     later.now += SignedDuration::from_hours(1);
-    assert!(matches!(step(&later), Step::AddLearner { .. }));
+    assert!(matches!(step(&later), Step::Start(_)));
 }
 
 #[test]
 fn a_successor_may_take_the_node_of_its_predecessor() {
     let mut observed = cluster(["a1", "b1", "c1"], &["a1", "b1", "c1"]);
     observed.to_move = Some("db-1".to_owned());
-    add_learner(&mut observed);
     let Step::Start(launch) = step(&observed) else { panic!("{:?}", step(&observed)) };
-    assert_eq!(launch.avoid, Avoid { predecessor: Some(observed.member(1)), ..Avoid::default() });
+    let expected = Avoid {
+        predecessor: Some(observed.member(1)),
+        occupied_nodes: vec!["a1".to_owned(), "c1".to_owned()],
+        occupied_zones: vec!["a".to_owned(), "c".to_owned()],
+        ..Avoid::default()
+    };
+    assert_eq!(launch.avoid, expected);
+
+    let Topology::Known(nodes) = &mut observed.topology else { panic!("no nodes") };
+    nodes.has_karpenter = true;
+    let Step::Start(launch) = step(&observed) else { panic!("{:?}", step(&observed)) };
+    assert_eq!(launch.avoid, Avoid { occupied_nodes: Vec::new(), ..expected });
 }

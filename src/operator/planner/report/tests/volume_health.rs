@@ -93,8 +93,7 @@ fn each_repair_causes_one_event() {
 
 #[test]
 fn a_member_that_has_stepped_aside_is_reported_and_not_replaced() {
-    let remove = Step::Remove { member: name(2), id: MemberId(3) };
-    assert_eq!(plan_after_an_hour(&mut cluster(&[2], &[2])).step, remove);
+    assert_eq!(plan_after_an_hour(&mut cluster(&[2], &[2])).step.to_string(), "start db-3");
 
     let mut observed = cluster(&[2], &[2]);
     observed.volume_health.insert(name(2), VolumeHealth { stepped_aside: true, ..Default::default() });

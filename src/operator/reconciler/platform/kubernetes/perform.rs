@@ -290,8 +290,9 @@ impl Kubernetes {
     ) -> Result<(), PlatformError> {
         let Some(claim) = found.claims.get(member) else { return Ok(()) };
         if policy == RetentionPolicy::Delete {
-            // An unbound PVC may be deleted because it is empty, so it must not have been bound since.
-            let version = claim.resource_version().filter(|_| !was_bound(claim));
+            // A PVC that is deleted because it is empty must not have been bound or given to a member since.
+            let is_empty = !was_bound(claim) || observed.is_reservation(member);
+            let version = claim.resource_version().filter(|_| is_empty);
             return self.delete_version(claim, version, format!("delete PVC {member}")).await;
         }
         let mark = observed.disks.get(member).and_then(|disk| disk.mark.clone());

@@ -14,12 +14,15 @@ use crate::observed::{Nodes, Observed};
 /// A node that has just returned may fail again.
 const READY_MIN: SignedDuration = SignedDuration::from_secs(30);
 
+const KARPENTER_POOL: &str = "karpenter.sh/nodepool";
+
 /// Summarizes `all` nodes, by name, for one cluster.
 pub(super) fn summarize(all: &BTreeMap<String, Node>, observed: &Observed) -> Nodes {
     let running = observed.processes.values().filter_map(|process| process.node.as_ref());
     let used: Vec<_> = running.chain(observed.disks.values().filter_map(|disk| disk.node.as_ref())).collect();
     let (mut nodes, mut per_zone) = (Nodes::default(), BTreeMap::<_, i32>::new());
     for (name, node) in all {
+        nodes.has_karpenter |= node.labels().contains_key(KARPENTER_POOL);
         let zone = node.labels().get(ZONE);
         let count = per_zone.entry(zone).or_default();
         let is_used = used.contains(&name);

@@ -70,6 +70,8 @@ part!(five_full {
 });
 
 part!(nodes {
+    no_spare_volume: explore_from(site::without_a_spare_volume(), Scope::Site, FAULT_EDIT);
+    no_spare_node: explore_from(site::with_a_waiting_successor(), Scope::Site, FAULT_EDIT);
     wait_with_an_edit: explore_nodes(OnDrain::Wait, FAULT_EDIT);
     wait_with_full_budget: explore_nodes(OnDrain::Wait, FULL);
     migrate_with_an_edit: explore_nodes(OnDrain::Migrate, FAULT_EDIT);

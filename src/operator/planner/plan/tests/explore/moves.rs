@@ -69,6 +69,8 @@ pub(super) enum Fault {
     Empty(MemberName),
     /// Its node is gone, and its process with it; its disk can be used nowhere else.
     LoseNode(MemberName),
+    /// Its Pod is evicted, and its node on the site is down until the user repairs it.
+    Outage(MemberName),
     /// All of it at once.
     Together(Vec<Fault>),
     /// The operator dies when so much of its step is done, in hundredths; its status is written.
@@ -153,6 +155,7 @@ fn fail(world: &mut World, fault: &Fault, decision: &Decision) {
         Fault::Drain(member) => world.drain(member),
         Fault::Empty(member) => world.set_node(member, Node::Emptied),
         Fault::LoseNode(member) => world.lose_node(member),
+        Fault::Outage(member) => world.start_outage(member),
         Fault::Together(faults) => faults.iter().for_each(|fault| fail(world, fault, decision)),
         Fault::Crash(hundredths) => world.act(decision, f64::from(*hundredths) / 100.0, true),
         Fault::StatusLost => world.act(decision, 1.0, false),
@@ -242,6 +245,7 @@ fn faults(world: &World, scope: Scope) -> Vec<Fault> {
                 (running, &[Fault::CutOff, Fault::Isolate, Fault::Corrupt]),
             ],
             _ if !world.survives_without(member) => &[],
+            Scope::Site => &[(true, &[Fault::LoseProcess]), (running && spared, &[Fault::Outage])],
             Scope::Nodes => &[
                 (spared, &[Fault::LoseNode]),
                 (running, &[Fault::Kill, Fault::Cordon, Fault::Drain, Fault::Empty]),

@@ -80,6 +80,7 @@ impl World {
         key.put(ranks.in_order(refused, |rank| *rank));
         self.put_old_lives(&ranks, &mut key);
         self.put_status(&ranks, &mut key);
+        self.put_site(&ranks, &mut key);
         if self.is_written() {
             self.put_logs(&ranks, &mut key);
         }
@@ -91,12 +92,23 @@ impl World {
 
     /// As the operator makes it out from all that it sees.
     fn next_ordinal(&self) -> u32 {
-        let objects = self.processes.keys().chain(self.disks.keys()).map(MemberName::ordinal);
+        let objects = self
+            .processes
+            .keys()
+            .chain(self.disks.keys())
+            .filter(|name| !self.is_reserved(name))
+            .map(MemberName::ordinal);
         let listed = self.list.iter().filter_map(|listed| self.name_of(listed)).map(|name| name.ordinal());
         let voters = self.disks.values().flat_map(|disk| disk.mark.voters.iter().copied());
         let above = objects.chain(listed).chain(voters).max().map_or(0, |ordinal| ordinal + 1);
         let latched = self.disks.values().map(|disk| disk.mark.next_ordinal).max().unwrap_or(0);
         above.max(latched).max(u32::try_from(self.status.next_ordinal).unwrap_or(0))
+    }
+
+    fn is_reserved(&self, name: &MemberName) -> bool {
+        self.disks.get(name).is_some_and(|WorldDisk { mark, .. }| {
+            mark.member_id.is_none() && !mark.retired && !mark.voters.contains(&name.ordinal())
+        })
     }
 
     /// Nobody uses a retired disk again.
@@ -170,6 +182,10 @@ impl World {
             mark.quarantined.is_some(),
             self.leave.contains(&disk.life),
         ));
+        if self.is_reserved(name) {
+            let open = self.status.history.first().filter(|last| last.ended.is_none());
+            key.put((name.ordinal() >= next, open.is_some_and(|open| open.kind == OperationKind::Roll)));
+        }
         key.put((disk.epoch == self.epoch, mark.epoch == disk.epoch, mark.epoch == self.epoch));
         key.put(mark.epoch.counter().cmp(&self.epoch.counter()));
         key.put((mark.token.is_some(), self.nodes.get(name).map(discriminant), self.afflicted(name)));
@@ -186,6 +202,21 @@ impl World {
             self.afflicted(name),
             (process.holds, process.refuses, process.token.is_some()),
         ));
+    }
+
+    fn put_site(&self, ranks: &Ranks, key: &mut Key) {
+        let Some(site) = &self.site else { return };
+        key.put((&site.down, site.had_outage, self.asked()));
+        site.nodes.iter().for_each(|node| key.put(self.volumes_on(node)));
+        self.disks_in_use().for_each(|(_, disk)| key.put(disk.node));
+        for (name, pod) in self.processes.iter() {
+            // The age of a serving member's Pod can only delay a step.
+            let created = pod.created.filter(|_| self.listed(name).is_none_or(|listed| !self.serves(listed)));
+            key.put((pod.node, created.map(|created| [MEDIUM, LONG].map(|span| self.over(created, span)))));
+        }
+        for name in self.pending_pods() {
+            key.put((ranks.name(name), &self.processes[name].avoid.occupied_nodes));
+        }
     }
 
     /// What is wrong with it, whether it runs or not.

@@ -79,6 +79,11 @@ impl World {
     pub(in crate::plan::tests) fn observe(&self) -> Observed {
         let processes = self.processes.iter().map(|(name, process)| {
             let running = process.state == ProcessState::Running;
+            // Without a site, a new member gets its node at once if there is one.
+            let is_new =
+                process.state.is_starting() && process.birth == Birth::Join && self.data(name).is_none();
+            let is_placed =
+                is_new && self.has_place(name) && !(self.is_unschedulable && self.is_broken(process));
             let process = Process {
                 created: process.created,
                 quota_outdated: false,
@@ -91,8 +96,7 @@ impl World {
                 ask_at: running.then(|| Self::addressing().client_url(name)),
                 ready: running,
                 led_away_since: process.led_away_since,
-                // Only what has a place runs.
-                node: running.then(|| node_of(name)),
+                node: (running || is_placed).then(|| node_of(name)),
             };
             (name.clone(), process)
         });
@@ -144,6 +148,7 @@ impl World {
             connection_secrets: Default::default(),
         };
         self.observe_volumes(&mut observed);
+        self.observe_site(&mut observed);
         self.observe_verification(&mut observed);
         observed
     }

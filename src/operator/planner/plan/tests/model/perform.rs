@@ -151,7 +151,18 @@ impl World {
         self.nodes.remove(member);
         self.disks.insert(
             member.clone(),
-            WorldDisk { made, mark, is_marked: true, requested_bytes, data: None, life, epoch, log, state },
+            WorldDisk {
+                made,
+                mark,
+                is_marked: true,
+                requested_bytes,
+                data: None,
+                life,
+                epoch,
+                log,
+                state,
+                node: None,
+            },
         );
         true
     }
@@ -167,8 +178,10 @@ impl World {
             made: self.count(),
             state: ProcessState::Starting { detail: "it has no node yet".to_owned() },
             tried_again: false,
-            // The state keys of the explorations do not cover the age of a Pod.
-            created: self.volume_bytes_max.map(|_| self.now),
+            // The state keys of the explorations cover the age of a Pod only on a site.
+            created: (self.volume_bytes_max.is_some() || self.site.is_some()).then_some(self.now),
+            node: None,
+            avoid: launch.avoid.clone().into(),
             settings: launch.settings.clone(),
             holds: launch.hold,
             token: launch.mark.token.clone().filter(|_| !launch.hold),
@@ -215,6 +228,9 @@ impl World {
         let Some(seen) = look.found.disks.get(member).filter(|_| self.has_disk(member, &look.found)) else {
             return false;
         };
+        if look.seen.is_reservation(member) && self.disks[member].mark != seen.mark {
+            return false;
+        }
         let given_up = self.confirmed.empty.is_some();
         let is_unbound = look.seen.disks.get(member).is_some_and(claims::is_unbound) && seen.data.is_none();
         assert!(

@@ -21,6 +21,7 @@ impl World {
     pub(in crate::plan::tests) fn help(&mut self) -> bool {
         let before = self.clone();
         self.nodes.retain(|_, node| !matches!(node, Node::Cordoned | Node::Emptied));
+        self.site.iter_mut().for_each(|site| site.down.clear());
         self.follow_advice();
         // The search does not track the age of a bootstrap, which decides when this advice appears.
         if !self.quorate()

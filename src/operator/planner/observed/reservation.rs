@@ -1,0 +1,48 @@
+//! Recognizes a *reservation*: the PVC and the Pod of a new member that has not been added to the cluster yet.
+//!
+//! Its PVC names the cluster, but no member ID. The ID is written after the member is added and before it is promoted.
+
+use super::{Disk, Observed, Process};
+use crate::names::MemberName;
+
+impl Observed {
+    /// Returns whether the PVC was created as a reservation, and no member ID has been written on it.
+    pub(crate) fn awaits_member_id(&self, name: &MemberName) -> bool {
+        self.disks.get(name).and_then(|disk| disk.mark.as_ref()).is_some_and(|mark| {
+            mark.member_id.is_none()
+                && mark.cluster_id.is_some()
+                && !mark.voters.contains(&name.ordinal())
+                && self.is_in_use(mark)
+        })
+    }
+
+    /// Returns whether `name` is known to be only a reservation. Without a quorum, the status must prove that no
+    /// addition has been requested.
+    #[doc(hidden)]
+    pub fn is_reservation(&self, name: &MemberName) -> bool {
+        if !self.awaits_member_id(name) {
+            return false;
+        }
+        if let Some(list) = self.list() {
+            return list.members.iter().all(|listed| self.name_of(listed).as_ref() != Some(name));
+        }
+        let recorded = self.status.recovery.as_ref().and_then(|recovery| recovery.membership.as_ref());
+        recorded.is_some_and(|recorded| {
+            let mut members = recorded.voters.iter().chain(&recorded.learners);
+            !recorded.changing
+                && self.told_by(name).is_none()
+                && members.all(|member| member.name != name.to_string())
+        })
+    }
+
+    /// Returns the reservations, by ordinal.
+    pub(crate) fn reservations(&self) -> impl Iterator<Item = (&MemberName, &Disk)> {
+        self.disks.iter().filter(|(name, _)| self.is_reservation(name))
+    }
+
+    /// Returns all Pods except those of reservations. Use it to wait for every member.
+    #[doc(hidden)]
+    pub fn member_pods(&self) -> impl Iterator<Item = (&MemberName, &Process)> {
+        self.processes.iter().filter(|(name, _)| !self.is_reservation(name))
+    }
+}

@@ -1,0 +1,175 @@
+//! Chooses the next change of members. The first rule that applies wins:
+//!
+//! 1. Remove a failed member that is not worth waiting for.
+//! 2. Remove surplus members.
+//! 3. Promote the learner.
+//! 4. Add a member that `spec.replicas` asks for.
+//! 5. Replace an unreachable voter. This goes before rule 4 if too few voters are healthy for an addition.
+//! 6. Add the successor of a member that moves, and then remove that member.
+
+use std::cmp::Reverse;
+
+use jiff::SignedDuration;
+use kvorum_api::OperationKind;
+
+use super::failure::{self, Failure};
+use super::migration;
+use super::room::{self, NewMember};
+use crate::names::MemberName;
+use crate::observed::roster::{Roster, Seat};
+use crate::observed::{Avoid, Observed, Topology};
+use crate::placement;
+use crate::plan::safety;
+use crate::reason::Reason;
+use crate::validate::Validated;
+
+/// How long a scale-in waits for the list of nodes, before it chooses without the zones.
+const NODE_LIST_TIMEOUT: SignedDuration = SignedDuration::from_secs(10);
+
+/// A change of members.
+pub(crate) enum Change<'r, 'o> {
+    /// Adds a learner once it has room.
+    Add(NewMember),
+    Promote {
+        learner: &'r Seat<'o>,
+        operation: OperationKind,
+    },
+    /// Removes `members` in this order. The list is empty while the facts for the choice are being read.
+    Remove {
+        members: Vec<MemberName>,
+        reason: Reason,
+        operation: OperationKind,
+    },
+    /// Removes a failed member at once.
+    RemoveFailed(Failure<'r, 'o>),
+    /// Removes a failed voter once its successor has room. Until then it keeps its vote, and may return.
+    Replace {
+        failed: Failure<'r, 'o>,
+        successor: NewMember,
+    },
+    /// Takes the leadership from a member with wrong data, which a new member would copy.
+    MoveLeader(&'r Seat<'o>),
+}
+
+impl Change<'_, '_> {
+    /// Returns the member that this change needs room for.
+    pub(crate) fn new_member(&self) -> Option<&NewMember> {
+        match self {
+            Self::Add(new) | Self::Replace { successor: new, .. } => Some(new),
+            _ => None,
+        }
+    }
+
+    /// Returns whether this is a planned removal of `member`.
+    pub(crate) fn removes(&self, member: &MemberName) -> bool {
+        matches!(self, Self::Remove { members, .. } if members.contains(member))
+    }
+}
+
+/// Returns `None` if the members are as the spec asks, or if the operator must leave them alone.
+pub(crate) fn choose<'r, 'o>(validated: &'r Validated, roster: &'r Roster<'o>) -> Option<Change<'r, 'o>> {
+    let mut unreachable = None;
+    for failed in failure::due_now(validated, roster) {
+        if !failed.may_return() || roster.voters() > validated.replicas {
+            return Some(Change::RemoveFailed(failed));
+        }
+        unreachable.get_or_insert(failed);
+    }
+    // An unmanaged member means that the user is changing the membership too.
+    if !roster.foreign.is_empty() {
+        return None;
+    }
+    let migration = migration::next(validated, roster);
+    let have = roster.seats.len();
+    let want = validated.replicas;
+    let target = migration::target_size(validated, migration.as_ref());
+    if have > target {
+        let moving = migration.map(|migration| &migration.member.name);
+        let members = surplus_members(roster, have - target, moving);
+        let reason = Reason::TooMany { have, want };
+        return Some(Change::Remove { members, reason, operation: OperationKind::ScaleIn });
+    }
+    if let Some(leader) = leader_with_wrong_data(roster) {
+        return Some(Change::MoveLeader(leader));
+    }
+    let is_replacing =
+        migration.is_some() || roster.observed.last_operation() == Some(OperationKind::Replace);
+    let operation = if is_replacing { OperationKind::Replace } else { OperationKind::ScaleOut };
+    if let Some(learner) = roster.learners().next() {
+        return Some(finish_learner(roster, learner, operation));
+    }
+    if let Some(failed) = unreachable.filter(|_| have >= want || !safety::has_voters_to_add(roster)) {
+        return Some(replace(roster, failed));
+    }
+    if have < want {
+        let reason = Reason::TooFew { have, want };
+        return Some(Change::Add(NewMember { reason, operation, avoid: Avoid::default(), replaces: None }));
+    }
+    let migration::Migration { member, reason, destination } = migration?;
+    if have < target {
+        let avoid = destination.unwrap_or_else(|| placement::for_successor(roster, &member.name));
+        return Some(Change::Add(NewMember { reason, operation, avoid, replaces: None }));
+    }
+    Some(Change::Remove { members: vec![member.name.clone()], reason, operation })
+}
+
+fn replace<'r, 'o>(roster: &Roster<'o>, failed: Failure<'r, 'o>) -> Change<'r, 'o> {
+    let successor = NewMember {
+        reason: failed.reason(),
+        operation: OperationKind::Replace,
+        avoid: placement::for_successor(roster, &failed.member.name),
+        replaces: Some(failed.member.name.clone()),
+    };
+    Change::Replace { failed, successor }
+}
+
+/// A learner that has no node and never started is removed, so that the search for room begins again outside the
+/// cluster. It has lost its node since it was added, or an operator before 0.6 added it.
+fn finish_learner<'r, 'o>(
+    roster: &Roster<'o>,
+    learner: &'r Seat<'o>,
+    operation: OperationKind,
+) -> Change<'r, 'o> {
+    if learner.listed.started() || !room::is_overdue(roster.observed, &learner.name) {
+        return Change::Promote { learner, operation };
+    }
+    let reason = Reason::LearnerWithoutRoom { member: learner.name.clone() };
+    Change::Remove { members: vec![learner.name.clone()], reason, operation }
+}
+
+/// If the members' data differs, the user names the wrong one by asking for its replacement.
+fn leader_with_wrong_data<'r, 'o>(roster: &'r Roster<'o>) -> Option<&'r Seat<'o>> {
+    let requested = roster.observed.asked_to_move().filter(|_| roster.observed.data_are_disputed())?;
+    roster.seat(&requested).filter(|member| roster.is_leader(member.listed.id))
+}
+
+/// Chooses `count` members to remove: unhealthy ones, learners, damaged ones, those in the fullest zone and on the
+/// fullest node, and the newest. A chosen leader leaves last. The place of a `moving` member counts as free.
+fn surplus_members(roster: &Roster<'_>, count: usize, moving: Option<&MemberName>) -> Vec<MemberName> {
+    if are_zones_loading(roster.observed) {
+        return Vec::new();
+    }
+    let mut staying: Vec<_> = roster.seats.iter().collect();
+    let mut leaving = Vec::new();
+    for _ in 0..count {
+        let next = staying.iter().copied().min_by_key(|member| {
+            let others = staying.iter().copied().filter(|other| Some(&other.name) != moving);
+            let neighbors = placement::neighbors(roster.observed, member, others);
+            let fitness = (member.healthy(), !member.listed.learner, !member.is_damaged());
+            (fitness, Reverse(neighbors), Reverse(member.name.ordinal()))
+        });
+        let Some(next) = next else { break };
+        staying.retain(|member| member.name != next.name);
+        leaving.push(next);
+    }
+    leaving.sort_by_key(|member| roster.is_leader(member.listed.id));
+    leaving.into_iter().map(|member| member.name.clone()).collect()
+}
+
+/// An operator that has just started has not listed the nodes yet.
+fn are_zones_loading(observed: &Observed) -> bool {
+    let scale_in = observed.status.operation.as_ref().filter(|last| last.kind == OperationKind::ScaleIn);
+    let start = scale_in.and_then(|last| last.started_at.as_ref());
+    observed.topology == Topology::Pending
+        && start.is_none_or(|start| observed.now.duration_since(start.0) < NODE_LIST_TIMEOUT)
+}

@@ -1,0 +1,180 @@
+//! Decides which members have failed, and limits how many are replaced in an hour.
+
+use jiff::{SignedDuration, Timestamp};
+use kvorum_api::{OnDrain, OperationKind};
+
+use super::migration;
+use crate::advice::{Advice, VolumeProblem};
+use crate::observed::roster::{Roster, Seat};
+use crate::plan::action::wait;
+use crate::plan::health::{self, Health};
+use crate::reason::{Reason, TO_THE_SECOND, WaitingOn};
+use crate::step::Plan;
+use crate::validate::Validated;
+
+/// The window of `spec.replacement.maxPerHour`.
+const HOUR: SignedDuration = SignedDuration::from_hours(1);
+
+/// A shorter time without a healthy response may be a single missed probe.
+const UNHEALTHY_AFTER: SignedDuration = SignedDuration::from_secs(10);
+
+/// A member that must leave before another can take its place.
+pub(crate) struct Failure<'r, 'o> {
+    pub(super) member: &'r Seat<'o>,
+    cause: Cause,
+    /// The user has asked for the replacement, so neither the rate limit nor a lack of room delays it.
+    is_requested: bool,
+}
+
+enum Cause {
+    /// Its data is lost or damaged.
+    Data { detail: String },
+    /// The leader has not reached it within the replacement timeout.
+    Unreachable { since: Timestamp },
+    /// Its volume is bound to a drained node, and its Pod has been evicted.
+    Drained { node: String },
+    /// The user has asked to replace a learner or an unhealthy voter.
+    Requested,
+}
+
+impl Failure<'_, '_> {
+    /// Returns whether it is a voter with intact data, which could resume if no successor has room.
+    pub(super) fn may_return(&self) -> bool {
+        matches!(self.cause, Cause::Unreachable { .. } | Cause::Drained { .. })
+            && !self.member.listed.learner
+            && !self.is_requested
+    }
+
+    /// A damaged member still serves, and one that the user asked to replace may be unreachable only from the operator.
+    pub(super) fn may_have_clients(&self) -> bool {
+        self.member.healthy() || matches!(self.cause, Cause::Requested)
+    }
+
+    pub(super) fn reason(&self) -> Reason {
+        let member = self.member.name.clone();
+        match &self.cause {
+            Cause::Data { detail } => Reason::MemberFailed { member, why: detail.clone() },
+            Cause::Unreachable { since } => {
+                let why = format!("unreachable from the leader since {}", since.strftime(TO_THE_SECOND));
+                Reason::MemberFailed { member, why }
+            }
+            Cause::Drained { node } => Reason::NodeDrained { member, node: node.clone() },
+            Cause::Requested => Reason::AskedToMove { member },
+        }
+    }
+
+    /// Returns whether `spec.replacement.enabled` and `maxPerHour` apply.
+    fn is_automatic(&self) -> bool {
+        matches!(self.cause, Cause::Data { .. } | Cause::Unreachable { .. }) && !self.is_requested
+    }
+}
+
+/// Returns the members to replace. There are none while a learner is ready for promotion, which strengthens the
+/// cluster at once, or during a scale-in, which removes unhealthy members first.
+pub(super) fn failed_members<'r, 'o>(
+    validated: &'r Validated,
+    roster: &'r Roster<'o>,
+) -> impl Iterator<Item = Failure<'r, 'o>> {
+    let is_deferred = move || {
+        let can_promote = roster.learners().any(|learner| learner.healthy() && roster.in_step(learner));
+        let target = migration::target_size(validated, migration::next(validated, roster).as_ref());
+        roster.foreign.is_empty() && (can_promote || roster.seats.len() > target)
+    };
+    let failed = roster.seats.iter().filter_map(move |member| {
+        let is_requested = roster.observed.asked_to_move().as_ref() == Some(&member.name);
+        Some(Failure { member, cause: cause(validated, roster, member, is_requested)?, is_requested })
+    });
+    failed.filter(move |failed| {
+        (validated.spec.replacement.enabled || !failed.is_automatic()) && !is_deferred()
+    })
+}
+
+/// Returns the failed members that the rate limit allows to replace.
+pub(super) fn due_now<'r, 'o>(
+    validated: &'r Validated,
+    roster: &'r Roster<'o>,
+) -> impl Iterator<Item = Failure<'r, 'o>> {
+    failed_members(validated, roster).filter(|failed| limited_until(validated, roster, failed).is_none())
+}
+
+fn cause(validated: &Validated, roster: &Roster<'_>, member: &Seat<'_>, is_requested: bool) -> Option<Cause> {
+    let observed = roster.observed;
+    match health::classify(roster, member) {
+        Health::DiskLost { detail } | Health::Corrupt { detail } => Some(Cause::Data { detail }),
+        Health::NodeGone { node } => {
+            Some(Cause::Data { detail: format!("its volume is bound to node {node}, which is gone") })
+        }
+        // The user is changing the membership too, so a member that may return stays.
+        _ if !roster.foreign.is_empty() => None,
+        _ if is_requested
+            && (member.listed.learner || health::is_down_for(observed, member, UNHEALTHY_AFTER)) =>
+        {
+            Some(Cause::Requested)
+        }
+        Health::Unreachable { since } => {
+            (observed.now >= health::failure_time(observed, since)).then_some(Cause::Unreachable { since })
+        }
+        Health::Drained { node } => {
+            // A learner has no data worth waiting for. If it never started, its successor might do no better.
+            let is_expendable = member.listed.learner && member.listed.started();
+            let leaves = validated.spec.replacement.on_drain == OnDrain::Migrate || is_expendable;
+            leaves.then_some(Cause::Drained { node })
+        }
+        Health::Running | Health::Restarting | Health::Unknown => {
+            // The text has no current figure, so that it causes only one event.
+            let damage = health::stalled_repair(roster, member, health::timeout(observed))?;
+            Some(Cause::Data { detail: format!("its repair has stalled: {damage}") })
+        }
+        Health::Copied => None,
+    }
+}
+
+/// Returns when the rate limit allows this replacement, or `None` if it does now. Learners and voters are counted
+/// separately, and a repeated attempt counts once.
+fn limited_until(validated: &Validated, roster: &Roster<'_>, failed: &Failure<'_, '_>) -> Option<Timestamp> {
+    if !failed.is_automatic() {
+        return None;
+    }
+    let observed = roster.observed;
+    let name = failed.member.name.to_string();
+    let replaced = observed.status.replaced.iter();
+    let counted = replaced.filter(|old| old.member != name && old.learner == failed.member.listed.learner);
+    let recent: Vec<_> =
+        counted.map(|old| old.at.0).filter(|at| observed.now.duration_since(*at) < HOUR).collect();
+    let limit = usize::try_from(validated.spec.replacement.max_per_hour).unwrap_or_default();
+    let excess = recent.len().checked_sub(limit)?;
+    recent.get(excess).map(|at| at.saturating_add(HOUR).unwrap_or(Timestamp::MAX))
+}
+
+/// Returns a waiting plan if the rate limit delays a replacement. That also holds back rolling updates.
+pub(crate) fn wait_for_rate_limit(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
+    failed_members(validated, roster).find_map(|failed| {
+        let again_at = limited_until(validated, roster, &failed)?;
+        let waiting_on = WaitingOn::Budget { per_hour: validated.spec.replacement.max_per_hour, again_at };
+        Some(wait(failed.reason(), Some(waiting_on), Some(OperationKind::Replace), Some(&failed.member.name)))
+    })
+}
+
+/// Describes the wait for a member that is down for longer than a restart takes, but has not failed yet.
+pub(crate) fn wait_for_return(validated: &Validated, roster: &Roster<'_>) -> Option<WaitingOn> {
+    let observed = roster.observed;
+    let replaces = validated.spec.replacement.enabled && roster.foreign.is_empty();
+    roster.seats.iter().find_map(|seat| {
+        let member = seat.name.clone();
+        match health::classify(roster, seat) {
+            Health::Drained { node } => Some(WaitingOn::Node { member, node }),
+            Health::Copied => {
+                let volume = observed
+                    .diverged_volume(&member)
+                    .map_or(VolumeProblem::Copied, |_| VolumeProblem::Diverged);
+                Some(Advice::ReplaceMember { member, volume }.into())
+            }
+            Health::Unreachable { since }
+                if replaces && observed.now.duration_since(since) > health::RESTARTED_WITHIN =>
+            {
+                Some(WaitingOn::Return { member, replaced_at: health::failure_time(observed, since) })
+            }
+            _ => None,
+        }
+    })
+}

@@ -1,0 +1,156 @@
+//! Turns a change of members into the next request to the leader, or into a wait.
+
+use std::time::Duration;
+
+use jiff::SignedDuration;
+use kvorum_api::OperationKind;
+
+use super::failure::Failure;
+use super::room::NewMember;
+use crate::names::MemberName;
+use crate::observed::roster::{Roster, Seat};
+use crate::observed::{Process, ProcessState};
+use crate::plan::action::{act, wait};
+use crate::plan::{health, launch, safety};
+use crate::reason::{Reason, WaitingOn};
+use crate::step::{Plan, Step};
+use crate::validate::Validated;
+
+/// Time for an endpoint change to reach every node. kube-proxy needs about a second.
+const ENDPOINT_PROPAGATION: SignedDuration = SignedDuration::from_millis(1_500);
+
+/// A learner with little data catches up moments after its start, and that causes no watch event.
+const CHECK_NEW_LEARNER_AFTER: Duration = Duration::from_millis(100);
+
+pub(super) fn add_learner(
+    validated: &Validated,
+    roster: &Roster<'_>,
+    name: MemberName,
+    new: &NewMember,
+) -> Plan {
+    let peer_url = launch::peer_url(validated, roster.observed, &name);
+    act(Step::AddLearner { member: name.clone(), peer_url }, new.reason.clone(), new.operation, Some(&name))
+}
+
+/// Promotes the learner once it is in sync.
+pub(super) fn promote(
+    validated: &Validated,
+    roster: &Roster<'_>,
+    learner: &Seat<'_>,
+    operation: OperationKind,
+) -> Plan {
+    let name = &learner.name;
+    // Old settings may keep it from catching up, and the leader refuses a learner whose limits are too low.
+    let fields = learner.outdated(&validated.settings);
+    if learner.running() && !fields.is_empty() && health::kept_on(roster, learner).is_none() {
+        let reason = Reason::SettingsDiffer { member: name.clone(), fields };
+        return act(Step::Stop { member: name.clone() }, reason, operation, Some(name));
+    }
+    if let Some(waiting_on) = wait_for_sync(roster, learner) {
+        let reason = Reason::LearnerCatchesUp { member: name.clone() };
+        let mut plan = wait(reason, Some(waiting_on), Some(operation), Some(name));
+        if learner.running() && learner.process.is_some_and(|pod| health::is_new(roster.observed, pod)) {
+            plan.check_again_after = CHECK_NEW_LEARNER_AFTER;
+        }
+        return plan;
+    }
+    let reason = Reason::LearnerInStep { member: name.clone() };
+    if let Some(waiting_on) = safety::against_promoting(roster, learner) {
+        return wait(reason, Some(waiting_on), Some(operation), Some(name));
+    }
+    act(Step::Promote { member: name.clone(), id: learner.listed.id }, reason, operation, Some(name))
+}
+
+fn wait_for_sync(roster: &Roster<'_>, learner: &Seat<'_>) -> Option<WaitingOn> {
+    let member = learner.name.clone();
+    match learner.process.map(|pod| &pod.state) {
+        Some(ProcessState::Failing { detail } | ProcessState::Ended { detail }) => {
+            Some(WaitingOn::Process { member, detail: detail.clone() })
+        }
+        Some(ProcessState::Stopping) => Some(WaitingOn::Stopping { members: vec![member] }),
+        Some(ProcessState::Running) if learner.told.is_some() => {
+            let is_in_sync = learner.healthy() && roster.in_step(learner);
+            (!is_in_sync).then_some(WaitingOn::CatchUp { member })
+        }
+        None | Some(ProcessState::Starting { .. } | ProcessState::Running) => {
+            health::slow_start(roster.observed, &member)
+                .or(Some(WaitingOn::Starting { members: vec![member] }))
+        }
+    }
+}
+
+pub(super) fn remove_failed(roster: &Roster<'_>, failed: &Failure<'_, '_>) -> Plan {
+    let name = &failed.member.name;
+    let operation = OperationKind::Replace;
+    if failed.may_have_clients() {
+        return remove_gracefully(roster, std::slice::from_ref(name), failed.reason(), operation);
+    }
+    if let Some(waiting_on) = safety::against_removing(roster, failed.member) {
+        return wait(failed.reason(), Some(waiting_on), Some(operation), Some(name));
+    }
+    act(
+        Step::Remove { member: name.clone(), id: failed.member.listed.id },
+        failed.reason(),
+        operation,
+        Some(name),
+    )
+}
+
+/// Removes the first of `leaving`, once it has left the client Service and is not the leader. The reconciler drains
+/// its clients as part of [`Step::Remove`].
+pub(super) fn remove_gracefully(
+    roster: &Roster<'_>,
+    leaving: &[MemberName],
+    reason: Reason,
+    operation: OperationKind,
+) -> Plan {
+    let Some(member) = leaving.first().and_then(|name| roster.seat(name)) else {
+        return wait(reason, None, Some(operation), None);
+    };
+    let name = &member.name;
+    if let Some(waiting_on) = safety::against_removing(roster, member) {
+        return wait(reason, Some(waiting_on), Some(operation), Some(name));
+    }
+    let routed: Vec<_> = leaving.iter().filter(|name| is_still_routed(roster, name)).cloned().collect();
+    if routed.contains(name) {
+        return wait(reason, Some(WaitingOn::LedAway { members: routed }), Some(operation), Some(name));
+    }
+    if roster.is_leader(member.listed.id) {
+        return transfer_leadership(roster, member, leaving, operation);
+    }
+    act(Step::Remove { member: name.clone(), id: member.listed.id }, reason, operation, Some(name))
+}
+
+/// Returns the member's Pod if the client Service can select it.
+pub(super) fn ready_voter_pod<'o>(roster: &Roster<'o>, name: &MemberName) -> Option<&'o Process> {
+    roster.seat(name).filter(|member| !member.listed.learner)?.process.filter(|pod| pod.ready)
+}
+
+/// Returns whether new client connections may still be routed to the member.
+fn is_still_routed(roster: &Roster<'_>, name: &MemberName) -> bool {
+    let Some(pod) = ready_voter_pod(roster, name) else { return false };
+    // The clock may have been set back.
+    pod.led_away_since
+        .is_none_or(|since| roster.observed.now.duration_since(since).abs() < ENDPOINT_PROPAGATION)
+}
+
+/// Transfers leadership to a member that is not in `leaving`.
+pub(crate) fn transfer_leadership(
+    roster: &Roster<'_>,
+    leader: &Seat<'_>,
+    leaving: &[MemberName],
+    operation: OperationKind,
+) -> Plan {
+    let reason = Reason::LeaderGoesLast { member: leader.name.clone() };
+    match roster.successor(leaving) {
+        Some(to) => {
+            let step =
+                Step::MoveLeader { from: leader.name.clone(), to: to.name.clone(), to_id: to.listed.id };
+            act(step, reason, operation, Some(&leader.name))
+        }
+        None => {
+            let waiting_on = WaitingOn::Successor { leader: leader.name.clone() };
+            wait(reason, Some(waiting_on), Some(operation), Some(&leader.name))
+        }
+    }
+}
