@@ -106,11 +106,7 @@ fn cause(validated: &Validated, roster: &Roster<'_>, member: &Seat<'_>, is_reque
         }
         // The user is changing the membership too, so a member that may return stays.
         _ if !roster.foreign.is_empty() => None,
-        _ if is_requested
-            && (member.listed.learner || health::is_down_for(observed, member, UNHEALTHY_AFTER)) =>
-        {
-            Some(Cause::Requested)
-        }
+        _ if is_requested && cannot_leave_last(roster, member) => Some(Cause::Requested),
         Health::Unreachable { since } => {
             (observed.now >= health::failure_time(observed, since)).then_some(Cause::Unreachable { since })
         }
@@ -127,6 +123,17 @@ fn cause(validated: &Validated, roster: &Roster<'_>, member: &Seat<'_>, is_reque
         }
         Health::Copied => None,
     }
+}
+
+/// Returns whether a member that the user asked to replace must leave before its successor joins. If it has only
+/// restarted since the request, as in a rolling update, it gets the whole replacement timeout to return.
+fn cannot_leave_last(roster: &Roster<'_>, member: &Seat<'_>) -> bool {
+    let observed = roster.observed;
+    let requested = member.disk.and_then(|disk| disk.mark.as_ref()?.quarantined);
+    let was_healthy = requested.is_some() && requested < health::unhealthy_since(observed, &member.name);
+    let is_updating = observed.is_rolling() || member.process.is_some_and(|pod| pod.created > requested);
+    let timeout = if was_healthy && is_updating { health::timeout(observed) } else { UNHEALTHY_AFTER };
+    member.listed.learner || health::is_down_for(observed, member, timeout)
 }
 
 /// Returns when the rate limit allows this replacement, or `None` if it does now. Learners and voters are counted

@@ -215,7 +215,7 @@ pub(crate) fn successor_needs_quota(observed: &Observed, new: &NewMember, member
         && reservation(observed).is_some_and(|successor| observed.lacks_quota(successor))
 }
 
-/// Adds to Kubernetes' `cause` the PVCs of former members if a volume is missing, and an update that has to wait.
+/// Adds to Kubernetes' `cause` the PVCs that are in the way, and an update that has to wait.
 fn describe_lack(validated: &Validated, roster: &Roster<'_>, name: &MemberName, cause: String) -> WaitingOn {
     let observed = roster.observed;
     let lacks_volume = cause.contains("PVC");
@@ -227,6 +227,12 @@ fn describe_lack(validated: &Validated, roster: &Roster<'_>, name: &MemberName, 
                 "the {state} PVC {former} holds a volume, so delete it if you do not need its data"
             ));
         }
+    }
+    let node = observed.disks.get(name).and_then(|disk| disk.node.as_ref());
+    if let Some(node) = node.filter(|_| observed.processes.contains_key(name)) {
+        parts.push(format!(
+            "the empty PVC {name} is bound to node {node}, so delete it to allow another node"
+        ));
     }
     let is_outdated = |voter: &Seat<'_>| !voter.outdated(&validated.settings).is_empty();
     if safety::lacks_spare_voter(roster, validated.replicas) && roster.voting_seats().any(is_outdated) {

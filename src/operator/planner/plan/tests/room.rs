@@ -130,6 +130,19 @@ fn a_waiting_pod_is_created_again_only_after_the_whole_update() {
 }
 
 #[test]
+fn a_slow_restart_does_not_remove_a_voter_that_waits_for_its_successor() {
+    let mut world = three_nodes(1, 9);
+    world.asked_to_move = Some(1);
+    world.spec.snapshot_count += 1;
+    world.settle();
+    world.wait(60);
+    world.settle_until(|plan| plan.step.to_string() == "start db-1");
+    assert!(world.processes[&world.name(1)].state.is_starting());
+    assert_eq!(changes(run(&mut world, 3)), [""; 0]);
+    world.assert_no_worse();
+}
+
+#[test]
 fn a_reservation_does_not_spoil_a_lossless_recovery() {
     let mut world = World::settled(2);
     world.spec.replicas = 3;

@@ -206,7 +206,8 @@ impl World {
 
     fn put_site(&self, ranks: &Ranks, key: &mut Key) {
         let Some(site) = &self.site else { return };
-        key.put((&site.down, site.had_outage, self.asked()));
+        let named_claims = self.status.next_step.as_ref().map(|step| step.message.matches("PVC db-").count());
+        key.put((&site.down, site.had_outage, named_claims));
         site.nodes.iter().for_each(|node| key.put(self.volumes_on(node)));
         self.disks_in_use().for_each(|(_, disk)| key.put(disk.node));
         for (name, pod) in self.processes.iter() {

@@ -62,6 +62,13 @@ impl World {
                 self.processes.retain(|name, _| !named.contains(name));
             }
             NextAction::ReplaceMember => self.asked_to_move = named.first().map(MemberName::ordinal),
+            NextAction::FixPod if self.site.is_some() => {
+                // The user reads the advice again before deleting anything.
+                let is_stale = !matches!(self.decide().plan.waiting_on, Some(WaitingOn::Room { .. }));
+                let stays = |name: &MemberName| is_stale || !step.message.contains(&format!("PVC {name} "));
+                self.disks.retain(|name, _| stays(name));
+                self.processes.retain(|name, _| stays(name));
+            }
             NextAction::FixUpdate | NextAction::FixPod => self.revert_broken_spec(),
             NextAction::RestoreElection => {
                 let timing = &mut self.spec.timing;
