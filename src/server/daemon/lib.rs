@@ -2,6 +2,7 @@
 
 pub mod rpc;
 pub mod server;
+mod permissions;
 mod program;
 
 #[doc(hidden)]

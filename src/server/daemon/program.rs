@@ -12,6 +12,7 @@ use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
+use crate::permissions;
 use crate::server::config::{Config, NotStarted};
 use crate::server::{self, Ended};
 
@@ -65,6 +66,7 @@ async fn run(config: Config) -> ExitCode {
         Ok(stop_signal) => stop_signal,
         Err(error) => return refuse(&NotStarted::Invalid(error.to_string())),
     };
+    let directories: Vec<_> = std::iter::once(&config.data_dir).chain(&config.wal_dir).cloned().collect();
     match server::run(config, stop).await {
         Ok(Ended::Stopped) => {
             // As etcd does, so that the parent sees death by that signal; as PID 1 it exits with 0.
@@ -78,6 +80,7 @@ async fn run(config: Config) -> ExitCode {
         }
         Ok(Ended::Removed) => ExitCode::SUCCESS,
         Err(error) => {
+            let error = permissions::explain(error.to_string(), &directories);
             tracing::error!(%error, "member failed");
             ExitCode::FAILURE
         }
