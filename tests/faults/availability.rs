@@ -7,12 +7,15 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use kvorum::client::Client;
 use kvorum_testkit::address::Address;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
-use kvorum_testkit::context::{TestContext, server_test};
+use kvorum_testkit::context::{TestContext, kvorum_test, server_test};
+use kvorum_testkit::local::{LocalCluster, spec};
 use kvorum_testkit::member::Member;
 use kvorum_testkit::network::LinkFault;
 use kvorum_testkit::process::{Process, read_log};
+use kvorum_testkit::programs::program;
 use kvorum_testkit::tools::tool;
 use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use rustix::process::Signal;
@@ -253,7 +256,7 @@ fn unready_member_fails_no_write() {
         member.start();
         // The operator needs this endpoint even if the member serves no gRPC.
         until("/kvorum/state to respond", WAIT_TIMEOUT, async || member.state().await).await;
-        let writers = GoWriters::start(ctx, &cluster, 1).await;
+        let writers = GoWriters::start(ctx, &cluster.client(), 1).await;
         sleep(Duration::from_secs(8)).await;
         writers.assert_no_errors(ctx).await;
         let health = cluster.members[follower].client().ready().await.expect("the member serves HTTP");
@@ -265,7 +268,7 @@ fn unready_member_fails_no_write() {
 fn graceful_stop(offset: usize) {
     server_test(LIMIT, async |ctx| {
         let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
-        let writers = GoWriters::start(ctx, &cluster, 16).await;
+        let writers = GoWriters::start(ctx, &cluster.client(), 16).await;
         for _ in 0..3 {
             // gRPC reconnects to the restarted member after a backoff.
             sleep(Duration::from_secs(3)).await;
@@ -287,6 +290,47 @@ fn graceful_stop_of_the_leader_fails_no_write() {
     graceful_stop(0);
 }
 
+#[test]
+fn a_scale_in_to_two_members_and_to_one_fails_no_write() {
+    kvorum_test(4 * LIMIT, async |ctx| {
+        let mut local = LocalCluster::start_ready(ctx, &spec(3, 5_000)).await;
+        local.move_leader_to(1).await;
+        let writers = GoWriters::start(ctx, &local.client(&[0, 1, 2]), 64).await;
+        local.apply(&spec(2, 5_000), 2).await;
+        local.apply(&spec(1, 5_000), 1).await;
+        writers.assert_no_errors(ctx).await;
+        let log = local.log_text();
+        assert!(!log.contains("drain"), "a drain failed or a removal was postponed: {log}");
+        local.stop().await;
+    });
+}
+
+#[test]
+fn removing_a_follower_and_the_leader_with_kvorumctl_fails_no_write() {
+    kvorum_test(2 * LIMIT, async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
+        let writers = GoWriters::start(ctx, &cluster.client(), 64).await;
+        for offset in [1, 0] {
+            let index = (cluster.leadership().await.leader + offset) % cluster.members.len();
+            let mut member = cluster.members.remove(index);
+            let endpoints = format!("--endpoints={},{}", member.client_url, cluster.members[0].client_url);
+            let id = member.id().await.to_string();
+            // The strict check refuses the first attempts, and those must fail no write either.
+            let output = until("the removal", WAIT_TIMEOUT, async || {
+                let mut ctl = tokio::process::Command::new(program("kvorumctl"));
+                ctl.args([&endpoints, "--command-timeout=20s", "member", "remove", &id]);
+                let output = ctl.output().await.expect("kvorumctl runs");
+                let is_refused = String::from_utf8_lossy(&output.stderr).contains("unhealthy cluster");
+                holds(!is_refused, &output).map(|()| output)
+            })
+            .await;
+            assert!(output.status.success(), "{output:?}");
+            member.wait_for_exit().await;
+        }
+        writers.assert_no_errors(ctx).await;
+    });
+}
+
 /// Writers that use etcd's Go client, whose load balancing and retry rules decide which errors a user sees.
 struct GoWriters {
     process: Process,
@@ -294,9 +338,9 @@ struct GoWriters {
 }
 
 impl GoWriters {
-    async fn start(ctx: &TestContext, cluster: &Cluster, count: usize) -> GoWriters {
+    async fn start(ctx: &TestContext, members: &Client, count: usize) -> GoWriters {
         let mut arguments = vec![format!("-concurrency={count}")];
-        arguments.extend(cluster.members.iter().map(|member| member.client_url.clone()));
+        arguments.extend(members.endpoints().map(str::to_owned));
         let launch = launch(ctx, tool("clientv3-writer"), arguments);
         let process = Process::start(&launch);
         until("the writers to start", WAIT_TIMEOUT, async || {

@@ -1,10 +1,14 @@
 //! The server as a process and as a network service.
 
+mod authority;
 mod catch_up;
 mod dns;
+mod drain;
 mod grpc;
+mod hints;
 mod lifecycle;
 mod overload;
+mod permissions;
 mod redirects;
 mod system;
 

@@ -154,7 +154,10 @@ impl<P: Platform> Reconciler<P> {
         let Observation { observed, found, auth_status } = *Box::pin(self.observe()).await?;
         let synced = match secrets.take().filter(|synced| synced.apply_to(&observed)) {
             Some(synced) => synced,
-            None => Box::pin(Secrets::sync(&self.certificates, &self.auth(), &observed)).await,
+            None => {
+                Box::pin(Secrets::sync(&self.certificates, &self.auth(), &observed, auth_status.as_ref()))
+                    .await
+            }
         };
         let observed = secrets.insert(synced).complete(observed, &self.auth(), auth_status);
         let plan = match validate(&observed) {
@@ -218,9 +221,13 @@ impl<P: Platform> Reconciler<P> {
         result
     }
 
-    async fn plan(&self, validated: &Validated, observed: &Observed, found: &P::Found) -> Plan {
+    fn choose_step(&self, validated: &Validated, observed: &Observed, found: &P::Found) -> Plan {
         let drifted = self.platform.drifted(found, validated, &surroundings(validated, observed));
-        let plan = plan_after_failures(validated, observed, &drifted, &self.failures.lock().steps());
+        plan_after_failures(validated, observed, &drifted, &self.failures.lock().steps())
+    }
+
+    async fn plan(&self, validated: &Validated, observed: &Observed, found: &P::Found) -> Plan {
+        let plan = self.choose_step(validated, observed, found);
         let Some(launch) = launch_to_check(validated, observed, &plan) else { return plan };
         let checked = self.platform.dry_run(&launch, validated, found).await;
         match checked.unwrap_or_else(|error| Some(chain(&error))) {
@@ -345,8 +352,14 @@ impl<P: Platform> Reconciler<P> {
             Step::AddLearner { .. }
             | Step::Promote { .. }
             | Step::UpdatePeerUrl { .. }
-            | Step::MoveLeader { .. }
-            | Step::Remove { .. } => self.members.change(step, observed).await,
+            | Step::MoveLeader { .. } => self.members.change(step, observed).await,
+            Step::Remove { id, .. } => {
+                let replan = |current: &Observed| {
+                    self.tenure.require(step.to_string())?;
+                    Ok(self.choose_step(validated, current, found).step)
+                };
+                Box::pin(self.members.drain_and_remove(*id, step, observed, replan)).await
+            }
             Step::Start(launch)
                 if let Some(older) = validated.with_settings(&launch.settings).map(Box::new) =>
             {

@@ -6,6 +6,7 @@
 mod calls;
 mod credential;
 mod dial;
+mod drain;
 mod endpoint;
 mod erased;
 mod error;
@@ -249,7 +250,8 @@ impl Client {
         (!endpoints.is_empty()).then(|| Client { endpoints, ..self.clone() })
     }
 
-    fn reconnect(mut self) -> Client {
+    /// Returns the same client with connections of its own, which it opens when a call needs them.
+    pub fn reconnect(mut self) -> Client {
         self.endpoints = self.endpoints.iter().map(|endpoint| endpoint.with_dialer(&self.dialer)).collect();
         self
     }

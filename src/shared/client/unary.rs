@@ -113,6 +113,10 @@ unary_requests!("Usage", kvorumpb, {
     Prefixes(PrefixesRequest) -> PrefixesResponse, Safe;
 });
 
+unary_requests!("Clients", kvorumpb, {
+    Drain(DrainClientsRequest) -> DrainClientsResponse, Never;
+});
+
 unary_requests!("Timeline", kvorumpb, {
     Get(TimelineRequest) -> TimelineResponse, Safe;
     Hold(HoldRequest) -> HoldResponse, Safe;

@@ -3,12 +3,13 @@
 use std::io::{Error, Result};
 use std::path::PathBuf;
 
-const FILES: [&str; 10] = [
+const FILES: [&str; 11] = [
     "rpc.proto",
     "auth_service.proto",
     "lock.proto",
     "election.proto",
     "command.proto",
+    "drain.proto",
     "health.proto",
     "standby.proto",
     "tenant.proto",

@@ -1,6 +1,10 @@
 //! `member`: list and change the members of the cluster.
 
-use kvorum_client::{Consistency, Role};
+use std::time::Duration;
+
+use futures::future::select_ok;
+use kvorum_client::{Client, Consistency, Error, ErrorKind, Role};
+use kvorum_core::types::MemberId;
 use kvorum_proto::etcdserverpb as pb;
 
 use super::fail::{Exit, Failure};
@@ -8,6 +12,9 @@ use super::member_arg::MemberArg;
 use super::print::{Format, MemberAnswer};
 use super::text::lossy;
 use super::{Session, kv, print, text};
+
+/// A member that takes longer to respond is removed without a drain.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn add(mut session: Session) -> Result<(), Failure> {
     let name = match session.args() {
@@ -31,7 +38,51 @@ pub(super) async fn remove(mut session: Session) -> Result<(), Failure> {
     let member = member_arg(&session)?;
     let (client, printer) = session.connect().await?;
     let id = member.resolve(&client).await?;
-    print(printer.members(&MemberAnswer::Removed(id, &client.remove_member(id, None).await?))?)
+    print(printer.members(&MemberAnswer::Removed(id, &drain_and_remove(client, id).await?))?)
+}
+
+/// Removes a member. If it is one of the endpoints, drains its clients first.
+async fn drain_and_remove(client: Client, id: MemberId) -> Result<pb::MemberRemoveResponse, Error> {
+    let Some(member) = find_endpoint(&client, id).await else { return client.remove_member(id, None).await };
+    // A failed drain does not block the removal, which reports a missing permission itself.
+    if member.drain_member(id).await.is_err_and(|error| error.kind() == ErrorKind::Unimplemented) {
+        return client.remove_member(id, None).await;
+    }
+    let removed = remove_through_others(&client, &member, id).await;
+    if removed.is_err() {
+        // If this fails too, the drain expires.
+        let _ = member.reconnect().cancel_drain(id).await;
+    }
+    removed
+}
+
+/// Prefers the other endpoints, because a member that removes itself may stop before it responds.
+async fn remove_through_others(
+    client: &Client,
+    member: &Client,
+    id: MemberId,
+) -> Result<pb::MemberRemoveResponse, Error> {
+    if let Some(others) = client.select(|endpoint| member.endpoints().all(|own| own != endpoint)) {
+        match others.reconnect().patient(false).remove_member(id, None).await {
+            Err(error) if error.is_unsent() || error.kind() == ErrorKind::Learner => {}
+            result => return result,
+        }
+    }
+    member.clone().reconnect().remove_member(id, None).await
+}
+
+/// Returns a client of the endpoint that is member `id`, if that member has a leader. Its advertised URL is not dialed,
+/// because from this machine that URL may lead to another server, which would receive the credentials.
+async fn find_endpoint(client: &Client, id: MemberId) -> Option<Client> {
+    let queries = client.each().map(|endpoint| {
+        Box::pin(async move {
+            let endpoint = endpoint.patient(false);
+            let status = endpoint.clone().with_call_timeout(STATUS_TIMEOUT).status().await.map_err(drop)?;
+            let is_member = status.header.is_some_and(|header| header.member_id == id.0);
+            if is_member && status.leader != 0 { Ok(endpoint) } else { Err(()) }
+        })
+    });
+    select_ok(queries).await.ok().map(|(endpoint, _)| endpoint)
 }
 
 pub(super) async fn update(mut session: Session) -> Result<(), Failure> {

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use kvorum_client::{Error, Role};
+use kvorum_client::{Error, ErrorKind, Role};
 use kvorum_core::reason::ReasonCode;
+use kvorum_core::types::MemberId;
 
 use super::clients::Members;
 use crate::observed::Observed;
@@ -30,6 +31,18 @@ const LEGACY_ERRORS: &[(&str, ReasonCode)] = &[
     ("etcdserver: the membership is managed by an operator", ReasonCode::MembershipManaged),
 ];
 
+/// A removal was not requested, because the planner no longer chose it after the drain.
+#[derive(Debug, thiserror::Error)]
+#[error("the cluster changed while the member's clients were drained, so the member stays for now")]
+struct PlanChanged;
+
+/// Returns the URL of member `id` if it is a healthy voter. Other members have no requests that could finish.
+fn url_to_drain(id: MemberId, observed: &Observed) -> Option<&str> {
+    let (name, _) =
+        observed.told().find(|(_, status)| status.member == id && status.healthy && !status.learner)?;
+    observed.processes.get(name)?.ask_at.as_deref()
+}
+
 fn reason_code(error: &Error) -> Option<ReasonCode> {
     error.reason().or_else(|| {
         let text = error.text()?;
@@ -47,7 +60,7 @@ fn is_already_applied(error: &Error) -> bool {
 
 /// Returns whether the failed membership change can never take effect. After any other error it still may.
 pub fn is_refusal(error: &PlatformError) -> bool {
-    let Some(error) = error.source.downcast_ref::<Error>() else { return false };
+    let Some(error) = error.source.downcast_ref::<Error>() else { return error.source.is::<PlanChanged>() };
     let rejections = [
         ReasonCode::NotEnoughStarted,
         ReasonCode::UnhealthyCluster,
@@ -74,6 +87,50 @@ impl Members {
             client.give_leave(&grant.disk).await.map_err(fail)
         });
         join_all(requests).await.into_iter().collect()
+    }
+
+    /// Drains the clients of member `id`, and then performs `step`, which removes that member.
+    ///
+    /// A drain can take seconds, so the members are queried again after it, and `replan` must choose the same step.
+    /// If the removal fails, the member serves again at once. A failed drain never blocks the removal.
+    pub(crate) async fn drain_and_remove(
+        &self,
+        id: MemberId,
+        step: &Step,
+        observed: &Observed,
+        replan: impl FnOnce(&Observed) -> Result<Step, PlatformError>,
+    ) -> Result<(), PlatformError> {
+        let Some(url) = self.drain(id, observed).await else { return self.change(step, observed).await };
+        let probe = self.probe(observed).await;
+        let planned = replan(&probe.complete(observed.clone()));
+        let result = match planned {
+            Ok(planned) if planned == *step => self.change(step, observed).await,
+            Ok(_) => Err(PlatformError::new(step.to_string(), PlanChanged)),
+            Err(error) => Err(error),
+        };
+        if result.is_err()
+            && let Ok(client) = self.client(url)
+        {
+            // If this fails too, the drain expires.
+            let _ = client.as_manager().cancel_drain(id).await;
+        }
+        result
+    }
+
+    /// Returns the member's URL if a drain may have begun.
+    async fn drain<'a>(&self, id: MemberId, observed: &'a Observed) -> Option<&'a str> {
+        let url = url_to_drain(id, observed)?;
+        match self.client(url).ok()?.as_manager().drain_member(id).await {
+            Ok(()) => {}
+            // The image is older than 0.6.
+            Err(error) if error.kind() == ErrorKind::Unimplemented => return None,
+            Err(error) => {
+                tracing::warn!(url, %error, "failed to drain a member's clients before its removal")
+            }
+        }
+        // The member closes this connection too. A probe that met the close would report the member as unhealthy.
+        self.disconnect(url);
+        Some(url)
     }
 
     /// Performs a step that changes the membership: AddLearner, Promote, Remove or MoveLeader.

@@ -63,6 +63,11 @@ impl Members {
         Ok(client)
     }
 
+    /// Makes the next request to `url` use a new connection.
+    pub(super) fn disconnect(&self, url: &str) {
+        self.clients.lock().remove(url);
+    }
+
     /// Closes the connections to all other URLs.
     pub(super) fn retain(&self, urls: &[&str]) {
         self.clients.lock().retain(|url, _| urls.contains(&url.as_str()));

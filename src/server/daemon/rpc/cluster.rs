@@ -67,8 +67,8 @@ impl Cluster {
         call: Call<pb::MemberPromoteRequest>,
     ) -> Result<pb::MemberPromoteResponse, Status> {
         let learner = MemberId(call.message.id);
-        // The operator gives all members the same limits.
-        if self.strict && !self.by_manager(&call)? {
+        self.by_manager(&call)?;
+        if self.strict {
             self.handle.admit_voter(learner).await.map_err(status::of_raft)?;
         }
         let members = self.change(&call, Change::Promote(learner)).await?;
@@ -124,7 +124,7 @@ impl Cluster {
     }
 
     /// Returns whether the caller is the operator. Fails for any other caller if the membership is managed.
-    fn by_manager<Q>(&self, call: &Call<Q>) -> Result<bool, Status> {
+    pub(super) fn by_manager<Q>(&self, call: &Call<Q>) -> Result<bool, Status> {
         let has_header = call.headers.get(MANAGER).is_some_and(|name| !name.is_empty());
         let by_manager = call.caller.is_operator().unwrap_or(has_header);
         match self.managed && !by_manager {

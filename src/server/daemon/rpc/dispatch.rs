@@ -39,6 +39,8 @@ pub(super) enum Kind {
     Action,
     /// Is authorized again after the handler, against auth state at least as new as the data that it returns.
     Read,
+    /// A read whose stream ends by itself, so a drain waits for it.
+    ChunkedRead,
     /// A read that a learner may serve.
     LocalRead,
     /// A local read that describes the member, which serves it even before it has caught up.

@@ -13,7 +13,7 @@ use kvorum_proto::etcdserverpb::{
 };
 use kvorum_proto::health::{self, health_server};
 use kvorum_proto::kvorumpb::{
-    self, StandbyStatus, standby_server, tenants_server, timeline_server, usage_server,
+    self, StandbyStatus, clients_server, standby_server, tenants_server, timeline_server, usage_server,
 };
 use kvorum_proto::v3electionpb::{self as election, election_server};
 use kvorum_proto::v3lockpb::{self as lock, lock_server};
@@ -27,6 +27,7 @@ use super::auth::Auth;
 use super::cluster::Cluster;
 use super::concurrency::{Election, Lock};
 use super::dispatch::{Dispatcher, Kind, ResponseStream};
+use super::drain::Drain;
 use super::encoding::{RESPONSE_BYTES_MAX, without_idle_buffer};
 use super::forward::Routed;
 use super::health::Health;
@@ -129,7 +130,7 @@ service! {
     Unary "Txn" txn(pb::TxnRequest) -> pb::TxnResponse, txn_kind;
     Unary "Compact" compact(pb::CompactionRequest) -> pb::CompactionResponse, action;
     ServerStream "RangeStream" range_stream(pb::RangeRequest)
-        -> RangeStreamStream<pb::RangeStreamResponse>, read, encoded without_idle_buffer;
+        -> RangeStreamStream<pb::RangeStreamResponse>, chunked_read, encoded without_idle_buffer;
 }
 
 service! {
@@ -155,6 +156,11 @@ service! {
     Unary "MemberUpdate" member_update(pb::MemberUpdateRequest) -> pb::MemberUpdateResponse, action;
     Unary "MemberPromote" member_promote(pb::MemberPromoteRequest) -> pb::MemberPromoteResponse, action;
     Unary "MemberList" member_list(pb::MemberListRequest) -> pb::MemberListResponse, read;
+}
+
+service! {
+    Drain: clients_server::{Clients, ClientsServer};
+    Unary "Drain" drain(kvorumpb::DrainClientsRequest) -> kvorumpb::DrainClientsResponse, action;
 }
 
 service! {
@@ -286,6 +292,10 @@ fn action<Q>(_: &Q) -> Kind {
 
 fn read<Q>(_: &Q) -> Kind {
     Kind::Read
+}
+
+fn chunked_read<Q>(_: &Q) -> Kind {
+    Kind::ChunkedRead
 }
 
 fn local_read<Q>(_: &Q) -> Kind {

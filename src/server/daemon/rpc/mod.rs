@@ -13,6 +13,7 @@ mod concurrency;
 mod consensus;
 mod dispatch;
 mod downgrade;
+mod drain;
 mod encoding;
 mod forward;
 #[doc(hidden)]
@@ -62,7 +63,7 @@ use kvorum_raft::{Handle, ImportQueue};
 use kvorum_state::apply::State;
 use kvorum_state::watch::Hub;
 use kvorum_telemetry::metrics::Metrics;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
 pub use self::access::{Access, AuthOptions};
@@ -73,6 +74,8 @@ use self::cluster::Cluster;
 use self::concurrency::{Backend, Election, Lock};
 use self::consensus::Consensus;
 use self::dispatch::Dispatcher;
+use self::drain::Drain;
+pub(crate) use self::drain::DrainControl;
 use self::forward::Routed;
 pub(crate) use self::forward::{Forwarder, SourceConnector};
 use self::header::Headers;
@@ -134,6 +137,7 @@ pub struct Routers {
     /// Empty if the gateway is disabled.
     pub gateway: Router,
     pub(crate) forwarder: Arc<Forwarder>,
+    pub(crate) drain: DrainControl,
 }
 
 /// What a migration needs to know of the member's configuration.
@@ -231,10 +235,11 @@ impl Services {
             forwarder.clone(),
             migration.auto_compacts,
         );
+        let drain = self.register_membership_services(&mut routes, &dispatcher);
         self.register_admin_services(&mut routes, &dispatcher, reads, forwarder.clone());
         let grpc = routes.router().route("/{service}/{method}", any(unknown));
         let gateway = if self.gateway { self.gateway_routes(grpc.clone(), &routes) } else { Router::new() };
-        Routers { grpc, methods: routes.methods, gateway, forwarder }
+        Routers { grpc, methods: routes.methods, gateway, forwarder, drain }
     }
 
     fn start_dispatcher(&self) -> Dispatcher {
@@ -329,6 +334,20 @@ impl Services {
         self.hub.clone()
     }
 
+    fn register_membership_services(&self, routes: &mut Routes, dispatcher: &Dispatcher) -> DrainControl {
+        let cluster = Arc::new(Cluster {
+            headers: self.headers(),
+            handle: self.handle.clone(),
+            strict: self.limits.strict_reconfig,
+            learners_max: self.limits.learners_max,
+            managed: self.limits.managed_membership,
+        });
+        cluster.clone().register(routes, dispatcher);
+        let (sender, commands) = mpsc::channel(1);
+        Arc::new(Drain { cluster, commands: sender }).register(routes, dispatcher);
+        DrainControl { commands, is_drained: dispatcher.admission.gate.is_drained.clone() }
+    }
+
     fn register_admin_services(
         &self,
         routes: &mut Routes,
@@ -336,13 +355,6 @@ impl Services {
         reads: Arc<Reads>,
         forwarder: Arc<Forwarder>,
     ) {
-        let cluster = Cluster {
-            headers: self.headers(),
-            handle: self.handle.clone(),
-            strict: self.limits.strict_reconfig,
-            learners_max: self.limits.learners_max,
-            managed: self.limits.managed_membership,
-        };
         let maintenance = Maintenance {
             headers: self.headers(),
             handle: self.handle.clone(),
@@ -371,7 +383,6 @@ impl Services {
             .register(routes, dispatcher);
         Arc::new(Tenants { headers: self.headers(), consensus: self.consensus() })
             .register(routes, dispatcher);
-        Arc::new(cluster).register(routes, dispatcher);
         Arc::new(maintenance).register(routes, dispatcher);
         Arc::new(auth).register(routes, dispatcher);
         Arc::new(Health).register(routes, dispatcher);

@@ -1,4 +1,4 @@
-//! Holds back the HTTP/2 handshake of a member that has not caught up, or has stalled.
+//! Holds back the HTTP/2 handshake of a member that has not caught up, has stalled, or is drained.
 //!
 //! grpc-go and the other official gRPC clients use a connection only after the server's SETTINGS frame. Without
 //! it they send their calls to other endpoints, as they do while etcd starts. Kvorum's own client sends its first
@@ -11,9 +11,8 @@ use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio_util::sync::CancellationToken;
 
-pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-const FRAME_HEADER_BYTES: usize = 9;
-const HEADERS_FRAME: u8 = 1;
+use super::authority::{FrameHeader, HEADERS, PREFACE};
+
 /// A client that only waits sends far less.
 const HELD_BYTES_MAX: usize = 4096;
 
@@ -36,12 +35,11 @@ pub(super) async fn wait_for_request(
 /// Returns whether the first bytes of a connection are HTTP/1, or include the start of an HTTP/2 request.
 fn has_request(received: &[u8]) -> bool {
     let Some(mut frames) = received.strip_prefix(PREFACE) else { return !PREFACE.starts_with(received) };
-    while let Some((&[high, middle, low, kind, ..], rest)) = frames.split_first_chunk::<FRAME_HEADER_BYTES>()
-    {
-        if kind == HEADERS_FRAME {
+    while let Some(header) = FrameHeader::parse(frames) {
+        if header.kind == HEADERS {
             return true;
         }
-        frames = rest.get(u32::from_be_bytes([0, high, middle, low]) as usize..).unwrap_or_default();
+        frames = frames.get(header.frame_bytes()..).unwrap_or_default();
     }
     false
 }

@@ -26,6 +26,7 @@ use super::peer_port::PeerPort;
 use super::peer_san::SanVerifier;
 use super::port::{self, Http, Pool, Stage, Versions};
 use super::socket::{Binding, Listener};
+use super::steering;
 use super::tls::MemberTls;
 use crate::rpc;
 
@@ -122,7 +123,8 @@ impl Ports {
         metrics: &Metrics,
     ) -> io::Result<()> {
         let resolver = Names::asking(config.name_servers.iter().copied());
-        let san_verifier = config.tls.verify_peer_san.then(|| Arc::new(SanVerifier::new(resolver)));
+        let hints = config.first_start.peer_hints.clone();
+        let san_verifier = config.tls.verify_peer_san.then(|| Arc::new(SanVerifier::new(resolver, hints)));
         let bindings = Binding::group(&config.listen.peer);
         for binding in &bindings {
             let limits = HandshakeLimits {
@@ -180,9 +182,16 @@ impl Ports {
     }
 
     /// Starts serving Raft and gRPC. Most calls are refused until the member is ready.
-    pub(super) fn go_live(&self, config: &Config, identity: &Identity, member: &Member, metrics: &Metrics) {
-        let rpc::Routers { grpc, methods, gateway, forwarder } = services(config, identity, member, metrics)
-            .routers_with(migration_settings(config), self.audit.clone());
+    pub(super) fn go_live(
+        &self,
+        config: &Config,
+        identity: &Identity,
+        member: &Member,
+        metrics: &Metrics,
+    ) -> rpc::DrainControl {
+        let rpc::Routers { grpc, methods, gateway, forwarder, drain } =
+            services(config, identity, member, metrics)
+                .routers_with(migration_settings(config), self.audit.clone());
         self.facts.replace(Arc::new(Running {
             raft: member.raft.clone(),
             state: member.state.clone(),
@@ -217,17 +226,16 @@ impl Ports {
                 tracing::info!(address, "serving client traffic securely");
             }
         }
+        drain
     }
 
-    /// While the member has stalled, closes its clients' connections and holds new ones, as during its start.
-    pub(super) async fn steer_clients(&self, member: &Member) -> std::convert::Infallible {
-        member.ready.cancelled().await;
-        let mut stall = member.raft.stall();
-        while stall.wait_for(Option::is_some).await.is_ok() {
-            let _held = self.client.hold().drop_guard();
-            let _ = stall.wait_for(Option::is_none).await;
-        }
-        std::future::pending().await
+    /// Sends clients to other members while the member has stalled or is drained.
+    pub(super) async fn steer_clients(
+        &self,
+        member: &Member,
+        drain: rpc::DrainControl,
+    ) -> std::convert::Infallible {
+        steering::run(&[&self.client, &self.client_http], member, drain).await
     }
 
     /// Restores the routes of a member that is not running.

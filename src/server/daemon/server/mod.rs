@@ -14,6 +14,7 @@
 //! ```
 
 mod api_threads;
+mod authority;
 mod coalesce;
 mod compactor;
 mod early_compaction;
@@ -37,6 +38,7 @@ mod run;
 mod socket;
 mod source;
 mod startup;
+mod steering;
 mod systemd;
 mod tls;
 mod unread_body;

@@ -1,5 +1,6 @@
 //! A port that speaks HTTP/1 and HTTP/2: accept, serve, and stop gracefully.
 
+use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,6 +16,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
 use kvorum_telemetry::http_guard::Encrypted;
+use kvorum_telemetry::logs;
 use kvorum_tls::{PeerIdentity, Protocol, Socket, Stream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -27,7 +29,7 @@ use super::handshake::Handshakes;
 use super::overload::Clients;
 use super::socket::Listener;
 use super::unread_body::drain_on_drop;
-use super::{header_trace, hold};
+use super::{authority, header_trace, hold};
 use crate::rpc::{self, MethodTable};
 
 /// Above h2's default: it charges unread small frames against half of this window, and a client that
@@ -56,6 +58,13 @@ pub(super) struct Http {
     pub(super) header_timeout: Duration,
 }
 
+impl Http {
+    /// Returns the size limit for the headers of an HTTP/2 request.
+    fn header_bytes_max(self) -> u32 {
+        METADATA_BYTES_MAX.min(rpc::unmetered_bytes_max(self.memory_bytes))
+    }
+}
+
 /// The HTTP versions that a port accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Versions {
@@ -76,6 +85,7 @@ struct Current {
     /// New HTTP/2 connections are [held](hold) until this is cancelled.
     ready: Option<CancellationToken>,
     over: CancellationToken,
+    connections: TaskTracker,
 }
 
 impl Stage {
@@ -86,6 +96,7 @@ impl Stage {
             versions,
             ready: None,
             over: CancellationToken::new(),
+            connections: TaskTracker::new(),
         };
         Self(Arc::new(ArcSwap::from_pointee(current)))
     }
@@ -106,15 +117,22 @@ impl Stage {
         versions: Versions,
         ready: Option<CancellationToken>,
     ) {
-        let next = Current { routes, methods, versions, ready, over: CancellationToken::new() };
+        let next = Current {
+            routes,
+            methods,
+            versions,
+            ready,
+            over: CancellationToken::new(),
+            connections: TaskTracker::new(),
+        };
         self.0.swap(Arc::new(next)).over.cancel();
     }
 
-    /// Keeps the routes, but closes the connections, and holds new ones until the returned token is cancelled.
-    pub(super) fn hold(&self) -> CancellationToken {
-        let (current, released) = (self.0.load(), CancellationToken::new());
-        self.swap(current.routes.clone(), current.methods.clone(), current.versions, Some(released.clone()));
-        released
+    /// Keeps the routes, but holds new connections until `release` is cancelled. Closes and returns the existing ones.
+    pub(super) fn hold(&self, release: CancellationToken) -> TaskTracker {
+        let current = self.0.load();
+        self.swap(current.routes.clone(), current.methods.clone(), current.versions, Some(release));
+        current.connections.clone()
     }
 
     /// Keeps the routes, but accepts only HTTP/1 from now on.
@@ -229,6 +247,7 @@ pub(super) async fn serve(
 /// Serves one connection until its stage ends. The first bytes select HTTP/1 or HTTP/2.
 pub(super) async fn serve_connection(mut stream: Stream, slot: ConnectionSlot, stage: Stage, http: Http) {
     let current = stage.0.load_full();
+    let _counted = current.connections.token();
     let mut received = Bytes::new();
     if let Some(ready) = current.ready.as_ref().filter(|ready| !ready.is_cancelled()) {
         let request = slot.client.unless_shed(hold::wait_for_request(&mut stream, ready));
@@ -238,7 +257,8 @@ pub(super) async fn serve_connection(mut stream: Stream, slot: ConnectionSlot, s
     }
     let is_tls = stream.is_tls();
     let certificate = stream.peer_names();
-    let origin = rpc::Origin::new(stream.socket().remote_address().ok().flatten(), certificate.as_ref());
+    let remote = stream.socket().remote_address().ok().flatten();
+    let origin = rpc::Origin::new(remote, certificate.as_ref());
     let identity = certificate.map(|names| PeerIdentity { common_name: names.common_name.into() });
     let routes = TowerToHyperService::new(current.routes.clone());
     let (methods, footprint) = (current.methods.clone(), slot.client.footprint.clone());
@@ -260,7 +280,14 @@ pub(super) async fn serve_connection(mut stream: Stream, slot: ConnectionSlot, s
         response.map_ok(|response| response.map(|body| call.respond(body)))
     });
     let unsent_bytes_max = rpc::stream_window_bytes(http.memory_bytes) / 2;
-    let connection = Connection::new(stream, received, slot, http.header_timeout, unsent_bytes_max);
+    let connection = Connection::new(
+        stream,
+        received,
+        slot,
+        http.header_timeout,
+        unsent_bytes_max,
+        http.header_bytes_max(),
+    );
     let (stream, output) = coalesce::wrap(connection);
     let io = TokioIo::new(stream);
     let ended = match current.versions {
@@ -268,16 +295,18 @@ pub(super) async fn serve_connection(mut stream: Stream, slot: ConnectionSlot, s
         Versions::Http1Only => {
             let builder = builder(http).http1_only();
             let connection = pin!(builder.serve_connection(io, service));
-            drive(connection, output, &current.over, |connection| connection.graceful_shutdown()).await
+            drive(connection, output, remote, &current.over, |connection| connection.graceful_shutdown())
+                .await
         }
         Versions::Any => {
             let builder = builder(http);
             let connection = pin!(builder.serve_connection_with_upgrades(io, service));
-            drive(connection, output, &current.over, |connection| connection.graceful_shutdown()).await
+            drive(connection, output, remote, &current.over, |connection| connection.graceful_shutdown())
+                .await
         }
     };
     if let Err(error) = ended.unwrap_or_else(|error| Err(error.into())) {
-        tracing::debug!(%error, "connection ended");
+        tracing::debug!(remote_addr = remote.map(tracing::field::display), %error, "connection ended");
     }
 }
 
@@ -285,14 +314,15 @@ pub(super) async fn serve_connection(mut stream: Stream, slot: ConnectionSlot, s
 async fn drive<C: Future>(
     mut connection: Pin<&mut C>,
     output: coalesce::Output<Connection>,
+    remote: Option<SocketAddr>,
     over: &CancellationToken,
     shut_down: fn(Pin<&mut C>),
 ) -> std::io::Result<C::Output> {
     tokio::select! {
-        ended = output.drive(connection.as_mut()) => return ended,
+        ended = logs::with_client(remote, output.drive(connection.as_mut())) => return ended,
         () = over.cancelled() => shut_down(connection.as_mut()),
     }
-    output.drive(connection).await
+    logs::with_client(remote, output.drive(connection)).await
 }
 
 fn builder(http: Http) -> Builder<TokioExecutor> {
@@ -305,7 +335,8 @@ fn builder(http: Http) -> Builder<TokioExecutor> {
         .initial_stream_window_size(window_bytes)
         .max_send_buf_size(rpc::FRAME_BYTES)
         .max_concurrent_streams((http.streams_max > 0).then_some(http.streams_max))
-        .max_header_list_size(METADATA_BYTES_MAX.min(rpc::unmetered_bytes_max(http.memory_bytes)))
+        .max_header_list_size(http.header_bytes_max())
+        .max_frame_size(authority::PAYLOAD_BYTES_MAX as u32)
         .max_pending_accept_reset_streams(CANCELLED_CALLS_MAX)
         // h2 counts these over the connection's lifetime, so a long-lived client would reach any limit.
         .max_local_error_reset_streams(None)

@@ -4,7 +4,6 @@ use std::io;
 use std::time::Duration;
 
 use kvorum_bootstrap::{self as bootstrap, Founding};
-use kvorum_client::Names;
 use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION};
 use kvorum_raft as raft;
 use kvorum_storage::{self as storage, wal};
@@ -84,7 +83,7 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<Ended, Error
     ballasts(&config).iter().for_each(storage::Ballast::release_if_full);
     let opened = bootstrap::open_data_dir(&config.data_dir, config.wal_dir.as_deref(), &config.first_start)?;
     let tls = MemberTls::load(&config)?;
-    let names = Names::asking(config.name_servers.iter().copied());
+    let names = config.peer_resolver();
     let founding =
         Founding::with_peer_tls(config.first_start.clone(), opened.layout(), names, tls.connector.clone())?;
     let ports = Ports::open(&config, budget, &tls, &founding, &metrics).map_err(Error::Port)?;
@@ -129,12 +128,12 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<Ended, Error
     }
     tokio::spawn(count_leader_changes(member.raft.clone(), metrics.clone()));
     founding.running(member.standing(&config));
-    ports.go_live(&config, &identity, &member, &metrics);
+    let drain = ports.go_live(&config, &identity, &member, &metrics);
     let epoch = &identity.epoch;
     tracing::info!(local_member_id = %identity.me, cluster_id = %identity.cluster, %epoch, "member started");
     let ended = tokio::select! {
         ended = member.wait(&config, &identity, &stop) => ended,
-        never = ports.steer_clients(&member) => match never {},
+        never = ports.steer_clients(&member, drain) => match never {},
     };
     match &ended {
         Ok(Waited::Withdrawn(Withdrawal(reason))) => founding.withdraw(reason).await?,

@@ -130,6 +130,7 @@ rule!([
 rule!([
     pb::CompactionRequest,
     pb::MemberAddRequest, pb::MemberRemoveRequest, pb::MemberUpdateRequest, pb::MemberPromoteRequest,
+    kvorumpb::DrainClientsRequest,
 ] {
     fn freshness(&self) -> Freshness {
         Freshness::Current

@@ -11,6 +11,7 @@ use kvorum_raft::Handle;
 use kvorum_state::apply::State;
 use parking_lot::{Mutex, RwLock};
 use prometheus::IntCounterVec;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
@@ -40,6 +41,8 @@ pub(in crate::rpc) struct Gate {
     /// Cancelled when the member has caught up after its start.
     ready: CancellationToken,
     draining: CancellationToken,
+    /// True during the drain before a removal. Unlike the drain before a stop, that one can end.
+    pub(in crate::rpc) is_drained: watch::Sender<bool>,
     /// By type and version.
     requests: IntCounterVec,
     versions: Versions,
@@ -78,7 +81,8 @@ impl Gate {
         requests: IntCounterVec,
     ) -> Self {
         let (leader_lost, versions) = Default::default();
-        Gate { me, is_founder, handle, state, leader_lost, ready, draining, requests, versions }
+        let is_drained = watch::Sender::new(false);
+        Gate { me, is_founder, handle, state, leader_lost, ready, draining, is_drained, requests, versions }
     }
 
     /// Refuses a call until the member has caught up, because its keys and its auth state may be old or missing.
@@ -98,6 +102,11 @@ impl Gate {
         if kind == Kind::Snapshot && has_data && !has_leader() { Ok(()) } else { Err(status::catching_up()) }
     }
 
+    /// Returns whether the member is sending its clients away, before a stop or a removal.
+    pub(in crate::rpc) fn is_leaving(&self) -> bool {
+        self.draining.is_cancelled() || *self.is_drained.borrow()
+    }
+
     /// Resolves when the server must end a stream that it has admitted.
     pub(in crate::rpc) fn interrupt(
         &self,
@@ -105,11 +114,14 @@ impl Gate {
         requires_leader: bool,
     ) -> impl Future<Output = Status> + use<> {
         let mut stall = self.handle.stall();
+        let mut is_drained = self.is_drained.subscribe();
+        let is_endless = !matches!(kind, Kind::ChunkedRead | Kind::Snapshot);
         let (leader_lost, draining) = (self.leader_lost.lock().clone(), self.draining.clone());
         async move {
             tokio::select! {
                 biased;
                 () = draining.cancelled() => status::stopped(),
+                Ok(_) = is_drained.wait_for(|is_drained| *is_drained), if is_endless => status::stopped(),
                 () = leader_lost.cancelled(), if requires_leader => status::no_leader(),
                 Ok(_) = stall.wait_for(Option::is_some), if kind != Kind::Snapshot => {
                     status::of_raft(kvorum_raft::Error::Stalled)

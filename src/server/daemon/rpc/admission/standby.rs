@@ -59,7 +59,7 @@ availability! {
         kvorumpb::TenantListRequest,
         pb::MemberAddRequest, pb::MemberRemoveRequest, pb::MemberUpdateRequest, pb::MemberPromoteRequest,
         pb::MemberListRequest, pb::StatusRequest, pb::AlarmRequest, pb::DefragmentRequest, pb::HashRequest,
-        pb::HashKvRequest, pb::MoveLeaderRequest, pb::DowngradeRequest,
+        pb::HashKvRequest, pb::MoveLeaderRequest, pb::DowngradeRequest, kvorumpb::DrainClientsRequest,
         pb::AuthEnableRequest, pb::AuthDisableRequest, pb::AuthStatusRequest, pb::AuthenticateRequest,
         pb::AuthUserAddRequest, pb::AuthUserGetRequest, pb::AuthUserListRequest, pb::AuthUserDeleteRequest,
         pb::AuthUserChangePasswordRequest, pb::AuthUserGrantRoleRequest, pb::AuthUserRevokeRoleRequest,

@@ -64,7 +64,7 @@ impl Contender {
                 () = client.closed() => return self.withdraw(&key).await,
             },
         };
-        if acquired.is_err() && self.session.backend.draining.is_cancelled() {
+        if acquired.is_err() && self.session.backend.dispatcher.admission.gate.is_leaving() {
             // The member waits only for calls in progress before it stops, so respond last.
             return self.withdraw(&key).await;
         }

@@ -346,6 +346,7 @@ arguments! {
     pb::MemberRemoveRequest: |it| { "member": member(it.id) };
     pb::MemberUpdateRequest: |it| { "member": member(it.id), "peer-urls": peer_urls(&it.peer_ur_ls) };
     pb::MemberPromoteRequest: |it| { "member": member(it.id) };
+    kvorumpb::DrainClientsRequest: |it| { "member": member(it.member_id), "duration-ms": it.duration_ms };
     pb::MoveLeaderRequest: |it| { "member": member(it.target_id) };
     pb::DowngradeRequest: |it| { "action": it.action().as_str_name(), "version": printable(&it.version) };
     pb::AuthUserAddRequest: |it| { "user": printable(&it.name) };

@@ -1,0 +1,66 @@
+//! Sends clients to other members while this member has stalled, or is drained before its removal.
+//!
+//! The connections close as they do after SIGTERM: each gets a GOAWAY and finishes its requests, and the gate ends its
+//! watches. But the ports stay open and new connections are [held](super::hold), so probes and the operator still get
+//! responses, and the member can serve again.
+
+use std::convert::Infallible;
+
+use futures::future::OptionFuture;
+use tokio::time::sleep_until;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::member::Member;
+use super::port::Stage;
+use crate::rpc::DrainControl;
+
+/// The stages of the client ports. Dropping this releases no connection, because the member is then about to stop.
+struct ClientStages<'a> {
+    stages: &'a [&'a Stage],
+    /// Set while new connections are held.
+    release: Option<CancellationToken>,
+}
+
+impl ClientStages<'_> {
+    /// Returns the connections that are now closing.
+    fn hold(&mut self) -> Vec<TaskTracker> {
+        let release = self.release.get_or_insert_default();
+        self.stages.iter().map(|stage| stage.hold(release.clone())).collect()
+    }
+
+    fn set_held(&mut self, is_held: bool) {
+        if is_held && self.release.is_none() {
+            self.hold();
+        } else if !is_held && let Some(release) = self.release.take() {
+            release.cancel();
+            tracing::info!("serving clients again");
+        }
+    }
+}
+
+pub(super) async fn run(stages: &[&Stage], member: &Member, mut drain: DrainControl) -> Infallible {
+    member.ready.cancelled().await;
+    let mut stages = ClientStages { stages, release: None };
+    let mut stall = member.raft.stall();
+    let mut drained_until = None;
+    loop {
+        let is_stalled = stall.borrow_and_update().is_some();
+        drain.is_drained.send_replace(drained_until.is_some());
+        stages.set_held(is_stalled || drained_until.is_some());
+        tokio::select! {
+            Ok(()) = stall.changed() => {}
+            Some(()) = OptionFuture::from(drained_until.map(sleep_until)) => drained_until = None,
+            Some(command) = drain.commands.recv() => {
+                drained_until = command.deadline;
+                let closing = drained_until.map(|_| {
+                    tracing::info!("draining clients before this member is removed");
+                    stages.hold()
+                });
+                // If the caller has gone, the drain ends at its deadline.
+                let _ = command.closing.send(closing.unwrap_or_default());
+            }
+            else => return std::future::pending().await,
+        }
+    }
+}
