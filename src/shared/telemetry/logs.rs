@@ -7,6 +7,7 @@
 //! place in the source, so that a flood of one neither hides the others nor rotates the log away.
 
 mod queue;
+mod rejections;
 mod rotation;
 mod sink;
 mod throttle;
@@ -30,6 +31,8 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 pub(crate) use self::queue::DROPPED;
 #[doc(hidden)]
 pub use self::queue::{Queue, flush};
+#[doc(hidden)]
+pub use self::rejections::with_client;
 pub use self::rotation::Rotation;
 use self::sink::Sink;
 pub(crate) use self::throttle::SUPPRESSED;
@@ -175,6 +178,7 @@ where
         // These log each call that meets a stopped Raft, as during a shutdown. The caller gets the same error.
         .with_target("openraft::raft::raft_inner", LevelFilter::OFF)
         .with_target("openraft::raft::stream_append", LevelFilter::OFF)
+        .with_target(rejections::TARGET, options.level.min(LevelFilter::DEBUG))
         .with_target("kvorum", options.level);
     tracing_subscriber::registry()
         .with(Lines { format: options.format, throttles, write }.with_filter(filter))
@@ -206,6 +210,12 @@ struct Lines<W> {
 impl<S: Subscriber, W: Fn(&[u8]) + 'static> Layer<S> for Lines<W> {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let metadata = event.metadata();
+        if *metadata.level() > Level::WARN && metadata.target().starts_with(rejections::TARGET) {
+            if let Some(fields) = rejections::describe(event) {
+                (self.write)(line(self.format, &Zoned::now(), metadata, fields).as_bytes());
+            }
+            return;
+        }
         let throttles = self.throttles.as_ref().filter(|_| *metadata.level() <= Level::WARN);
         let Some(suppressed) = throttles.map_or(Some(0), |all| all.with(metadata, Throttle::admit)) else {
             return;

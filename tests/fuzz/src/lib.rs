@@ -8,6 +8,7 @@ pub mod checkpoint;
 pub mod config_file;
 pub mod etcd_wal;
 pub mod flags;
+pub mod http2_frames;
 pub mod log_commands;
 pub mod peer_frames;
 pub mod wal;

@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Sleep, sleep};
 
-use super::hold::PREFACE;
+use super::authority::{AuthorityFilter, PREFACE};
 use super::overload::Client;
 use crate::rpc::pressure::{self, Pacer};
 
@@ -38,6 +38,7 @@ pub(super) struct Connection {
     stream: Stream,
     /// Bytes that were taken from the stream before it was served.
     received: Bytes,
+    filter: AuthorityFilter,
     /// hyper has no timeout while it waits for these bytes.
     preface_bytes_left: usize,
     is_protocol_known: bool,
@@ -70,6 +71,7 @@ impl Connection {
         slot: ConnectionSlot,
         timeout: Duration,
         unsent_bytes_max: u32,
+        header_bytes_max: u32,
     ) -> Connection {
         let socket = descriptor(&stream);
         let socket = SockRef::from(&socket);
@@ -82,6 +84,7 @@ impl Connection {
         Connection {
             stream,
             received,
+            filter: AuthorityFilter::new(header_bytes_max),
             preface_bytes_left: PREFACE.len(),
             is_protocol_known: false,
             deadline,
@@ -111,6 +114,32 @@ impl Connection {
             self.slot.client.footprint.count_moved(bytes);
         }
         self.slot.client.check(cx, written)
+    }
+
+    /// Reads at the pace that memory allows, counts the bytes, and enforces the deadline for the first ones.
+    fn poll_metered(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let filled = buf.filled().len();
+        let read = if self.slot.is_paced && self.pacer.poll_ready(cx).is_pending() {
+            self.paused_bytes = rustix::io::ioctl_fionread(descriptor(&self.stream)).unwrap_or(0) as usize;
+            Poll::Pending
+        } else {
+            let read = self.poll_with_grace(cx, buf);
+            self.paused_bytes = self.paused_bytes.saturating_sub(buf.filled().len() - filled);
+            read
+        };
+        pressure::count(buf.filled().len() - filled);
+        self.slot.client.footprint.count_read(buf.filled().len() - filled);
+        self.report_socket_bytes();
+        let read = self.slot.client.check(cx, read);
+        let Some(deadline) = &mut self.deadline else { return read };
+        if read.is_pending() {
+            return deadline.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()));
+        }
+        self.preface_bytes_left = self.preface_bytes_left.saturating_sub(buf.filled().len() - filled);
+        if self.preface_bytes_left == 0 {
+            self.deadline = None;
+        }
+        read
     }
 
     /// Reads, and delays the end of the stream if a GET request is unanswered.
@@ -180,27 +209,23 @@ impl AsyncRead for Connection {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let filled = buf.filled().len();
-        let read = if this.slot.is_paced && this.pacer.poll_ready(cx).is_pending() {
-            this.paused_bytes = rustix::io::ioctl_fionread(descriptor(&this.stream)).unwrap_or(0) as usize;
-            Poll::Pending
-        } else {
-            let read = this.poll_with_grace(cx, buf);
-            this.paused_bytes = this.paused_bytes.saturating_sub(buf.filled().len() - filled);
-            read
-        };
-        pressure::count(buf.filled().len() - filled);
-        this.slot.client.footprint.count_read(buf.filled().len() - filled);
-        this.report_socket_bytes();
-        let read = this.slot.client.check(cx, read);
-        let Some(deadline) = &mut this.deadline else { return read };
-        if read.is_pending() {
-            return deadline.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()));
+        loop {
+            if let Some(bytes) = this.filter.take_output(buf.remaining()) {
+                buf.put_slice(&bytes);
+                return Poll::Ready(Ok(()));
+            }
+            ready!(this.poll_metered(cx, buf))?;
+            let input = &buf.filled()[filled..];
+            if input.is_empty() {
+                return Poll::Ready(Ok(()));
+            }
+            let passed = this.filter.push(input)?;
+            buf.set_filled(filled + passed);
+            // An empty read would mean the end of the stream.
+            if passed > 0 {
+                return Poll::Ready(Ok(()));
+            }
         }
-        this.preface_bytes_left = this.preface_bytes_left.saturating_sub(buf.filled().len() - filled);
-        if this.preface_bytes_left == 0 {
-            this.deadline = None;
-        }
-        read
     }
 }
 
