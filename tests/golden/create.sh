@@ -12,10 +12,11 @@ cd "$work"
 
 client=http://127.0.0.1:19379 peer=http://127.0.0.1:19380 registry=127.0.0.1:19381
 export ETCDCTL_ENDPOINTS=$client
-"kvorum-$release" --name m0 --data-dir data --snapshot-count 60 --bcrypt-cost 4 --log-level error \
+"kvorum-$release" --name m0 --data-dir data --snapshot-count 70 --bcrypt-cost 4 --log-level error \
   --listen-client-urls $client --advertise-client-urls $client \
   --listen-peer-urls $peer --initial-advertise-peer-urls $peer --initial-cluster m0=$peer &
 "kvorumctl-$release" discovery serve --listen $registry --data-dir registry --token golden=3 &
+ctl() { "kvorumctl-$release" "$@"; }
 get() { curl -fsS --retry 30 --retry-delay 1 --retry-all-errors "$@"; }
 get $client/readyz
 
@@ -55,18 +56,50 @@ write_leases_and_auth() {
   etcdctl role get "$1" --write-out json >"$1-role.json"
 }
 
+# From 0.5 on.
+write_tenants() {
+  [[ $release != 0.[1-4] ]] || return 0
+  etcdctl put "tenant-$1/key" value
+  ctl tenant set "$1" --prefix "tenant-$1/" --quota 4Ki --history-quota 64Ki
+  ctl tenant set removed --prefix removed/
+  ctl tenant remove removed
+}
+
+# From 0.5 on. An undo that exceeds a tenant's quota leaves its rescue file, which is the only copy after a compaction.
+write_rescue_file() {
+  [[ $release != 0.[1-4] ]] || return 0
+  local revision undo
+  revision=$(etcdctl put rescued/key "$(seq 1000)" --write-out json | jq .header.revision)
+  etcdctl get rescued/key --write-out json >rescued.json
+  etcdctl del rescued/key
+  ctl tenant set rescued --prefix rescued/ --quota 1Ki
+  undo=(undo rescued/ "--to-revision=$revision")
+  undo+=("--confirm=$(ctl "${undo[@]}" --dry-run --write-out json | jq -r .planId)")
+  ctl "${undo[@]}" --rescue-dir rescue || true
+  ls rescue/*.jsonl
+  echo "${undo[*]}" >undo-arguments
+  ctl tenant remove rescued
+}
+
 # The first round ends up in the checkpoint, and the second only in the WAL.
 write_commands checkpoint 2
 write_leases_and_auth checkpoint
+write_tenants checkpoint
+write_rescue_file
 for number in $(seq 55); do etcdctl put "counter/$((number % 3))" "$number"; done
 # The second checkpoint lists records that are compacted but still in a segment.
 etcdctl compact 10 --physical
 for number in $(seq 55); do etcdctl put "counter/$((number % 3))" "$number"; done
 write_commands wal 12
 write_leases_and_auth wal
+write_tenants wal
 etcdctl put last last-value
 etcdctl get '' --prefix --write-out json >keys.json
 etcdctl endpoint hashkv --write-out json >hash.json
+if [[ $release != 0.[1-4] ]]; then
+  ctl tenant list --write-out json >tenants.json
+  ctl history counter/0 --write-out json >history.json
+fi
 
 get -X PUT -d value=m0=$peer "http://$registry/golden/1?prevExist=false"
 get "http://$registry/golden" >token.json

@@ -44,7 +44,14 @@ fn read_json(path: &Path) -> Value {
 }
 
 fn etcdctl(member: &Member, arguments: &[&str]) -> Value {
-    let mut command = Command::new(tool("etcdctl"));
+    run_client(Command::new(tool("etcdctl")), member, arguments)
+}
+
+fn kvorumctl(member: &Member, arguments: &[&str]) -> Value {
+    run_client(Command::new(program("kvorumctl")), member, arguments)
+}
+
+fn run_client(mut command: Command, member: &Member, arguments: &[&str]) -> Value {
     command.args(["--endpoints", &member.client_url, "--command-timeout=60s", "-w", "json"]);
     // etcdctl ignores the credentials if authentication is disabled.
     let output = command.arg("--user=root:golden").args(arguments).output().unwrap();
@@ -102,6 +109,46 @@ fn data_of_0_3_opens_with_its_compressed_values() {
 #[test]
 fn data_of_0_4_opens_with_its_compressed_log_entries() {
     assert_opens_with_leases_and_users("0.4");
+}
+
+#[test]
+fn data_of_0_5_opens_with_its_leases_and_users() {
+    assert_opens_with_leases_and_users("0.5");
+}
+
+#[test]
+fn data_of_0_5_keeps_its_tenants_and_times_and_stays_readable_for_0_5() {
+    kvorum_test(LIMIT, async |ctx| {
+        let (mut member, golden) = golden_member(ctx, "0.5");
+        member.start();
+        member.ready().await;
+        let tenants = read_json(&golden.join("tenants.json"));
+        assert_eq!(tenants["tenants"].as_array().unwrap().len(), 2);
+        until("the tenants' keys to be counted", WAIT_TIMEOUT, async || {
+            let found = kvorumctl(&member, &["tenant", "list"]);
+            holds(found["tenants"] == tenants["tenants"], found)
+        })
+        .await;
+        assert_eq!(kvorumctl(&member, &["history", "counter/0"]), read_json(&golden.join("history.json")));
+        member.stop().await;
+        assert_eq!(read_json(&member.data_dir.join("member/identity.json"))["readableSince"], "0.5");
+    });
+}
+
+#[test]
+fn an_undo_of_0_5_completes_from_its_rescue_file() {
+    kvorum_test(LIMIT, async |ctx| {
+        let (mut member, golden) = golden_member(ctx, "0.5");
+        member.start();
+        member.ready().await;
+        let rescue_dir = format!("--rescue-dir={}", golden.join("rescue").display());
+        let line = fs::read_to_string(golden.join("undo-arguments")).unwrap();
+        let arguments: Vec<_> = line.split_whitespace().chain([rescue_dir.as_str()]).collect();
+        assert_eq!(kvorumctl(&member, &arguments)["result"]["written"], 1);
+        let expected = read_json(&golden.join("rescued.json"));
+        assert_eq!(etcdctl(&member, &["get", "rescued/key"])["kvs"][0]["value"], expected["kvs"][0]["value"]);
+        assert_eq!(fs::read_dir(golden.join("rescue")).unwrap().count(), 0);
+    });
 }
 
 fn assert_opens_with_leases_and_users(release: &str) {

@@ -29,12 +29,13 @@ pub(crate) struct Old {
 
 impl Old {
     pub(crate) fn from_environment() -> Result<Self> {
-        match std::env::var("KVORUM_UPGRADE_FROM").as_deref().unwrap_or("0.4") {
+        match std::env::var("KVORUM_UPGRADE_FROM").as_deref().unwrap_or("0.5") {
             "0.1" => Ok(Self { name: "0.1", commit: "6b891b0", version: "0.1.0", level: 0 }),
             "0.2" => Ok(Self { name: "0.2", commit: "337d04c", version: "0.2.0", level: 1 }),
             "0.3" => Ok(Self { name: "0.3", commit: "630559b", version: "0.3.0", level: 2 }),
             "0.4" => Ok(Self { name: "0.4", commit: "be2e07f", version: "0.4.0", level: 3 }),
-            other => bail!("KVORUM_UPGRADE_FROM is {other:?}: use 0.1, 0.2, 0.3 or 0.4"),
+            "0.5" => Ok(Self { name: "0.5", commit: "ebed94c", version: "0.5.0", level: 4 }),
+            other => bail!("KVORUM_UPGRADE_FROM is {other:?}: use 0.1, 0.2, 0.3, 0.4 or 0.5"),
         }
     }
 }
@@ -49,15 +50,16 @@ pub(crate) fn from_old_release(stage: &Stage) -> Result<()> {
     stage.wait_ready(3)?;
     upgrade_operator(stage, old)?;
 
-    stage.bench.say("upgrading the members with the feature level deferred");
+    stage.bench.say("upgrading the members at the old feature level");
     roll_out(stage, NEW, old.level)?;
     std::thread::sleep(SETTLE_TIME);
-    wait_for_level(stage, old.level, "FeatureLevelDeferred")?;
+    let reason = if is_latest(old.level) { "FeatureLevelCurrent" } else { "FeatureLevelDeferred" };
+    wait_for_level(stage, old.level, reason)?;
 
     stage.bench.say(format!("rolling back to {}", old.name));
     roll_out(stage, old.version, old.level)?;
 
-    stage.bench.say("upgrading again and raising the feature level");
+    stage.bench.say("upgrading again and requesting the latest feature level");
     roll_out(stage, NEW, old.level)?;
     stage.patch(&json!({"spec": {"featureLevel": FeatureLevel::LATEST}}).to_string())?;
     wait_for_level(stage, FeatureLevel::LATEST.0.into(), "FeatureLevelCurrent")?;
@@ -94,10 +96,15 @@ fn upgrade_operator(stage: &Stage, old: Old) -> Result<()> {
     stage.check_progress()
 }
 
-/// Runs a rolling update to `version` that holds the feature level at `level`.
+fn is_latest(level: i64) -> bool {
+    level == i64::from(FeatureLevel::LATEST.0)
+}
+
+/// Runs a rolling update to `version` that stays at feature level `level`. The latest level needs no setting for that.
 fn roll_out(stage: &Stage, version: &str, level: i64) -> Result<()> {
+    let held = (!is_latest(level)).then_some(level);
     stage
-        .patch(&json!({"spec": {"image": format!("kvorum:{version}"), "featureLevel": level}}).to_string())?;
+        .patch(&json!({"spec": {"image": format!("kvorum:{version}"), "featureLevel": held}}).to_string())?;
     stage.wait_ready(3)?;
     check_members(stage, version, level)?;
     stage.check_progress()

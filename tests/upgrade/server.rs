@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use kvorum::client::{Role, ServerState};
 use kvorum::feature::FeatureLevel;
-use kvorum::types::Release;
 use kvorum_testkit::call::{add_member, promote_member};
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test};
@@ -73,18 +72,38 @@ pub(crate) fn a_rolling_update_loses_no_write_and_ends_rollback(old: Old) {
         let before = checksums(&member.data_dir.join("member"));
         member.program = old.server().path;
         member.start();
+        let needed = FeatureLevel::LATEST.first_release().unwrap().to_string();
         until("the old release to refuse the data", WAIT_TIMEOUT, async || {
             let state = member.state().await?;
-            holds(
-                state.state == ServerState::Refused && state.needs_release == Release::own().to_string(),
-                state,
-            )
+            holds(state.state == ServerState::Refused && state.needs_release == needed, state)
         })
         .await;
         assert_eq!(checksums(&member.data_dir.join("member")), before);
         restart_with(member, server()).await;
         assert_eq!(member.history().await, history);
         ctx.note(&format!("{:?}", load.verify(&mut cluster).await));
+    });
+}
+
+pub(crate) fn a_rolling_update_loses_no_write_and_can_be_rolled_back_after_a_crash(old: Old) {
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = cluster_of(ctx, old.server()).await;
+        let history = cluster.members[0].history().await;
+        let load = Load::start(&cluster, 4);
+        update(&mut cluster, &load, &[0, 1, 2], server()).await;
+        for member in &mut cluster.members {
+            member.kill();
+            member.program = old.server().path;
+        }
+        cluster.start().await;
+        load.wait_for_writes(100, WAIT_TIMEOUT).await;
+        for member in &cluster.members {
+            let state = member.state().await.unwrap();
+            assert!(state.version.starts_with(old.name), "{state:?}");
+            assert_eq!(state.feature_level, Some(FeatureLevel::LATEST));
+            assert_eq!(member.history().await, history);
+        }
+        load.verify(&mut cluster).await;
     });
 }
 
@@ -165,6 +184,23 @@ pub(crate) fn an_old_member_gets_no_data_from_a_raised_cluster_until_it_is_upgra
         joiner.start();
         promote_member(&client, id).await;
         joiner.wait_for_level(FeatureLevel::LATEST).await;
+        cluster.assert_equal_stores().await;
+    });
+}
+
+pub(crate) fn an_old_member_joins_and_leads_a_new_cluster(old: Old) {
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = cluster_of(ctx, server()).await;
+        cluster.put("before", "value").await;
+        let client = cluster.client();
+        let joiner = cluster.prepare_joining();
+        joiner.program = old.server().path;
+        let id = add_member(&client, &joiner.peer_url, Role::Learner).await;
+        joiner.start();
+        promote_member(&client, id).await;
+        joiner.ready().await;
+        cluster.move_leader_to(3).await;
+        cluster.put("after", "value").await;
         cluster.assert_equal_stores().await;
     });
 }

@@ -56,3 +56,25 @@ pub(crate) fn a_tenant_is_refused_until_every_member_enforces_it(old: Old) {
         }
     });
 }
+
+pub(crate) fn both_releases_enforce_the_tenants_that_either_has_set(old: Old) {
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = cluster_of(ctx, old.server()).await;
+        restart_with(&mut cluster.members[0], server()).await;
+        for (leader, name) in [(0, "new"), (1, "old")] {
+            cluster.move_leader_to(leader).await;
+            let prefix = format!("/{name}/").into();
+            let tenant = Tenant { name: name.into(), prefix, quota_bytes: Some(1000), ..Tenant::default() };
+            let set = TenantSetRequest { tenant: Some(tenant) };
+            retry(async || cluster.members[leader].client().call(&set).await).await.unwrap();
+            let key = format!("/{name}/key");
+            for client in cluster.members.iter().map(|member| member.client()) {
+                retry(async || client.put(&put_request(&key, "fits")).await).await.unwrap();
+                let large = put_request(&key, &"x".repeat(2000));
+                let error = retry(async || client.put(&large).await).await.unwrap_err();
+                assert_eq!(error.reason(), Some(ReasonCode::TenantQuotaExceeded), "{error}");
+            }
+        }
+        cluster.assert_equal_stores().await;
+    });
+}

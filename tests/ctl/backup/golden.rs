@@ -45,9 +45,23 @@ fn a_store_of_0_4_lists_verifies_prunes_and_restores() {
 }
 
 #[test]
+fn a_store_of_0_5_lists_verifies_prunes_and_restores() {
+    assert_store_works("0.5");
+}
+
+#[test]
 fn an_encrypted_store_of_0_4_restores_its_backup_and_its_archive() {
+    assert_encrypted_store_works("0.4");
+}
+
+#[test]
+fn an_encrypted_store_of_0_5_restores_its_backup_and_its_archive() {
+    assert_encrypted_store_works("0.5");
+}
+
+fn assert_encrypted_store_works(release: &str) {
     kvorum_test(LIMIT, async |ctx| {
-        let store = unpack(ctx, "0.4", "encrypted").await.with_key("golden");
+        let store = unpack(ctx, release, "encrypted").await.with_key("golden");
         assert_restores(&store, "restore --backup=manual", "sealed", 3).await;
         assert_restores(&store, "restore --to-revision=5", "sealed", 5).await;
         assert_restores(&store, "restore", "sealed", 6).await;
