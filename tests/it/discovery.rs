@@ -263,11 +263,24 @@ pub(crate) async fn says(member: &Member, state: &str, words: &str) -> String {
 }
 
 #[test]
+fn a_missing_program_fails_its_test_only_in_ci() {
+    let no_tools = tempfile::tempdir().unwrap();
+    for (ci, passes, prefix) in [("true", false, "must run, but"), ("", true, "skipped:")] {
+        let mut test = std::process::Command::new(std::env::current_exe().unwrap());
+        test.args(["--nocapture", "the_public_services_own_program"]).env_remove("KVORUM_TEST_SERVER");
+        let output = test.env("CI", ci).env("KVORUM_TOOLS_BIN", no_tools.path()).output().unwrap();
+        let log = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.success(), passes, "{log}");
+        assert!(log.contains(&format!("{prefix} discovery.etcd.io is not installed")), "{log}");
+    }
+}
+
+#[test]
 fn the_public_services_own_program_serves_our_members() {
     kvorum_test(Duration::from_secs(90), async |ctx| {
         let program = tools::tool_path("discovery.etcd.io");
         if !program.exists() {
-            ctx.note("skipped: discovery.etcd.io is not installed; `make tools` gets it where apt has etcd-discovery");
+            ctx.skip("discovery.etcd.io is not installed; `make tools` gets it where apt has etcd-discovery");
             return;
         }
         // It keeps its tokens in an etcd with the v2 API.

@@ -5,6 +5,7 @@
 //! | `KVORUM_SEED` | A number replaces the test's fixed seed, and `new` draws one |
 //! | `KVORUM_TEST_KEEP` | Keeps the logs and data of a failed test |
 //! | `KVORUM_TIMED` | Enforces the limits of [`TestContext::measure`] |
+//! | `CI` | `true` makes [`TestContext::skip`] fail the test |
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -111,6 +112,13 @@ impl TestContext {
     #[expect(clippy::print_stderr, reason = "the test runner captures it")]
     pub fn note(&self, text: &str) {
         eprintln!("{}: {text}", self.name);
+    }
+
+    /// Reports that the test cannot run, because this machine lacks a tool or a permission. Panics if `CI` is `true`.
+    pub fn skip(&self, reason: &str) {
+        let is_ci = std::env::var("CI").as_deref() == Ok("true");
+        assert!(!is_ci, "CI is true, so this test must run, but {reason}");
+        self.note(&format!("skipped: {reason}"));
     }
 
     /// Reports an elapsed time. Only `make timings`, which runs one test at a time, fails if Kvorum exceeds `limit`.

@@ -26,7 +26,7 @@ fn parent_chart(directory: &Path, defaults: &str) -> PathBuf {
 /// Returns the objects of the release `app`, or Helm's error. `defaults` replaces the parent's values.yaml.
 fn render_with(defaults: &str, overrides: &str) -> Result<Vec<Value>, String> {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    template(&parent_chart(directory.path(), defaults), overrides, "1.33.0")
+    template(&parent_chart(directory.path(), defaults), overrides, "1.31.0")
 }
 
 fn template(chart: &Path, overrides: &str, kubernetes: &str) -> Result<Vec<Value>, String> {
@@ -117,7 +117,7 @@ fn a_wrapper_chart_works_with_and_without_null_overrides() {
     let clusters = ["{}", "{livenessProbe: null, readinessProbe: null, pdb: null, volumePermissions: null}"]
         .map(|etcd| {
             fs::write(wrapper.join("values.yaml"), format!("parent: {{etcd: {etcd}}}")).unwrap();
-            find(&template(&wrapper, "{}", "1.33.0").unwrap(), "KvorumCluster").clone()
+            find(&template(&wrapper, "{}", "1.31.0").unwrap(), "KvorumCluster").clone()
         });
     assert_eq!(clusters[0], clusters[1]);
 }
@@ -137,7 +137,7 @@ fn the_notes_list_the_values_without_an_effect() {
     .unwrap();
     let overrides =
         "etcd: {disasterRecovery: {enabled: false, pvc: {size: 2Gi}}, extraEnvVars: [{name: BITNAMI_DEBUG}]}";
-    let objects = template(&parent, overrides, "1.33.0").unwrap();
+    let objects = template(&parent, overrides, "1.31.0").unwrap();
     let listed = find(&objects, "Notes")["text"].as_str().unwrap().split_once("no effect:\n").unwrap().1;
     let paths = listed.lines().flat_map(|line| line[2..].split_once(": ").unwrap().0.split(", "));
     let expected = [
@@ -161,8 +161,8 @@ fn parent_values_add_to_the_defaults() {
 fn a_dependency_refuses_an_old_kubernetes() {
     let directory = tempfile::tempdir().unwrap();
     let parent = parent_chart(directory.path(), "tests/charts/parent/values.yaml");
-    assert!(template(&parent, "{}", "1.32.9").unwrap_err().contains("Kubernetes is v1.32.9"));
-    template(&parent, "{}", "1.33.1-gke.100").unwrap();
+    assert!(template(&parent, "{}", "1.30.9").unwrap_err().contains("Kubernetes is v1.30.9"));
+    template(&parent, "{}", "1.31.1-gke.100").unwrap();
 }
 
 #[test]
@@ -387,7 +387,7 @@ fn on_openshift_the_platform_assigns_the_ids_and_permits_member_names() {
     for (mode, has_ids) in [("", false), ("auto", false), ("disabled", true)] {
         let mut helm = Command::new(kvorum_testkit::tools::tool("helm"));
         helm.arg("template").arg(root().join("charts/kvorum-etcd"));
-        helm.args(["--kube-version=1.33.0", "--api-versions=security.openshift.io/v1"]);
+        helm.args(["--kube-version=1.31.0", "--api-versions=security.openshift.io/v1"]);
         helm.arg("--set=podSecurityContext.fsGroup=1001,containerSecurityContext.runAsUser=1001");
         helm.arg(format!("--set=global.compatibility.openshift.adaptSecurityContext={mode}"));
         let text = String::from_utf8(helm.output().unwrap().stdout).unwrap();

@@ -2,6 +2,7 @@
 
 mod architecture;
 mod etcd_chart;
+mod gate;
 mod generated;
 mod imports;
 mod long_tests;

@@ -19,7 +19,10 @@ use super::{LIMIT, wrap};
 use crate::srv::Dns;
 
 /// Starts a DNS proxy that delays each query by `delay`, or drops it if that returns `None`.
-async fn faulty_proxy(upstream: SocketAddr, delay: fn(RecordType) -> Option<Duration>) -> SocketAddr {
+pub(super) async fn faulty_proxy(
+    upstream: SocketAddr,
+    delay: fn(RecordType) -> Option<Duration>,
+) -> SocketAddr {
     let socket = Arc::new(UdpSocket::bind("127.0.0.1:0").await.unwrap());
     let address = socket.local_addr().unwrap();
     tokio::spawn(async move {
@@ -102,7 +105,7 @@ fn running_members_see_changes_to_the_hosts_file() {
         // In a user namespace, root could not enter the private home directory of another user.
         let namespaces = if rustix::process::geteuid().is_root() { "-m" } else { "-rm" };
         if !std::process::Command::new("unshare").args([namespaces, "true"]).status().unwrap().success() {
-            return ctx.note("skipped: this user cannot create a mount namespace");
+            return ctx.skip("this user cannot create a mount namespace");
         }
         let dns = Dns::start().await;
         let (mut cluster, addresses) = named_cluster(ctx, dns.at);

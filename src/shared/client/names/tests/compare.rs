@@ -180,6 +180,8 @@ async fn compare(seed: u64) -> Vec<String> {
 #[tokio::test]
 async fn names_resolve_as_in_go() {
     if !unshare().arg("true").status().await.unwrap().success() {
+        let is_ci = std::env::var("CI").as_deref() == Ok("true");
+        assert!(!is_ci, "CI is true, so this test must run, but this user cannot create a mount namespace");
         return io::Write::write_all(
             &mut io::stderr(),
             b"skipped: this user cannot create a mount namespace\n",
