@@ -8,7 +8,8 @@
 //! #kvorum:require-auth
 //! ```
 //!
-//! The last line is optional; see [`CredentialHashes::REQUIRE_AUTH`].
+//! The last line is optional; see [`CredentialHashes::REQUIRE_AUTH`]. After a restore, the operator also adds
+//! [`CredentialHashes::DECLARED_USERS`].
 //!
 //! Both sides reread their file, so a token can be replaced without a restart.
 
@@ -115,6 +116,7 @@ pub enum CredentialCheck {
 struct HashTable {
     entries: Arc<[(ServiceRole, String)]>,
     requires_auth: bool,
+    declared_users: Option<Arc<[String]>>,
 }
 
 /// The service credentials that a member accepts.
@@ -126,6 +128,30 @@ impl CredentialHashes {
     /// because Kvorum 0.2 rejects a file with any other unknown line.
     #[doc(hidden)]
     pub const REQUIRE_AUTH: &str = "#kvorum:require-auth";
+
+    /// Begins the line that lists the users of `spec.auth`. A member then refuses the other users that the operator once
+    /// created. Kvorum 0.5 takes it for a comment, but would reject an unknown `#kvorum:` line.
+    #[doc(hidden)]
+    pub const DECLARED_USERS: &str = "#kvorum.dev/declared-users";
+
+    /// Returns the line [`Self::DECLARED_USERS`]. The names are hashed, because they may contain any character.
+    #[doc(hidden)]
+    pub fn declared_users_line(names: &[&str]) -> String {
+        let hashes = Vec::from_iter(names.iter().map(|name| hash(name.as_bytes())));
+        format!("{} {}\n", Self::DECLARED_USERS, hashes.join(" "))
+    }
+
+    /// Returns whether the file has the line [`Self::DECLARED_USERS`].
+    #[doc(hidden)]
+    pub fn lists_users(&self) -> bool {
+        self.0.current().declared_users.is_some()
+    }
+
+    /// Returns whether the file lists users, and this is not one of them.
+    #[doc(hidden)]
+    pub fn omits_user(&self, name: &str) -> bool {
+        self.0.current().declared_users.is_some_and(|users| !users.contains(&hash(name.as_bytes())))
+    }
 
     /// # Errors
     /// If the file cannot be read, is malformed or lists no credential.
@@ -205,7 +231,9 @@ fn parse_hashes(text: &str) -> Result<HashTable, String> {
     if table.is_empty() {
         return Err("the file lists no credential; add a line `operator sha256:HEX`".to_owned());
     }
-    Ok(HashTable { entries: table.into(), requires_auth })
+    let declared = text.lines().find_map(|line| line.strip_prefix(CredentialHashes::DECLARED_USERS));
+    let declared_users = declared.map(|hashes| hashes.split_whitespace().map(str::to_owned).collect());
+    Ok(HashTable { entries: table.into(), requires_auth, declared_users })
 }
 
 /// Returns whether a comment contains the directive, or consists of `require-auth`, with up to two typos. Only letters

@@ -155,6 +155,15 @@ pub const MEMBERSHIP_HEADER: &str = "kvorum-membership";
 /// managed refuse changes without it.
 pub const MANAGER_HEADER: &str = "kvorum-manager";
 
+/// A role that no user has. Its permissions name the users and roles that the operator manages, so a backup carries
+/// that list with them.
+#[doc(hidden)]
+pub const MANAGED_ROLE: &str = "kvorum.dev/managed";
+
+/// Precedes the name of a user in a key of [`MANAGED_ROLE`].
+#[doc(hidden)]
+pub const MANAGED_USER_PREFIX: &str = "kvorum.dev/user/";
+
 /// Where to listen for `address`: the first of these that the machine has. `0.0.0.0` and `[::]` both mean all of its
 /// addresses, as in Go and so in etcd: the socket of the latter takes IPv4 as well.
 pub fn to_listen_on(address: SocketAddr) -> Vec<SocketAddr> {

@@ -50,6 +50,31 @@ async fn assert_ends<A: std::fmt::Debug>(responses: &mut Streaming<A>) {
 }
 
 #[test]
+fn a_list_of_declared_users_shuts_out_only_the_others_that_the_operator_created() {
+    kvorum_test(LIMIT, async |ctx| {
+        let file = ctx.dir().join("hashes");
+        let declare = |users| fs::write(&file, hashes(false) + &CredentialHashes::declared_users_line(users));
+        declare(&["other"]).unwrap();
+        let flag = format!("--kvorum-service-credentials-file={}", file.display());
+        let (member, _) = super::start_with_auth(ctx, &[&flag]).await;
+        let anonymous = Caller::anonymous(&member.client_url);
+        let app = anonymous.log_in("app").await;
+        app.put("app/key").await.unwrap();
+
+        let root = anonymous.log_in("root").await;
+        root.call("RoleAdd", json!({"name": "kvorum.dev/managed"})).await.unwrap();
+        let mark = json!({"name": "kvorum.dev/managed", "perm": {"key": base64("kvorum.dev/user/app")}});
+        root.call("RoleGrantPermission", mark).await.unwrap();
+        assert_eq!(app.put("app/key").await.unwrap_err(), super::DENIED);
+        let login = anonymous.call("Authenticate", json!({"name": "app", "password": super::PASSWORD})).await;
+        assert!(login.unwrap_err().contains("authentication failed"));
+
+        declare(&["other", "app"]).unwrap();
+        until("the file to be reloaded", WAIT_TIMEOUT, async || app.put("app/key").await).await;
+    });
+}
+
+#[test]
 fn a_member_that_requires_auth_serves_only_service_credentials_until_it_is_enabled() {
     kvorum_test(LIMIT, async |ctx| {
         let file = ctx.dir().join("hashes");

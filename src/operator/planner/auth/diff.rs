@@ -25,7 +25,7 @@ impl KeyRange {
 }
 
 /// A key in [`MANAGED_ROLE`] is one of these, followed by a name.
-const USER_MARK: &str = "kvorum.dev/user/";
+const USER_MARK: &str = kvorum_core::types::MANAGED_USER_PREFIX;
 const ROLE_MARK: &str = "kvorum.dev/role/";
 
 /// Returns the names that the store marks as managed.

@@ -12,6 +12,7 @@ mod status;
 mod tests;
 
 use kvorum_api::{AuthMethod, AuthSpec, AuthUser, KvorumClusterSpec, PasswordSecretRef};
+pub use kvorum_core::types::MANAGED_ROLE;
 
 pub use self::diff::{Change, diff};
 pub use self::status::obsolete_secrets;
@@ -23,9 +24,6 @@ pub use crate::settings::spec_needs_credentials;
 
 /// The name of the built-in user and of its role.
 pub const ROOT: &str = "root";
-
-/// A role that no user has. Its permissions name the managed users and roles, so a backup carries that list with them.
-pub const MANAGED_ROLE: &str = "kvorum.dev/managed";
 
 /// The key of the operator's token in the credentials Secret.
 pub const OPERATOR_KEY: &str = "operator";
@@ -132,6 +130,22 @@ pub fn is_required(observed: &Observed, stored: Option<bool>) -> bool {
     let is_serving =
         observed.cluster_id().is_some() && !observed.processes.is_empty() && !observed.awaits_import();
     observed.spec.auth.is_some() && (was_required || is_enabled || !is_serving)
+}
+
+/// Returns the users of the spec, while members must refuse the others that the operator once created.
+///
+/// A restore, a recovery or an adoption can bring those back. The list is written before its members start, and stays
+/// until the auth store is synced. It is absent otherwise, because a new user must wait for the kubelet to update it.
+pub fn users_to_admit(observed: &Observed, was_listed: bool, is_synced: bool) -> Option<Vec<&str>> {
+    // The users of a migration's source apply until it is finished.
+    let is_migrating =
+        observed.spec.bootstrap.migrate.is_some() && (observed.awaits_import() || observed.has_way_back());
+    let spec = observed.spec.auth.as_ref().filter(|_| !is_migrating)?;
+    let may_rewind = observed.awaits_import()
+        || !observed.previous_volumes().is_empty()
+        || observed.status.recovery.as_ref().is_some_and(|recovery| recovery.plan.is_some());
+    (may_rewind || was_listed && !is_synced)
+        .then(|| spec.users.iter().map(|user| user.name.as_str()).collect())
 }
 
 /// Returns whether members deny the operator's requests and no leader reports on their health.

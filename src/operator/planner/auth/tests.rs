@@ -303,3 +303,23 @@ fn invalid_declarations_are_rejected() {
         assert!(error.contains(expected), "{auth}: {error}");
     }
 }
+
+#[test]
+fn members_get_the_declared_users_from_before_older_data_serves_until_it_is_synced() {
+    let app = Some(vec!["app"]);
+    let running = cluster();
+    assert_eq!(users_to_admit(&running, false, false), None);
+    assert_eq!(users_to_admit(&running, true, false), app);
+    assert_eq!(users_to_admit(&running, true, true), None);
+
+    let mut adopting = cluster();
+    adopting.cluster.uid = "recreated".to_owned();
+    assert_eq!(users_to_admit(&adopting, false, true), app);
+
+    let mut new = Observed { spec: running.spec.clone(), ..Observed::empty() };
+    assert_eq!(users_to_admit(&new, false, false), None);
+    new.spec.bootstrap = crate::fixtures::bootstrap(json!({"restore": {"backup": "nightly"}}));
+    assert_eq!(users_to_admit(&new, false, false), app);
+    new.spec.bootstrap = crate::fixtures::bootstrap(json!({"migrate": {"endpoints": ["http://etcd:2379"]}}));
+    assert_eq!(users_to_admit(&new, false, false), None);
+}

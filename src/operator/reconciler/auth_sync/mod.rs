@@ -84,9 +84,15 @@ impl<P: Platform> AuthSync<'_, P> {
     }
 
     /// Creates or repairs the credentials Secret.
-    pub(crate) async fn sync_credential(&self, observed: &Observed) -> Result<(), String> {
+    pub(crate) async fn sync_credential(
+        &self,
+        observed: &Observed,
+        status: Option<&pb::AuthStatusResponse>,
+    ) -> Result<(), String> {
+        let store = status.and_then(|status| self.view(status, observed).store);
+        let is_synced = store.is_some_and(|store| changes(observed, &store).is_empty());
         match auth::uses_credentials(observed) && !observed.deleting {
-            true => self.ensure_credential(observed).await,
+            true => self.ensure_credential(observed, is_synced).await,
             false => Ok(()),
         }
     }

@@ -33,12 +33,20 @@ impl<P: Platform> AuthSync<'_, P> {
         Some(text(&secret.data, OPERATOR_KEY).trim().to_owned())
     }
 
-    pub(super) async fn ensure_credential(&self, observed: &Observed) -> Result<(), String> {
+    pub(super) async fn ensure_credential(&self, observed: &Observed, is_synced: bool) -> Result<(), String> {
         let name = auth::credentials_secret_name(&observed.cluster.name);
         let complete = |data: &mut SecretData| {
             let is_stored = text(data, HASHES_KEY).lines().any(|line| line == CredentialHashes::REQUIRE_AUTH);
             let stored = data.contains_key(HASHES_KEY).then_some(is_stored);
+            let mut lines = text(data, HASHES_KEY).split_inclusive('\n');
+            let listed = lines.find(|line| line.starts_with(CredentialHashes::DECLARED_USERS));
+            let users = match observed.spec.paused {
+                true => listed.map(str::to_owned),
+                false => auth::users_to_admit(observed, listed.is_some(), is_synced)
+                    .map(|names| CredentialHashes::declared_users_line(&names)),
+            };
             complete_credentials(data, auth::is_required(observed, stored));
+            data.entry(HASHES_KEY.to_owned()).or_default().extend(users.unwrap_or_default().bytes());
         };
         self.ensure_secret(observed, &name, complete).await.map(drop)
     }

@@ -55,8 +55,9 @@ impl Secrets {
         certificates: &Certificates,
         auth: &AuthSync<'_, P>,
         observed: &Observed,
+        auth_status: Option<&AuthStatusResponse>,
     ) -> Self {
-        let credential_error = auth.sync_credential(observed).await.err();
+        let credential_error = auth.sync_credential(observed, auth_status).await.err();
         let tls = Box::pin(certificates.sync(auth.platform, auth.tenure, auth.members, observed)).await;
         let password_errors = match spec_errors(observed).is_empty() {
             true => Some(auth.sync_passwords(observed).await),

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use kvorum_client::{KeyHash, ServiceRole};
+use kvorum_client::{CredentialHashes, KeyHash, ServiceRole};
 use kvorum_core::reason::{REASON_HEADER, ReasonCode};
 use kvorum_state::apply::{Command, State};
 use kvorum_state::auth::{AuthError, AuthStore, Identity, Policy, ROOT, Session};
 use tonic::Status;
 
 use super::jwt::Claims;
+use super::removed_users::is_removed;
 use super::{Guarded, auth_status, unix_time};
 use crate::rpc::observe::Principal;
 use crate::rpc::shares::Share;
@@ -56,6 +57,7 @@ pub(in crate::rpc) struct Caller {
     proof: Proof,
     /// Whether the member has service credentials.
     verifies_operator: bool,
+    user_list: Option<CredentialHashes>,
     pub(in crate::rpc) share: Share,
 }
 
@@ -65,9 +67,10 @@ impl Caller {
         credentials: Credentials,
         proof: Proof,
         verifies_operator: bool,
+        user_list: Option<CredentialHashes>,
         share: Share,
     ) -> Caller {
-        Caller { state, credentials, proof, verifies_operator, share }
+        Caller { state, credentials, proof, verifies_operator, user_list, share }
     }
 
     /// Records that the caller's user reads or writes keys, so that the writes of other users leave it a share.
@@ -121,7 +124,10 @@ impl Caller {
             _ if !store.is_enabled() => Err(status::auth_pending()),
             _ => self
                 .identify(&store)
-                .and_then(|(user, revision)| request.check(&Policy::new(&store, &self.state, user, revision)))
+                .and_then(|(user, revision)| match is_removed(self.user_list.as_ref(), &store, user) {
+                    true => Err(AuthError::PermissionDenied),
+                    false => request.check(&Policy::new(&store, &self.state, user, revision)),
+                })
                 .map_err(auth_status),
         }
     }

@@ -6,6 +6,7 @@ use kvorum_state::auth::{AuthCommand, AuthError, Login};
 use tonic::Status;
 
 use super::options::TokenKind;
+use super::removed_users::is_removed;
 use super::{Access, auth_status, simple_token, unix_time};
 use crate::rpc::status;
 
@@ -43,7 +44,9 @@ impl Access {
         let verified_hash = self.verify_password(user, password).await?;
         for _ in 0..MAX_LOGIN_ATTEMPTS {
             let store = self.inner.state.auth();
-            if *store.password_hash(user).map_err(auth_status)? != verified_hash {
+            if *store.password_hash(user).map_err(auth_status)? != verified_hash
+                || is_removed(self.user_list(), &store, user)
+            {
                 return Err(auth_status(AuthError::AuthFailed));
             }
             let (user, revision) = (user.to_owned(), store.revision());

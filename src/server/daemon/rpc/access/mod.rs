@@ -15,11 +15,13 @@ mod jwt;
 mod jwt_keys;
 mod login;
 mod options;
+mod removed_users;
 mod rules;
 mod simple_token;
 mod subscription;
 mod workers;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -75,6 +77,8 @@ struct Inner {
     accounts: Accounts,
     /// Follows [`kvorum_state::auth::Enforcement::generation`].
     generations: watch::Sender<u64>,
+    /// Whether the service credentials file lists users. Otherwise requests need not lock it.
+    lists_users: AtomicBool,
     // The queues are separate so that a flood of logins delays only other logins.
     logins: Workers,
     new_passwords: Workers,
@@ -93,6 +97,7 @@ impl Access {
             state,
             started: clock.now(),
             generations: watch::Sender::new(0),
+            lists_users: AtomicBool::new(false),
             clock: clock.clone(),
             logins: Workers::new(half_of_cpus),
             new_passwords: Workers::new(1),
@@ -119,8 +124,18 @@ impl Access {
             credentials,
             proof,
             service.is_some(),
+            self.user_list().cloned(),
             self.share(headers, extensions),
         )
+    }
+
+    /// Returns the service credentials file if it lists the declared users.
+    fn user_list(&self) -> Option<&CredentialHashes> {
+        self.inner
+            .options
+            .service_credentials
+            .as_ref()
+            .filter(|_| self.inner.lists_users.load(Ordering::Relaxed))
     }
 
     async fn user_credentials(&self, headers: &HeaderMap, extensions: &Extensions) -> Credentials {
@@ -224,8 +239,9 @@ impl Access {
 impl Inner {
     fn reload_requirement(&self) {
         let enforcement = self.state.auth_enforcement();
-        let is_required =
-            self.options.service_credentials.as_ref().is_some_and(CredentialHashes::requires_auth);
+        let file = self.options.service_credentials.as_ref();
+        self.lists_users.store(file.is_some_and(CredentialHashes::lists_users), Ordering::Relaxed);
+        let is_required = file.is_some_and(CredentialHashes::requires_auth);
         enforcement.set_required(is_required, || self.state.auth().is_enabled());
         let generation = enforcement.generation();
         self.generations.send_if_modified(|known| std::mem::replace(known, generation) != generation);
