@@ -44,7 +44,7 @@ impl TenantSync {
         observed: &Observed,
         auth: Option<&pb::AuthStatusResponse>,
     ) -> TenantsView {
-        let Some(Ok(leader)) = tenants::is_managed(observed).then(|| members.leader(observed)) else {
+        let Some(Ok(leader)) = tenants::may_exist(observed).then(|| members.leader(observed)) else {
             return TenantsView::default();
         };
         let listed = leader.call(&kvorumpb::TenantListRequest::default()).await;
@@ -69,7 +69,7 @@ impl TenantSync {
             *self.error.lock() = None;
             return Duration::MAX;
         }
-        let (Ok(leader), Some(stored)) = (members.leader(observed), &observed.tenants.stored) else {
+        let (Ok(leader), Some(_)) = (members.leader(observed), &observed.tenants.stored) else {
             return if observed.spec.hibernate { Duration::MAX } else { RETRY_DELAY };
         };
         let converge = async {
@@ -77,7 +77,7 @@ impl TenantSync {
                 .roles(&leader, observed)
                 .await
                 .map_err(|error| PlatformError::new("read the roles", error))?;
-            let diff = tenants::diff(&observed.spec.tenants.clone().unwrap_or_default(), &roles, stored);
+            let diff = tenants::diff_with_roles(observed, &roles).unwrap_or_default();
             apply_all(&leader, tenure, observed, diff.changes).await
         };
         let result = converge.await;

@@ -292,3 +292,64 @@ fn tenants_are_adopted_enforced_restored_and_removed_without_a_restart() {
         local.stop().await;
     });
 }
+
+#[test]
+fn a_removed_user_never_logs_in_after_a_restore() {
+    kvorum_test(LIMIT, async |ctx| {
+        let mut source = LocalCluster::start_ready(ctx, "{replicas: 1, auth: {users: [{name: gone}]}}").await;
+        let login = json!({"name": "gone", "password": read_secret(&source, "db-user-gone/password")});
+        let root = read_secret(&source, "db-root/password");
+        let flags = format!("--endpoints={} --user=root:{root}", source.client_url(0));
+        shell(ctx, &format!("'{}' {flags} snapshot save source.db", program("kvorumctl"))).await;
+        source.stop().await;
+
+        let restore = json!({"directory": ctx.dir(), "snapshot": "source.db"});
+        let mut local = LocalCluster::named(ctx, "restored");
+        local.write(&json!({"replicas": 1, "auth": {}, "bootstrap": {"restore": restore}}).to_string());
+        local.start();
+        let has_list = || read_secret(&local, "db-credentials/hashes").contains("declared-users");
+        local.until("the member to start", async || holds(!local.processes().is_empty(), ())).await;
+        assert!(has_list());
+        local.until("the cluster", async || holds(local.status()?.cluster_id.is_some(), ())).await;
+        let anonymous = Caller::anonymous(&local.client_url(0));
+        local
+            .until("the list to be withdrawn", async || {
+                let error = anonymous.call("Authenticate", login.clone()).await.unwrap_err();
+                holds(!has_list(), error)
+            })
+            .await;
+        let root = log_in(&local, "root", "db-root").await;
+        assert_eq!(root.call("UserList", json!({})).await.unwrap()["users"], json!(["root"]));
+        local.stop().await;
+    });
+}
+
+#[test]
+fn tenant_limits_that_a_new_resource_finds_are_reported_and_kept() {
+    use kvorum::api::ConditionReason::TenantsApplied;
+    use kvorum::api::ConditionType::TenantsReady;
+    kvorum_test(LIMIT, async |ctx| {
+        let spec = |tenants: &str| {
+            format!("{{replicas: 1, autoCompaction: {{retention: 5m}}, auth: {{{ROLES}}}, {tenants}}}")
+        };
+        let mut local =
+            LocalCluster::start_ready(ctx, &spec("tenants: {roles: [{name: app, quota: 4Mi}]}")).await;
+        local.wait_for_condition(TenantsReady, True, TenantsApplied).await;
+        local.stop().await;
+        fs::remove_file(local.dir.join("status.json")).unwrap();
+        local.write(&spec(""));
+        local.start();
+        let is_reported =
+            || Ok::<_, String>(format!("{:?}", local.status()?.pending_changes).contains("does not declare"));
+        local.until("the report", async || holds(is_reported()?, ())).await;
+
+        local.apply(&spec("tenants: {}"), 1).await;
+        local.wait_for_condition(TenantsReady, True, TenantsApplied).await;
+        let root = log_in(&local, "root", "db-root").await;
+        let listed = root.call("Tenants/List", json!({})).await.unwrap();
+        assert_eq!(listed["tenants"][0]["tenant"]["quotaBytes"], "4194304");
+        root.call("Tenants/Remove", json!({"name": "app"})).await.unwrap();
+        local.until("the report to end", async || holds(!is_reported()?, ())).await;
+        local.stop().await;
+    });
+}

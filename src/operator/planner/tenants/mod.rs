@@ -1,7 +1,10 @@
 //! Decisions about `spec.tenants`, and the conditions TenantsReady and TenantPressure. Neither affects Ready.
 //!
 //! The cluster marks the tenants that the operator has set, and [`diff()`] removes no others. TenantsReady is published
-//! before the first tenant is set and stays until the last one is removed, so a cluster without it is never asked.
+//! before the first tenant is set and stays until the last one is removed.
+//!
+//! Adopted volumes can hold marked tenants that this resource has never declared. These *inherited* tenants are kept,
+//! and reported in `status.pendingChanges`. TenantsReady cannot report them, because it allows their removal.
 
 mod diff;
 #[cfg(test)]
@@ -24,6 +27,8 @@ pub use crate::observed::tenants::{StoredTenant, TenantLimits, TenantsView, Writ
 #[doc(hidden)]
 pub const NOT_IMPORTED: &str = "if the source had tenant limits that are not in spec.tenants, set them again";
 
+pub(crate) const FIELD: &str = "spec.tenants";
+
 const PRESSURE_PERCENT: u64 = 80;
 /// The tenants or roles that a message names.
 const NAMED_MAX: usize = 5;
@@ -35,6 +40,12 @@ pub fn is_managed(observed: &Observed) -> bool {
         && !observed.deleting
 }
 
+/// Returns whether to list the tenants. Any cluster with auth may have inherited some.
+pub fn may_exist(observed: &Observed) -> bool {
+    let has_auth = crate::auth::is_managed(observed) || reported_inherited(observed).is_some();
+    is_managed(observed) || has_auth && cluster_level(observed) >= Some(FEATURE_LEVEL) && !observed.deleting
+}
+
 /// Returns whether the operator may change the tenants now.
 pub fn may_sync(observed: &Observed) -> bool {
     is_managed(observed) && !observed.spec.paused && !observed.awaits_import()
@@ -42,10 +53,52 @@ pub fn may_sync(observed: &Observed) -> bool {
 
 /// Returns `None` if the tenants or the roles must be read first.
 pub fn observed_diff(observed: &Observed) -> Option<Diff> {
-    let TenantsView { stored, roles, .. } = &observed.tenants;
-    Some(match &observed.spec.tenants {
-        Some(spec) => diff(spec, roles.as_ref()?, stored.as_ref()?),
-        None => diff(&Default::default(), &Default::default(), stored.as_ref()?),
+    match &observed.spec.tenants {
+        Some(_) => diff_with_roles(observed, observed.tenants.roles.as_ref()?),
+        None => diff_with_roles(observed, &WritableRanges::new()),
+    }
+}
+
+/// Returns `None` if the tenants were not listed. An inherited tenant counts as one that was set by hand.
+pub fn diff_with_roles(observed: &Observed, roles: &WritableRanges) -> Option<Diff> {
+    let mut stored = observed.tenants.stored.clone()?;
+    for name in inherited(observed) {
+        stored.get_mut(name)?.is_managed = false;
+    }
+    Some(diff(&observed.spec.tenants.clone().unwrap_or_default(), roles, &stored))
+}
+
+/// Returns the marked tenants that the spec lacks, unless an edit of this resource has removed them. `defaults` declares
+/// every role. While any tenant is reported as inherited, the two cases cannot be distinguished, so all are kept.
+fn inherited(observed: &Observed) -> Vec<&String> {
+    let were_removed =
+        observed.generation > 1 && published(observed).is_some() && reported_inherited(observed).is_none();
+    let is_declared = |name: &String| {
+        let spec = observed.spec.tenants.as_ref();
+        spec.is_some_and(|spec| spec.defaults.is_some() || spec.roles.iter().any(|role| role.name == *name))
+    };
+    let marked = observed.tenants.stored.iter().flatten().filter(|(_, tenant)| tenant.is_managed);
+    marked.map(|(name, _)| name).filter(|name| !were_removed && !is_declared(name)).collect()
+}
+
+fn reported_inherited(observed: &Observed) -> Option<&String> {
+    observed.status.pending_changes.iter().find(|change| change.field == FIELD)?.because.as_ref()
+}
+
+/// Returns the message about inherited tenants. The last one stands until a leader has listed the tenants.
+pub(crate) fn describe_inherited(observed: &Observed) -> Option<String> {
+    if observed.tenants.stored.is_none() {
+        return reported_inherited(observed).cloned();
+    }
+    let names = Vec::from_iter(inherited(observed).iter().map(|name| format!("{name:?}")));
+    (!names.is_empty()).then(|| {
+        format!(
+            "the data has tenant limits that the spec does not declare ({}), and they still apply; list each tenant in \
+             spec.tenants.roles, or run `kubectl kvorum ctl {} -n {} -- tenant remove NAME`",
+            list(&names),
+            observed.cluster.name,
+            observed.cluster.namespace
+        )
     })
 }
 
@@ -57,7 +110,9 @@ pub(crate) fn conditions(observed: &Observed) -> Vec<(ConditionType, Verdict)> {
     let diff = observed_diff(observed);
     let is_applied = diff.as_ref().is_some_and(|diff| diff.changes.is_empty());
     if observed.spec.tenants.is_none() && (is_applied || !is_managed(observed)) {
-        return Vec::new();
+        let pressure =
+            describe_inherited(observed).map(|_| (ConditionType::TenantPressure, pressure(observed)));
+        return Vec::from_iter(pressure);
     }
     vec![
         (ConditionType::TenantsReady, readiness(observed, diff)),

@@ -151,3 +151,40 @@ fn a_tenant_that_a_restore_would_lose_is_reported_until_the_spec_lists_it() {
     let diff = converge(table, &json!({"roles": [{"name": "a"}]}), "a=/a/");
     assert_eq!(settled(&diff, table).reason, Reason::TenantsApplied);
 }
+
+#[test]
+fn inherited_tenants_are_reported_and_kept_until_the_spec_has_declared_them() {
+    let declare = |names: &[&str]| {
+        let roles = Vec::from_iter(names.iter().map(|name| json!({"name": name})));
+        let tenants = (!names.is_empty()).then(|| json!({"roles": roles}));
+        crate::fixtures::spec(json!({"auth": {}, "autoCompaction": {"retention": "5m"}, "tenants": tenants}))
+    };
+    let stored = Table::from(["a", "b"].map(|name| {
+        let limits = TenantLimits { prefix: name.into(), ..Default::default() };
+        (name.to_owned(), StoredTenant { limits, is_managed: true, ..Default::default() })
+    }));
+    for first in [&[][..], &["a"]] {
+        let mut observed = look(&[]);
+        observed.status.feature_level = FEATURE_LEVEL.0.try_into().ok();
+        let edits = [
+            (first, true, 0),
+            (&["a"], true, 0),
+            (&[], true, 0),
+            (&["a", "b"], false, 0),
+            (&["a"], false, 1),
+        ];
+        for ((names, is_reported, removals), generation) in edits.into_iter().zip(1..) {
+            observed.spec = declare(names);
+            observed.generation = generation;
+            // The first reconcile finds no leader.
+            for listed in [None, Some(stored.clone())] {
+                observed.tenants.stored = listed;
+                observed.status = crate::report::tests::told_of(&observed).status;
+            }
+            assert!(may_exist(&observed));
+            assert_eq!(reported_inherited(&observed).is_some(), is_reported, "{names:?}");
+            assert_eq!(published(&observed).is_some(), !names.is_empty());
+            assert_eq!(diff_with_roles(&observed, &WritableRanges::new()).unwrap().changes.len(), removals);
+        }
+    }
+}
