@@ -156,6 +156,12 @@ fn a_learner_is_promoted_only_once_the_data_fits_its_quota() {
             holds(error.contains("its space quota is 900000 bytes"), &error)
         })
         .await;
+        let operator = client.clone().as_manager();
+        until("the refusal of the operator", WAIT_TIMEOUT, async || {
+            let error = operator.promote_member(learner, None).await.unwrap_err().to_string();
+            holds(error.contains("its space quota is 900000 bytes"), &error)
+        })
+        .await;
         cluster.put("key", "1").await;
 
         cluster.members[3].kill();

@@ -32,6 +32,7 @@ mod http;
 mod leadership;
 mod leases;
 mod life;
+mod limits;
 mod lost_files;
 mod membership;
 mod metrics;

@@ -29,6 +29,7 @@ const SCENARIOS: &[(&str, &str, Scene)] = &[
     ("outages", "operator-upgraded", operators::upgraded),
     ("outages", "api-server-away", mishaps::api_server_away),
     ("outages", "dns-away", mishaps::dns_away),
+    ("outages", "without-dns", crate::hints::without_dns),
     ("outages", "upgrade-halts", mishaps::upgrade_halts),
     ("outages", "clock-turned", mishaps::clock_turned),
     ("basics", "wrong-specs", scenes::wrong_specs),

@@ -383,7 +383,7 @@ fn nobody_else_goes(stage: &Stage, waiting: &str) -> Result<()> {
 pub(crate) fn wrong_specs(stage: &Stage) -> Result<()> {
     let before = stage.objects("pods")?;
     let cases = [
-        ("replicas: 0", vec!["replicas", "greater than or equal to 1"]),
+        ("replicas: 0", vec!["replicas", "greater than or equal to 1", "set spec.hibernate to true"]),
         (
             "timing: {heartbeatIntervalMs: 100, electionTimeoutMs: 499}",
             vec!["electionTimeoutMs is 499", "500 or more"],

@@ -35,6 +35,10 @@ pub const RESERVED_FLAGS: &[&str] = &[
 /// The explanation for a rejected reserved flag or variable.
 pub const RESERVED_HINT: &str = "the operator manages this setting; remove it";
 
+/// What to do instead of scaling to zero.
+#[doc(hidden)]
+pub const ZERO_REPLICAS_HINT: &str = "to stop all members and keep their data, set spec.hibernate to true";
+
 /// Flags that enable TLS. The server accepts them with `http` URLs, but they then protect nothing.
 const TLS_FLAGS: &[&str] = &[
     "cert-file",
@@ -86,6 +90,7 @@ pub(crate) fn add_rules(root: &mut JSONSchemaProps) {
         (&[][..], vec![shrink_rule()]),
         (&[], auth_rules()),
         (&[], source_rules()),
+        (&["spec", "replicas"], vec![zero_replicas_rule()]),
         (&["spec", "storage"], vec![growth_rule(), direction_rule()]),
         (&["spec", "storage", "size"], vec![minimum_size_rule()]),
         (&["spec", "pod", "extraArgs"], flag_rules(RESERVED_FLAGS, RESERVED_HINT)),
@@ -138,6 +143,11 @@ fn shrink_rule() -> ValidationRule {
          replace them'.format([self.spec.storage.size, oldSelf.status.provisionedSize])",
     );
     ValidationRule { field_path: Some(".spec.storage.size".to_owned()), ..rule }
+}
+
+/// The schema's minimum refuses zero too, but cannot say what to do.
+fn zero_replicas_rule() -> ValidationRule {
+    rule("self != 0", format!("'spec.replicas is 0: {ZERO_REPLICAS_HINT}'"))
 }
 
 fn direction_rule() -> ValidationRule {

@@ -1,4 +1,4 @@
-//! `status.capacity`: the limit at which the cluster would first refuse puts.
+//! `status.capacity` and `status.memory`: the limits at which the cluster would refuse puts.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
@@ -44,4 +44,19 @@ pub enum CapacityTrend {
     Unknown,
     Steady,
     Growing,
+}
+
+/// Approximate size of the key index, and the memory limit that the voters run with.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct MemoryStatus {
+    /// Size of the key index, in bytes.
+    pub index_bytes: i64,
+
+    /// Size at which the index stops puts, in bytes.
+    pub index_limit_bytes: i64,
+
+    /// Memory limit, in bytes. Absent if the spec sets none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limit_bytes: Option<i64>,
 }

@@ -156,8 +156,7 @@ pub struct KvorumClusterSpec {
     pub tenants: Option<crate::TenantsSpec>,
 
     /// Makes each member record writes and administrative calls on its standard output, as JSON and without
-    /// values or secrets. A new cluster starts recording after its first rolling
-    /// update. Defaults to false. Changing it triggers a rolling update.
+    /// values or secrets. Defaults to false. Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub audit_log: bool,
 
@@ -331,7 +330,8 @@ pub struct Storage {
 
     /// Space quota for keys and their history, as a quantity from `1Mi` to half of `size`. The
     /// `QuotaPressure` condition warns at 80%, and the cluster rejects puts at 100%. Defaults to a value
-    /// derived from `size`: 2Gi for 5Gi. Changing it triggers a rolling update.
+    /// derived from `size`: 2Gi for 5Gi. A lower quota waits until the data takes less than 70% of it.
+    /// Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
         length(min = 1, max = 20),

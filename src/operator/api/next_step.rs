@@ -82,6 +82,10 @@ pub enum NextAction {
     RestoreOrDiscard,
     /// Decide on `status.pendingConfirmation`.
     Confirm,
+    /// Raise or revert a lower quota or memory limit that the data does not fit.
+    FixLimit,
+    /// Correct `spec.leader.preferredZones`, or let a member run there.
+    FixLeaderZone,
 }
 
 impl NextAction {
@@ -97,6 +101,8 @@ impl NextAction {
             Self::FixBootstrap | Self::RecreateCluster => "docs/operations/discovery-fails.md",
             Self::FixSource => "docs/operator/restore.md",
             Self::FixVolumes => "docs/operator/scale.md",
+            Self::FixLimit => "docs/operator/limits.md#lower-a-limit",
+            Self::FixLeaderZone => "docs/operations/placement.md#keep-the-leader-near-its-clients",
             Self::ChooseCluster | Self::RemoveMembers => "docs/operations/membership-drift.md",
             Self::RemoveVolume => "docs/operator/delete-cluster.md",
             Self::ReplaceMember => "docs/operator/replace-member.md",

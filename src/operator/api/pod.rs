@@ -16,7 +16,8 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "camelCase")]
 pub struct PodSettings {
     /// CPU and memory requests and limits of each member. Write half a CPU as `500m` or `"0.5"`, because
-    /// unquoted fractions are rejected. Changing it triggers a rolling update.
+    /// unquoted fractions are rejected. A lower memory limit waits until the key index fits it.
+    /// Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
 

@@ -125,6 +125,11 @@ pub struct KvorumClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<StorageStatus>,
 
+    /// Largest key index and lowest memory limit of the voters. Updated when the index has changed by 10%, and absent
+    /// below 1 MiB.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory: Option<crate::MemoryStatus>,
+
     /// State of `spec.storage.autoGrow`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auto_grow: Option<crate::AutoGrowStatus>,
@@ -473,6 +478,14 @@ pub struct PendingChange {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub because: Option<String>,
+}
+
+impl PendingChange {
+    /// Returns the message for a change that is blocked.
+    #[doc(hidden)]
+    pub fn describe_blocked(&self) -> Option<String> {
+        Some(format!("cannot apply {}: {}", self.field, self.because.as_ref()?))
+    }
 }
 
 /// A member that failed and was replaced.

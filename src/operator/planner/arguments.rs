@@ -5,6 +5,7 @@ use kvorum_api::{AutoCompactionMode, KvorumClusterSpec, MembershipMode};
 use kvorum_core::flags::GoDuration;
 
 use super::names::{Addressing, with_scheme};
+use super::overrides::{is_flag, is_variable};
 use super::settings::TlsMode;
 use super::step::{Birth, Launch, Way};
 
@@ -48,7 +49,6 @@ pub fn arguments(
     let quota = spec.storage.quota.as_deref().and_then(crate::validate::bytes).map(|bytes| bytes as u64);
     let quota = quota.or(place.quota_bytes).filter(|_| !names(spec, &["quota-backend-bytes"]));
     let compare = Some(spec.corruption_check.interval_seconds).filter(|seconds| *seconds > 0);
-    let audits = launch.settings.has_audit_log() && !names(spec, &["kvorum-audit-log"]);
     // At etcd's 10 minutes, idle watches fall behind the compaction. This is no `Settings` field, so it restarts no Pod.
     let has_progress =
         names(spec, &["watch-progress-notify-interval", "experimental-watch-progress-notify-interval"]);
@@ -72,7 +72,6 @@ pub fn arguments(
         ("auto-compaction-retention", Some(GoDuration::days_to_hours(&spec.auto_compaction.retention))),
         ("watch-progress-notify-interval", (!has_progress).then(|| "5s".to_owned())),
         ("kvorum-corruption-check-time", compare.map(|seconds| format!("{seconds}s"))),
-        ("kvorum-audit-log", audits.then(|| "stdout".to_owned())),
     ];
     let hold = launch.hold.then(|| "--kvorum-hold".to_owned());
     let token = launch.mark.token.as_ref().filter(|_| !launch.hold);
@@ -110,7 +109,9 @@ pub fn environment(spec: &KvorumClusterSpec) -> Vec<EnvVar> {
             "kvorum-auto-compaction-min-retention",
             spec.auto_compaction.min_retention.as_deref().map(GoDuration::days_to_hours),
         ),
+        ("kvorum-audit-log", spec.audit_log.then(|| "stdout".to_owned())),
         ("kvorum-strict-peer-urls", has_own_urls.then(|| "true".to_owned())),
+        ("kvorum-wait-until-added", Some("true".to_owned())),
     ];
     let unset = settings.into_iter().filter(|(flag, value)| value.is_some() && !names(spec, &[flag]));
     let variables = unset.map(|(flag, value)| EnvVar {
@@ -122,16 +123,11 @@ pub fn environment(spec: &KvorumClusterSpec) -> Vec<EnvVar> {
 }
 
 /// The user's own arguments or variables name one of these flags, however they set it.
-pub(super) fn names(spec: &KvorumClusterSpec, flags: &[&str]) -> bool {
-    let names = |text: &str, flag: &str| text.trim_start_matches('-').split('=').next() == Some(flag);
-    let variable = |name: &str, flag: &str| {
-        let flag = flag.to_uppercase().replace('-', "_");
-        name == flag || name.strip_prefix("ETCD_") == Some(&flag)
-    };
-    let (arguments, variables) = (&spec.pod.extra_args, &spec.pod.env);
+#[doc(hidden)]
+pub fn names(spec: &KvorumClusterSpec, flags: &[&str]) -> bool {
     flags.iter().any(|flag| {
-        arguments.iter().any(|text| names(text, flag))
-            || variables.iter().any(|set| variable(&set.name, flag))
+        spec.pod.extra_args.iter().any(|argument| is_flag(argument, flag))
+            || spec.pod.env.iter().any(|variable| is_variable(variable, flag))
     })
 }
 

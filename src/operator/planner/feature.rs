@@ -15,7 +15,7 @@ pub(crate) const TLS_LEVEL: FeatureLevel = FeatureLevel(1);
 
 pub(crate) const AUTH_LEVEL: FeatureLevel = FeatureLevel(1);
 
-/// It rules out Kvorum 0.2, which exits on `--kvorum-audit-log`.
+/// It rules out Kvorum 0.2, which has no audit log.
 const AUDIT_LOG_LEVEL: FeatureLevel = FeatureLevel(2);
 
 /// A spec field that takes effect only at a certain feature level.
@@ -47,9 +47,17 @@ pub(crate) fn waiting_fields(
     set.filter(|(_, needs)| *needs > level).collect()
 }
 
-/// Returns whether members start with the audit log now.
+/// Returns whether members start with the audit log now. The first members get it before their release is known, and
+/// keep it unless they turn out to be too old.
 pub(crate) fn is_audit_log_active(observed: &Observed) -> bool {
-    observed.spec.audit_log && cluster_level(observed) >= Some(AUDIT_LOG_LEVEL)
+    if !observed.spec.audit_log {
+        return false;
+    }
+    let level = cluster_level(observed);
+    let can_reach_level = requested_level(&observed.spec).is_none_or(|limit| limit >= AUDIT_LOG_LEVEL)
+        && members_below(observed, AUDIT_LOG_LEVEL).next().is_none();
+    let is_on = observed.processes.values().any(|process| process.settings.has_audit_log());
+    level >= Some(AUDIT_LOG_LEVEL) || can_reach_level && (level.is_none() || is_on)
 }
 
 /// Returns `spec.featureLevel`.

@@ -15,6 +15,9 @@ pub mod observed;
 mod feature;
 pub mod timing;
 
+mod overrides;
+#[doc(hidden)]
+pub mod limits;
 mod resize;
 #[doc(hidden)]
 pub mod tls;

@@ -2,14 +2,10 @@
 //!
 //! A resize is optional work, so it must never leave a replacement without a usable volume.
 
-use kvorum_api::Storage;
-
+use crate::limits::fit::{FITS_PERCENT, fits, quantity, smallest};
+use crate::limits::{self, Kind, Staged, UNKNOWN_USE, derived_quota, has_values_on_disk};
 use crate::observed::{Claim, Observed};
-use crate::validate::bytes;
-
-/// The data must take less of the new quota, or a shrink would lead straight to a warning.
-const FITS_PERCENT: u64 = 70;
-const MIB: u64 = 1 << 20;
+use crate::validate::formats::quantity as bytes;
 
 fn claims(observed: &Observed) -> impl Iterator<Item = &Claim> {
     let disks = observed.disks.values().chain(observed.replaced_disks.values());
@@ -31,7 +27,7 @@ pub(crate) fn proven_size(observed: &Observed) -> Option<String> {
             .map(|reached| reached.max(declared.size_bytes))
             .filter(|reached| *reached < desired as u64),
     };
-    proven.map(|bytes| if bytes % MIB == 0 { format!("{}Mi", bytes / MIB) } else { bytes.to_string() })
+    proven.map(quantity)
 }
 
 /// Returns whether `spec.storage.allowShrink` asks to replace this PVC.
@@ -55,24 +51,32 @@ pub(crate) fn shrink_blocker(observed: &Observed) -> Option<String> {
     }
     let declared = observed.spec.storage.quota.as_deref().and_then(bytes).map(|quota| quota as u64);
     let quota = declared.unwrap_or(observed.declared_storage?.default_quota_bytes);
-    let reported = observed.told().map(|(_, member)| member.used_bytes).max();
-    let Some(used) = reported.or(observed.status.storage.map(|storage| storage.used_bytes)) else {
-        return Some("no member has reported the size of the data".to_owned());
+    let Some(used) = limits::used(observed, Kind::Quota) else { return Some(UNKNOWN_USE.to_owned()) };
+    if fits(used, quota, FITS_PERCENT) {
+        return None;
+    }
+    let on_disk = has_values_on_disk(observed);
+    let fix = match smallest(used, |size| derived_quota(size as f64, on_disk)).filter(|_| declared.is_none())
+    {
+        Some(size) => format!("a size of at least {}", quantity(size)),
+        None => {
+            let quota = smallest(used, |quota| quota).unwrap_or(u64::MAX);
+            format!("a quota of at least {} and a size of at least twice that", quantity(quota))
+        }
     };
-    (used.unsigned_abs() >= quota / 100 * FITS_PERCENT).then(|| format!(
-            "the data would fill {FITS_PERCENT}% or more of the new space quota of {} MiB; delete keys and compact, or \
-             choose a larger size",
-            quota / MIB))
+    Some(format!(
+        "the data would fill {FITS_PERCENT}% or more of the new space quota of {} MiB; use {fix}, or delete keys and \
+         compact",
+        quota >> 20
+    ))
 }
 
-/// Returns `spec.storage` with the members' current quota while the data does not fit the new one.
-pub(crate) fn staged(observed: &Observed) -> Storage {
-    let mut storage = observed.spec.storage.clone();
-    if shrink_blocker(observed).is_some() {
-        storage.quota = match observed.processes.values().next() {
-            Some(oldest) => oldest.settings.quota(),
-            None => observed.status.storage.map(|last| last.quota_bytes.to_string()),
-        };
+/// Returns the spec with the running limits in place of those that the data does not fit.
+pub(crate) fn staged(observed: &Observed) -> Staged {
+    let mut staged = limits::stage(observed);
+    // Adopted volumes have no status. Until they are measured, they get the quota of their own size.
+    if is_shrinking(observed) && limits::used(observed, Kind::Quota).is_none() {
+        staged.spec.storage.quota = observed.processes.values().next().and_then(|pod| pod.settings.quota());
     }
-    storage
+    staged
 }

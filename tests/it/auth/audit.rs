@@ -304,9 +304,9 @@ fn a_standby_audits_the_writes_that_it_refuses_and_a_bad_destination_stops_the_s
     });
 }
 
-fn has_flag(local: &LocalCluster) -> bool {
-    let lines = local.processes().into_values().map(|pid| fs::read_to_string(format!("/proc/{pid}/cmdline")));
-    lines.flatten().any(|line| line.contains("--kvorum-audit-log=stdout"))
+fn has_variable(local: &LocalCluster) -> bool {
+    let lines = local.processes().into_values().map(|pid| fs::read_to_string(format!("/proc/{pid}/environ")));
+    lines.flatten().any(|line| line.contains("KVORUM_AUDIT_LOG=stdout"))
 }
 
 #[test]
@@ -321,9 +321,9 @@ fn the_operator_passes_the_flag_only_from_feature_level_2() {
             holds(conditions.iter().any(|condition| condition.message.contains(message)), &conditions)
         })
         .await;
-        assert!(!has_flag(&local));
+        assert!(!has_variable(&local));
         local.write("{replicas: 1, auditLog: true}");
-        until("the flag", WAIT_TIMEOUT, async || holds(has_flag(&local), local.log_text())).await;
+        until("the flag", WAIT_TIMEOUT, async || holds(has_variable(&local), local.log_text())).await;
         local.ready().await;
         until("a record", WAIT_TIMEOUT, async || {
             let _ = local.client(&[0]).put(&kvorum_testkit::load::put_request("audited", VALUE)).await;
@@ -336,10 +336,12 @@ fn the_operator_passes_the_flag_only_from_feature_level_2() {
 }
 
 #[test]
-fn a_new_cluster_is_ready_only_with_its_audit_log() {
+fn a_new_cluster_has_its_audit_log_from_the_first_start() {
     kvorum_test(LIMIT, async |ctx| {
         let mut local = LocalCluster::start_ready(ctx, "{replicas: 1, auditLog: true}").await;
-        assert!(has_flag(&local), "{}", local.log_text());
+        assert!(has_variable(&local), "{}", local.log_text());
+        let history = local.status().unwrap().history;
+        assert!(history.iter().all(|entry| entry.kind != kvorum::api::OperationKind::Roll), "{history:?}");
         local.stop().await;
     });
 }

@@ -3,6 +3,8 @@
 //! This is the last of all work, and needs a cluster that has been ready for a minute. If the leadership keeps leaving
 //! the zone, the delay between transfers doubles from five minutes to a day.
 
+use std::collections::BTreeSet;
+
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{ConditionStatus, ConditionType, LeaderMove};
@@ -64,9 +66,15 @@ pub(crate) fn leader_zone_problem(observed: &Observed) -> Option<String> {
     let placed = observed.processes.values().filter(|process| process.node.is_some());
     let is_complete = observed.topology != Topology::Pending
         && placed.clone().count() >= observed.spec.replicas.try_into().ok()?;
-    let zones: Vec<_> = placed.filter_map(|process| zone_of(observed, process)).collect();
-    (is_complete && !zones.iter().any(|zone| preferred.contains(zone)))
-        .then(|| format!("no member runs there; the members' zones are {zones:?}"))
+    let zones: BTreeSet<_> = placed.filter_map(|process| zone_of(observed, process)).collect();
+    (is_complete && !zones.iter().any(|zone| preferred.contains(zone))).then(|| match zones.is_empty() {
+        true => "the members' nodes have no label topology.kubernetes.io/zone; add it, or remove spec.leader"
+            .to_owned(),
+        false => format!(
+            "no member runs in {preferred:?}; name one of the members' zones, {:?}",
+            Vec::from_iter(zones)
+        ),
+    })
 }
 
 fn zone_of<'a>(observed: &'a Observed, process: &Process) -> Option<&'a String> {
@@ -84,8 +92,7 @@ mod tests {
     use crate::observed::Nodes;
     use crate::report::tests::{look, told_of};
 
-    /// Returns the minutes at which the operator asks for a transfer, if the leadership always returns to db-0.
-    fn transfers(mut observed: Observed, preferred: &str) -> Vec<i32> {
+    fn in_zones(mut observed: Observed, preferred: &str) -> Observed {
         observed.spec.leader = serde_yaml::from_str(&format!("preferredZones: {preferred}")).unwrap();
         let mut nodes = Nodes::default();
         for (name, process) in &mut observed.processes {
@@ -93,11 +100,29 @@ mod tests {
             nodes.zones.insert(name.to_string(), format!("z{}", name.ordinal()));
         }
         observed.topology = Topology::Known(nodes);
+        observed
+    }
+
+    /// Returns the minutes at which the operator asks for a transfer, if the leadership always returns to db-0.
+    fn transfers(observed: Observed, preferred: &str) -> Vec<i32> {
+        let mut observed = in_zones(observed, preferred);
         Vec::from_iter((0..120).filter(|_| {
             let report = told_of(&observed);
             (observed.status, observed.now) = (report.status, observed.now + SignedDuration::from_mins(1));
             report.event.is_some_and(|event| event.note.contains("from db-0 to db-2") && !event.warning)
         }))
+    }
+
+    #[test]
+    fn a_mistyped_zone_is_the_next_step() {
+        let step = |preferred| told_of(&in_zones(look(&[]), preferred)).status.next_step;
+        let hint = step("[z-1]").unwrap();
+        assert_eq!(hint.action, kvorum_api::NextAction::FixLeaderZone);
+        assert!(
+            hint.message.ends_with(r#"["z-1"]; name one of the members' zones, ["z0", "z1", "z2"]"#),
+            "{hint:?}"
+        );
+        assert_eq!(step("[z9, z1]"), None);
     }
 
     #[test]

@@ -147,6 +147,7 @@ pub(super) fn apply(
         kvorum_version: None,
         feature_level: None,
         storage: None,
+        memory: None,
         capacity: None,
         ..status
     }

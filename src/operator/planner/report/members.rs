@@ -232,7 +232,11 @@ fn outdated_storage<'a>(
 pub(super) fn pending_changes(validated: &Validated, observed: &Observed) -> Vec<PendingChange> {
     let mut changes: BTreeMap<(&str, String, Option<String>), Vec<String>> = BTreeMap::new();
     // With what waits until the other half of the timing is everywhere.
-    let in_the_end = KvorumClusterSpec { timing: timing::wanted(observed), ..validated.spec.clone() };
+    let in_the_end = KvorumClusterSpec {
+        timing: timing::wanted(observed),
+        audit_log: observed.spec.audit_log,
+        ..validated.spec.clone()
+    };
     let in_the_end = Settings::of(&in_the_end).with_credentials(validated.settings.has_credentials());
     for (name, process) in &observed.processes {
         if process.state.is_stopping() {
@@ -265,6 +269,15 @@ pub(super) fn pending_changes(validated: &Validated, observed: &Observed) -> Vec
         };
         let size = format!("{:?}", validated.spec.storage.size);
         changes.entry(("spec.storage.size", size, because)).or_default().push(name.to_string());
+    }
+    for held in crate::limits::stage(observed).held {
+        let value = serde_json::Value::from(held.value).to_string();
+        changes.entry((held.field, value, Some(held.message))).or_default();
+    }
+    if let Some(why) = crate::tenants::describe_inherited(observed) {
+        changes
+            .entry((crate::tenants::FIELD, "\"only the declared tenants\"".to_owned(), Some(why)))
+            .or_default();
     }
     if let Some((leader, why)) =
         validated.spec.leader.as_ref().zip(crate::plan::leader_zone_problem(observed))

@@ -12,6 +12,7 @@ mod history;
 mod import;
 mod in_place;
 mod members;
+mod memory;
 mod network;
 mod outcome;
 mod placement;
@@ -111,7 +112,7 @@ impl Report {
         let changes =
             self.status.pending_changes.iter().filter(|change| !previous.pending_changes.contains(change));
         warnings.extend(changes.filter_map(|change| {
-            let note = format!("cannot apply {}: {}", change.field, change.because.as_ref()?);
+            let note = change.describe_blocked()?;
             // Asking for a confirmation is the first step of every restore in place. A refusal has its own event.
             Some(Event { warning: change.field != in_place::FIELD, reason: "ChangeBlocked".to_owned(), note })
         }));
@@ -199,6 +200,7 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
         image: observed.status.image.clone(),
         provisioned_size: members::provisioned_size(observed),
         storage: storage::usage(observed).filter(|_| !discarded),
+        memory: memory::status(observed).filter(|_| !discarded),
         auto_grow: Some(transfers.space.status.clone()).filter(|status| *status != Default::default()),
         protections: protections::declared(observed),
         disabled_protections: protections::disabled(observed),

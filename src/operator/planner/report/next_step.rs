@@ -14,16 +14,19 @@ pub(super) fn advice(status: &KvorumClusterStatus, plan: Option<&Plan>, now: Tim
     let condition = || {
         status.conditions.iter().find_map(|found| Some(reported(action_for(found.reason)?, &found.message)))
     };
-    let resize = || {
-        let mut sizes = status.pending_changes.iter().filter(|change| change.field == "spec.storage.size");
-        let cause = sizes.find_map(|change| change.because.as_ref())?;
-        Some(reported(NextAction::FixVolumes, format!("the volumes cannot be resized: {cause}")))
+    let blocked = |action, fields: &[&str]| {
+        let mut changes =
+            status.pending_changes.iter().filter(|change| fields.contains(&change.field.as_str()));
+        let message = changes.find_map(|change| change.describe_blocked())?;
+        Some(reported(action, message))
     };
     plan.and_then(of_plan)
         .or_else(confirmation)
         .or_else(condition)
-        .or_else(resize)
+        .or_else(|| blocked(NextAction::FixVolumes, &["spec.storage.size"]))
+        .or_else(|| blocked(NextAction::FixLimit, &crate::limits::FIELDS))
         .or_else(|| of_overdue_bootstrap(status, plan?, now))
+        .or_else(|| blocked(NextAction::FixLeaderZone, &["spec.leader.preferredZones"]))
 }
 
 fn of_overdue_bootstrap(status: &KvorumClusterStatus, plan: &Plan, now: Timestamp) -> Option<Advice> {

@@ -6,6 +6,7 @@ use kvorum_api::{
 
 use super::capacity;
 use crate::condition::{Event, Verdict};
+use crate::limits::{Kind, decides_alike};
 use crate::observed::Observed;
 use crate::space;
 
@@ -13,7 +14,7 @@ const WARN_AT_PERCENT: i32 = 80;
 const CLEAR_BELOW_PERCENT: i32 = 75;
 
 /// Returns the usage of the fullest member. The last status stays if it is within 1% of the quota, or if no member
-/// responds.
+/// responds. An edit of the spec refreshes it, so that it is exact when a hibernation begins.
 pub(super) fn usage(observed: &Observed) -> Option<StorageStatus> {
     let members = observed.told().map(|(_, member)| member).filter(|member| member.quota_bytes > 0);
     let usages = members.map(|member| StorageStatus {
@@ -28,6 +29,8 @@ pub(super) fn usage(observed: &Observed) -> Option<StorageStatus> {
         fullest.is_none_or(|now| {
             now.quota_bytes == last.quota_bytes
                 && (now.used_bytes - last.used_bytes).abs() < now.quota_bytes / 100
+                && observed.generation == observed.status.observed_generation
+                && decides_alike(observed, Kind::Quota, [last.used_bytes, now.used_bytes])
         })
     };
     observed.status.storage.filter(is_close).or(fullest)

@@ -116,12 +116,6 @@ impl Settings {
         self.0.contains_key(AUDIT_LOG)
     }
 
-    pub(crate) fn with_audit_log(mut self, has_audit_log: bool) -> Self {
-        self.0.remove(AUDIT_LOG);
-        self.put(AUDIT_LOG, &has_audit_log, &false);
-        self
-    }
-
     /// Returns the TLS settings.
     #[doc(hidden)]
     pub fn tls(&self) -> TlsSettings {
@@ -154,15 +148,29 @@ impl Settings {
     }
 
     pub(crate) fn quota(&self) -> Option<String> {
-        serde_json::from_str(self.0.get(QUOTA)?).ok()
+        self.get(QUOTA)
     }
 
-    /// Returns `spec` with the values of these settings. TLS, credentials and the audit log are left alone, because
+    /// Returns a spec with only the fields that can set the quota or the memory limit.
+    pub(crate) fn limits(&self) -> KvorumClusterSpec {
+        let mut spec = KvorumClusterSpec::default();
+        spec.storage.quota = self.quota();
+        spec.pod.resources = self.get("spec.pod.resources");
+        spec.pod.env = self.get("spec.pod.env").unwrap_or_default();
+        spec.pod.extra_args = self.get("spec.pod.extraArgs").unwrap_or_default();
+        spec
+    }
+
+    fn get<T: serde::de::DeserializeOwned>(&self, field: &str) -> Option<T> {
+        serde_json::from_str(self.0.get(field)?).ok()
+    }
+
+    /// Returns `spec` with the values of these settings. TLS and credentials are left alone, because
     /// Pods take them from the settings.
     pub(crate) fn apply_to(&self, spec: &KvorumClusterSpec) -> Option<KvorumClusterSpec> {
         let (mut document, current) = (serde_json::json!({ "spec": spec }), Self::of(spec));
         for (field, value) in self.differences(&current) {
-            if [TLS, CREDENTIALS, AUDIT_LOG, FORWARD].contains(&field) {
+            if [TLS, CREDENTIALS, FORWARD].contains(&field) {
                 continue;
             }
             let (parents, name) = field.rsplit_once('.')?;

@@ -178,7 +178,7 @@ fn have_volumes_grown(observed: &Observed) -> bool {
 
 /// Returns whether the last growth has reached every volume and every member that responds.
 fn has_settled(observed: &Observed) -> bool {
-    let quota = amount(&observed.spec.storage.quota);
+    let quota = amount(&crate::limits::stage(observed).spec.storage.quota);
     let has_quota = |member: &Told| quota.is_none_or(|quota| member.quota_bytes == quota as i64);
     observed.status.auto_grow.as_ref().is_none_or(|status| status.next_quota.is_none())
         && have_volumes_grown(observed)

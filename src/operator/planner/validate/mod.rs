@@ -3,7 +3,7 @@
 //! The CRD's schema is the only source of rules. Kubernetes enforces it on every write. Without Kubernetes,
 //! [`document`] enforces its types and bounds (`schema`), patterns (`formats`) and CEL rules (`rules`).
 
-mod formats;
+pub(crate) mod formats;
 mod manifest;
 mod rules;
 mod schema;
@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 #[doc(hidden)]
 pub use formats::quantity as bytes;
 use kvorum_api::{KvorumCluster, KvorumClusterSpec, KvorumClusterStatus, Retention};
+use kvorum_core::space::DEFAULT_QUOTA_BYTES;
 use parking_lot::Mutex;
 
 #[doc(hidden)]
@@ -39,11 +40,14 @@ pub struct Validated {
     pub retention: Retention,
     /// What processes are to be started with.
     pub settings: Settings,
-    /// The spec itself, with the timing that holds now, for what only a platform needs.
+    /// The spec itself, with the timing and the limits that hold now, for what only a platform needs.
     pub spec: KvorumClusterSpec,
     /// The size of a new PVC while a resize is not known to work.
     #[doc(hidden)]
     pub proven_size: Option<String>,
+    /// The running quota, while the data does not fit a lower one. A default quota must not be less.
+    #[doc(hidden)]
+    pub kept_quota_bytes: Option<u64>,
 }
 
 impl Validated {
@@ -51,6 +55,13 @@ impl Validated {
     #[doc(hidden)]
     pub fn claim_size(&self) -> &str {
         self.proven_size.as_ref().unwrap_or(&self.spec.storage.size)
+    }
+
+    /// Returns the quota of a member whose spec names none. `derived` is that of its volume. In both, `None` stands for
+    /// the server's default.
+    #[doc(hidden)]
+    pub fn default_quota(&self, derived: Option<u64>) -> Option<u64> {
+        self.kept_quota_bytes.filter(|kept| *kept > derived.unwrap_or(DEFAULT_QUOTA_BYTES)).or(derived)
     }
 
     /// Returns the spec from which to build a Pod that keeps older settings, or `None` if it has the current ones.
@@ -98,11 +109,11 @@ pub fn spec_errors(observed: &Observed) -> Vec<String> {
 /// What the observed spec comes to, given that nothing is wrong with it.
 pub(super) fn as_valid(observed: &Observed) -> Validated {
     let Identity { name, namespace, uid } = &observed.cluster;
-    let spec = &observed.spec;
+    let limits = resize::staged(observed);
     let spec = &KvorumClusterSpec {
         timing: timing::staged(observed),
-        storage: resize::staged(observed),
-        ..spec.clone()
+        audit_log: crate::feature::is_audit_log_active(observed),
+        ..limits.spec
     };
     Validated {
         name: name.clone(),
@@ -113,10 +124,10 @@ pub(super) fn as_valid(observed: &Observed) -> Validated {
         retention: spec.storage.retention.clone(),
         settings: Settings::of(spec)
             .with_tls(crate::tls::staged(observed))
-            .with_audit_log(crate::feature::is_audit_log_active(observed))
             .with_credentials(crate::auth::members_need_credentials(observed)),
         spec: spec.clone(),
         proven_size: resize::proven_size(observed),
+        kept_quota_bytes: limits.kept_quota_bytes,
     }
 }
 

@@ -120,6 +120,10 @@ fn check(walk: Walk<'_>, wrong: &mut Vec<String>) {
         Value::Null | Value::Bool(_) => None,
     };
     if let Some(fault) = fault.or_else(|| enum_fault(schema, value)) {
+        let fault = match path == "spec.replicas" && value.as_i64() == Some(0) {
+            true => format!("{fault}; {}", kvorum_api::admission::ZERO_REPLICAS_HINT),
+            false => fault,
+        };
         wrong.push(format!("{path} is {value}: {fault}"));
         return;
     }

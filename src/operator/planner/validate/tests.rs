@@ -22,7 +22,10 @@ fn said_of(value: &Value) -> Vec<String> {
 #[test]
 fn wrong_documents_are_told_field_value_and_what_would_be_right() {
     let story = [
-        (json!({ "replicas": 0 }), "spec.replicas is 0: must be 1 or more"),
+        (
+            json!({ "replicas": 0 }),
+            "spec.replicas is 0: must be 1 or more; to stop all members and keep their data, set spec.hibernate to true",
+        ),
         (json!({ "replicas": 10 }), "spec.replicas is 10: must be 9 or less"),
         (json!({ "replicas": "three" }), "spec.replicas is \"three\": must be an integer"),
         (json!({ "replicas": 2.5 }), "spec.replicas is 2.5: must be an integer"),

@@ -1,40 +1,34 @@
 //! Derives a member's space quota from the size of its volume.
-//!
-//! A volume must hold the data twice: at feature level 0 for two checkpoints, and otherwise for a snapshot that is
-//! received beside the old data. The memory limit plays no part, because the server enforces it itself.
 
 use k8s_openapi::api::core::v1::Pod;
 use kvorum_api::{KvorumCluster, KvorumClusterSpec};
+pub(crate) use kvorum_core::space::DEFAULT_QUOTA_BYTES as SERVER_DEFAULT;
+use kvorum_planner::limits::derived_quota;
 
 use super::MEMBER;
 
 const GIB: f64 = (1 << 30) as f64;
-pub(crate) const SERVER_DEFAULT: u64 = 2 << 30;
 
 /// Where the members of a cluster keep their values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Values {
-    /// Kvorum 0.1, feature level 0, or an image whose release is not known yet.
+    /// Kvorum 0.1 or feature level 0.
     InMemory,
     OnDisk,
 }
 
 impl Values {
-    /// `default_image` is assumed to be of the operator's own release.
-    pub(crate) fn of(cluster: &KvorumCluster, default_image: &str) -> Self {
+    pub(crate) fn of(cluster: &KvorumCluster) -> Self {
         match cluster.status.as_ref().filter(|status| status.cluster_id.is_some()) {
             Some(status) if status.feature_level >= Some(1) => Values::OnDisk,
             Some(_) => Values::InMemory,
-            None => Self::of_new_members(&cluster.spec, default_image),
+            None => Self::of_new_members(&cluster.spec),
         }
     }
 
-    pub(crate) fn of_new_members(spec: &KvorumClusterSpec, default_image: &str) -> Self {
-        // An import needs feature level 1, so it rules out an image of Kvorum 0.1.
-        let is_recent = spec.bootstrap.imports_data()
-            || spec.recovery.restore.is_some()
-            || spec.image.as_ref().is_none_or(|image| image == default_image);
-        if spec.feature_level != Some(0) && is_recent { Values::OnDisk } else { Values::InMemory }
+    /// An image's release is unknown until it runs. It is assumed to be later than Kvorum 0.1.
+    pub(crate) fn of_new_members(spec: &KvorumClusterSpec) -> Self {
+        if spec.feature_level == Some(0) { Values::InMemory } else { Values::OnDisk }
     }
 }
 
@@ -46,21 +40,11 @@ pub(crate) fn usable_bytes(capacity: f64, requested: f64) -> f64 {
 
 /// Returns the quota for a volume of `disk` bytes, or `None` if that is the server's default.
 pub(crate) fn quota_bytes(disk: f64, values: Values) -> Option<u64> {
-    let quota = match values {
-        Values::InMemory => base_quota(disk),
-        // The WAL and the reserve take 1 GiB. A fifth of the rest is for garbage and the file system.
-        Values::OnDisk => base_quota(disk).max(((disk - GIB) * 2.0 / 5.0) as u64),
-    };
-    (quota != SERVER_DEFAULT).then_some(quota)
+    Some(default_quota_bytes(disk, values)).filter(|quota| *quota != SERVER_DEFAULT)
 }
 
 pub(crate) fn default_quota_bytes(disk: f64, values: Values) -> u64 {
-    quota_bytes(disk, values).unwrap_or(SERVER_DEFAULT)
-}
-
-/// Returns the quota that every operator release has set. Raising it would restart Pods on an operator upgrade.
-fn base_quota(disk: f64) -> u64 {
-    (((disk - GIB / 2.0) / 2.0).max(disk / 4.0) as u64).min(SERVER_DEFAULT)
+    derived_quota(disk, values == Values::OnDisk)
 }
 
 /// Returns whether `pod` must restart because its volume has grown to `disk` bytes. A quota above the server's
@@ -73,7 +57,7 @@ pub(crate) fn is_quota_outdated(pod: &Pod, extra_args: &[String], disk: f64) -> 
     let current = args
         .filter(|arg| !extra_args.contains(arg))
         .find_map(|arg| arg.strip_prefix("--quota-backend-bytes=")?.parse::<u64>().ok());
-    current.is_some_and(|current| current < base_quota(disk))
+    current.is_some_and(|current| current < default_quota_bytes(disk, Values::InMemory))
 }
 
 #[cfg(test)]
@@ -114,11 +98,11 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_or_old_release_counts_as_in_memory() {
+    fn only_feature_level_0_counts_as_in_memory() {
         let new = |spec| KvorumCluster::new("db", from_value(spec).unwrap());
-        assert_eq!(Values::of(&new(json!({})), "own"), Values::OnDisk);
-        for spec in [json!({ "image": "other" }), json!({ "featureLevel": 0 })] {
-            assert_eq!(Values::of(&new(spec), "own"), Values::InMemory);
+        assert_eq!(Values::of(&new(json!({ "featureLevel": 0 }))), Values::InMemory);
+        for spec in [json!({}), json!({ "image": "other" })] {
+            assert_eq!(Values::of(&new(spec)), Values::OnDisk);
         }
         for (level, values) in
             [(None, Values::InMemory), (Some(0), Values::InMemory), (Some(1), Values::OnDisk)]
@@ -126,7 +110,7 @@ mod tests {
             let mut cluster = new(json!({}));
             let status = cluster.status.insert(Default::default());
             (status.cluster_id, status.feature_level) = (Some("1".into()), level);
-            assert_eq!(Values::of(&cluster, "own"), values);
+            assert_eq!(Values::of(&cluster), values);
         }
     }
 }

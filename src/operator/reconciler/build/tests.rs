@@ -13,6 +13,7 @@ use crate::step::{Birth, Launch, Way};
 fn validated(spec: KvorumClusterSpec) -> Validated {
     Validated {
         proven_size: None,
+        kept_quota_bytes: None,
         name: "db".into(),
         namespace: "prod".into(),
         uid: "0f8c".into(),
@@ -197,8 +198,8 @@ fn strict_peer_urls_are_set_unless_the_user_chooses_the_urls_or_the_mode() {
         (json!({ "pod": { "extraArgs": ["--kvorum-strict-peer-urls=false"] } }), &[]),
         (json!({ "pod": { "env": [{ "name": "KVORUM_STRICT_PEER_URLS", "value": "false" }] } }), &["false"]),
     ] {
-        let variables = crate::arguments::environment(&serde_json::from_value(spec).unwrap());
-        assert!(variables.iter().all(|variable| variable.name == "KVORUM_STRICT_PEER_URLS"));
+        let mut variables = crate::arguments::environment(&serde_json::from_value(spec).unwrap());
+        variables.retain(|variable| variable.name == "KVORUM_STRICT_PEER_URLS");
         assert_eq!(Vec::from_iter(variables.iter().flat_map(|variable| variable.value.as_deref())), expected);
     }
 }

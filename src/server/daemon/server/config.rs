@@ -20,6 +20,7 @@ use std::time::Duration;
 use bootstrap::{first_start, name_servers};
 use compaction::{min_retention, retention};
 use kvorum_bootstrap::FirstStart;
+use kvorum_client::Names;
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::flags::{self, Asked, HostUrl, Note, Settings};
 use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION};
@@ -42,6 +43,9 @@ const REQUEST_TIMEOUT_BASE: Duration = Duration::from_secs(5);
 
 /// Above this many bytes per request a warning is logged.
 const REQUEST_BYTES_RECOMMENDED: u64 = 10 * 1024 * 1024;
+
+/// How long a member with address hints reuses a DNS result.
+const PEER_LOOKUP_LIFETIME: Duration = Duration::from_secs(2);
 
 /// Everything that the server was told, checked.
 #[derive(Clone, Debug)]
@@ -248,6 +252,13 @@ impl From<flags::Error> for NotStarted {
 }
 
 impl Config {
+    /// Returns a resolver for dialing peers. A peer that is down is dialed ten times a second. With address hints, DNS is
+    /// only the fallback, and need not be asked each time.
+    pub(super) fn peer_resolver(&self) -> Names {
+        let names = Names::asking(self.name_servers.iter().copied());
+        if self.first_start.peer_hints.is_enabled() { names.with_cache(PEER_LOOKUP_LIFETIME) } else { names }
+    }
+
     /// Reads a command line (without the program's name), an environment, and the file that they may name.
     pub fn load(
         argv: impl IntoIterator<Item = OsString>,
@@ -283,7 +294,7 @@ impl Config {
     /// The size of the key space at which writes should be refused; None: no limit.
     pub fn quota_bytes(&self) -> Option<u64> {
         match self.quota_backend_bytes {
-            0 => Some(2 * 1024 * 1024 * 1024),
+            0 => Some(kvorum_core::space::DEFAULT_QUOTA_BYTES),
             bytes => u64::try_from(bytes).ok(),
         }
     }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const FLAG_BYTES_MIN: i64 = 32 << 20;
+const FLAG_BYTES_MIN: i64 = kvorum_core::space::MEMORY_BYTES_MIN.cast_signed();
 
 /// Interprets `--kvorum-memory-limit-bytes`.
 pub(super) fn resolve(flag: i64) -> Result<Option<u64>, String> {

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use kvorum_core::membership::{Alarm, AlarmKind};
-use kvorum_core::space::{Forecast, Limit, Usage, scale};
+use kvorum_core::space::{Forecast, Limit, Usage, index_limit, memory_for_data, scale};
 use kvorum_core::types::MemberId;
 use kvorum_state::apply::{AlarmCause, Command, Rejection, State};
 use kvorum_state::engine::Reclaim;
@@ -151,12 +151,9 @@ pub(crate) struct IndexMemory {
 }
 
 impl IndexMemory {
-    /// Installing a snapshot holds two indexes. If the values are in memory too, there is no allowance for that,
-    /// because an upgrade from 0.1 would then stop the writes of a cluster that fits its limit.
     fn new(bytes: u64, limit: u64, uses_segments: bool) -> Self {
-        let available = limit - (limit / 2).min(limit / 4 + (256 << 20));
-        let alarm_bytes = if uses_segments { available / 2 } else { available };
-        Self { bytes, available, alarm_bytes, dead_bytes: 0 }
+        let alarm_bytes = index_limit(limit, uses_segments);
+        Self { bytes, available: memory_for_data(limit), alarm_bytes, dead_bytes: 0 }
     }
 
     /// Leaves out compacted records up to a margin, so that they are reclaimed before they raise the alarm.

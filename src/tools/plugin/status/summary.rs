@@ -176,6 +176,11 @@ impl Summary {
             .iter()
             .filter(|found| is_problem(found) && !repeats_operation(cluster, found))
             .for_each(|found| summary.warn(&found.message));
+        // A restore in place always waits for its confirmation, and has its own messages.
+        let changes = status.pending_changes.iter().filter(|change| change.field != "spec.recovery.restore");
+        for message in changes.filter_map(|change| change.describe_blocked()) {
+            summary.warn(&message);
+        }
         if let Some(error) = samples.iter().find_map(|sample| sample.error.as_ref()) {
             summary.warn(&format!("Cannot check all members from here: {error}"));
         }
@@ -437,6 +442,18 @@ mod tests {
         let operation =
             json!({ "kind": "Roll", "step": "idle", "reason": "halted", "waitingOn": "manual action: x" });
         assert_eq!(summarize(json!({ "operation": operation })).action, None);
+    }
+
+    #[test]
+    fn each_blocked_change_is_shown_once() {
+        let change =
+            |field: &str, because: Option<&str>| json!({ "field": field, "wanted": "1", "because": because });
+        let summary = summarize(json!({
+            "pendingChanges": [change("zone", Some("typo")), change("image", None), change("tenants", Some("kept"))],
+            "nextStep": { "action": "FixLeaderZone", "message": "cannot apply zone: typo", "runbook": "" },
+        }));
+        assert_eq!(summary.action.as_deref(), Some("cannot apply zone: typo"));
+        assert_eq!(summary.warnings, ["cannot apply tenants: kept"]);
     }
 
     #[test]

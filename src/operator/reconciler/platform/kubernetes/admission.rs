@@ -36,7 +36,7 @@ impl Kubernetes {
         let launch = new_member_launch(&validated, observed);
         let rejection = self.reject_new_members(&validated, &launch, helper, found).await?;
         let size = bytes(&validated.spec.storage.size).unwrap_or_default();
-        let quota = build::quota_bytes(size, Values::of_new_members(&validated.spec, &self.image.name));
+        let quota = build::quota_bytes(size, Values::of_new_members(&validated.spec));
         Ok(Admission { rejection, quota_bytes: Some(quota.unwrap_or(build::SERVER_DEFAULT)) })
     }
 

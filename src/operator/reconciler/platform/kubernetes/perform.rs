@@ -230,8 +230,8 @@ impl Kubernetes {
             bytes(&validated.spec.storage.size).zip(new_size).map(|(desired, new)| desired.max(new));
         let capacity = found.claims.get(&launch.member).and_then(size).or(new_size);
         let disk = capacity.map(|capacity| build::usable_bytes(capacity, requested.unwrap_or(capacity)));
-        let values = build::Values::of(&found.cluster, &self.image.name);
-        let quota = disk.and_then(|disk| build::quota_bytes(disk, values));
+        let values = build::Values::of(&found.cluster);
+        let quota = validated.default_quota(disk.and_then(|disk| build::quota_bytes(disk, values)));
         build::pod_with_quota(validated, launch, &self.image_of(&found.cluster), quota)
     }
 

@@ -51,10 +51,7 @@ impl Kubernetes {
         let declared_storage =
             crate::validate::bytes(&cluster.spec.storage.size).map(|size| DeclaredStorage {
                 size_bytes: size as u64,
-                default_quota_bytes: build::default_quota_bytes(
-                    size,
-                    build::Values::of(&cluster, &self.image.name),
-                ),
+                default_quota_bytes: build::default_quota_bytes(size, build::Values::of(&cluster)),
             });
         space::apply(&mut cluster.spec.storage, cluster.status.as_ref(), requested, capacity);
         let topology = self.read_volume_nodes(&cluster, &pods, &in_use).await?;

@@ -19,6 +19,7 @@ pub(super) fn validated() -> Validated {
     let spec = KvorumClusterSpec::default();
     Validated {
         proven_size: None,
+        kept_quota_bytes: None,
         name: "db".into(),
         namespace: "prod".into(),
         uid: UID.into(),

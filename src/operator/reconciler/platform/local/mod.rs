@@ -79,7 +79,7 @@ impl Local {
             secrets: self.secrets_dir().display().to_string(),
             listen_on: None,
             metrics_url: None,
-            quota_bytes: None,
+            quota_bytes: validated.default_quota(None),
         };
         let arguments = arguments(&self.addressing(), &place, &validated.spec, launch);
         let env = environment(&validated.spec).into_iter();

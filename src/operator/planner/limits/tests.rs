@@ -1,0 +1,208 @@
+//! Edits of the limits of a cluster with 12 MiB of data and a key index of 40 MiB.
+
+use kvorum_api::{KvorumCluster, NextAction};
+use kvorum_core::space::{Forecast, Limit, Usage, index_limit};
+use serde_json::json;
+
+use super::*;
+use crate::observed::{Claim, DeclaredStorage, MemberSpace};
+use crate::report::tests::{look, told_of};
+use crate::{Answer, Settings, resize, validate};
+
+const MIB: u64 = 1 << 20;
+
+fn spec(fields: &str) -> KvorumClusterSpec {
+    let spec: serde_json::Value = serde_yaml::from_str(&format!("{{{fields}}}")).unwrap();
+    KvorumCluster::from_json(json!({ "metadata": {}, "spec": spec })).unwrap().spec
+}
+
+fn quota(mib: u64) -> String {
+    format!("storage: {{quota: {mib}Mi}}")
+}
+
+fn memory(mib: u64) -> String {
+    format!("pod: {{resources: {{limits: {{memory: {mib}Mi}}}}}}")
+}
+
+/// Returns a cluster whose three members run with these specs, and have been reported.
+fn cluster(running: [&str; 3], desired: &str) -> Observed {
+    let mut observed = look(&[]);
+    observed.declared_storage = Some(DeclaredStorage { size_bytes: 5 << 30, default_quota_bytes: 2 << 30 });
+    for ((name, answer), running) in observed.answers.iter_mut().zip(running.map(spec)) {
+        let Answer::Told(member) = answer else { unreachable!() };
+        let limit = |kind: Kind| kind.read(&running).map_or(2 << 30, |setting| setting.bytes);
+        member.used_bytes = 12 << 20;
+        member.quota_bytes = limit(Kind::Quota).cast_signed();
+        let usage = Usage {
+            limit: Limit::Memory,
+            limit_bytes: index_limit(limit(Kind::Memory), true),
+            used_bytes: 40 * MIB,
+            history_bytes: 0,
+            forecast: Forecast::Steady,
+        };
+        observed.space.insert(name.clone(), MemberSpace { limits: vec![usage], ..Default::default() });
+        observed.processes.get_mut(name).unwrap().settings = Settings::of(&running);
+    }
+    observed.status = told_of(&observed).status;
+    observed.spec = spec(desired);
+    observed
+}
+
+fn edited(running: &str, desired: &str) -> Observed {
+    cluster([running; 3], desired)
+}
+
+fn silence(observed: &mut Observed) {
+    observed.answers.clear();
+    observed.space.clear();
+}
+
+#[track_caller]
+fn assert_starts_with(observed: &Observed, expected: &str) {
+    assert_eq!(validate(observed).unwrap().settings, Settings::of(&spec(expected)));
+}
+
+#[test]
+fn a_limit_that_is_too_low_restarts_nothing_however_it_is_set() {
+    let guaranteed =
+        |size| format!("pod: {{resources: {{limits: {{memory: {size}}}, requests: {{memory: {size}}}}}}}");
+    let flags = |flags| format!("pod: {{extraArgs: [{flags}, --log-level=warn]}}");
+    let variable = "pod: {env: [{name: KVORUM_MEMORY_LIMIT_BYTES, value: '0x8000000'}]}";
+    for (running, desired, smallest) in [
+        (quota(64), quota(8), "18Mi"),
+        (String::new(), quota(17), "18Mi"),
+        (memory(512), memory(128), "230Mi"),
+        (String::new(), memory(220), "230Mi"),
+        (guaranteed("1Gi"), guaranteed("128Mi"), "230Mi"),
+        (
+            flags("--quota-backend-bytes=-1"),
+            flags("--quota-backend-bytes, '8000000'"),
+            "--quota-backend-bytes=18874368",
+        ),
+        (String::new(), variable.to_owned(), "--kvorum-memory-limit-bytes=241172480"),
+    ] {
+        let mut observed = edited(&running, &desired);
+        assert_starts_with(&observed, &running);
+        let report = told_of(&observed);
+        assert!(
+            report.warnings(&observed.status).iter().any(|event| event.reason == "ChangeBlocked"),
+            "{desired}"
+        );
+        let step = report.status.next_step.clone().unwrap();
+        assert_eq!((step.action, &report.status.operation), (NextAction::FixLimit, &None), "{desired}");
+        assert!(step.message.contains(&format!("use at least {smallest},")), "{}", step.message);
+        observed.status = report.status;
+        assert_eq!(told_of(&observed).warnings(&observed.status), []);
+    }
+}
+
+#[test]
+fn a_limit_that_fits_applies_and_a_full_cluster_keeps_or_raises_its_limit() {
+    for (running, desired) in [
+        (quota(64), quota(18)),
+        (memory(512), memory(230)),
+        (quota(8), quota(8)),
+        (quota(8), quota(9)),
+        (memory(128), memory(128)),
+        (memory(128), memory(129)),
+        (memory(128), String::new()),
+    ] {
+        let mut observed = edited(&running, &desired);
+        assert_starts_with(&observed, &desired);
+        assert!(stage(&observed).held.is_empty(), "{desired}");
+        silence(&mut observed);
+        assert_starts_with(&observed, &desired);
+    }
+}
+
+#[test]
+fn other_edits_apply_beside_a_held_limit() {
+    let edit = |limit| {
+        format!(
+            "image: new, {}, pod: {{resources: {{limits: {{cpu: '2', memory: {limit}}}, requests: {{memory: 64Mi}}}}}}",
+            quota(32)
+        )
+    };
+    assert_starts_with(&edited(&memory(512), &edit("128Mi")), &edit("512Mi"));
+}
+
+#[test]
+fn a_half_finished_update_continues_until_the_data_nearly_fills_the_limit() {
+    for (lower, expected) in [(15, 15), (13, 64)] {
+        assert_starts_with(
+            &cluster([&quota(lower), &quota(64), &quota(lower)], &quota(lower)),
+            &quota(expected),
+        );
+    }
+    assert_starts_with(&cluster([&memory(128), &memory(512), &memory(512)], &memory(128)), &memory(512));
+}
+
+#[test]
+fn a_raise_that_no_member_has_run_with_can_be_reverted_in_a_full_cluster() {
+    let mut observed = cluster([&memory(999_999), &memory(128), &memory(128)], &memory(128));
+    observed.answers.pop_first();
+    assert_starts_with(&observed, &memory(128));
+    silence(&mut observed);
+    assert_starts_with(&observed, &memory(128));
+}
+
+#[test]
+fn the_limits_are_held_while_members_are_silent_or_have_no_pods() {
+    let running = "storage: {quota: 1Gi}, pod: {resources: {limits: {memory: 1Gi}}}";
+    let mut observed = edited(running, &format!("{}, {}", quota(8), memory(128)));
+    silence(&mut observed);
+    assert_starts_with(&observed, running);
+    observed.processes.clear();
+    observed.spec.hibernate = true;
+    observed.status = told_of(&observed).status;
+    assert_starts_with(&observed, &running.replace("1Gi", "1024Mi"));
+    assert_eq!(observed.status.pending_changes.len(), 2);
+
+    let mut unlimited = edited("", &memory(128));
+    silence(&mut unlimited);
+    unlimited.processes.clear();
+    assert_starts_with(&unlimited, "pod: {resources: {}}");
+}
+
+#[test]
+fn a_lower_limit_waits_for_a_measurement_unless_the_members_make_none() {
+    let mut observed = edited(&memory(512), &memory(256));
+    observed.space.clear();
+    observed.status.memory = None;
+    assert_starts_with(&observed, &memory(512));
+    assert_eq!(stage(&observed).held[0].message, UNKNOWN_USE);
+    observed.space.insert(observed.member(0), MemberSpace::default());
+    assert_starts_with(&observed, &memory(256));
+}
+
+#[test]
+fn the_status_follows_a_small_change_that_decides_the_hold() {
+    let mut observed = edited("", &format!("{}, {}", quota(18), memory(230)));
+    observed.status.storage.as_mut().unwrap().used_bytes = 13 << 20;
+    observed.status.memory.as_mut().unwrap().index_bytes = 41 << 20;
+    observed.status = told_of(&observed).status;
+    silence(&mut observed);
+    assert!(stage(&observed).held.is_empty());
+}
+
+#[test]
+fn a_smaller_volume_or_its_default_quota_is_held_too() {
+    let mut observed = edited("", "storage: {size: 64Mi}");
+    assert_eq!(validate(&observed).unwrap().default_quota(Some(16 * MIB)), Some(16 * MIB));
+    observed.declared_storage = Some(DeclaredStorage { size_bytes: 64 * MIB, default_quota_bytes: 16 * MIB });
+    assert_eq!(validate(&observed).unwrap().default_quota(Some(16 * MIB)), Some(2 << 30));
+    assert!(stage(&observed).held.is_empty());
+
+    observed.spec.storage.allow_shrink = true;
+    observed.disks.first_entry().unwrap().get_mut().claim = Some(Claim {
+        class: None,
+        requested_class: None,
+        requested_bytes: 5 << 30,
+        ever_bound: true,
+        capacity_bytes: Some(5 << 30),
+        shrunk_to_bytes: None,
+    });
+    assert!(resize::shrink_blocker(&observed).unwrap().contains("a size of at least 69Mi"));
+    observed.spec.storage.quota = Some("8Mi".to_owned());
+    assert!(resize::shrink_blocker(&observed).unwrap().contains("a quota of at least 18Mi"));
+}
