@@ -48,12 +48,16 @@ pub(crate) enum Step {
     /// Adds a learner, promotes it and removes `member`. Each delay, if set, is the time from that request
     /// until the leader is killed.
     Replace { member: usize, kill_in_promotion: Option<Duration>, kill_in_removal: Option<Duration> },
+    /// Removes a healthy voter. The strict check must refuse that while a minority is down, and accept it afterwards.
+    RefusedRemoval,
 }
 
 pub(crate) struct Schedule {
     pub(crate) members: usize,
     /// Whether the log is so short that a lagging member needs a snapshot.
     pub(crate) frequent_snapshots: bool,
+    /// `--strict-reconfig-check`. Without it, changes also reach a cluster that has not recovered from a fault.
+    pub(crate) strict_reconfig: bool,
     pub(crate) steps: Vec<Step>,
 }
 
@@ -65,7 +69,12 @@ impl Schedule {
         let mut steps: Vec<_> =
             kinds.map(|kind| generate_step(kind, members, election, &mut random)).collect();
         steps.shuffle(&mut random);
-        Schedule { members, frequent_snapshots: random.random(), steps }
+        // Four consecutive seeds have both sizes with and without the check.
+        let strict_reconfig = seed % 4 >= 2;
+        if strict_reconfig {
+            steps.push(Step::RefusedRemoval);
+        }
+        Schedule { members, frequent_snapshots: random.random(), strict_reconfig, steps }
     }
 }
 

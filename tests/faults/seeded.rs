@@ -6,6 +6,7 @@ use kvorum::client::{Client, Role};
 use kvorum_testkit::call::{add_member, promote_member, remove_member};
 use kvorum_testkit::cluster::ClusterConfig;
 use kvorum_testkit::context::server_test;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use tokio::time::sleep;
 
 use crate::disk::SlowDisk;
@@ -56,8 +57,7 @@ fn run(seed: u64, mut workload: Workload) {
         let mut plan = ClusterConfig::default();
         let schedule = Schedule::generate(seed, plan.election);
         plan.members = schedule.members;
-        // The strict check would postpone every membership change until the cluster is healthy again.
-        plan.flags.push("--strict-reconfig-check=false".into());
+        plan.flags.push(format!("--strict-reconfig-check={}", schedule.strict_reconfig));
         if schedule.frequent_snapshots {
             plan.flags.extend(["--snapshot-count=40".into(), "--snapshot-catchup-entries=5".into()]);
         }
@@ -71,6 +71,7 @@ fn run(seed: u64, mut workload: Workload) {
             ctx.note(&format!("{:.3} {names:?} {step:?}", jiff::Timestamp::now()));
             match step {
                 Step::Inject { faults, duration } => inject(&mut testbed, &faults, duration).await,
+                Step::RefusedRemoval => remove_after_refusal(&mut testbed).await,
                 Step::Replace { member, kill_in_promotion, kill_in_removal } => {
                     add_voter(&mut testbed, &mut workload, seed, kill_in_promotion).await;
                     remove_voter(&mut testbed, member, kill_in_removal).await;
@@ -138,6 +139,27 @@ async fn remove_voter(testbed: &mut Testbed<'_>, index: usize, kill_after: Optio
         testbed.start(0).await;
     }
     testbed.retire(index).await;
+}
+
+async fn remove_after_refusal(testbed: &mut Testbed<'_>) {
+    let all = testbed.all();
+    let (majority, minority) = all.split_at(all.len() / 2 + 1);
+    let id = testbed.cluster.members[1].id().await;
+    for &index in minority {
+        testbed.kill(index).await;
+    }
+    testbed.expect_writes_for(majority, 2 * testbed.election_timeout()).await;
+    let client = admin_client(testbed);
+    until("the strict check to refuse the removal", WAIT_TIMEOUT, async || {
+        let error = client.remove_member(id, None).await.expect_err("the removal would cost the quorum");
+        holds(error.text() == Some("etcdserver: unhealthy cluster"), &error)
+    })
+    .await;
+    for &index in minority {
+        testbed.start(index).await;
+    }
+    remove_member(&client, id).await;
+    testbed.retire(1).await;
 }
 
 /// Kills the leader if `kill_after` is set, and checks that the other members accept writes.

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use crate::member::{self, POLL_INTERVAL, Server};
 use crate::space::Growth;
 use crate::trace::{self, count, log};
-use crate::world::{Id, Machine, World, millis, random, world};
+use crate::world::{Id, Machine, World, config, millis, random, world};
 use crate::{copies, space};
 
 /// After this time another member repeats a step, even if the first request is still in flight.
@@ -43,6 +43,8 @@ pub(crate) struct Admin {
     pub transfer_to: Option<Id>,
     /// The member whose address after its move is to be registered.
     pub update: Option<Id>,
+    /// The last step that the strict reconfiguration check has refused.
+    pub refused: Option<Replacement>,
     retry_at: Duration,
 }
 
@@ -107,7 +109,8 @@ async fn update_member(server: &Server, id: Id) -> bool {
 }
 
 /// Returns whether the step is done, by this request or an earlier one.
-async fn take_step(server: &Server, Replacement { old, new, as_learner, step, .. }: Replacement) -> bool {
+async fn take_step(server: &Server, replacement: Replacement) -> bool {
+    let Replacement { old, new, as_learner, step, .. } = replacement;
     let (change, if_repeated) = match step {
         Step::Add => (Change::Add(member::record(new, as_learner)), Refusal::IdExists),
         Step::Promote => (Change::Promote(MemberId(new)), Refusal::NotLearner),
@@ -118,9 +121,18 @@ async fn take_step(server: &Server, Replacement { old, new, as_learner, step, ..
                 .is_some_and(|status| status.role != Role::Learner && status.applied == status.last_log);
         }
     };
-    let condition = Condition { expected: None, strict: false, max_learners: 1, by_manager: false };
+    let condition =
+        Condition { expected: None, strict: config().strict_reconfig, max_learners: 1, by_manager: false };
     let result = server.raft.change(change, condition).await.map(drop);
     log(format_args!("{step:?} to replace m{old} with m{new}: {result:?}"));
+    if matches!(result, Err(Error::Refused(Refusal::Unhealthy | Refusal::NotEnoughStarted))) {
+        // The strict check comes first, so it also refuses to repeat an addition whose response was lost.
+        if step == Step::Add && server.state.members().get(MemberId(new)).is_some() {
+            return true;
+        }
+        count("strict check refused a change");
+        world(|world| world.admin.refused = Some(replacement));
+    }
     result.is_ok() || result == Err(Error::Refused(if_repeated))
 }
 
@@ -144,6 +156,9 @@ fn finish_step(world: &mut World, done: Replacement) {
         }
     };
     count(event);
+    if world.admin.refused.take() == Some(done) {
+        count("strict check accepted a change that it had refused");
+    }
     world.admin.replacement = next.map(|step| Replacement { step, ..done });
     world.admin.retry_at = Duration::ZERO;
 }

@@ -18,6 +18,8 @@ use crate::{copies, damage, imports, member, single_fault, space, stale_dns};
 const ROUNDS: usize = 3;
 /// Smaller seeds keep to the basic faults, because `seeds.rs` and the mutations rely on their plans.
 const VARIED_SEEDS: Range<u64> = 10_000..10_000_000_000;
+/// Half of these run with the strict reconfiguration check, in blocks of 16 so that each scenario gets it.
+const STRICT_RECONFIG_SEEDS: Range<u64> = 20_000..VARIED_SEEDS.end;
 const STALE_DNS_SEEDS: Range<u64> = 8000..9000;
 const IMPORT_SEEDS: Range<u64> = 9000..10_000;
 /// A run that takes this much real time has deadlocked.
@@ -77,6 +79,9 @@ pub(crate) fn prepare(seed: u64) -> (Config, StdRng) {
             }
         }
     };
+    // A draw from `plan` would change the faults of every seed.
+    let strict_reconfig = STRICT_RECONFIG_SEEDS.contains(&seed) && seed % 32 < 16;
+    let config = Config { strict_reconfig, ..config };
     let config = if seed >= table::FIRST_SEED { table::adjust(config) } else { config };
     log(format_args!("seed {seed}: {scenario:?}, {config:?}"));
     World::install(config, StdRng::from_rng(&mut plan));

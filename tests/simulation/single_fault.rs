@@ -76,9 +76,29 @@ fn replace_failed_member(cluster: &mut Cluster, plan: &mut StdRng) -> Option<Id>
         machine(old, |machine| machine.is_held_down = true);
     }
     cluster.run_for(plan.random_range(Duration::ZERO..3 * config().timing.election));
-    replace(cluster, old, plan);
+    if config().strict_reconfig && config().size == 3 {
+        replace_one_of_three(cluster, old, plan.random());
+    } else {
+        replace(cluster, old, plan);
+    }
     count("failed member replaced");
     Some(old)
+}
+
+/// Two voters are no quorum of four, so the strict check accepts the new member only after the failed one is removed.
+fn replace_one_of_three(cluster: &mut Cluster, old: Id, as_learner: bool) {
+    if machine(old, |machine| machine.is_held_down) {
+        // The leader notices the failure, and its other link becomes old enough to count.
+        cluster.run_for(config().recovery_limit());
+        world(|world| admin::begin_replacement(world, old, as_learner, false));
+        let addition = world(|world| world.admin.replacement);
+        if !cluster.run_until(config().recovery_limit(), |world| world.admin.refused == addition) {
+            fail("reconfiguration", format_args!("{addition:?} was not refused although m{old} is down"));
+        }
+        count("strict check refused an addition beside a failed member");
+    }
+    world(|world| admin::begin_replacement(world, old, as_learner, true));
+    wait_for_replacement(cluster);
 }
 
 /// The snapshot for the new member may be the first read of the damaged value.
@@ -94,6 +114,10 @@ fn replace_beside_damage(cluster: &mut Cluster, plan: &mut StdRng) -> Option<Id>
 
 fn replace(cluster: &mut Cluster, old: Id, plan: &mut StdRng) {
     world(|world| admin::begin_replacement(world, old, plan.random(), plan.random()));
+    wait_for_replacement(cluster);
+}
+
+fn wait_for_replacement(cluster: &mut Cluster) {
     if !cluster.run_until(2 * config().recovery_limit(), |world| world.admin.replacement.is_none()) {
         fail("liveness", format_args!("{:?} did not finish", world(|world| world.admin.replacement)));
     }

@@ -55,7 +55,10 @@ pub(crate) struct Config {
     /// Without a size, members do not check their free space.
     pub disk_bytes: Option<u64>,
     pub scrub_bytes_per_second: u64,
+    /// `--kvorum-strict-peer-urls`
     pub is_strict: bool,
+    /// `--strict-reconfig-check`
+    pub strict_reconfig: bool,
     /// Peer URLs have host names.
     pub has_names: bool,
 }
@@ -83,6 +86,7 @@ impl Config {
             disk_bytes: None,
             scrub_bytes_per_second: 0,
             is_strict: false,
+            strict_reconfig: false,
             has_names: false,
         }
     }
