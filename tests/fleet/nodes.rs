@@ -191,6 +191,7 @@ impl Nodes {
         for variable in container.env.iter().flatten() {
             command.env(&variable.name, translate(variable.value.as_deref().unwrap_or_default()));
         }
+        command.env("KVORUM_PEER_HINTS_OWNER", pod.uid().context("no UID")?);
         let log = File::options().create(true).append(true).open(root.join("log"))?;
         Ok(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn()?)
     }

@@ -39,7 +39,7 @@ pub(crate) fn api_server_away(stage: &Stage) -> Result<()> {
     comes_to_life(stage.bench)
 }
 
-fn control_plane(bench: &Bench, what: &str, program: &str) -> Result<()> {
+pub(crate) fn control_plane(bench: &Bench, what: &str, program: &str) -> Result<()> {
     let script = bench.path("tests/kube/control-plane.sh");
     bench.run(Command::new(script).args([what, program])).map(drop)
 }

@@ -44,9 +44,10 @@ pub use self::install::apply_crds;
 use self::metrics::Metrics;
 pub use self::options::Options;
 use self::ownership::{Decision, Identity, Ownership};
-use self::requeue::{MIN_INTERVAL, backoff, next_reconcile};
+use self::requeue::{MIN_INTERVAL, backoff, backoff_after_refusal, next_reconcile};
 use super::build::helper::HELPER_LABEL;
 use super::build::{CLUSTER_LABEL, FIELD_MANAGER, Image};
+use super::members::is_refusal;
 use super::platform::kubernetes::{ApiServer, Kubernetes, Refused, ServerClock, news, watch};
 use super::platform::{PlatformError, chain};
 use super::reconcile::{Pass, Reconciler};
@@ -379,7 +380,9 @@ fn after_failure(cluster: Arc<GuardedCluster>, error: &PlatformError, context: A
         *failures += 1;
         *failures
     };
-    let wait = backoff(failures, rand::rng().random_range(0.5..1.0));
+    let jitter = rand::rng().random_range(0.5..1.0);
+    let wait =
+        if is_refusal(error) { backoff_after_refusal(failures, jitter) } else { backoff(failures, jitter) };
     tracing::warn!(
         namespace = cluster.namespace(),
         name = cluster.name_any(),

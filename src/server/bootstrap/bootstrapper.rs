@@ -57,7 +57,7 @@ impl Bootstrapper {
         names: Names,
         tls: kvorum_tls::Connector,
     ) -> Result<Bootstrapper, Error> {
-        Self::on(Host::real(names, tls), flags, data)
+        Self::on(Host::real(names, tls).with_hints(flags.peer_hints.clone()), flags, data)
     }
 
     /// Like [`Bootstrapper::new`], on any host.

@@ -106,6 +106,8 @@ fn machines(count: usize) -> Vec<Machine> {
             patience: LONG,
             managed: false,
             await_grant: false,
+            wait_until_added: false,
+            peer_hints: Default::default(),
             hold: false,
             recover: Recover::No,
             max_feature_level: FeatureLevel::LATEST,

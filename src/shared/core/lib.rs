@@ -6,6 +6,8 @@ pub mod reason;
 pub mod clock;
 pub mod dial;
 #[doc(hidden)]
+pub mod hints;
+#[doc(hidden)]
 pub mod number;
 #[doc(hidden)]
 pub mod yaml;

@@ -129,6 +129,8 @@ impl Site {
             advertise_peer: vec![HostUrl::parse(&url(id)).expect("a URL")],
             managed: true,
             await_grant: false,
+            wait_until_added: false,
+            peer_hints: Default::default(),
             hold: false,
             recover: Recover::No,
             max_feature_level: FeatureLevel::LATEST,

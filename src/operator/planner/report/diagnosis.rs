@@ -100,8 +100,15 @@ fn missing_voter(roster: &Roster<'_>) -> Option<Verdict> {
     })
 }
 
+/// Endpoints follow only once the members serve, which can be long after their Pods were created.
 fn broken_service(observed: &Observed) -> Option<Verdict> {
-    let is_overdue = observed.processes.values().all(|process| process.is_older(observed.now, STARTUP_GRACE));
+    let has_served = observed.status.conditions.iter().any(|condition| {
+        condition.kind == ConditionType::Available
+            && condition.status == ConditionStatus::True
+            && observed.now.duration_since(condition.last_transition_time.0) >= STARTUP_GRACE
+    });
+    let is_overdue = has_served
+        && observed.processes.values().all(|process| process.is_older(observed.now, STARTUP_GRACE));
     let message = no_endpoints(observed).filter(|_| is_overdue)?;
     let message = format!("{message}; check its selector and the readiness of the Pods");
     Some(Verdict::new(ConditionStatus::True, ConditionReason::NoEndpoints, message))

@@ -10,6 +10,7 @@ use kvorum_api::KvorumClusterSpec;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::hints::PEER_HINTS;
 use super::pod::DEFAULT_CONTAINER;
 use super::{HOLDS, LED_AWAY_SINCE, MEMBER_LABEL, ROLE_LABEL, SETTINGS, labels, prune_protection};
 
@@ -38,7 +39,7 @@ impl CustomMetadata {
     fn new(mut custom_labels: Entries, mut annotations: Entries) -> Self {
         let common = labels("");
         custom_labels.retain(|key, _| !common.contains_key(key) && key != ROLE_LABEL && key != MEMBER_LABEL);
-        let reserved = [SETTINGS, HOLDS, LED_AWAY_SINCE, DEFAULT_CONTAINER, LAST_APPLIED];
+        let reserved = [SETTINGS, HOLDS, LED_AWAY_SINCE, PEER_HINTS, DEFAULT_CONTAINER, LAST_APPLIED];
         annotations.retain(|key, _| !reserved.contains(&key.as_str()));
         Self { labels: custom_labels, annotations }
     }

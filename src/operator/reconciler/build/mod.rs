@@ -17,6 +17,7 @@ mod discovery;
 pub(crate) mod drill;
 pub(crate) mod import;
 pub(crate) mod helper;
+pub(crate) mod hints;
 mod marks;
 pub(crate) mod metadata;
 mod network_policy;

@@ -81,6 +81,7 @@ pub(crate) fn pod_with_quota(
     super::credentials::mount_hashes(&mut pod, launch);
     super::tls::mount_certificates(&mut pod, launch);
     super::import::mount_source(&mut pod, &validated.spec.bootstrap);
+    super::hints::mount_hints(&mut pod, &validated.spec);
     customize::add_extras(&mut pod, settings);
     pod
 }
@@ -139,6 +140,7 @@ fn container(validated: &Validated, launch: &Launch, image: &Image, quota: Optio
     let settings = &validated.spec.pod;
     let args =
         arguments(&addressing(&validated.name, &validated.namespace), &place(quota), &validated.spec, launch);
+    let namespace = field_variable(NAMESPACE_VARIABLE, "metadata.namespace");
     Container {
         name: MEMBER.to_owned(),
         image: Some(validated.spec.image.clone().unwrap_or_else(|| image.name.clone())),
@@ -146,7 +148,7 @@ fn container(validated: &Validated, launch: &Launch, image: &Image, quota: Optio
         // The name under which every image of an etcd-like server has it.
         command: Some(vec!["/usr/local/bin/etcd".to_owned()]),
         args: Some(args.into_iter().map(|arg| follow_namespace(arg, &validated.namespace)).collect()),
-        env: Some(std::iter::once(namespace_variable()).chain(environment(&validated.spec)).collect()),
+        env: Some(std::iter::once(namespace).chain(environment(&validated.spec)).collect()),
         ports: Some(vec![
             port("client", CLIENT_PORT),
             port("peer", PEER_PORT),
@@ -181,10 +183,14 @@ fn follow_namespace(argument: String, namespace: &str) -> String {
     }
 }
 
-fn namespace_variable() -> EnvVar {
-    let field = ObjectFieldSelector { field_path: "metadata.namespace".to_owned(), api_version: None };
-    let source = EnvVarSource { field_ref: Some(field), ..EnvVarSource::default() };
-    EnvVar { name: NAMESPACE_VARIABLE.to_owned(), value: None, value_from: Some(source) }
+/// Returns a variable that the kubelet sets to a field of the Pod.
+pub(super) fn field_variable(name: &str, path: &str) -> EnvVar {
+    let source = EnvVarSource { field_ref: Some(field(path)), ..EnvVarSource::default() };
+    EnvVar { name: name.to_owned(), value: None, value_from: Some(source) }
+}
+
+pub(super) fn field(path: &str) -> ObjectFieldSelector {
+    ObjectFieldSelector { field_path: path.to_owned(), api_version: None }
 }
 
 fn serve_on() -> Lifecycle {

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use kvorum_api::{ConditionReason, Phase};
 
+use crate::observed::{Process, ProcessState};
 use crate::reconcile::Pass;
 use crate::step::Step;
 
@@ -13,6 +14,13 @@ pub(super) const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Interval between reconciles while only the client Service keeps a cluster from being ready.
 const ENDPOINT_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A running Pod of up to this age is expected to become ready at any moment.
+const NEW_POD_AGE: SignedDuration = SignedDuration::from_secs(20);
+
+/// This many refusals of a membership change do not raise the backoff. Together they outlast the 5 s for which the
+/// servers require stable connections.
+const ROUTINE_REFUSALS: u32 = 20;
 
 /// Intervals from this length on are health checks, which are spread evenly.
 const SPREAD_FROM: Duration = Duration::from_secs(10);
@@ -31,12 +39,21 @@ pub(super) fn next_reconcile(pass: &Pass, queued: Duration, now: Timestamp) -> D
     // No watch reports that kube-proxy has routed the client Service.
     let awaits_route = status.phase != Some(Phase::Degraded)
         && status.conditions.iter().any(|condition| condition.reason == ConditionReason::NoEndpoints);
+    // Nor does one report that a learner has caught up.
+    let awaits_member = pass.plan.as_ref().is_some_and(|plan| plan.operation.is_some())
+        && pass.observed.processes.values().any(|process| is_about_to_serve(process, now));
     let delay = match pass.check_again_after {
+        _ if awaits_member => MIN_INTERVAL,
         _ if awaits_route => ENDPOINT_POLL_INTERVAL,
         interval if interval >= SPREAD_FROM => until_slot(interval, &pass.observed.cluster.uid, now),
         delay => delay,
     };
     throttle(delay, has_step, queued)
+}
+
+fn is_about_to_serve(process: &Process, now: Timestamp) -> bool {
+    let is_new = process.created.is_some_and(|created| now.duration_since(created).abs() < NEW_POD_AGE);
+    is_new && process.state == ProcessState::Running && !process.ready && !process.holds
 }
 
 /// Returns the time until the cluster's fixed slot in each `interval`. Without slots, all clusters would be checked in
@@ -56,6 +73,11 @@ fn throttle(delay: Duration, has_step: bool, queued: Duration) -> Duration {
 pub(super) fn backoff(failures: u32, jitter: f64) -> Duration {
     let doublings = failures.saturating_sub(1).min(16);
     (BACKOFF_FIRST * 2_u32.pow(doublings)).min(BACKOFF_MAX).mul_f64(jitter)
+}
+
+/// Like [`backoff`], if the servers have refused a membership change.
+pub(super) fn backoff_after_refusal(failures: u32, jitter: f64) -> Duration {
+    backoff(failures.saturating_sub(ROUTINE_REFUSALS), jitter)
 }
 
 #[cfg(test)]
@@ -83,6 +105,14 @@ mod tests {
             per_second[delay.as_secs() as usize] += 1;
         }
         assert!(per_second.iter().all(|checks| *checks < 140), "{per_second:?}");
+    }
+
+    #[test]
+    fn a_refused_change_backs_off_only_after_the_servers_health_interval() {
+        let waits = (1..).map(|failures| backoff_after_refusal(failures, 0.5));
+        let prompt: Duration = waits.take_while(|wait| *wait < BACKOFF_FIRST).sum();
+        assert!(prompt > kvorum_core::membership::rules::HEALTH_INTERVAL, "{prompt:?}");
+        assert_eq!(backoff_after_refusal(100, 1.0), BACKOFF_MAX);
     }
 
     #[test]

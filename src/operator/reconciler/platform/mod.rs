@@ -53,7 +53,8 @@ pub trait Platform: Send + Sync {
         found: &Self::Found,
     ) -> impl Future<Output = Result<(), PlatformError>> + Send;
 
-    /// Points the per-member names of aliases at the current voters. It writes nothing if they are current.
+    /// Gives the members their peers' addresses, and points the per-member names of aliases at the current voters. It
+    /// writes nothing if both are current.
     #[doc(hidden)]
     fn sync_member_names(
         &self,

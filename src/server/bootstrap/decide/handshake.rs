@@ -131,6 +131,25 @@ pub(crate) enum HandshakeResponse {
     NotReady { because: String },
 }
 
+impl HandshakeResponse {
+    /// Returns whether the responder knows the cluster or the URLs of `hello`. Any other response may come from an
+    /// unrelated member that has taken over the peer's address.
+    pub(crate) fn is_from_peer_of(&self, hello: &Handshake) -> bool {
+        match self {
+            Self::Recorded { .. }
+            | Self::Formed { .. }
+            | Self::Invited { .. }
+            | Self::Accepted
+            | Self::SeenBefore { .. } => true,
+            Self::NotListed { cluster } => *cluster == hello.cluster,
+            Self::OtherEpoch { .. }
+            | Self::OtherPlan { .. }
+            | Self::OtherMember { .. }
+            | Self::NotReady { .. } => false,
+        }
+    }
+}
+
 /// The result of one handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Reply {

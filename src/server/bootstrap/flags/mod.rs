@@ -9,6 +9,7 @@ use std::time::Duration;
 use kvorum_client::{Timeouts, Tls, User};
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::flags::{HostUrl, Scheme};
+use kvorum_core::hints::PeerHints;
 use kvorum_core::recovery::Token;
 
 use crate::flags::initial_cluster::InitialCluster;
@@ -29,6 +30,10 @@ pub struct BootstrapFlags {
     pub managed: bool,
     /// Create a cluster only after a bootstrap grant for this data directory.
     pub await_grant: bool,
+    /// `--kvorum-wait-until-added`: a joining member may start before the cluster lists it.
+    pub wait_until_added: bool,
+    /// `--kvorum-peer-hints-file`, which applies to every start.
+    pub peer_hints: PeerHints,
     /// `--kvorum-hold`: report the directory's position, and take no part in the cluster.
     pub hold: bool,
     pub recover: Recover,

@@ -1,14 +1,16 @@
 //! HTTP requests to peers, and the comparison of their URLs.
 
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::TryFutureExt;
 use http::{HeaderMap, Method, Request, header};
 use kvorum_client::{HttpClient, Names};
 use kvorum_core::flags::HostUrl;
+use kvorum_core::hints::PeerHints;
 use kvorum_tls::Connector;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -19,6 +21,8 @@ use crate::host::Simulator;
 #[derive(Clone)]
 pub(crate) struct PeerHttp {
     client: HttpClient,
+    tls: Connector,
+    pub(crate) hints: PeerHints,
     simulator: Option<Arc<dyn Simulator>>,
 }
 
@@ -30,7 +34,29 @@ pub(crate) struct Response {
 
 impl PeerHttp {
     pub(crate) fn new(names: Names, tls: Connector, simulator: Option<Arc<dyn Simulator>>) -> PeerHttp {
-        PeerHttp { client: HttpClient::new(names, tls, None), simulator }
+        let client = HttpClient::new(names, tls.clone(), None);
+        PeerHttp { client, tls, hints: PeerHints::default(), simulator }
+    }
+
+    /// Runs `request` against the hinted address of `url` and through DNS, so the peer may get it twice. Only a response
+    /// that `is_peer` accepts is taken from the hinted address. All other methods use DNS alone.
+    pub(crate) async fn reach<T, F: Future<Output = Result<T, String>>>(
+        &self,
+        url: &HostUrl,
+        request: impl Fn(PeerHttp) -> F,
+        is_peer: impl Fn(&T) -> bool,
+    ) -> Result<T, String> {
+        let send = |http| Box::pin(request(http).map_err(io::Error::other));
+        let at_address = |ip| send(self.pinned_to(url, ip));
+        let response = self.hints.reach(url.host(), send(self.clone()), at_address, is_peer).await;
+        response.map_err(|error| error.to_string())
+    }
+
+    /// Returns a client that connects to `ip` for `url`.
+    fn pinned_to(&self, url: &HostUrl, ip: IpAddr) -> PeerHttp {
+        let authority = format!("{}:{}", url.host(), url.port());
+        let names = self.names().clone().with_overrides(vec![(authority, SocketAddr::new(ip, url.port()))]);
+        PeerHttp::new(names, self.tls.clone(), self.simulator.clone())
     }
 
     pub(crate) fn names(&self) -> &Names {

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use kvorum_client::Names;
 use kvorum_core::flags::HostUrl;
+use kvorum_core::hints::PeerHints;
 use kvorum_storage::fs::Disk;
 use kvorum_storage::{DataDir, Layout, OpenError, ReadLock, Volume, read_json_on, write_json_durably_on};
 use kvorum_tls::Connector;
@@ -55,6 +56,11 @@ impl Default for Host {
 impl Host {
     pub(crate) fn real(names: Names, tls: Connector) -> Self {
         Self { volume: Arc::new(Disk::default()), http: PeerHttp::new(names, tls, None), simulator: None }
+    }
+
+    pub(crate) fn with_hints(mut self, hints: PeerHints) -> Self {
+        self.http.hints = hints;
+        self
     }
 
     pub fn simulated(simulator: Arc<dyn Simulator>, volume: Arc<dyn Volume>) -> Self {

@@ -273,6 +273,8 @@ mod tests {
             patience: PAUSE,
             managed: false,
             await_grant: false,
+            wait_until_added: false,
+            peer_hints: Default::default(),
             hold: false,
             recover: Recover::No,
             max_feature_level: kvorum_core::feature::FeatureLevel::LATEST,

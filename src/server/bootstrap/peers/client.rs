@@ -15,8 +15,9 @@ use kvorum_core::types::{ClusterId, MemberId};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::decide::handshake::{Handshake, Reply};
+use crate::decide::handshake::{Handshake, HandshakeResponse, Reply};
 use crate::directory::identity::InitialMember;
+use crate::host::http::PeerHttp;
 use crate::peers::wire::{
     CLUSTER_ID_HEADER, EPOCH_HEADER, HELLO_PATH, MEMBERS_PATH, OWN_STATE_PATH, from_etcd,
 };
@@ -37,11 +38,22 @@ pub(crate) struct MemberList {
     pub members: Vec<Member>,
 }
 
+impl MemberList {
+    /// The scheme is ignored, because it changes when a member turns TLS on or off.
+    fn has_member_at(&self, url: &HostUrl) -> bool {
+        let listed = self.members.iter().flat_map(|member| &member.peer_urls);
+        listed.flat_map(|listed| HostUrl::parse(listed)).any(|listed| listed.authority() == url.authority())
+    }
+}
+
 /// Tries each of the peer's URLs until one responds.
 pub(crate) async fn send_handshake(local: &LocalMember, peer: &InitialMember, hello: &Handshake) -> Reply {
     let mut failure = "no peer URL".to_owned();
     for url in &peer.peer_urls {
-        match local.host.http.json(url, HELLO_PATH, Some(hello), HANDSHAKE_TIMEOUT).await {
+        let send =
+            |http: PeerHttp| async move { http.json(url, HELLO_PATH, Some(hello), HANDSHAKE_TIMEOUT).await };
+        let is_peer = |response: &HandshakeResponse| response.is_from_peer_of(hello);
+        match local.host.http.reach(url, send, is_peer).await {
             Ok(answer) => return Reply::Received(answer),
             Err(error) => failure = error,
         }
@@ -50,7 +62,11 @@ pub(crate) async fn send_handshake(local: &LocalMember, peer: &InitialMember, he
 }
 
 pub(crate) async fn ask_members(local: &LocalMember, url: &HostUrl) -> Result<MemberList, String> {
-    let response = local.host.http.ask(url, Method::GET, MEMBERS_PATH, Bytes::new(), LIST_TIMEOUT).await?;
+    local.host.http.reach(url, |http| get_members(http, url), |list| list.has_member_at(url)).await
+}
+
+async fn get_members(http: PeerHttp, url: &HostUrl) -> Result<MemberList, String> {
+    let response = http.ask(url, Method::GET, MEMBERS_PATH, Bytes::new(), LIST_TIMEOUT).await?;
     if response.status != 200 {
         return Err(String::from_utf8_lossy(&response.body).trim().to_owned());
     }
@@ -107,8 +123,12 @@ impl PeerLimits {
 async fn ask_state(local: &LocalMember, member: &Member) -> (MemberId, Result<MemberState, String>) {
     let mut state = Err("no peer URL".to_owned());
     for url in member.peer_urls.iter().filter_map(|url| HostUrl::parse(url).ok()) {
+        let url = &url;
+        let get =
+            |http: PeerHttp| async move { http.json(url, OWN_STATE_PATH, None::<&()>, STATE_TIMEOUT).await };
+        let is_peer = |state: &MemberState| state.position.member_id == member.id.to_string();
         // A client is waiting for this report, so the timeout covers DNS too.
-        let request = local.host.http.json(&url, OWN_STATE_PATH, None::<&()>, STATE_TIMEOUT);
+        let request = local.host.http.reach(url, get, is_peer);
         let response = tokio::time::timeout(STATE_TIMEOUT, request).await;
         state = response.unwrap_or_else(|_| Err(format!("timed out after {STATE_TIMEOUT:?}")));
         if state.is_ok() {

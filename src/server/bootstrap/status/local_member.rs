@@ -33,6 +33,8 @@ pub(crate) struct LocalMember {
     is_held: bool,
     /// `--kvorum-managed-membership`.
     pub(crate) is_managed: bool,
+    /// `--kvorum-wait-until-added`.
+    pub(crate) waits_until_added: bool,
     report: RwLock<MemberState>,
     running: RwLock<Option<ServerHooks>>,
     /// Whether this data directory has a bootstrap grant.
@@ -52,6 +54,7 @@ impl LocalMember {
             host,
             is_held: flags.hold,
             is_managed: flags.managed,
+            waits_until_added: flags.wait_until_added,
             report: RwLock::new(MemberState::starting("the member is starting")),
             running: RwLock::default(),
             granted: AtomicBool::new(false),

@@ -27,6 +27,8 @@ use crate::status::progress::ProgressLog;
 /// The pause between rounds doubles from the first value to the second.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The longest pause of a member with address hints, which arrive without notice. Its DNS lookups are cached.
+const PAUSE_MAX_WITH_HINTS: Duration = Duration::from_millis(100);
 
 /// The result of the bootstrap handshake.
 pub(crate) enum BootstrapOutcome {
@@ -45,6 +47,7 @@ pub(crate) async fn bootstrap(
     let (plan, me) = (initial.plan(), initial.me());
     resume_or_restart(local, flags, initial, &plan, me)?;
     let mut log = ProgressLog::new("cluster bootstrap is waiting");
+    let pause_max = if flags.peer_hints.is_enabled() { PAUSE_MAX_WITH_HINTS } else { PAUSE_MAX };
     let mut pause = PAUSE_MIN;
     loop {
         let before = local.directory.document();
@@ -88,7 +91,7 @@ pub(crate) async fn bootstrap(
             }
         }
         tokio::select! {
-            () = sleep(pause) => pause = (pause * 2).min(PAUSE_MAX),
+            () = sleep(pause) => pause = (pause * 2).min(pause_max),
             () = local.met.notified() => pause = PAUSE_MIN,
         }
     }

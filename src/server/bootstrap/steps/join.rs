@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use kvorum_client::{ServerState, Waiting};
 use kvorum_core::flags::HostUrl;
 use kvorum_core::membership::Member;
@@ -28,6 +30,10 @@ use crate::status::local_member::LocalMember;
 use crate::status::progress::ProgressLog;
 
 const PAUSE: Duration = Duration::from_millis(500);
+/// The pause before the next request to a cluster that responds, and is about to list or accept this member.
+const SHORT_PAUSE: Duration = Duration::from_millis(100);
+/// The delay between asking one peer and asking the next, so that a peer that is gone holds up no other.
+const STAGGER: Duration = Duration::from_millis(100);
 
 /// Joins under the member ID from a peer's invitation.
 pub(crate) async fn join_invited(
@@ -96,6 +102,12 @@ async fn find_own_id(
         return Err(StartError::invalid_config(text.to_owned()));
     }
     let mut log = ProgressLog::new("waiting to join the cluster");
+    if local.waits_until_added {
+        let running = wait_until_listed(local, initial, &mut log).await;
+        if let Some(me) = find_added_member(initial, &running) {
+            return Ok((running, me));
+        }
+    }
     loop {
         match ask_any_peer(local, initial).await {
             Ok(running) => {
@@ -111,7 +123,7 @@ async fn find_own_id(
                 match match_members(local, initial, &running).await {
                     // A restarted container keeps its old flags. Exiting would hide the empty data directory
                     // from the operator.
-                    Err(StartError::Refused(_, reason)) if local.is_managed => {
+                    Err(StartError::Refused(_, reason)) if local.is_managed || local.waits_until_added => {
                         log.report(local, ServerState::Starting, &reason, Vec::new());
                     }
                     me => return Ok((running, me?)),
@@ -126,19 +138,60 @@ async fn find_own_id(
     }
 }
 
+/// Returns the first member list that has this member's URLs. Each peer is polled at its own pace, because the flags may
+/// name members that are down or removed. Addresses are not compared, because this Pod may have that of a former one.
+async fn wait_until_listed(
+    local: &LocalMember,
+    initial: &InitialMembers,
+    log: &mut ProgressLog,
+) -> MemberList {
+    let peers = Vec::from_iter(others(initial));
+    let poll = |index: usize, pause| {
+        let (name, urls) = peers[index];
+        async move {
+            sleep(pause).await;
+            (index, ask_peer(local, name, urls).await)
+        }
+    };
+    let mut polls: FuturesUnordered<_> = (0..peers.len()).map(|index| poll(index, Duration::ZERO)).collect();
+    // The error of each peer's last request, if it failed.
+    let mut errors = BTreeMap::new();
+    loop {
+        let (index, response) = polls.select_next_some().await;
+        match response {
+            Ok(running) if find_own_member(initial, &running).is_some() => return running,
+            response => errors.insert(index, response.err()),
+        };
+        if errors.values().any(Option::is_none) {
+            log.report(local, ServerState::Starting, "waiting to be added to the member list", Vec::new());
+        } else {
+            let unreachable = errors.values().flatten().flatten().cloned().collect();
+            log.report(local, ServerState::Starting, "waiting for the cluster's member list", unreachable);
+        }
+        polls.push(poll(index, SHORT_PAUSE));
+    }
+}
+
 /// Returns the member list of the first peer that has one.
 async fn ask_any_peer(
     local: &Arc<LocalMember>,
     initial: &InitialMembers,
 ) -> Result<MemberList, Vec<Waiting>> {
-    let mut unreachable = Vec::new();
-    for (name, urls) in others(initial) {
-        match ask_peer(local, name, urls).await {
-            Ok(running) => return Ok(running),
-            Err(waiting) => unreachable.extend(waiting),
-        }
+    let mut requests = FuturesUnordered::new();
+    for (position, (name, urls)) in (0..).zip(others(initial)) {
+        requests.push(async move {
+            sleep(STAGGER * position).await;
+            (position, ask_peer(local, name, urls).await)
+        });
     }
-    Err(unreachable)
+    let mut unreachable = BTreeMap::new();
+    while let Some((position, response)) = requests.next().await {
+        match response {
+            Ok(running) => return Ok(running),
+            Err(waiting) => unreachable.insert(position, waiting),
+        };
+    }
+    Err(unreachable.into_values().flatten().collect())
 }
 
 /// Returns the member list of each peer that has one.
@@ -169,13 +222,17 @@ async fn ask_peer(local: &LocalMember, name: &str, urls: &[HostUrl]) -> Result<M
 /// Returns the unstarted member with this member's URLs. Unlike etcd, it tolerates other changes since the flags were
 /// written.
 fn find_added_member(initial: &InitialMembers, running: &MemberList) -> Option<MemberId> {
+    find_own_member(initial, running).filter(|member| !member.has_started()).map(|member| member.id)
+}
+
+fn find_own_member<'a>(initial: &InitialMembers, running: &'a MemberList) -> Option<&'a Member> {
     let own: BTreeSet<String> =
         initial.cluster.urls_of(&initial.name)?.iter().map(ToString::to_string).collect();
     let is_here = |member: &&Member| {
         let urls = member.peer_urls.iter().filter_map(|url| HostUrl::parse(url).ok());
-        !member.has_started() && urls.map(|url| url.to_string()).collect::<BTreeSet<_>>() == own
+        urls.map(|url| url.to_string()).collect::<BTreeSet<_>>() == own
     };
-    running.members.iter().find(is_here).map(|member| member.id)
+    running.members.iter().find(is_here)
 }
 
 /// etcd's comparison of `--initial-cluster` with the list: as many members, each found by its URLs.
@@ -225,6 +282,7 @@ async fn match_members(
 /// Repeats the handshake until a majority of the voters has recorded this directory.
 async fn register_with_voters(local: &Arc<LocalMember>, initial: &InitialMembers) -> Result<(), StartError> {
     let mut log = ProgressLog::new("waiting for the cluster to accept this member");
+    let mut pause = SHORT_PAUSE;
     loop {
         match ask_any_peer(local, initial).await {
             Ok(running) => {
@@ -237,7 +295,8 @@ async fn register_with_voters(local: &Arc<LocalMember>, initial: &InitialMembers
                 log.report(local, ServerState::Starting, reason, waiting);
             }
         }
-        sleep(PAUSE).await;
+        sleep(pause).await;
+        pause = (pause * 2).min(PAUSE);
     }
 }
 

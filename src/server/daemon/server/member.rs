@@ -137,6 +137,7 @@ impl Member {
             cluster: identity.cluster,
             raft: raft.clone(),
             state: state.clone(),
+            // It uses no address hints, because a hash does not identify the member that sent it.
             names: Names::asking(config.name_servers.iter().copied()),
             tls,
             clock: Arc::clone(&clock),
@@ -383,9 +384,10 @@ fn link(peer: &raft::PeerState) -> Link {
 
 /// Returns a separate resolver, because Raft has its own runtime.
 fn names_of_peers(config: &Config) -> raft::Names {
-    let names = Names::asking(config.name_servers.iter().copied());
+    let names = config.peer_resolver();
     raft::Names::by(move |name| {
         let names = names.clone();
         async move { names.addresses(&name).await }
     })
+    .with_hints(config.first_start.peer_hints.clone())
 }

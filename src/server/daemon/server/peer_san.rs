@@ -1,7 +1,7 @@
 //! Checks that a peer connects from an address that its certificate names, by etcd's rules.
 //!
 //! The address matches if it is an IP SAN, if a DNS SAN resolves to it, or if its PTR record matches a DNS SAN.
-//! A certificate without SANs matches every address.
+//! An address hint counts as both kinds of record. A certificate without SANs matches every address.
 
 use std::collections::HashSet;
 use std::io;
@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use kvorum_client::Names;
+use kvorum_core::hints::PeerHints;
 use kvorum_tls::CertificateNames;
 use parking_lot::Mutex;
 use tokio::time::timeout;
@@ -23,18 +24,20 @@ const MATCHES_MAX: usize = 1024;
 
 pub(super) struct SanVerifier {
     resolver: Names,
+    hints: PeerHints,
     /// Earlier matches. They apply while DNS is slow or down, so that failover does not depend on it.
     matches: Mutex<HashSet<(IpAddr, Vec<String>)>>,
 }
 
 impl SanVerifier {
-    pub(super) fn new(resolver: Names) -> SanVerifier {
-        SanVerifier { resolver, matches: Mutex::default() }
+    pub(super) fn new(resolver: Names, hints: PeerHints) -> SanVerifier {
+        SanVerifier { resolver, hints, matches: Mutex::default() }
     }
 
     pub(super) async fn verify(&self, names: CertificateNames, remote: IpAddr) -> io::Result<()> {
         let sans = names.alternative_names();
-        if sans.is_empty() || names.ip_addresses.contains(&remote) {
+        if sans.is_empty() || names.ip_addresses.contains(&remote) || self.is_hinted(&names.dns_names, remote)
+        {
             return Ok(());
         }
         let problem = if names.dns_names.is_empty() {
@@ -50,6 +53,12 @@ impl SanVerifier {
         Err(io::Error::other(format!(
             "{problem}; add the address to the peer's certificate or set --peer-skip-client-san-verification"
         )))
+    }
+
+    fn is_hinted(&self, dns_names: &[String], remote: IpAddr) -> bool {
+        let hints = self.hints.read().unwrap_or_default();
+        let mut hosts = hints.iter().filter(|hint| hint.address == remote).flat_map(|hint| &hint.hosts);
+        hosts.any(|host| dns_names.iter().any(|name| matches_ptr(name, host)))
     }
 
     async fn matches_or_matched(&self, dns_names: &[String], remote: IpAddr) -> io::Result<bool> {

@@ -13,7 +13,8 @@
 //! **Stale DNS.** A recreated Pod has its registered name, but a cache may lead that name to the old address. So a process
 //! with a name asks the leader at each start, without waiting. If the leader reaches it only at the source address of
 //! its request, the incarnation records that address, and every member dials it beside the name. The record is
-//! replicated because a peer that restarts next may have no working name at all. Without a quorum, only DNS helps.
+//! replicated because a peer that restarts next may have no working name at all. Without a quorum, only DNS or an
+//! [address hint](kvorum_core::hints) helps.
 //!
 //! If the leader fails before such an entry is known to be committed, the next one may need the vote of that process. So
 //! the entry bars it only once applied. Until then, no member dials the recorded address, and the process counts only as it
@@ -282,6 +283,7 @@ impl Moves {
                 if is_twin { Some(MoveReply::Twin) } else { undecided }
             }
             None if request.id.is_some() => None,
+            None if dialer.names.hints.leads_to(url.host(), location.ip) => undecided,
             None => {
                 let resolved = dialer.names.addresses(url, limit).await.unwrap_or_default();
                 let is_found_by_name = resolved.iter().any(|address| address.ip() == location.ip)

@@ -2,7 +2,7 @@
 //! epoch and restore, and has a compatible feature level.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -150,7 +150,20 @@ impl Dialer {
         link: Link,
         url: &HostUrl,
     ) -> io::Result<Connection> {
-        self.admit(self.greet_url(url, self.hello(to, link, false)).await?).await
+        let hello = || self.hello(to, link, false);
+        let by_dns = Box::pin(async { self.admit(self.greet_url(url, hello()).await?).await });
+        let at_address =
+            |ip| Box::pin(async move { self.admit(self.greet_at(url, ip, hello()).await?).await });
+        self.names.hints.reach(url.host(), by_dns, at_address, |_| true).await
+    }
+
+    async fn greet_at(&self, url: &HostUrl, ip: IpAddr, hello: Hello) -> io::Result<Greeted> {
+        let attempt = async {
+            let address = [SocketAddr::new(ip, url.port())];
+            let (stream, _) = self.host.connect(url, &address, &self.tls, &self.timing).await?;
+            greet(stream, hello, None).await
+        };
+        timeout(self.timing.dial_timeout(), attempt).await?
     }
 
     async fn greet_url(&self, url: &HostUrl, hello: Hello) -> io::Result<Greeted> {
@@ -215,20 +228,17 @@ impl Dialer {
     /// Returns whether that process responds at that address, with a certificate for `url` if it uses TLS. Unlike
     /// other probes, this one does not tell the process that its registered address reaches it.
     pub(crate) async fn is_at(&self, member: MemberId, url: &HostUrl, location: Location) -> bool {
-        let probe = async {
-            let address = [SocketAddr::new(location.ip, url.port())];
-            let (stream, _) = self.host.connect(url, &address, &self.tls, &self.timing).await?;
-            greet(stream, self.hello(member, Link::Move, true), None).await
-        };
-        matches!(timeout(self.timing.dial_timeout(), probe).await, Ok(Ok((greeting, ..)))
-    if greeting.welcome == Welcome::Accepted && greeting.process_id == Some(location.process))
+        let greeted = self.greet_at(url, location.ip, self.hello(member, Link::Move, true)).await;
+        greeted.is_ok_and(|(greeting, ..)| {
+            greeting.welcome == Welcome::Accepted && greeting.process_id == Some(location.process)
+        })
     }
 
     /// Dials both the name and the location of the peer's incarnation, because either may be outdated.
     async fn dial_name_or_location(&self, peer: &Peer, link: Link, url: &HostUrl) -> io::Result<Connection> {
         let current = || self.state.incarnation(peer.id).and_then(Location::of);
         let known = current();
-        let by_name = pin!(self.dial_url(peer, link, url));
+        let by_name = pin!(self.dial_name(peer, link, url));
         let by_location = pin!(async {
             let location = known.filter(|_| !peer.control.is_up())?;
             self.is_at(peer.id, url, location).await.then_some(())?;
@@ -249,6 +259,17 @@ impl Dialer {
             Err(io::Error::new(io::ErrorKind::Interrupted, "the peer has a new address"))
         });
         select(both, moved).await.factor_first().0
+    }
+
+    /// Dials the addresses that the hints and DNS have for the name, unless the control link knows the right one.
+    async fn dial_name(&self, peer: &Peer, link: Link, url: &HostUrl) -> io::Result<Connection> {
+        let by_dns = Box::pin(self.dial_url(peer, link, url));
+        if peer.control.is_up() && peer.last_address(url.as_str()).is_some() {
+            return by_dns.await;
+        }
+        let at_address = |ip| Box::pin(self.connect(peer, link, url, vec![SocketAddr::new(ip, url.port())]));
+        // The handshake has identified the peer of every connection.
+        self.names.hints.reach(url.host(), by_dns, at_address, |_| true).await
     }
 
     /// Reuses the address of a live control connection, so that failover does not depend on DNS. Otherwise resolves

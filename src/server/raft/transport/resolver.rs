@@ -1,4 +1,4 @@
-//! Resolves peer URLs. Nothing is cached, because a Pod's address changes while its name stays.
+//! Resolves peer URLs. Each dial asks again, because a Pod's address changes while its name stays.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -7,12 +7,16 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use kvorum_core::flags::HostUrl;
+use kvorum_core::hints::PeerHints;
 
 type Resolve = dyn Fn(String) -> BoxFuture<'static, io::Result<Vec<IpAddr>>> + Send + Sync;
 
 /// Resolves the host names of members. It is never called for an IP address.
 #[derive(Clone)]
-pub struct Names(Arc<Resolve>);
+pub struct Names {
+    resolve: Arc<Resolve>,
+    pub(crate) hints: PeerHints,
+}
 
 impl Names {
     /// Creates a resolver from a lookup function. An error of the kind `NotFound` means that the name does not exist.
@@ -21,10 +25,16 @@ impl Names {
     where
         F: Future<Output = io::Result<Vec<IpAddr>>> + Send + 'static,
     {
-        Self(Arc::new(move |name| Box::pin(resolve(name))))
+        Self { resolve: Arc::new(move |name| Box::pin(resolve(name))), hints: PeerHints::default() }
     }
 
-    /// Returns the addresses of an `http` or `https` URL, in the order to try them.
+    /// Makes the member dial hinted addresses too.
+    #[doc(hidden)]
+    pub fn with_hints(self, hints: PeerHints) -> Self {
+        Self { hints, ..self }
+    }
+
+    /// Returns the addresses that DNS has for an `http` or `https` URL, in the order to try them.
     pub(crate) async fn addresses(&self, url: &HostUrl, timeout: Duration) -> io::Result<Vec<SocketAddr>> {
         let name = url.host();
         let timed_out = |_| {
@@ -32,7 +42,9 @@ impl Names {
         };
         let ips = match url.ip() {
             Some(ip) => vec![ip],
-            None => tokio::time::timeout(timeout, (self.0)(name.to_owned())).await.map_err(timed_out)??,
+            None => {
+                tokio::time::timeout(timeout, (self.resolve)(name.to_owned())).await.map_err(timed_out)??
+            }
         };
         Ok(ips.into_iter().map(|ip| SocketAddr::new(ip, url.port())).collect())
     }

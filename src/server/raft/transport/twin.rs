@@ -9,6 +9,9 @@
 //!
 //! A verdict always rests on a probe that began while the suspect was running. An old connection is no evidence: the
 //! member may have died there and restarted elsewhere since. A process with a superseded incarnation is no twin.
+//!
+//! Probes ignore address hints. A verdict is permanent, and a hint stays stale for as long as the operator is down. A
+//! probe would also tell a copy at the hinted address that it is the member.
 
 use std::sync::Arc;
 

@@ -2,11 +2,12 @@
 //!
 //! It follows Go's resolver, so that a name means what it means to etcd.
 //!
-//! Responses are not cached, because a Pod keeps its name when its address changes. `/etc/hosts` takes precedence
-//! over DNS, and both it and `/etc/resolv.conf` are reloaded when they change.
+//! Responses are not cached by default, because a Pod keeps its name when its address changes. `/etc/hosts` takes
+//! precedence over DNS, and both it and `/etc/resolv.conf` are reloaded when they change.
 
 mod files;
 mod query;
+mod recent;
 #[cfg(test)]
 mod tests;
 
@@ -14,6 +15,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use std::{fs, io};
 
 use hickory_proto::rr::{Name, RData, RecordType};
@@ -21,6 +23,7 @@ use parking_lot::Mutex;
 
 use self::files::{DnsConfig, Hosts};
 use self::query::Wanted;
+use self::recent::RecentLookups;
 
 const HOSTS: &str = "/etc/hosts";
 const RESOLV_CONF: &str = "/etc/resolv.conf";
@@ -33,6 +36,7 @@ pub struct Names {
     hosts: Arc<FileCache<Hosts>>,
     dns: Arc<FileCache<DnsConfig>>,
     overrides: Arc<[(String, SocketAddr)]>,
+    recent: Option<Arc<RecentLookups>>,
 }
 
 /// What an SRV record points at.
@@ -55,6 +59,12 @@ impl Names {
         Names { overrides: overrides.into(), ..self }
     }
 
+    /// Makes [`Names::addresses`] reuse each result for `lifetime`, even if it is an error.
+    #[doc(hidden)]
+    pub fn with_cache(self, lifetime: Duration) -> Names {
+        Names { recent: Some(Arc::new(RecentLookups::new(lifetime))), ..self }
+    }
+
     pub(super) fn override_for(&self, host: &str, port: u16) -> Option<SocketAddr> {
         self.overrides.iter().find_map(|(from, to)| (*from == format!("{host}:{port}")).then_some(*to))
     }
@@ -67,7 +77,14 @@ impl Names {
         if let Ok(ip) = host.parse() {
             return Ok(vec![ip]);
         }
-        resolve(&self.hosts(), &self.config(RESOLV_CONF.as_ref()), host).await
+        if let Some(result) = self.recent.as_ref().and_then(|recent| recent.get(host)) {
+            return result;
+        }
+        let result = resolve(&self.hosts(), &self.config(RESOLV_CONF.as_ref()), host).await;
+        if let Some(recent) = &self.recent {
+            recent.record(host, &result);
+        }
+        result
     }
 
     /// The targets of a service such as `_etcd-server._tcp.example.com`, sorted; none when there are no records.

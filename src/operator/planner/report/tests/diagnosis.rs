@@ -77,6 +77,21 @@ fn ready_requires_an_endpoint() {
 }
 
 #[test]
+fn missing_endpoints_warn_only_after_the_members_have_served_for_30_seconds() {
+    let mut observed = Observed { client_endpoint_ready: Some(false), ..look(&[]) };
+    for process in observed.processes.values_mut() {
+        process.created = Some(observed.now - SignedDuration::from_hours(1));
+    }
+    for (seconds, is_warned) in [(0, false), (29, false), (1, true)] {
+        observed.now += SignedDuration::from_secs(seconds);
+        let report = told_of(&observed);
+        let warnings = report.warnings(&observed.status);
+        assert_eq!(warnings.iter().any(|event| event.reason == "NoEndpoints"), is_warned, "{warnings:?}");
+        observed.status = report.status;
+    }
+}
+
+#[test]
 fn the_corrupt_alarm_degrades_the_cluster() {
     let mut observed = look(&[]);
     let Some(Answer::Told(member)) = observed.answers.values_mut().next() else { panic!("db-0 responds") };

@@ -346,3 +346,16 @@ fn existing_pvcs_get_prune_protection_and_keep_their_options() {
     let [(Method::PATCH, _, patch)] = writes.as_slice() else { panic!("{writes:?}") };
     assert_eq!(patch["metadata"]["annotations"], json!({ KEY: "Prune=false,Delete=false,Validate=false" }));
 }
+
+#[tokio::test]
+async fn rejected_hints_hold_up_no_other_pod_and_are_not_repeated_at_once() {
+    let with_address = |pod: &mut Pod| pod.status.get_or_insert_default().pod_ip = Some("10.0.0.9".into());
+    let api = Api { refuses: "pods/db-0", ..Api::with(with_address) };
+    let place = api.place();
+    let error = place.sync_hints(&api.found).await.unwrap_err();
+    assert!(error.to_string().contains("address hints of Pod db-0"), "{error}");
+    let (_, path, patch) = api.writes.lock().pop().unwrap();
+    assert!(path.ends_with("pods/db-2"), "{path}");
+    assert_eq!(patch["metadata"]["uid"], "uid-of-db-2");
+    place.sync_hints(&api.found).await.unwrap();
+}

@@ -14,6 +14,7 @@ mod endpoints;
 mod error;
 mod guarded;
 pub(crate) mod helper_pods;
+mod hints;
 mod import;
 mod member_names;
 mod network_policy;
@@ -94,6 +95,8 @@ pub struct Kubernetes {
     refused_sizes: Refusals,
     /// The rejected updates of owned resources.
     refused_objects: Refusals,
+    /// The address hints that could not be written. The status omits them, because the members fall back to DNS.
+    refused_hints: Refusals,
     operator_namespace: String,
     /// The value of [`MANAGED_BY`] that the cluster must have, if any.
     claim: Option<String>,
@@ -143,6 +146,7 @@ impl Kubernetes {
             has_logged_forbidden: Arc::default(),
             refused_sizes: Refusals::default(),
             refused_objects: Refusals::default(),
+            refused_hints: Refusals::default(),
             operator_namespace: namespace.to_owned(),
             claim: None,
             has_no_policies: Arc::default(),
@@ -213,7 +217,8 @@ impl Platform for Kubernetes {
         observed: &Observed,
         found: &Found,
     ) -> Result<(), PlatformError> {
-        self.sync_slices(validated, observed, found).await
+        let hints = self.sync_hints(found).await;
+        self.sync_slices(validated, observed, found).await.and(hints)
     }
 
     async fn dry_run(

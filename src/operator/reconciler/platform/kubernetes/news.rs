@@ -8,6 +8,7 @@ use kube::ResourceExt;
 use super::{observe, volumes};
 use crate::build::{ROLE_LABEL, mark_of};
 use crate::observed::{Process, ProcessState};
+use crate::pod_status;
 
 /// A Pod as a process. How far it is on its way to run is looked at in any case while that is waited for.
 pub fn of_pod(pod: &Pod) -> impl PartialEq + Send + use<> {
@@ -19,7 +20,7 @@ pub fn of_pod(pod: &Pod) -> impl PartialEq + Send + use<> {
         }
         _ => process,
     };
-    (pod.uid(), process, pod.labels().get(ROLE_LABEL).cloned())
+    (pod.uid(), process, pod.labels().get(ROLE_LABEL).cloned(), pod_status::ip(pod).map(str::to_owned))
 }
 
 /// A claim as a disk. To whom it is bound is told by the Pod that gets it.

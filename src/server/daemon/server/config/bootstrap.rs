@@ -7,6 +7,7 @@ use kvorum_bootstrap::discovery::{ServiceUrl, ServiceV3, parse_proxy};
 use kvorum_bootstrap::{ClusterState, FirstStart, Recover, Source, SrvSource};
 use kvorum_client::{Identity, Timeouts, Tls, User};
 use kvorum_core::flags::{HostUrl, Settings};
+use kvorum_core::hints::PeerHints;
 
 use super::max_feature_level;
 
@@ -29,6 +30,8 @@ pub(super) fn first_start(
         advertise_peer: advertise_peer.to_vec(),
         managed: settings.bool("kvorum-managed-membership"),
         await_grant: settings.bool("kvorum-await-founding-grant"),
+        wait_until_added: settings.bool("kvorum-wait-until-added"),
+        peer_hints: peer_hints(settings)?,
         hold: settings.bool("kvorum-hold"),
         recover: recover(settings)?,
         max_feature_level: max_feature_level(settings)?,
@@ -37,6 +40,20 @@ pub(super) fn first_start(
             .positive()
             .ok_or("--kvorum-discovery-timeout must be above 0, for example 5m")?,
     })
+}
+
+fn peer_hints(settings: &Settings) -> Result<PeerHints, String> {
+    let file = settings.text("kvorum-peer-hints-file");
+    let owner = settings.text("kvorum-peer-hints-owner");
+    if file.is_empty() {
+        return Ok(PeerHints::default());
+    }
+    if owner.is_empty() {
+        return Err(format!(
+            "--kvorum-peer-hints-file={file} needs --kvorum-peer-hints-owner; set it to the ID in the file's first line"
+        ));
+    }
+    Ok(PeerHints::new(file.into(), owner))
 }
 
 /// Parses the flags that force a new one-member cluster.

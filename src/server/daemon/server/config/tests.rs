@@ -420,3 +420,13 @@ fn log_outputs_default_to_stderr_and_can_rotate() {
     let outputs = config("--log-outputs=a.log --enable-log-rotation").logs.outputs;
     assert!(matches!(outputs[..], [logs::Output::RotatingFile(..)]), "{outputs:?}");
 }
+
+#[test]
+fn peer_hints_need_an_owner() {
+    assert!(!config("").first_start.peer_hints.is_enabled());
+    assert!(
+        config("--kvorum-peer-hints-file f --kvorum-peer-hints-owner u").first_start.peer_hints.is_enabled()
+    );
+    let error = load("--kvorum-peer-hints-file f").unwrap_err().to_string();
+    assert!(error.contains("needs --kvorum-peer-hints-owner"), "{error}");
+}

@@ -126,6 +126,19 @@ pub(super) const KVORUM: &[Flag] = &[
         .releases(Releases::Kvorum)
         .range("IP or IP:PORT,...; empty means the system resolver")
         .help("DNS servers used to resolve SRV records, peers and discovery services."),
+    Flag::text("kvorum-peer-hints-file", "").releases(Releases::Kvorum).help(
+        "File with addresses at which to dial peers, besides those from DNS. Its first line is owner ID, and each \
+         further line has an IP address and its host names. Changes to the file need no restart. The operator sets \
+         this.",
+    ),
+    Flag::text("kvorum-peer-hints-owner", "").releases(Releases::Kvorum).help(
+        "ID that the first line of --kvorum-peer-hints-file must have. The operator sets it to the Pod's UID, so \
+         that a copied Pod ignores the file.",
+    ),
+    Flag::bool("kvorum-wait-until-added", "false").releases(Releases::Kvorum).help(
+        "With --initial-cluster-state=existing, wait until the member list has this member's URLs exactly as \
+         --initial-cluster gives them, instead of exiting. The operator sets this.",
+    ),
 ];
 
 pub(super) const MEMBER: &[Flag] = &[
