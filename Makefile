@@ -222,9 +222,11 @@ long-oldest: export KVORUM_HELM = $(TOOLS)/helm-3.14
 long-oldest:
 	tests/tools/install.sh old-helms
 	tests/tidy/charts.sh $(KVORUM_HELM) $(TOOLS)/helm-3.9
-	@$(MAKE) KVORUM_KUBE_VERSION=1.31 test-install CASES="manifest chart helm-rollback"
+	@$(MAKE) KVORUM_KUBE_VERSION=1.31 test-install CASES="manifest chart"
 	@$(MAKE) KVORUM_KUBE_VERSION=1.31 test-kube SCENARIOS="ci wrong-specs platform-validation backup-validation"
 	@$(MAKE) KVORUM_KUBE_VERSION=1.31 long-subchart SCENARIOS=releases
+# The chart of 0.5 needs Kubernetes 1.33.
+	@$(MAKE) KVORUM_KUBE_VERSION=1.34 test-install CASES=helm-rollback
 
 long-rustdoc:
 	$(if $(HOST),RUSTDOCFLAGS="-D warnings -A rustdoc::private_intra_doc_links" cargo doc --no-deps --document-private-items --quiet)
