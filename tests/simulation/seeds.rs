@@ -7,7 +7,7 @@ pub(crate) const REGRESSIONS: &[u64] =
 /// Seeds that add faults and rare events.
 pub(crate) const COVERAGE: &[u64] = &[
     8000, 8001, 8002, 9000, 9001, 9002, 9003, 9007, 10006, 10002, 10020, 10022, 10048, 10052, 10059, 10065,
-    10070, 10102, 10128, 10058,
+    10070, 10102, 10128, 10058, 20003, 20007,
 ];
 
 /// Each of these, and each fault, must be counted in at least one of the seeds.
@@ -59,6 +59,9 @@ pub(crate) const REQUIRED: &[&str] = &[
     "snapshot installed",
     "snapshot interrupted",
     "stopped member damaged",
+    "strict check accepted a change that it had refused",
+    "strict check refused a change",
+    "strict check refused an addition beside a failed member",
     "synced quorum checked beside a full disk",
     "transfer copied from a seed",
     "transfer reused stored blocks",
