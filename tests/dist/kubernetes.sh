@@ -27,8 +27,9 @@ main() {
   found=$(kubectl get crds,validatingadmissionpolicies,clusterroles,namespaces --output name)
   ! grep kvorum <<<"$found" || fail "the new Kubernetes already has parts of Kvorum"
   "test_${1//-/_}"
+  found=$(kubectl version | sed -n 's/^Server Version: //p')
   "$here/down.sh" >/dev/null
-  echo "ok: $1, on $("$tools/kube-apiserver" --version)"
+  echo "ok: $1, on Kubernetes $found"
 }
 
 finish() {

@@ -57,10 +57,13 @@ check_machine() {
 }
 
 check_programs() {
-  local program
+  local program installed
   for program in kubectl coredns; do
     [[ -x $tools/$program ]] || fail "no $program in $tools: run tests/tools/install.sh"
   done
+  installed=$("$tools/kube-apiserver" --version)
+  [[ $installed == "Kubernetes v${KVORUM_KUBE_VERSION:-}"* ]] ||
+    fail "KVORUM_KUBE_VERSION is '${KVORUM_KUBE_VERSION:-}', but $tools has $installed: run tests/tools/install.sh kube"
   [[ -n ${KVORUM_KUBE_STORE:-} || -x $(store_server) ]] ||
     fail "no server binary at '$(store_server)': run make kube-up, or set KVORUM_KUBE_SERVER"
 }
