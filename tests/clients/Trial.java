@@ -13,21 +13,17 @@ import java.util.concurrent.LinkedBlockingQueue;
 
 /** The jetcd client of run.sh, which describes the arguments and the steps. */
 class Trial {
-  private static final long LEASE_SECONDS = 30;
+  private static final long LEASE_SECONDS = 90;
 
   public static void main(String[] args) throws Exception {
     ByteSequence key = bytes(args[0]);
     try (Client client = connect(args[1].split(","), args[2])) {
       long lease = client.getLeaseClient().grant(LEASE_SECONDS).get().getID();
-      client
-          .getLeaseClient()
-          .keepAlive(lease, Observers.observer(renewal -> {}, System.err::println));
+      client.getLeaseClient().keepAlive(lease, Observers.observer(renewal -> {}));
 
       BlockingQueue<WatchEvent> events = new LinkedBlockingQueue<>();
       WatchOption fromStart = WatchOption.builder().withRevision(1).build();
-      client
-          .getWatchClient()
-          .watch(key, fromStart, change -> events.addAll(change.getEvents()), System.err::println);
+      client.getWatchClient().watch(key, fromStart, change -> events.addAll(change.getEvents()));
 
       PutOption withLease = PutOption.builder().withLeaseId(lease).build();
       client.getKVClient().put(key, bytes("before"), withLease).get();

@@ -11,7 +11,8 @@
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
-lease_seconds=30
+# Also set in each client. It must outlast the restart of etcd, which waits for the streams of each listener in turn.
+lease_seconds=90
 declare -A clients members
 
 main() {
@@ -19,17 +20,18 @@ main() {
     echo "usage: run.sh SERVER, the path of kvorum" >&2
     exit 2
   fi
-  local server status=0
+  local status=0
   tools=$("$root/tests/tools/install.sh" clients | tail -n 1)
   work=$(mktemp -d)
   trap 'rm -rf "$work"' EXIT
   export tools work PYTHONPATH=$tools/python-packages:$work
   javac -proc:none -cp "$tools/jetcd-jars/*" -d "$work" "$root/tests/clients/Trial.java"
   python3 -m grpc_tools.protoc -I "$root/src/shared/proto" --{,grpc_}python_out="$work" {kv,rpc,auth,auth_service}.proto
-  for server in "$tools/etcd" "$(realpath "$1")"; do
-    echo "$server:"
-    "$root/tests/tools/isolate.sh" "$0" --isolated "$server" || status=1
-  done
+  echo "etcd:"
+  # A stopping etcd ends some streams with errors that clients take for permanent. Kvorum gets no such allowance.
+  REOPEN_AFTER_ANY_ERROR=1 "$root/tests/tools/isolate.sh" "$0" --isolated "$tools/etcd" || status=1
+  echo "$1:"
+  REOPEN_AFTER_ANY_ERROR='' "$root/tests/tools/isolate.sh" "$0" --isolated "$(realpath "$1")" || status=1
   return "$status"
 }
 
@@ -59,7 +61,8 @@ run_trial() {
       echo "passed  $name"
     else
       echo "FAILED  $name"
-      tail -n 15 "$name".{out,err}
+      # Java's stack frames would hide the error.
+      sed '/^\tat /d' "$name".{out,err} | tail -n 30
       failures=$((failures + 1))
     fi
   done
@@ -68,9 +71,11 @@ run_trial() {
   return 1
 }
 
+# The tokens are JWTs because a restart loses simple tokens, and older clients do not log in again for a stream.
 start_member() {
   local host=127.0.0.$1
   "$server" --name "m$1" --bcrypt-cost 4 --cert-file member.crt --key-file member.key \
+    --auth-token jwt,priv-key=member.key,sign-method=ES256,ttl=1h \
     --listen-client-urls "http://$host:2379,https://$host:2479,unix://$PWD/m$1.sock" \
     --advertise-client-urls "http://$host:2379" --{listen,initial-advertise}-peer-urls="http://$host:2380" \
     --initial-cluster m1=http://127.0.0.1:2380,m2=http://127.0.0.2:2380,m3=http://127.0.0.3:2380 &>>"member-$1.log" &
@@ -119,7 +124,7 @@ start_clients() {
 
 # start_client NAME ENDPOINTS [CA_FILE]: starts $program, and waits for its first event or its end.
 start_client() {
-  timeout 300 "${program[@]}" "$1" "$2" "${3:-}" >"$1.out" 2>"$1.err" &
+  timeout 600 "${program[@]}" "$1" "$2" "${3:-}" >"$1.out" 2>"$1.err" &
   clients[$1]=$!
   while [[ ! -s $1.out && -d /proc/$! ]]; do sleep 0.1; done
 }

@@ -1,5 +1,6 @@
 """The grpcio client of run.sh, which describes the arguments and the steps."""
 
+import os
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -16,7 +17,7 @@ rpc_stubs = import_module("rpc_pb2_grpc")
 auth = import_module("auth_service_pb2")
 auth_stubs = import_module("auth_service_pb2_grpc")
 
-LEASE_SECONDS = 30
+LEASE_SECONDS = 90
 
 
 class Trial:
@@ -65,7 +66,8 @@ def resume(stream: Callable[[], None]) -> None:
         try:
             stream()
         except grpc.RpcError as error:
-            if error.code() != grpc.StatusCode.UNAVAILABLE:
+            is_unavailable = error.code() == grpc.StatusCode.UNAVAILABLE
+            if not (is_unavailable or os.getenv("REOPEN_AFTER_ANY_ERROR")):
                 raise
         time.sleep(0.5)
 

@@ -14,7 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-const leaseSeconds = 30
+const leaseSeconds = 90
 
 func main() {
 	key := os.Args[1]
@@ -32,12 +32,18 @@ func main() {
 	}()
 
 	watch := client.Watch(ctx, key, clientv3.WithRev(1))
+	var revision int64
 	putAndWatch := func(value string) {
 		_, err := client.Put(ctx, key, value, clientv3.WithLease(lease.ID))
 		check("put", err)
 		response := <-watch
+		if response.Err() != nil && os.Getenv("REOPEN_AFTER_ANY_ERROR") != "" {
+			watch = client.Watch(ctx, key, clientv3.WithRev(revision+1))
+			response = <-watch
+		}
 		check("watch", response.Err())
 		for _, event := range response.Events {
+			revision = event.Kv.ModRevision
 			fmt.Println(string(event.Kv.Value))
 		}
 	}
