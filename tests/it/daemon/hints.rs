@@ -221,8 +221,11 @@ fn stale_dns_that_leads_to_another_cluster_does_not_hide_the_hints() {
             dns.load(&format!("{}. 0 IN A {}", host(ordinal), reused[0].ip())).await;
         }
         let mut pods = three_pods(ctx, dns.at);
-        publish_hints(&pods);
         start(&mut pods);
+        for pod in &pods {
+            pod.wait_for_report("does not list this member").await;
+        }
+        publish_hints(&pods);
         assert_one_cluster(&mut pods).await;
     });
 }

@@ -38,8 +38,8 @@ impl PeerHttp {
         PeerHttp { client, tls, hints: PeerHints::default(), simulator }
     }
 
-    /// Runs `request` against the hinted address of `url` and through DNS, so the peer may get it twice. Only a response
-    /// that `is_peer` accepts is taken from the hinted address. All other methods use DNS alone.
+    /// Runs `request` against the hinted address of `url` and through DNS, so the peer may get it twice. A response that
+    /// `is_peer` rejects counts only if it came through DNS and no hint disagrees. All other methods use DNS alone.
     pub(crate) async fn reach<T, F: Future<Output = Result<T, String>>>(
         &self,
         url: &HostUrl,
@@ -48,8 +48,24 @@ impl PeerHttp {
     ) -> Result<T, String> {
         let send = |http| Box::pin(request(http).map_err(io::Error::other));
         let at_address = |ip| send(self.pinned_to(url, ip));
-        let response = self.hints.reach(url.host(), send(self.clone()), at_address, is_peer).await;
-        response.map_err(|error| error.to_string())
+        let response = self.hints.reach(url.host(), send(self.clone()), at_address, &is_peer).await;
+        let response = response.map_err(|error| error.to_string())?;
+        // The refusal of an unrelated cluster would make this member refuse its real peers in turn.
+        if !is_peer(&response) && self.hint_contradicts_dns(url).await {
+            return Err(
+                "DNS and the address hint differ, and neither address identified itself as this peer"
+                    .to_owned(),
+            );
+        }
+        Ok(response)
+    }
+
+    async fn hint_contradicts_dns(&self, url: &HostUrl) -> bool {
+        let hints = self.hints.read().unwrap_or_default();
+        let Some(hint) = hints.iter().find(|hint| self.hints.leads_to(url.host(), hint.address)) else {
+            return false;
+        };
+        !self.addresses(url).await.is_ok_and(|resolved| resolved.contains(&hint.address))
     }
 
     /// Returns a client that connects to `ip` for `url`.
