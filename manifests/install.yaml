@@ -2971,8 +2971,7 @@ spec:
             properties:
               auditLog:
                 description: Makes each member record writes and administrative calls
-                  on its standard output, as JSON and without values or secrets. A
-                  new cluster starts recording after its first rolling update. Defaults
+                  on its standard output, as JSON and without values or secrets. Defaults
                   to false. Changing it triggers a rolling update.
                 type: boolean
               auth:
@@ -6364,7 +6363,8 @@ spec:
                   resources:
                     description: CPU and memory requests and limits of each member.
                       Write half a CPU as `500m` or `"0.5"`, because unquoted fractions
-                      are rejected. Changing it triggers a rolling update.
+                      are rejected. A lower memory limit waits until the key index
+                      fits it. Changing it triggers a rolling update.
                     nullable: true
                     properties:
                       claims:
@@ -8743,6 +8743,10 @@ spec:
                 maximum: 9
                 minimum: 1
                 type: integer
+                x-kubernetes-validations:
+                - messageExpression: '''spec.replicas is 0: to stop all members and
+                    keep their data, set spec.hibernate to true'''
+                  rule: self != 0
               service:
                 description: Settings for the client Service, `NAME-client`.
                 nullable: true
@@ -9000,7 +9004,8 @@ spec:
                     description: 'Space quota for keys and their history, as a quantity
                       from `1Mi` to half of `size`. The `QuotaPressure` condition
                       warns at 80%, and the cluster rejects puts at 100%. Defaults
-                      to a value derived from `size`: 2Gi for 5Gi. Changing it triggers
+                      to a value derived from `size`: 2Gi for 5Gi. A lower quota waits
+                      until the data takes less than 70% of it. Changing it triggers
                       a rolling update.'
                     maxLength: 20
                     minLength: 1
@@ -10288,6 +10293,28 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              memory:
+                description: Largest key index and lowest memory limit of the voters.
+                  Updated when the index has changed by 10%, and absent below 1 MiB.
+                nullable: true
+                properties:
+                  indexBytes:
+                    description: Size of the key index, in bytes.
+                    format: int64
+                    type: integer
+                  indexLimitBytes:
+                    description: Size at which the index stops puts, in bytes.
+                    format: int64
+                    type: integer
+                  limitBytes:
+                    description: Memory limit, in bytes. Absent if the spec sets none.
+                    format: int64
+                    nullable: true
+                    type: integer
+                required:
+                - indexBytes
+                - indexLimitBytes
+                type: object
               migration:
                 description: Progress of `spec.bootstrap.migrate`.
                 nullable: true

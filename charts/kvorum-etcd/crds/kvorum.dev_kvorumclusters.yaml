@@ -71,7 +71,7 @@ spec:
             description: Desired state of the cluster. A rolling update restarts members one at a time, the leader last.
             properties:
               auditLog:
-                description: Makes each member record writes and administrative calls on its standard output, as JSON and without values or secrets. A new cluster starts recording after its first rolling update. Defaults to false. Changing it triggers a rolling update.
+                description: Makes each member record writes and administrative calls on its standard output, as JSON and without values or secrets. Defaults to false. Changing it triggers a rolling update.
                 type: boolean
               auth:
                 description: 'Authentication, users and roles. `auth: {}` enables it with a generated root password in the Secret `NAME-root`. Disabled by default. Adding or removing it triggers a rolling update, unless the cluster has `tls` or was restored or migrated. Removing it deletes the users and roles that it declared.'
@@ -3042,7 +3042,7 @@ spec:
                     nullable: true
                     type: string
                   resources:
-                    description: CPU and memory requests and limits of each member. Write half a CPU as `500m` or `"0.5"`, because unquoted fractions are rejected. Changing it triggers a rolling update.
+                    description: CPU and memory requests and limits of each member. Write half a CPU as `500m` or `"0.5"`, because unquoted fractions are rejected. A lower memory limit waits until the key index fits it. Changing it triggers a rolling update.
                     nullable: true
                     properties:
                       claims:
@@ -5242,6 +5242,9 @@ spec:
                 maximum: 9.0
                 minimum: 1.0
                 type: integer
+                x-kubernetes-validations:
+                - messageExpression: '''spec.replicas is 0: to stop all members and keep their data, set spec.hibernate to true'''
+                  rule: self != 0
               service:
                 description: Settings for the client Service, `NAME-client`.
                 nullable: true
@@ -5433,7 +5436,7 @@ spec:
                     - messageExpression: '''spec.storage.labels sets %s: the prefix kvorum.dev/ is reserved; use another key''.format([self.filter(item, item.startsWith(''kvorum.dev/''))[0]])'
                       rule: '!self.exists(item, item.startsWith(''kvorum.dev/''))'
                   quota:
-                    description: 'Space quota for keys and their history, as a quantity from `1Mi` to half of `size`. The `QuotaPressure` condition warns at 80%, and the cluster rejects puts at 100%. Defaults to a value derived from `size`: 2Gi for 5Gi. Changing it triggers a rolling update.'
+                    description: 'Space quota for keys and their history, as a quantity from `1Mi` to half of `size`. The `QuotaPressure` condition warns at 80%, and the cluster rejects puts at 100%. Defaults to a value derived from `size`: 2Gi for 5Gi. A lower quota waits until the data takes less than 70% of it. Changing it triggers a rolling update.'
                     maxLength: 20
                     minLength: 1
                     nullable: true
@@ -6501,6 +6504,27 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              memory:
+                description: Largest key index and lowest memory limit of the voters. Updated when the index has changed by 10%, and absent below 1 MiB.
+                nullable: true
+                properties:
+                  indexBytes:
+                    description: Size of the key index, in bytes.
+                    format: int64
+                    type: integer
+                  indexLimitBytes:
+                    description: Size at which the index stops puts, in bytes.
+                    format: int64
+                    type: integer
+                  limitBytes:
+                    description: Memory limit, in bytes. Absent if the spec sets none.
+                    format: int64
+                    nullable: true
+                    type: integer
+                required:
+                - indexBytes
+                - indexLimitBytes
+                type: object
               migration:
                 description: Progress of `spec.bootstrap.migrate`.
                 nullable: true
