@@ -36,11 +36,16 @@ const LEGACY_ERRORS: &[(&str, ReasonCode)] = &[
 #[error("the cluster changed while the member's clients were drained, so the member stays for now")]
 struct PlanChanged;
 
-/// Returns the URL of member `id` if it is a healthy voter. Other members have no requests that could finish.
+/// Returns the URL of member `id` if it may have requests that can still finish. A busy member can miss the operator's
+/// probe, so a connection to the leader is enough.
 fn url_to_drain(id: MemberId, observed: &Observed) -> Option<&str> {
-    let (name, _) =
-        observed.told().find(|(_, status)| status.member == id && status.healthy && !status.learner)?;
-    observed.processes.get(name)?.ask_at.as_deref()
+    let name = observed.name_by_id(id)?;
+    let is_connected = observed.links.as_ref().is_some_and(|links| links.up.contains(&id));
+    let may_serve = match observed.told_by(&name) {
+        Some(status) => !status.learner && (status.healthy || is_connected),
+        None => is_connected,
+    };
+    observed.processes.get(&name).filter(|_| may_serve)?.ask_at.as_deref()
 }
 
 fn reason_code(error: &Error) -> Option<ReasonCode> {
@@ -174,6 +179,33 @@ impl Members {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::observed::{Disk, DiskMark, Links, Process, ProcessState};
+
+    #[test]
+    fn a_member_that_misses_a_probe_is_drained_if_the_leader_reaches_it() {
+        let id = MemberId(7);
+        let mut observed = Observed::empty();
+        let mark = DiskMark { member_id: Some(id), ..DiskMark::unknown(&observed) };
+        let pod = Process {
+            state: ProcessState::Running,
+            tried_again: false,
+            settings: Default::default(),
+            holds: false,
+            ask_at: Some("http://db-0".to_owned()),
+            ready: true,
+            led_away_since: None,
+            node: None,
+            created: None,
+            quota_outdated: false,
+            sidecar_failure: None,
+            file_restore: None,
+        };
+        observed.disks.insert(observed.member(0), Disk::usable(Some(mark)));
+        observed.processes.insert(observed.member(0), pod);
+        assert_eq!(url_to_drain(id, &observed), None);
+        observed.links = Some(Links { up: [id].into(), settled: [id].into() });
+        assert_eq!(url_to_drain(id, &observed), Some("http://db-0"));
+    }
 
     #[test]
     fn membership_errors_are_matched_by_text_only_without_a_code() {
