@@ -100,15 +100,21 @@ fn limit_to_keep<'a>(
     let readings = readings(observed, kind);
     let lowest = readings.iter().map(|reading| reading.allowed).min()?;
     let highest = readings.into_iter().max_by_key(|reading| reading.allowed)?;
+    let can_run = !is_below_minimum(kind, desired);
     let desired = allowed(observed, kind, desired.bytes);
     let applies = if desired > lowest || desired == highest.allowed {
         true
     } else if desired == lowest {
         used.is_none_or(|used| fits(used, desired, REVERT_AT_PERCENT))
     } else {
-        used.is_some_and(|used| fits(used, desired, FITS_PERCENT))
+        can_run && used.is_some_and(|used| fits(used, desired, FITS_PERCENT))
     };
     (!applies).then_some(highest)
+}
+
+/// A member needs some memory even without data.
+fn is_below_minimum(kind: Kind, desired: &Setting) -> bool {
+    kind == Kind::Memory && desired.bytes < MEMORY_BYTES_MIN
 }
 
 fn explain(observed: &Observed, kind: Kind, desired: &Setting, used: Option<u64>) -> String {
@@ -121,6 +127,12 @@ fn explain(observed: &Observed, kind: Kind, desired: &Setting, used: Option<u64>
     };
     let smallest =
         if desired.is_flag() { format!("--{}={smallest}", kind.flag()) } else { quantity(smallest) };
+    if is_below_minimum(kind, desired) {
+        let limit = quantity(desired.bytes);
+        return format!(
+            "a member cannot run with {limit} of memory; use at least {smallest}, or revert the change"
+        );
+    }
     format!(
         "the {contents} would fill {FITS_PERCENT}% or more of {limit} of {}, so the members keep the one that they \
          have; use at least {smallest}, revert the change, or delete keys and compact",

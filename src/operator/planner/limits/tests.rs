@@ -116,6 +116,14 @@ fn a_limit_that_fits_applies_and_a_full_cluster_keeps_or_raises_its_limit() {
 }
 
 #[test]
+fn a_memory_limit_that_no_member_runs_with_is_held_even_without_data() {
+    let mut observed = edited(&memory(512), &memory(16));
+    observed.space.values_mut().for_each(|space| space.limits[0].used_bytes = 0);
+    assert_starts_with(&observed, &memory(512));
+    assert!(stage(&observed).held[0].message.contains("use at least 32Mi,"));
+}
+
+#[test]
 fn other_edits_apply_beside_a_held_limit() {
     let edit = |limit| {
         format!(
