@@ -318,7 +318,7 @@ fn members_get_the_declared_users_from_before_older_data_serves_until_it_is_sync
 
     let mut new = Observed { spec: running.spec.clone(), ..Observed::empty() };
     assert_eq!(users_to_admit(&new, false, false), None);
-    new.spec.bootstrap = crate::fixtures::bootstrap(json!({"restore": {"backup": "nightly"}}));
+    new.spec.bootstrap = crate::fixtures::bootstrap(json!({"restore": {"backup": {"name": "nightly"}}}));
     assert_eq!(users_to_admit(&new, false, false), app);
     new.spec.bootstrap = crate::fixtures::bootstrap(json!({"migrate": {"endpoints": ["http://etcd:2379"]}}));
     assert_eq!(users_to_admit(&new, false, false), None);

@@ -331,6 +331,14 @@ impl Observed {
             .is_some_and(|last| last.kind == OperationKind::Roll && last.ended.is_none())
     }
 
+    /// Returns whether the cluster is being created or woken, and all its Pods are younger than `age`.
+    pub(crate) fn is_starting_within(&self, age: SignedDuration) -> bool {
+        let last = self.status.history.first();
+        last.is_some_and(|last| {
+            matches!(last.kind, OperationKind::Form | OperationKind::Wake) && last.ended.is_none()
+        }) && self.processes.values().all(|pod| pod.created.is_some() && !pod.is_older(self.now, age))
+    }
+
     /// Returns whether a ResourceQuota has rejected the member's last start. The API server has no reason code for it.
     pub(crate) fn lacks_quota(&self, name: &MemberName) -> bool {
         self.start_failures.get(name).is_some_and(|error| error.contains("exceeded quota"))

@@ -64,5 +64,6 @@ fn under_way(roster: &Roster<'_>, members: &[MemberName]) -> Option<OperationKin
             seat.running() && responds
         })
     };
-    (!members.iter().any(faulty)).then_some(OperationKind::Restore)
+    (observed.is_starting_within(RESTARTED_WITHIN) || !members.iter().any(faulty))
+        .then_some(OperationKind::Restore)
 }

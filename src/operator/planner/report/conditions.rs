@@ -312,7 +312,9 @@ fn of_members(roster: &Roster<'_>, plan: &Plan, is_restarting: bool) -> Verdict 
     // A planned restart is not a failure.
     let on_purpose =
         is_restarting || matches!(plan.operation, Some(OperationKind::Roll | OperationKind::Hibernate));
-    if unhealthy.is_empty() || on_purpose {
+    // Members that start together do not all learn of their leader at the same moment.
+    let is_forming = plan.operation.is_some() && roster.observed.is_starting_within(diagnosis::STARTUP_GRACE);
+    if unhealthy.is_empty() || on_purpose || is_forming {
         let is_full = roster.seats.iter().any(|seat| seat.told.is_some_and(|told| told.no_space));
         return match is_full {
             true => degraded(ConditionReason::NoSpace, super::storage::describe_alarm(roster.observed)),

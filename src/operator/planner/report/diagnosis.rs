@@ -13,7 +13,7 @@ use crate::reason::WaitingOn;
 use crate::step::Step;
 
 /// Time for a new Pod to be scheduled and to stop failing before the cluster counts as degraded.
-const STARTUP_GRACE: SignedDuration = SignedDuration::from_secs(30);
+pub(super) const STARTUP_GRACE: SignedDuration = SignedDuration::from_secs(30);
 
 /// Time for a scheduled Pod to attach its volume and pull its image.
 const CREATION_GRACE: SignedDuration = SignedDuration::from_mins(5);

@@ -123,3 +123,14 @@ fn a_blocked_change_warns_once() {
     assert_eq!(notes, ["cannot apply Service db-client: denied"]);
     assert_eq!(report.warnings(&report.status), []);
 }
+
+#[test]
+fn an_initial_member_that_answers_late_degrades_the_cluster_only_after_30_seconds() {
+    let mut observed = look(&[2]);
+    let now = observed.now;
+    observed.status.history = told_of(&Observed { now, ..Observed::empty() }).status.history;
+    observed.processes.values_mut().for_each(|process| process.created = Some(now));
+    assert_eq!(degraded(&observed).0, ConditionReason::Settled);
+    observed.now += SignedDuration::from_secs(30);
+    assert_eq!(degraded(&observed).0, ConditionReason::MemberUnhealthy);
+}
