@@ -91,10 +91,14 @@ impl Drop for JobGuard<'_> {
 
 /// Writes the spec without a confirmation, and then with the one that the operator offers.
 async fn confirm_restore(local: &LocalCluster, spec: impl Fn(&str) -> String) -> String {
-    let previous = local.status().unwrap().in_place_restore.and_then(|status| status.confirmation);
+    let before = local.status().unwrap();
+    let previous = before.in_place_restore.and_then(|status| status.confirmation);
     local.write(&spec(""));
     let offer = until("a confirmation is offered", WAIT_TIMEOUT, async || {
-        let offer = local.status()?.in_place_restore.and_then(|status| status.confirmation);
+        // After a refusal, the operator also makes a new offer for the old spec.
+        let status = local.status()?;
+        holds(status.observed_generation > before.observed_generation, "the spec is not observed yet")?;
+        let offer = status.in_place_restore.and_then(|status| status.confirmation);
         offer.filter(|offer| Some(offer) != previous.as_ref()).ok_or("no new offer".to_owned())
     })
     .await;
