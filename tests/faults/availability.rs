@@ -58,7 +58,7 @@ macro_rules! delay_cases {
     )*};
 }
 
-delay_cases!(slow_disk_election, slow_link_election, slow_leader_links);
+delay_cases!(slow_disk_election, slow_link_election, slow_leader_links, very_slow_leader_links);
 
 /// The longest sync or round trip that a cluster must tolerate.
 fn max_delay(testbed: &Testbed<'_>) -> Duration {
@@ -106,8 +106,17 @@ async fn slow_link_election(testbed: &mut Testbed<'_>) {
 }
 
 async fn slow_leader_links(testbed: &mut Testbed<'_>) {
+    assert_leader_serves(testbed, max_delay(testbed)).await;
+}
+
+/// The leader's lease is valid only for a quarter of the time.
+async fn very_slow_leader_links(testbed: &mut Testbed<'_>) {
+    assert_leader_serves(testbed, testbed.election_timeout() * 80 / 100).await;
+}
+
+async fn assert_leader_serves(testbed: &mut Testbed<'_>, round_trip: Duration) {
     for follower in [1, 2] {
-        testbed.inject_both_ways(0, follower, LinkFault::Delay(max_delay(testbed) / 2));
+        testbed.inject_both_ways(0, follower, LinkFault::Delay(round_trip / 2));
     }
     // While the cluster is idle, only heartbeats confirm the leader.
     sleep(4 * testbed.election_timeout()).await;

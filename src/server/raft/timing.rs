@@ -79,6 +79,11 @@ impl Timing {
         self.election * 5 / 2
     }
 
+    /// How long a leader may go without a response from a quorum.
+    pub(crate) fn quorum_timeout(&self) -> Duration {
+        2 * self.election
+    }
+
     /// The pause between the heartbeats of a leader without a quorum. It leaves a follower time for its
     /// election timer and a second attempt.
     pub(crate) fn quorum_probe_interval(&self) -> Duration {

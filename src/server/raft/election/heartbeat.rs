@@ -82,7 +82,7 @@ pub(crate) fn has_lost_quorum(
         Some(acked) => Some(openraft::Instant::elapsed(&*acked)),
         None => timer.started().map(|elected| elected.elapsed()),
     };
-    !is_sole_voter(me, metrics) && silence.is_some_and(|silence| silence > 2 * timing.election)
+    !is_sole_voter(me, metrics) && silence.is_some_and(|silence| silence > timing.quorum_timeout())
 }
 
 /// Decides when a leader without a quorum sends a heartbeat.

@@ -4,25 +4,30 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kvorum_core::clock::WallClock;
 use kvorum_state::apply::{Command, State};
 use kvorum_state::timeline::{Stamp, Timeline};
+use openraft::ServerState;
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::codec;
 use crate::log::Raft;
 use crate::node::running_time::RunningClock;
 use crate::node::status::StatusCell;
+use crate::timing::Timing;
 use crate::transport::leaderships::leadership_id;
-use crate::types::{CommittedLeaderId, Proposal, RaftTerm, ResponseCallback, TypeConfig};
+use crate::types::{CommittedLeaderId, Metrics, Proposal, RaftTerm, ResponseCallback, TypeConfig};
 
 pub(crate) struct Appender {
     pub raft: Raft,
+    pub timing: Timing,
     pub state: State,
     pub process_id: u64,
     pub wall_clock: WallClock,
@@ -33,6 +38,28 @@ pub(crate) struct Appender {
 }
 
 impl Appender {
+    /// Waits while this leader's lease has expired, but it has not lost its quorum.
+    ///
+    /// openraft refuses writes without a lease, which it counts from the sending of a heartbeat. With round trips of
+    /// more than half an election timeout, the lease lasts only briefly after each response, and retries would miss it.
+    pub(super) async fn wait_for_lease(&self) {
+        let mut metrics = self.raft.metrics();
+        loop {
+            let Some(limit) = self.time_to_renew_lease(&metrics.borrow_and_update()) else { return };
+            if !matches!(timeout(limit, WatchReceiver::changed(&mut metrics)).await, Ok(Ok(()))) {
+                return;
+            }
+        }
+    }
+
+    fn time_to_renew_lease(&self, metrics: &Metrics) -> Option<Duration> {
+        let silence = openraft::Instant::elapsed(&*metrics.last_quorum_acked?);
+        let has_expired = silence >= self.timing.election
+            && metrics.state == ServerState::Leader
+            && metrics.membership_config.voter_ids().any(|voter| voter != metrics.id);
+        self.timing.quorum_timeout().checked_sub(silence).filter(|_| has_expired)
+    }
+
     /// Appends a proposal only in `term`. Calls `on_refused` if it is certain that the proposal is not in the log and
     /// never will be.
     pub(super) async fn append(

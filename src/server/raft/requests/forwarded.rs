@@ -44,6 +44,7 @@ impl ForwardReceiver {
                     }
                     let Propose { term, proposals } = Propose::get(frame)?;
                     self.peers.expedite_commit(from);
+                    self.appender.wait_for_lease().await;
                     for (sequence, proposal) in proposals {
                         let refuse = refuse.clone();
                         let on_refused = move || {

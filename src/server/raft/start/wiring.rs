@@ -576,6 +576,7 @@ impl Builder {
     fn appender(&self, raft: &Raft) -> Appender {
         Appender {
             raft: raft.clone(),
+            timing: self.timing,
             state: self.state.clone(),
             process_id: self.identity.process_id,
             wall_clock: self.wall_clock.clone(),
