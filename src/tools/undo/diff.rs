@@ -111,12 +111,19 @@ async fn diff_stored(
     time: Timestamp,
     compacted: Revisions,
 ) -> Result<Option<Diff>> {
-    match past.find_stored_start(keys, time, compacted).await? {
-        Some(start) if start < compacted.last => {
-            diff(past, keys, Point::Revision(start), Point::Now).await.map(Some)
+    let mut widest = None;
+    // Keys that were created after the first start, and deleted in compacted revisions, show only from a later start.
+    for start in past.find_stored_starts(keys, time, compacted).await? {
+        if start >= compacted.last {
+            break;
         }
-        _ => Ok(None),
+        let found = diff(past, keys, Point::Revision(start), Point::Now).await?;
+        if !found.deletions.is_empty() || found.differences().any(|difference| difference.after.is_none()) {
+            return Ok(Some(found));
+        }
+        widest.get_or_insert(found);
     }
+    Ok(widest)
 }
 
 impl Diff {

@@ -9,7 +9,7 @@
 //! ```
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, BufRead, BufReader, BufWriter, Write as _};
+use std::io::{self, BufRead, BufReader, BufWriter, Read, Write as _};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
@@ -24,6 +24,8 @@ use crate::undo::Origin;
 use crate::{Plan, PlanId, Skip, SkipReason, State, Version, Write};
 
 const FORMAT: u32 = 1;
+/// Limits the memory that a damaged file can take. A line holds one value in base64, or the keys that the plan skips.
+const LINE_BYTES_MAX: usize = 64 << 20;
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -96,6 +98,7 @@ impl Directory {
         out.write_all(progress_line(0).as_bytes())?;
         let mut digest = Context::new(&SHA256);
         let mut add = |line: String| {
+            check_length(&line, LINE_BYTES_MAX)?;
             digest.update(line.as_bytes());
             writeln!(out, "{line}")
         };
@@ -136,15 +139,29 @@ impl Directory {
         if file.metadata()?.uid() != rustix::process::geteuid().as_raw() {
             return Err(io::Error::other("it belongs to another user"));
         }
-        let (mut lines, mut digest) = (BufReader::new(&file).lines(), Context::new(&SHA256));
-        let mut next = || lines.next().unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()));
-        let done = serde_json::from_str(&next()?)?;
+        let mut reader = BufReader::new(&file);
+        let done = serde_json::from_str(&read_line(&mut reader, progress_line(0).len())?)?;
+        let mut digest = Context::new(&SHA256);
+        let mut next = || read_line(&mut reader, LINE_BYTES_MAX);
         let plan = read_plan(id, scratch, || next().inspect(|line| digest.update(line.as_bytes())))?;
         if next()? != checksum_line(digest) {
             return Err(io::Error::other("its checksum does not match"));
         }
         Ok(Some((plan, RescueFile { path, file, done })))
     }
+}
+
+fn read_line(reader: impl BufRead, limit: usize) -> io::Result<String> {
+    let line = Read::take(reader, limit as u64 + 1).lines().next().ok_or(io::ErrorKind::UnexpectedEof)??;
+    check_length(&line, limit)?;
+    Ok(line)
+}
+
+fn check_length(line: &str, limit: usize) -> io::Result<()> {
+    if line.len() > limit {
+        return Err(io::Error::other(format!("a line of the rescue file has more than {limit} bytes")));
+    }
+    Ok(())
 }
 
 fn checksum_line(digest: Context) -> String {
@@ -177,4 +194,16 @@ fn read_plan(id: PlanId, scratch: &Path, mut next: impl FnMut() -> io::Result<St
     let skipped = skipped.into_iter().map(|(key, reason)| Ok(Skip { key: decode(key)?, reason }));
     let skipped = skipped.collect::<io::Result<_>>()?;
     Ok(Plan { id, desired, until_revision, writes, skipped, leadership, origin: Origin::RescueFile })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_endless_line_is_refused() {
+        let mut reader = BufReader::new(b"four\n".chain(io::repeat(0)));
+        assert_eq!(read_line(&mut reader, 4).unwrap(), "four");
+        assert!(read_line(&mut reader, 4).unwrap_err().to_string().contains("more than 4 bytes"));
+    }
 }

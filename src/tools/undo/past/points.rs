@@ -156,17 +156,17 @@ impl Past {
             .unwrap_or_else(|| lineage.refuse(format!("no archive has the revision at time {time}{advice}"))))
     }
 
-    /// Returns a stored revision from which to search for recent deletions: the archive's at `time`, or else the first
-    /// from which the store has changes in `compacted`. That search starts after the second-last backup before the
-    /// compaction, because it downloads each backup.
-    pub(crate) async fn find_stored_start(
+    /// Returns the stored revisions from which to search for recent deletions: the archive's at `time`, or else the first
+    /// from which the store has changes in `compacted`, and the newest backup's. The search for changes starts after the
+    /// second-last backup before the compaction, because it downloads each backup.
+    pub(crate) async fn find_stored_starts(
         &mut self,
         keys: &Keys,
         time: Timestamp,
         compacted: Revisions,
-    ) -> Result<Option<i64>> {
+    ) -> Result<BTreeSet<i64>> {
         if let Ok(revision) = self.stored_revision_at(time).await {
-            return Ok(Some(revision));
+            return Ok([revision].into());
         }
         let (lineage, mut backups) = (self.lineage().await?, BTreeSet::<i64>::new());
         for branch in &lineage.branches {
@@ -178,7 +178,7 @@ impl Past {
         let first = backups.pop_last().map_or(compacted.first, |older| compacted.first.max(older + 1));
         let mut coverage = Coverage::new(Revisions { first, ..compacted });
         self.search_store(keys, &mut coverage, &mut |_: Version| {}).await?;
-        Ok(coverage.searched.first().map(|part| part.first - 1).or(newest))
+        Ok(coverage.searched.first().map(|part| part.first - 1).into_iter().chain(newest).collect())
     }
 
     /// Returns the revision of a backup, for an undo. The backup must be in the cluster's past, or in the selected history.

@@ -200,3 +200,20 @@ fn a_remote_store_starts_only_if_needed_and_a_cut_stream_writes_nothing() {
         assert_eq!(run_remotely(&ctl.0, url, "history a/1", u64::MAX).await, (0, true));
     });
 }
+
+#[test]
+fn diff_finds_keys_that_only_the_newest_backup_has() {
+    on_both(&[], async |ctx, member| {
+        let store = Store::directory(ctx).at(&member);
+        for key in ["a/old", "a/new"] {
+            compact(&member, set(&member, "other", key).await).await;
+            set(&member, key, "1").await;
+            store.ok("save --schedule=s").await;
+        }
+        delete(&member, "a/new", "").await;
+        set(&member, "other", "1").await;
+        compact(&member, set(&member, "other", "2").await).await;
+        let text = Ctl(store).text("diff a/").await;
+        assert!(text.contains("1 deleted") && text.contains("undo"), "{text}");
+    });
+}
