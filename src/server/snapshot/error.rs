@@ -13,7 +13,10 @@ pub enum Error {
     Io(#[from] io::Error),
     #[error("cannot store the values: {0}")]
     Spill(io::Error),
-    #[error("invalid database: not an etcd snapshot; create one with etcdctl snapshot save")]
+    #[error(
+        "invalid database: not an etcd snapshot; if the file is compressed or an archive, such as .gz or .tar, unpack \
+         it first, and otherwise create one with etcdctl snapshot save"
+    )]
     NotASnapshot,
     #[error("snapshot is truncated: it has {found} of at least {expected} bytes; copy or save it again")]
     Truncated { found: u64, expected: u64 },

@@ -182,7 +182,6 @@ pub(super) fn restore(session: Session) -> Result<(), Failure> {
             RestoreError::BumpFlags => Failure::bad_args(error),
             _ => Failure::failed(error),
         })?;
-    say(&log_line("info", warnings::NOT_RESTORED, &[]));
     say(&log_line(
         "info",
         "restored snapshot",

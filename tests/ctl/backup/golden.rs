@@ -86,7 +86,7 @@ fn a_restore_warns_that_0_4_may_have_given_higher_revisions() {
 
         store.ok("fetch --output=plain.db").await;
         let local = Store { flags: Vec::new(), ..store.clone() };
-        assert!(warnings(&local.restore("restore --snapshot=plain.db").await.1).contains(FLAG));
+        assert_eq!(warnings(&local.restore("restore --snapshot=plain.db").await.1), "");
         let (_, high) = local.restore(&format!("restore --snapshot=plain.db {FLAG}")).await;
         assert!(
             high["revision"].as_i64().unwrap() > given_by_0_4 && !warnings(&high).contains(FLAG),

@@ -33,6 +33,7 @@ fn zipped_and_armored_snapshots_restore() {
         }
         let recipient = generate(ctx, "key").await;
         execute(ctx, tool("age"), &format!("-a -r {recipient} -o armored streamed.zip")).await;
+        execute(ctx, "tar", "-czf other.tar.gz other").await;
         let stored = fs::read(ctx.dir().join("stored.zip")).unwrap();
         fs::write(store.path("stored.zip"), &stored).unwrap();
         fs::write(ctx.dir().join("cut.zip"), &stored[..50_000]).unwrap();
@@ -43,6 +44,7 @@ fn zipped_and_armored_snapshots_restore() {
             ("none.zip", Reason::InvalidArgument, "no plain etcd snapshot"),
             ("locked.zip", Reason::InvalidArgument, "has a password"),
             ("cut.zip", Reason::BackupCorrupt, "not a valid zip file"),
+            ("other.tar.gz", Reason::BackupCorrupt, "unpack it first"),
             ("armored", Reason::InvalidArgument, "set --identity-file"),
         ] {
             let message = local.at(&target).fails(&format!("restore --snapshot={file}"), reason).await;

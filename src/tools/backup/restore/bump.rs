@@ -64,8 +64,8 @@ pub(super) struct Seen {
     pub newest_time: Timestamp,
     /// The revisions from [`SAFE_LIMIT`] on no longer count.
     pub is_lowered: bool,
-    /// The source shows no release after 0.4, and the user has named no revision. So 0.4 may have restored a cluster
-    /// from it whose revisions were beyond [`SAFE_LIMIT`]. A snapshot never shows its release.
+    /// The store shows no release after 0.4, and the user has named no revision. So 0.4 may have restored a cluster
+    /// from it whose revisions were beyond [`SAFE_LIMIT`].
     pub may_lack_high: bool,
 }
 
@@ -75,7 +75,7 @@ impl Seen {
         let mut points = Vec::from_iter(points);
         let newest_time = points.iter().map(|(_, time)| *time).max().unwrap_or_default();
         points.push((above, newest_time));
-        Self { points, newest_time, is_lowered: false, may_lack_high: above == 0 }
+        Self { points, newest_time, is_lowered: false, may_lack_high: false }
     }
 
     /// A backup also counts from the start of its history, so that the result does not fall when retention deletes

@@ -87,7 +87,7 @@ const ALL: &[(Caveat, &str, &str)] = &[
     (
         Caveat::OldStore,
         "old-store",
-        "if Kvorum 0.4 has restored from this store or snapshot before, that cluster's clients have seen higher revisions; \
+        "if Kvorum 0.4 has restored from this store before, that cluster's clients have seen higher revisions; \
          restart them and reset their fencing tokens, or restore into a new cluster with --above-revision=100000000000000",
     ),
 ];

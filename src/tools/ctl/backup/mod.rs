@@ -135,9 +135,6 @@ pub(super) async fn restore(session: Session) -> Result<(), Failure> {
         let client = client(session)?;
         crate::first_contact::wait(session).await;
         let restored = kvorum_backup::restore(&client, &options::restore(&session.flags)?, &progress()).await;
-        if restored.is_ok() {
-            crate::say(&format!("Note: {}\n", tenants::NOT_RESTORED));
-        }
         restored.inspect(|result| output::warn(&result.warnings))
     })
     .await

@@ -15,8 +15,6 @@ use crate::{say, text};
 /// A warning must not hold up the command that it accompanies.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A restore cannot know whether the source had tenants.
-pub(crate) const NOT_RESTORED: &str = "snapshots and backups hold no tenant limits; if the source had any, set them again with kvorumctl tenant set";
 pub(crate) const NOT_SAVED: &str = "snapshots and backups hold no tenant limits, so set them again after a restore; \
      `kvorumctl tenant list --commands` prints a script for that";
 
