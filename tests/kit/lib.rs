@@ -26,6 +26,7 @@
 
 pub mod address;
 pub mod audit;
+pub mod balancer;
 pub mod call;
 pub mod clocks;
 pub mod cluster;

@@ -51,11 +51,19 @@ impl Proxy {
         backend: SocketAddr,
         filter_for: impl Fn(&TcpStream) -> Option<F> + Send + 'static,
     ) -> Proxy {
+        Proxy::route(listener, move |client| Some((backend, filter_for(client)?)))
+    }
+
+    /// Like [`Self::serve`], with a backend for each connection.
+    pub(crate) fn route<F: Filter>(
+        listener: TcpListener,
+        mut choose: impl FnMut(&TcpStream) -> Option<(SocketAddr, F)> + Send + 'static,
+    ) -> Proxy {
         let address = listener.local_addr().expect("a listener has an address");
         let task = tokio::spawn(async move {
             loop {
                 let (client, _) = listener.accept().await.expect("accept a connection");
-                if let Some(filter) = filter_for(&client) {
+                if let Some((backend, filter)) = choose(&client) {
                     tokio::spawn(relay(client, backend, filter));
                 }
             }

@@ -135,7 +135,7 @@ pub(crate) fn drain(bench: &'static Bench) -> Result<()> {
     archived.delete()
 }
 
-/// Another archiver takes over while the old Pod cannot terminate. A time between the two is refused.
+/// Another archiver takes over while the old Pod cannot terminate. The cluster's times cover the outage.
 pub(crate) fn node_lost(bench: &'static Bench) -> Result<()> {
     // This Kubernetes notices a lost node much sooner than a default one, so its eviction must not help.
     let patient =
@@ -149,7 +149,7 @@ pub(crate) fn node_lost(bench: &'static Bench) -> Result<()> {
     power("stop")?;
     archived.db.etcdctl(&["put", "key", "wanted"])?;
     archived.schedule.wait("Archiving", "ArchiverUnreachable")?;
-    let in_gap = Timestamp::now();
+    let in_outage = Timestamp::now();
     archived.db.etcdctl(&["put", "key", "mistake"])?;
     plugin.prints("status bereft", "Archiving is not confirmed")?;
     let elapsed = archived.wait_replaced(&old, start)?;
@@ -157,15 +157,8 @@ pub(crate) fn node_lost(bench: &'static Bench) -> Result<()> {
     ensure!(archived.pods()?.iter().any(|pod| pod["metadata"]["name"] == old), "{old} is not stuck");
 
     archived.wait_archived(4)?;
-    archived.schedule.wait_until("a gap covers the outage", |schedule| {
-        let time = |value: &Value| text(value).parse::<Timestamp>().ok();
-        let mut gaps = schedule["status"]["recoverableWindow"]["gaps"].as_array().into_iter().flatten();
-        gaps.any(|gap| time(&gap["startTime"]) < Some(in_gap) && Some(in_gap) < time(&gap["endTime"]))
-    })?;
-    plugin.prints("status bereft", "(revisions 2 to")?;
-    let copy = restore(bench, "in-gap", 1, json!({ "schedule": { "name": "bereft" }, "toTime": in_gap }))?;
-    copy.wait_status(&["TargetInGap"])?;
-    copy.patch("{bootstrap: {restore: {toTime: null, toRevision: 3}}}")?;
+    let copy =
+        restore(bench, "in-outage", 1, json!({ "schedule": { "name": "bereft" }, "toTime": in_outage }))?;
     copy.wait_ready(1)?;
     ensure_value(&copy, "wanted")?;
     copy.delete()?;

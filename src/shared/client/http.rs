@@ -76,6 +76,18 @@ impl Client {
         self.http_at(self.next_endpoint(), Method::GET, path).await
     }
 
+    /// Like [`Self::http_get`], but on the gRPC connection if the member serves the path there. Behind a load balancer,
+    /// a new connection can reach another member.
+    #[doc(hidden)]
+    pub async fn http_get_while_connected(&self, path: &str) -> Result<HttpAnswer, Error> {
+        let endpoint = self.next_endpoint();
+        // A gRPC server can report its refusal as an empty 200.
+        match self.http2_get(endpoint, path).await.filter(|body| !body.is_empty()) {
+            Some(body) => Ok(HttpAnswer { code: 200, body }),
+            None => self.http_at(endpoint, Method::GET, path).await,
+        }
+    }
+
     /// POSTs nothing to any path of one endpoint; each call goes to the next one.
     #[doc(hidden)]
     pub async fn http_post(&self, path: &str) -> Result<HttpAnswer, Error> {

@@ -140,7 +140,7 @@ fn listing(catalog: &Catalog, selection: &Selection) -> Listing {
         expects_encryption: plaintext::has_ciphertext(catalog),
         windows: selected.iter().flat_map(windows).collect(),
         histories: selected.iter().map(describe).collect(),
-        warnings: (catalog.errors().map(ToString::to_string))
+        warnings: (catalog.errors().chain(catalog.missing_evidence.get()).map(ToString::to_string))
             .chain(baseless.map(|orphan| format!("chain {} has no base backup", orphan.chain.id)))
             .chain(future.map(|backup| {
                 format!(

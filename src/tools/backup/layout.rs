@@ -4,7 +4,8 @@
 //! backups/NAME/OWNER-RANDOM.db.zst     a snapshot; each attempt has its own object
 //! backups/NAME/OWNER-RANDOM.db.zst.age the same, encrypted
 //! backups/NAME/manifest.json           written last, and makes the backup exist
-//! archive/CHAIN/chain.json             written first
+//! archive/CHAIN/chain.json             written first, and replaced once it has a history
+//! archive/CHAIN/HISTORY.history        that history, if the store refused the replacement
 //! archive/CHAIN/AFTER-LAST-TIME.zst    a segment
 //! archive/CHAIN/REV-REV-TIME-TIME.gap  a period in which an archiver was behind
 //! archive/CHAIN/REVISION-STATE.auth    a version of the access rules that an archiver saw
@@ -35,6 +36,7 @@ pub(crate) const REQUIRE_ENCRYPTION: &str = "policy/require-encryption";
 pub(crate) const MANIFEST_FILE: &str = "manifest.json";
 pub(crate) const CHAIN_FILE: &str = "chain.json";
 const SNAPSHOT_SUFFIX: &str = ".db.zst";
+const HISTORY_MARKER_SUFFIX: &str = ".history";
 const AGE_SUFFIX: &str = ".age";
 const FORMAT_VERSION: u64 = 1;
 /// The version of the documents of encrypted objects. Kvorum 0.2 and 0.3 neither read nor delete those.
@@ -292,6 +294,16 @@ impl ChainHeader {
     pub(crate) fn path(chain: &str) -> String {
         format!("{ARCHIVE}/{chain}/{CHAIN_FILE}")
     }
+}
+
+/// The object is empty, so that a listing shows the history.
+pub(crate) fn history_marker_path(chain: &str, history: &str) -> String {
+    format!("{ARCHIVE}/{chain}/{history}{HISTORY_MARKER_SUFFIX}")
+}
+
+/// Returns the history that a marker's path names.
+pub(crate) fn parse_history_marker(path: &str) -> Option<&str> {
+    path.rsplit('/').next()?.strip_suffix(HISTORY_MARKER_SUFFIX)
 }
 
 /// A segment holds the revisions `after + 1` to `last`. Its writer had received no later one at `time`.

@@ -6,11 +6,11 @@ use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use jiff::{SignedDuration, Timestamp};
-use kvorum_client::{Agreement, Client, Error, ErrorKind, MemberState, ServerKind};
+use kvorum_client::{Agreement, Client, Error, ErrorKind, MemberState, ServerKind, ServerState};
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 use kvorum_proto::kvorumpb;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::feed::{self, Position};
 use crate::history::ancestry::{Ancestry, Leaderships, ancestry};
@@ -22,6 +22,9 @@ use crate::{Result, Role};
 
 const TIMELINE_LEVEL: FeatureLevel = FeatureLevel(4);
 const METRICS_TIMEOUT: Duration = Duration::from_secs(1);
+/// Enough for a round-robin load balancer to reach each of seven members.
+pub(crate) const PROBE_ATTEMPTS: u32 = 8;
+pub(crate) const PROBE_DELAY: Duration = Duration::from_millis(100);
 
 /// A member that has applied every acknowledged write.
 pub(crate) struct Member {
@@ -62,7 +65,7 @@ impl Member {
 
     /// Reads the identity of a cluster whose position is known. It needs no permissions.
     pub(crate) async fn probe_at(client: Client, position: Position) -> Result<Member> {
-        let state = read_state(&client).await?;
+        let state = read_serving_state(&client).await?;
         let history = state.as_ref().and_then(|state| state.history.clone()).unwrap_or_default();
         let timeline = Timeline {
             cluster_id: format!("{:x}", position.cluster_id),
@@ -142,7 +145,7 @@ impl Member {
     }
 }
 
-async fn read_timeline(client: &Client) -> Result<kvorumpb::TimelineResponse> {
+pub(crate) async fn read_timeline(client: &Client) -> Result<kvorumpb::TimelineResponse> {
     client.call(&kvorumpb::TimelineRequest {}).await.map_err(cluster_error)
 }
 
@@ -163,9 +166,24 @@ pub fn parse_process_start(metrics: &str) -> Option<Timestamp> {
     Timestamp::from_duration(SignedDuration::try_from_secs_f64(seconds).ok()?).ok()
 }
 
+/// Returns the state of a member that knows the cluster's identity, or `None` for etcd.
+async fn read_serving_state(client: &Client) -> Result<Option<MemberState>> {
+    for attempt in 0..PROBE_ATTEMPTS {
+        let Some(state) = read_state(client).await? else { return Ok(None) };
+        // A voter has no incarnation below feature level 2, but also while it replays its log after a start.
+        if state.history.is_some() || (state.state == ServerState::Voter && attempt > 0) {
+            return Ok(Some(state));
+        }
+        sleep(PROBE_DELAY).await;
+    }
+    Err(Reason::ClusterUnavailable.error(
+        "cannot read the cluster's identity, because the member is not serving; run `kvorumctl status`",
+    ))
+}
+
 /// Returns `None` for etcd.
 async fn read_state(client: &Client) -> Result<Option<MemberState>> {
-    let problem = match client.http_get("/kvorum/state").await {
+    let problem = match client.http_get_while_connected("/kvorum/state").await {
         Ok(response) => match (response.code, serde_json::from_slice(&response.body)) {
             (200, Ok(state)) => return Ok(Some(state)),
             (404, _) => return Ok(None),

@@ -95,8 +95,16 @@ pub async fn save(
         }
         result => result?,
     };
-    let result = save.finish(catalog, manifest.clone()).await;
-    Ok(save.report(&manifest, result).await)
+    if catalog.backup(&manifest.info.name).is_err() {
+        catalog.backups.push(Backup { manifest: manifest.clone(), intact: true, modified: Timestamp::now() });
+    }
+    let kept = describe_older_histories(&catalog, &manifest);
+    let result = save.finish(catalog, &manifest).await;
+    let mut saved = save.report(&manifest, result).await;
+    if saved.result.pruned.is_some() {
+        saved.warnings.extend(kept);
+    }
+    Ok(saved)
 }
 
 struct Save<'a> {
@@ -200,7 +208,7 @@ impl Save<'_> {
         let is_comparable = manifest.info.suspect.is_none() || manifest.incarnation.is_empty();
         let samples = match catalog.filter(|_| is_comparable) {
             Some(catalog) => {
-                evidence::read_samples(self.store, catalog, &source, &self.options.scratch_dir).await?
+                evidence::read_samples(self.store, catalog, &source, &self.options.scratch_dir).await
             }
             None => BTreeMap::new(),
         };
@@ -300,24 +308,19 @@ impl Save<'_> {
     async fn identify_locally(&self, catalog: &Catalog) -> Result<Option<String>> {
         let (member, scratch) = (Member::choose(self.client).await?, &self.options.scratch_dir);
         let (source, mut manifest) = (member.as_source(), Manifest::default());
-        let samples = evidence::read_samples(self.store, catalog, &source, scratch).await?;
+        let samples = evidence::read_samples(self.store, catalog, &source, scratch).await;
         let snapshot = open_snapshot(&member, &mut manifest, crate::silent()).await?;
         let (identities, scanner) = (&self.store.keys.identities, self.new_scanner(&samples));
         let scanner = download::unpack("the snapshot", snapshot, identities, scanner, |_| ()).await?;
         let scan = scanner.finish(&self.name, self.progress).await?;
         let identity = source.identify(catalog, &Histories::of(catalog), &scan, &samples, Timestamp::now());
-        Ok((manifest.info.suspect.is_none() && member.away_at.is_none()).then_some(identity.history))
+        let may_prune = check_own_history(catalog, &identity.history, member.away_at.as_deref()).is_ok();
+        Ok((manifest.info.suspect.is_none() && may_prune).then_some(identity.history))
     }
 
-    async fn finish(&self, mut catalog: Catalog, manifest: Manifest) -> SaveResult {
+    async fn finish(&self, catalog: Catalog, manifest: &Manifest) -> SaveResult {
         let backup = manifest.info.clone();
-        let refusal = manifest.away_at.as_ref().map(|urls| Reason::AmbiguousHistory.error(format!(
-"nothing was pruned, because the member runs at {urls} and not at its registered peer URL, so it may be a \
-                 clone. Give a clone its own store. If the member has moved, run `kvorumctl member update ID \
-                 --peer-urls={urls}` with the ID from `kvorumctl member list`; if not, set its --initial-advertise-peer-urls")));
-        if catalog.backup(&backup.name).is_err() {
-            catalog.backups.push(Backup { manifest, intact: true, modified: Timestamp::now() });
-        }
+        let refusal = check_own_history(&catalog, &backup.history, manifest.away_at.as_deref()).err();
         let unrelated = Some(Histories::of(&catalog).unrelated_to(&backup.history));
         let (mut pruned, mut prune_error) = (None, None);
         match self.options.retention.as_ref().filter(|_| backup.suspect.is_none()) {
@@ -338,6 +341,33 @@ impl Save<'_> {
     fn pruning<'a>(&'a self, retention: &'a Retention) -> Pruning<'a> {
         Pruning { store: self.store, retention, scratch: &self.options.scratch_dir, dry_run: false }
     }
+}
+
+/// A member that is away from its registered URL may be a clone, so it prunes only a history that it began there.
+fn check_own_history(catalog: &Catalog, history: &str, away_at: Option<&str>) -> Result<()> {
+    let Some(urls) = away_at else { return Ok(()) };
+    let mut backups = catalog.backups.iter().filter(|backup| backup.info().history == history);
+    if backups.all(|backup| backup.manifest.away_at.as_deref() == away_at) {
+        return Ok(());
+    }
+    Err(Reason::AmbiguousHistory.error(format!(
+        "nothing was pruned, because the member runs at {urls} and not at its registered peer URL, so it may be a \
+         clone. Give a clone its own store. If the member has moved, run `kvorumctl member update ID \
+         --peer-urls={urls}` with the ID from `kvorumctl member list`; if not, set its --initial-advertise-peer-urls"
+    )))
+}
+
+/// Names the histories that would expire if the member were at its registered URL.
+fn describe_older_histories(catalog: &Catalog, saved: &Manifest) -> Vec<String> {
+    let Some(urls) = &saved.away_at else { return Vec::new() };
+    let describe = |id: &str| {
+        format!(
+            "retention keeps the older history {id}, because the member runs at {urls} and not at its registered peer \
+             URL, so it may be a clone. If the original is gone and you no longer need its backups, run `kvorumctl \
+             backup delete-history {id}` with the same store flags"
+        )
+    };
+    Histories::of(catalog).continued_by(&saved.info.history).into_iter().map(describe).collect()
 }
 
 /// Behind a load balancer, the snapshot can come from another member than the linearizable read.

@@ -123,9 +123,31 @@ fn a_chain_ends_only_if_the_history_breaks() {
 }
 
 #[test]
-fn a_time_in_an_outage_is_refused_unless_another_archiver_covered_it() {
+fn the_cluster_s_times_fill_an_outage() {
     kvorum_test(LIMIT, async |ctx| {
         let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
+        let archiver = store.archive("100ms");
+        archiver.reach(put(&source, "a", 8).await).await;
+        archiver.stop().await;
+        let good = put(&source, "a", 8).await;
+        tokio::time::sleep(Duration::from_millis(1200)).await;
+        let in_outage = Timestamp::now();
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        let mistake = delete(&source, "a", "").await;
+
+        store.archive("100ms").reach(mistake).await;
+        let (restored, _) = store.restore(&format!("restore --to-time={in_outage}")).await;
+        assert_eq!(keys(&restored, 0).await, keys(&source, good).await);
+        assert!(!store.text("list").await.contains("GAP FROM"));
+    });
+}
+
+/// etcd records no times, so only an archiver can know them.
+#[test]
+fn a_time_in_an_outage_is_refused_unless_another_archiver_covered_it() {
+    kvorum_test(LIMIT, async |ctx| {
+        let source = start(prepare(ctx, &kvorum_testkit::tools::etcd())).await;
         let store = Store::directory(ctx).at(&source);
         let stalled = store.archive("100ms");
         stalled.reach(1).await;

@@ -92,7 +92,7 @@ fn a_rollback_that_compacts_every_difference_keeps_the_backup_of_the_lost_writes
 }
 
 #[test]
-fn a_member_away_from_its_peer_url_prunes_nothing_until_it_is_registered() {
+fn a_member_away_from_its_peer_url_prunes_only_the_history_that_it_began() {
     kvorum_test(LIMIT, async |ctx| {
         let production = source(ctx).await;
         let store = Store::directory(ctx).at(&production);
@@ -101,9 +101,9 @@ fn a_member_away_from_its_peer_url_prunes_nothing_until_it_is_registered() {
         let _production = copy_volume(ctx, production).await;
         let clone = start_on_copy(ctx, prepare(ctx, &ctx.server)).await;
         let cloned = save(&store.at(&clone), "clone-1").await;
-        let said = store.at(&clone).text(&format!("{SAVE} --name=clone-2")).await;
-        assert!(said.contains("not at its registered peer URL"), "{said}");
-        assert_eq!(store.names().await, ["production-1", "clone-1", "clone-2"]);
+        let said = store.at(&clone).stderr(&format!("{SAVE} --name=clone-2")).await;
+        assert!(said.contains(&format!("delete-history {original}")), "{said}");
+        assert_eq!(store.names().await, ["production-1", "clone-2"]);
         assert!(latest(&store).await.1.contains("may be a copy"));
         assert_eq!(save(&store, "production-2").await, original);
 

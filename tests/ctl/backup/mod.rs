@@ -2,6 +2,7 @@
 
 mod access;
 mod archive;
+mod balancer;
 mod delete;
 mod drill;
 mod encryption;
@@ -14,6 +15,7 @@ mod model;
 mod object_stores;
 mod packed;
 mod plaintext;
+mod protected_stores;
 mod quota;
 mod revisions;
 mod rotation;

@@ -334,11 +334,13 @@ impl<'a> Model<'a> {
 
     /// Records a time that is further from every write than the archive's resolution, or after an upload.
     async fn mark(&mut self, first_running: usize) {
-        if first_running < self.archivers.len() {
-            self.settle(first_running).await;
-        }
+        self.separate_writes(first_running).await;
         let mark = (Timestamp::now(), self.revision());
         self.current().marks.push(mark);
+        self.separate_writes(first_running).await;
+    }
+
+    async fn separate_writes(&mut self, first_running: usize) {
         if first_running < self.archivers.len() {
             self.settle(first_running).await;
         } else {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kvorum_core::clock::WallClock;
 use kvorum_core::types::Revision;
 use kvorum_proto::kvorumpb as pb;
 use kvorum_raft::Error;
@@ -47,6 +48,14 @@ impl Timeline {
             header: self.headers.at(revision),
             leaderships: timeline.leaderships(applied, revision),
             times: timeline.times(revision),
+            now_unix_millis: WallClock::system().micros() / 1000,
+            clock_skew_millis: self.clock_skew_millis().unwrap_or(-1),
+        })
+    }
+
+    fn clock_skew_millis(&self) -> Option<i64> {
+        self.consensus.handle.peers().iter().try_fold(0, |largest: i64, peer| {
+            Some(largest.max(i64::try_from(peer.clock?.at_least().as_millis()).ok()?))
         })
     }
 }

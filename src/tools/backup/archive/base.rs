@@ -130,7 +130,7 @@ impl<'a> Bases<'a> {
             monitor.wait_for_upload(backup.revision, backup.time).await;
             if chain.header.awaits_base {
                 (chain.header.history, chain.header.awaits_base) = (backup.history, false);
-                monitor.record(Activity::Base, self.archiver.write_header(&chain).await);
+                monitor.record(Activity::Base, self.archiver.write_history(&chain).await);
             } else if backup.history != chain.header.history {
                 return format!("backup {} belongs to another history", backup.name).into();
             }
@@ -147,7 +147,7 @@ impl<'a> Bases<'a> {
         self.archiver.warn_of_plaintext(&catalog);
         if catalog.chain(&chain.id).is_none() {
             // An expiry rule deletes the header first, and retention deletes a chain during a long outage.
-            self.archiver.write_header(chain).await?;
+            self.archiver.write_history(chain).await?;
             catalog = Catalog::load(store).await?;
         }
         for own in catalog
@@ -161,6 +161,10 @@ impl<'a> Bases<'a> {
             let path = ChainHeader::path(&chain.id);
             Reason::StoreUnavailable.error(format!("cannot read {path} after writing it; check the store"))
         })?;
+        // Kvorum 0.5 reads only the header, and the store may accept it by now.
+        if stored.history_marker.is_some() && self.archiver.write_header(chain).await.is_ok() {
+            let _ = store.delete(stored.history_marker.clone()).await;
+        }
         let histories = Histories::of(&catalog);
         monitor.set_history(&stored.header.history, histories.unrelated_to(&stored.header.history));
         let history = histories.get(&stored.header.history);

@@ -19,7 +19,7 @@ use super::heads::Heads;
 use super::segment::{self, Record, Segment, TIME_RESOLUTION};
 use super::status::Activity;
 use super::upload::Queue;
-use super::{Archiver, RETRY_DELAY};
+use super::{Archiver, RETRY_DELAY, cluster_times};
 use crate::feed::{self, Change, Feed, FeedError, Position, Update};
 use crate::history::ancestry::{Ancestry, ancestry};
 use crate::layout::{AuthVersion, SegmentName, Timeline};
@@ -193,10 +193,9 @@ impl<'a> Capture<'a> {
     async fn check_continuity(&mut self, member: &Member) -> Result<(), Disconnect> {
         self.check_timeline(member.timeline.clone())?;
         let now = Witness::read(&self.archiver.client, member.leaderships.clone()).await;
-        self.witness
-            .check(&now, self.name.last, self.name.time)
-            .map_err(|cause| Disconnect::ChainEnded(cause.into()))?;
-        self.witness = now;
+        let confirmed =
+            self.witness.confirm(&self.archiver.client, now, self.name.last, self.name.time).await;
+        self.witness = confirmed.map_err(|cause| Disconnect::ChainEnded(cause.into()))?;
         Ok(())
     }
 
@@ -351,6 +350,7 @@ impl<'a> Capture<'a> {
             self.segment.lease_ttls.iter().filter(|(_, ttl)| **ttl == 0).map(|(id, _)| *id).collect();
         self.read_ttls(client, unknown).await;
         self.update_witness(client).await;
+        cluster_times::fill_gaps(client, &self.witness, &mut self.segment).await;
         self.segment.witness = Some(self.witness.up_to(self.name.last));
         self.segment.complete_until = self.heads.not_before(self.name.last + 1).as_microsecond();
         let bytes = self.segment.encode_for(self.name, &self.archiver.store.keys);

@@ -5,9 +5,10 @@
 
 use jiff::{SignedDuration, Timestamp};
 use kvorum_client::Client;
+use tokio::time::sleep;
 
 use crate::history::ancestry::{Ancestry, Leaderships, ancestry};
-use crate::member::read_oldest_start;
+use crate::member::{PROBE_ATTEMPTS, PROBE_DELAY, read_oldest_start};
 
 /// The metric adds the boot time and the time since, and both can be rounded down to seconds.
 const START_TIME_ERROR: SignedDuration = SignedDuration::from_secs(2);
@@ -35,6 +36,27 @@ impl Witness {
     /// Returns whether it is known which leadership wrote the revision.
     pub(super) fn covers(&self, revision: i64) -> bool {
         self.leaderships.as_ref().is_some_and(|table| revision <= table.last_revision())
+    }
+
+    /// Like [`Self::check`], but reads the start time again while it proves nothing. The response may have been lost, or
+    /// a load balancer may have chosen the one member that has restarted.
+    pub(super) async fn confirm(
+        &self,
+        client: &Client,
+        mut now: Witness,
+        revision: i64,
+        time: Timestamp,
+    ) -> Result<Witness, String> {
+        let is_refuted =
+            ancestry(now.leaderships.as_ref(), self.leaderships.as_ref(), revision) == Ancestry::No;
+        for _ in 0..PROBE_ATTEMPTS {
+            if is_refuted || self.check(&now, revision, time).is_ok() {
+                break;
+            }
+            sleep(PROBE_DELAY).await;
+            now = Witness::read(client, now.leaderships).await;
+        }
+        self.check(&now, revision, time).map(|()| now)
     }
 
     /// Returns why the cluster that gave `now` may not have the `revision` that was archived at `time`.

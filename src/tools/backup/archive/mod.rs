@@ -11,6 +11,7 @@
 mod auth;
 mod base;
 mod capture;
+mod cluster_times;
 mod continuity;
 mod envelope;
 mod heads;
@@ -21,6 +22,7 @@ mod upload;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use bytes::Bytes;
 use jiff::Timestamp;
 use kvorum_client::Client;
 use kvorum_core::transfer::FailureReason as Reason;
@@ -114,8 +116,8 @@ impl Archiver {
             } else if chain.header.encryption == encryption
                 && let Some(tip) = self.read_tip(chain).await?
             {
-                match tip.witness.check(&witness, tip.revision, tip.time) {
-                    Ok(()) => {
+                match tip.witness.confirm(&self.client, witness.clone(), tip.revision, tip.time).await {
+                    Ok(witness) => {
                         return Ok((
                             Chain::new(chain.id.clone(), chain.header.clone()),
                             Tip { witness, ..tip },
@@ -185,6 +187,14 @@ impl Archiver {
 
     async fn write_header(&self, chain: &Chain) -> Result<()> {
         self.store.put(&ChainHeader::path(&chain.id), layout::encode(&chain.header)).await
+    }
+
+    /// Records the history of a chain that has a base. A write-once bucket keeps the first header, and gets a marker.
+    async fn write_history(&self, chain: &Chain) -> Result<()> {
+        if self.write_header(chain).await.is_ok() {
+            return Ok(());
+        }
+        self.store.put(&layout::history_marker_path(&chain.id, &chain.header.history), Bytes::new()).await
     }
 }
 

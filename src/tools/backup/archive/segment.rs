@@ -52,7 +52,7 @@ pub(crate) struct Segment {
 pub(crate) struct Record {
     #[prost(int64, tag = "1")]
     pub revision: i64,
-    /// When the archiver received it, in microseconds since 1970.
+    /// When the archiver received it, or an earlier time by which the cluster had written it. In microseconds since 1970.
     #[prost(int64, tag = "2")]
     pub received: i64,
     #[prost(message, repeated, tag = "3")]

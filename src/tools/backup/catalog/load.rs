@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use kvorum_core::transfer::{FailureReason as Reason, check_name};
 
-use super::{Backup, Catalog, Chain, Orphan, Unreadable};
+use super::{Backup, Catalog, Chain, Orphan, Unreadable, is_withheld};
 use crate::archive::segment;
 use crate::history::infer;
 use crate::history::role::Declaration;
@@ -32,7 +32,7 @@ impl Chain {
                     self.leaderships = stored.witness().leaderships;
                     break;
                 }
-                Err(error) if error.reason.is_transient() => return Err(error),
+                Err(error) if is_withheld(&error) => return Err(error),
                 Err(_) => {}
             }
         }
@@ -44,8 +44,13 @@ impl Catalog {
     /// Also reads the end of each chain that can have leadership IDs.
     pub(crate) async fn load_with_leaderships(store: &Store) -> Result<Catalog> {
         let mut catalog = Catalog::load(store).await?;
+        let mut errors = Vec::new();
         for chain in catalog.chains.iter_mut().filter(|chain| !chain.header.timeline.epoch.is_empty()) {
-            chain.read_leaderships(store).await?;
+            errors.extend(chain.read_leaderships(store).await.err());
+        }
+        // A restore asks again after a transient error, so a permanent one must not hide it.
+        if let Some(error) = errors.into_iter().max_by_key(|error| error.reason.is_transient()) {
+            catalog.missing_evidence = error.into();
         }
         Ok(catalog)
     }
@@ -121,6 +126,8 @@ impl Catalog {
             chain.auth.extend(AuthVersion::parse(file));
             if file == layout::CHAIN_FILE {
                 *header = Some(object);
+            } else if layout::parse_history_marker(file).is_some() {
+                chain.history_marker = Some(object.path);
             }
         }
         let reads = stream::iter(directories.into_values()).map(|(header, chain)| async move {
@@ -144,6 +151,11 @@ impl Catalog {
             None => Err(Reason::BackupCorrupt
                 .error(format!("{path} is missing, so the history of the chain's segments is unknown"))),
         };
+        let marked = chain.history_marker.as_deref().and_then(layout::parse_history_marker);
+        let header = header.map(|header| match marked.filter(|_| header.awaits_base) {
+            Some(history) => ChainHeader { history: history.to_owned(), awaits_base: false, ..header },
+            None => header,
+        });
         match header {
             Ok(header) if header.awaits_base => {
                 self.orphans.push(Orphan { chain: Chain { header, ..chain }, error: None });

@@ -6,6 +6,7 @@ pub(crate) mod gaps;
 mod load;
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 
 use jiff::{SignedDuration, Timestamp};
 use kvorum_core::transfer::{BackupInfo, FailureReason as Reason, Gap, TransferError, Window};
@@ -30,6 +31,8 @@ pub(crate) struct Catalog {
     pub inferred: BTreeMap<String, String>,
     /// The declarations by history ID.
     pub roles: BTreeMap<String, Role>,
+    /// Why the store did not serve an object that could show a fork. Retention then deletes nothing.
+    pub missing_evidence: OnceLock<TransferError>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -97,11 +100,21 @@ pub(crate) struct Chain {
     pub auth: Vec<AuthVersion>,
     /// Those of its last segment, if that has any and [`Chain::read_leaderships`] has run.
     pub leaderships: Option<Leaderships>,
+    /// The path of the object that names its history in place of the stored header.
+    pub history_marker: Option<String>,
 }
 
 impl Chain {
     pub(crate) fn new(id: String, header: ChainHeader) -> Chain {
-        Chain { id, header, segments: Vec::new(), gaps: Vec::new(), auth: Vec::new(), leaderships: None }
+        Chain {
+            id,
+            header,
+            segments: Vec::new(),
+            gaps: Vec::new(),
+            auth: Vec::new(),
+            leaderships: None,
+            history_marker: None,
+        }
     }
 
     pub(crate) fn end(&self) -> End {
@@ -185,7 +198,20 @@ impl<'a> Span<'a> {
     }
 }
 
+/// Returns whether the store did not serve an object that may be intact.
+fn is_withheld(error: &TransferError) -> bool {
+    error.reason.is_transient() || matches!(error.reason, Reason::StoreAccessDenied | Reason::StoreRejected)
+}
+
 impl Catalog {
+    /// Returns what was read, and records if the store withheld it. A damaged object is no evidence.
+    pub(crate) fn accept_evidence<T>(&self, read: Result<T>) -> Option<T> {
+        if let Some(error) = read.as_ref().err().filter(|error| is_withheld(error)) {
+            self.missing_evidence.get_or_init(|| error.clone());
+        }
+        read.ok()
+    }
+
     pub(crate) fn chain(&self, id: &str) -> Option<&Chain> {
         self.chains.iter().find(|chain| chain.id == id)
     }

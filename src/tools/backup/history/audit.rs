@@ -22,6 +22,9 @@ const BUDGET_BACKUPS: usize = 16;
 /// Loads the catalog for a command that reads.
 pub(crate) async fn load_catalog(store: &Store, scratch: &Path) -> Result<Catalog> {
     let mut catalog = Catalog::load_with_leaderships(store).await?;
+    if let Some(error) = catalog.missing_evidence.get().filter(|error| error.reason.is_transient()) {
+        return Err(error.clone());
+    }
     for history in histories(&catalog) {
         let mut bytes = 0;
         let newest = unsampled(&catalog, &history).rev().take(BUDGET_BACKUPS).take_while(|backup| {

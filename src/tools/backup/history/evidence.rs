@@ -6,11 +6,11 @@ use std::path::Path;
 use super::identify::{Candidate, Source};
 use super::samples::sample_segment;
 use super::{Histories, History};
+use crate::Store;
 use crate::archive::segment::{self, Stored};
 use crate::catalog::{Backup, Catalog};
 use crate::layout::{Sample, Samples};
 use crate::scanner::scan_backup;
-use crate::{Result, Store};
 
 /// More than one, because a segment may have only deletes.
 const SEGMENTS_SAMPLED: usize = 3;
@@ -21,7 +21,7 @@ pub(crate) async fn read_samples(
     catalog: &Catalog,
     source: &Source<'_>,
     scratch: &Path,
-) -> Result<BTreeMap<String, Samples>> {
+) -> BTreeMap<String, Samples> {
     let histories = Histories::of(catalog);
     let candidates = source.candidates(&histories);
     let mut own =
@@ -35,35 +35,27 @@ pub(crate) async fn read_samples(
         let mut samples = match backup {
             Some(Backup { manifest, .. }) if manifest.samples.is_none() && may_download => {
                 let scan = scan_backup(store, manifest, None, scratch, &crate::silent()).await;
-                unless_damaged(scan)?.unwrap_or_default().samples
+                catalog.accept_evidence(scan).unwrap_or_default().samples
             }
             backup => backup.and_then(|backup| backup.manifest.samples.clone()).unwrap_or_default(),
         };
         if is_same {
-            samples.records.extend(sample_archive(store, history).await?);
+            samples.records.extend(sample_archive(store, catalog, history).await);
         }
         found.insert(history.id.to_owned(), samples);
     }
-    Ok(found)
+    found
 }
 
-async fn sample_archive(store: &Store, history: &History<'_>) -> Result<Vec<Sample>> {
-    let Some(span) = history.spans().pop() else { return Ok(Vec::new()) };
+async fn sample_archive(store: &Store, catalog: &Catalog, history: &History<'_>) -> Vec<Sample> {
+    let Some(span) = history.spans().pop() else { return Vec::new() };
     let mut samples = Vec::new();
     for name in span.segments().iter().rev().filter(|name| !name.is_heartbeat()).take(SEGMENTS_SAMPLED) {
-        match unless_damaged(segment::read_stored(store, &span.chain.id, *name).await)? {
+        match catalog.accept_evidence(segment::read_stored(store, &span.chain.id, *name).await) {
             Some(Stored::Plain(segment)) => samples.extend(sample_segment(&segment, None)),
             Some(Stored::Encrypted(envelope)) => samples.extend(envelope.samples),
             None => {}
         }
     }
-    Ok(samples)
-}
-
-/// A damaged object shows nothing, but one that is only unavailable might.
-fn unless_damaged<T>(result: Result<T>) -> Result<Option<T>> {
-    match result {
-        Err(error) if error.reason.is_transient() => Err(error),
-        result => Ok(result.ok()),
-    }
+    samples
 }

@@ -90,6 +90,11 @@ pub(crate) struct Pruning<'a> {
 
 impl Pruning<'_> {
     pub(crate) async fn run(&self, mut catalog: Catalog, scope: Scope<'_>) -> Result<Pruned> {
+        if let Some(error) = catalog.missing_evidence.get() {
+            return Err(error.reason.error(format!(
+                "nothing was pruned, because an unreadable object may hold writes that no backup has: {error}"
+            )));
+        }
         let (now, mut verified) = (Timestamp::now(), BTreeSet::from_iter(scope.saved.map(str::to_owned)));
         // Each round verifies a backup or splits a history, so the plan settles.
         loop {

@@ -252,6 +252,7 @@ impl<'a> Deletions<'a> {
         self.gaps.extend(chain.gaps.iter().map(|gap| (chain.id.as_str(), *gap)));
         self.auth.extend(chain.auth.iter().map(|version| (chain.id.as_str(), *version)));
         self.chains.push(&chain.id);
+        self.abandoned.extend(chain.history_marker.as_deref());
     }
 
     /// Deletes the schedule's abandoned snapshots, and the assignments whose objects are all gone.

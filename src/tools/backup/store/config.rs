@@ -83,7 +83,15 @@ impl StoreConfig {
             })?;
         let root = (self.url.provider == Provider::File).then(|| self.directory());
         let (url, keys) = (self.url.clone(), self.keys.clone());
-        Ok(Store { url, keys, backend, root, lists_in_order: self.lists_in_order(), secrets })
+        Ok(Store {
+            url,
+            keys,
+            backend,
+            root,
+            lists_in_order: self.lists_in_order(),
+            uses_workload_identity: self.workload_identity,
+            secrets,
+        })
     }
 
     fn directory(&self) -> PathBuf {

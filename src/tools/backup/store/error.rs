@@ -8,6 +8,17 @@ use object_store::Error;
 
 use super::retry::TRANSIENT_CODES;
 
+/// The texts by which the library's errors show a request for credentials. It hides the URL of a request to AWS STS.
+const TOKEN_REQUESTS: [&str; 7] = [
+    "token request",
+    "token file",
+    "/latest/api/token",
+    "/latest/meta-data/iam",
+    "/v1/credentials",
+    "/v2/credentials",
+    "S3 error: Error performing POST REDACTED",
+];
+
 /// Returns the reason of a failed action, and what to do about it.
 pub(super) fn classify(action: &str, error: &Error) -> (Reason, &'static str) {
     // The library keeps the HTTP status of a failed list or upload only in its message.
@@ -19,6 +30,8 @@ pub(super) fn classify(action: &str, error: &Error) -> (Reason, &'static str) {
         (Reason::StoreNotFound, "create the bucket or correct the URL")
     } else if is_out_of_space(error) || is_over_quota || mentions(&["507 Insufficient Storage"]) {
         (Reason::StoreFull, "free some space, raise the quota or keep fewer backups")
+    } else if mentions(&["BlobArchived", "BlobBeingRehydrated", "InvalidObjectState"]) {
+        (Reason::StoreRejected, "the object is in an archive tier, so rehydrate it")
     } else if mentions(&["401 Unauthorized", "403 Forbidden", "AccessDenied", "Permission denied"])
         || mentions(&["ExpiredToken", "InvalidToken", "InvalidIdentityToken"])
     {
@@ -34,6 +47,37 @@ pub(super) fn classify(action: &str, error: &Error) -> (Reason, &'static str) {
     } else {
         (Reason::StoreUnavailable, "check the store and its endpoint")
     }
+}
+
+/// Like [`classify`], for credentials from the platform. The error may then be a token service's, and not the store's.
+pub(super) fn classify_with_identity(action: &str, error: &Error) -> (Reason, &'static str) {
+    const NO_IDENTITY: &str = "the platform gave no credentials, so bind the Pod's ServiceAccount to a cloud identity \
+                               and recreate the Pod, or give the machine a role";
+    let cause = describe(error, &[]);
+    let mentions = |texts: &[&str]| texts.iter().any(|text| cause.contains(text));
+    if mentions(&TOKEN_REQUESTS) {
+        let is_refused = mentions(&["status code: 4", "token file"]) && !mentions(&TRANSIENT_CODES);
+        return match is_refused {
+            true => (Reason::StoreAccessDenied, NO_IDENTITY),
+            false => (
+                Reason::StoreUnavailable,
+                "the platform's token service is unavailable, so check the network and the binding of the Pod's \
+                 ServiceAccount",
+            ),
+        };
+    }
+    match classify(action, error) {
+        (Reason::StoreAccessDenied, _) => (
+            Reason::StoreAccessDenied,
+            "check which cloud identity the Pod's ServiceAccount or the machine has, and its permissions",
+        ),
+        other => other,
+    }
+}
+
+/// GCS refuses to replace a protected object with a 403, and Azure with a 409.
+pub(super) fn may_be_write_once(error: &Error) -> bool {
+    matches!(error, Error::PermissionDenied { .. } | Error::AlreadyExists { .. } | Error::Precondition { .. })
 }
 
 pub(super) fn is_out_of_space(error: &(dyn StdError + 'static)) -> bool {
@@ -67,7 +111,9 @@ pub(super) fn describe(error: &(dyn StdError + 'static), secrets: &[String]) -> 
     if let Some((head, body)) = text.split_once("<?xml").or_else(|| text.split_once("<Error")) {
         let element = |tag: &str| body.split_once(tag)?.1.split('<').next();
         let [code, message] = ["<Code>", "<Message>"].map(|tag| element(tag).unwrap_or_default());
-        text = format!("{head}{code}: {message}");
+        // GCS names the account and the missing permission here.
+        let details = element("<Details>").map(|details| format!(" {details}")).unwrap_or_default();
+        text = format!("{head}{code}: {message}{details}");
     }
     secrets.iter().fold(text, |text, secret| text.replace(secret, "<redacted>"))
 }
@@ -109,5 +155,13 @@ mod tests {
         ] {
             assert_eq!(classify("write", &error).0, expected, "{error}");
         }
+    }
+
+    #[test]
+    fn a_denial_keeps_the_account_that_gcs_names() {
+        let error = io::Error::other(
+            "<Error><Code>A</Code><Message>No.</Message><Details>a@b lacks c</Details></Error>",
+        );
+        assert_eq!(describe(&error, &[]), "A: No. a@b lacks c");
     }
 }

@@ -130,7 +130,7 @@ struct Service {
 
 #[async_trait::async_trait]
 impl HttpService for Service {
-    /// Every request may be repeated: objects are immutable, and `put_if_absent` reads its outcome.
+    /// Every request may be repeated: it writes the same bytes again, and `put` and `put_if_absent` read the outcome.
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let (started, mut budget) = (Instant::now(), Budget::new(self.timeout));
         loop {

@@ -35,6 +35,7 @@ pub struct Store {
     /// The location of a directory store.
     root: Option<PathBuf>,
     lists_in_order: bool,
+    uses_workload_identity: bool,
     /// Some services repeat a request's headers in their errors.
     secrets: Vec<String>,
 }
@@ -95,7 +96,12 @@ impl Store {
 
     /// Writes an object atomically and durably.
     pub(crate) async fn put(&self, path: &str, bytes: Bytes) -> Result<()> {
-        self.write(path, bytes, PutMode::Overwrite).await.map_err(|error| self.error("write", path, &error))
+        let Err(error) = self.write(path, bytes.clone(), PutMode::Overwrite).await else { return Ok(()) };
+        // If a response was lost, a write-once bucket refuses the repeated request.
+        if error::may_be_write_once(&error) && self.get(path).await == Ok(Some(bytes)) {
+            return Ok(());
+        }
+        Err(self.error("write", path, &error))
     }
 
     /// Writes an object unless it exists, and returns what the store holds afterwards.
@@ -191,8 +197,11 @@ impl Store {
     }
 
     pub(crate) fn error(&self, action: &str, path: &str, error: &Error) -> TransferError {
-        let ((reason, advice), cause) =
-            (error::classify(action, error), error::describe(error, &self.secrets));
+        let (reason, advice) = match self.uses_workload_identity {
+            true => error::classify_with_identity(action, error),
+            false => error::classify(action, error),
+        };
+        let cause = error::describe(error, &self.secrets);
         reason.error(format!("cannot {action} {path} in {}; {advice}: {cause}", self.url))
     }
 }

@@ -36,8 +36,10 @@ impl MultipartUpload for Upload {
 
     async fn complete(&mut self) -> Result<PutResult> {
         match self.inner.complete().await {
-            // If the response to the first attempt was lost, the store no longer knows the upload.
-            Err(error @ Error::NotFound { .. }) => {
+            // If the response to the first attempt was lost, the store no longer knows the upload, or protects the object.
+            Err(error)
+                if matches!(error, Error::NotFound { .. }) || super::error::may_be_write_once(&error) =>
+            {
                 let object = self.objects.head(&self.path).await.map_err(|_| error)?;
                 Ok(PutResult { e_tag: object.e_tag, version: object.version, extensions: Default::default() })
             }

@@ -91,7 +91,8 @@ fn unrelated_warning(unrelated: &UnrelatedHistories) -> String {
     let warn = |HistorySummary { id, revision, time, .. }: &HistorySummary| {
         format!(
             "Warning: the store also has history {id} of another cluster (revision {revision} at {time:.0}). \
-             Retention leaves it alone.\n"
+             Retention leaves it alone. If you no longer need it, run `kvorumctl backup delete-history {id}` with the \
+             same store flags.\n"
         )
     };
     unrelated.listed.iter().map(warn).collect()

@@ -1,0 +1,101 @@
+//! Buckets that refuse to replace an object, to serve an old one, or to accept the platform's identity.
+
+use std::collections::BTreeSet;
+
+use kvorum_core::transfer::FailureReason as Reason;
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::tools::{etcd, server};
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
+
+use super::LIMIT;
+use super::fixture::{Store, keys, prepare, put, source, start};
+use super::scripted_s3::Operation::{BulkDelete, Delete, Get, Put};
+use super::scripted_s3::{Fault, ScriptedS3};
+
+/// The bucket refuses to replace or delete, and loses its response to the first segment.
+fn assert_write_once_bucket_restores(refusal: Fault) {
+    kvorum_test(LIMIT, async |ctx| {
+        let s3 = ScriptedS3::start().await;
+        let source = source(ctx).await;
+        let store = s3.store(ctx).at(&source);
+        let mut written = BTreeSet::new();
+        let mut lost_response = Some(Fault::Stall);
+        s3.script(move |request| match request.operation {
+            Delete | BulkDelete => Some(refusal),
+            Put if !written.insert(request.key.clone()) => Some(refusal),
+            Put if request.key.ends_with(".zst") => lost_response.take(),
+            _ => None,
+        });
+        let archiver = store.archive_with("100ms", " --store-timeout=2s");
+        let (chain, _) = archiver.reach(1).await;
+        archiver.stop().await;
+        let archiver = store.archive("100ms");
+        assert_eq!(archiver.reach(put(&source, "a", 8).await).await.0, chain);
+        assert_eq!(keys(&store.restore("restore").await.0, 0).await, keys(&source, 0).await);
+
+        s3.script(|_| None);
+        until("the header to replace the marker", WAIT_TIMEOUT, async || {
+            let marker = s3.state().objects.keys().find(|key| key.ends_with(".history")).cloned();
+            holds(marker.is_none(), marker)
+        })
+        .await;
+        assert_eq!(store.ok("verify").await["revision"], 2);
+    });
+}
+
+#[test]
+fn an_archive_restores_under_a_retention_policy() {
+    assert_write_once_bucket_restores(Fault::Error(403, "RetentionPolicyNotMet", ""));
+}
+
+#[test]
+fn an_archive_restores_from_an_immutable_container() {
+    assert_write_once_bucket_restores(Fault::Error(409, "BlobImmutableDueToPolicy", ""));
+}
+
+#[test]
+fn unreadable_segments_stop_retention_but_no_backup() {
+    const SAVE: &str = "save --schedule=s --keep-last=1 --store-timeout=2s";
+    for server in [server(), etcd()] {
+        kvorum_test(LIMIT, async |ctx| {
+            let s3 = ScriptedS3::start().await;
+            let source = start(prepare(ctx, &server)).await;
+            let store = s3.store(ctx).at(&source);
+            let archiver = store.archive("100ms");
+            archiver.reach(1).await;
+            archiver.reach(put(&source, "a", 8).await).await;
+            archiver.stop().await;
+            for (status, code) in [(500, "InternalError"), (403, "InvalidObjectState"), (409, "BlobArchived")]
+            {
+                s3.script(move |request| {
+                    let is_segment = request.key.contains("archive/") && request.key.ends_with(".zst");
+                    (request.operation == Get && is_segment).then_some(Fault::Error(status, code, ""))
+                });
+                let error = store.ok(SAVE).await["pruneError"].to_string();
+                assert!(error.contains("nothing was pruned") && error.contains(code), "{error}");
+            }
+            let names = store.names().await;
+            assert_eq!(names.len(), 4);
+            let (restored, _) = store.restore(&format!("restore {}", names[3])).await;
+            assert_eq!(keys(&restored, 0).await, keys(&source, 0).await);
+
+            s3.script(|_| None);
+            let saved = store.ok(SAVE).await;
+            assert!(saved["pruned"]["deletedBackups"].as_u64() >= Some(3), "{saved}");
+        });
+    }
+}
+
+#[test]
+fn a_missing_identity_is_blamed_on_the_service_account() {
+    kvorum_test(LIMIT, async |ctx| {
+        let s3 = ScriptedS3::start().await;
+        let store = Store { environment: Vec::new(), ..s3.store(ctx) }
+            .with_variable("AWS_METADATA_ENDPOINT", &format!("http://127.0.0.1:{}", s3.port));
+        for (status, reason) in [(404, Reason::StoreAccessDenied), (503, Reason::StoreUnavailable)] {
+            s3.script(move |_| Some(Fault::Error(status, "", "")));
+            let message = store.fails("list --store-workload-identity --store-timeout=2s", reason).await;
+            assert!(message.contains("ServiceAccount") && !message.contains("check the store"), "{message}");
+        }
+    });
+}
