@@ -183,8 +183,7 @@ impl World {
             self.leave.contains(&disk.life),
         ));
         if self.is_reserved(name) {
-            let open = self.status.history.first().filter(|last| last.ended.is_none());
-            key.put((name.ordinal() >= next, open.is_some_and(|open| open.kind == OperationKind::Roll)));
+            key.put((name.ordinal() >= next, self.is_rolling()));
         }
         key.put((disk.epoch == self.epoch, mark.epoch == disk.epoch, mark.epoch == self.epoch));
         key.put(mark.epoch.counter().cmp(&self.epoch.counter()));
@@ -218,6 +217,25 @@ impl World {
         for name in self.pending_pods() {
             key.put((ranks.name(name), &self.processes[name].avoid.occupied_nodes));
         }
+        key.put(self.events_since_request());
+    }
+
+    /// What has happened to a member since the user asked to replace it. That decides how long it may be down.
+    fn events_since_request(&self) -> Option<impl Hash + use<>> {
+        let name = self.name(self.asked_to_move?);
+        self.listed(&name)?;
+        let requested = self.disks.get(&name)?.mark.quarantined?;
+        let reported = self.status.members.iter().find(|member| member.name == name.to_string());
+        let unhealthy_since = reported.and_then(|member| member.unhealthy_since.as_ref());
+        let fell_ill =
+            unhealthy_since.filter(|since| since.0 > requested).map(|since| self.over(since.0, LONG));
+        let has_restarted = self.processes.get(&name).is_some_and(|pod| pod.created > Some(requested));
+        Some((self.now > requested, fell_ill, has_restarted, self.is_rolling()))
+    }
+
+    fn is_rolling(&self) -> bool {
+        let open = self.status.history.first().filter(|last| last.ended.is_none());
+        open.is_some_and(|open| open.kind == OperationKind::Roll)
     }
 
     /// What is wrong with it, whether it runs or not.
