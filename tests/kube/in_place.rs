@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use crate::backups::{BACKUP, Resource, SCHEDULE};
+use crate::backups::{BACKUP, Resource, SCHEDULE, wait_for_no_helpers};
 use crate::bench::{Bench, NAMESPACE, OF_OPERATOR};
 use crate::cluster::Cluster;
 use crate::object_store::ObjectStore;
@@ -223,6 +223,8 @@ impl Fixture {
 
     fn delete(self, store: ObjectStore) -> Result<()> {
         self.schedule.delete()?;
+        // A stopping archiver would otherwise upload to the next scenario's store, which has the same address.
+        wait_for_no_helpers(&self.db)?;
         drop(store);
         self.db.bench.kubectl(&["delete", "secret", "s3-credentials"])?;
         self.db.delete()
