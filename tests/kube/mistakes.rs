@@ -172,14 +172,20 @@ pub(crate) fn quorum_warnings(stage: &Stage) -> Result<()> {
     db.delete()
 }
 
-/// The client Service works as soon as the cluster is Ready, and a broken selector clears Ready.
+/// The client Service works as soon as the cluster is Ready, and the operator reverts a broken selector.
 pub(crate) fn ready_service(stage: &Stage) -> Result<()> {
     let db = Cluster::create(stage.bench, "ready", "{}")?;
     db.wait_ready(3)?;
     let ip = text(&db.bench.api.get("services", "ready-client")?["spec"]["clusterIP"]);
-    TcpStream::connect_timeout(&SocketAddr::new(ip.parse()?, 2379), Duration::from_secs(5))?;
+    let address = SocketAddr::new(ip.parse()?, 2379);
+    let connect = || TcpStream::connect_timeout(&address, Duration::from_secs(5));
+    connect()?;
     db.bench.kubectl(&["patch", "service", "ready-client", "--patch", "spec: {selector: {typo: x}}"])?;
-    db.wait_status(&["NoEndpoints"])?;
+    db.bench.wait("the Service selects the members again", STEP, || {
+        let service = db.bench.api.get("services", "ready-client")?;
+        Ok(service["spec"]["selector"]["typo"].is_null() && connect().is_ok())
+    })?;
+    db.wait_ready(3)?;
     db.delete()
 }
 
