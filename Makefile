@@ -46,7 +46,7 @@ EXPLORE_PARTS := explore-small explore-three explore-five explore-five-full expl
                  explore-loss-small explore-loss-automatic explore-loss-confirm explore-loss-five
 LONG_PARTS    := upgrade differential conformance examples docs availability faults memory crash migration tenants backups stores \
                  fault-table switch convert dist arm64 kubeadm fleet simulation patroni subchart threads timings clients \
-                 install oldest rustdoc licenses $(KUBE_PARTS) $(EXPLORE_PARTS)
+                 install oldest power-cuts rustdoc licenses $(KUBE_PARTS) $(EXPLORE_PARTS)
 comma         := ,
 UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
 
@@ -143,7 +143,11 @@ long-availability:
 
 long-faults:
 	tests/tools/install.sh faults
-	$(LONG_TESTS) --test faults -- --skip availability:: --skip memory:: --skip disk_full::
+	$(LONG_TESTS) --test faults -- --skip availability:: --skip memory:: --skip disk_full:: --skip power_cut::
+
+long-power-cuts:
+	tests/tools/install.sh power-cuts
+	$(LONG_TESTS) --test faults -- power_cut::
 
 long-crash:
 	KVORUM_CRASH_POINTS=all $(LONG_TESTS) --lib engine::tests
@@ -173,6 +177,7 @@ long-backups: tools
 long-stores:
 	tests/tools/install.sh stores
 	$(LONG_TESTS) --test ctl --test-threads 1 -- --ignored backup::
+	tests/identity/run.sh $(BIN) $(TOOLS)
 
 long-dist: tools
 	tests/tools/install.sh dist

@@ -6,7 +6,8 @@
 #   install.sh etcd         etcd 3.7 and 3.5, x509-chains, go-lookup, age, zstd, and discovery.etcd.io if apt has it
 #   install.sh kube         Kubernetes, CoreDNS, Helm 3 and 4, etcd 3.7 and Debian's container packages (needs root)
 #   install.sh all          etcd, kube, SeaweedFS and Prometheus (the default)
-#   install.sh stores       SeaweedFS for S3, and Azurite for Azure (needs root if npm or curl is missing)
+#   install.sh stores       SeaweedFS and MinIO for S3, and Azurite for Azure (needs micromamba, and root if npm or curl is missing)
+#   install.sh power-cuts   the programs of ext4 and XFS (needs root if they are missing)
 #   install.sh helm         Helm 4
 #   install.sh old-helms    Helm 3.14 and 3.9 (needs micromamba)
 #   install.sh prometheus   Prometheus and promtool
@@ -16,7 +17,7 @@
 #   install.sh packages     helm, cargo-deb and rpmbuild (needs root if rpmbuild or jq is missing)
 #   install.sh push         helm and skopeo (needs root if skopeo or jq is missing)
 #   install.sh publish      the same, and cosign
-#   install.sh dist         all three of the above, docker-registry and socat (needs root if a Debian package is missing)
+#   install.sh dist         all three of the above, docker-registry, socat, gdb and perf (needs root if a Debian package is missing)
 #   install.sh qemu         QEMU's user-mode emulator (needs root if it is missing)
 #   install.sh age          age and zstd
 #   install.sh kubeadm      kubeadm
@@ -56,7 +57,7 @@ main() {
   case $wanted in
     etcd | kube | all | stores | helm | lint | mutants | faults | conformance | examples | clients | patroni) ;;
     benchmark | perf | cert-manager | prometheus | go | kvorum-0.[1-5] | publish) ;;
-    test | nextest | mdbook | browser | age | flux | policies | deny | old-helms) ;;
+    test | nextest | mdbook | browser | age | flux | policies | deny | old-helms | power-cuts) ;;
     kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
   esac
@@ -88,7 +89,12 @@ main() {
   esac
   case $wanted in
     all) install_go_program seaweedfs; install_parts prometheus ;;
-    stores) need_programs curl npm; install_go_program seaweedfs; install_parts azurite ;;
+    stores)
+      need_programs curl npm openssl python3 ip:iproute2
+      install_go_program seaweedfs
+      install_parts azurite minio
+      ;;
+    power-cuts) need_programs mkfs.ext4:e2fsprogs xfs_io:xfsprogs ;;
     test) need_programs git openssl; install_parts nextest; install_go_program helm ;;
     helm) install_go_program helm ;;
     kube-clients) need_programs curl; install_parts etcd; install_kubernetes; install_go_program helm helm3 ;;
@@ -99,7 +105,7 @@ main() {
     push) need_programs skopeo jq; install_go_program helm ;;
     publish) need_programs skopeo jq; install_go_program helm cosign ;;
     dist)
-      need_programs skopeo jq rpmbuild:rpm socat ip:iproute2
+      need_programs skopeo jq rpmbuild:rpm socat ip:iproute2 gdb perf:linux-perf pgrep:procps
       install_parts registry cargo-deb
       install_go_program helm cosign
       ;;
