@@ -34,8 +34,8 @@ architecture_of() {
   esac
 }
 
-# install_program MACHINE PROGRAM DIRECTORY: writes a stripped copy. A program that needs a loader would fail only on
-# another machine or in a Pod.
+# install_program MACHINE PROGRAM DIRECTORY: writes a copy that has function names, but no other debug information.
+# A program that needs a loader would fail only on another machine or in a Pod.
 install_program() {
   local machine=$1 program=$2 directory=$3 strip=strip found
   found=$(machine_of "$program")
@@ -43,6 +43,6 @@ install_program() {
   [[ $(readelf --program-headers "$program") != *INTERP* ]] ||
     fail "$program is not statically linked: unset RUSTFLAGS, which overrides .cargo/config.toml, and rebuild it"
   [[ $machine == "$(uname -m)" ]] || strip=$machine-linux-gnu-strip
-  "$strip" -o "$directory/${program##*/}" "$program"
+  "$strip" --strip-debug -o "$directory/${program##*/}" "$program"
   chmod 755 "$directory/${program##*/}"
 }

@@ -22,7 +22,8 @@ for archive in "kvorum-$version"-linux-*.tar.gz; do
     fail "the archive's pages link to files that it lacks"
   cmp "$name/LICENSE" "$root/LICENSE"
   for program in {"$name","kvorum-bench-$version-linux-$architecture"}/bin/* "etcd-v$etcd_tag-linux-$architecture"/etcd{,ctl,utl}; do
-    [[ ! $(readelf --sections "$program") =~ \.symtab|\.debug_info ]] || fail "$program is not stripped"
+    [[ $(readelf --sections "$program") != *.debug_info* ]] || fail "$program has debug information"
+    prints .symtab readelf --sections "$program"
     machine=$(machine_of "$program")
     prints "$architecture" architecture_of "$machine"
   done
@@ -37,6 +38,7 @@ done
 installed=$PWD/kvorum-$version-linux-$host_architecture
 prints status "$installed/bin/kubectl_complete-kvorum" sta
 "$root/tests/dist/cluster.sh" "$installed/bin" "$installed/three-members.yaml"
+"$root/tests/dist/examine.sh" "$installed/bin"
 
 PATH=$PWD/kvorum-bench-$version-linux-$host_architecture/bin:$PATH prints "put, 100 clients" \
   "$installed/bin/kvorumctl" bench versus-etcd --kvorum "$installed/bin/kvorum" --kvorum-only --rows put-100 \
