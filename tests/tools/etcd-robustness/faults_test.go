@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand"
+	"slices"
 	"testing"
 	"time"
 
@@ -45,7 +46,7 @@ var faults = []fault{
 	{name: "KillLeader-3", inject: killLeader},
 	{name: "PauseLeader-3", inject: pauseLeader},
 	{name: "Blackhole-3", failpoint: failpoint.BlackholePeerNetwork, needsProxy: true},
-	{name: "BlackholeUntilSnapshot-3", failpoint: failpoint.BlackholeUntilSnapshot, needsProxy: true},
+	{name: "BlackholeUntilSnapshot-3", inject: blackholeUntilSnapshot, needsProxy: true},
 	{name: "Delay-3", failpoint: failpoint.DelayPeerNetwork, needsProxy: true},
 	{name: "Drop-3", failpoint: failpoint.DropPeerNetwork, needsProxy: true},
 	{name: "MemberReplace-3", failpoint: failpoint.MemberReplace},
@@ -84,6 +85,11 @@ func (f fault) Inject(ctx context.Context, t *testing.T, lg *zap.Logger, cluster
 func waitForProgress(ctx context.Context, cluster *e2e.EtcdProcessCluster) error {
 	ctx, cancel := context.WithTimeout(ctx, progressTimeout)
 	defer cancel()
+	return waitForRevisions(ctx, cluster, cluster.EndpointsGRPC(), minRevisions)
+}
+
+// waitForRevisions waits until each of the endpoints is count revisions past the highest of their current ones.
+func waitForRevisions(ctx context.Context, cluster *e2e.EtcdProcessCluster, endpoints []string, count int64) error {
 	client, err := connect(cluster)
 	if err != nil {
 		return err
@@ -91,18 +97,18 @@ func waitForProgress(ctx context.Context, cluster *e2e.EtcdProcessCluster) error
 	defer client.Close()
 
 	var target int64
-	for _, endpoint := range cluster.EndpointsGRPC() {
+	for _, endpoint := range endpoints {
 		status, err := client.Status(ctx, endpoint)
 		if err != nil {
 			return fmt.Errorf("status of %s: %w", endpoint, err)
 		}
-		target = max(target, status.Header.Revision+minRevisions)
+		target = max(target, status.Header.Revision+count)
 	}
-	for _, endpoint := range cluster.EndpointsGRPC() {
+	for _, endpoint := range endpoints {
 		for {
 			status, err := client.Status(ctx, endpoint)
 			if err != nil {
-				return fmt.Errorf("%s did not reach revision %d in %v: %w", endpoint, target, progressTimeout, err)
+				return fmt.Errorf("%s did not reach revision %d: %w", endpoint, target, err)
 			}
 			if status.Header.Revision >= target {
 				break
@@ -111,6 +117,24 @@ func waitForProgress(ctx context.Context, cluster *e2e.EtcdProcessCluster) error
 		}
 	}
 	return nil
+}
+
+// blackholeUntilSnapshot cuts a member off until it needs a snapshot. etcd's failpoint also polls that member, which
+// blocks once a Kvorum member has stalled and holds its new connections.
+func blackholeUntilSnapshot(ctx context.Context, _ *testing.T, cluster *e2e.EtcdProcessCluster) error {
+	member := cluster.Procs[rand.Intn(len(cluster.Procs))]
+	others := slices.DeleteFunc(cluster.EndpointsGRPC(), func(endpoint string) bool {
+		return slices.Contains(member.EndpointsGRPC(), endpoint)
+	})
+	proxy := member.PeerProxy()
+	proxy.BlackholeTx()
+	defer proxy.UnblackholeTx()
+	proxy.BlackholeRx()
+	defer proxy.UnblackholeRx()
+	// A leader can go on replicating over the connections that it has dialed, until it is replaced.
+	time.Sleep(2 * leaderOutage)
+	server := &cluster.Cfg.ServerConfig
+	return waitForRevisions(ctx, cluster, others, int64(server.SnapshotCount+server.SnapshotCatchUpEntries)+1)
 }
 
 func killAll(ctx context.Context, _ *testing.T, cluster *e2e.EtcdProcessCluster) error {
