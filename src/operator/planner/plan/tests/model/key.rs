@@ -300,9 +300,8 @@ impl World {
         let counts = |is_over: &bool| *is_over || !self.is_watched;
         let since = member.unreachable_since.as_ref().map(|since| self.over(since.0, LONG));
         let sick = member.unhealthy_since.as_ref().filter(|_| asked);
-        let sick = sick.map(|since| [SHORT, MEDIUM].map(|span| self.over(since.0, span)));
-        let (since, sick) = (since.filter(counts), sick.filter(|[is_over, _]| counts(is_over)));
-        (discriminant(&member.role), since, sick)
+        let sick = sick.map(|since| [SHORT, MEDIUM, LONG].map(|span| self.over(since.0, span)));
+        (discriminant(&member.role), since.filter(counts), sick.filter(|[is_over, ..]| counts(is_over)))
     }
 
     fn put_recovery(&self, ranks: &Ranks, recovery: &RecoveryStatus, key: &mut Key) {
