@@ -391,8 +391,11 @@ pub(crate) fn recover(words: &[&str]) -> Result<String, String> {
 /// Makes a stopped member a cluster of its own, as the manual describes, and returns the plan.
 pub(crate) fn by_hand(member: &Member) -> String {
     let dir = member.data_dir.to_str().unwrap();
-    let position =
-        kvorum::raft::inspect(&member.data_dir.join("member/wal"), &member.data_dir.join("member/snap"));
+    let position = kvorum::raft::RaftFiles::read_only(
+        &member.data_dir.join("member/wal"),
+        &member.data_dir.join("member/snap"),
+    )
+    .inspect();
     let identity: serde_json::Value =
         serde_json::from_slice(&std::fs::read(member.data_dir.join("member/identity.json")).unwrap())
             .unwrap();

@@ -107,7 +107,7 @@ const RULES: &[Rule] = &[
         patterns: &["&mut Observed"],
         within: &["operator/"],
         // The released `Members::survey`.
-        except: &["operator/reconciler/members/mod.rs"],
+        except: &["operator/reconciler/compat.rs"],
     },
     Rule {
         message: "a program must call a plain entry function, because an async fn is compiled in the crate that polls it",

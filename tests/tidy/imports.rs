@@ -38,6 +38,7 @@ const RAFT_LAYERS: &[&str] = &[
     "import_queue",
     "import_build",
     "start",
+    "compat",
 ];
 
 /// The same for the bootstrap crate.
@@ -54,6 +55,7 @@ const BOOTSTRAP_LAYERS: &[&str] = &[
     "steps",
     "offline",
     "bootstrapper",
+    "compat",
 ];
 
 /// A module path below the crate root, such as `["log", "store"]`.

@@ -99,7 +99,6 @@ fn advertises_https(launch: &Launch) -> bool {
 ///
 /// These settings are variables because an image's release is unknown until it runs. An older release ignores an
 /// unknown variable, but would exit on the flag.
-#[doc(hidden)]
 pub fn environment(spec: &KvorumClusterSpec) -> Vec<EnvVar> {
     // The user's SRV records register the initial members under hosts that the operator does not know.
     let has_own_urls = spec.bootstrap.srv.as_ref().is_none_or(|srv| srv.domain.is_none());
@@ -123,7 +122,6 @@ pub fn environment(spec: &KvorumClusterSpec) -> Vec<EnvVar> {
 }
 
 /// The user's own arguments or variables name one of these flags, however they set it.
-#[doc(hidden)]
 pub fn names(spec: &KvorumClusterSpec, flags: &[&str]) -> bool {
     flags.iter().any(|flag| {
         spec.pod.extra_args.iter().any(|argument| is_flag(argument, flag))

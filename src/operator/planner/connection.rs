@@ -82,7 +82,6 @@ pub fn target(observed: &Observed, entry: &ConnectionSecret) -> ConnectionSecret
 }
 
 /// Returns where an entry with `importPassword` may already hold the password of `user`.
-#[doc(hidden)]
 pub fn import_source(observed: &Observed, user: &str) -> Option<PasswordSecretRef> {
     let entries = observed.spec.connection_secrets.iter();
     let mut importing = entries.filter(|entry| entry.import_password && entry.user.as_deref() == Some(user));

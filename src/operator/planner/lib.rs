@@ -3,11 +3,10 @@
 //! [`validate()`] checks the spec, [`plan()`] picks at most one [`Step`] from the [`Observed`] state, and
 //! [`report`] derives the status and events.
 
+mod compat;
 pub mod names;
 mod condition;
-#[doc(hidden)]
 pub mod pod_status;
-#[doc(hidden)]
 pub mod helper;
 mod job;
 pub mod settings;
@@ -16,35 +15,25 @@ mod feature;
 pub mod timing;
 
 mod overrides;
-#[doc(hidden)]
 pub mod limits;
 mod resize;
-#[doc(hidden)]
 pub mod tls;
 pub mod validate;
 pub mod refusal;
 
-#[doc(hidden)]
 pub mod advice;
 pub mod reason;
 pub mod step;
 pub mod arguments;
-#[doc(hidden)]
 pub mod auth;
-#[doc(hidden)]
 pub mod connection;
-#[doc(hidden)]
 pub mod tenants;
 pub mod plan;
-#[doc(hidden)]
 pub mod import;
-#[doc(hidden)]
 pub mod in_place;
 mod placement;
-#[doc(hidden)]
 pub mod space;
 pub mod report;
-#[doc(hidden)]
 pub mod backup;
 #[cfg(test)]
 mod fixtures;

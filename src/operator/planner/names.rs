@@ -14,7 +14,6 @@ pub const MEMBER_LABEL: &str = "kvorum.dev/member";
 pub const HELPER_LABEL: &str = "kvorum.dev/helper-for";
 
 /// Precedes the name of an alias in `status.pendingChanges`.
-#[doc(hidden)]
 pub const SERVICE_ALIAS: &str = "Service alias";
 
 /// The name of the server's container in a member's Pod.
@@ -22,12 +21,10 @@ pub const MEMBER_CONTAINER: &str = "member";
 
 /// Returns the name of the Secret that members mount. It has `ROLE.crt`, `ROLE.key` and `ROLE-ca.crt` for the
 /// roles `peer`, `server` and `client`.
-#[doc(hidden)]
 pub fn member_secret_name(cluster: &str) -> String {
     format!("{cluster}-member-tls")
 }
 
-#[doc(hidden)]
 pub fn with_scheme(url: &str, https: bool) -> String {
     let address = url.split_once("://").map_or(url, |(_, address)| address);
     format!("{}://{address}", if https { "https" } else { "http" })

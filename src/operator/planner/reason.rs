@@ -112,16 +112,12 @@ pub enum Reason {
     /// A learner's Pod holds ResourceQuota that a voter needs.
     VoterNeedsQuota { learner: MemberName, voter: MemberName },
     /// The Pod of a member that has not been added yet could take the room of a voter.
-    #[doc(hidden)]
     VotersGoFirst { member: MemberName },
     /// The Pod or the PVC of a member that was never added is not needed, or cannot be used.
-    #[doc(hidden)]
     ReservationUnused { member: MemberName },
     /// The Pod of a failed member may hold the room that its successor lacks.
-    #[doc(hidden)]
     SuccessorNeedsRoom { member: MemberName, successor: MemberName },
     /// A learner that never started has no node or no volume.
-    #[doc(hidden)]
     LearnerWithoutRoom { member: MemberName },
     /// The CORRUPT alarm is active.
     CorruptAlarm,
@@ -138,28 +134,20 @@ pub enum Reason {
     /// The member moves, because the loss of `domain`, a node or a zone, would cost the quorum.
     Misplaced { member: MemberName, domain: String },
     /// The volumes are copies of those of `origin`.
-    #[doc(hidden)]
     Copied { origin: String },
     /// The member is listed at the address of the cluster that it was copied from.
-    #[doc(hidden)]
     PeerUrlDiffers { member: MemberName },
     /// A PVC that the operator cannot identify by its annotations is being read.
-    #[doc(hidden)]
     InspectingVolume { member: MemberName },
     /// Velero is filling the member's volume.
-    #[doc(hidden)]
     FileRestore { member: MemberName },
     /// A copied Pod could join its original once Velero has filled its volume.
-    #[doc(hidden)]
     UnsafeFileRestore { origin: String },
     /// The member migrates to a smaller PVC.
-    #[doc(hidden)]
     VolumeTooLarge { member: MemberName, size: String },
     /// The leader runs outside the best of `spec.leader.preferredZones`.
-    #[doc(hidden)]
     PreferredZone { zone: String },
     /// All voters run, none leads, and the spec has another timing.
-    #[doc(hidden)]
     NoLeaderWithOldTiming,
 }
 
@@ -254,19 +242,12 @@ pub enum WaitingOn {
     /// The disk has to be gone.
     DiskLeaving { member: MemberName },
     /// The user must act. `what` is the text of the advice.
-    Person {
-        what: String,
-        #[doc(hidden)]
-        advice: Advice,
-    },
+    Person { what: String, advice: Advice },
     /// A damaged member is repairing its files.
-    #[doc(hidden)]
     Repair { member: MemberName },
     /// A member has stepped aside because its volume is full.
-    #[doc(hidden)]
     FreeSpace { member: MemberName },
     /// A new member needs a node and a volume. `detail` says what is missing.
-    #[doc(hidden)]
     Room { member: MemberName, detail: String },
 }
 

@@ -95,7 +95,6 @@ pub struct Launch {
     /// Whether it runs in inspect-only mode (`--kvorum-hold`).
     pub hold: bool,
     /// Where its Pod must not be scheduled.
-    #[doc(hidden)]
     pub avoid: Avoid,
     /// The annotations to write on the PVC first. Their token becomes `--kvorum-recover`, which takes effect only once.
     pub mark: DiskMark,
@@ -129,7 +128,6 @@ pub enum Way {
 
 impl Launch {
     /// Returns the annotations to write before the Pod starts. An unidentified volume gets none.
-    #[doc(hidden)]
     pub fn mark_to_write(&self) -> Option<&DiskMark> {
         Some(&self.mark).filter(|mark| !self.hold || mark.cluster_id.is_some())
     }
@@ -233,7 +231,6 @@ impl Step {
     }
 
     /// Returns whether both steps do the same thing to the same objects, even if their settings differ.
-    #[doc(hidden)]
     pub fn is_same_action(&self, other: &Step) -> bool {
         self.kind() == other.kind() && self.target() == other.target()
     }

@@ -39,7 +39,6 @@ use tokio_util::sync::CancellationToken;
 use self::changes::changes;
 use self::election::Election;
 use self::health::Readiness;
-#[doc(hidden)]
 pub use self::install::apply_crds;
 use self::metrics::Metrics;
 pub use self::options::Options;

@@ -4,6 +4,7 @@
 //! timed-out call or a spec edit needs no saved state. The decisions come from the planner crate, which is
 //! re-exported here. [`members`] and [`platform`] do the I/O.
 
+mod compat;
 pub mod build;
 pub mod platform;
 pub mod members;
@@ -19,9 +20,7 @@ pub mod reconcile;
 pub mod controller;
 mod program;
 
-#[doc(hidden)]
 pub use kvorum_planner::*;
 pub use platform::{Platform, PlatformError};
-#[doc(hidden)]
 pub use program::main;
 pub use reconcile::{Pass, Reconciler};

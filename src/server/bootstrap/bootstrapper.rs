@@ -50,7 +50,6 @@ impl Bootstrapper {
     }
 
     /// Like [`Bootstrapper::new`], but connects to `https` and `unixs` peers with `tls`.
-    #[doc(hidden)]
     pub fn with_peer_tls(
         flags: BootstrapFlags,
         data: &Layout,
@@ -61,7 +60,6 @@ impl Bootstrapper {
     }
 
     /// Like [`Bootstrapper::new`], on any host.
-    #[doc(hidden)]
     pub fn on(host: Host, flags: BootstrapFlags, data: &Layout) -> Result<Bootstrapper, Error> {
         let local = Arc::new(LocalMember::open(host, data, &flags)?);
         let conversion = Arc::new(Conversion::new(local.clone()));
@@ -73,7 +71,6 @@ impl Bootstrapper {
     ///
     /// # Errors
     /// Fails if the files cannot be read or written.
-    #[doc(hidden)]
     pub async fn data_dir(&self, opened: Opened) -> Result<DataDir, OpenError> {
         convert::finish(&self.conversion, &self.flags, opened).await
     }
@@ -292,7 +289,6 @@ impl Bootstrapper {
     }
 
     /// Returns the levels that Raft starts with, and the hook that raises `readableSince` in `identity.json`.
-    #[doc(hidden)]
     pub fn feature_levels(&self) -> FeatureLevels {
         let MemberLevels { stored, allowed, .. } = self.local.directory.levels();
         let local = self.local.clone();
@@ -300,7 +296,6 @@ impl Bootstrapper {
     }
 
     /// Returns the restored data directories that this member has met, and the hook that records more of them.
-    #[doc(hidden)]
     pub fn lineage(&self) -> Lineage {
         let local = self.local.clone();
         let known = local.directory.document().into_iter().flat_map(|document| document.lineage);
@@ -330,13 +325,11 @@ impl Bootstrapper {
     ///
     /// # Errors
     /// [`Error::Disk`].
-    #[doc(hidden)]
     pub async fn mark_as_copy(&self, reason: &str) -> Result<(), Error> {
         self.mark(reason, false).await
     }
 
     /// Like [`Self::mark_as_copy`], for a directory with committed writes that its cluster has lost.
-    #[doc(hidden)]
     pub async fn mark_as_diverged(&self, reason: &str) -> Result<(), Error> {
         self.mark(reason, true).await
     }
@@ -349,7 +342,6 @@ impl Bootstrapper {
     }
 
     /// Keeps a marked member in state `safe`, with the reason code `DataCopied` or `DataDiverged`. Never returns.
-    #[doc(hidden)]
     pub async fn stay_copied(&self, reason: &str) {
         self.inspect_data().await;
         let (code, message) = match self
@@ -381,7 +373,6 @@ impl Bootstrapper {
     }
 
     /// Leaves state `safe` for another attempt to start Raft, after the data has been repaired.
-    #[doc(hidden)]
     pub fn resume_start(&self) {
         self.local.directory.forget_position();
         self.local.set_report(ServerState::Starting, "the member is starting", Vec::new());

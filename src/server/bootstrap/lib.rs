@@ -19,7 +19,7 @@
     allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "tests are not simulated")
 )]
 
-#[doc(hidden)]
+mod compat;
 pub mod image_paths;
 mod error;
 mod host;
@@ -35,26 +35,21 @@ mod bootstrapper;
 #[cfg(test)]
 mod tests;
 
-pub use self::bootstrapper::Bootstrapper as Founding;
+pub use self::bootstrapper::Bootstrapper;
+pub use self::compat::{FirstStart, Founding, Offline, Running, Standing};
 pub use self::directory::identity::Identity;
 pub use self::directory::ids;
 pub use self::error::{DiskError, Error};
 pub use self::flags::initial_cluster::InitialCluster;
-pub use self::flags::{BootstrapFlags as FirstStart, ClusterState, Recover, Source, SrvSource};
+pub use self::flags::{BootstrapFlags, ClusterState, Recover, Source, SrvSource};
 pub use self::members::discovery;
-pub use self::offline::directory::{OfflineDirectory as Offline, OfflineError};
-pub use self::status::local_member::ServerHooks as Running;
-pub use self::status::report::MemberStatus as Standing;
-#[doc(hidden)]
+pub use self::offline::directory::{OfflineDirectory, OfflineError};
+pub use self::status::local_member::ServerHooks;
+pub use self::status::report::MemberStatus;
 pub use self::{
-    bootstrapper::Bootstrapper,
     directory::seed::open_seed,
-    flags::BootstrapFlags,
     host::{Host, Simulator},
-    offline::directory::OfflineDirectory,
     offline::stopped::StoppedMember,
-    status::local_member::ServerHooks,
-    status::report::MemberStatus,
     steps::convert::{
         ConversionVerdict, Opened, UndoError, check_conversion, open_data_dir, undo_conversion,
     },

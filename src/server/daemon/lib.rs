@@ -5,5 +5,4 @@ pub mod server;
 mod permissions;
 mod program;
 
-#[doc(hidden)]
 pub use program::main;

@@ -43,11 +43,9 @@ pub enum Error {
     #[error("member has stepped aside because its volume is full; use another member")]
     SteppedAside,
     /// The request had no effect.
-    #[doc(hidden)]
     #[error("member has stalled while the others continue; use another member")]
     Stalled,
     /// The request had no effect.
-    #[doc(hidden)]
     #[error(
         "the request compares or copies the value of {key:?}, which is damaged on this member; use another member. \
          If none can read it, put or delete the key"
@@ -78,7 +76,6 @@ pub enum Error {
          per transaction"
     )]
     CopyTooLarge { bytes: u64, allowed: u64 },
-    #[doc(hidden)]
     #[error(
         "the learner would raise the NOSPACE alarm as a voter: its {limit} is {allowed} bytes, and the data takes \
          {used}; restart it with the --quota-backend-bytes and the memory limit of the voters, and promote it again"

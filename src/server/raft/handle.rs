@@ -10,7 +10,6 @@ use kvorum_core::space::Usage;
 use kvorum_core::types::{LeaseId, MemberId, Revision};
 use kvorum_state::apply::{Checkpoint, Command, State};
 use kvorum_storage::wal::Wal;
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -102,7 +101,6 @@ impl Handle {
     }
 
     /// Like [`Handle::propose`], but drops `held` only when the proposal completes, even if the caller gives up.
-    #[doc(hidden)]
     pub async fn propose_holding(
         &self,
         command: Command,
@@ -122,7 +120,6 @@ impl Handle {
     }
 
     /// Succeeds unless writes through this member are stuck. It may write an entry without effect to find out.
-    #[doc(hidden)]
     pub async fn check_writes(&self) -> Result<(), Error> {
         let Parts { write_check, status, timing, applied, proposals, .. } = &*self.parts;
         write_check.run(status.get().last_log, timing.heartbeat, applied, proposals).await
@@ -195,7 +192,6 @@ impl Handle {
     ///
     /// # Errors
     /// [`Error::LearnerTooSmall`], or [`Error::Refused`] if the learner does not respond.
-    #[doc(hidden)]
     pub async fn admit_voter(&self, learner: MemberId) -> Result<(), Error> {
         self.parts.admission.capacity.admit_voter(learner).await
     }
@@ -218,14 +214,12 @@ impl Handle {
     }
 
     /// Returns whether this member follows a leader to which it cannot forward writes.
-    #[doc(hidden)]
     pub fn is_forwarding_blocked(&self) -> bool {
         let leader = self.parts.status.get().leader.and_then(|leader| self.parts.peers.get(leader));
         leader.is_some_and(|leader| leader.forward.is_blocked())
     }
 
     /// Returns the current term, at less cost than [`Handle::status`].
-    #[doc(hidden)]
     pub fn term(&self) -> kvorum_core::types::Term {
         self.parts.status.get().term
     }
@@ -253,13 +247,6 @@ impl Handle {
     }
 
     /// Serves a peer's connection on the Raft thread. Its unread data must begin with [`crate::PREFACE`].
-    pub async fn serve_peer(&self, stream: TcpStream) -> io::Result<()> {
-        self.serve_peer_stream(stream.into());
-        Ok(())
-    }
-
-    /// Like [`Handle::serve_peer`], for any kind of connection.
-    #[doc(hidden)]
     pub fn serve_peer_stream(&self, stream: kvorum_tls::Stream) {
         let (server, timing) = (Arc::clone(&self.parts.server), self.parts.timing);
         self.parts.tasks.spawn(async move {
@@ -271,14 +258,12 @@ impl Handle {
         });
     }
 
-    /// Like [`Handle::serve_peer`], for a member from [`crate::start_simulated`].
-    #[doc(hidden)]
+    /// Like [`Handle::serve_peer_stream`], for a member from [`crate::start_simulated`].
     pub fn serve_simulated_peer(&self, stream: PeerStream) {
         self.parts.tasks.spawn(Arc::clone(&self.parts.server).serve(stream, None));
     }
 
     /// Like [`Handle::serve_simulated_peer`], with the dialer's address.
-    #[doc(hidden)]
     pub fn serve_simulated_peer_from(&self, stream: PeerStream, address: std::net::SocketAddr) {
         self.parts.tasks.spawn(Arc::clone(&self.parts.server).serve(stream, Some(address)));
     }
@@ -296,49 +281,41 @@ impl Handle {
 
     /// Resolves with the reason if another process runs as this member at its registered address. This one must stop,
     /// and its data directory must never be started in this epoch again.
-    #[doc(hidden)]
     pub async fn copied(&self) -> String {
         self.parts.exit.copied.wait().await.clone()
     }
 
-    #[doc(hidden)]
     pub fn repair_status(&self) -> RepairStatus {
         self.parts.repairs.status()
     }
 
     /// Counts the repair that a [`crate::CheckpointFetch`] made before this start.
-    #[doc(hidden)]
     pub fn record_fetched_checkpoint(&self, damage: &str) {
         self.parts.repairs.record(Damaged::Checkpoint, damage.to_owned());
     }
 
     /// Subscribes to whether this member has stalled.
-    #[doc(hidden)]
     pub fn stall(&self) -> watch::Receiver<Option<Stall>> {
         self.parts.admission.stall.clone()
     }
 
     /// Fails while this member has stalled.
-    #[doc(hidden)]
     pub fn require_progress(&self) -> Result<(), Error> {
         self.parts.admission.require_progress()
     }
 
     /// Returns what the user can do, while this process waits to be admitted away from its registered address.
-    #[doc(hidden)]
     pub fn move_advice(&self) -> Option<String> {
         self.parts.server.moves.advice()
     }
 
     /// Returns this process's peer URLs, if the member list has it at other addresses only.
-    #[doc(hidden)]
     pub fn away_at(&self) -> Option<String> {
         let dialer = &self.parts.server.moves.dialer;
         dialer.is_away().then(|| dialer.identity.peer_urls.join(","))
     }
 
     /// Returns the highest revision that has existed for `age` of the cluster's running time, if one is known.
-    #[doc(hidden)]
     pub fn revision_older_than(&self, age: Duration) -> Option<Revision> {
         let (running, revision) = (self.parts.monitor.running.read(), self.parts.state.store().revision());
         let then = (running.at_stamp + running.since_stamp).checked_sub(age)?;
@@ -346,31 +323,26 @@ impl Handle {
     }
 
     /// Returns the use of this member's quota, disk and memory.
-    #[doc(hidden)]
     pub fn limits(&self) -> Vec<Usage> {
         self.parts.admission.capacity.limits(tokio::time::Instant::now())
     }
 
     /// Returns what is left of the quota, the disk and the index memory, each on the voter that has the least.
-    #[doc(hidden)]
     pub fn free_space(&self) -> kvorum_state::tenant::Free {
         self.parts.admission.capacity.free_space()
     }
 
     /// Returns whether [`Self::free_space`] covers every voter that responds.
-    #[doc(hidden)]
     pub fn knows_free_space(&self) -> bool {
         self.parts.admission.capacity.knows_free_space()
     }
 
     /// Asks the other voters for their limits. If there is a leader, it waits for about one election timeout at most.
-    #[doc(hidden)]
     pub async fn learn_free_space(&self) {
         self.parts.admission.capacity.learn_free_space().await;
     }
 
     /// Records that a reader needs the history from `revision` on.
-    #[doc(hidden)]
     pub fn hold_history(&self, reader: u64, revision: Revision) {
         self.parts.admission.capacity.capacity.holds.lock().renew(
             reader,
@@ -380,7 +352,6 @@ impl Handle {
     }
 
     /// Asks all voters which history their readers need. Learners serve none.
-    #[doc(hidden)]
     pub async fn needed_history(&self) -> Needed {
         let (me, state) = (self.status().me, &self.parts.state);
         let others: Vec<_> = state.members().voters().map(|voter| voter.id).filter(|id| *id != me).collect();
@@ -395,7 +366,6 @@ impl Handle {
     }
 
     /// Returns whether this member's volume is full, and the other voters continue without it.
-    #[doc(hidden)]
     pub fn has_stepped_aside(&self) -> bool {
         self.parts.admission.fitness.get().has_stepped_aside
     }

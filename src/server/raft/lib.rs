@@ -14,6 +14,7 @@
     allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "tests are not simulated")
 )]
 
+mod compat;
 mod codec;
 mod election;
 mod error;
@@ -41,52 +42,38 @@ mod transfer;
 mod transport;
 mod types;
 
+#[expect(deprecated, reason = "released paths")]
+pub use self::compat::{begin_anew, inspect};
 pub use self::error::{Error, Fault, StartError};
 pub use self::handle::Handle;
-#[doc(hidden)]
 pub use self::host::{Duplex, PeerStream, Simulator};
-#[doc(hidden)]
 pub use self::import_build::ImportBuilder;
-#[doc(hidden)]
 pub use self::import_queue::ImportQueue;
 pub use self::lease::batch::TimeToLive;
 pub use self::log::state_machine::OnApplied;
 pub use self::membership::message::Condition;
-#[doc(hidden)]
 pub use self::node::holds::Needed;
 pub use self::node::levels::FeatureLevels;
-#[doc(hidden)]
 pub use self::node::lineage::{Directories, Lineage};
-#[doc(hidden)]
 pub use self::node::stall::Stall;
 pub use self::node::status::{Role, Status};
 pub use self::pending::proposals::Proposed;
-#[doc(hidden)]
 pub use self::recovery::files::RaftFiles;
-pub use self::recovery::force_new_cluster::{Anew, begin_anew};
-#[doc(hidden)]
+pub use self::recovery::force_new_cluster::Anew;
 pub use self::recovery::format::find_newer_format;
-pub use self::recovery::position::inspect;
-#[doc(hidden)]
 pub use self::recovery::restore::{
     create_imported_log, create_imported_log_on, has_changed_since_import, write_imported_checkpoint,
     write_imported_checkpoint_on,
 };
-#[doc(hidden)]
 pub use self::recovery::stopped::StoppedLog;
-#[doc(hidden)]
 pub use self::repair::report::RepairStatus;
 pub use self::resources::capacity::Resources;
-#[doc(hidden)]
 pub use self::start::fetch::CheckpointFetch;
 pub use self::start::options::Start;
 pub use self::start::start;
-#[doc(hidden)]
 pub use self::start::start_simulated;
 pub use self::timing::Timing;
-#[doc(hidden)]
 pub use self::transfer::TransferOptions;
-#[doc(hidden)]
 pub use self::transport::fuzz::reencode_frames;
 pub use self::transport::message::PREFACE;
 pub use self::transport::peer::PeerState;

@@ -69,19 +69,16 @@ pub fn compacted_revision(path: &Path, checksum: Checksum) -> Result<i64, FileEr
 }
 
 /// Reads the position and the members of the database in an etcd data directory, without decoding the records.
-#[doc(hidden)]
 pub fn applied(path: &Path) -> Result<Applied, FileError> {
     read_file(path, Checksum::Ignore, &|_, _| {}, read_applied).map_err(|error| error.in_file(path))
 }
 
 /// Returns the revision and [`Snapshot::fingerprint`], in constant memory.
-#[doc(hidden)]
 pub fn fingerprint(path: &Path) -> Result<(i64, u64), FileError> {
     read_file(path, Checksum::Ignore, &|_, _| {}, read_fingerprint).map_err(|error| error.in_file(path))
 }
 
 /// Returns the fences of a switch that had locked the cluster.
-#[doc(hidden)]
 pub fn fences(path: &Path) -> Result<Vec<u64>, FileError> {
     let read = |source: &dyn Source, progress: Progress<'_>| {
         let (mut database, mut alarms) = (Database::open(source, progress)?, Vec::new());
@@ -114,7 +111,6 @@ pub fn summarize(path: &Path, checksum: Checksum, progress: Progress<'_>) -> Res
 
 /// Runs [`scan`] with the checks that an import applies to each record. It does not verify the checksum.
 /// `visit` also gets the decoded record without its value.
-#[doc(hidden)]
 pub fn validate(
     path: &Path,
     visit: impl FnMut(StoredRecord<'_>, &KeyValue),

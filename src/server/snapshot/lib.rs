@@ -19,9 +19,7 @@ mod stream;
 pub use error::{Error, FileError};
 pub use export::Export;
 pub use file::{Checksum, compacted_revision, hash_kv, load_file, scan, status, summarize, validate, verify};
-#[doc(hidden)]
 pub use file::{applied, fences, fingerprint};
-#[doc(hidden)]
 pub use import::Applied;
 pub use import::{Snapshot, Summary, load};
 pub use kvorum_state::auth::AuthImage;
@@ -29,9 +27,7 @@ pub use kvorum_state::mvcc::{HashKv, StoredRecord};
 pub use schema::STORAGE_VERSION;
 pub use source::Source;
 pub use status::Status;
-#[doc(hidden)]
 pub use status::read as read_status;
-#[doc(hidden)]
 pub use stream::{RecordStream, StreamValidator};
 
 /// Receives the bytes processed so far and the total.

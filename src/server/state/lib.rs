@@ -3,16 +3,13 @@
 //!
 //! The modules share a crate because their unit tests rely on the small `cfg!(test)` sizes in `mvcc`.
 
+mod compat;
 pub mod mvcc;
 pub mod lease;
 pub mod auth;
 pub mod apply;
-#[doc(hidden)]
 pub mod engine;
-#[doc(hidden)]
 pub mod standby;
 pub mod watch;
-#[doc(hidden)]
 pub mod timeline;
-#[doc(hidden)]
 pub mod tenant;

@@ -28,7 +28,6 @@ impl Ballast {
     }
 
     /// Returns the size of the file, or 0 if it does not exist.
-    #[doc(hidden)]
     pub fn allocated_bytes(&self) -> u64 {
         fs::metadata(self.path()).map_or(0, |file| file.len())
     }

@@ -61,7 +61,6 @@ impl Checkpoints {
         Self::open_on(Arc::new(Disk::default()), folder, keep)
     }
 
-    #[doc(hidden)]
     pub fn open_on(fs: Arc<dyn Fs>, folder: &Path, keep: usize) -> io::Result<Self> {
         fs.create_folder(folder)?;
         for name in fs.list(folder)? {
@@ -73,35 +72,16 @@ impl Checkpoints {
     }
 
     /// Opens the directory without creating it or removing temporary files.
-    #[doc(hidden)]
     pub fn read_only(folder: &Path) -> Self {
         Self::existing_on(Arc::new(Disk::default()), folder)
     }
 
     /// Like [`Checkpoints::read_only`], on another file system.
-    #[doc(hidden)]
     pub fn existing_on(fs: Arc<dyn Fs>, folder: &Path) -> Self {
         Self { folder: folder.to_owned(), fs, keep: 0 }
     }
 
-    /// The newest checkpoint in `folder`, checked whole; nothing in the folder changes.
-    ///
-    /// # Errors
-    /// As [`Checkpoints::latest`].
-    pub fn look_at(folder: &Path) -> io::Result<Option<CheckpointFile>> {
-        Self::read_only(folder).latest()
-    }
-
-    /// The newest checkpoint in `folder` that is whole, whatever became of later ones; nothing in the folder changes.
-    ///
-    /// # Errors
-    /// What keeps the files from being read.
-    pub fn newest_whole_at(folder: &Path) -> io::Result<Option<CheckpointFile>> {
-        Self::read_only(folder).newest_passing(|_| Ok(()))
-    }
-
     /// Returns the newest intact checkpoint that `check` does not refuse with `InvalidData`.
-    #[doc(hidden)]
     pub fn newest_passing(
         &self,
         check: impl Fn(&CheckpointFile) -> io::Result<()>,
@@ -116,27 +96,16 @@ impl Checkpoints {
     }
 
     /// Opens the segments that the checkpoints refer to. `segment_bytes` overrides the size of new ones.
-    #[doc(hidden)]
     pub fn open_segments(&self, segment_bytes: Option<u64>) -> io::Result<Segments> {
         Segments::open(Arc::clone(&self.fs), &self.folder, segment_bytes)
     }
 
     /// Makes the newest checkpoint durable if a process was killed right after it renamed the file.
-    #[doc(hidden)]
     pub fn sync(&self) -> io::Result<()> {
         self.fs.sync_folder(&self.folder)
     }
 
-    /// Removes the checkpoints in `folder` that are newer than this one, or all; durable when this returns.
-    ///
-    /// # Errors
-    /// When the folder cannot be read or written.
-    pub fn drop_newer_at(folder: &Path, kept: Option<Position>) -> io::Result<()> {
-        Self::read_only(folder).drop_newer(kept)
-    }
-
     /// Removes the checkpoints that are newer than `kept`, or all.
-    #[doc(hidden)]
     pub fn drop_newer(&self, kept: Option<Position>) -> io::Result<()> {
         let age = |position: &Position| (position.index, position.term);
         let positions = self.positions()?.into_iter();
@@ -149,7 +118,6 @@ impl Checkpoints {
     }
 
     /// Verifies a checkpoint's checksum on the disk. Damage is `InvalidData`, and a missing file `NotFound`.
-    #[doc(hidden)]
     pub fn scrub(&self, file: &CheckpointFile) -> io::Result<()> {
         let mut all = Summed::new(self.fs.open_uncached(&file.path)?, &file.path)?;
         if all.left + 4 != file.size_bytes {
@@ -162,7 +130,6 @@ impl Checkpoints {
     }
 
     /// Returns the position and the first `bytes_max` of each checkpoint, newest first. Nothing is verified.
-    #[doc(hidden)]
     pub fn read_fronts(&self, bytes_max: usize) -> io::Result<Vec<(Position, Bytes)>> {
         let read = |position| {
             let mut front = vec![0; bytes_max];
@@ -567,13 +534,19 @@ mod tests {
             write(&checkpoints, 9, b"three"),
         );
         std::fs::write(&newest.path, &std::fs::read(&newest.path).unwrap()[..9]).unwrap();
-        assert_eq!(Checkpoints::look_at(folder.path()).unwrap_err().kind(), io::ErrorKind::InvalidData);
-        assert_eq!(Checkpoints::newest_whole_at(folder.path()).unwrap(), Some(whole.clone()));
-        Checkpoints::drop_newer_at(folder.path(), Some(whole.position)).unwrap();
+        assert_eq!(
+            Checkpoints::read_only(folder.path()).latest().unwrap_err().kind(),
+            io::ErrorKind::InvalidData
+        );
+        assert_eq!(
+            Checkpoints::read_only(folder.path()).newest_passing(|_| Ok(())).unwrap(),
+            Some(whole.clone())
+        );
+        Checkpoints::read_only(folder.path()).drop_newer(Some(whole.position)).unwrap();
         assert_eq!(checkpoints.latest().unwrap(), Some(whole));
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 2);
-        Checkpoints::drop_newer_at(folder.path(), None).unwrap();
-        assert_eq!(Checkpoints::newest_whole_at(folder.path()).unwrap(), None);
+        Checkpoints::read_only(folder.path()).drop_newer(None).unwrap();
+        assert_eq!(Checkpoints::read_only(folder.path()).newest_passing(|_| Ok(())).unwrap(), None);
     }
 
     #[test]

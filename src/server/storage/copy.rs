@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::document::{read_all, write_synced};
-use super::fs::Disk;
 use super::volume::Volume;
 
 const PREFIX: &str = "before-";
@@ -31,57 +30,27 @@ pub struct Original<'a> {
     pub keeps_older: bool,
 }
 
-const DISK: &Disk = &Disk { unsafe_no_fsync: false };
-
 impl<'a> Original<'a> {
-    /// Makes a durable backup and returns its path. Leaves nothing behind if it fails.
-    ///
-    /// # Errors
-    /// Any I/O error, such as a full volume.
-    pub fn copy(&self, name: &str) -> io::Result<PathBuf> {
-        self.on(DISK).create(name)
-    }
-
-    /// Like [`Original::copy`], but returns `None` if less free space than the size of the data would remain.
-    ///
-    /// # Errors
-    /// As [`Original::copy`].
-    pub fn copy_if_there_is_room(&self, name: &str) -> io::Result<Option<PathBuf>> {
-        self.on(DISK).create_if_space_allows(name)
-    }
-
-    /// Removes the backups that are older than `age`.
-    ///
-    /// # Errors
-    /// Any I/O error.
-    pub fn drop_copy_after(&self, age: Duration) -> io::Result<()> {
-        self.on(DISK).remove_older_than(age)
-    }
-
-    /// Returns whether the data directory contains a backup.
-    pub fn has_copy(&self) -> bool {
-        self.on(DISK).exist()
-    }
-
-    #[doc(hidden)]
     pub fn on(self, volume: &'a dyn Volume) -> Backups<'a> {
         Backups { volume, original: self }
     }
 }
 
-/// The operations of [`Original`], on any volume.
+/// The backups of an [`Original`].
 pub struct Backups<'a> {
     volume: &'a dyn Volume,
     original: Original<'a>,
 }
 
 impl Backups<'_> {
+    /// Makes a durable backup and returns its path. Leaves nothing behind if it fails.
     pub fn create(&self, name: &str) -> io::Result<PathBuf> {
         // If the space is too small, the copy fails with the error of the file that does not fit.
         self.make_space_for(1)?;
         self.write(name)
     }
 
+    /// Returns `None` if less free space than the size of the data would remain.
     pub fn create_if_space_allows(&self, name: &str) -> io::Result<Option<PathBuf>> {
         if self.make_space_for(2)? { self.write(name).map(Some) } else { Ok(None) }
     }
@@ -195,6 +164,7 @@ impl Backups<'_> {
 }
 
 #[cfg(test)]
+#[expect(deprecated, reason = "the tests also cover the released wrappers")]
 mod tests {
     use std::fs;
 

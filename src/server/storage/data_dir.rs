@@ -90,7 +90,6 @@ impl DataDir {
     }
 
     /// Like [`DataDir::open`], on a volume where no conversion from etcd is being undone.
-    #[doc(hidden)]
     pub fn open_on(volume: &dyn Volume, root: &Path, wal_dir: Option<&Path>) -> Result<Self, OpenError> {
         let io_error = |source| OpenError::Io { folder: root.to_owned(), source };
         let layout = Layout::new(root, wal_dir);
@@ -120,14 +119,12 @@ impl DataDir {
     }
 
     /// Fails if another process holds the directory.
-    #[doc(hidden)]
     pub fn check_unlocked(root: &Path) -> io::Result<()> {
         let lock = root.join(LOCK_FILE);
         if lock.exists() { etcd_files::lock(&lock).map(drop) } else { Ok(()) }
     }
 
     /// Returns etcd's warning if the mode of the directory is not 0700.
-    #[doc(hidden)]
     pub fn permission_warning(&self) -> Option<String> {
         let mode = fs::metadata(self.root()).ok()?.permissions().mode() & 0o777;
         let letter = |(bit, letter): (usize, char)| if mode & (0o400 >> bit) == 0 { '-' } else { letter };
@@ -145,7 +142,6 @@ impl DataDir {
         &self.layout.root
     }
 
-    #[doc(hidden)]
     pub fn layout(&self) -> &Layout {
         &self.layout
     }

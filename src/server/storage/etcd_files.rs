@@ -34,7 +34,6 @@ impl EtcdFiles {
     }
 
     /// Like [`Self::find`], but etcd may be running and changing the files.
-    #[doc(hidden)]
     pub fn find_unlocked(root: &Path, wal_dir: Option<&Path>) -> io::Result<Option<Self>> {
         // A directory that the caller may not read is not an empty one.
         root.join(DATABASE).try_exists()?;
@@ -61,7 +60,6 @@ impl EtcdFiles {
     /// Returns the time when the last segment began, if any run that started later has closed the WAL.
     ///
     /// Each run uses `0.tmp` until it begins a segment, so it leaves the `1.tmp` of a killed run in place.
-    #[doc(hidden)]
     pub fn closed_by_runs_after(&self) -> Option<SystemTime> {
         let [first, second] = NEXT_SEGMENTS.map(|name| self.wal_dir.join(name));
         let [.., previous, _] = &self.segments[..] else { return None };

@@ -30,17 +30,14 @@ pub trait Fs: Send + Sync {
         Ok(Space { total: u64::MAX, free: u64::MAX })
     }
     /// Returns a random number for a file name or a salt. A simulation draws it from its seed.
-    #[doc(hidden)]
     fn nonce(&self) -> u64 {
         rand::random()
     }
     /// Opens a file for reading from front to back. If possible, the reads bypass the page cache.
-    #[doc(hidden)]
     fn open_uncached(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         self.open(path)
     }
     /// Returns the space that the files in a directory take.
-    #[doc(hidden)]
     fn usage(&self, folder: &Path) -> io::Result<Usage> {
         let size = |name: String| self.open(&folder.join(name)).and_then(|file| file.size_bytes());
         Ok(Usage { volume: 0, bytes: self.list(folder)?.into_iter().flat_map(size).sum() })
@@ -48,7 +45,6 @@ pub trait Fs: Send + Sync {
 }
 
 /// The space that one directory takes. Files that are deleted during the measurement are left out.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Usage {
     /// Equal for directories on the same volume.
@@ -168,7 +164,6 @@ impl Fs for Disk {
 }
 
 /// Turns the errors with which disks and checksumming file systems report damage into `InvalidData`.
-#[doc(hidden)]
 pub fn read_error(error: io::Error) -> io::Error {
     use rustix::io::Errno;
     match Errno::from_io_error(&error) {
@@ -180,7 +175,6 @@ pub fn read_error(error: io::Error) -> io::Error {
 }
 
 /// Opens a file that may be write-protected, such as a backup.
-#[doc(hidden)]
 pub fn open_read_only(path: &Path) -> io::Result<Arc<dyn File>> {
     Disk::default().wrap(fs::File::open(path)?)
 }

@@ -17,11 +17,10 @@
 //! that names it. An fsync error is never retried, for the kernel may have dropped the pages
 //! (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020); it poisons the log and stops the member.
 
+mod compat;
 mod ballast;
 pub mod checkpoint;
-#[doc(hidden)]
 pub mod checkpoint_stream;
-#[doc(hidden)]
 pub mod compression;
 mod copy;
 mod data_dir;
@@ -30,37 +29,26 @@ mod etcd_archive;
 mod etcd_files;
 pub mod fs;
 #[cfg(any(test, feature = "test-util"))]
-#[doc(hidden)]
 pub mod fs_forgetful;
 mod pin_files;
 mod read_only;
-#[doc(hidden)]
 pub mod segments;
 mod staging;
 mod version;
 mod volume;
 pub mod wal;
 
-#[doc(hidden)]
 pub use ballast::Ballast;
 pub use checkpoint::Checkpoints;
-#[doc(hidden)]
 pub use copy::Backups;
 pub use copy::Original;
-#[doc(hidden)]
 pub use data_dir::Layout;
 pub use data_dir::{DataDir, OpenError};
 pub use document::{read_json, write_json_durably};
-#[doc(hidden)]
 pub use document::{read_json_on, write_json_durably_on};
-#[doc(hidden)]
 pub use etcd_archive::EtcdArchive;
-#[doc(hidden)]
 pub use etcd_files::EtcdFiles;
-#[doc(hidden)]
 pub use read_only::{ReadLock, ReadOnly};
-#[doc(hidden)]
 pub use staging::Staging;
 pub use version::UnsupportedVersion;
-#[doc(hidden)]
 pub use volume::{Stat, Volume, VolumeLock};

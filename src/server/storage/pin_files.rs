@@ -10,7 +10,6 @@ use crate::{Checkpoints, checkpoint_stream};
 
 const SUFFIX: &str = ".pin";
 
-#[doc(hidden)]
 impl Checkpoints {
     fn pin_path(&self, id: u64) -> PathBuf {
         self.folder.join(format!("{id:016x}{SUFFIX}"))

@@ -28,7 +28,6 @@ unsafe extern "C" {
 }
 
 /// Makes the allocator return freed memory at once, or after its usual delay.
-#[doc(hidden)]
 pub fn release_eagerly(is_eager: bool) {
     // Without a delay, mimalloc ignores the memory that is already scheduled for release.
     if is_eager {

@@ -22,7 +22,6 @@ pub async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
 }
 
 /// Like [`connect`], but from the local address `source`, if it is given and in the destination's address family.
-#[doc(hidden)]
 pub async fn connect_from(source: Option<IpAddr>, addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     let mut refused = io::Error::new(io::ErrorKind::NotFound, "the host name resolved to no address");
     let mut left = addresses.iter();

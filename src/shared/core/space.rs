@@ -86,7 +86,6 @@ impl Usage {
 }
 
 /// The free bytes of each limit of another voter. `None` means that it has no such limit.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PeerFree {

@@ -128,18 +128,8 @@ impl FromStr for Release {
     }
 }
 
-/// The reason that Kvorum 0.1 gives for refusing a TLS setting.
-#[deprecated(since = "0.2.0", note = "TLS is supported")]
-pub const TLS_LATER: &str = "TLS is not supported yet; use http:// URLs without TLS flags";
-
-/// Returns the reason why URLs with this scheme are not supported, or None if they are.
-#[deprecated(since = "0.2.0", note = "every scheme that `HostUrl` accepts is supported")]
-pub fn why_not_served(scheme: &str) -> Option<&'static str> {
-    match scheme {
-        "http" | "https" | "unix" | "unixs" => None,
-        _ => Some("URL scheme must be http, https, unix, or unixs"),
-    }
-}
+#[expect(deprecated, reason = "released paths")]
+pub use crate::compat::{TLS_LATER, why_not_served};
 
 /// Our own version, shown beside [`ETCD_VERSION`].
 pub const KVORUM_VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -157,11 +147,9 @@ pub const MANAGER_HEADER: &str = "kvorum-manager";
 
 /// A role that no user has. Its permissions name the users and roles that the operator manages, so a backup carries
 /// that list with them.
-#[doc(hidden)]
 pub const MANAGED_ROLE: &str = "kvorum.dev/managed";
 
 /// Precedes the name of a user in a key of [`MANAGED_ROLE`].
-#[doc(hidden)]
 pub const MANAGED_USER_PREFIX: &str = "kvorum.dev/user/";
 
 /// Where to listen for `address`: the first of these that the machine has. `0.0.0.0` and `[::]` both mean all of its

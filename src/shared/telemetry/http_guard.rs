@@ -17,7 +17,6 @@ pub struct Guard {
 }
 
 /// Marks a request that arrived over TLS. The host whitelist does not apply, because TLS prevents DNS rebinding.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Encrypted;
 
@@ -32,7 +31,6 @@ pub async fn not_found() -> Response {
 }
 
 /// Redirects to the same path without repeated slashes, as Go's `ServeMux` does.
-#[doc(hidden)]
 pub fn redirect_to_clean_path(uri: &Uri) -> Response {
     // A browser would take `/\host` for another host.
     let mut target = uri.path().replace('\\', "%5C");

@@ -5,5 +5,4 @@ pub mod health;
 pub mod http_guard;
 pub mod logs;
 pub mod metrics;
-#[doc(hidden)]
 pub mod panics;

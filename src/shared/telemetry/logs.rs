@@ -29,14 +29,11 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
 pub(crate) use self::queue::DROPPED;
-#[doc(hidden)]
 pub use self::queue::{Queue, flush};
-#[doc(hidden)]
 pub use self::rejections::with_client;
 pub use self::rotation::Rotation;
 use self::sink::Sink;
 pub(crate) use self::throttle::SUPPRESSED;
-#[doc(hidden)]
 pub use self::throttle::Throttle;
 
 /// The permissions of a new log file, before the umask.
@@ -106,7 +103,6 @@ impl Output {
 }
 
 /// Makes the file outputs rotate according to `json`, the value of `--log-rotation-config-json`.
-#[doc(hidden)]
 pub fn with_rotation(outputs: Vec<Output>, json: &str) -> Result<Vec<Output>, String> {
     let rotate = |output| match output {
         Output::File(path) => Ok(Output::RotatingFile(path, Rotation::parse(json)?)),
@@ -132,7 +128,6 @@ pub fn init(options: &Options) -> Result<(), Error> {
 }
 
 /// Like [`init`], but logging never waits for a destination, and warnings are throttled. Call [`flush`] before the process ends.
-#[doc(hidden)]
 pub fn init_queued(options: &Options) -> Result<(), Error> {
     let queues = open_each(options, |output| Queue::open(output, "server", FILE_MODE))?;
     install(subscriber_for(options, Some(Throttles::new()), move |line| {
@@ -268,7 +263,6 @@ fn in_order(pairs: impl Iterator<Item = (String, Value)>) -> String {
 }
 
 /// Returns the current time in the format of a line's `ts`.
-#[doc(hidden)]
 pub fn now() -> String {
     timestamp(&Zoned::now())
 }

@@ -32,10 +32,8 @@ pub struct Verified {
     /// The latest expiry of a trusted CA that verifies the certificate.
     pub ca_not_after: i64,
     /// The expiry of the certificate itself.
-    #[doc(hidden)]
     pub leaf_not_after: i64,
     /// The validity of that CA, or of an intermediate if one expires sooner.
-    #[doc(hidden)]
     pub issuer_validity: RangeInclusive<i64>,
 }
 

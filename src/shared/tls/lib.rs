@@ -10,7 +10,6 @@ mod chain;
 mod connector;
 mod der;
 mod error;
-#[doc(hidden)]
 pub mod fuzz;
 mod key_pair;
 mod name_constraints;
@@ -39,14 +38,12 @@ pub use connector::{ClientOptions, Connector};
 pub use error::{Error, explain};
 pub use key_pair::KeyPairFiles;
 pub use names::{AllowedNames, CertificateNames};
-#[doc(hidden)]
 pub use private_key::parse_private_key;
 pub use protocols::{Protocol, Protocols};
 pub use rejection::{CertificateRejection, Side};
 pub use reload::{FileStatus, digest};
 pub use self_signed::ensure_self_signed;
 pub use stream::{Socket, Stream};
-#[doc(hidden)]
 pub use web::WebTrust;
 pub use workers::Workers;
 

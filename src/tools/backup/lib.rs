@@ -16,7 +16,6 @@ mod history;
 mod inspect;
 mod layout;
 mod member;
-#[doc(hidden)]
 pub mod past;
 mod pipe;
 mod restore;
@@ -32,18 +31,13 @@ use kvorum_transfer::{feed, load};
 
 pub use archive::{ArchiveEvent, Archiver, Monitor};
 pub use drill::{DrillOptions, Drilled, Freshness, drill};
-#[doc(hidden)]
 pub use encryption::plaintext::{EncryptionPolicy, require_encryption};
-#[doc(hidden)]
 pub use encryption::{Identities, Keys};
-#[doc(hidden)]
 pub use history::role::{Declaration, Role, declare};
 pub use inspect::{ListedBackup, ListedHistory, ListedWindow, Listing, Verification, fetch, list, verify};
-#[doc(hidden)]
 pub use member::parse_process_start;
 pub use restore::plan::Target;
 pub use restore::{Bump, RestoreOptions, RestoreSource, Selection, restore};
-#[doc(hidden)]
 pub use retention::single::{DeleteOptions, delete_backup};
 pub use retention::{PruneOptions, Pruned, Retention, delete_history, prune};
 pub use save::{SaveOptions, Saved, save};

@@ -45,7 +45,6 @@ pub struct SaveOptions {
     pub warn: Option<fn(&[String])>,
 }
 
-#[doc(hidden)]
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Saved {

@@ -27,7 +27,6 @@ use clap::Parser;
 
 use flags::BadFlag;
 use output::{print, say};
-#[doc(hidden)]
 pub use page::replace_section;
 
 /// The exit codes are those of kvorumctl, which passes them on.
@@ -54,7 +53,6 @@ enum Benchmark {
 }
 
 /// Runs one command line (with the program's name in front) and returns the exit code.
-#[doc(hidden)]
 pub fn run(argv: impl IntoIterator<Item = OsString>) -> u8 {
     let outcome = match Benchmark::try_parse_from(argv) {
         Ok(benchmark) => benchmark.run(),

@@ -66,7 +66,6 @@ impl Section {
 }
 
 /// Returns `page` with `text` in its generated section `name`, or `None` if it has no such section.
-#[doc(hidden)]
 pub fn replace_section(page: &str, name: &str, text: &str) -> Option<String> {
     let [begin, end] = markers(name);
     let (before, rest) = page.split_once(&begin)?;

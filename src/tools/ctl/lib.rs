@@ -7,7 +7,6 @@
 mod alarm;
 mod auth;
 mod backup;
-#[doc(hidden)]
 pub mod bench;
 mod check;
 mod child;
@@ -21,7 +20,6 @@ mod events;
 mod fail;
 mod first_contact;
 mod globals;
-#[doc(hidden)]
 pub mod help;
 mod interrupt;
 mod kv;
@@ -32,7 +30,6 @@ mod migrate;
 mod mirror;
 mod print;
 mod recover;
-#[doc(hidden)]
 pub mod screen;
 mod security;
 mod session;
@@ -42,13 +39,11 @@ mod stopped;
 mod tenant;
 mod terminal;
 mod text;
-#[doc(hidden)]
 pub mod time;
 mod top;
 mod transfer;
 mod txn;
 mod undo;
-#[doc(hidden)]
 pub mod waiting;
 mod watch;
 
@@ -57,16 +52,13 @@ use std::io::Write;
 use std::os::unix::ffi::OsStringExt;
 
 use cli::Invocation;
-#[doc(hidden)]
 pub use cli::past_flags;
 use fail::{Exit, Failure};
 use globals::Environment;
 use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION};
-#[doc(hidden)]
 pub use kvorum_undo::Connection;
 use session::Session;
 use text::lossy;
-#[doc(hidden)]
 pub use undo::Remote;
 
 /// Runs one command line (with the program's name in front) and returns the exit code.
@@ -75,7 +67,6 @@ pub fn run(argv: impl IntoIterator<Item = OsString>) -> u8 {
 }
 
 /// Like [`run`], but `history`, `diff` and `undo` read a remote store unless the line has `--store`.
-#[doc(hidden)]
 pub fn run_with_remote(argv: impl IntoIterator<Item = OsString>, remote: Remote) -> u8 {
     execute(argv, Some(remote))
 }

@@ -6,8 +6,8 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
-use kvorum_bootstrap::Offline;
-use kvorum_core::recovery::{Known, Plan, Position, Survivor, Token, Verdict, plan};
+use kvorum_bootstrap::OfflineDirectory;
+use kvorum_core::recovery::{Evidence, Plan, Position, Survivor, Token, Verdict, plan};
 use serde_json::json;
 
 use super::fail::{Exit, Failure};
@@ -23,7 +23,7 @@ const COLUMNS: [&str; 8] =
 struct Held {
     /// As it was written on the line.
     name: String,
-    disk: Offline,
+    disk: OfflineDirectory,
     position: Position,
     /// The user whose server runs on it.
     owner: u32,
@@ -157,7 +157,7 @@ fn hold_one(name: &str) -> Result<Held, Failure> {
     if let Some(wal) = wal.as_ref().filter(|wal| !wal.is_dir()) {
         return Err(Failure::new(Exit::Failed, format!("{}: WAL directory not found", wal.display())));
     }
-    let disk = Offline::open(&data, wal.as_deref()).map_err(|error| failed(name, error))?;
+    let disk = OfflineDirectory::open(&data, wal.as_deref()).map_err(|error| failed(name, error))?;
     let position = disk.position();
     Ok(Held { name: name.to_owned(), disk, position, owner: member.uid() })
 }
@@ -174,19 +174,19 @@ fn decide(session: &Session, held: &[Held]) -> Result<Plan, Failure> {
         .collect();
     let of_members: BTreeSet<&String> = held.iter().map(|held| &held.position.member_id).collect();
     let voters = held.iter().flat_map(|held| &held.position.config.voters);
-    let known = Known {
+    let known = Evidence {
         unknown: voters.filter(|voter| !of_members.contains(voter)).cloned().collect(),
         treated_as_lost: session.flags.list("lost").iter().cloned().collect(),
         source: Some(session.flags.text("source").to_owned()).filter(|source| !source.is_empty()),
         epoch: held.first().map(|held| held.position.epoch.clone()).unwrap_or_default(),
-        ..Known::default()
+        ..Evidence::default()
     };
     plan(&survivors, &known).map_err(|refusal| {
         Failure::new(Exit::Failed, format!("cannot plan a recovery: {refusal}{}", advice(&known)))
     })
 }
 
-fn advice(known: &Known) -> String {
+fn advice(known: &Evidence) -> String {
     match known.unknown.iter().find(|member| !known.treated_as_lost.contains(*member)) {
         Some(member) => {
             format!(" (pass --lost={member},... to declare members lost)")

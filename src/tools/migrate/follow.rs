@@ -98,7 +98,6 @@ impl Migration {
     }
 
     /// Like [`Self::follow`]. Once `stop` completes, it hands over to the next follower and fails as interrupted.
-    #[doc(hidden)]
     pub async fn follow_until(
         &self,
         options: FollowOptions,

@@ -133,7 +133,6 @@ pub(crate) async fn check_members(target: &Client) -> Result<(), TransferError> 
 }
 
 /// Returns why a member cannot use the source, for example because it cannot read its `--kvorum-source-config-file`.
-#[doc(hidden)]
 pub async fn find_forwarding_problem(target: &Client, status: &MigrationStatus) -> Option<String> {
     let mode = status.switch.as_ref().map_or(Mode::Idle, |switch| switch.mode);
     let may_forward = status.phase != MigrationPhase::Promoted || mode.is_mirroring();

@@ -23,7 +23,6 @@ use crate::state::SwitchState;
 use crate::{Migration, emergency, position, source, source_changed};
 
 /// How long a follower renews the source's leases after the target's last response.
-#[doc(hidden)]
 pub const OUTAGE_LIMIT: Duration = Duration::from_mins(10);
 /// Well below etcd's shortest TTL.
 const TICK: Duration = Duration::from_millis(250);

@@ -7,7 +7,6 @@ mod hold;
 pub mod load;
 mod scratch;
 
-#[doc(hidden)]
 pub use hold::Hold;
 pub use scratch::ScratchFile;
 

@@ -45,7 +45,6 @@ pub struct Report {
     /// The keys that changed after the plan was made.
     pub conflicts: Vec<Bytes>,
     /// The conflicts that were found only after the undo had created their keys, and that it has deleted again.
-    #[doc(hidden)]
     pub taken_back: Vec<Bytes>,
     /// The keys whose guarded write exceeds the request limit.
     pub too_large: Vec<Bytes>,

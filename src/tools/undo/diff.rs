@@ -21,7 +21,6 @@ pub struct Diff {
     /// The most likely mistake first.
     pub deletions: Vec<Deletion>,
     /// How many other keys were deleted.
-    #[doc(hidden)]
     pub other_deletions: u64,
     /// The revisions that were searched for deletions. The two states are exact regardless.
     pub coverage: Coverage,
@@ -66,7 +65,6 @@ pub async fn diff(past: &mut Past, keys: &Keys, from: Point, to: Point) -> Resul
 
 /// Compares the last hour. If that lost no key or its start is unknown, it goes back a fixed number of revisions.
 /// If the cluster shows no deletion and has compacted some of those revisions, it also searches the store.
-#[doc(hidden)]
 pub async fn diff_recent(past: &mut Past, keys: &Keys) -> Result<Diff> {
     let start_time = Timestamp::now() - RECENT_TIME;
     let hour = match past.look_up(start_time).await? {

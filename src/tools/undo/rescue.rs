@@ -56,7 +56,6 @@ pub(crate) struct Directory {
     pub request: u64,
 }
 
-#[doc(hidden)]
 pub struct RescueFile {
     pub path: PathBuf,
     file: File,

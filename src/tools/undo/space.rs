@@ -31,7 +31,6 @@ const SPARE_DIVISOR: u64 = 10;
 const UNCHECKED_BYTES_MAX: u64 = 1536 * 1024;
 
 /// What a plan needs of one limit.
-#[doc(hidden)]
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Space {
@@ -51,7 +50,6 @@ pub struct Space {
 }
 
 /// The result of the check before the first write.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct SpaceCheck {
     /// Absent if no member shows its quota.

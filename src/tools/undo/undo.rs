@@ -25,16 +25,12 @@ pub struct Undo {
     pub until: Option<Point>,
     pub filter: Filter,
     /// The points as the user gave them, such as `to=10m`. It is empty if there are none.
-    #[doc(hidden)]
     pub wording: String,
     /// Absent if the user has no directory for rescue files.
-    #[doc(hidden)]
     pub rescue_dir: Option<PathBuf>,
     /// The file that holds the plan, once it is saved or found.
-    #[doc(hidden)]
     pub rescue_file: Option<RescueFile>,
     /// Stop writing if the rest of the plan no longer fits.
-    #[doc(hidden)]
     pub checks_space: bool,
 }
 
@@ -64,7 +60,6 @@ pub(crate) enum Origin {
 
 impl Plan {
     /// Returns how far the destination can be compacted without voiding the plan, once its values are saved.
-    #[doc(hidden)]
     pub fn compaction_limit(&self) -> i64 {
         match self.origin {
             Origin::Store { needed_revision } => needed_revision,
@@ -228,7 +223,6 @@ impl Undo {
     }
 
     /// Saves the plan to [`Self::rescue_file`], unless its values are in a store or a file already, or it has no writes.
-    #[doc(hidden)]
     pub fn rescue(&mut self, plan: &Plan) -> Result<(), String> {
         if plan.origin == Origin::Cluster && !plan.writes.is_empty() {
             let directory = self.rescue_directory().ok_or("the user has no home directory")?;
@@ -239,13 +233,11 @@ impl Undo {
     }
 
     /// Returns whether the cluster is known to still have the plan's values.
-    #[doc(hidden)]
     pub async fn has_values(&self, plan: &Plan) -> bool {
         self.source.cluster.first_readable(plan.desired.revision).await == Ok(plan.desired.revision)
     }
 
     /// Returns what the writes that remain need of each limit, and which limits are unknown.
-    #[doc(hidden)]
     pub async fn check_space(&mut self, plan: &Plan, drift: &Drift) -> SpaceCheck {
         let remaining =
             Vec::from_iter(plan.writes.iter().filter(|write| !drift.changes.contains_key(&write.key)));

@@ -24,7 +24,6 @@ pub struct Decision {
     pub reason: ConditionReason,
     pub message: String,
     /// The WayBackAvailable condition, if the cluster has it.
-    #[doc(hidden)]
     pub way_back: Option<(ConditionStatus, ConditionReason, String)>,
     /// The value of `status.pendingConfirmation`.
     pub confirmation: Option<PendingConfirmation>,

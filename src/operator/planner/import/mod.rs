@@ -45,7 +45,6 @@ const RESULT_WAIT: SignedDuration = SignedDuration::from_secs(15);
 
 impl Observed {
     /// Returns whether the members may still refuse writes because a restore or migration is incomplete.
-    #[doc(hidden)]
     pub fn awaits_import(&self) -> bool {
         self.spec.bootstrap.imports_data()
             && !matches!(standby_phase(self), Some(StandbyPhase::Promoted | StandbyPhase::OwnData))
@@ -76,7 +75,6 @@ impl Observed {
 
     /// Returns the members that the jobs of a migration must address one by one. It changes only with the
     /// membership.
-    #[doc(hidden)]
     pub fn job_members(&self) -> Vec<&str> {
         // A check looks at every member before the cluster forwards.
         let checks = |step: &MigrationStep| step.action == MigrationAction::Check;

@@ -18,13 +18,11 @@ impl Observed {
     }
 
     /// Returns whether the cluster is promoted, but its source can still become the primary again.
-    #[doc(hidden)]
     pub fn has_way_back(&self) -> bool {
         status(self).is_some_and(|switch| switch.mode.has_way_back())
     }
 
     /// Returns whether a step of the migration is still possible after the promotion.
-    #[doc(hidden)]
     pub fn has_steps_left(&self) -> bool {
         status(self)
             .is_some_and(|switch| switch.mode.has_way_back() || needs_lock(&switch) || switch.abandoned)

@@ -29,7 +29,6 @@ use kvorum_api::{
 use serde_json::json;
 
 use self::check::blocker;
-#[doc(hidden)]
 pub use self::role::implies_replacement;
 pub use self::view::{job_source, view};
 use crate::condition::bounded;
@@ -46,7 +45,6 @@ const START_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 /// How long new members get to bootstrap while a cluster that could serve is stopped.
 const BOOTSTRAP_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 
-#[doc(hidden)]
 pub const LOWERING_WARNING: &str =
     "lowers the revisions, so fencing tokens fall and every client must restart";
 

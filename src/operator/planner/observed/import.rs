@@ -70,9 +70,6 @@ pub enum JobKind {
 }
 
 impl JobKind {
-    #[deprecated(since = "0.3.0", note = "it lacks the newer kinds; use `JobKind::all`")]
-    pub const ALL: [Self; 3] = [Self::Restore, Self::Follow, Self::Promote];
-
     pub fn all() -> impl Iterator<Item = Self> {
         [Self::Restore, Self::Follow, Self::Promote, Self::Forward, Self::Verify, Self::Survey].into_iter()
     }

@@ -111,7 +111,6 @@ pub enum DiskFault {
 }
 
 /// What a running member reports about the faults of its volume that it handles itself.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VolumeHealth {
     /// The damage that waits for its repair.
@@ -232,7 +231,6 @@ impl Measured {
 }
 
 /// What a member reports about its quota, disk and memory.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberSpace {
     pub limits: Vec<kvorum_core::space::Usage>,

@@ -32,7 +32,6 @@ use kvorum_core::recovery::{Epoch, Position};
 use kvorum_core::types::{ClusterId, MemberId, Release};
 
 use self::auth::AuthView;
-#[doc(hidden)]
 pub use self::backups::{BackupSource, Backups, RestorePoint, Schedule};
 use self::connection::ConnectionView;
 pub use self::discovery::{Registry, Service, TokenState};
@@ -40,13 +39,10 @@ use self::import::ImportView;
 pub use self::member::{
     Agreement, Answer, Compared, DiskFault, Guard, Links, Listed, Measured, MemberList, Stand, Told, Unborn,
 };
-#[doc(hidden)]
 pub use self::member::{MemberSpace, VolumeHealth};
 pub use self::pod::{FileRestore, Process, ProcessState};
 use self::tls::TlsView;
-#[doc(hidden)]
 pub use self::topology::{Avoid, Nodes, Topology};
-#[doc(hidden)]
 pub use self::volume::DeclaredStorage;
 pub use self::volume::{Claim, Disk, DiskMark, DiskState, Growth, Node};
 use crate::names::{Addressing, MemberName, with_scheme};
@@ -90,20 +86,15 @@ pub struct Observed {
     /// The user's confirmations.
     pub confirmed: Confirmed,
     /// The nodes and zones that members run in or could move to.
-    #[doc(hidden)]
     pub topology: Topology,
     /// The newest backup or archived revision, while the cluster has no quorum.
-    #[doc(hidden)]
     pub backups: Backups,
     /// The cluster's schedules by name, while it has no quorum or awaits an import. An error says what failed.
-    #[doc(hidden)]
     pub schedules: Result<Vec<Schedule>, String>,
     /// The volumes of the cluster that a restore in place replaces, until they are retired. They are not in `disks`.
-    #[doc(hidden)]
     pub replaced_disks: BTreeMap<MemberName, Disk>,
 
     /// The sizes that the platform derives from the stored `spec.storage`. `None` if it has no PVCs.
-    #[doc(hidden)]
     pub declared_storage: Option<DeclaredStorage>,
 
     // From the members.
@@ -118,17 +109,13 @@ pub struct Observed {
     /// The recovery-related settings of each member that reported them.
     pub guards: BTreeMap<MemberId, Guard>,
     /// The volume health of each running member that reported it. Such a member may be silent over gRPC.
-    #[doc(hidden)]
     pub volume_health: BTreeMap<MemberName, VolumeHealth>,
     /// The limits of each member that reported them.
-    #[doc(hidden)]
     pub space: BTreeMap<MemberName, MemberSpace>,
     /// The result of the leader's last corruption check, if it has run one.
     pub compared: Option<Compared>,
     /// The prefixes that take the most space, if the cluster is at its storage limit and they were read.
-    #[doc(hidden)]
     pub largest_prefixes: Option<Vec<PrefixUsage>>,
-    #[doc(hidden)]
     pub tenants: tenants::TenantsView,
 
     // From the reconciler.
@@ -139,10 +126,8 @@ pub struct Observed {
     /// The state of the service credentials and the auth store.
     pub auth: AuthView,
     /// The state of the connection Secrets.
-    #[doc(hidden)]
     pub connection_secrets: ConnectionView,
     /// The state of the restore or migration.
-    #[doc(hidden)]
     pub import: ImportView,
 }
 
@@ -154,7 +139,6 @@ pub struct Confirmed {
     /// The ID of a cluster that has lost all volumes, and may be replaced by an empty one.
     pub empty: Option<String>,
     /// The token of `status.pendingConfirmation`.
-    #[doc(hidden)]
     pub token: Option<String>,
 }
 
@@ -176,7 +160,6 @@ pub(crate) fn reported_dispute(status: &KvorumClusterStatus) -> Option<&Conditio
 
 impl Observed {
     /// Returns a cluster with the default spec and no members. Platforms and tests start from it.
-    #[doc(hidden)]
     pub fn empty() -> Self {
         Self {
             cluster: Identity {
@@ -281,7 +264,6 @@ impl Observed {
     }
 
     /// Returns the restore in place that the last status shows in progress.
-    #[doc(hidden)]
     pub fn current_restore(&self) -> Option<&CurrentRestore> {
         self.status.in_place_restore.as_ref()?.current.as_ref()
     }

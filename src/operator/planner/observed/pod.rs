@@ -30,11 +30,9 @@ pub struct Process {
     /// Why a sidecar keeps the Pod unready although the server runs.
     pub sidecar_failure: Option<String>,
     /// Set while Velero fills the volume through this Pod.
-    #[doc(hidden)]
     pub file_restore: Option<FileRestore>,
 }
 
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileRestore {
     /// The server that starts afterwards cannot join a cluster that lists it at another address.

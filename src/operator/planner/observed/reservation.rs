@@ -18,7 +18,6 @@ impl Observed {
 
     /// Returns whether `name` is known to be only a reservation. Without a quorum, the status must prove that no
     /// addition has been requested.
-    #[doc(hidden)]
     pub fn is_reservation(&self, name: &MemberName) -> bool {
         if !self.awaits_member_id(name) {
             return false;
@@ -41,7 +40,6 @@ impl Observed {
     }
 
     /// Returns all Pods except those of reservations. Use it to wait for every member.
-    #[doc(hidden)]
     pub fn member_pods(&self) -> impl Iterator<Item = (&MemberName, &Process)> {
         self.processes.iter().filter(|(name, _)| !self.is_reservation(name))
     }

@@ -31,16 +31,12 @@ pub struct Avoid {
     pub nodes: Vec<String>,
     pub zones: Vec<String>,
     /// The member that it replaces, whose node and zone are about to become free.
-    #[doc(hidden)]
     pub predecessor: Option<crate::names::MemberName>,
     /// The members that stay on `nodes`.
-    #[doc(hidden)]
     pub neighbors: Vec<String>,
     /// The node of each voter that stays. Other nodes are only preferred.
-    #[doc(hidden)]
     pub occupied_nodes: Vec<String>,
     /// The zone of each voter that stays. Other zones are only preferred.
-    #[doc(hidden)]
     pub occupied_zones: Vec<String>,
 }
 

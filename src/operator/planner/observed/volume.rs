@@ -36,15 +36,12 @@ pub struct Claim {
     /// Whether the PVC is or was bound to a volume. If not, it contains no data.
     pub ever_bound: bool,
     /// The size of its volume, once it is bound.
-    #[doc(hidden)]
     pub capacity_bytes: Option<u64>,
     /// The size that a shrink requested, before an admission webhook could round it up.
-    #[doc(hidden)]
     pub shrunk_to_bytes: Option<u64>,
 }
 
 /// `spec.storage` before automatic growth.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DeclaredStorage {
     pub size_bytes: u64,
@@ -145,14 +142,12 @@ pub struct DiskMark {
     pub tls: TlsMode,
     /// Where its member last ran, as `NAMESPACE/CLUSTER`. It tells a copy from its original. Kvorum 0.3 and the local
     /// platform record none.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<String>,
 }
 
 impl DiskMark {
     /// Returns the annotations of a volume of this cluster whose member is not known.
-    #[doc(hidden)]
     pub fn unknown(observed: &super::Observed) -> DiskMark {
         DiskMark {
             owner: observed.cluster.uid.clone(),

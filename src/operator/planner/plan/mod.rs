@@ -37,17 +37,14 @@ mod tls;
 
 pub(super) use bootstrap::founding;
 pub use drift::surroundings;
-#[doc(hidden)]
 pub use dry_run::{halt_on_rejection, launch_to_check};
 pub(super) use health::unreachable_since;
-#[doc(hidden)]
 pub use in_place::new_member_launch;
 pub(super) use in_place::unproven_settings;
 pub(super) use leader_zone::{leader_move, leader_zone_problem};
 pub(super) use membership::{is_move_stuck, misplaced_member};
 pub(super) use quarantine::{Kept, kept};
 pub(super) use recover::compare_with_backups;
-#[doc(hidden)]
 pub use recover::record_guard;
 pub(super) use recover::{record, record_change, take_back};
 
@@ -68,7 +65,6 @@ pub fn plan(validated: &Validated, observed: &Observed, drifted: &[String]) -> P
 }
 
 /// Like [`plan`], but puts other work before the steps that have recently `failed`.
-#[doc(hidden)]
 pub fn plan_after_failures(
     validated: &Validated,
     observed: &Observed,

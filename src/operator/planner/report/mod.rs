@@ -33,7 +33,6 @@ use kvorum_api::{
 };
 
 pub use self::outcome::Outcome;
-#[doc(hidden)]
 pub use self::outcome::Transfers;
 pub use super::condition::Event;
 use super::condition::bounded;
@@ -58,7 +57,6 @@ pub struct Report {
 impl Report {
     /// Returns a Warning for each problem that `previous` did not show and [`Report::event`] does not cover, and
     /// events for what happens beside the plan, such as the end of a restore in place or a repair.
-    #[doc(hidden)]
     pub fn warnings(&self, previous: &KvorumClusterStatus) -> Vec<Event> {
         let is_problem = |condition: &&Condition| match condition.kind {
             ConditionType::QuotaPressure
@@ -121,7 +119,6 @@ impl Report {
 }
 
 /// Returns what `status.endpoints` will be.
-#[doc(hidden)]
 pub fn endpoints(observed: &Observed) -> Vec<String> {
     tls::endpoints(observed, &members::members(observed, Roster::of(observed).as_ref(), None))
 }
@@ -132,7 +129,6 @@ pub fn report(observed: &Observed, outcome: Outcome<'_>) -> Report {
 }
 
 /// Like [`report`], for a caller that also acts on the decisions about jobs.
-#[doc(hidden)]
 pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfers: &Transfers) -> Report {
     let roster = Roster::of(observed);
     let is_restarting = rollout::is_restarting(observed, roster.as_ref(), outcome);

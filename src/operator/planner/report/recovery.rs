@@ -101,7 +101,7 @@ fn published(observed: &Observed, told: &RecoveryStatus, plan: &recovery::Plan) 
         held.map_or_else(|| id.clone(), |voter| voter.name.clone())
     };
     let given_up = plan.diverging.iter().map(|tail| {
-        let recovery::Diverging { name, from, last } = tail;
+        let recovery::DivergingTail { name, from, last } = tail;
         format!("entries {from} to {} of {name} (last term {})", last.index, last.term)
     });
     // By name; the plan has them by identity.

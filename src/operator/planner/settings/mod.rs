@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 use kvorum_api::{KvorumClusterSpec, MembershipMode, PodSettings, Timing};
 use serde::{Deserialize, Serialize};
 
-#[doc(hidden)]
 pub use self::tls::{TlsMode, TlsSettings};
 
 const TLS: &str = "spec.tls";
@@ -59,7 +58,6 @@ fn rolling_fields<'de, D: serde::Deserializer<'de>>(from: D) -> Result<BTreeMap<
 }
 
 /// Returns whether the spec uses a feature that needs service credentials.
-#[doc(hidden)]
 pub fn spec_needs_credentials(spec: &KvorumClusterSpec) -> bool {
     spec.auth.is_some() || spec.tls.is_some() || spec.bootstrap.imports_data()
 }
@@ -100,12 +98,10 @@ impl Settings {
     }
 
     /// Returns whether the member is given the hashes of the service credentials.
-    #[doc(hidden)]
     pub fn has_credentials(&self) -> bool {
         self.0.contains_key(CREDENTIALS)
     }
 
-    #[doc(hidden)]
     pub fn with_credentials(mut self, has_credentials: bool) -> Self {
         self.0.remove(CREDENTIALS);
         self.put(CREDENTIALS, &has_credentials, &false);
@@ -117,7 +113,6 @@ impl Settings {
     }
 
     /// Returns the TLS settings.
-    #[doc(hidden)]
     pub fn tls(&self) -> TlsSettings {
         self.0.get(TLS).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
     }

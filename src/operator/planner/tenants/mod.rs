@@ -24,7 +24,6 @@ use crate::observed::Observed;
 pub use crate::observed::tenants::{StoredTenant, TenantLimits, TenantsView, WritableRanges};
 
 /// Ends the report of every import, which cannot know whether its source had tenants.
-#[doc(hidden)]
 pub const NOT_IMPORTED: &str = "if the source had tenant limits that are not in spec.tenants, set them again";
 
 pub(crate) const FIELD: &str = "spec.tenants";

@@ -10,13 +10,11 @@ mod schema;
 
 use std::collections::BTreeSet;
 
-#[doc(hidden)]
 pub use formats::quantity as bytes;
 use kvorum_api::{KvorumCluster, KvorumClusterSpec, KvorumClusterStatus, Retention};
 use kvorum_core::space::DEFAULT_QUOTA_BYTES;
 use parking_lot::Mutex;
 
-#[doc(hidden)]
 pub use self::manifest::empty_protections;
 use super::observed::{Identity, Observed};
 use super::settings::Settings;
@@ -43,29 +41,24 @@ pub struct Validated {
     /// The spec itself, with the timing and the limits that hold now, for what only a platform needs.
     pub spec: KvorumClusterSpec,
     /// The size of a new PVC while a resize is not known to work.
-    #[doc(hidden)]
     pub proven_size: Option<String>,
     /// The running quota, while the data does not fit a lower one. A default quota must not be less.
-    #[doc(hidden)]
     pub kept_quota_bytes: Option<u64>,
 }
 
 impl Validated {
     /// Returns the size of a new PVC.
-    #[doc(hidden)]
     pub fn claim_size(&self) -> &str {
         self.proven_size.as_ref().unwrap_or(&self.spec.storage.size)
     }
 
     /// Returns the quota of a member whose spec names none. `derived` is that of its volume. In both, `None` stands for
     /// the server's default.
-    #[doc(hidden)]
     pub fn default_quota(&self, derived: Option<u64>) -> Option<u64> {
         self.kept_quota_bytes.filter(|kept| *kept > derived.unwrap_or(DEFAULT_QUOTA_BYTES)).or(derived)
     }
 
     /// Returns the spec from which to build a Pod that keeps older settings, or `None` if it has the current ones.
-    #[doc(hidden)]
     pub fn with_settings(&self, settings: &Settings) -> Option<Self> {
         let spec = (*settings != self.settings).then(|| settings.apply_to(&self.spec))??;
         Some(Self { settings: settings.clone(), spec, ..self.clone() })
@@ -88,7 +81,6 @@ pub fn validate(observed: &Observed) -> Result<Validated, Invalid> {
 }
 
 /// Returns what is wrong with the spec.
-#[doc(hidden)]
 pub fn spec_errors(observed: &Observed) -> Vec<String> {
     let (name, spec) = (&observed.cluster.name, &observed.spec);
     let key = serde_json::to_string(&(name, spec)).expect("a spec is valid JSON");
@@ -141,7 +133,6 @@ pub fn document(text: &str, old: Option<&KvorumClusterSpec>) -> Result<KvorumClu
 }
 
 /// Like [`document`], but also applies the rules that depend on the stored `status`.
-#[doc(hidden)]
 pub fn document_with_status(
     text: &str,
     old: Option<&KvorumClusterSpec>,

@@ -16,7 +16,6 @@ const PROPAGATION_DELAY: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// Fails if there is no Kubernetes configuration, or if the API server rejects a CRD.
-#[doc(hidden)]
 pub async fn apply_crds() -> kube::Result<()> {
     let api = Api::<CustomResourceDefinition>::all(Client::try_default().await?);
     for crd in kvorum_api::crds() {

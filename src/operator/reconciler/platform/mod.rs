@@ -9,7 +9,6 @@ use std::future::Future;
 use jiff::Timestamp;
 pub use kvorum_planner::report::{Event, Report};
 
-#[doc(hidden)]
 pub use self::secret::{Secret, SecretData};
 use super::import::{Admission, JobKind, JobRequest, Jobs, failure};
 use super::observed::{Identity, Observed};
@@ -32,7 +31,6 @@ pub trait Platform: Send + Sync {
 
     /// Returns whether `found`, which may come from a cache, is recent enough to perform a step on. If it is not, the
     /// next observation will be.
-    #[doc(hidden)]
     fn is_current(&self, _found: &Self::Found) -> impl Future<Output = Result<bool, PlatformError>> + Send {
         std::future::ready(Ok(true))
     }
@@ -55,7 +53,6 @@ pub trait Platform: Send + Sync {
 
     /// Gives the members their peers' addresses, and points the per-member names of aliases at the current voters. It
     /// writes nothing if both are current.
-    #[doc(hidden)]
     fn sync_member_names(
         &self,
         _validated: &Validated,
@@ -81,7 +78,6 @@ pub trait Platform: Send + Sync {
 
     /// Checks whether the platform would accept a whole set of new members once the current ones have stopped, and
     /// the Pod of `helper` beside them. Changes nothing.
-    #[doc(hidden)]
     fn check_new_members(
         &self,
         _helper: Option<&JobRequest>,
@@ -92,13 +88,11 @@ pub trait Platform: Send + Sync {
     }
 
     /// Returns the jobs of the cluster's restore or migration.
-    #[doc(hidden)]
     fn import_jobs(&self, _observed: &Observed) -> impl Future<Output = Result<Jobs, PlatformError>> + Send {
         std::future::ready(Ok(Jobs::new()))
     }
 
     /// Starts a job that runs once and is never restarted.
-    #[doc(hidden)]
     fn start_import_job(
         &self,
         _request: &JobRequest,
@@ -109,7 +103,6 @@ pub trait Platform: Send + Sync {
     }
 
     /// Stops and removes a job. It is reported as stopping for as long as it may still run.
-    #[doc(hidden)]
     fn remove_import_job(
         &self,
         _kind: JobKind,
@@ -119,7 +112,6 @@ pub trait Platform: Send + Sync {
     }
 
     /// Reads any Secret in the cluster's namespace. It is cheap enough to call in every reconcile.
-    #[doc(hidden)]
     fn read_secret(&self, name: &str) -> impl Future<Output = Result<Option<Secret>, PlatformError>> + Send {
         std::future::ready(Err(secret::unsupported(name)))
     }
@@ -128,7 +120,6 @@ pub trait Platform: Send + Sync {
     ///
     /// # Errors
     /// Fails if the Secret has changed since it was read, or if the operator did not create it.
-    #[doc(hidden)]
     fn write_secret(
         &self,
         _owner: &Identity,
@@ -140,7 +131,6 @@ pub trait Platform: Send + Sync {
     }
 
     /// Deletes a Secret, under the same conditions as [`Platform::write_secret`].
-    #[doc(hidden)]
     fn delete_secret(
         &self,
         name: &str,
@@ -150,7 +140,6 @@ pub trait Platform: Send + Sync {
     }
 
     /// Reads a Secret in another namespace. Returns `None` unless it exists and accepts this cluster's data.
-    #[doc(hidden)]
     fn read_foreign_secret(
         &self,
         namespace: &str,
@@ -160,7 +149,6 @@ pub trait Platform: Send + Sync {
     }
 
     /// Replaces the data of a Secret in another namespace, unless it has changed since it was read.
-    #[doc(hidden)]
     fn write_foreign_secret(
         &self,
         namespace: &str,
@@ -172,7 +160,6 @@ pub trait Platform: Send + Sync {
     }
 
     /// Applies a cert-manager Certificate whose Secret has the same name, and returns why it is not ready.
-    #[doc(hidden)]
     fn request_certificate(
         &self,
         _owner: &Identity,
@@ -224,7 +211,6 @@ impl PlatformError {
 }
 
 /// Formats an error and its sources on one line.
-#[doc(hidden)]
 pub fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();

@@ -30,7 +30,6 @@ impl OfflineDirectory {
     }
 
     /// Like [`OfflineDirectory::open`], on any host.
-    #[doc(hidden)]
     pub fn open_on(
         host: Host,
         data_dir: &Path,
@@ -44,7 +43,6 @@ impl OfflineDirectory {
     }
 
     /// Fails if a server runs on the data directory. Changes no file.
-    #[doc(hidden)]
     pub fn check_stopped(data_dir: &Path) -> io::Result<()> {
         DataDir::check_unlocked(data_dir)
     }
@@ -71,7 +69,7 @@ impl OfflineDirectory {
     /// Copies the directory to `before-NAME` inside it, and returns that path.
     ///
     /// # Errors
-    /// As [`kvorum_storage::Original::copy`].
+    /// As [`kvorum_storage::Backups::create`].
     pub fn copy(&self, name: &str) -> io::Result<PathBuf> {
         self.directory.backups().create(name)
     }

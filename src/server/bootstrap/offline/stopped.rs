@@ -60,7 +60,6 @@ impl StoppedMember {
         Ok(StoppedMember { name: document.name, is_only_voter, uncommitted_entries, applier, _lock: lock })
     }
 
-    #[doc(hidden)]
     pub fn has_tenants(&self) -> bool {
         !self.applier.state().tenants().is_empty()
     }

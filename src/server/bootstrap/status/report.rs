@@ -20,25 +20,17 @@ pub struct MemberStatus {
     pub links: Vec<Link>,
     /// As [`MemberState::managed_membership`].
     pub managed_membership: bool,
-    #[doc(hidden)]
     pub auth_required: bool,
     /// As [`MemberState::unsafe_no_fsync`].
     pub unsafe_no_fsync: bool,
     pub compared: Option<Compared>,
     pub standby: Option<StandbyState>,
-    #[doc(hidden)]
     pub history: Option<HistoryState>,
-    #[doc(hidden)]
     pub repair: Option<RepairState>,
-    #[doc(hidden)]
     pub stepped_aside: bool,
-    #[doc(hidden)]
     pub blocked: Option<String>,
-    #[doc(hidden)]
     pub limits: Vec<kvorum_core::space::Usage>,
-    #[doc(hidden)]
     pub quota_alarms: Vec<MemberId>,
-    #[doc(hidden)]
     pub away_at: Option<String>,
     /// The cluster's feature level, as far as this member has applied the log.
     pub feature_level: FeatureLevel,

@@ -16,7 +16,6 @@ mod downgrade;
 mod drain;
 mod encoding;
 mod forward;
-#[doc(hidden)]
 pub mod gateway;
 mod header;
 mod health;
@@ -130,7 +129,6 @@ pub struct Services {
 }
 
 /// The routes of gRPC and of the JSON gateway, which may be served on different ports.
-#[doc(hidden)]
 pub struct Routers {
     pub grpc: Router,
     pub(crate) methods: MethodTable,
@@ -189,7 +187,6 @@ impl Services {
     }
 
     /// Like [`Services::routes`], but keeps gRPC and the gateway apart.
-    #[doc(hidden)]
     pub fn routers(self) -> Routers {
         self.routers_with(MigrationSettings::default(), None)
     }

@@ -2,7 +2,7 @@
 //!
 //! The checks and their texts are etcd's (`embed/config.go`), so that scripts and people who know etcd read
 //! what they know. What only matters at the first start (who is in `--initial-cluster`) is checked by
-//! [`FirstStart`], because after it those flags are ignored.
+//! [`BootstrapFlags`], because after it those flags are ignored.
 
 mod bootstrap;
 mod compaction;
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use bootstrap::{first_start, name_servers};
 use compaction::{min_retention, retention};
-use kvorum_bootstrap::FirstStart;
+use kvorum_bootstrap::BootstrapFlags;
 use kvorum_client::Names;
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::flags::{self, Asked, HostUrl, Note, Settings};
@@ -60,7 +60,7 @@ pub struct Config {
     /// How the others know this member; used at the first start for peers, published for clients.
     pub advertise_peer: Vec<HostUrl>,
     pub advertise_client: Vec<HostUrl>,
-    pub first_start: FirstStart,
+    pub first_start: BootstrapFlags,
     /// Empty: whom the system's configuration names.
     pub name_servers: Vec<SocketAddr>,
 
@@ -73,18 +73,13 @@ pub struct Config {
     pub max_feature_level: FeatureLevel,
     /// Only whoever manages the membership may change it.
     pub managed_membership: bool,
-    #[doc(hidden)]
     pub strict_peer_urls: bool,
-    #[doc(hidden)]
     pub scrub_bytes_per_second: u64,
-    #[doc(hidden)]
     pub transfer_bytes_per_second: u64,
-    #[doc(hidden)]
     pub seed_dir: Option<PathBuf>,
     /// `--kvorum-standby`
     pub standby: bool,
     /// `--kvorum-source-endpoints` and its credentials.
-    #[doc(hidden)]
     pub migration_source: Option<SourceConfig>,
     /// Applied entries between two checkpoints.
     pub snapshot_count: u64,
@@ -107,7 +102,6 @@ pub struct Config {
     /// None: history is never compacted by itself.
     pub auto_compaction: Option<AutoCompaction>,
     /// The history that stays if a limit is near.
-    #[doc(hidden)]
     pub min_retention: Option<AutoCompaction>,
     pub watch_progress_notify_interval: Duration,
     pub keepalive: Keepalive,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use axum::Router;
-use kvorum_bootstrap::{Founding, Identity};
+use kvorum_bootstrap::{Bootstrapper, Identity};
 use kvorum_client::Names;
 use kvorum_raft::Handle;
 use kvorum_telemetry::health::{self, Facts, Latest};
@@ -61,7 +61,7 @@ struct Before {
 }
 
 impl Before {
-    fn of(founding: &Founding, state_routes: Router, latest: &Latest, metrics: &Metrics) -> Self {
+    fn of(founding: &Bootstrapper, state_routes: Router, latest: &Latest, metrics: &Metrics) -> Self {
         Self {
             client: state_routes.merge(health::routes(latest.clone(), metrics.clone())),
             peer: founding.peer_routes().merge(health::version_route(latest.clone(), metrics.clone())),
@@ -76,7 +76,7 @@ impl Ports {
         config: &Config,
         budget: Budget,
         tls: &MemberTls,
-        founding: &Founding,
+        founding: &Bootstrapper,
         metrics: &Metrics,
     ) -> io::Result<Self> {
         let facts = Latest::new(founding.facts());

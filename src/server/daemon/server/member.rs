@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use futures::FutureExt;
-use kvorum_bootstrap::{self as bootstrap, Identity, Standing};
+use kvorum_bootstrap::{self as bootstrap, Identity, MemberStatus};
 use kvorum_client::{HistoryState, Link, Measured, Names, RepairState, StandbyPhase, StandbyState};
 use kvorum_core::clock::{Clock, SystemClock, WallClock};
 use kvorum_raft::{self as raft, Handle};
@@ -157,10 +157,10 @@ impl Member {
     }
 
     /// Returns the live sources for `/kvorum/state` and `/members`.
-    pub(super) fn standing(&self, config: &Config) -> bootstrap::Running {
+    pub(super) fn standing(&self, config: &Config) -> bootstrap::ServerHooks {
         let (managed_membership, unsafe_no_fsync) = (config.managed_membership, config.unsafe_no_fsync);
         let (raft, state, checker) = (self.raft.clone(), self.state.clone(), self.checker.clone());
-        let standing = move || Standing {
+        let standing = move || MemberStatus {
             is_learner: raft.status().role == raft::Role::Learner,
             // A member may learn of its removal from a peer, and never apply the entry.
             is_removed: state.members().is_removed(raft.status().me)
@@ -188,7 +188,7 @@ impl Member {
             }),
         };
         let state = self.state.clone();
-        bootstrap::Running {
+        bootstrap::ServerHooks {
             standing: Box::new(standing),
             members: Box::new(move || state.members().to_vec()),
         }

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use kvorum_bootstrap::{self as bootstrap, Founding};
+use kvorum_bootstrap::{self as bootstrap, Bootstrapper};
 use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION};
 use kvorum_raft as raft;
 use kvorum_storage::{self as storage, wal};
@@ -84,8 +84,12 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<Ended, Error
     let opened = bootstrap::open_data_dir(&config.data_dir, config.wal_dir.as_deref(), &config.first_start)?;
     let tls = MemberTls::load(&config)?;
     let names = config.peer_resolver();
-    let founding =
-        Founding::with_peer_tls(config.first_start.clone(), opened.layout(), names, tls.connector.clone())?;
+    let founding = Bootstrapper::with_peer_tls(
+        config.first_start.clone(),
+        opened.layout(),
+        names,
+        tls.connector.clone(),
+    )?;
     let ports = Ports::open(&config, budget, &tls, &founding, &metrics).map_err(Error::Port)?;
     let data = tokio::select! {
         biased;

@@ -4,7 +4,7 @@
 use std::io;
 use std::time::Duration;
 
-use kvorum_bootstrap::Founding;
+use kvorum_bootstrap::Bootstrapper;
 use kvorum_raft::CheckpointFetch;
 use kvorum_state::engine::is_disk_full;
 use kvorum_storage::wal;
@@ -33,7 +33,7 @@ impl<E: Into<Error>> From<E> for StartFailure {
 }
 
 pub(super) struct Startup<'a> {
-    pub(super) founding: &'a Founding,
+    pub(super) founding: &'a Bootstrapper,
     pub(super) election: Duration,
     pub(super) stop: &'a CancellationToken,
 }

@@ -28,7 +28,6 @@ pub use self::net::{Duplex, PeerStream};
 pub(crate) use self::runtime::SeededRuntime;
 
 /// Replaces the machine for one member.
-#[doc(hidden)]
 pub trait Simulator: Send + Sync {
     fn random(&self) -> u64;
 

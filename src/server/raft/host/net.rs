@@ -14,13 +14,11 @@ use super::Host;
 use crate::timing::Timing;
 
 /// A two-way byte stream.
-#[doc(hidden)]
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Duplex for T {}
 
 /// A connection to a peer, after the TLS handshake if there is one.
-#[doc(hidden)]
 pub type PeerStream = Box<dyn Duplex>;
 
 impl Host {

@@ -18,13 +18,11 @@ use parking_lot::{Mutex, RwLock};
 use crate::host::Host;
 
 /// The data directory IDs of the restored members that have run Raft. Empty if the cluster was not restored.
-#[doc(hidden)]
 pub type Directories = BTreeMap<MemberId, u64>;
 
 type Store = dyn Fn(&Directories) -> io::Result<()> + Send + Sync;
 
 /// This member's list. Clones share it.
-#[doc(hidden)]
 #[derive(Clone)]
 pub struct Lineage {
     known: Arc<RwLock<Directories>>,

@@ -17,11 +17,11 @@ pub struct RaftFiles {
 }
 
 impl RaftFiles {
-    pub(super) fn on_disk(wal: &Path, snap: &Path) -> Self {
+    pub fn on_disk(wal: &Path, snap: &Path) -> Self {
         Self { fs: Arc::new(Disk::default()), wal: wal.to_owned(), snap: snap.to_owned() }
     }
 
-    pub(super) fn read_only(wal: &Path, snap: &Path) -> Self {
+    pub fn read_only(wal: &Path, snap: &Path) -> Self {
         Self { fs: Arc::new(ReadOnly), ..Self::on_disk(wal, snap) }
     }
 

@@ -40,18 +40,13 @@ pub struct Anew {
     pub bump: u64,
 }
 
-/// Durably forces a new cluster. No server may be running on the data directory. The unreadable part of a damaged WAL
-/// is discarded.
-///
-/// # Errors
-/// [`io::ErrorKind::InvalidData`] if the readable data does not reach the last entry to keep, or does not list this
-/// member. Any other kind is an I/O error.
-pub fn begin_anew(wal: &Path, snap: &Path, anew: &Anew) -> io::Result<()> {
-    RaftFiles::on_disk(wal, snap).force_new_cluster(anew)
-}
-
 impl RaftFiles {
-    /// See [`begin_anew`].
+    /// Durably forces a new cluster. No server may be running on the data directory. The unreadable part of a damaged WAL
+    /// is discarded.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::InvalidData`] if the readable data does not reach the last entry to keep, or does not list this
+    /// member. Any other kind is an I/O error.
     pub fn force_new_cluster(&self, anew: &Anew) -> io::Result<()> {
         let checkpoints = self.checkpoints();
         let (file, _) = salvage::Salvage::find(self)?;
@@ -181,7 +176,7 @@ mod tests {
         assert!(last_membership(&log, 9).unwrap().unwrap().voter_ids().count() == 3);
     }
 
-    /// As [`begin_anew`], on this disk.
+    /// As [`RaftFiles::force_new_cluster`], on this disk.
     fn repair_and_force(fs: &Forgetful, checkpoint: &SnapshotMeta, last: u64) -> io::Result<()> {
         let disk: Arc<dyn Fs> = Arc::new(fs.clone());
         let anew = Anew { last: LogId { term: Term(3), index: LogIndex(last) }, ..ANEW };

@@ -1,7 +1,6 @@
 //! Reports how far a member's log reaches, for a running member or a stopped one. Nothing here writes to the disk.
 
 use std::io;
-use std::path::Path;
 
 use bytes::Bytes;
 use kvorum_core::recovery::{self, CHECKSUM_OK, Config, Position};
@@ -56,14 +55,9 @@ pub(crate) fn of_running(
     }
 }
 
-/// Reads the position of a stopped member. The checksum field lists any damage. The position is then that of the data
-/// from which a new cluster could be forced, or else of the log before the damage.
-pub fn inspect(wal: &Path, snap: &Path) -> Position {
-    RaftFiles::read_only(wal, snap).inspect()
-}
-
 impl RaftFiles {
-    /// See [`inspect`].
+    /// Reads the position of a stopped member. The checksum field lists any damage. The position is then that of the data
+    /// from which a new cluster could be forced, or else of the log before the damage.
     pub fn inspect(&self) -> Position {
         let wal = &self.wal;
         let mut problems = Vec::new();

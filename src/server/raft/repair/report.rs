@@ -11,7 +11,6 @@ use tokio::time::Instant;
 use crate::node::fitness::FitnessCell;
 
 /// What this member has found and repaired since it started.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RepairStatus {
     /// Empty if nothing waits for a repair.

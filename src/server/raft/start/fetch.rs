@@ -14,7 +14,6 @@ use crate::node::levels::LevelStore;
 use crate::repair::checkpoint_fetch::Fetch;
 
 /// Fetches a member's state from a peer. It keeps the WAL open, so drop it before the WAL is opened again.
-#[doc(hidden)]
 pub struct CheckpointFetch(Fetch);
 
 impl CheckpointFetch {

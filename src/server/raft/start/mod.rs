@@ -40,7 +40,6 @@ pub fn start(start: Start) -> Result<Handle, StartError> {
 }
 
 /// Like [`start`], but runs the member on the caller's runtime and on a simulated machine.
-#[doc(hidden)]
 pub async fn start_simulated(start: Start, simulator: Arc<dyn Simulator>) -> Result<Handle, StartError> {
     let (config, host) = (openraft_config(&start)?, Host::simulated(simulator));
     let handle = open(start, config, host.clone(), &Callers::on(Some(host.clone()))).await?;

@@ -27,7 +27,6 @@ pub struct Start {
     pub cluster: ClusterId,
     /// Changes with each quorum-loss recovery. Members of another epoch are refused.
     pub epoch: Epoch,
-    #[doc(hidden)]
     pub lineage: Lineage,
     pub wal: Wal,
     pub recovered: Recovered,
@@ -52,12 +51,9 @@ pub struct Start {
     /// The URLs that this member advertises now. Peers try them beside those in the member list.
     pub peer_urls: Vec<String>,
     /// Admit no process that is away from its URLs in the member list (`--kvorum-strict-peer-urls`).
-    #[doc(hidden)]
     pub strict_peer_urls: bool,
     /// The rate at which the files are verified. 0 turns that off.
-    #[doc(hidden)]
     pub scrub_bytes_per_second: u64,
-    #[doc(hidden)]
     pub transfer: TransferOptions,
     pub names: Names,
     /// Secures connections to `https` and `unixs` peers.

@@ -117,7 +117,8 @@ async fn a_member_goes_on_without_room_for_a_checkpoint() {
     for is_full in [&disk.full, &disk.overflows] {
         is_full.store(true, Ordering::SeqCst);
         let cluster = alone_on(&disk).await;
-        let written = || Checkpoints::look_at(&cluster.members[&1].disk.path().join("snap")).unwrap();
+        let written =
+            || Checkpoints::read_only(&cluster.members[&1].disk.path().join("snap")).latest().unwrap();
         for n in 0..100 {
             cluster.put(1, &format!("key-{n}")).await.unwrap();
         }
@@ -171,7 +172,7 @@ async fn a_disk_that_is_slower_than_clients_write_does_not_keep_the_log_of_the_l
 #[tokio::test]
 async fn no_checkpoint_is_made_while_one_is_on_its_way() {
     let cluster = alone_on(&Breaking::default()).await;
-    let written = || Checkpoints::look_at(&cluster.members[&1].disk.path().join("snap")).unwrap();
+    let written = || Checkpoints::read_only(&cluster.members[&1].disk.path().join("snap")).latest().unwrap();
     let sending = cluster.handle(1).parts.admission.wal_pressure.begin_snapshot_transfer();
     for n in 0..100 {
         cluster.put(1, &format!("key-{n}")).await.unwrap();

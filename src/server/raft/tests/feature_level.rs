@@ -63,7 +63,7 @@ async fn no_entry_or_snapshot_of_a_level_is_stored_before_the_mark() {
 
         let handle = &learner.running.as_ref().unwrap().handle;
         timeout(PATIENCE, handle.fault()).await.unwrap();
-        assert_eq!(Checkpoints::look_at(&learner.disk.path().join("snap")).unwrap(), None);
+        assert_eq!(Checkpoints::read_only(&learner.disk.path().join("snap")).latest().unwrap(), None);
         let entries = handle.parts.wal.read(0..u64::MAX, usize::MAX).unwrap();
         assert!(entries.iter().all(|entry| entry.payload != codec::raise_level(NEW).0));
     }

@@ -29,7 +29,7 @@ pub(super) struct Faults(Arc<Mutex<HashMap<u8, Fault>>>);
 impl Faults {
     pub(super) async fn serve(&self, handle: &Handle, stream: TcpStream) {
         if self.0.lock().is_empty() {
-            return handle.serve_peer(stream).await.unwrap();
+            return handle.serve_peer_stream(stream.into());
         }
         tokio::spawn(self.clone().relay(handle.clone(), stream));
     }
@@ -40,7 +40,10 @@ impl Faults {
         let kind = *buffer[..length].get(KIND_OFFSET).ok_or(io::ErrorKind::UnexpectedEof)?;
         let fault = self.0.lock().get(&kind).copied();
         match fault {
-            None => handle.serve_peer(stream).await,
+            None => {
+                handle.serve_peer_stream(stream.into());
+                Ok(())
+            }
             Some(Fault::Refuse) => Ok(()),
             Some(Fault::SilenceOnce) => {
                 self.0.lock().remove(&kind);

@@ -421,7 +421,7 @@ async fn a_member_that_has_stopped_has_left_on_its_disk_how_far_it_was() {
     let put = cluster.put(1, "key").await.unwrap();
     cluster.crash(1).await;
     let disk = cluster.members[&1].disk.path();
-    let left = inspect(&disk.join("wal"), &disk.join("snap"));
+    let left = RaftFiles::read_only(&disk.join("wal"), &disk.join("snap")).inspect();
     assert_eq!(left.applied, put.index.0, "without the others it would serve less than before");
 }
 

@@ -29,7 +29,6 @@ impl Names {
     }
 
     /// Makes the member dial hinted addresses too.
-    #[doc(hidden)]
     pub fn with_hints(self, hints: PeerHints) -> Self {
         Self { hints, ..self }
     }

@@ -85,7 +85,6 @@ impl Applier {
     }
 
     /// Returns whether applying a command that is not long may read a value from disk.
-    #[doc(hidden)]
     pub fn reads_values(&self, command: &Command, is_awaited: IsAwaited<'_>) -> bool {
         match command.without_identity() {
             Command::Put(op) => op.reads_value(is_awaited),
@@ -97,7 +96,6 @@ impl Applier {
 
     /// Returns whether the stored values that decide a command can be read. May wait for the disk. A value that only the
     /// response needs does not count, whether or not it is awaited.
-    #[doc(hidden)]
     pub fn can_read_values(&self, command: &Command, _is_awaited: IsAwaited<'_>) -> bool {
         let store = self.state.store();
         match command.without_identity() {
@@ -108,12 +106,10 @@ impl Applier {
     }
 
     /// Returns the build whose files the caller must [provide](Self::provide_files) before it applies a command.
-    #[doc(hidden)]
     pub fn needed_build(&self, command: &Command) -> Option<BuildId> {
         standby::needed_build(&self.state, command)
     }
 
-    #[doc(hidden)]
     pub fn provide_files(&mut self, files: BlockList) {
         self.files = Some(files);
     }

@@ -356,7 +356,6 @@ fn txn_to_proto(op: &TxnOp) -> pb::TxnRequest {
     }
 }
 
-#[doc(hidden)]
 pub fn txn_from_proto(op: pb::TxnRequest) -> Result<TxnOp, DecodeError> {
     Ok(TxnOp {
         compares: op.compare.into_iter().map(compare_from_proto).collect::<Result<_, _>>()?,

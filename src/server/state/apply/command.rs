@@ -63,24 +63,17 @@ pub enum Command {
     RaiseFeatureLevel(FeatureLevel),
     Lease(LeaseCommand),
     Auth(Box<AuthCommand>),
-    #[doc(hidden)]
     Standby(Box<Step>),
     /// Sets the history ID, unless the cluster already has one.
-    #[doc(hidden)]
     AssignHistory(NonZeroU64),
     /// Raises a member's NOSPACE alarm with a cause, or ends such an alarm.
-    #[doc(hidden)]
     SetShortage {
         member: MemberId,
         cause: Option<AlarmCause>,
     },
-    #[doc(hidden)]
     Stamp(Stamp),
-    #[doc(hidden)]
     Incarnate(Incarnation),
-    #[doc(hidden)]
     SetTenant(Box<crate::tenant::Settings>),
-    #[doc(hidden)]
     RemoveTenant(String),
     /// A client's command, which is applied only if the user still has permission. It cannot be nested.
     AsUser {
@@ -91,7 +84,6 @@ pub enum Command {
 
 impl Command {
     /// Returns the command that raises the alarm of a member's space quota at this feature level.
-    #[doc(hidden)]
     pub fn raise_quota_alarm(member: MemberId, level: FeatureLevel) -> Self {
         match level >= AlarmCause::QUOTA_LEVEL {
             true => Self::SetShortage { member, cause: Some(AlarmCause::Quota) },
@@ -143,7 +135,6 @@ impl Command {
     }
 
     /// Returns whether the command can add a revision.
-    #[doc(hidden)]
     pub fn may_add_revision(&self) -> bool {
         match self.without_identity() {
             Command::Put(_)
@@ -156,7 +147,6 @@ impl Command {
     }
 
     /// Returns the keys whose stored values any branch compares or copies.
-    #[doc(hidden)]
     pub fn deciding_keys(&self) -> Vec<KeyRange> {
         match self.without_identity() {
             Command::Put(op) => copied_key(op),
@@ -166,7 +156,6 @@ impl Command {
     }
 
     /// Returns whether any branch puts the empty key, which a checkpoint cannot hold.
-    #[doc(hidden)]
     pub fn puts_empty_key(&self) -> bool {
         match self.without_identity() {
             Command::Put(op) => op.key.is_empty(),

@@ -15,7 +15,6 @@ use crate::auth::{AuthImage, AuthStore};
 use crate::lease::LeaseTable;
 use crate::mvcc::{Rebuilt, Store, StoredRecord};
 
-#[doc(hidden)]
 impl Checkpoint {
     /// Visits every record of the key space in order of revision.
     pub fn visit_records(&self, visit: &mut dyn FnMut(StoredRecord<'_>) -> io::Result<()>) -> io::Result<()> {

@@ -25,7 +25,6 @@ impl Cluster {
 
 impl State {
     /// Returns `None` for a member that has never moved.
-    #[doc(hidden)]
     pub fn incarnation(&self, MemberId(member): MemberId) -> Option<Incarnation> {
         let [number, id, process, address_high, address_low] = *self.cluster().incarnations.get(&member)?;
         Some(Incarnation { member, number, id, process, address_high, address_low })

@@ -3,7 +3,6 @@
 
 mod alarms;
 mod command;
-#[doc(hidden)]
 pub mod codec;
 mod outcome;
 mod applier;
@@ -14,22 +13,16 @@ mod history;
 mod image;
 mod incarnations;
 
-#[doc(hidden)]
 pub use alarms::AlarmCause;
 pub use applier::{Applied, Applier};
 pub(crate) use checkpoint::Restored;
 pub use checkpoint::{Checkpoint, RestoreError};
 pub use command::{Command, DecodeError, Envelope, ProposalId};
-#[doc(hidden)]
 pub use history::History;
-#[doc(hidden)]
 pub use image::{Image, ImageBuilder};
-#[doc(hidden)]
 pub use incarnations::{INCARNATION_FEATURE_LEVEL, Incarnation};
 pub use outcome::{Outcome, Rejection};
-#[doc(hidden)]
 pub use proposals::WINDOW as PROPOSAL_WINDOW;
-#[doc(hidden)]
 pub use state::COMPRESSION_FEATURE_LEVEL;
 pub use state::State;
 

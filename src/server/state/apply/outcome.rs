@@ -34,7 +34,6 @@ pub enum Outcome {
         revision: Revision,
     },
     /// The import after a step.
-    #[doc(hidden)]
     Standby {
         import: Box<Import>,
         /// The step has started a session or changed the phase or the mode.
@@ -45,7 +44,6 @@ pub enum Outcome {
         revision: Revision,
     },
     /// A write was applied, but a value for its response is damaged on the member that proposed it.
-    #[doc(hidden)]
     ResponseUnreadable {
         revision: Revision,
     },
@@ -81,10 +79,8 @@ pub enum Rejection {
     Membership(#[from] kvorum_core::membership::Refusal),
     #[error(transparent)]
     Auth(#[from] AuthError),
-    #[doc(hidden)]
     #[error(transparent)]
     Standby(#[from] standby::Refusal),
-    #[doc(hidden)]
     #[error(transparent)]
     Tenant(#[from] crate::tenant::Refusal),
 }

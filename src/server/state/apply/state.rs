@@ -147,20 +147,17 @@ impl State {
     }
 
     /// Returns whether this member requires auth.
-    #[doc(hidden)]
     pub fn auth_enforcement(&self) -> &Enforcement {
         &self.shared.enforcement
     }
 
     /// Returns the simple tokens that this member accepts.
-    #[doc(hidden)]
     pub fn sessions(&self) -> &Sessions {
         &self.shared.sessions
     }
 
     /// Extends a hash of the key space with the leases and the auth store. It omits the remaining TTLs, so the
     /// hash of an idle cluster is stable.
-    #[doc(hidden)]
     pub fn hash_leases_and_auth(&self, kv_hash: u32) -> u32 {
         let mut leases: Vec<_> = self.leases().iter().map(|(id, lease)| [id.0, lease.ttl]).collect();
         leases.sort_unstable();
@@ -182,14 +179,12 @@ impl State {
     }
 
     /// Returns the causes of the NOSPACE alarms that end by themselves.
-    #[doc(hidden)]
     pub fn alarm_causes(&self) -> Vec<(MemberId, AlarmCause)> {
         let cluster = self.shared.cluster.load();
         cluster.alarm_causes.iter().copied().filter(|(_, cause)| *cause != AlarmCause::Quota).collect()
     }
 
     /// Returns the members whose NOSPACE alarm the space quota is known to have raised.
-    #[doc(hidden)]
     pub fn quota_alarms(&self) -> Vec<MemberId> {
         let cluster = self.shared.cluster.load();
         cluster
@@ -272,7 +267,6 @@ impl State {
     }
 }
 
-#[doc(hidden)]
 impl State {
     /// Returns a consistent view, or `None` after a storage fault. Blocks while an entry is being applied.
     pub fn checkpoint(&self) -> Option<Checkpoint> {

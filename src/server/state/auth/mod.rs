@@ -11,9 +11,7 @@ mod policy;
 mod sessions;
 mod store;
 
-#[doc(hidden)]
 pub use active_users::ActiveUsers;
-#[doc(hidden)]
 pub use enforcement::Enforcement;
 pub use kvorum_proto::command::auth_change::AuthCommand;
 pub use kvorum_proto::command::{AuthImage, Identity, Login};

@@ -149,7 +149,6 @@ impl AuthStore {
     }
 
     /// Estimates the memory that the users and roles take.
-    #[doc(hidden)]
     pub fn memory_bytes(&self) -> usize {
         *self.memory_bytes.get_or_init(|| {
             let users = self.users.values().flat_map(|user| {

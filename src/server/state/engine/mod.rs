@@ -28,17 +28,13 @@ use kvorum_storage::segments::Segments;
 use kvorum_storage::{Checkpoints, UnsupportedVersion, checkpoint_stream};
 use parking_lot::Mutex;
 pub use reclaim::Reclaim;
-#[doc(hidden)]
 pub use repair::{DamagedSegment, REPAIR_FEATURE_LEVEL, Replacement, salvage_members};
-#[doc(hidden)]
 pub use transfer::{Progress, Receiver, Seed, TRANSFER_FEATURE_LEVEL, TransferReport};
-#[doc(hidden)]
 pub use verify::{load_build, load_copy, newest_servable};
 pub use verify::{newest_intact, verify};
 
 use self::pins::Pins;
 use crate::apply::{Applier, Checkpoint, RestoreError, Restored, State};
-#[doc(hidden)]
 pub use crate::mvcc::transfer::{Done, Offer, Origin, Part, Sender};
 
 /// The checkpoints and segments of one member.

@@ -150,7 +150,6 @@ impl Pins {
     }
 }
 
-#[doc(hidden)]
 impl Engine {
     /// Does not block.
     pub fn has_pins(&self) -> bool {

@@ -33,7 +33,6 @@ pub struct DamagedSegment {
     pub steps: Vec<Vec<u64>>,
 }
 
-#[doc(hidden)]
 impl Engine {
     /// Verifies the next part of the segments. See [`Segments::scrub`].
     pub fn scrub_segments(&self, cursor: &mut ScrubCursor, bytes_max: u64) -> Option<u64> {

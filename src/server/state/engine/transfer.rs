@@ -47,7 +47,6 @@ fn is_same_history(own: Origin, offered: Origin) -> bool {
     own == offered && own.history != 0
 }
 
-#[doc(hidden)]
 impl Saved {
     /// Returns the state, unless its feature level needs [`Engine::send`].
     pub fn transferable(&self) -> Option<&Checkpoint> {
@@ -65,7 +64,6 @@ impl Sender {
     }
 }
 
-#[doc(hidden)]
 impl Engine {
     /// Returns `None` unless this member has all files of the build.
     pub fn send_build(&self, build: &BuildId) -> Option<Sender> {

@@ -27,7 +27,6 @@ mod tests;
 use std::time::Duration;
 
 use kvorum_core::types::{LeaseId, LogIndex, Term};
-#[doc(hidden)]
 pub use lessor::{Lessor, Timer};
 pub(crate) use table::LEASE_BYTES;
 pub use table::{Lease, LeaseTable};

@@ -93,13 +93,11 @@ impl LeaseTable {
     }
 
     /// Estimates the memory that the leases and their keys take.
-    #[doc(hidden)]
     pub fn memory_bytes(&self) -> u64 {
         (self.len() * LEASE_BYTES + self.key_bytes) as u64
     }
 
     /// Adds a lease from an etcd snapshot. A `remaining_ttl` of 0 means the full TTL.
-    #[doc(hidden)]
     pub fn import(&mut self, id: LeaseId, ttl: i64, remaining_ttl: i64) {
         let ttl = ttl.clamp(1, TTL_MAX);
         let idle_seconds = if (1..ttl).contains(&remaining_ttl) { ttl.abs_diff(remaining_ttl) } else { 0 };

@@ -93,7 +93,6 @@ impl Store {
     }
 
     /// Takes one step of [`Store::trim_until_closed`] without blocking. Returns whether there was work.
-    #[doc(hidden)]
     pub fn trim_once(&self) -> bool {
         self.count_once() | (self.trim_step() == Step::Worked)
     }

@@ -41,7 +41,6 @@ impl Store {
     }
 
     /// The same for a transaction, whatever its compares choose.
-    #[doc(hidden)]
     pub fn is_long_txn(&self, op: &TxnOp) -> bool {
         self.left_after_txn(op, SOON_DONE_KEYS).is_none()
     }

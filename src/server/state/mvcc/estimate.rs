@@ -35,20 +35,17 @@ impl Deletes {
 
 impl Store {
     /// Adds the keys that are in `ranges` now to `deletes`. Ranges that overlap count twice.
-    #[doc(hidden)]
     pub fn estimate_deletes(&self, ranges: &[KeyRange], deletes: Deletes) -> Deletes {
         self.at_one_revision(|view| of_deletes(view, ranges, deletes))
     }
 
     /// Like [`Store::estimate_deletes`], but returns `None` if that would take long.
-    #[doc(hidden)]
     pub fn try_estimate_deletes(&self, ranges: &[KeyRange], deletes: Deletes) -> Option<Deletes> {
         (ranges.len() <= 1)
             .then(|| PinnedView::nonblocking(self).run(|view| of_deletes(view, ranges, deletes)))?
     }
 
     /// Returns the length of a key's current value, or 0 if it does not exist.
-    #[doc(hidden)]
     pub fn value_len(&self, key: &[u8]) -> usize {
         self.current_value_len(key).unwrap_or(0)
     }
@@ -61,13 +58,11 @@ impl Store {
 
     /// Estimates the peak memory for building and encoding the response, if the transaction ran now and took its
     /// larger branch.
-    #[doc(hidden)]
     pub fn estimate_response(&self, op: &TxnOp) -> usize {
         self.at_one_revision(|view| of_txn(view, op, &mut Vec::new()))
     }
 
     /// Like [`Store::estimate_response`], but returns `None` if that would take long.
-    #[doc(hidden)]
     pub fn try_estimate_response(&self, op: &TxnOp) -> Option<usize> {
         PinnedView::nonblocking(self).run(|view| of_txn(view, op, &mut Vec::new()))
     }

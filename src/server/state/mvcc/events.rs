@@ -145,7 +145,6 @@ impl Store {
     /// # Errors
     /// [`Error::Storage`] if a value waits for its repair, and [`Error::Compacted`] if a compaction has removed it, so
     /// that it will not be repaired.
-    #[doc(hidden)]
     pub fn reload(&self, entries: &[Entry]) -> Result<Vec<KeyValue>, Error> {
         let mut kvs = Vec::with_capacity(entries.len());
         for entry in entries {

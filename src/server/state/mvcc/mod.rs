@@ -37,27 +37,20 @@ mod entry;
 mod record;
 mod revision;
 
-#[doc(hidden)]
 pub use block_list::BlockList;
 pub(crate) use effort::SOON_DONE_KEYS;
-#[doc(hidden)]
 pub use entry::Entry;
-#[doc(hidden)]
 pub use estimate::{Deletes, TOMBSTONE_BYTES};
 pub use events::History;
-#[doc(hidden)]
 pub use frozen::StoredRecord;
 pub(crate) use frozen::{Frozen, pack_piece};
 pub use hash::HashKv;
 pub(crate) use import::IMPORTED_REVISION_MAX;
 pub(crate) use manifest::Manifest;
-#[doc(hidden)]
 pub use prefixes::{PREFIX_BYTES_MAX, PrefixSize, PrefixSizes};
-#[doc(hidden)]
 pub use range::PlannedRange;
 pub(crate) use rebuilt::Rebuilt;
 pub(crate) use repair::list_values;
-#[doc(hidden)]
 pub use repair::{FoundRecords, RecordId, Records};
 pub(crate) use rewrite::{ChunkUsage, SegmentUsage};
 pub(crate) use store::WriteError;

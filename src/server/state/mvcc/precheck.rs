@@ -15,7 +15,6 @@ use super::view::View;
 
 impl Store {
     /// Returns a key in `range` whose current value cannot be read. May wait for the disk.
-    #[doc(hidden)]
     pub fn find_unreadable(&self, range: &KeyRange) -> Option<Bytes> {
         self.current_entries(range)
             .chunks(1)
@@ -24,7 +23,6 @@ impl Store {
     }
 
     /// Returns true if `range` is one key, and its value can be verified at once and is intact.
-    #[doc(hidden)]
     pub fn is_readable_now(&self, range: &KeyRange) -> bool {
         const QUICK_BYTES_MAX: usize = 16 << 10;
         matches!(range, KeyRange::One(_))

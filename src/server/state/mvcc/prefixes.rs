@@ -62,7 +62,6 @@ pub struct PrefixSizes {
 impl Store {
     /// Returns the `limit` largest groups of the keys under `prefix`, at the current revision. `depth` counts the
     /// segments after `prefix`, and 0 makes each key a group. Takes time in proportion to the number of records.
-    #[doc(hidden)]
     pub fn prefix_sizes(&self, prefix: &[u8], depth: usize, limit: usize) -> PrefixSizes {
         self.at_one_revision(|view| {
             let at = view.revision();

@@ -39,7 +39,6 @@ fn id_of(head: &Record<'_>) -> RecordId {
 impl Store {
     /// Reads those of the records in ascending `ids` that this store has, until they exceed `bytes_max`. May wait for the
     /// disk.
-    #[doc(hidden)]
     pub fn read_records(&self, ids: &[RecordId], bytes_max: usize) -> FoundRecords {
         let (mut found, mut bytes, mut chunk, mut wanted) = (FoundRecords::default(), 0, 0, ids);
         while let (Some(first), Some(last)) = (wanted.first(), wanted.last()) {
@@ -67,7 +66,6 @@ impl Store {
     }
 
     /// Returns the key of a record, which is in memory even if its value is damaged.
-    #[doc(hidden)]
     pub fn key_of(&self, id: RecordId) -> Option<Bytes> {
         let mut chunk = 0;
         loop {

@@ -179,14 +179,12 @@ impl Store {
 
     /// Makes a write report no events if they would take more than `bytes` of memory. They are passed to
     /// `on_omitted` in pieces instead, which must not use the store. Only the first call has an effect.
-    #[doc(hidden)]
     pub fn limit_events(&self, bytes: usize, on_omitted: impl Fn(&[Event]) + Send + Sync + 'static) {
         self.shared.event_limit.get_or_init(|| EventLimit { bytes, on_omitted: Box::new(on_omitted) });
     }
 
     /// Makes a write leave out what it reads once that exceeds `bytes`, as [`Store::estimate_response`] counts it.
     /// The store may have grown between the estimate and the write.
-    #[doc(hidden)]
     pub fn limit_write_responses(&self, bytes: usize) {
         self.shared.response_bytes_max.store(bytes, Ordering::Relaxed);
     }
@@ -197,7 +195,6 @@ impl Store {
 
     /// Returns the import that the history comes from, or 0. It changes before another history replaces this one,
     /// so a read is valid if the session is the same before and after it. Takes no lock.
-    #[doc(hidden)]
     pub fn import_session(&self) -> u64 {
         self.shared.import_session.load(Ordering::Acquire)
     }
@@ -236,13 +233,11 @@ impl Store {
     }
 
     /// Returns the size of the records that are only in memory.
-    #[doc(hidden)]
     pub fn unwritten_bytes(&self) -> u64 {
         self.read().log.unwritten_bytes()
     }
 
     /// Estimates the memory that the store needs even when all values are on disk.
-    #[doc(hidden)]
     pub fn index_bytes(&self) -> u64 {
         let offsets_bytes = self.shared.segments.get().map_or(0, |segments| segments.offsets_bytes());
         let space = self.read();
@@ -250,19 +245,16 @@ impl Store {
     }
 
     /// Returns the part of [`Store::index_bytes`] that compacted records take until their chunks are rewritten.
-    #[doc(hidden)]
     pub fn dead_index_bytes(&self) -> u64 {
         self.read().log.dead_head_bytes()
     }
 
     /// Estimates the memory that a compaction at the current revision would free.
-    #[doc(hidden)]
     pub fn history_bytes(&self) -> u64 {
         self.read().index.history_bytes()
     }
 
     /// Returns the part of [`Store::size_in_use_in_bytes`] that earlier values and tombstones take.
-    #[doc(hidden)]
     pub fn history_size_in_bytes(&self) -> u64 {
         let space = self.read();
         space.log.live_bytes().saturating_sub(space.index.current_bytes)
@@ -286,7 +278,6 @@ impl Store {
     }
 
     /// Runs `apply`, and stores the values that it takes from `entry` in the frames that they came in.
-    #[doc(hidden)]
     pub fn with_frames<T>(&self, entry: Unpacked, apply: impl FnOnce() -> T) -> T {
         if !entry.has_frames() {
             return apply();
@@ -310,7 +301,6 @@ impl Store {
     }
 
     /// Returns whether a compaction is still being carried out.
-    #[doc(hidden)]
     pub fn is_compacting(&self) -> bool {
         !self.read().trims.is_empty()
     }
@@ -328,30 +318,19 @@ impl Store {
         self.plan_range(op)?.load()
     }
 
-    /// The same, but keys behind the answer are not looked at, and so not counted: for reading a range piece by
-    /// piece in a time that does not grow with its square. Nothing is left out of `count` where `more` is false.
-    ///
-    /// # Errors
-    /// As [`Store::range`].
-    pub fn range_piece(&self, op: &RangeOp) -> Result<RangeResult, Error> {
-        self.plan_range_piece(op)?.load()
-    }
-
     /// Like [`Store::range`], but leaves the values unread.
-    #[doc(hidden)]
     pub fn plan_range(&self, op: &RangeOp) -> Result<PlannedRange, Error> {
         self.plan(op, Count::All)
     }
 
-    /// Like [`Store::range_piece`], but leaves the values unread.
-    #[doc(hidden)]
+    /// Like [`Store::plan_range`], but neither visits nor counts the keys beyond the limit. Reading a range in pieces
+    /// therefore takes linear time.
     pub fn plan_range_piece(&self, op: &RangeOp) -> Result<PlannedRange, Error> {
         self.plan(op, Count::Met)
     }
 
     /// Like [`Store::plan_range`], or [`Store::plan_range_piece`] unless `counts_all`. Returns `None` if that would
     /// take long or wait for the disk.
-    #[doc(hidden)]
     pub fn try_plan_range(&self, op: &RangeOp, counts_all: bool) -> Option<Result<PlannedRange, Error>> {
         let count = if counts_all { Count::All } else { Count::Met };
         match op.range {
@@ -361,7 +340,6 @@ impl Store {
     }
 
     /// Like [`Store::read_txn`], but returns `None` if the read is long, is large or would wait for the disk.
-    #[doc(hidden)]
     pub fn try_read_txn(&self, op: &TxnOp) -> Option<Result<TxnResult, Error>> {
         PinnedView::nonblocking(self).run(|view| txn::read_only(view, op))
     }
@@ -396,7 +374,6 @@ impl Store {
     }
 
     /// Like [`Store::get_at`], but leaves the value unread, so that the caller sees a failed read.
-    #[doc(hidden)]
     pub fn find_at(&self, key: &[u8], revision: Revision) -> Option<Entry> {
         let space = self.read();
         if revision < space.compacted {

@@ -251,7 +251,10 @@ fn a_piece_of_a_range_is_found_without_a_look_at_the_rest() {
     let store = Store::new();
     write(&store, &all((0..20).map(|i| put(&format!("{i:02}"), "")).collect())).unwrap();
     let counted = |limit, count_only| {
-        let piece = store.range_piece(&RangeOp { limit, count_only, ..read(everything()) }).unwrap();
+        let piece = store
+            .plan_range_piece(&RangeOp { limit, count_only, ..read(everything()) })
+            .and_then(|range| range.load())
+            .unwrap();
         (piece.kvs.len(), piece.more, piece.count)
     };
     assert_eq!(counted(5, false), (5, true, 6), "one more tells that there are more");
@@ -558,7 +561,7 @@ fn perform(store: &Store, segments: &Segments, model: &mut Model, deed: Deed) {
             let revision = Revision(revision.map_or(0, |offset| now + offset));
             let op = RangeOp { revision, ..op };
             let answer = store.range(&op);
-            let piece = store.range_piece(&op);
+            let piece = store.plan_range_piece(&op).and_then(|range| range.load());
             if let (Ok(answer), Ok(piece)) = (&answer, &piece) {
                 assert!(piece.count == answer.count || piece.more && piece.count <= answer.count);
             }

@@ -20,7 +20,6 @@ use crate::apply::State;
 use crate::auth::ROOT;
 use crate::lease::LEASE_BYTES;
 
-#[doc(hidden)]
 impl State {
     /// Returns the first tenant by name whose role the user holds. Root has none, nor has any user while auth is disabled.
     pub fn tenant_of_user(&self, user: &str) -> Option<Arc<Tenant>> {

@@ -39,9 +39,7 @@ pub(super) enum Source {
 /// The result of a [`CatchUp`].
 #[derive(Debug)]
 pub struct CaughtUp {
-    #[doc(hidden)]
     pub planned: PlannedEvents,
-    #[doc(hidden)]
     pub resume: Resume,
 }
 
@@ -90,7 +88,6 @@ impl CatchUp {
     }
 
     /// Runs the search. It has no side effects and never reads the disk.
-    #[doc(hidden)]
     pub fn plan(&self, store: &Store) -> CaughtUp {
         let mut events = Vec::new();
         let (revision, next) = match &self.source {

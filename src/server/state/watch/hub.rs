@@ -82,14 +82,12 @@ impl Hub {
     }
 
     /// Limits the memory of all queues together. Beyond the limit, watchers read their events from the history.
-    #[doc(hidden)]
     pub fn limit_queues(&self, bytes: usize) {
         self.inner.state.lock().queued_bytes_max = bytes;
     }
 
     /// Passes the wakers to `wake` if a revision wakes several streams. Waking each from the Raft thread would
     /// cost a system call per stream.
-    #[doc(hidden)]
     pub fn wake_with(&self, wake: impl Fn(Vec<Waker>) + Send + 'static) {
         self.inner.state.lock().wake = Box::new(wake);
     }

@@ -20,7 +20,6 @@ mod watcher;
 mod tests;
 
 pub use catch_up::{CatchUp, CaughtUp};
-#[doc(hidden)]
 pub use catch_up::{PlannedEvent, PlannedEvents, Resume};
 pub use hub::{Counts, Hub};
 pub use stream::{Next, Requests, Stream};

@@ -292,7 +292,6 @@ impl Requests {
     }
 
     /// Like [`Requests::create`], but refuses unless `reserve` grants the watcher's bytes. The watcher holds the grant.
-    #[doc(hidden)]
     pub fn create_within<R: Send + 'static>(&self, create: Create, reserve: impl FnOnce(usize) -> Option<R>) {
         let mut hub = self.hub.inner.state.lock();
         let revision = self.hub.inner.store.revision();
@@ -323,7 +322,6 @@ impl Requests {
     }
 
     /// Rejects a create request. Clients match creates to responses by order, so this goes through the queue.
-    #[doc(hidden)]
     pub fn refuse(&self, reason: Refused) {
         self.shared.push(Message::Refused { reason, revision: self.hub.inner.store.revision() });
     }
@@ -440,7 +438,6 @@ impl Stream {
 
     /// Like [`Stream::poll_take`], but never reads the disk: queued events that are large or need previous values
     /// also come as a [`CatchUp`]. The caller must send its events before it polls again.
-    #[doc(hidden)]
     pub fn poll_unloaded(&mut self, context: &mut Context<'_>) -> Poll<Next> {
         self.shared.output.register(context.waker());
         match self.pop() {
@@ -504,7 +501,6 @@ impl Stream {
     }
 
     /// Advances a watcher past the events of a [`CatchUp`]. Returns a message if the search failed.
-    #[doc(hidden)]
     pub fn resume(&mut self, Resume { id, token, has_events, next }: Resume) -> Option<Message> {
         let next = match next {
             Ok(next) => next?,

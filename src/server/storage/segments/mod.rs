@@ -47,7 +47,6 @@ use self::frame::BaseRef;
 use self::front::{COMPRESSED, Front, HEADER_BYTES, block_checksum};
 pub use self::heads::HeadReader;
 use self::offsets::Offsets;
-#[doc(hidden)]
 pub use self::scrub::{ListValues, ScrubCursor};
 use super::Ballast;
 use super::checkpoint::{LEFT_FOR_THE_LOG_MAX, UNSYNCED_MAX};
@@ -283,13 +282,11 @@ impl Segments {
     }
 
     /// From now on a failed read is no fault. The caller must repair the [damaged](Self::damaged) segments.
-    #[doc(hidden)]
     pub fn tolerate_damage(&self) {
         self.directory.tolerates_damage.store(true, Ordering::Release);
     }
 
     /// Returns the ID and the first error of each damaged segment. Never waits for the disk.
-    #[doc(hidden)]
     pub fn damaged(&self) -> Vec<(u64, String)> {
         self.files.lock().values().filter_map(|file| Some((file.id, file.damage.get()?.clone()))).collect()
     }
@@ -417,7 +414,6 @@ impl Segments {
 
     /// Deletes the segments that were created since [`Self::open`]. No checkpoint may list them, and nothing may be
     /// appended afterwards.
-    #[doc(hidden)]
     pub fn remove_created(&self) -> io::Result<()> {
         self.remove_where(|segment| !segment.is_inherited)
     }
@@ -446,7 +442,6 @@ impl Segments {
     }
 
     /// Returns the space that the segments and checkpoints take.
-    #[doc(hidden)]
     pub fn usage(&self) -> io::Result<Usage> {
         self.directory.fs.usage(&self.directory.path)
     }

@@ -24,7 +24,6 @@ pub struct ScrubCursor {
 
 impl Segments {
     /// Verifies about `bytes_max` of one segment, and returns how much it read. Returns `None` at the end of a pass.
-    #[doc(hidden)]
     pub fn scrub(&self, cursor: &mut ScrubCursor, bytes_max: u64, list_values: ListValues) -> Option<u64> {
         let segment = {
             let files = self.files.lock();

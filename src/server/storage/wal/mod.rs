@@ -42,15 +42,11 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 pub(crate) use self::files::is_own_file;
-#[doc(hidden)]
 pub use self::files::{exists, has_watermark};
 use self::index::Index;
-#[doc(hidden)]
 pub use self::queue::Batcher;
 use self::queue::Queue;
-#[doc(hidden)]
 pub use self::scrub::{Damage, ScrubCursor};
-#[doc(hidden)]
 pub use self::segment::stored_bytes;
 use self::writer::Writer;
 use super::fs::{Disk, Fs, Space, Usage};
@@ -104,7 +100,6 @@ pub type OnSync = Arc<dyn Fn(Duration) + Send + Sync>;
 pub type OnWrite = Arc<dyn Fn(u64, Duration) + Send + Sync>;
 
 /// Returns the slices of a payload that are worth compressing, in order. Each is compressed alone.
-#[doc(hidden)]
 pub type FindValues = fn(&Bytes) -> Vec<Bytes>;
 
 /// How the log lies on the disk.
@@ -121,7 +116,6 @@ pub struct Options {
     /// Released if a write finds the volume full.
     pub ballast: Option<Ballast>,
     /// If the volume is still full then, the write waits for space instead of stopping the log.
-    #[doc(hidden)]
     pub waits_for_space: bool,
 }
 
@@ -179,7 +173,6 @@ impl Look {
         Self::on(&Disk::default(), folder)
     }
 
-    #[doc(hidden)]
     pub fn on(fs: &dyn Fs, folder: &Path) -> Result<Look, Error> {
         let (index, damage) = recovery::look(fs, folder)?;
         Ok(Look { recovered: index.recovered(), index, damage })
@@ -191,7 +184,6 @@ impl Look {
     ///
     /// # Errors
     /// What keeps the files from being read.
-    #[doc(hidden)]
     pub fn pieces(fs: &dyn Fs, folder: &Path) -> io::Result<Vec<Look>> {
         let pieces = salvage::pieces(fs, folder)?;
         let look = |index: Index| Look { recovered: index.recovered(), index, damage: None };
@@ -210,7 +202,6 @@ impl Look {
 }
 
 /// Entries that are in memory or at a known position on disk.
-#[doc(hidden)]
 pub struct Located(Vec<index::Found>);
 
 impl Located {
@@ -245,7 +236,6 @@ impl Wal {
         Self::open_on(Arc::new(disk), folder, options)
     }
 
-    #[doc(hidden)]
     pub fn open_on(fs: Arc<dyn Fs>, folder: &Path, options: Options) -> Result<(Self, Recovered), Error> {
         let (scan, recovered) = Self::scan(&*fs, folder, &options)?;
         let io_error = |source| Error::Io { folder: folder.to_owned(), source };
@@ -253,7 +243,6 @@ impl Wal {
     }
 
     /// Like [`Wal::open_on`], but without a thread. `on_push` is called when the [`Batcher`] has new work.
-    #[doc(hidden)]
     pub fn open_without_thread(
         fs: Arc<dyn Fs>,
         folder: &Path,
@@ -309,7 +298,6 @@ impl Wal {
     ///
     /// # Errors
     /// What `records` give, and what cannot be read or written.
-    #[doc(hidden)]
     pub fn replace(
         fs: Arc<dyn Fs>,
         folder: &Path,
@@ -319,19 +307,16 @@ impl Wal {
     }
 
     /// Compresses the values in the entries that are written from now on. Kvorum 0.2 cannot read such a log.
-    #[doc(hidden)]
     pub fn start_compressing(&self, find_values: FindValues) {
         self.index.lock().find_values = Some(find_values);
     }
 
     /// Renames the segments with the next write, and keeps a watermark from then on. Kvorum 0.4 cannot read such a log.
-    #[doc(hidden)]
     pub fn upgrade(&self) {
         self.index.lock().is_upgraded = true;
     }
 
     /// Records how far the log is synced, so that the next start detects the loss of any part of it. Blocks.
-    #[doc(hidden)]
     pub fn sync_watermark(&self) -> io::Result<()> {
         self.queue.sync_watermark()
     }
@@ -373,37 +358,31 @@ impl Wal {
     }
 
     /// Finds the entries that [`Wal::read`] returns, without reading the disk.
-    #[doc(hidden)]
     pub fn locate(&self, range: Range<u64>, bytes_max: usize) -> Located {
         Located(self.index.lock().find(range, bytes_max))
     }
 
     /// Returns the size of the payloads in memory. It exceeds [`Options::tail_bytes`] if the disk falls behind.
-    #[doc(hidden)]
     pub fn cached_bytes(&self) -> u64 {
         self.index.lock().cached_bytes as u64
     }
 
     /// Returns the size and free space of the log's volume.
-    #[doc(hidden)]
     pub fn space(&self) -> io::Result<Space> {
         self.fs.space(&self.directory)
     }
 
     /// Returns the space that the log's files take.
-    #[doc(hidden)]
     pub fn usage(&self) -> io::Result<Usage> {
         self.fs.usage(&self.directory)
     }
 
     /// Returns whether writes are waiting because the volume is full. Nothing becomes durable meanwhile.
-    #[doc(hidden)]
     pub fn is_waiting_for_space(&self) -> bool {
         self.queue.space_wait.is_waiting.load(Ordering::Acquire)
     }
 
     /// Makes writes fail from now on if the volume is full, so that the log can be closed.
-    #[doc(hidden)]
     pub fn stop_waiting_for_space(&self) {
         self.queue.space_wait.is_cancelled.store(true, Ordering::Release);
     }

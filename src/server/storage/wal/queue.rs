@@ -36,7 +36,6 @@ pub(super) struct Queue {
 }
 
 /// The receiving end.
-#[doc(hidden)]
 pub struct Batcher {
     jobs: Receiver<Job>,
     batch: Vec<Job>,

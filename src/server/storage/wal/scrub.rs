@@ -29,7 +29,6 @@ pub struct Damage {
 
 impl Wal {
     /// Verifies about `bytes_max` of one segment, and returns how much it read. Returns `None` at the end of a pass.
-    #[doc(hidden)]
     pub fn scrub(&self, ScrubCursor { next: cursor, last }: &mut ScrubCursor, bytes_max: u64) -> Option<u64> {
         let (header, written) = {
             let index = self.index.lock();
@@ -71,7 +70,6 @@ impl Wal {
     }
 
     /// Looks for deleted files, without reading any. It also restores a missing watermark.
-    #[doc(hidden)]
     pub fn check_names(&self) -> io::Result<()> {
         let sequences: Vec<u64> =
             self.index.lock().segments.iter().map(|segment| segment.header.sequence).collect();
@@ -94,7 +92,6 @@ impl Wal {
     }
 
     /// Records that an entry could not be read. All of today's segments then count as damaged.
-    #[doc(hidden)]
     pub fn report_damage(&self, error: &io::Error) {
         let newest = {
             let index = self.index.lock();
@@ -114,7 +111,6 @@ impl Wal {
         }
     }
 
-    #[doc(hidden)]
     pub fn damage(&self) -> Option<Damage> {
         let index = self.index.lock();
         let (sequence, description) = index.damage.clone()?;
@@ -123,7 +119,6 @@ impl Wal {
     }
 
     /// Moves on from a damaged segment, and deletes the damaged ones whose entries are purged. Does not wait.
-    #[doc(hidden)]
     pub fn discard_damaged(&self) {
         let state = self.index.lock().state();
         // Repeating the purge point changes nothing, even if a later one is written first.

@@ -25,7 +25,6 @@ impl GoDuration {
     }
 
     /// Parses a duration of one of Kvorum's own settings, which may start with days of 24 hours, as in `1d12h`.
-    #[doc(hidden)]
     pub fn parse_with_days(text: &str) -> Result<GoDuration, String> {
         let invalid = || "expected a duration of at most 290 years, such as 90s, 1h30m or 7d".to_owned();
         let nanos = |text: &str| GoDuration::parse(text).map(|duration| duration.nanos);
@@ -43,7 +42,6 @@ impl GoDuration {
     }
 
     /// Rewrites whole days as hours for a flag that takes no days. Any other text is returned unchanged.
-    #[doc(hidden)]
     pub fn days_to_hours(text: &str) -> String {
         match text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok()) {
             Some(days) => format!("{}h", u64::from(days) * 24),

@@ -6,13 +6,7 @@ use super::{Effect, Flag, Group, Releases, SECTIONS};
 
 const WIDTH: usize = 80;
 
-/// The short text: how the program is called.
-pub fn usage() -> String {
-    usage_for("etcd")
-}
-
-/// Like [`usage`], for a program with this name.
-#[doc(hidden)]
+/// Returns the short text that shows how to run `program`.
 pub fn usage_for(program: &str) -> String {
     format!(
         "Usage:
@@ -34,13 +28,7 @@ pub fn usage_for(program: &str) -> String {
     )
 }
 
-/// The long text: every flag with its default, its meaning, and what it does here if that is not the same.
-pub fn help() -> String {
-    help_for("etcd")
-}
-
-/// Like [`help`], for a program with this name.
-#[doc(hidden)]
+/// Returns the long text: every flag with its default, its meaning, and any difference from etcd.
 pub fn help_for(program: &str) -> String {
     let mut text = usage_for(program);
     let _ = writeln!(text, "\nExample:\n  {program} --data-dir ./data --kvorum-memory-limit-bytes 2Gi");

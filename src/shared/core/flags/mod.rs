@@ -22,7 +22,7 @@ mod tests;
 pub use duration::GoDuration;
 pub use file::from_file;
 pub use gates::{GATES, Gate};
-pub use help::{help, help_for, usage, usage_for};
+pub use help::{help_for, usage_for};
 pub use markdown::markdown;
 pub use read::{Asked, Error, read, read_beside_file, texts};
 pub use settings::{Note, Settings};
@@ -30,8 +30,8 @@ pub use table::{SECTIONS, all, find};
 pub use url::{HostUrl, Scheme};
 pub use value::{Kind, Value};
 
-#[expect(deprecated, reason = "this path was released")]
-pub use crate::types::TLS_LATER;
+#[expect(deprecated, reason = "released paths")]
+pub use crate::compat::{TLS_LATER, help, usage};
 
 /// One flag: what it is called, what it takes, and what it does here.
 #[derive(Clone, Copy, Debug)]

@@ -77,7 +77,6 @@ const OBEYED_BESIDE_FILE: [&str; 2] = ["kvorum-hold", "kvorum-standby"];
 ///
 /// etcd ignores all options beside a file. Here, hold and standby are on if any source turns them on, and every other
 /// option of Kvorum gets a warning.
-#[doc(hidden)]
 pub fn read_beside_file(
     settings: &mut Settings,
     argv: &[OsString],

@@ -155,7 +155,6 @@ impl Settings {
     }
 
     /// The common names that client certificates may have. Only a configuration file can set them.
-    #[doc(hidden)]
     pub fn client_allowed_cn(&self) -> &[String] {
         &self.client_allowed_cn
     }

@@ -466,7 +466,7 @@ fn urls_are_kept_as_they_were_written() {
 
 #[test]
 fn help_and_documentation_name_every_flag() {
-    let (help, markdown) = (help(), markdown());
+    let (help, markdown) = (help_for("etcd"), markdown());
     for flag in all() {
         assert!(markdown.contains(&format!("`--{}`", flag.name)), "--{}", flag.name);
         assert!(help.contains(&format!("--{}", flag.name)), "--{}", flag.name);

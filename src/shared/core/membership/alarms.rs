@@ -22,14 +22,12 @@ impl Alarms {
     }
 
     /// Answers the alarm whether it was on before or not, as etcd does.
-    #[doc(hidden)]
     pub fn raise(&mut self, alarm: Alarm) -> Vec<Alarm> {
         self.0.insert(alarm);
         vec![alarm]
     }
 
     /// Answers the alarm if it was on. No kind clears nothing, as in etcd: its clients clear alarm by alarm.
-    #[doc(hidden)]
     pub fn clear(&mut self, member: MemberId, kind: Option<AlarmKind>) -> Vec<Alarm> {
         let alarm = kind.map(|kind| Alarm { member, kind });
         alarm.filter(|alarm| self.0.remove(alarm)).into_iter().collect()

@@ -118,7 +118,6 @@ impl Members {
 
     /// Takes over the membership that an entry of the log made. Of members that are known already only the
     /// role comes from it: their names and URLs may have changed since the entry was written.
-    #[doc(hidden)]
     pub fn replace(&mut self, at: LogIndex, list: Vec<Member>) {
         let mut before = std::mem::take(&mut self.members);
         let roles = |of: &BTreeMap<MemberId, Member>| -> Vec<(MemberId, bool)> {
@@ -144,7 +143,6 @@ impl Members {
     ///
     /// # Errors
     /// [`Refusal::NotFound`] for a member that was removed or never was.
-    #[doc(hidden)]
     pub fn publish(&mut self, id: MemberId, name: String, client_urls: Vec<String>) -> Result<(), Refusal> {
         let member = self.members.get_mut(&id).ok_or(Refusal::NotFound)?;
         member.name = name;
@@ -156,7 +154,6 @@ impl Members {
     ///
     /// # Errors
     /// [`Refusal::NotFound`]; [`Refusal::PeerUrlsExist`] when another member has one of them.
-    #[doc(hidden)]
     pub fn update(&mut self, at: LogIndex, id: MemberId, peer_urls: Vec<String>) -> Result<(), Refusal> {
         self.known(id)?;
         self.validate_peer_urls(id, &peer_urls)?;

@@ -33,14 +33,9 @@ mod token;
 mod verdict;
 
 pub use epoch::{Epoch, PlanId, PlanIdError};
-pub use plan::{
-    BUMP, DivergingTail as Diverging, Evidence as Known, Plan, PlanError as Refusal,
-    RecordedMembership as Recorded, Survivor, plan, quorum,
-};
-#[doc(hidden)]
-pub use plan::{DivergingTail, Evidence, PlanError, RecordedMembership};
+pub use plan::{BUMP, DivergingTail, Evidence, Plan, PlanError, RecordedMembership, Survivor, plan, quorum};
 pub use position::{CHECKSUM_OK, CHECKSUM_UNCHECKED, Config, Position};
 pub use token::{BUMP_MAX, LogId, Token, TokenError};
-#[doc(hidden)]
-pub use verdict::LossRisk;
-pub use verdict::{LossRisk as Doubt, Verdict};
+pub use verdict::{LossRisk, Verdict};
+
+pub use crate::compat::{Diverging, Doubt, Known, Recorded, Refusal};

@@ -55,7 +55,6 @@ pub struct Position {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<i64>,
     /// The directory is marked as a copy. Its data is usable for a recovery, but it never votes in this epoch.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub copied: bool,
 }

@@ -167,7 +167,6 @@ impl RestoreResult {
     const WARNING_BYTES_MAX: usize = 400;
 
     /// Adds warnings, each as one bounded line. The most important must come first, because the last may be dropped.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_warnings(mut self, warnings: impl IntoIterator<Item = String>) -> Self {
         self.warnings.extend(warnings.into_iter().map(|text| bounded_line(&text, Self::WARNING_BYTES_MAX)));

@@ -46,19 +46,15 @@ pub struct MigrationStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// Absent in a read-only migration.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub switch: Option<super::switch::SwitchStatus>,
     /// This follower waits, because another one acts.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_spare: bool,
     /// The result of `migrate check`.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub check: Option<super::check::Report>,
     /// What the user should do next.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_step: Option<String>,
 }

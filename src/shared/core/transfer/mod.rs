@@ -3,17 +3,12 @@
 //! The two may come from different releases, so readers ignore unknown fields and accept unknown reasons.
 
 mod backup;
-#[doc(hidden)]
 pub mod check;
-#[doc(hidden)]
 pub mod config_file;
-#[doc(hidden)]
 pub mod guide;
 pub mod migration;
-#[doc(hidden)]
 pub mod next_step;
 mod store;
-#[doc(hidden)]
 pub mod switch;
 
 use std::fmt;
@@ -24,7 +19,6 @@ pub use backup::{
     ArchiveStatus, BackupInfo, Gap, HistorySummary, PruneResult, RestoreResult, SaveResult,
     UnrelatedHistories, Window,
 };
-#[doc(hidden)]
 pub use backup::{DrillResult, KeyDigest};
 pub use store::{Provider, StoreUrl, check_endpoint, check_name, check_object_path};
 
@@ -48,7 +42,6 @@ pub struct TransferError {
     pub reason: FailureReason,
     pub message: String,
     /// The space quota that is too small for the data, if that is the cause.
-    #[doc(hidden)]
     #[serde(rename = "quotaBytes", default, skip_serializing_if = "Option::is_none")]
     pub quota_bytes: Option<u64>,
 }

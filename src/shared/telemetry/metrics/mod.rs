@@ -20,10 +20,8 @@ use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION, MemberId};
 use prometheus::{GaugeVec, Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
 
 pub use peer::{PeerMetrics, SnapshotMetrics};
-#[doc(hidden)]
 pub use rpc::{CallContext, code_name};
 pub use rpc::{RpcKind, RpcMetrics};
-#[doc(hidden)]
 pub use tenants::Tenants;
 pub use timings::Timings;
 
@@ -58,9 +56,7 @@ pub struct Families {
     pub tls: Tls,
     pub disk: Disk,
     pub capacity: Capacity,
-    #[doc(hidden)]
     pub repair: Repair,
-    #[doc(hidden)]
     pub tenants: Tenants,
     pub health: Health,
     pub own: Own,
@@ -212,15 +208,12 @@ pub struct Capacity {
     pub disk_free_bytes: IntGaugeVec,
     /// Label `volume`.
     pub disk_reserve_bytes: IntGaugeVec,
-    #[doc(hidden)]
     pub disk_segment_bytes: IntGauge,
-    #[doc(hidden)]
     pub disk_stepped_aside: IntGauge,
     pub stalled: IntGauge,
 }
 
 /// `kvorum_storage_*`: the scrub, and the repair of damaged files.
-#[doc(hidden)]
 pub struct Repair {
     pub scrubbed_bytes: IntCounter,
     pub scrubs: IntCounter,

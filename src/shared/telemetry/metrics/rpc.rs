@@ -185,7 +185,6 @@ impl RpcMetrics {
     }
 
     /// Like [`RpcMetrics::handled`], and logs `context` if the call was slow.
-    #[doc(hidden)]
     pub fn handled_with(&self, code: i32, took: Duration, context: impl FnOnce() -> CallContext) {
         let index = code_index(code);
         self.handled[index].inc();

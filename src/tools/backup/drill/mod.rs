@@ -47,7 +47,6 @@ pub struct DrillOptions {
     pub scratch_dir: PathBuf,
 }
 
-#[doc(hidden)]
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Drilled {

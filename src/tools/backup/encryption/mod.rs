@@ -21,7 +21,6 @@ use std::io::{self, Read};
 use std::path::Path;
 
 pub(crate) use digest_key::DigestKey;
-#[doc(hidden)]
 pub use identities::Identities;
 pub(crate) use recipients::Recipients;
 use recipients::abbreviate;
@@ -29,7 +28,6 @@ use recipients::abbreviate;
 use crate::Result;
 
 /// The keys with which a store is read and written. The default has none.
-#[doc(hidden)]
 #[derive(Clone, Default)]
 pub struct Keys {
     pub identities: Identities,

@@ -18,7 +18,6 @@ use crate::{Result, Store};
 const ARCHIVER_SILENCE: SignedDuration = SignedDuration::from_hours(2);
 
 /// The result of `backup require-encryption`.
-#[doc(hidden)]
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct EncryptionPolicy {
@@ -28,7 +27,6 @@ pub struct EncryptionPolicy {
 }
 
 /// Sets or removes the store's mark, and counts the plaintext that it already has.
-#[doc(hidden)]
 pub async fn require_encryption(store: &Store, requires_encryption: bool) -> Result<EncryptionPolicy> {
     let catalog = Catalog::load(store).await?;
     match requires_encryption {

@@ -104,7 +104,6 @@ impl Reader {
     }
 
     /// Returns the history and the revision of a backup.
-    #[doc(hidden)]
     pub fn locate_backup(&self, name: &str) -> Result<(String, i64)> {
         let selection = Selection { backup: Some(name.to_owned()), ..self.scope.clone() };
         let history = select::history(&self.catalog, &selection)?.id.to_owned();

@@ -53,7 +53,6 @@ pub enum Bump {
     /// By this much. Zero keeps the revision and the history.
     By(i64),
     /// Like [`Self::Clock`], but gives up the revisions of more than 14 digits. Clients must restart.
-    #[doc(hidden)]
     Lower,
 }
 

@@ -15,7 +15,6 @@ use crate::history::{Histories, History, audit};
 use crate::layout::{BACKUPS, Manifest};
 use crate::{Result, Store};
 
-#[doc(hidden)]
 pub struct DeleteOptions<'a> {
     pub name: &'a str,
     /// Delete even if recoverable points are lost.
@@ -34,7 +33,6 @@ pub(crate) struct Assessment<'a> {
 }
 
 /// Returns the result and the losses that `force` accepted. Archive segments stay until the next prune.
-#[doc(hidden)]
 pub async fn delete_backup(store: &Store, options: &DeleteOptions<'_>) -> Result<(Pruned, Vec<String>)> {
     let &DeleteOptions { name, force, dry_run, scratch_dir } = options;
     let mut catalog = audit::load_catalog(store, scratch_dir).await?;

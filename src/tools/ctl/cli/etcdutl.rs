@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use kvorum_bootstrap::Offline;
+use kvorum_bootstrap::OfflineDirectory;
 use kvorum_core::types::ETCD_VERSION;
 
 use super::commands::{self, file_lock_timeout};
@@ -49,7 +49,7 @@ fn defragment(session: Session) -> Result<(), Failure> {
             "not a Kvorum data directory; for etcd's files, use etcd's own etcdutl".to_owned(),
         ));
     }
-    Offline::check_stopped(Path::new(directory)).map_err(|error| failed(error.to_string()))?;
+    OfflineDirectory::check_stopped(Path::new(directory)).map_err(|error| failed(error.to_string()))?;
     say("Nothing to defragment: a running Kvorum member frees space after each compaction\n");
     Ok(())
 }

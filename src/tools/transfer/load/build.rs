@@ -23,7 +23,6 @@ pub(super) fn is_supported(status: &StandbyStatus) -> bool {
     status.feature_level >= Some(BUILD_FEATURE_LEVEL)
 }
 
-#[doc(hidden)]
 #[derive(Clone, Copy)]
 pub struct LoadOptions {
     pub compact_revision: i64,
@@ -35,7 +34,6 @@ pub struct LoadOptions {
 impl Import {
     /// Loads the records that `read` sends, and ends the load. `read` may be called again after a failure. `check` gets
     /// the number of records, and returns their revision.
-    #[doc(hidden)]
     pub async fn load_all<T, E: From<LoadError>, F: Future<Output = Result<(Sink, T), E>>>(
         &mut self,
         LoadOptions { compact_revision, total_bytes, allow_reads }: LoadOptions,

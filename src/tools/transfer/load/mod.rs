@@ -349,7 +349,6 @@ impl Import {
 
 thread_local! {
     /// Makes [`blocking`] use the calling thread. The switch model sets it, so that a seed fixes the order of events.
-    #[doc(hidden)]
     pub static BLOCKS_INLINE: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
 }
 

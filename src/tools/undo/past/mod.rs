@@ -58,7 +58,6 @@ pub struct Past {
     opened: Timestamp,
     pub(crate) scratch: PathBuf,
     pub warnings: Vec<String>,
-    #[doc(hidden)]
     pub resolved: Vec<ResolvedTime>,
 }
 

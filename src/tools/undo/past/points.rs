@@ -23,7 +23,6 @@ const FUTURE_MARGIN: SignedDuration = SignedDuration::from_secs(1);
 const OPTIONAL_LISTING_TIME: Duration = Duration::from_secs(5);
 
 /// How a time was understood.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct ResolvedTime {
     pub time: Timestamp,
@@ -182,7 +181,6 @@ impl Past {
     }
 
     /// Returns the revision of a backup, for an undo. The backup must be in the cluster's past, or in the selected history.
-    #[doc(hidden)]
     pub async fn find_backup(&mut self, name: &str) -> Result<i64> {
         self.needs_proof = true;
         let lineage = self.lineage().await?;
@@ -197,7 +195,6 @@ impl Past {
     }
 
     /// Returns when the cluster wrote a revision, if it knows that.
-    #[doc(hidden)]
     pub async fn time_of(&self, revision: i64) -> Option<Received> {
         let timeline = self.cluster.timeline().await.ok()?.filter(|_| self.selected.is_none())?;
         Times::new(timeline).time_of(revision)

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 use kvorum_api::{MemberRole, RecordedMembership};
-use kvorum_core::recovery::{Epoch, Known, LogId, Position, Recorded, Survivor};
+use kvorum_core::recovery::{self, Epoch, LogId, Position, Survivor};
 use kvorum_core::types::{LogIndex, Term};
 
 use super::super::safety::quorum;
@@ -207,9 +207,14 @@ impl<'a> Members<'a> {
     }
 
     /// Returns the facts for the verdict that the survivors' logs do not contain.
-    pub(super) fn known(&self, validated: &Validated, observed: &Observed, survivors: &[Survivor]) -> Known {
+    pub(super) fn known(
+        &self,
+        validated: &Validated,
+        observed: &Observed,
+        survivors: &[Survivor],
+    ) -> recovery::Evidence {
         let membership = self.recorded;
-        let recorded = membership.map(|recorded| Recorded {
+        let recorded = membership.map(|recorded| recovery::RecordedMembership {
             index: LogIndex(u64::try_from(recorded.index).unwrap_or_default()),
             voters: recorded.voters.iter().map(|voter| voter.id.clone()).collect(),
             changing: recorded.changing,
@@ -220,7 +225,7 @@ impl<'a> Members<'a> {
         };
         let last = observed.status.recovery.as_ref().and_then(|status| status.last_position);
         let number = |number: i64| u64::try_from(number).unwrap_or_default();
-        Known {
+        recovery::Evidence {
             recorded,
             refuses_by_hand: membership.is_some_and(|recorded| recorded.managed)
                 && is_managed(&validated.spec),

@@ -99,7 +99,7 @@ pub(super) fn plan(validated: &Validated, observed: &Observed) -> Plan {
     match recovery::plan(&survivors, &members.known(validated, observed, &survivors)) {
         Ok(plan) => approve::approve(validated, observed, &members, plan),
         // The logs show a newer membership with a quorum. Once the status has it, `revive` applies.
-        Err(recovery::Refusal::MajorityIsThere { .. }) => {
+        Err(recovery::PlanError::MajorityIsThere { .. }) => {
             wait_at(&members, RecoveryStage::Holding, WaitingOn::Quorum, None)
         }
         Err(refusal) => {

@@ -86,7 +86,7 @@ async fn handshake_error(members: &Members, url: &str) -> Option<String> {
         file_restore: None,
     };
     cluster.observed.processes.insert(member.clone(), process);
-    members.survey(&mut cluster.observed).await;
+    cluster.observed = members.probe(&cluster.observed).await.complete(cluster.observed.clone());
     let Answer::Silent { detail } = &cluster.observed.answers[&member] else { panic!("it responded") };
     cluster.observed.tls.handshake_failed.contains(&member).then(|| detail.clone())
 }

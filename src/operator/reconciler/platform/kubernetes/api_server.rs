@@ -52,7 +52,6 @@ pub trait Object:
 {
     /// Whether a list omits objects that fail to deserialize. This must stay false for Pods and PVCs,
     /// because the planner would treat an omitted one as lost.
-    #[doc(hidden)]
     const SKIP_UNREADABLE: bool = false;
 
     /// Selects the objects of all clusters.
@@ -61,13 +60,11 @@ pub trait Object:
     }
 
     /// Selects the objects of one cluster.
-    #[doc(hidden)]
     fn selector(cluster: &str) -> ListParams {
         ListParams::default().labels(&format!("{CLUSTER_LABEL}={cluster}"))
     }
 
     /// Returns the name of the cluster that this object belongs to.
-    #[doc(hidden)]
     fn cluster_name(&self) -> Option<&str> {
         self.labels().get(CLUSTER_LABEL).map(String::as_str)
     }

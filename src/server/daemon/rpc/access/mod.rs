@@ -62,7 +62,6 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Access control for one member.
-#[doc(hidden)]
 #[derive(Clone)]
 pub struct Access {
     inner: Arc<Inner>,

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use kvorum_bootstrap::discovery::{ServiceUrl, ServiceV3, parse_proxy};
-use kvorum_bootstrap::{ClusterState, FirstStart, Recover, Source, SrvSource};
+use kvorum_bootstrap::{BootstrapFlags, ClusterState, Recover, Source, SrvSource};
 use kvorum_client::{Identity, Timeouts, Tls, User};
 use kvorum_core::flags::{HostUrl, Settings};
 use kvorum_core::hints::PeerHints;
@@ -15,13 +15,13 @@ pub(super) fn first_start(
     settings: &Settings,
     name: &str,
     advertise_peer: &[HostUrl],
-) -> Result<FirstStart, String> {
+) -> Result<BootstrapFlags, String> {
     let state = match settings.text("initial-cluster-state").as_str() {
         "new" => ClusterState::New,
         "existing" => ClusterState::Existing,
         other => return Err(format!("unexpected clusterState {other:?}")),
     };
-    Ok(FirstStart {
+    Ok(BootstrapFlags {
         name: name.to_owned(),
         state,
         token: settings.text("initial-cluster-token"),

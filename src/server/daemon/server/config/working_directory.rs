@@ -12,7 +12,6 @@ use super::{Config, NotStarted};
 
 impl Config {
     /// Like [`Config::load`], but may change the working directory of the process. Call it before any thread starts.
-    #[doc(hidden)]
     pub fn load_at_startup(
         argv: &[OsString],
         environment: &[(OsString, OsString)],
