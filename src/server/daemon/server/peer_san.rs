@@ -16,8 +16,8 @@ use kvorum_tls::CertificateNames;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-/// Shorter than the handshake timeout, so that the error names DNS as the cause.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longer than the failover to a second name server. Shorter than the handshake timeout, so that the error names DNS.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long a peer that has matched before waits for DNS.
 const RECHECK_TIMEOUT: Duration = Duration::from_millis(50);
 const MATCHES_MAX: usize = 1024;

@@ -6,6 +6,7 @@
 //! precedence over DNS, and both it and `/etc/resolv.conf` are reloaded when they change.
 
 mod files;
+mod outages;
 mod query;
 mod recent;
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Queries name servers one at a time, in the order of resolv.conf.
 //!
 //! The first server that knows decides, also if it says that a name does not exist. The next is asked only after a
-//! failure. A faster public server therefore never overrules a company's own.
+//! failure. A faster public server therefore never overrules a company's own. A server that is down is asked last.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -16,9 +16,10 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
 use super::files::DnsConfig;
+use super::outages;
 
-/// How long to wait for the second address family after the first has responded. Some networks drop AAAA queries.
-const SECOND_FAMILY_WAIT: Duration = Duration::from_millis(200);
+/// How long to wait for AAAA records after the A query has decided. Some networks drop AAAA queries.
+const AAAA_WAIT: Duration = Duration::from_millis(200);
 
 /// A lost datagram costs this much, instead of the whole timeout.
 const RESEND_INTERVAL: Duration = Duration::from_millis(500);
@@ -57,15 +58,13 @@ pub(super) async fn search(config: &DnsConfig, host: &str, wanted: Wanted) -> io
 async fn ask_both_families(config: &DnsConfig, name: &Name) -> Lookup {
     let v4 = pin!(ask_in_order(config, name, RecordType::A));
     let v6 = pin!(ask_in_order(config, name, RecordType::AAAA));
-    // Some servers wrongly return NXDOMAIN for AAAA (RFC 4074), so only the A query can rule out a name.
-    let (is_missing, (first, other)) = match select(v4, v6).await {
-        Either::Left(race) => (matches!(race.0, Ok(None)), race),
-        Either::Right(race) => (false, race),
-    };
     let has_records = |lookup: &Lookup| matches!(lookup, Ok(Some(records)) if !records.is_empty());
-    let second = match is_missing || has_records(&first) {
-        true => timeout(SECOND_FAMILY_WAIT, other).await.unwrap_or(Ok(None)),
-        false => other.await,
+    // Some servers wrongly return NXDOMAIN for AAAA (RFC 4074), so only the A query can rule out a name.
+    let (first, second) = match select(v4, v6).await {
+        Either::Left((v4, v6)) if matches!(v4, Ok(None)) || has_records(&v4) => {
+            (v4, timeout(AAAA_WAIT, v6).await.unwrap_or(Ok(None)))
+        }
+        Either::Left((first, other)) | Either::Right((first, other)) => (first, other.await),
     };
     if !has_records(&first) && !has_records(&second) {
         return first.and(second);
@@ -78,13 +77,17 @@ async fn ask_in_order(config: &DnsConfig, name: &Name, kind: RecordType) -> Look
     request.metadata.recursion_desired = true;
     edns.set_max_payload(UDP_BYTES_MAX);
     request.add_query(Query::query(name.clone(), kind)).set_edns(edns);
-    let count = config.servers.len();
-    // The ID is random.
-    let first = if config.rotates { usize::from(request.metadata.id) % count } else { 0 };
+    let mut servers = config.servers.clone();
+    if config.rotates {
+        // The ID is random.
+        servers.rotate_left(usize::from(request.metadata.id) % config.servers.len());
+    }
+    let (down, up): (Vec<_>, Vec<_>) = servers.into_iter().partition(|server| outages::is_down(*server));
+    down.iter().for_each(|server| probe(config, *server));
     let mut lookup = Ok(None);
-    for turn in first..first + count * config.attempts as usize {
-        let server = config.servers[turn % count];
-        match exchange(config, server, &request).await.and_then(|response| records(response, kind)) {
+    for server in [up, down].concat().repeat(config.attempts as usize) {
+        match exchange_and_probe(config, server, &request).await.and_then(|response| records(response, kind))
+        {
             Ok(records) => return Ok(records),
             Err(error) => lookup = Err(io::Error::other(format!("name server {server}: {error}"))),
         }
@@ -106,6 +109,31 @@ fn records(response: Message, kind: RecordType) -> Lookup {
         }
         code => Err(io::Error::other(code.to_string())),
     }
+}
+
+/// Probes a server that is slow to respond. The probe ends before the query times out, so the next query has its result.
+async fn exchange_and_probe(
+    config: &DnsConfig,
+    server: SocketAddr,
+    request: &Message,
+) -> io::Result<Message> {
+    let mut response = pin!(exchange(config, server, request));
+    if let Ok(response) = timeout(RESEND_INTERVAL.min(config.timeout / 10), &mut response).await {
+        return response;
+    }
+    probe(config, server);
+    response.await
+}
+
+/// Asks for the root's name servers without recursion. Any response will do, even a refusal.
+fn probe(config: &DnsConfig, server: SocketAddr) {
+    if config.servers.len() < 2 {
+        return;
+    }
+    let mut request = Message::query();
+    request.add_query(Query::query(Name::root(), RecordType::NS));
+    let config = config.clone();
+    outages::probe(server, config.timeout * 8 / 10, async move { exchange(&config, server, &request).await });
 }
 
 async fn exchange(config: &DnsConfig, server: SocketAddr, request: &Message) -> io::Result<Message> {

@@ -78,7 +78,8 @@ fn respond(seed: u64, server: u8, packet: &[u8], is_udp: bool) -> Option<Vec<u8>
     let (mut owner, name) = (query.name().clone(), query.name().to_ascii().to_lowercase());
     let behaviors =
         ["found", "alias", "cut", "missing", "missing", "empty", "failure", "refused", "referral", "silent"];
-    let behavior = pick(&behaviors, (seed, server, &name));
+    // These servers are silent only for some names, so they respond to a probe.
+    let behavior = if owner.is_root() { "refused" } else { pick(&behaviors, (seed, server, &name)) };
     response.add_query(query.clone());
     response.metadata.recursion_available = behavior != "referral";
     response.metadata.truncation = behavior == "cut" && is_udp;

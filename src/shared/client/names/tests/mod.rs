@@ -1,4 +1,5 @@
 mod compare;
+mod failover;
 
 use super::*;
 
