@@ -22,7 +22,7 @@ const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 /// What the members reported.
 #[derive(Default)]
 pub(crate) struct Probe {
-    pub(super) responses: BTreeMap<MemberName, Answer>,
+    pub(crate) responses: BTreeMap<MemberName, Answer>,
     links: Option<Links>,
     compared: Option<Compared>,
     measured: Vec<Measured>,
