@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use kvorum::feature::FeatureLevel;
 use kvorum::proto::kvorumpb::{Tenant, TenantGetRequest, TenantSetRequest};
-use kvorum_testkit::call::range;
+use kvorum_testkit::call::{range, retry};
 use kvorum_testkit::cluster::Cluster;
 use kvorum_testkit::context::{TestContext, kvorum_test};
 use kvorum_testkit::go_clients::GoClients;
@@ -314,5 +314,34 @@ fn fill_a_tenant(members: usize) {
             put(client, 0, VALUE_BYTES).await.map_err(|error| error.to_string())
         })
         .await;
+    });
+}
+
+#[test]
+fn a_follower_that_cannot_apply_stays_within_its_memory_limit() {
+    kvorum_test(2 * LIMIT, async |ctx| {
+        let mut cluster = Cluster::prepare(ctx, plan(3, &["--kvorum-memory-limit-bytes=128Mi"]));
+        cluster.members[0].flags.push(format!("--wal-dir={}", ctx.dir().join("wal").display()));
+        let volume = Volume::start(ctx, &mut cluster).await;
+        cluster.move_leader_to(1).await;
+        volume.fill(0);
+        for (round, puts) in [0..200, 200..220].into_iter().enumerate() {
+            let [follower, leader, _] = &mut cluster.members[..] else { unreachable!() };
+            if round > 0 {
+                follower.kill();
+                follower.start();
+            }
+            for number in puts {
+                retry(async || put(leader.client(), number, 1_000_000).await).await.unwrap();
+            }
+            let committed = leader.client().state().await.unwrap().position.committed;
+            until("the follower to learn of the commits", WAIT_TIMEOUT, async || {
+                let position = follower.client().state().await.map_err(|error| error.to_string())?.position;
+                holds(position.committed >= committed, position)
+            })
+            .await;
+            let used = process::status_field(follower.pid().into(), "RssAnon").unwrap() / 1024;
+            assert!(used < 128, "the follower uses {used} MiB in round {round}");
+        }
     });
 }

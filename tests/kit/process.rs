@@ -92,6 +92,13 @@ pub fn read_log(path: &Path) -> String {
     String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
 }
 
+/// Returns a number from proc_pid_status(5). Sizes are in KiB.
+pub fn status_field(pid: i64, name: &str) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let value = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
+    value.split_whitespace().next()?.parse().ok()
+}
+
 /// Returns whether the process exists and is not a zombie.
 pub fn is_alive(pid: i64) -> bool {
     !all_threads_are(pid, EXITED)

@@ -35,6 +35,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::checkpoint::{self, Builder, Progress, Snapshot, SnapshotData};
+use super::store::{LogStore, PayloadReader};
 use crate::codec;
 use crate::error::Error;
 use crate::host::Host;
@@ -100,6 +101,7 @@ pub(crate) struct ApplyContext {
 pub(crate) struct StateMachine {
     /// `None` while it runs on another thread, and after a storage fault.
     worker: Option<Worker>,
+    payloads: PayloadReader,
     last: Option<LogId>,
     membership: StoredMembership,
     since_checkpoint: SinceCheckpoint,
@@ -212,6 +214,7 @@ impl StateMachine {
     /// `applier` must hold the engine's newest checkpoint.
     pub(crate) fn open(
         applier: Applier,
+        log: LogStore,
         snapshot_count: u64,
         context: ApplyContext,
         on_applied: OnApplied,
@@ -228,6 +231,7 @@ impl StateMachine {
         let apply_seconds = context.metrics.server.apply_seconds();
         let mut machine = Self {
             worker: Some(Worker { applier, context: Arc::clone(&context), on_applied, apply_seconds }),
+            payloads: PayloadReader::new(log),
             last: last_log_id,
             membership: last_membership,
             since_checkpoint: SinceCheckpoint::new(),
@@ -570,6 +574,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut count = 0;
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
+            let entry = self.payloads.load(entry, entries.size_hint().0).await?;
             self.apply_entry(entry).await?;
             if let Some(responder) = responder {
                 responder.send(());

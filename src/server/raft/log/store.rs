@@ -30,7 +30,7 @@ use crate::node::incarnations::Incarnations;
 use crate::node::levels::LevelStore;
 use crate::node::vote::LatestVote;
 use crate::node::vote_floor::VoteFloor;
-use crate::types::{Entry, LogId, TypeConfig, Vote};
+use crate::types::{Entry, LogId, Payload, Proposal, TypeConfig, Vote};
 
 /// One entry and a commit hint. Larger batches occur only under load.
 const INLINE_SYNC_RECORDS_MAX: usize = 2;
@@ -214,6 +214,36 @@ impl LogStore {
     }
 }
 
+/// Stands for a payload that is still in the log. No real proposal is empty.
+fn placeholder() -> Payload {
+    Payload::Normal(Proposal(bytes::Bytes::new()))
+}
+
+/// Replaces placeholders with their entries, which it reads one chunk at a time.
+pub(crate) struct PayloadReader {
+    log: LogStore,
+    chunk: std::vec::IntoIter<Entry>,
+}
+
+impl PayloadReader {
+    pub(super) fn new(log: LogStore) -> Self {
+        Self { log, chunk: Default::default() }
+    }
+
+    /// `following` is the number of entries that will be applied right after this one.
+    pub(super) async fn load(&mut self, entry: Entry, following: usize) -> io::Result<Entry> {
+        if !matches!(&entry.payload, Payload::Normal(proposal) if proposal.0.is_empty()) {
+            return Ok(entry);
+        }
+        let id = entry.log_id;
+        if self.chunk.as_slice().first().is_none_or(|next| next.log_id != id) {
+            self.chunk = self.log.read(id.index, id.index + 1 + following as u64).await?.into_iter();
+        }
+        let loaded = self.chunk.next().filter(|loaded| loaded.log_id == id);
+        loaded.ok_or_else(|| io::Error::other(format!("the committed entry {id} is not in the log")))
+    }
+}
+
 fn entry(read: wal::Entry) -> io::Result<Entry> {
     Ok(Entry::new(codec::position(read.term, read.index), codec::payload(read.payload)?))
 }
@@ -254,27 +284,16 @@ impl RaftLogReader<TypeConfig> for LogStore {
         Ok(entries)
     }
 
-    /// Apply reads through this in chunks, so that a long replay is never fully in memory.
+    /// openraft holds this whole range in memory until it is applied, so it gets only placeholders.
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + Send
     where
         RB: RangeBounds<u64> + Clone + Debug + Send,
     {
         let (start, end) = bounds(&range);
-        let first = Vec::new().into_iter();
-        let unfold =
-            stream::unfold((self.clone(), start, first), move |(log, mut next, mut chunk)| async move {
-                if chunk.len() == 0 && next < end {
-                    chunk = match log.read(next, end).await {
-                        Ok(chunk) => chunk.into_iter(),
-                        // Skip to the end of the range, so that the error is the last item.
-                        Err(error) => return Some((Err(error), (log, end, Vec::new().into_iter()))),
-                    };
-                }
-                let entry = chunk.next()?;
-                next = entry.log_id.index + 1;
-                Some((Ok(entry), (log, next, chunk)))
-            });
-        Box::pin(unfold)
+        let positions = self.wal.positions(start..end).into_iter();
+        stream::iter(
+            positions.map(|(term, index)| Ok(Entry::new(codec::position(term, index), placeholder()))),
+        )
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {

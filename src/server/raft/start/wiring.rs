@@ -143,9 +143,14 @@ pub(crate) fn open_storage(
     let engine =
         Engine::open(start.checkpoints.clone(), &mut start.applier, None).map_err(StartError::Checkpoint)?;
     let builder = Builder::new(&start, host, &callers.waker, &log, levels, engine);
-    let state_machine =
-        StateMachine::open(start.applier, start.snapshot_count, builder.apply_context(), start.on_applied)
-            .map_err(StartError::Checkpoint)?;
+    let state_machine = StateMachine::open(
+        start.applier,
+        log.clone(),
+        start.snapshot_count,
+        builder.apply_context(),
+        start.on_applied,
+    )
+    .map_err(StartError::Checkpoint)?;
     if salvage::has_gap(&start.recovered, state_machine.last()) {
         return Err(StartError::Checkpoint(codec::invalid_data(salvage::NO_CHECKPOINT.to_owned())));
     }

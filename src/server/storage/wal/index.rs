@@ -81,6 +81,11 @@ impl Index {
         terms
     }
 
+    pub(super) fn positions(&self, range: Range<u64>) -> Vec<(u64, u64)> {
+        let present = range.start.max(self.first)..range.end.min(self.first + self.slots.len() as u64);
+        present.map(|index| (self.slots[(index - self.first) as usize].term, index)).collect()
+    }
+
     pub(super) fn last_beyond(&self, through: u64, bytes: u64) -> Option<u64> {
         let count = through.saturating_add(1).saturating_sub(self.first).min(self.slots.len() as u64);
         let mut total = 0;

@@ -362,6 +362,11 @@ impl Wal {
         Located(self.index.lock().find(range, bytes_max))
     }
 
+    /// Returns the term and the index of each entry in `range`, without reading the disk.
+    pub fn positions(&self, range: Range<u64>) -> Vec<(u64, u64)> {
+        self.index.lock().positions(range)
+    }
+
     /// Returns the size of the payloads in memory. It exceeds [`Options::tail_bytes`] if the disk falls behind.
     pub fn cached_bytes(&self) -> u64 {
         self.index.lock().cached_bytes as u64
