@@ -96,7 +96,7 @@ pub(super) fn wal_file_names(wal_dir: &Path) -> io::Result<Vec<String>> {
 
 /// Takes an exclusive `flock` on a file or directory, as bbolt does on its database.
 pub(super) fn lock(path: &Path) -> io::Result<File> {
-    let file = File::open(path)?;
+    let file = crate::volume::open_for_lock(path, false)?;
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => {

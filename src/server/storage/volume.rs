@@ -52,6 +52,15 @@ pub trait Volume: Fs {
     }
 }
 
+/// NFS grants an exclusive lock only on a file that is open for writing. A directory or a read-only file is opened for
+/// reading instead.
+pub(super) fn open_for_lock(path: &Path, create: bool) -> io::Result<fs::File> {
+    match fs::OpenOptions::new().read(true).write(true).create(create).truncate(false).open(path) {
+        Err(_) if !create => fs::File::open(path),
+        result => result,
+    }
+}
+
 impl Volume for Disk {
     fn stat(&self, path: &Path) -> io::Result<Stat> {
         let metadata = fs::metadata(path)?;
@@ -78,14 +87,28 @@ impl Volume for Disk {
     }
 
     fn try_lock(&self, path: &Path, create: bool) -> Result<VolumeLock, TryLockError> {
-        let file =
-            fs::OpenOptions::new().read(!create).write(create).create(create).truncate(false).open(path);
-        let file = file.map_err(TryLockError::Error)?;
+        let file = open_for_lock(path, create).map_err(TryLockError::Error)?;
         file.try_lock()?;
         Ok(Box::new(file))
     }
 
     fn read_only(&self) -> Arc<dyn Fs> {
         Arc::new(ReadOnly)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_locked_through_a_writable_descriptor_and_keeps_its_data() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("db");
+        assert_eq!(open_for_lock(&path, false).unwrap_err().kind(), io::ErrorKind::NotFound);
+        fs::write(&path, "data").unwrap();
+        open_for_lock(&path, false).unwrap().set_len(2).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"da");
+        open_for_lock(directory.path(), false).unwrap().try_lock().unwrap();
     }
 }

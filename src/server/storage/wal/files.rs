@@ -100,7 +100,7 @@ pub(super) struct Files {
     /// Of the segments, in order.
     pub sequences: Vec<u64>,
     pub spares: Vec<PathBuf>,
-    /// Leftovers of a crash or of a replacement, which are not part of the log.
+    /// Leftovers of a crash, a copy or a replacement, which are not part of the log.
     pub unused: Vec<PathBuf>,
     /// The file that marks a replacement. It must be removed after the unused ones.
     pub marker: Option<PathBuf>,
@@ -139,8 +139,13 @@ pub(super) fn files(fs: &dyn Fs, directory: &Path) -> io::Result<Files> {
         }
     }
     segments.sort_unstable();
+    // A copy over an earlier copy also has segments that were purged in between. If the first needed segment is
+    // missing, the older ones stay, so that the loss is reported.
+    let is_present = |first: &u64| segments.iter().any(|(sequence, _)| sequence == first);
+    let first_needed = files.watermark.map(|mark| mark.first).filter(is_present);
     for (sequence, path) in segments {
         match replacement {
+            _ if Some(sequence) < first_needed => files.unused.push(path),
             Some((first, is_whole)) if (sequence < first) == is_whole => files.unused.push(path),
             _ => files.sequences.push(sequence),
         }

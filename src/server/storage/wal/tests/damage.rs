@@ -137,3 +137,18 @@ fn an_open_log_notices_and_survives_the_deletion_of_its_files() {
     assert_eq!(wal.damage(), None);
     assert_eq!(indexes(&open(&disk.copy_synced()).unwrap().0), [(80, 1)]);
 }
+
+#[test]
+fn purged_segments_from_an_earlier_copy_are_ignored() {
+    let disk = Forgetful::default();
+    let wal = upgraded(&disk, 80);
+    let earlier = paths(&disk, "");
+    (80..240).for_each(|index| write(&wal, vec![entry(index, 1)]));
+    write(&wal, vec![Record::Purged { through: 200, position: "p".into() }]);
+    drop(wal);
+    for path in earlier.iter().filter(|path| disk.open(path).is_err()) {
+        disk.create(path).unwrap().write_at(b"copied in part", 0).unwrap();
+    }
+    let (_, recovered) = open(&disk).unwrap();
+    assert_eq!((recovered.first, recovered.last), (Some(201), Some(239)));
+}
