@@ -310,6 +310,12 @@ impl Summary {
         })
     }
 
+    fn action_for_two_voters(&self) -> Option<String> {
+        let advice = "Two voters survive no failure. Add a third (docs/hosts/add-member.md).";
+        let are_voters = self.members.iter().all(|member| member.role != Role::Learner);
+        (self.members.len() == 2 && are_voters).then(|| advice.to_owned())
+    }
+
     /// A new voter joins only if most of the other voters confirm that it has never run. Starting it cannot replace them.
     fn action_for_pending_votes(&self) -> Option<String> {
         let pending = Some(self.names(|member| member.vote_pending)).filter(|names| !names.is_empty())?;
@@ -406,7 +412,7 @@ Phase::Unavailable if migration.is_some() => return migration,
             _ if down.is_empty() && !damaged.is_empty() => {
                 format!("Wait for the repair of {damaged}. If it stalls, see docs/operations/data-differ.md.")
             }
-            _ if down.is_empty() => return migration.or_else(|| self.action_for_learners()),
+            _ if down.is_empty() => return migration.or_else(|| self.action_for_learners()).or_else(|| self.action_for_two_voters()),
             _ => format!(
                 "Start or replace {down}. Further failures that the cluster survives: {}.",
                 up.saturating_sub(quorum)

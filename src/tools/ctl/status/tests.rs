@@ -266,3 +266,17 @@ fn a_member_whose_id_starts_like_a_fence_is_still_corrupt() {
         assert!(summary.action.unwrap().contains(advice));
     }
 }
+
+#[test]
+fn only_two_voters_are_advised_to_add_one() {
+    for voters in 1..=3 {
+        let summary = summarize(|survey| {
+            survey.probes.truncate(voters);
+            survey.list.as_mut().unwrap().truncate(voters);
+        });
+        assert_eq!(
+            summary.action.map(|action| action.contains("Add a third")),
+            (voters == 2).then_some(true)
+        );
+    }
+}
