@@ -56,3 +56,29 @@ fn a_member_without_its_disk_breaks_no_command() {
         assert_eq!(keys(&target, 0).await, keys(serving, 0).await);
     });
 }
+
+#[test]
+fn a_chain_survives_a_crash_of_all_members_just_after_an_election() {
+    kvorum_test(2 * LIMIT, async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
+        cluster.members[0].wait_for_level(FeatureLevel::LATEST).await;
+        cluster.move_leader_to(0).await;
+        let balancer = Balancer::start(&cluster.members).await;
+        let store = Store::directory(ctx).with_variable("ETCDCTL_ENDPOINTS", &balancer.url());
+        let revision = cluster.put("a", "before").await;
+        let archiver = store.archive("1h");
+        let (chain, _) = archiver.reach(revision).await;
+
+        cluster.move_leader_to(1).await;
+        cluster.put("a", "from a leader that the archiver does not know").await;
+        // The archiver does not show what it has received until it uploads that.
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        cluster.members.iter_mut().for_each(|member| member.kill());
+        archiver.stop().await;
+
+        cluster.start().await;
+        let archiver = store.archive("100ms");
+        assert_eq!(archiver.reach(cluster.put("a", "after").await).await.0, chain);
+        assert_eq!(keys(&store.restore("restore").await.0, 0).await, keys(&cluster.members[0], 0).await);
+    });
+}

@@ -194,8 +194,9 @@ impl<'a> Capture<'a> {
         self.check_timeline(member.timeline.clone())?;
         let now = Witness::read(&self.archiver.client, member.leaderships.clone()).await;
         let confirmed =
-            self.witness.confirm(&self.archiver.client, now, self.name.last, self.name.time).await;
-        self.witness = confirmed.map_err(|cause| Disconnect::ChainEnded(cause.into()))?;
+            self.witness.confirm(self.archiver, member, now, self.name.last, self.name.time).await;
+        self.witness =
+            confirmed.map_err(Disconnect::Retry)?.map_err(|cause| Disconnect::ChainEnded(cause.into()))?;
         Ok(())
     }
 
@@ -351,6 +352,7 @@ impl<'a> Capture<'a> {
         self.read_ttls(client, unknown).await;
         self.update_witness(client).await;
         cluster_times::fill_gaps(client, &self.witness, &mut self.segment).await;
+        self.witness.update_tail(&self.segment.records, self.name.last, &self.archiver.store.keys);
         self.segment.witness = Some(self.witness.up_to(self.name.last));
         self.segment.complete_until = self.heads.not_before(self.name.last + 1).as_microsecond();
         let bytes = self.segment.encode_for(self.name, &self.archiver.store.keys);

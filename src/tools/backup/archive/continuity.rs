@@ -1,14 +1,19 @@
 //! Decides whether the cluster at the other end of a new connection is still the one of a chain.
 //!
-//! The leadership IDs decide if they can. Otherwise one member must have run throughout, because a rollback restarts
-//! them all. An equal last revision proves nothing: a rolled-back cluster can write it again.
+//! The leadership IDs decide if they can, together with the [`Tail`] that they do not cover. Otherwise one member must
+//! have run throughout, because a rollback restarts them all. An equal last revision proves nothing: a rolled-back
+//! cluster can write it again.
 
 use jiff::{SignedDuration, Timestamp};
 use kvorum_client::Client;
 use tokio::time::sleep;
 
+use super::Archiver;
+use super::segment::Record;
+use super::tail::Tail;
+use crate::encryption::Keys;
 use crate::history::ancestry::{Ancestry, Leaderships, ancestry};
-use crate::member::{PROBE_ATTEMPTS, PROBE_DELAY, read_oldest_start};
+use crate::member::{Member, PROBE_ATTEMPTS, PROBE_DELAY, read_oldest_start};
 
 /// The metric adds the boot time and the time since, and both can be rounded down to seconds.
 const START_TIME_ERROR: SignedDuration = SignedDuration::from_secs(2);
@@ -21,16 +26,26 @@ pub(crate) struct Witness {
     /// When the longest-running member had started, in microseconds.
     #[prost(int64, optional, tag = "2")]
     oldest_start: Option<i64>,
+    #[prost(message, optional, tag = "3")]
+    tail: Option<Tail>,
 }
 
 impl Witness {
     /// The start time is read after the leaderships, so that it vouches for them.
     pub(super) async fn read(client: &Client, leaderships: Option<Leaderships>) -> Self {
-        Self { leaderships, oldest_start: read_oldest_start(client).await.map(Timestamp::as_microsecond) }
+        Self {
+            leaderships,
+            oldest_start: read_oldest_start(client).await.map(Timestamp::as_microsecond),
+            tail: None,
+        }
     }
 
     pub(super) fn up_to(&self, revision: i64) -> Self {
-        Self { leaderships: self.leaderships.as_ref().map(|table| table.up_to(revision)), ..*self }
+        Self {
+            leaderships: self.leaderships.as_ref().map(|table| table.up_to(revision)),
+            tail: self.tail.clone(),
+            ..*self
+        }
     }
 
     /// Returns whether it is known which leadership wrote the revision.
@@ -38,17 +53,39 @@ impl Witness {
         self.leaderships.as_ref().is_some_and(|table| revision <= table.last_revision())
     }
 
-    /// Like [`Self::check`], but reads the start time again while it proves nothing. The response may have been lost, or
-    /// a load balancer may have chosen the one member that has restarted.
+    /// Adds the records of a segment that ends with `last` to the tail, unless the leaderships cover them.
+    pub(super) fn update_tail(&mut self, records: &[Record], last: i64, keys: &Keys) {
+        if self.leaderships.is_none() || self.covers(last) {
+            self.tail = None;
+            return;
+        }
+        for record in records {
+            let tail = self.tail.get_or_insert_with(|| Tail::after(record.revision - 1));
+            tail.push(record.revision, &record.events, keys);
+        }
+    }
+
+    /// Like [`Self::check`], but also compares the tail, and reads the start time again while it proves nothing. The
+    /// response may have been lost, or a load balancer may have chosen the one member that has restarted.
+    ///
+    /// The outer error means that the answer is still unknown.
     pub(super) async fn confirm(
         &self,
-        client: &Client,
+        Archiver { client, store, .. }: &Archiver,
+        member: &Member,
         mut now: Witness,
         revision: i64,
         time: Timestamp,
-    ) -> Result<Witness, String> {
-        let is_refuted =
-            ancestry(now.leaderships.as_ref(), self.leaderships.as_ref(), revision) == Ancestry::No;
+    ) -> crate::Result<Result<Witness, String>> {
+        let past = |revision| ancestry(member.leaderships.as_ref(), self.leaderships.as_ref(), revision);
+        if let Some(tail) = self.tail.as_ref().filter(|tail| tail.last == revision)
+            && past(revision) == Ancestry::Unknown
+            && past(tail.after) == Ancestry::Yes
+            && tail.is_in(member, &store.keys).await?
+        {
+            return Ok(Ok(now));
+        }
+        let is_refuted = past(revision) == Ancestry::No;
         for _ in 0..PROBE_ATTEMPTS {
             if is_refuted || self.check(&now, revision, time).is_ok() {
                 break;
@@ -56,7 +93,7 @@ impl Witness {
             sleep(PROBE_DELAY).await;
             now = Witness::read(client, now.leaderships).await;
         }
-        self.check(&now, revision, time).map(|()| now)
+        Ok(self.check(&now, revision, time).map(|()| now))
     }
 
     /// Returns why the cluster that gave `now` may not have the `revision` that was archived at `time`.
@@ -85,6 +122,7 @@ mod tests {
     fn without_ids_one_member_must_have_run_throughout() {
         let started = |second: Option<i64>| Witness {
             leaderships: None,
+            tail: None,
             oldest_start: second.map(|it| it * 1_000_000),
         };
         let resumes =

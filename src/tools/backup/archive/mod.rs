@@ -17,6 +17,7 @@ mod envelope;
 mod heads;
 pub(crate) mod segment;
 mod status;
+mod tail;
 mod upload;
 
 use std::path::PathBuf;
@@ -116,7 +117,7 @@ impl Archiver {
             } else if chain.header.encryption == encryption
                 && let Some(tip) = self.read_tip(chain).await?
             {
-                match tip.witness.confirm(&self.client, witness.clone(), tip.revision, tip.time).await {
+                match tip.witness.confirm(self, &member, witness.clone(), tip.revision, tip.time).await? {
                     Ok(witness) => {
                         return Ok((
                             Chain::new(chain.id.clone(), chain.header.clone()),
