@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use kvorum::feature::FeatureLevel;
+use kvorum_testkit::call::retry;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test};
 use kvorum_testkit::edit::checksums;
@@ -56,11 +57,7 @@ fn kvorumctl_from_0_3_leaves_encrypted_backups_and_archives_alone() {
         assert!(archiver.wait_for_exit(WAIT_TIMEOUT).await.success());
         let store = ctx.dir().join("store");
         let before = checksums(&store);
-        // Retention spares recent objects, even those that it takes for the remains of a failed upload.
-        let mut touch = std::process::Command::new("find");
-        assert!(
-            touch.arg(&store).args("-exec touch -t 202001010000 {} +".split(' ')).status().unwrap().success()
-        );
+        make_old(&store);
 
         // Its own backups of the same cluster and schedule give it something to delete.
         for name in ["first", "second"] {
@@ -84,4 +81,67 @@ fn kvorumctl_from_0_3_leaves_encrypted_backups_and_archives_alone() {
         assert_eq!(after, before);
         succeed(ctx, &new, "verify sealed").await;
     });
+}
+
+#[test]
+fn kvorumctl_from_0_5_restores_and_prunes_a_current_store() {
+    kvorum_test(Duration::from_secs(120), async |ctx| {
+        let old = tool("kvorumctl-0.5");
+        let new = std::path::PathBuf::from(program("kvorumctl"));
+        let config = || ClusterConfig { members: 1, ..ClusterConfig::default() };
+        let cluster = Cluster::start_new(ctx, config()).await;
+        cluster.members[0].wait_for_level(FeatureLevel::LATEST).await;
+        let source = format!("--endpoints={} --schedule=s", cluster.members[0].client_url);
+        let restore = async |program: &Path, revision: i64| {
+            let mut target =
+                Cluster::prepare(ctx, ClusterConfig { flags: vec!["--kvorum-standby".into()], ..config() });
+            let target = &mut target.members[0];
+            target.start();
+            target.ready().await;
+            succeed(
+                ctx,
+                program,
+                &format!("restore --copy --to-revision={revision} --endpoints={}", target.client_url),
+            )
+            .await;
+            retry(async || target.client().value("key".into()).await).await.unwrap().unwrap()
+        };
+
+        // The second archiver fills a gap from the cluster's times.
+        let mut revisions = Vec::new();
+        for name in ["first", "second"] {
+            cluster.put("key", "while no archiver runs").await;
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            let mut archiver =
+                Process::start(&launch(ctx, &new, &format!("archive --flush-interval=100ms {source}")));
+            succeed(ctx, &new, &format!("save --name={name} {source}")).await;
+            let revision = until("a revision after the backup", WAIT_TIMEOUT, async || {
+                let revision = cluster.put("key", name).await - 1;
+                let (_, listing) = run(&launch(ctx, &new, "list -w json"), WAIT_TIMEOUT).await;
+                let listing: Value = serde_json::from_str(&listing).map_err(|_| listing)?;
+                let backups = listing["backups"].as_array().unwrap().iter();
+                let is_later = backups.map(|backup| backup["revision"].as_i64()).max() < Some(Some(revision));
+                let is_archived = listing["windows"][0]["endRevision"].as_i64() >= Some(revision);
+                holds(is_later && is_archived, &listing).map(|()| revision)
+            });
+            revisions.push(revision.await);
+            archiver.signal(Signal::TERM);
+            assert!(archiver.wait_for_exit(WAIT_TIMEOUT).await.success());
+        }
+        assert_eq!(restore(&old, revisions[0]).await, "first");
+
+        let store = ctx.dir().join("store");
+        make_old(&store);
+        succeed(ctx, &old, "prune --schedule=s --keep-last=1").await;
+        assert!(!store.join("backups/first/manifest.json").exists());
+        for program in [&old, &new] {
+            assert_eq!(restore(program, revisions[1]).await, "second");
+        }
+    });
+}
+
+/// Retention spares recent objects, even those that it takes for the remains of a failed upload.
+fn make_old(store: &Path) {
+    let touch = "-exec touch -t 202001010000 {} +".split(' ');
+    assert!(std::process::Command::new("find").arg(store).args(touch).status().unwrap().success());
 }

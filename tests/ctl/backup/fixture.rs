@@ -174,9 +174,7 @@ impl Archiver {
     }
 
     pub(super) fn peak_memory_mib(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id().unwrap())).unwrap();
-        let mut words = status.split_whitespace().skip_while(|word| *word != "VmHWM:");
-        words.nth(1).unwrap().parse::<u64>().unwrap() / 1024
+        kvorum_testkit::process::status_field(self.process.id().unwrap().into(), "VmHWM").unwrap() / 1024
     }
 
     pub(super) fn signal(&self, signal: Signal) {

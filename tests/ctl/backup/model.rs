@@ -9,8 +9,11 @@
 //!
 //! Schedules with an odd seed compact after every step, so that no old record can tell two histories apart.
 //!
+//! A third of the schedules use a [bucket] with faults in place of a directory, and half of those buckets are write-once.
+//!
 //! `KVORUM_SEED` sets the first seed or is `new`, and `KVORUM_BACKUP_SCHEDULES` sets how many run.
 
+mod bucket;
 mod pressure;
 mod busy;
 mod undo;
@@ -25,11 +28,12 @@ use kvorum_core::transfer::{FailureReason as Reason, Gap, Outcome, TransferError
 use kvorum_testkit::context::{TestContext, kvorum_test, seed_or};
 use kvorum_testkit::member::Member;
 use rand::rngs::StdRng;
-use rand::seq::IndexedRandom;
+use rand::seq::{IndexedRandom, IteratorRandom};
 use rand::{Rng, SeedableRng};
 use rustix::process::Signal;
 use serde_json::Value;
 
+use self::bucket::Bucket;
 use super::fixture::{
     AS_ROOT, Archiver, ENABLE_AUTH, Store, administer, all_files, all_keys, delete, keys_as_root, put_with,
     recreate, root, source, standby, standby_with_quota, warnings,
@@ -103,6 +107,9 @@ struct Record {
 }
 
 struct Model<'a> {
+    /// The store, without a cluster or a key.
+    location: Store<'a>,
+    bucket: Option<Bucket>,
     store: Store<'a>,
     random: StdRng,
     member: Option<Member>,
@@ -147,8 +154,12 @@ impl Drop for Model<'_> {
 
 impl<'a> Model<'a> {
     async fn start(ctx: &'a TestContext, seed: u64) -> Self {
+        let bucket = if seed % 3 == 2 { Some(Bucket::start(seed, seed % 24 < 12).await) } else { None };
+        let location = bucket.as_ref().map_or_else(|| Store::directory(ctx), |bucket| bucket.s3.store(ctx));
         let mut model = Self {
-            store: Store::directory(ctx),
+            store: location.clone(),
+            location,
+            bucket,
             random: StdRng::seed_from_u64(seed),
             member: None,
             archivers: Vec::new(),
@@ -184,8 +195,11 @@ impl<'a> Model<'a> {
             match step {
                 Step::Write => self.write().await,
                 Step::ChangeAccess => self.change_access().await,
+                Step::Save if self.bucket.is_some() && self.random.random_bool(0.4) => {
+                    self.save_beside_unreadable_segments().await
+                }
                 Step::Save => drop(self.save().await),
-                Step::SaveWithWrongClock => self.save_with_wrong_clock().await,
+                Step::SaveWithWrongClock if self.bucket.is_none() => self.save_with_wrong_clock().await,
                 Step::Prune => self.prune().await,
                 Step::StartArchiver if self.archivers.len() < 2 => self.start_archiver(),
                 Step::KillArchiver => drop(self.archivers.pop()),
@@ -194,12 +208,14 @@ impl<'a> Model<'a> {
                 Step::SwitchToRestored if self.records.len() < CLUSTERS_MAX => {
                     self.switch_to_restored().await
                 }
-                Step::SaveFromCopy if self.is_intact => self.save_from_copy().await,
+                Step::SaveFromCopy if self.is_intact && self.allows_deletes() => self.save_from_copy().await,
                 Step::Restart => self.restart().await,
                 Step::RollBack if self.records.len() < CLUSTERS_MAX => self.roll_back().await,
-                Step::SaveFromClone if self.is_intact => self.save_from_clone().await,
+                Step::SaveFromClone if self.is_intact && self.allows_deletes() => {
+                    self.save_from_clone().await
+                }
                 // The first half of a schedule checks what must succeed.
-                Step::DeleteObject if index > STEPS / 2 => self.delete_object(),
+                Step::DeleteObject if index > STEPS / 2 && self.allows_deletes() => self.delete_object(),
                 _ => {}
             }
             self.settle(0).await;
@@ -220,7 +236,7 @@ impl<'a> Model<'a> {
 
     /// Has the digest key, and no private key.
     fn writer(&self) -> Store<'a> {
-        Store::directory(self.store.ctx).at(self.member()).with_flag(AS_ROOT).on_machine("writer")
+        self.location.at(self.member()).with_flag(AS_ROOT).on_machine("writer")
     }
 
     fn start_archiver(&mut self) {
@@ -259,7 +275,7 @@ impl<'a> Model<'a> {
         let (states, access) =
             ([(revision, keys_as_root(&member).await)].into(), self.read_access(&member).await);
         self.records.push(Record { states, access, parent, ..Default::default() });
-        let store = Store::directory(self.store.ctx).at(&member).with_flag(AS_ROOT);
+        let store = self.location.at(&member).with_flag(AS_ROOT);
         self.store = store.with_variable("ETCDCTL_IDENTITY_FILE", ALL_KEYS);
         self.member = Some(member);
     }
@@ -453,12 +469,18 @@ impl<'a> Model<'a> {
     }
 
     fn delete_object(&mut self) {
+        self.is_intact = false;
+        if let Some(bucket) = &self.bucket {
+            let objects = &mut bucket.s3.state().objects;
+            let key = objects.keys().choose(&mut self.random).unwrap().clone();
+            objects.remove(&key);
+            return self.log.push(format!("  {key}"));
+        }
         let files = all_files(&self.store.path(""));
         let file = files.choose(&mut self.random).unwrap();
         self.log.push(format!("  {}", file.display()));
         // An archiver may have replaced a heartbeat meanwhile.
         let _ = std::fs::remove_file(file);
-        self.is_intact = false;
     }
 
     /// Checks that a restore is refused, or gives what one of these clusters held at the reported revision.

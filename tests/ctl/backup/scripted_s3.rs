@@ -50,6 +50,8 @@ pub(super) enum Fault {
     Error(u16, &'static str, &'static str),
     /// Performs the request and never responds.
     Stall,
+    /// Performs the request, but responds as a gateway that has timed out.
+    LoseResponse,
     /// Sends this much of the response's body and then nothing.
     StallAfter(usize),
 }
@@ -57,6 +59,7 @@ pub(super) enum Fault {
 #[derive(Default)]
 pub(super) struct State {
     pub objects: BTreeMap<String, Bytes>,
+    modified: BTreeMap<String, jiff::Timestamp>,
     /// The parts of the unfinished uploads, by key.
     pub uploads: BTreeMap<String, BTreeMap<u32, Bytes>>,
     pub requests: Vec<Request>,
@@ -139,6 +142,10 @@ async fn respond(
         state.requests.push(request.clone());
         match state.script.as_mut().and_then(|script| script(&request)) {
             Some(Fault::Error(status, code, message)) => (None, error(status, code, message)),
+            Some(Fault::LoseResponse) => {
+                state.perform(&request, body);
+                (None, error(504, "GatewayTimeout", ""))
+            }
             fault => (fault, state.perform(&request, body)),
         }
     };
@@ -227,6 +234,9 @@ impl State {
                 )
             }
         };
+        if matches!(request.operation, Operation::Put | Operation::CompleteUpload) {
+            self.modified.insert(request.key.clone(), jiff::Timestamp::now());
+        }
         success("1").body(text.into()).unwrap()
     }
 
@@ -243,8 +253,9 @@ impl State {
         let now = jiff::Timestamp::now();
         let rows = self.objects.iter().filter(|(key, _)| key.starts_with(prefix)).map(|(key, object)| {
             let size = object.len();
+            let modified = self.modified.get(key).unwrap_or(&now);
             format!(
-                "<Contents><Key>{key}</Key><Size>{size}</Size><LastModified>{now}</LastModified></Contents>"
+                "<Contents><Key>{key}</Key><Size>{size}</Size><LastModified>{modified}</LastModified></Contents>"
             )
         });
         format!("<ListBucketResult>{}</ListBucketResult>", rows.collect::<String>())
