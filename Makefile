@@ -46,7 +46,7 @@ EXPLORE_PARTS := explore-small explore-three explore-five explore-five-full expl
                  explore-loss-small explore-loss-automatic explore-loss-confirm explore-loss-five
 LONG_PARTS    := upgrade differential conformance examples docs availability faults memory crash migration tenants backups stores \
                  fault-table switch convert dist arm64 kubeadm fleet simulation patroni subchart threads timings clients \
-                 install oldest power-cuts rustdoc licenses $(KUBE_PARTS) $(EXPLORE_PARTS)
+                 install oldest power-cuts soak rustdoc licenses $(KUBE_PARTS) $(EXPLORE_PARTS)
 comma         := ,
 UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
 
@@ -67,7 +67,7 @@ endif
 DIST    := $(CARGO_TARGET_DIR)/dist
 RESULTS := $(CARGO_TARGET_DIR)/release-check
 
-.PHONY: help build demo test test-unit test-slow timings test-long test-differential simulate explore mutants lint verify fix generate images bench figures \
+.PHONY: help build demo test test-unit test-slow timings test-long test-differential soak simulate explore mutants lint verify fix generate images bench figures \
         clients release-check publish advisories long-parts test-install \
         dist push fleet workloads bulk noisy-neighbour large-store test-kube-external docs \
         conformance fuzz kube-up kube-down kube-programs test-kube tools $(addprefix long-,$(LONG_PARTS))
@@ -148,6 +148,10 @@ long-faults:
 long-power-cuts:
 	tests/tools/install.sh power-cuts
 	$(LONG_TESTS) --test faults -- power_cut::
+
+long-soak:
+	$(LONG_TESTS) --test soak -- injected::
+	@$(MAKE) soak UPGRADE=$(lastword $(FROM))
 
 long-crash:
 	KVORUM_CRASH_POINTS=all $(LONG_TESTS) --lib engine::tests
@@ -263,6 +267,11 @@ $(addprefix long-,$(EXPLORE_PARTS)): long-explore-%:
 
 test-differential: tools ## compare Kvorum with etcd 3.7.3 on random requests from a new seed
 	KVORUM_SEED=new KVORUM_DIFFERENTIAL_SECONDS=300 $(LONG_TESTS) --test differential
+
+soak: ## run all features together under random faults for 15 minutes; DURATION=seconds, SEED=n, UPGRADE=0.5
+	$(if $(UPGRADE),tests/tools/install.sh kvorum-$(UPGRADE))
+	KVORUM_SEED=$(or $(SEED),new) KVORUM_SOAK_SECONDS=$(or $(DURATION),900) $(if $(UPGRADE),KVORUM_UPGRADE_FROM=$(UPGRADE)) \
+	  $(LONG_TESTS) --no-capture --test soak -- all_features
 
 conformance: ## run etcd's and Kubernetes' test suites, or some with TESTS="name ..."; SERVER=path, JOBS=n
 	tests/tools/install.sh conformance

@@ -1,11 +1,12 @@
 //! Clients that write and read throughout a test, and record each call for [`crate::history`].
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use kvorum_client::{Client, Error, Timeouts};
 use kvorum_proto::{etcdserverpb as pb, mvccpb};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -38,6 +39,7 @@ struct Progress {
     written: AtomicU64,
     /// The number of writes for which the test last waited.
     goal: AtomicU64,
+    errors: Mutex<Vec<Error>>,
 }
 
 impl Load {
@@ -48,10 +50,15 @@ impl Load {
     }
 
     pub fn with_endpoints(endpoints: &[String], writers: usize) -> Load {
+        let connect = || Client::connect(endpoints, TIMEOUTS).expect("members' URLs are endpoints");
+        Load::with_clients(writers, |_| watch::channel(connect()).1)
+    }
+
+    /// Takes each numbered client from a channel, so that the test can change its endpoints.
+    pub fn with_clients(writers: usize, client: impl Fn(usize) -> watch::Receiver<Client>) -> Load {
         let progress = Arc::<Progress>::default();
         let start = |number: usize| {
-            let client = Client::connect(endpoints, TIMEOUTS).expect("members' URLs are endpoints");
-            tokio::spawn(run_client(client, progress.clone(), move |serial| match number < writers {
+            tokio::spawn(run_client(client(number), progress.clone(), move |serial| match number < writers {
                 true => {
                     Request::Put { key: format!("{PREFIX}{number}"), value: format!("{number}-{serial}") }
                 }
@@ -72,6 +79,11 @@ impl Load {
         })
         .await;
         self.progress.goal.store(self.progress.written.load(Ordering::Relaxed), Ordering::Relaxed);
+    }
+
+    /// Returns the errors of the requests that have failed since the last call.
+    pub fn take_errors(&self) -> Vec<Error> {
+        std::mem::take(&mut self.progress.errors.lock().expect("no holder of the lock panics"))
     }
 
     /// Stops the clients, and returns their operations.
@@ -104,7 +116,7 @@ impl Load {
 async fn end_history(client: &Client, operations: &mut Vec<Operation>) -> i64 {
     until("the last write", WAIT_TIMEOUT, async || {
         let request = Request::Put { key: END_KEY.to_owned(), value: format!("end-{}", operations.len()) };
-        let operation = record(client, request).await;
+        let (operation, _) = record(client, request).await;
         operations.push(operation.clone());
         match operation.outcome {
             Outcome::Written(revision) => Ok(revision),
@@ -133,13 +145,15 @@ pub fn put_request(key: &str, value: &str) -> pb::PutRequest {
 }
 
 async fn run_client(
-    client: Client,
+    client: watch::Receiver<Client>,
     progress: Arc<Progress>,
     request: impl Fn(usize) -> Request,
 ) -> Vec<Operation> {
     let mut operations = Vec::new();
     while !progress.stop.is_cancelled() {
-        let operation = record(&client, request(operations.len())).await;
+        let client = client.borrow().clone();
+        let (operation, error) = record(&client, request(operations.len())).await;
+        progress.errors.lock().expect("no holder of the lock panics").extend(error);
         let is_written = matches!(operation.outcome, Outcome::Written(_));
         let written = progress.written.fetch_add(is_written.into(), Ordering::Relaxed);
         if written > progress.goal.load(Ordering::Relaxed) + BURST_WRITES
@@ -152,14 +166,15 @@ async fn run_client(
     operations
 }
 
-async fn record(client: &Client, request: Request) -> Operation {
+async fn record(client: &Client, request: Request) -> (Operation, Option<Error>) {
     let start = Instant::now();
-    let outcome = match send(client, &request).await {
-        Ok(outcome) => outcome,
+    let result = send(client, &request).await;
+    let outcome = match &result {
+        Ok(outcome) => outcome.clone(),
         Err(error) if error.is_unsent() => Outcome::Unsent,
         Err(_) => Outcome::Unknown,
     };
-    Operation { start, end: Instant::now(), request, outcome }
+    (Operation { start, end: Instant::now(), request, outcome }, result.err())
 }
 
 /// Sends a request once, and converts its response.
@@ -245,7 +260,7 @@ pub fn prefix_end(prefix: &str) -> Vec<u8> {
     end
 }
 
-fn event(event: &mvccpb::Event) -> Option<Event> {
+pub fn event(event: &mvccpb::Event) -> Option<Event> {
     let kv = event.kv.as_ref()?;
     Some(Event { revision: kv.mod_revision, key: text(&kv.key), value: text(&kv.value) })
 }

@@ -106,6 +106,15 @@ impl LocalCluster {
         self.operator = Some(Process::start(&self.launch));
     }
 
+    /// Restarts the operator so that it starts members from `server`. Running members keep running.
+    pub fn restart_operator(&mut self, operator: &Path, server: &Path) {
+        self.operator = None;
+        self.launch.program = operator.to_owned();
+        *self.launch.arguments.last_mut().expect("the server is the last argument") =
+            server.display().to_string();
+        self.start();
+    }
+
     pub fn write(&self, spec: &str) {
         self.write_manifest("{name: db}", spec);
     }
@@ -122,7 +131,11 @@ impl LocalCluster {
         let text = format!(
             "apiVersion: kvorum.dev/v1alpha1\nkind: KvorumCluster\nmetadata: {metadata}\nspec: {spec}\n"
         );
-        fs::write(&self.manifest, text).expect("the manifest is written");
+        // The operator must not read half of the file.
+        let partial = self.manifest.with_extension("tmp");
+        fs::write(&partial, text)
+            .and_then(|()| fs::rename(&partial, &self.manifest))
+            .expect("the manifest is written");
     }
 
     /// Waits for the operator. Each of its steps gets [`WAIT_TIMEOUT`], so six new members demand no more speed than one.

@@ -1,6 +1,5 @@
 //! The current operator takes over a local cluster from an old one. `tests/kube` does so on Kubernetes.
 
-use std::path::Path;
 use std::time::Duration;
 
 use kvorum::feature::FeatureLevel;
@@ -10,14 +9,6 @@ use kvorum_testkit::local::{LocalCluster, STEADY};
 use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
 use crate::Old;
-
-/// Restarts the operator so that it starts members from `server`. Running members keep running.
-fn restart_operator(local: &mut LocalCluster, operator: &Path, server: &Path) {
-    local.operator = None;
-    local.launch.program = operator.to_owned();
-    *local.launch.arguments.last_mut().unwrap() = server.display().to_string();
-    local.start();
-}
 
 async fn wait_for_version(local: &LocalCluster, release: &str, level: FeatureLevel) {
     until(&format!("release {release} at level {level}"), WAIT_TIMEOUT, async || {
@@ -34,11 +25,11 @@ pub(crate) fn the_new_operator_takes_over_upgrades_and_rolls_back(old: Old) {
         let (operator, old_server) = (local.launch.program.clone(), old.program("kvorum"));
         let spec = |fields: &str| format!("{{{STEADY}, {fields}}}");
         local.write(&spec("replicas: 2"));
-        restart_operator(&mut local, &old.program("kvorum-operator"), &old_server);
+        local.restart_operator(&old.program("kvorum-operator"), &old_server);
         let cluster_id = local.ready().await.cluster_id;
         let (load, processes) = (local.load(), local.processes());
 
-        restart_operator(&mut local, &operator, &old_server);
+        local.restart_operator(&operator, &old_server);
         local.apply(&spec("replicas: 3"), 3).await;
         wait_for_version(&local, old.name, old.level).await;
         assert!(processes.iter().all(|(name, pid)| local.processes()[name] == *pid), "a member restarted");
@@ -50,7 +41,7 @@ pub(crate) fn the_new_operator_takes_over_upgrades_and_rolls_back(old: Old) {
             (&old_server, &format!("{deferred}, snapshotCount: 500"), old.name, old.level),
             (&ctx.server.path, "snapshotCount: 500", &new, FeatureLevel::LATEST),
         ] {
-            restart_operator(&mut local, &operator, server);
+            local.restart_operator(&operator, server);
             assert_eq!(local.apply(&spec(fields), 3).await.cluster_id, cluster_id);
             wait_for_version(&local, release, level).await;
         }
@@ -66,7 +57,7 @@ pub(crate) fn old_members_join_and_leave_an_open_cluster(old: Old) {
         let operator = local.launch.program.clone();
         let spec = |replicas| format!("{{{STEADY}, membership: Open, replicas: {replicas}}}");
         local.write(&spec(1));
-        restart_operator(&mut local, &operator, &old.program("kvorum"));
+        local.restart_operator(&operator, &old.program("kvorum"));
         local.ready().await;
         let load = local.load();
         local.write(&spec(3));

@@ -1,0 +1,80 @@
+//! The warnings of the members, the operator and the archiver, and the few that are expected.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+/// What a step has done to the cluster. Each level allows the warnings of the lower ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Disturbance {
+    None,
+    PlannedRestart,
+    Fault,
+}
+
+/// From which level on each text is expected.
+const EXPECTED: &[(Disturbance, &[&str])] = &[
+    // A busy machine slows requests and the archiver.
+    (Disturbance::None, &["request stats", "fell behind"]),
+    // A member stops or starts, so its peers and the archiver lose their connections.
+    (
+        Disturbance::PlannedRestart,
+        &[
+            "lost connection to peer",
+            "peer cannot be reached",
+            "no leader",
+            r#"retrying","reason":"ClusterUnavailable"#,
+        ],
+    ),
+    // A new member starts before the operator admits it, and a removed one says why it stops.
+    (
+        Disturbance::PlannedRestart,
+        &["cluster bootstrap is waiting", "waiting to join", "removed from the cluster"],
+    ),
+    // The operator reports what it repairs.
+    (Disturbance::Fault, &["! Start ", "! Remove "]),
+];
+
+/// The logs stay open, because the operator deletes the directory of a removed member.
+#[derive(Default)]
+pub(crate) struct Logs(BTreeMap<PathBuf, (File, Vec<u8>)>);
+
+impl Logs {
+    pub(crate) fn follow(&mut self, path: &Path) {
+        if let Ok(file) = File::open(path) {
+            self.0.entry(path.to_owned()).or_insert((file, Vec::new()));
+        }
+    }
+
+    /// Returns the unexpected warnings since the last call.
+    pub(crate) fn take_unexpected(&mut self, disturbance: Disturbance) -> Vec<String> {
+        let mut found = Vec::new();
+        for (path, (file, unread)) in &mut self.0 {
+            file.read_to_end(unread).unwrap();
+            let end = unread.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+            let text = String::from_utf8_lossy(unread.drain(..end).as_slice()).into_owned();
+            let lines = text.lines().filter(|line| is_warning(line) && !is_expected(line, disturbance));
+            found.extend(lines.map(|line| format!("{disturbance:?}: {}: {line}", path.display())));
+        }
+        found
+    }
+}
+
+fn is_warning(line: &str) -> bool {
+    let marks = [
+        r#""level":"warn""#,
+        r#""level":"error""#,
+        r#""level":"fatal""#,
+        " ! ",
+        "Warning",
+        "Error:",
+        "panicked",
+    ];
+    marks.iter().any(|mark| line.contains(mark))
+}
+
+fn is_expected(line: &str, disturbance: Disturbance) -> bool {
+    let mut texts = EXPECTED.iter().filter(|(from, _)| *from <= disturbance).flat_map(|(_, texts)| *texts);
+    texts.any(|text| line.contains(text))
+}
