@@ -15,8 +15,10 @@ pub(crate) enum Disturbance {
 
 /// From which level on each text is expected.
 const EXPECTED: &[(Disturbance, &[&str])] = &[
-    // A busy machine slows requests and the archiver.
-    (Disturbance::None, &["request stats", "fell behind"]),
+    // A busy machine slows requests.
+    (Disturbance::None, &["request stats"]),
+    // A gap in time stays if a new process has not yet measured the clocks of its peers.
+    (Disturbance::PlannedRestart, &["fell behind"]),
     // A member stops or starts, so its peers and the archiver lose their connections.
     (
         Disturbance::PlannedRestart,

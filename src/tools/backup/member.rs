@@ -38,6 +38,7 @@ pub(crate) struct Member {
     pub role: Option<Role>,
     /// The member's peer URLs, if it is not at its registered ones.
     pub away_at: Option<String>,
+    pub is_sole_voter: bool,
     pub origin: Origin,
     /// The members' hashes differ, and no majority shows which is right.
     has_diverged: bool,
@@ -77,6 +78,7 @@ impl Member {
         let is_lowered = lower::is_marked(import);
         let role = import.and_then(|import| Label::parse(&import.source).role);
         let away_at = state.as_ref().and_then(|state| state.away_at.clone());
+        let is_sole_voter = state.as_ref().is_some_and(|state| state.position.config.voters.len() == 1);
         let has_tables = state.as_ref().is_some_and(|state| state.feature_level >= Some(TIMELINE_LEVEL));
         let tables = if has_tables { Some(read_timeline(&client).await?) } else { None };
         let (leaderships, times) = (tables.as_ref().map(Leaderships::of), tables.unwrap_or_default().times);
@@ -92,6 +94,7 @@ impl Member {
             times,
             role,
             away_at,
+            is_sole_voter,
             origin,
             has_diverged,
         })

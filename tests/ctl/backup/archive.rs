@@ -123,9 +123,17 @@ fn a_chain_ends_only_if_the_history_breaks() {
 }
 
 #[test]
-fn the_cluster_s_times_fill_an_outage() {
+fn the_cluster_s_times_fill_an_outage_of_the_archiver_and_a_member() {
     kvorum_test(LIMIT, async |ctx| {
-        let source = source(ctx).await;
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
+        cluster.move_leader_to(0).await;
+        let source = cluster.members.remove(0);
+        until("the clocks to be measured", WAIT_TIMEOUT, async || {
+            let table = source.client().call(&kvorum::proto::kvorumpb::TimelineRequest {}).await;
+            holds(table.as_ref().is_ok_and(|table| table.clock_skew_millis >= 0), &table)
+        })
+        .await;
+        cluster.members[0].kill();
         let store = Store::directory(ctx).at(&source);
         let archiver = store.archive("100ms");
         archiver.reach(put(&source, "a", 8).await).await;

@@ -5,6 +5,7 @@ use kvorum_core::transfer::FailureReason as Reason;
 use kvorum_testkit::context::{TestContext, kvorum_test};
 use kvorum_testkit::member::Member;
 use kvorum_testkit::tools::etcd;
+use rustix::process::Signal;
 
 use super::LIMIT;
 use super::fixture::{Store, administer, compact, execute, prepare, put, source, start, warnings};
@@ -200,4 +201,34 @@ fn a_replaced_cluster_answers_only_for_times_before_the_fork() {
         archiver.reach(put(&old, "late", 8).await).await;
         assert!(latest(&store).await.1.contains("has written since"));
     });
+}
+
+#[test]
+fn the_archiver_and_a_backup_agree_on_the_history_of_a_moved_member() {
+    for archiver_is_first in [true, false] {
+        kvorum_test(LIMIT, async |ctx| {
+            let mut member = source(ctx).await;
+            let store = Store::directory(ctx).at(&member);
+            let archiver = store.archive("100ms");
+            archiver.reach(put(&member, "a", 8).await).await;
+            archiver.signal(Signal::STOP);
+            member.stop().await;
+            let url = member.peer_url.replace(":2380", ":2390");
+            member.flags.extend(
+                ["--listen-peer-urls", "--initial-advertise-peer-urls"].map(|flag| format!("{flag}={url}")),
+            );
+            let member = start(member).await;
+            let revision = put(&member, "a", 8).await;
+            if archiver_is_first {
+                archiver.signal(Signal::CONT);
+                archiver.reach(revision).await;
+            }
+            let saved = store.ok(SAVE).await;
+            assert!(saved["pruneError"].is_null(), "{saved}");
+            archiver.signal(Signal::CONT);
+            let revision = put(&member, "a", 8).await;
+            archiver.reach(revision).await;
+            assert_eq!(store.ok("verify").await["revision"], revision);
+        });
+    }
 }

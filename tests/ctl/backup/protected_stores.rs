@@ -32,6 +32,8 @@ fn assert_write_once_bucket_restores(refusal: Fault) {
         let archiver = store.archive("100ms");
         assert_eq!(archiver.reach(put(&source, "a", 8).await).await.0, chain);
         assert_eq!(keys(&store.restore("restore").await.0, 0).await, keys(&source, 0).await);
+        let saved = store.ok("save --schedule=s --keep-within=7d").await;
+        assert!(saved["pruneError"].is_null(), "{saved}");
 
         s3.script(|_| None);
         until("the header to replace the marker", WAIT_TIMEOUT, async || {

@@ -55,7 +55,7 @@ impl Timeline {
 
     fn clock_skew_millis(&self) -> Option<i64> {
         self.consensus.handle.peers().iter().try_fold(0, |largest: i64, peer| {
-            Some(largest.max(i64::try_from(peer.clock?.at_least().as_millis()).ok()?))
+            Some(largest.max(i64::try_from(peer.last_clock?.at_least().as_millis()).ok()?))
         })
     }
 }

@@ -40,6 +40,8 @@ pub struct PeerState {
     pub measured_for: Duration,
     /// The offset of the peer's clock from this member's.
     pub clock: Option<ClockDifference>,
+    /// The same, but kept while the link is down.
+    pub last_clock: Option<ClockDifference>,
 }
 
 impl PeerState {
@@ -60,6 +62,7 @@ pub(crate) struct Peer {
     pub commit_wanted: Notify,
     pub metrics: PeerMetrics,
     health: Mutex<Health>,
+    last_clock: Mutex<Option<ClockDifference>>,
     last_address: Mutex<Option<(String, SocketAddr)>>,
     advertised_urls: Mutex<Vec<String>>,
     /// The latest processes that were found to be copies of this peer. `None` is one of Kvorum 0.3 or earlier.
@@ -88,6 +91,7 @@ impl Peer {
         Self {
             id: member.id,
             added_as: member.clone(),
+            last_clock: Mutex::default(),
             control,
             forward,
             commit_wanted: Notify::new(),
@@ -239,6 +243,7 @@ impl Peer {
         self.metrics.measured(measurement.round_trip);
         let mut health = self.health.lock();
         health.probes.add(measurement);
+        *self.last_clock.lock() = health.probes.clock();
         let Some(clock) = health.probes.clock().filter(|clock| clock.at_least() > CLOCK_DRIFT_MAX) else {
             return;
         };
@@ -267,6 +272,7 @@ impl Peer {
             usual_round_trip: health.probes.usual_round_trip(),
             measured_for: health.probes.measured_for(),
             clock: health.probes.clock(),
+            last_clock: *self.last_clock.lock(),
         }
     }
 }

@@ -83,6 +83,7 @@ impl From<FeedError> for Disconnect {
 pub(super) struct Capture<'a> {
     archiver: &'a Archiver,
     timeline: Timeline,
+    away_at: Option<String>,
     witness: Witness,
     queue: Queue,
     auth: &'a AuthWatch,
@@ -100,7 +101,7 @@ pub(super) struct Capture<'a> {
 impl<'a> Capture<'a> {
     pub(super) fn new(
         archiver: &'a Archiver,
-        timeline: Timeline,
+        member: &Member,
         tip: Tip,
         queue: Queue,
         auth: &'a AuthWatch,
@@ -111,7 +112,8 @@ impl<'a> Capture<'a> {
         };
         Self {
             archiver,
-            timeline,
+            timeline: member.timeline.clone(),
+            away_at: member.away_at.clone(),
             witness: tip.witness,
             queue,
             auth,
@@ -190,7 +192,16 @@ impl<'a> Capture<'a> {
         Ok(member)
     }
 
+    /// A sole voter at a new URL may be a clone, whose backups start another history. No quorum has admitted it.
+    fn has_moved(&self, member: &Member) -> bool {
+        member.is_sole_voter && member.away_at.is_some() && member.away_at != self.away_at
+    }
+
     async fn check_continuity(&mut self, member: &Member) -> Result<(), Disconnect> {
+        if self.has_moved(member) {
+            let cause = "the member has left its registered peer URL, so it may be a clone".to_owned();
+            return Err(Disconnect::ChainEnded(cause.into()));
+        }
         self.check_timeline(member.timeline.clone())?;
         let now = Witness::read(&self.archiver.client, member.leaderships.clone()).await;
         let confirmed =
@@ -208,10 +219,13 @@ impl<'a> Capture<'a> {
             return;
         }
         let Ok(Ok(member)) = timeout(TIMELINE_READ_TIMEOUT, Member::choose(client)).await else { return };
-        let found = member.leaderships;
-        if found.is_none() || !member.timeline.may_equal(&self.timeline) {
+        if member.leaderships.is_none()
+            || !member.timeline.may_equal(&self.timeline)
+            || self.has_moved(&member)
+        {
             return;
         }
+        let found = member.leaderships;
         if ancestry(found.as_ref(), self.witness.leaderships.as_ref(), last) == Ancestry::Yes {
             self.witness.leaderships = found;
             return;

@@ -81,8 +81,7 @@ impl Archiver {
                 self.monitor.start_chain(&chain.id, tip.revision);
                 let (id, (queue, segments)) = (chain.id.clone(), upload::queue());
                 let auth = AuthWatch::default();
-                let capture =
-                    Capture::new(self, member.timeline.clone(), tip, queue, &auth).run(member, stopping);
+                let capture = Capture::new(self, &member, tip, queue, &auth).run(member, stopping);
                 ended = tokio::select! {
                     (end, ()) = futures::future::join(capture, upload::run(self, &id, segments)) => end,
                     end = bases.maintain(chain, &auth) => Some(end),

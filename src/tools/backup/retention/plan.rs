@@ -207,11 +207,14 @@ impl<'a> Deletions<'a> {
                 && chain.last_revision() <= last.info().revision
                 && chain.end().is_past_of(last.manifest.leaderships.as_ref()) != Ancestry::No
         };
+        let is_young = |base: &&&Backup| base.time() > before(now, retention.keep_within);
         for chain in &history.chains {
             let spans = chain.spans();
             let bases = kept.iter().filter(|base| spans.iter().any(|span| span.window_from(base).is_some()));
             match bases.filter(|base| base.is_good()).collect::<Vec<_>>().as_slice() {
                 [] if is_obsolete(chain) => self.delete_chain(chain),
+                // The few objects before a chain's first base may still be protected in a write-once bucket.
+                bases if !retention.keep_within.is_zero() && bases.iter().all(is_young) => {}
                 bases => self.trim(chain, bases),
             }
         }

@@ -32,6 +32,11 @@ pub(super) fn classify(action: &str, error: &Error) -> (Reason, &'static str) {
         (Reason::StoreFull, "free some space, raise the quota or keep fewer backups")
     } else if mentions(&["BlobArchived", "BlobBeingRehydrated", "InvalidObjectState"]) {
         (Reason::StoreRejected, "the object is in an archive tier, so rehydrate it")
+    } else if action == "delete" && mentions(&["RetentionPolicyNotMet", "BlobImmutableDueTo"]) {
+        (
+            Reason::StoreAccessDenied,
+            "the bucket still protects the object, so keep backups longer than its retention period",
+        )
     } else if mentions(&["401 Unauthorized", "403 Forbidden", "AccessDenied", "Permission denied"])
         || mentions(&["ExpiredToken", "InvalidToken", "InvalidIdentityToken"])
     {
