@@ -61,7 +61,7 @@ impl<'a> Backups<'a> {
         }
     }
 
-    /// Deletes the settings, and returns them to `revision`. If that is compacted, they come from the archive.
+    /// Deletes all settings but one, and returns them to `revision`. If that is compacted, they come from the archive.
     pub(crate) async fn undo(&self, revision: i64, log: &Watcher) -> Result<(), String> {
         let client = self.access.balanced(Login::App);
         let settings = pb::RangeRequest {
@@ -70,7 +70,7 @@ impl<'a> Backups<'a> {
             ..Default::default()
         };
         let mistake = pb::DeleteRangeRequest {
-            key: settings.key.clone(),
+            key: format!("{SETTINGS}1").into(),
             range_end: settings.range_end.clone(),
             ..Default::default()
         };

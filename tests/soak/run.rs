@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kvorum::api::{ConditionReason, ConditionType};
 use kvorum::client::{Client, KeepAlive};
-use kvorum::types::{KVORUM_VERSION, LeaseId, Revision};
+use kvorum::types::{LeaseId, Release, Revision};
 use kvorum_testkit::call::retry;
 use kvorum_testkit::context::{TestContext, seed_or};
 use kvorum_testkit::load::{Load, put};
@@ -204,7 +204,7 @@ impl<'a> Soak<'a> {
         });
         if operation == Operation::Upgrade {
             let version = self.programs.local.status().unwrap().kvorum_version;
-            self.record(Check::Ready, holds(version.as_deref() == Some(KVORUM_VERSION), &version));
+            self.record(Check::Ready, holds(version == Some(Release::own().to_string()), &version));
             self.begin_window().await;
             self.old_release = None;
         }

@@ -36,6 +36,10 @@ const EXPECTED: &[(Disturbance, &[&str])] = &[
     ),
     // The operator reports what it repairs.
     (Disturbance::Fault, &["! Start ", "! Remove "]),
+    // The operator checks a removal again after the drain.
+    (Disturbance::Fault, &["so the member stays for now"]),
+    // A member says that it has lost its data.
+    (Disturbance::Fault, &["this member starts without data", r#""DataLost""#]),
 ];
 
 /// The logs stay open, because the operator deletes the directory of a removed member.
