@@ -29,15 +29,17 @@ const EXPECTED: &[(Disturbance, &[&str])] = &[
             r#"retrying","reason":"ClusterUnavailable"#,
         ],
     ),
+    // A member that stops waits only a second for its clients to disconnect.
+    (Disturbance::PlannedRestart, &["client connections did not finish in time"]),
     // A new member starts before the operator admits it, and a removed one says why it stops.
     (
         Disturbance::PlannedRestart,
         &["cluster bootstrap is waiting", "waiting to join", "removed from the cluster"],
     ),
     // The operator reports what it repairs.
-    (Disturbance::Fault, &["! Start ", "! Remove "]),
-    // The operator checks a removal again after the drain.
-    (Disturbance::Fault, &["so the member stays for now"]),
+    (Disturbance::Fault, &["! MemberUnhealthy ", "! Start ", "! Remove "]),
+    // A fault interrupts a step, which the operator then repeats.
+    (Disturbance::Fault, &["! Failed ", "! AuthFailed "]),
     // A member says that it has lost its data.
     (Disturbance::Fault, &["this member starts without data", r#""DataLost""#]),
 ];
