@@ -51,7 +51,9 @@ impl<'a> Backups<'a> {
     }
 
     pub(crate) async fn drill(&self) -> Result<(), String> {
-        self.run(&format!("backup drill {STORE}")).await.map(drop)
+        self.run(&format!("backup drill {STORE} --server-binary={}", self.ctx.server.path.display()))
+            .await
+            .map(drop)
     }
 
     pub(crate) async fn write_settings(&self) {

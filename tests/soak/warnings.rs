@@ -40,6 +40,8 @@ const EXPECTED: &[(Disturbance, &[&str])] = &[
     (Disturbance::Fault, &["! MemberUnhealthy ", "! Start ", "! Remove "]),
     // A fault interrupts a step, which the operator then repeats.
     (Disturbance::Fault, &["! Failed ", "! AuthFailed "]),
+    // A volume that is lost while another member restarts costs the quorum until that member is back.
+    (Disturbance::Fault, &["voters remain; the state of"]),
     // A member says that it has lost its data.
     (Disturbance::Fault, &["this member starts without data", r#""DataLost""#]),
 ];

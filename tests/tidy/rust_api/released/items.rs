@@ -36,7 +36,6 @@ items! {
         HttpAnswer Identity KeepAlive Link Measured MemberState Membership Names Pages Protocol ResponseStream
         ResumingWatch Role ServerKind ServerState SrvTarget StandbyPhase StandbyState Stream Timeouts Tls UnaryRequest
         User Waiting WatchError WatchOptions WatchProgress WatchStream WatchUpdate dial;
-    kvorum::client::dial: connect;
     kvorum::clock: Clock ManualClock Sleep SystemClock WallClock;
     kvorum::ctl: run;
     kvorum::dial: connect;
