@@ -340,7 +340,7 @@ fn a_follower_that_cannot_apply_stays_within_its_memory_limit() {
                 holds(position.committed >= committed, position)
             })
             .await;
-            let used = process::status_field(follower.pid().into(), "RssAnon").unwrap() / 1024;
+            let used = process::status_field(follower.process().pid().into(), "RssAnon").unwrap() / 1024;
             assert!(used < 128, "the follower uses {used} MiB in round {round}");
         }
     });
