@@ -352,7 +352,10 @@ pub(crate) fn without_crds(bench: &'static Bench) -> Result<()> {
             .arg(saved.path()),
     )?;
     result?;
-    bench.kubectl(&["wait", "--for=condition=Established", names[0], names[1]])?;
+    // kubectl fails at once while a new CRD has no conditions.
+    bench.wait("the CRDs are established", STEP, || {
+        bench.kubectl(&["wait", "--for=condition=Established", names[0], names[1]]).map(|_| true)
+    })?;
     let spec = json!({ "clusterName": "absent", "store": { "persistentVolumeClaim": { "claimName": "c" } } });
     let backup = Resource::create(bench, BACKUP, "late", spec)?;
     backup.wait("Succeeded", "ClusterNotFound")?;
