@@ -17,6 +17,7 @@ use super::dial::{Dialer, Identity};
 use super::frame::{FrameReader, FrameWriter};
 use super::message::{ANY_MEMBER, Greeting, Hello, Link, PREFACE, Welcome};
 use super::peers::Peers;
+use super::welcome::{self, Findings, find_refusal};
 use super::{address, twin};
 use crate::codec::invalid_data;
 use crate::host::{Host, PeerStream};
@@ -58,61 +59,27 @@ impl Acceptor {
         let (reader, mut writer) = tokio::io::split(stream);
         let mut reader = FrameReader::new(reader);
         let hello = Hello::get(timeout(self.timing.dial_timeout(), reader.next()).await??)?;
-        let (mut welcome, lineage) = (self.check(&hello), &self.identity.lineage);
-        let is_probe = hello.process.is_some_and(|process| process.is_probe);
-        let dialer_id = hello.process.map(|process| process.id);
-        let is_away = address::is_dialer_away(&self.state.members(), &hello);
-        if welcome == Welcome::Accepted && !(is_probe && hello.link == Link::Move) {
-            // Any other probe goes only to a registered address.
-            self.dialer.placement.send_modify(|own| {
-                own.is_waiting &= !is_probe;
-                own.is_unreached &= own.is_waiting;
-            });
-        }
-        // These two links cannot affect a quorum.
-        let counts = !is_probe && !matches!(hello.link, Link::Move | Link::Repair);
-        if welcome == Welcome::Accepted && !is_probe {
-            timeout(self.timing.dial_timeout(), self.dialer.until_cleared()).await?;
-            let is_current = self.dialer.is_current(hello.from, dialer_id, hello.claims.incarnation);
-            if is_away {
-                welcome = self.check_unregistered(&hello).await;
-            }
-            if welcome == Welcome::Accepted
-                && counts
-                && (!is_current || (is_away && self.is_unconfirmed(&hello)))
-            {
-                welcome = Welcome::NeedsIncarnation;
-            }
-        }
-        if welcome == Welcome::Accepted && !lineage.admit(&self.host, hello.directories.clone()).await? {
-            welcome = Welcome::OtherRestore;
-        }
-        if welcome == Welcome::Accepted
-            && let Some(conflict) =
-                self.dialer.leaderships.find_conflict(hello.from, &hello.claims.leaderships)
-        {
-            welcome = Welcome::Diverged;
-            if conflict.must_withdraw {
-                self.dialer.exit.set_diverged(conflict.index.0);
-            }
-        }
-        if welcome == Welcome::Accepted && is_probe && is_away {
-            welcome = Welcome::Unregistered;
-        }
+        let found = self.examine(&hello).await?;
+        let welcome = welcome::decide(&hello, &found);
         if welcome == Welcome::OtherEpoch {
             self.metrics.own.other_epoch.inc();
             self.log_other_epoch(&hello);
         }
         let mut out = BytesMut::new();
-        let (levels, process_id) = (self.identity.levels.get(), Some(self.identity.process_id));
-        let incarnation = self.dialer.incarnations.own().number;
-        Greeting { welcome, levels, directories: lineage.get(), process_id, incarnation }.put(&mut out);
+        let greeting = Greeting {
+            welcome,
+            levels: self.identity.levels.get(),
+            directories: self.identity.lineage.get(),
+            process_id: Some(self.identity.process_id),
+            incarnation: self.dialer.incarnations.own().number,
+        };
+        greeting.put(&mut out);
         writer.write_all_buf(&mut out).await?;
         writer.flush().await?;
         if welcome != Welcome::Accepted {
             return Err(invalid_data(format!("refused the handshake {hello:?}: {welcome:?}")));
         }
-        if is_probe {
+        if hello.is_probe() {
             return Ok(None);
         }
         let peer = self.peers.get(hello.from);
@@ -124,40 +91,80 @@ impl Acceptor {
             Some(peer) => peer.metrics.clone(),
             None => self.metrics.network.peer(self.identity.me, hello.from),
         };
-        if counts {
+        if hello.counts() {
+            let dialer_id = hello.process.map(|process| process.id);
             reader = self.dialer.while_current(reader, hello.from, dialer_id, hello.claims.incarnation);
         }
         let reader = reader.counted_by(metrics.received_bytes.clone());
         let writer = FrameWriter::new(writer).counted_by(metrics.sent_bytes.clone());
-        Ok(Some(Accepted { hello, is_away, reader, writer, metrics }))
+        Ok(Some(Accepted { hello, is_away: found.is_away, reader, writer, metrics }))
     }
 
-    /// Returns whether a dialer at another address has not asked for an incarnation, because its directory predates the
-    /// feature level or the member's current URLs.
-    fn is_unconfirmed(&self, hello: &Hello) -> bool {
-        let has_checked = hello.levels.stored >= INCARNATION_FEATURE_LEVEL
-            && hello.process.is_some_and(|process| process.is_away);
-        self.state.feature_level() >= INCARNATION_FEATURE_LEVEL && !has_checked && !hello.claims.is_confirmed
+    /// Gathers the findings in three steps. The later steps have effects, so a refusal skips them.
+    async fn examine(&self, hello: &Hello) -> io::Result<Findings> {
+        let mut found = self.compare_identity(hello);
+        if find_refusal(hello, &found).is_none() {
+            self.examine_placement(hello, &mut found).await?;
+        }
+        if find_refusal(hello, &found).is_none() {
+            found.is_other_restore =
+                !self.identity.lineage.admit(&self.host, hello.directories.clone()).await?;
+            found.has_diverged = !found.is_other_restore && self.detect_divergence(hello);
+        }
+        Ok(found)
     }
 
-    /// Decides about a dialer that is not at its registered address.
-    async fn check_unregistered(&self, hello: &Hello) -> Welcome {
-        let (id, peer) = (hello.process.map(|process| process.id), self.peers.get(hello.from));
-        let (mut is_copy, mut is_refused) = (false, self.identity.is_strict);
-        is_refused |= hello.process.is_some_and(|process| process.is_strict);
+    fn compare_identity(&self, hello: &Hello) -> Findings {
+        let own = &self.identity;
+        let members = self.state.members();
+        Findings {
+            is_other_cluster: hello.cluster != own.cluster.0,
+            is_misdirected: hello.to != own.me && (hello.to, hello.link) != (ANY_MEMBER, Link::Repair),
+            is_other_epoch: hello.epoch != own.epoch,
+            is_removed: members.is_removed(hello.from),
+            is_incompatible: !own.levels.get().is_compatible_with(hello.levels),
+            is_away: address::is_dialer_away(&members, hello),
+            ..Findings::default()
+        }
+    }
+
+    async fn examine_placement(&self, hello: &Hello, found: &mut Findings) -> io::Result<()> {
+        if !(hello.is_probe() && hello.link == Link::Move) {
+            // Any other probe goes only to a registered address.
+            self.dialer.placement.send_modify(|own| {
+                own.is_waiting &= !hello.is_probe();
+                own.is_unreached &= own.is_waiting;
+            });
+        }
+        if hello.is_probe() {
+            return Ok(());
+        }
+        timeout(self.timing.dial_timeout(), self.dialer.until_cleared()).await?;
+        let id = hello.process.map(|process| process.id);
+        found.is_superseded = !self.dialer.is_current(hello.from, id, hello.claims.incarnation);
+        found.is_strict = self.identity.is_strict || hello.process.is_some_and(|process| process.is_strict);
+        let peer = self.peers.get(hello.from).filter(|_| found.is_away);
         if let Some(peer) = peer.filter(|peer| peer.is_linked_to_other_than(id) || peer.is_copy(id)) {
             // Processes without an ID cannot be told apart, so a verdict on one holds only for now.
-            is_copy = (id.is_some() && peer.is_copy(id))
+            found.has_twin = (id.is_some() && peer.is_copy(id))
                 || twin::check_peer(&self.dialer, &peer, id).await == Some(false);
-            // A link to a process that has died takes a moment to break.
-            is_refused |= peer.is_linked_to_other_than(id);
+            found.is_linked_to_other = peer.is_linked_to_other_than(id);
         }
-        match (is_copy, is_refused) {
-            (false, false) => Welcome::Accepted,
-            _ if id.is_none() => Welcome::OtherMember,
-            (true, _) => Welcome::Copy,
-            (false, true) => Welcome::Unregistered,
+        let has_checked = hello.levels.stored >= INCARNATION_FEATURE_LEVEL
+            && hello.process.is_some_and(|process| process.is_away);
+        found.is_unconfirmed = self.state.feature_level() >= INCARNATION_FEATURE_LEVEL
+            && !has_checked
+            && !hello.claims.is_confirmed;
+        Ok(())
+    }
+
+    /// Returns whether the two members have committed different entries. If the dialer leads, this member withdraws.
+    fn detect_divergence(&self, hello: &Hello) -> bool {
+        let conflict = self.dialer.leaderships.find_conflict(hello.from, &hello.claims.leaderships);
+        if let Some(conflict) = conflict.as_ref().filter(|conflict| conflict.must_withdraw) {
+            self.dialer.exit.set_diverged(conflict.index.0);
         }
+        conflict.is_some()
     }
 
     /// Resolves when a dialer that was admitted from another address turns out to be a copy.
@@ -175,23 +182,6 @@ impl Acceptor {
             twin::watch_peer(&self.dialer, &peer, id, &hello.peer_urls).await;
         } else {
             peer.until_copy(id).await;
-        }
-    }
-
-    fn check(&self, hello: &Hello) -> Welcome {
-        let own = &self.identity;
-        if hello.cluster != own.cluster.0 {
-            Welcome::OtherCluster
-        } else if hello.to != own.me && (hello.to, hello.link) != (ANY_MEMBER, Link::Repair) {
-            Welcome::OtherMember
-        } else if hello.epoch != own.epoch {
-            Welcome::OtherEpoch
-        } else if self.state.members().is_removed(hello.from) {
-            Welcome::Removed
-        } else if !own.levels.get().is_compatible_with(hello.levels) {
-            Welcome::Incompatible
-        } else {
-            Welcome::Accepted
         }
     }
 

@@ -36,3 +36,4 @@ pub(crate) mod probes;
 pub(crate) mod repair_message;
 pub(crate) mod resolver;
 pub(crate) mod twin;
+mod welcome;
