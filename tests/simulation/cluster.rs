@@ -234,7 +234,6 @@ fn check_exit(id: Id, exit: Exit) {
             }
             world.machines.entry(id).and_modify(|machine| machine.is_removed = true);
         }),
-        Exit::Refetched => count("checkpoint fetched at a start"),
         Exit::Failed(reason) if damage::needs_whole_state(id) => {
             log(format_args!("m{id} failed: {reason}"));
             count("restart for a damaged value that the peers have compacted");

@@ -1,6 +1,7 @@
-//! One member's process: what the daemon does around `raft::Handle`, with tasks in place of its threads.
+//! The machine under a member's [lifecycle], with tasks in place of the server's threads. The member's identity is fixed.
 
-use std::error::Error;
+use std::cell::{Cell, RefCell};
+use std::convert::Infallible;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -9,13 +10,14 @@ use std::task::{Context, Poll};
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures::future::BoxFuture;
+use kvorum_bootstrap::lifecycle::{self, Ended, Error, Holds, Phase, Process, Started};
+use kvorum_bootstrap::{Identity, Refusal, Unidentified};
 use kvorum_core::clock::WallClock;
 use kvorum_core::membership::Member;
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, MemberId};
 use kvorum_raft::{
-    CheckpointFetch, FeatureLevels, Handle, Names, OnApplied, PeerStream, Resources, Simulator, Start,
-    StartError, TransferOptions,
+    FeatureLevels, Handle, Names, OnApplied, PeerStream, Resources, Simulator, Start, TransferOptions,
 };
 use kvorum_state::apply::{Applier, State};
 use kvorum_state::engine::Seed;
@@ -25,7 +27,7 @@ use kvorum_storage::fs::Fs;
 use kvorum_storage::wal::{self, Batcher, Wal};
 use kvorum_telemetry::metrics::Metrics;
 use tokio::sync::Notify;
-use tokio::task::spawn_local;
+use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{Instant, advance, sleep, timeout};
 use turmoil::net::TcpListener;
 
@@ -47,6 +49,13 @@ pub(crate) struct Server {
     pub hub: Hub,
 }
 
+impl Server {
+    pub(crate) fn new(id: Id, started: &Started) -> Self {
+        let Started { raft, state, hub, .. } = started.clone();
+        Self { id, raft, state, hub }
+    }
+}
+
 pub(crate) fn record(id: Id, is_learner: bool) -> Member {
     let peer_urls = network::peer_urls(network::ip(id));
     Member { id: MemberId(id), name: format!("m{id}"), peer_urls, client_urls: Vec::new(), is_learner }
@@ -56,101 +65,180 @@ pub(crate) fn record(id: Id, is_learner: bool) -> Member {
 pub(crate) async fn run(id: Id) -> turmoil::Result {
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT)).await?;
     spawn_local(drift(id));
-    let exit = match pausable(id, start(id)).await {
-        Ok(server) => {
-            spawn_local(accept(listener, server.clone()));
-            pausable(id, serve(server)).await
-        }
-        Err(exit) => exit,
+    let process = FixedMember {
+        id,
+        files: Files::new(id, machine(id, |machine| machine.disk.mount())),
+        listener: RefCell::new(Some(listener)),
+        has_fetched: Cell::new(false),
     };
-    machine(id, |machine| machine.exit = Some(exit));
+    let initial_urls = (1..=config().size).flat_map(|id| record(id, false).peer_urls).collect();
+    let options = lifecycle_options(id, format!("m{}", copies::member_on(id)), initial_urls);
+    let exit = match pausable(id, lifecycle::run(&process, &options)).await {
+        Ok(Ended::Stopped) => Exit::Stopped,
+        Ok(Ended::Removed) => Exit::Removed,
+        Err(Error::Fault(fault)) => Exit::Failed(fault.to_string()),
+        Err(error) => Exit::Unstarted(error.to_string()),
+    };
+    process.exit(exit);
     std::future::pending().await
 }
 
-fn unstarted(error: impl ToString) -> Exit {
-    Exit::Unstarted(error.to_string())
+pub(crate) fn lifecycle_options(id: Id, name: String, initial_peer_urls: Vec<String>) -> lifecycle::Options {
+    lifecycle::Options {
+        name,
+        client_urls: Vec::new(),
+        initial_peer_urls,
+        timing: config().timing,
+        holds: Holds::default(),
+        simulator: Some(Arc::new(SimulatedHost(id))),
+    }
 }
 
-async fn start(id: Id) -> Result<Server, Exit> {
-    let (size, fs) = (config().size, machine(id, |machine| machine.disk.mount()));
-    let options = options(id, fs, Path::new(WAL_DIRECTORY), Path::new(SNAP_DIRECTORY)).map_err(unstarted)?;
-    let state = options.applier.state();
-    let hub = Hub::new(state.store().clone());
-    let options = Start { on_applied: on_applied(id, hub.clone()), ..options };
-    let initial_urls = (1..=size).flat_map(|id| record(id, false).peer_urls).collect();
-    let fetch = CheckpointFetch::simulated(&options, initial_urls, Arc::new(SimulatedHost(id)));
-    let raft = match (kvorum_raft::start_simulated(options, Arc::new(SimulatedHost(id))).await, fetch) {
-        (Err(StartError::Checkpoint(error)), Some(fetch)) if error.kind() == io::ErrorKind::InvalidData => {
-            return Err(refetch(id, &fetch, &error).await);
+/// A member whose identity and marks are kept by the simulator, so that faults strike only Raft's files.
+struct FixedMember {
+    id: Id,
+    files: Files,
+    listener: RefCell<Option<TcpListener>>,
+    has_fetched: Cell<bool>,
+}
+
+impl FixedMember {
+    /// Asks the simulator to check the exit, and to kill the process.
+    fn exit(&self, exit: Exit) {
+        machine(self.id, |machine| _ = machine.exit.get_or_insert(exit));
+    }
+}
+
+impl Process for FixedMember {
+    type Server = ();
+
+    fn enter(&self, phase: &Phase) {
+        trace::log(format_args!("{phase:?}"));
+        match phase {
+            Phase::Opening { repaired: Some(_) } => {
+                self.has_fetched.set(true);
+                count("checkpoint fetched at a start");
+            }
+            Phase::Fetching { damage } if !machine(self.id, |machine| machine.was_damaged) => {
+                self.exit(Exit::Unstarted(damage.clone()));
+            }
+            // An administrator restarts a member that waits for long.
+            Phase::Damaged { .. } => self.exit(Exit::Stopped),
+            Phase::Refused(Refusal::Corrupt(_)) if self.has_fetched.get() => self.exit(Exit::Stopped),
+            Phase::WaitingForSpace { reason, .. } | Phase::Refused(Refusal::Corrupt(reason)) => {
+                self.exit(Exit::Unstarted(reason.clone()));
+            }
+            Phase::Marking(Refusal::Diverged(reason)) => trace::fail("durability", reason),
+            _ => {}
         }
-        (result, _) => result.map_err(unstarted)?,
-    };
-    if id <= size {
-        raft.found((1..=size).map(|id| record(id, false)).collect()).await.map_err(unstarted)?;
     }
-    Ok(Server { id, raft, state, hub })
-}
 
-/// Replaces a damaged checkpoint with a peer's state, and retries until that succeeds.
-async fn refetch(id: Id, fetch: &CheckpointFetch, damage: &io::Error) -> Exit {
-    trace::log(format_args!("cannot load the checkpoint: {damage}"));
-    if !machine(id, |machine| machine.was_damaged) {
-        return unstarted(damage);
-    }
-    while let Err(error) = fetch.run().await {
-        trace::log(format_args!("cannot fetch a checkpoint: {error}"));
-        if machine(id, |machine| machine.is_stopping || machine.disk.may_have_failed) {
-            return Exit::Stopped;
+    async fn stop_requested(&self) {
+        while !machine(self.id, |machine| machine.is_stopping) {
+            sleep(POLL_INTERVAL).await;
         }
-        sleep(config().timing.election).await;
     }
-    Exit::Refetched
+
+    async fn identify(&self) -> Result<Result<Identity, Unidentified>, Error> {
+        let size = config().size;
+        Ok(Ok(Identity {
+            me: MemberId(copies::member_on(self.id)),
+            cluster: ClusterId(1),
+            epoch: Epoch::default(),
+            founders: (self.id <= size).then(|| (1..=size).map(|id| record(id, false)).collect()),
+        }))
+    }
+
+    async fn open(&self, identity: &Identity) -> Result<(Start, Hub), Error> {
+        let start = self.files.open(identity, Path::new(WAL_DIRECTORY), Path::new(SNAP_DIRECTORY))?;
+        let hub = Hub::new(start.applier.state().store().clone());
+        Ok((Start { on_applied: on_applied(self.id, hub.clone()), ..start }, hub))
+    }
+
+    /// The clients start at once, because Raft must be safe without the wait for the catch-up.
+    async fn go_live(&self, started: &Started) -> Result<(), Error> {
+        let server = Server::new(self.id, started);
+        spawn_local(accept(self.listener.take().expect("a process goes live once"), server.clone()));
+        spawn_clients(&server);
+        Ok(())
+    }
+
+    async fn serve(&self, (): &()) -> Infallible {
+        std::future::pending().await
+    }
+
+    async fn mark(&self, _: &Refusal) -> Result<(), Error> {
+        self.exit(Exit::Copied);
+        Ok(())
+    }
+
+    fn go_back(&self) {}
+
+    async fn report(&self, _: Option<&Refusal>) {}
 }
 
-/// Opens the WAL and starts its writer. The options have no observer of applied entries.
-pub(crate) fn options(id: Id, fs: Arc<dyn Fs>, wal: &Path, snap: &Path) -> Result<Start, Box<dyn Error>> {
-    let config = config();
-    let options = wal::Options {
-        segment_bytes: config.segment_bytes,
-        tail_bytes: config.cached_bytes,
-        waits_for_space: true,
-        ..Default::default()
-    };
-    let pushed = Arc::new(Notify::new());
-    let notify = Arc::clone(&pushed);
-    let (wal, recovered, batcher) =
-        Wal::open_without_thread(Arc::clone(&fs), wal, options, move || notify.notify_one())?;
-    spawn_local(pausable(id, write_wal(id, batcher, pushed)));
-    let seed = machine(id, |machine| machine.seed.clone())
-        .map(|fs| Seed(Checkpoints::existing_on(Arc::new(fs), snap)));
-    Ok(Start {
-        me: MemberId(copies::member_on(id)),
-        cluster: ClusterId(1),
-        epoch: Epoch::default(),
-        wal,
-        recovered,
-        checkpoints: Checkpoints::open_on(fs, snap, 2)?,
-        applier: Applier::new(),
-        timing: config.timing,
-        wall_clock: WallClock::by(|| UNIX_EPOCH + trace::now()),
-        snapshot_count: config.snapshot_count,
-        catchup_entries: config.catchup_entries,
-        pre_vote: true,
-        max_request_bytes: 1 << 20,
-        managed_membership: false,
-        feature_levels: feature_levels(id),
-        lineage: Default::default(),
-        resources: config.disk_bytes.map(|_| Resources::default()),
-        on_applied: Box::new(|_, _| {}),
-        peer_urls: network::peer_urls(network::current_ip(id)),
-        strict_peer_urls: config.is_strict,
-        scrub_bytes_per_second: config.scrub_bytes_per_second,
-        // A low rate cuts even a small store into parts, between which a fault can strike.
-        transfer: TransferOptions { bytes_per_second: 200 << 10, seed },
-        names: Names::by(|name| async move { network::resolve(&name) }),
-        tls: kvorum_tls::Connector::default(),
-        metrics: Metrics::new(false),
-    })
+/// The file system of one process, and the task that stands for its WAL thread.
+pub(crate) struct Files {
+    id: Id,
+    fs: Arc<dyn Fs>,
+    writer: RefCell<Option<JoinHandle<()>>>,
+}
+
+impl Files {
+    pub(crate) fn new(id: Id, fs: Arc<dyn Fs>) -> Self {
+        Self { id, fs, writer: RefCell::default() }
+    }
+
+    /// Opens the WAL and starts its writer. The options have no observer of applied entries.
+    pub(crate) fn open(&self, identity: &Identity, wal: &Path, snap: &Path) -> Result<Start, Error> {
+        if let Some(earlier) = self.writer.take() {
+            earlier.abort();
+        }
+        let id = self.id;
+        let fs = Arc::clone(&self.fs);
+        let config = config();
+        let options = wal::Options {
+            segment_bytes: config.segment_bytes,
+            tail_bytes: config.cached_bytes,
+            waits_for_space: true,
+            ..Default::default()
+        };
+        let pushed = Arc::new(Notify::new());
+        let notify = Arc::clone(&pushed);
+        let (wal, recovered, batcher) =
+            Wal::open_without_thread(Arc::clone(&fs), wal, options, move || notify.notify_one())?;
+        self.writer.replace(Some(spawn_local(pausable(id, write_wal(id, batcher, pushed)))));
+        let seed = machine(id, |machine| machine.seed.clone())
+            .map(|fs| Seed(Checkpoints::existing_on(Arc::new(fs), snap)));
+        Ok(Start {
+            me: identity.me,
+            cluster: identity.cluster,
+            epoch: identity.epoch.clone(),
+            wal,
+            recovered,
+            checkpoints: Checkpoints::open_on(fs, snap, 2).map_err(Error::Checkpoints)?,
+            applier: Applier::new(),
+            timing: config.timing,
+            wall_clock: WallClock::by(|| UNIX_EPOCH + trace::now()),
+            snapshot_count: config.snapshot_count,
+            catchup_entries: config.catchup_entries,
+            pre_vote: true,
+            max_request_bytes: 1 << 20,
+            managed_membership: false,
+            feature_levels: feature_levels(id),
+            lineage: Default::default(),
+            resources: config.disk_bytes.map(|_| Resources::default()),
+            on_applied: Box::new(|_, _| {}),
+            peer_urls: network::peer_urls(network::current_ip(id)),
+            strict_peer_urls: config.is_strict,
+            scrub_bytes_per_second: config.scrub_bytes_per_second,
+            // A low rate cuts even a small store into parts, between which a fault can strike.
+            transfer: TransferOptions { bytes_per_second: 200 << 10, seed },
+            names: Names::by(|name| async move { network::resolve(&name) }),
+            tls: kvorum_tls::Connector::default(),
+            metrics: Metrics::new(false),
+        })
+    }
 }
 
 fn feature_levels(id: Id) -> FeatureLevels {
@@ -182,33 +270,20 @@ fn on_applied(id: Id, hub: Hub) -> OnApplied {
     })
 }
 
-async fn serve(server: Server) -> Exit {
-    let (id, raft) = (server.id, &server.raft);
-    let serving = Serving { status: raft.subscribe(), state: server.state.clone() };
+fn spawn_clients(server: &Server) {
+    let id = server.id;
+    let serving = Serving { status: server.raft.subscribe(), state: server.state.clone() };
     machine(id, |machine| machine.serving = Some(serving));
     spawn_local(pausable(id, compact(server.state.clone())));
     spawn_local(pausable(id, count_reports(server.clone())));
     if copies::member_on(id) == id {
         spawn_local(pausable(id, admin::run(server.clone())));
         match world(|world| world.imports.is_some()) {
-            true => imports::spawn(&server),
-            false => clients::spawn(&server),
+            true => imports::spawn(server),
+            false => clients::spawn(server),
         }
     } else {
         spawn_local(pausable(id, clients::write_through_copy(server.clone())));
-    }
-    let stop = async {
-        while !machine(id, |machine| machine.is_stopping) {
-            sleep(POLL_INTERVAL).await;
-        }
-        raft.shutdown(raft.request_timeout()).await;
-    };
-    tokio::select! {
-        () = stop => Exit::Stopped,
-        () = raft.removed() => Exit::Removed,
-        _ = raft.copied() => Exit::Copied,
-        fault = raft.fault() => Exit::Failed(fault.to_string()),
-        reason = raft.diverged() => trace::fail("durability", reason),
     }
 }
 

@@ -130,8 +130,6 @@ pub(crate) enum Exit {
     Removed,
     /// It has found its twin.
     Copied,
-    /// It has replaced a damaged checkpoint, and starts over.
-    Refetched,
     /// It could not open its data.
     Unstarted(String),
     Failed(String),

@@ -55,6 +55,7 @@ const BOOTSTRAP_LAYERS: &[&str] = &[
     "steps",
     "offline",
     "bootstrapper",
+    "lifecycle",
     "compat",
 ];
 

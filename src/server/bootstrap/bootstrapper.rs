@@ -1,4 +1,4 @@
-//! Drives a member's start: chooses the action, runs its step, and stays up to report a refusal.
+//! Establishes a member's identity: chooses the action, and runs its step. It also stores and reports a refusal.
 
 use std::io;
 use std::sync::Arc;
@@ -25,6 +25,7 @@ use crate::peers::client::full_report;
 use crate::peers::routes;
 use crate::status::local_member::{LocalMember, ServerHooks};
 use crate::status::probes::StartingFacts;
+use crate::status::refusal::Refusal;
 use crate::steps::convert::{Conversion, Opened};
 use crate::steps::create::BootstrapOutcome;
 use crate::steps::recover::Backup;
@@ -34,13 +35,43 @@ use crate::steps::{convert, create, join, recover};
 /// A pre-recovery backup is deleted at the first start after this time.
 const BACKUP_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 
+/// Why a member has no identity to start Raft with.
+#[derive(Debug)]
+pub enum Unidentified {
+    Refused(Refusal),
+    /// The flags lead to no cluster. etcd exits in this case.
+    Rejected(ReasonCode, String),
+    Failed(Error),
+}
+
+impl From<Refusal> for Unidentified {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl From<StartError> for Unidentified {
+    fn from(error: StartError) -> Self {
+        match error {
+            StartError::Refused(code, reason) => Self::Rejected(code, reason),
+            error => Self::Failed(error.into()),
+        }
+    }
+}
+
+impl From<DiskError> for Unidentified {
+    fn from(error: DiskError) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
 /// Brings a member into its cluster, and reports the member's state before and after that.
 pub struct Bootstrapper {
     pub(crate) local: Arc<LocalMember>,
     conversion: Arc<Conversion>,
     flags: BootstrapFlags,
     /// The code of the last [`Error::Refused`] from [`Bootstrapper::identity`].
-    refusal_code: Mutex<Option<ReasonCode>>,
+    pub(crate) refusal_code: Mutex<Option<ReasonCode>>,
 }
 
 impl Bootstrapper {
@@ -75,55 +106,55 @@ impl Bootstrapper {
         convert::finish(&self.conversion, &self.flags, opened).await
     }
 
-    /// Creates, joins or resumes the cluster and returns the durable identity. Never returns if the data is unusable.
+    /// Creates, joins or resumes the cluster, and returns the durable identity.
     ///
     /// # Errors
-    /// [`Error::Refused`] if waiting cannot help, [`Error::Disk`] or [`Error::Recovery`] after an I/O error.
-    pub async fn identity(&self) -> Result<Identity, Error> {
-        let identity = self.establish_identity().await;
-        if let Err(StartError::Refused(code, _)) = &identity {
-            *self.refusal_code.lock() = Some(*code);
+    /// Fails only if waiting cannot help.
+    pub async fn identify(&self) -> Result<Identity, Unidentified> {
+        if self.is_held() {
+            return Err(Refusal::Held.into());
         }
-        identity.map_err(Error::from)
+        self.establish_identity().await
     }
 
-    async fn establish_identity(&self) -> Result<Identity, StartError> {
+    pub(crate) async fn establish_identity(&self) -> Result<Identity, Unidentified> {
         if self.local.directory.check_release().is_err() {
-            self.refuse_newer_data().await;
+            self.check_formats().await?;
         }
         let document = self.local.directory.document();
         let owner = self.local.directory.owner()?;
         let action = choose_action(document.as_ref(), owner.as_ref(), self.flags.state);
         // An ordinary restart changes no file before Raft has read the data, so it needs no scan of its own.
         if !matches!(action, StartAction::Start(_)) {
-            self.refuse_newer_data().await;
+            self.check_formats().await?;
         }
         let files = self.local.directory.raft_files();
         if document.is_none()
             && owner.is_none()
             && kvorum_storage::wal::exists(&*files.fs, &files.wal).unwrap_or(false)
         {
-            self.quarantine("the directory has a WAL, but identity.json and owner.json are missing").await;
+            let reason = "the directory has a WAL, but identity.json and owner.json are missing";
+            return Err(Refusal::Corrupt(reason.to_owned()).into());
         }
         match action {
             StartAction::Start(_) => {
                 if let Some(reason) =
                     document.and_then(|document| self.flags.find_wrong_owner(&document.name))
                 {
-                    self.stay_out_if_copied().await;
-                    self.stay_out(&reason).await;
+                    self.check_mark()?;
+                    return Err(Refusal::Corrupt(reason).into());
                 }
                 if !matches!(self.flags.source, Source::Listed(_)) {
                     tracing::warn!("discovery flags are ignored since the member has already started");
                 }
                 self.recover().await?;
-                self.stay_out_if_copied().await;
+                self.check_mark()?;
                 if let Some(reason) = self.local.directory.missing_wal() {
-                    self.quarantine(&reason).await;
+                    return Err(Refusal::Corrupt(reason).into());
                 }
-                self.remove_expired_backup().await;
+                self.remove_expired_backup().await?;
             }
-            StartAction::Quarantine(reason) => self.stay_out(&reason).await,
+            StartAction::Quarantine(reason) => return Err(Refusal::Corrupt(reason).into()),
             StartAction::Bootstrap
             | StartAction::Finish { .. }
             | StartAction::Join(_)
@@ -132,7 +163,7 @@ impl Bootstrapper {
             {
                 let reason = "--kvorum-recover is set, but no member has started on this data directory; \
                               check --data-dir or remove the flag";
-                self.refuse(ReasonCode::InvalidConfiguration, reason).await;
+                return Err(Refusal::Rejected(ReasonCode::InvalidConfiguration, reason.to_owned()).into());
             }
             StartAction::Restore { document, members } => self.start_restored(&document, &members).await?,
             StartAction::Bootstrap => {
@@ -167,7 +198,7 @@ impl Bootstrapper {
         self.local.set_report(ServerState::Starting, "the member is starting", Vec::new());
         let as_member = self.local.directory.document().and_then(|document| document.identity());
         as_member.ok_or_else(|| {
-            StartError::Refused(
+            Unidentified::Rejected(
                 ReasonCode::DataCorrupt,
                 "bootstrap finished without a member identity".to_owned(),
             )
@@ -175,9 +206,9 @@ impl Bootstrapper {
     }
 
     /// The first start after a snapshot restore. With `--force-new-cluster`, the member does not wait for its peers.
-    async fn start_restored(&self, document: &IdentityFile, members: &[Member]) -> Result<(), StartError> {
+    async fn start_restored(&self, document: &IdentityFile, members: &[Member]) -> Result<(), Unidentified> {
         if let Some(reason) = self.flags.find_wrong_owner(&document.name) {
-            self.stay_out(&reason).await;
+            return Err(Refusal::Corrupt(reason).into());
         }
         self.local.directory.create_imported_log()?;
         if self.flags.recover != Recover::Forced {
@@ -197,45 +228,56 @@ impl Bootstrapper {
     ///
     /// After a wrong token or a corrupt WAL the member stays up to report it. After an I/O error, such as a full
     /// volume, it exits, and the next start resumes the recovery.
-    async fn recover(&self) -> Result<(), StartError> {
+    async fn recover(&self) -> Result<(), Unidentified> {
         let (local, recover) = (self.local.clone(), self.flags.recover.clone());
         let run = move || recover::run(&local.host, &local.directory, &recover, Backup::IfSpaceAllows);
         match self.local.host.run_blocking(run).await.map_err(StartError::Recovery).flatten() {
-            Err(StartError::Refused(code, reason)) => self.refuse(code, &reason).await,
+            Err(StartError::Refused(code, reason)) => Err(Refusal::Rejected(code, reason).into()),
             Err(StartError::Recovery(error)) if error.kind() == io::ErrorKind::InvalidData => {
-                self.quarantine(&Error::Recovery(error).to_string()).await
+                Err(Refusal::Corrupt(Error::Recovery(error).to_string()).into())
             }
-            recovered => recovered,
+            recovered => Ok(recovered?),
         }
     }
 
-    async fn remove_expired_backup(&self) {
+    async fn remove_expired_backup(&self) -> Result<(), Refusal> {
         if !self.local.directory.backups().exist() {
-            return;
+            return Ok(());
         }
-        self.refuse_newer_data().await;
+        self.check_formats().await?;
         if let Err(error) = self.local.directory.backups().remove_older_than(BACKUP_RETENTION) {
             tracing::warn!(%error, "failed to remove the expired pre-recovery backup");
         }
+        Ok(())
     }
 
-    /// Never returns if a later release wrote the data. The member stays up, because a crash loop would hide
-    /// which release it needs.
-    async fn refuse_newer_data(&self) {
+    /// Fails if a later release wrote the data.
+    async fn check_formats(&self) -> Result<(), Refusal> {
         let local = self.local.clone();
-        let checked = self.local.host.run_blocking(move || local.directory.check_formats()).await;
-        if let Ok(Err(StartError::Refused(code, reason))) = checked {
-            self.report_refusal(code, &reason).await;
+        match self.local.host.run_blocking(move || local.directory.check_formats()).await {
+            Ok(Err(StartError::Refused(code, reason))) => Err(Refusal::Rejected(code, reason)),
+            _ => Ok(()),
         }
     }
 
-    /// Reads the position of the data directory for the report. Never returns if a later release wrote the data.
-    async fn inspect_data(&self) {
-        self.refuse_newer_data().await;
+    /// Fails if the directory is marked as a copy.
+    fn check_mark(&self) -> Result<(), Refusal> {
+        let Some(document) = self.local.directory.document() else { return Ok(()) };
+        match document.copy_reason().map(str::to_owned) {
+            None => Ok(()),
+            Some(reason) if document.has_diverged => Err(Refusal::Diverged(reason)),
+            Some(reason) => Err(Refusal::Copied(reason)),
+        }
+    }
+
+    /// Reads the position of the data directory for the report.
+    async fn inspect_data(&self) -> Result<(), Refusal> {
+        self.check_formats().await?;
         let local = self.local.clone();
         if let Err(error) = self.local.host.run_blocking(move || local.directory.inspect_data()).await {
             tracing::error!(%error, "failed to inspect the data directory");
         }
+        Ok(())
     }
 
     /// Returns whether `--kvorum-hold` is set.
@@ -243,49 +285,19 @@ impl Bootstrapper {
         self.flags.hold
     }
 
-    /// Keeps the member in state `hold`, or in `refused` if a later release wrote its data. Never returns.
-    pub async fn stay_held(&self) {
-        self.inspect_data().await;
-        let reason = "inspect-only mode; restart without --kvorum-hold to serve requests";
-        self.local.set_report(ServerState::Hold, reason, Vec::new());
-        tracing::warn!(state = ServerState::Hold.as_str(), reason, "member is in inspect-only mode");
-        std::future::pending::<()>().await;
-    }
-
-    /// Keeps the member in state `refused`, with the reason code of the error from [`Bootstrapper::identity`].
-    /// Never returns.
-    pub async fn stay_refused(&self, reason: &str) {
-        let code = self.refusal_code.lock().unwrap_or(ReasonCode::InvalidConfiguration);
-        self.refuse(code, reason).await
-    }
-
-    async fn refuse(&self, code: ReasonCode, reason: &str) -> ! {
-        self.inspect_data().await;
-        self.report_refusal(code, reason).await
-    }
-
-    async fn report_refusal(&self, code: ReasonCode, reason: &str) -> ! {
-        self.local.set_failed(ServerState::Refused, code, reason, Vec::new());
-        tracing::error!(state = ServerState::Refused.as_str(), reason_code = %code, reason, "member cannot start");
-        std::future::pending().await
-    }
-
-    /// Keeps the member in state `safe`, or in `refused` if a later release wrote its data. Never returns.
-    pub async fn stay_out(&self, reason: &str) {
-        self.quarantine(reason).await
-    }
-
-    async fn quarantine(&self, reason: &str) -> ! {
-        self.inspect_data().await;
-        self.local.set_failed(ServerState::Safe, ReasonCode::DataCorrupt, reason, Vec::new());
-        tracing::error!(
-            state = ServerState::Safe.as_str(),
-            reason_code = %ReasonCode::DataCorrupt,
-            reason,
-            "data directory is unusable. If the cluster has quorum, remove this member and add it again \
-             with an empty data directory. Otherwise run kvorumctl recover to see what can be salvaged"
-        );
-        std::future::pending().await
+    /// Shows the refusal in `/kvorum/state` and in the log. If a later release wrote the data, it shows that instead.
+    pub async fn report_refusal(&self, refusal: &Refusal) {
+        let too_new = self.inspect_data().await.err();
+        let refusal = too_new.as_ref().unwrap_or(refusal);
+        let state = refusal.state();
+        let reason = refusal.reason();
+        if let Some(code) = refusal.code() {
+            self.local.set_failed(state, code, reason, Vec::new());
+            tracing::error!(state = state.as_str(), reason_code = %code, reason, "{}", refusal.message());
+        } else {
+            self.local.set_report(state, reason, Vec::new());
+            tracing::warn!(state = state.as_str(), reason, "{}", refusal.message());
+        }
     }
 
     /// Returns the levels that Raft starts with, and the hook that raises `readableSince` in `identity.json`.
@@ -310,66 +322,21 @@ impl Bootstrapper {
         })
     }
 
-    /// Durably quarantines the data directory, so that no later start serves it.
+    /// Stores a refusal of the data, so that no later start runs Raft on it. A recovery makes a copied or diverged
+    /// directory an independent cluster, and removes its mark.
     ///
     /// # Errors
     /// [`Error::Disk`].
-    pub async fn withdraw(&self, reason: &str) -> Result<(), Error> {
-        let (local, reason) = (self.local.clone(), reason.to_owned());
-        let stored = self.local.host.run_blocking(move || local.directory.withdraw(reason)).await;
-        stored.map_err(Error::Recovery)?.map_err(Error::Disk)
-    }
-
-    /// Durably marks the data directory as a copy. From now on the member accepts no handshakes, and no later start
-    /// runs Raft in this epoch. A recovery makes the copy an independent cluster, and removes the mark.
-    ///
-    /// # Errors
-    /// [`Error::Disk`].
-    pub async fn mark_as_copy(&self, reason: &str) -> Result<(), Error> {
-        self.mark(reason, false).await
-    }
-
-    /// Like [`Self::mark_as_copy`], for a directory with committed writes that its cluster has lost.
-    pub async fn mark_as_diverged(&self, reason: &str) -> Result<(), Error> {
-        self.mark(reason, true).await
-    }
-
-    async fn mark(&self, reason: &str, has_diverged: bool) -> Result<(), Error> {
-        let (local, reason) = (self.local.clone(), reason.to_owned());
-        let stored =
-            self.local.host.run_blocking(move || local.directory.mark_as_copy(reason, has_diverged)).await;
-        stored.map_err(Error::Recovery)?.map_err(Error::Disk)
-    }
-
-    /// Keeps a marked member in state `safe`, with the reason code `DataCopied` or `DataDiverged`. Never returns.
-    pub async fn stay_copied(&self, reason: &str) {
-        self.inspect_data().await;
-        let (code, message) = match self
-            .local
-            .directory
-            .document()
-            .is_some_and(|document| document.has_diverged)
-        {
-            true => (
-                ReasonCode::DataDiverged,
-                "data directory holds writes that its cluster has lost. Stop the member, and save them with \
-                 kvorumctl snapshot save --data-dir before you replace it",
-            ),
-            false => (
-                ReasonCode::DataCopied,
-                "data directory is a copy and cannot rejoin its cluster. Delete it, or make it an independent cluster \
-                 with kvorumctl recover or --force-new-cluster",
-            ),
+    pub async fn mark(&self, refusal: &Refusal) -> Result<(), Error> {
+        let local = self.local.clone();
+        let refusal = refusal.clone();
+        let store = move || match refusal {
+            Refusal::Corrupt(reason) => local.directory.withdraw(reason),
+            Refusal::Copied(reason) => local.directory.mark_as_copy(reason, false),
+            Refusal::Diverged(reason) => local.directory.mark_as_copy(reason, true),
+            Refusal::Held | Refusal::Rejected(..) => Ok(()),
         };
-        self.local.set_failed(ServerState::Safe, code, reason, Vec::new());
-        tracing::error!(state = ServerState::Safe.as_str(), reason_code = %code, reason, "{message}");
-        std::future::pending().await
-    }
-
-    async fn stay_out_if_copied(&self) {
-        if let Some(reason) = self.local.directory.document().as_ref().and_then(IdentityFile::copy_reason) {
-            self.stay_copied(reason).await;
-        }
+        self.local.host.run_blocking(store).await.map_err(Error::Recovery)?.map_err(Error::Disk)
     }
 
     /// Leaves state `safe` for another attempt to start Raft, after the data has been repaired.

@@ -1,6 +1,7 @@
 //! Cluster bootstrap: turns a data directory and flags into a member's [`Identity`].
 //!
-//! `bootstrapper` drives a start. It gets an action from `decide`, finds the initial `members`, and runs one of the
+//! [`lifecycle`] runs a member from its start to its exit. Its first phase is `bootstrapper`.
+//! That gets an action from `decide`, finds the initial `members`, and runs one of the
 //! `steps`: create a cluster, join one, or start after a restore, a conversion from etcd or a recovery. Each module
 //! below imports only those above it, and `tests/tidy/imports.rs` checks that.
 //!
@@ -32,10 +33,11 @@ mod members;
 mod steps;
 mod offline;
 mod bootstrapper;
+pub mod lifecycle;
 #[cfg(test)]
 mod tests;
 
-pub use self::bootstrapper::Bootstrapper;
+pub use self::bootstrapper::{Bootstrapper, Unidentified};
 pub use self::compat::{FirstStart, Founding, Offline, Running, Standing};
 pub use self::directory::identity::Identity;
 pub use self::directory::ids;
@@ -45,6 +47,7 @@ pub use self::flags::{BootstrapFlags, ClusterState, Recover, Source, SrvSource};
 pub use self::members::discovery;
 pub use self::offline::directory::{OfflineDirectory, OfflineError};
 pub use self::status::local_member::ServerHooks;
+pub use self::status::refusal::Refusal;
 pub use self::status::report::MemberStatus;
 pub use self::{
     directory::seed::open_seed,

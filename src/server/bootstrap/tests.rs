@@ -1,4 +1,5 @@
 //! Members meet over real HTTP on loopback.
+#![expect(deprecated, reason = "these tests also cover the released wrappers")]
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -564,7 +565,7 @@ async fn a_copy_stays_out_with_intact_data_and_serves_no_peer() {
     program.run(program.identity().await.founders.unwrap());
     let (local, url) = (program.founding.local.clone(), &machine.first.advertise_peer[0]);
     assert!(ask_members(&local, url).await.is_ok());
-    program.founding.mark_as_copy("its twin runs").await.unwrap();
+    program.founding.mark(&crate::Refusal::Copied("its twin runs".into())).await.unwrap();
     assert_eq!(ask_members(&local, url).await.err().unwrap(), "its data directory is a copy");
     let hello = Handshake::new(&local.directory.document().unwrap(), MemberId(1), Purpose::Join);
     assert!(matches!(local.respond(&hello).unwrap(), HandshakeResponse::NotReady { .. }));
@@ -580,6 +581,6 @@ async fn a_copy_stays_out_with_intact_data_and_serves_no_peer() {
 
     // Corruption outranks the mark, because no recovery may clear it.
     program.founding.withdraw("its hash differs").await.unwrap();
-    program.founding.mark_as_copy("its twin runs").await.unwrap();
+    program.founding.mark(&crate::Refusal::Copied("its twin runs".into())).await.unwrap();
     assert_eq!(program.founding.local.directory.inspect_data().checksum, "its hash differs");
 }

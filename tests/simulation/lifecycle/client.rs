@@ -17,7 +17,7 @@ use super::process::node;
 use crate::clients::next_message;
 use crate::member::Server;
 use crate::trace::{self, count, fail};
-use crate::world::{config, millis, random, world};
+use crate::world::{Id, config, millis, random, world};
 
 const LEASE: LeaseId = LeaseId(1);
 const LEASE_ELECTION_TIMEOUTS: u32 = 12;
@@ -34,14 +34,15 @@ pub(super) struct Service {
     pub value_bytes: usize,
 }
 
+/// Records that the member keeps no client waiting.
+pub(super) fn disconnect(id: Id) {
+    node(id, |node| node.service.iter_mut().for_each(|service| service.waiting_since = None));
+}
+
 pub(super) async fn run(server: Server) {
     let update = |change: &dyn Fn(&mut Service)| node(server.id, |node| node.service.as_mut().map(change));
     if update(&|service| service.waiting_since = None).is_none() {
         return std::future::pending().await;
-    }
-    // The daemon holds clients back until the member has caught up, and while it has stalled.
-    while server.raft.read_index().await.is_err() {
-        sleep(millis(100)).await;
     }
     let mut stall = server.raft.stall();
     loop {

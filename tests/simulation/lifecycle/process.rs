@@ -1,9 +1,8 @@
-//! One member's process, in the order of `daemon/server/run.rs`: open the directory, serve the peer port, establish
-//! the identity, start Raft. It has one client, which writes a new key at a time.
+//! The machine under a member's [lifecycle], with a real data directory. Its client writes one new key at a time.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::error::Error;
+use std::convert::Infallible;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::rc::Rc;
@@ -16,20 +15,20 @@ use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
+use kvorum_bootstrap::lifecycle::{self, Ended, Error, Holds, Phase, Process, Started};
 use kvorum_bootstrap::{
-    self as bootstrap, BootstrapFlags, Bootstrapper, Host, Identity, MemberStatus, ServerHooks,
+    self as bootstrap, BootstrapFlags, Bootstrapper, Host, Identity, ServerHooks, Unidentified,
 };
-use kvorum_client::{MemberState, RepairState};
+use kvorum_client::MemberState;
 use kvorum_core::flags::HostUrl;
 use kvorum_core::membership::{Change, Refusal};
 use kvorum_core::types::{LeaseId, Revision};
-use kvorum_raft::{self as raft, CheckpointFetch, Condition, Handle, PREFACE, Start, StartError};
+use kvorum_raft::{self as raft, Condition, Handle, PREFACE, Start};
 use kvorum_state::apply::{Command, Outcome, State};
 use kvorum_state::mvcc::{KeyRange, PutOp, RangeOp};
 use kvorum_state::watch::Hub;
 use kvorum_storage::Layout;
 use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::sync::SetOnce;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 use turmoil::net::TcpListener;
@@ -37,7 +36,7 @@ use turmoil::net::TcpListener;
 use super::client::{self, Service};
 use super::ledger::{self, Incarnation};
 use super::volume::Tree;
-use crate::member::{self, SimulatedHost};
+use crate::member::{self, Files, SimulatedHost};
 use crate::network::{PORT, Stream};
 use crate::trace::{fail, log};
 use crate::world::{Exit, Id, machine, millis, random};
@@ -83,88 +82,121 @@ pub(super) async fn run(id: Id) -> turmoil::Result {
     std::future::pending().await
 }
 
-async fn serve(id: Id, listener: TcpListener) -> Result<(), Box<dyn Error>> {
-    let (flags, layout, disk) = node(id, |node| (node.flags.clone(), node.layout.clone(), node.incarnation));
+async fn serve(id: Id, listener: TcpListener) -> Result<Ended, Error> {
+    client::disconnect(id);
+    let flags = node(id, |node| node.flags.clone());
+    let layout = node(id, |node| node.layout.clone());
+    let options = lifecycle::Options {
+        client_urls: vec![format!("http://{}:2379", flags.name)],
+        holds: Holds { when_refused: true, when_removed: true },
+        ..member::lifecycle_options(id, flags.name.clone(), flags.initial_peer_urls())
+    };
     let volume = Tree(machine(id, |machine| machine.disk.mount()));
     let host = host(id, volume.clone());
     let data = host.open_directory(&layout.root, layout.wal_dir.as_deref())?;
-    let bootstrapper = Rc::new(Bootstrapper::on(host, flags.clone(), data.layout())?);
-    let started = Rc::new(SetOnce::new());
-    spawn_local(accept(id, listener, bootstrapper.peer_routes(), Rc::clone(&started)));
+    let bootstrapper = Rc::new(Bootstrapper::on(host, flags, data.layout())?);
+    let raft = Rc::default();
+    spawn_local(accept(id, listener, bootstrapper.peer_routes(), Rc::clone(&raft)));
     spawn_local(publish_state(id, Rc::clone(&bootstrapper)));
-    let identity = match bootstrapper.identity().await {
-        Err(bootstrap::Error::Refused(reason)) => {
-            bootstrapper.stay_refused(&reason).await;
-            return Ok(());
-        }
-        identity => identity?,
-    };
-    ledger::check_raft_may_start(id, &identity, disk);
-    log(format_args!("Raft starts as member {} of epoch {}", identity.me, identity.epoch));
-    let (epoch, options) =
-        (identity.epoch.clone(), member::options(id, Arc::new(volume), &layout.wal(), &layout.snap())?);
-    let state = options.applier.state();
-    let hub = Hub::new(state.store().clone());
-    let (watchers, may_diverge) = (hub.clone(), node(id, |node| node.may_diverge));
-    let options = Start {
-        me: identity.me,
-        cluster: identity.cluster,
-        epoch: epoch.clone(),
-        lineage: bootstrapper.lineage(),
-        feature_levels: bootstrapper.feature_levels(),
-        managed_membership: flags.managed,
-        on_applied: Box::new(move |revision, events| {
-            if !may_diverge {
-                ledger::check_applied(&epoch, events);
+    lifecycle::run(&NodeProcess { id, files: Files::new(id, Arc::new(volume)), bootstrapper, raft }, &options)
+        .await
+}
+
+struct NodeProcess {
+    id: Id,
+    files: Files,
+    bootstrapper: Rc<Bootstrapper>,
+    /// Receives the peers' connections.
+    raft: Rc<RefCell<Option<Handle>>>,
+}
+
+impl Process for NodeProcess {
+    type Server = Started;
+
+    fn enter(&self, phase: &Phase) {
+        log(format_args!("{phase:?}"));
+        match phase {
+            Phase::Marking(bootstrap::Refusal::Diverged(reason))
+                if !node(self.id, |node| node.may_diverge) =>
+            {
+                fail("one-cluster", reason)
             }
-            watchers.notify(revision, events);
-        }),
-        ..options
-    };
-    let urls = flags.members().iter().flat_map(|members| members.urls().map(ToString::to_string)).collect();
-    let fetch = CheckpointFetch::simulated(&options, urls, Arc::new(SimulatedHost(id)));
-    let raft = match (raft::start_simulated(options, Arc::new(SimulatedHost(id))).await, fetch) {
-        (Err(StartError::Checkpoint(error)), Some(fetch)) if error.kind() == io::ErrorKind::InvalidData => {
-            log(format_args!("fetching a checkpoint: {:?}", fetch.run().await));
-            return Err(error.into());
+            Phase::Withdrawing(bootstrap::Refusal::Copied(_)) => {
+                ledger::observe_copy_mark(self.id, &self.bootstrapper.report().position.epoch);
+            }
+            _ => {}
         }
-        (result, _) => result?,
-    };
-    if let Some(founders) = identity.founders.clone() {
-        raft.found(founders).await?;
     }
-    let server = Server { id, identity, raft: raft.clone(), state };
-    bootstrapper.running(server.hooks());
-    _ = started.set(raft.clone());
-    tokio::select! {
-        fault = raft.fault() => Err(fault.into()),
-        reason = raft.diverged() => {
-            if !node(id, |node| node.may_diverge) {
-                fail("one-cluster", reason);
-            }
-            raft.shutdown(millis(0)).await;
-            bootstrapper.mark_as_diverged(&reason).await?;
-            bootstrapper.stopped();
-            bootstrapper.stay_copied(&reason).await;
-            Ok(())
-        }
-        () = client::run(member::Server { id, raft: raft.clone(), state: server.state.clone(), hub }) => Ok(()),
-        () = raft.removed() => Ok(()),
-        () = server.run_client(flags.name) => Ok(()),
-        () = server.follow_orders(disk) => Ok(()),
-        reason = raft.copied() => {
-            bootstrapper.mark_as_copy(&reason).await?;
-            ledger::observe_copy_mark(id, &server.identity.epoch);
-            raft.shutdown(millis(0)).await;
-            bootstrapper.stopped();
-            bootstrapper.stay_copied(&reason).await;
-            Ok(())
+
+    /// The cases only cut the power.
+    async fn stop_requested(&self) {
+        std::future::pending().await
+    }
+
+    async fn identify(&self) -> Result<Result<Identity, Unidentified>, Error> {
+        Ok(self.bootstrapper.identify().await)
+    }
+
+    async fn open(&self, identity: &Identity) -> Result<(Start, Hub), Error> {
+        let id = self.id;
+        ledger::check_raft_may_start(id, identity, node(id, |node| node.incarnation));
+        let layout = node(id, |node| node.layout.clone());
+        let start = self.files.open(identity, &layout.wal(), &layout.snap())?;
+        let hub = Hub::new(start.applier.state().store().clone());
+        let watchers = hub.clone();
+        let epoch = identity.epoch.clone();
+        let may_diverge = node(id, |node| node.may_diverge);
+        let start = Start {
+            lineage: self.bootstrapper.lineage(),
+            feature_levels: self.bootstrapper.feature_levels(),
+            managed_membership: node(id, |node| node.flags.managed),
+            on_applied: Box::new(move |revision, events| {
+                if !may_diverge {
+                    ledger::check_applied(&epoch, events);
+                }
+                watchers.notify(revision, events);
+            }),
+            ..start
+        };
+        Ok((start, hub))
+    }
+
+    async fn go_live(&self, started: &Started) -> Result<Started, Error> {
+        self.bootstrapper
+            .running(ServerHooks::new(started.raft.clone(), started.state.clone(), |status| status));
+        self.raft.replace(Some(started.raft.clone()));
+        spawn_local(Server::new(self.id, started).follow_orders(node(self.id, |node| node.incarnation)));
+        Ok(started.clone())
+    }
+
+    async fn serve(&self, started: &Started) -> Infallible {
+        let table_client = client::run(member::Server::new(self.id, started));
+        tokio::join!(Server::new(self.id, started).run_client(), table_client).0
+    }
+
+    async fn mark(&self, refusal: &bootstrap::Refusal) -> Result<(), Error> {
+        Ok(self.bootstrapper.mark(refusal).await?)
+    }
+
+    fn refuse_clients(&self, _: &Started) {
+        client::disconnect(self.id);
+    }
+
+    fn go_back(&self) {
+        self.bootstrapper.stopped();
+        self.raft.take();
+    }
+
+    async fn report(&self, refusal: Option<&bootstrap::Refusal>) {
+        match refusal {
+            Some(refusal) => self.bootstrapper.report_refusal(refusal).await,
+            None => self.bootstrapper.resume_start(),
         }
     }
 }
 
 /// Passes Raft's connections to Raft, once it runs, and serves HTTP on the others.
-async fn accept(id: Id, listener: TcpListener, routes: Router, raft: Rc<SetOnce<Handle>>) {
+async fn accept(id: Id, listener: TcpListener, routes: Router, raft: Rc<RefCell<Option<Handle>>>) {
     while let Ok((tcp, from)) = listener.accept().await {
         let mut stream = BufReader::new(Stream::accept(id, tcp, from));
         let (service, raft) = (TowerToHyperService::new(routes.clone()), Rc::clone(&raft));
@@ -172,8 +204,8 @@ async fn accept(id: Id, listener: TcpListener, routes: Router, raft: Rc<SetOnce<
             if !stream.fill_buf().await.is_ok_and(|head| head.starts_with(PREFACE)) {
                 let mut server = hyper::server::conn::http1::Builder::new();
                 _ = server.auto_date_header(false).serve_connection(TokioIo::new(stream), service).await;
-            } else if let Some(raft) = raft.get() {
-                raft.serve_simulated_peer(Box::new(stream));
+            } else if let Some(raft) = raft.borrow().as_ref() {
+                raft.serve_simulated_peer_from(Box::new(stream), from);
             }
         });
     }
@@ -202,25 +234,12 @@ struct Server {
 }
 
 impl Server {
-    fn hooks(&self) -> ServerHooks {
-        let (raft, state) = (self.raft.clone(), self.state.clone());
-        ServerHooks {
-            standing: Box::new(move || MemberStatus {
-                position: raft.position(),
-                blocked: raft.move_advice(),
-                repair: Some(RepairState { damage: raft.repair_status().damage, ..RepairState::default() }),
-                ..MemberStatus::default()
-            }),
-            members: Box::new(move || state.members().to_vec()),
-        }
+    fn new(id: Id, started: &Started) -> Self {
+        let Started { identity, raft, state, .. } = started.clone();
+        Self { id, identity, raft, state }
     }
 
-    async fn run_client(&self, name: String) {
-        let (member, client_urls) = (self.identity.me, vec![format!("http://{name}:2379")]);
-        let publish = || Command::Publish { member, name: name.clone(), client_urls: client_urls.clone() };
-        while self.raft.propose(publish()).await.is_err() {
-            sleep(millis(100)).await;
-        }
+    async fn run_client(self) -> Infallible {
         loop {
             let must_verify = node(self.id, |node| node.must_verify);
             if self.write().await && must_verify && self.read_back().await {
@@ -271,7 +290,7 @@ impl Server {
     }
 
     /// Makes the membership changes that the case asks for.
-    async fn follow_orders(&self, disk: Incarnation) {
+    async fn follow_orders(self, disk: Incarnation) {
         loop {
             if self.raft.status().leader.is_some() {
                 ledger::observe_voter(&self.identity, disk);

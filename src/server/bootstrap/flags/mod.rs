@@ -92,6 +92,11 @@ pub enum ClusterState {
 }
 
 impl BootstrapFlags {
+    /// Returns the URLs in `--initial-cluster`.
+    pub fn initial_peer_urls(&self) -> Vec<String> {
+        self.members().iter().flat_map(|members| members.urls().map(ToString::to_string)).collect()
+    }
+
     /// Returns the scheme of the peer URLs.
     pub(crate) fn own_scheme(&self) -> Scheme {
         self.advertise_peer.first().map_or(Scheme::Http, HostUrl::scheme)

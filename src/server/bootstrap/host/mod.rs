@@ -18,6 +18,7 @@ use futures::future::BoxFuture;
 use kvorum_client::Names;
 use kvorum_core::flags::HostUrl;
 use kvorum_core::hints::PeerHints;
+use kvorum_raft as raft;
 use kvorum_storage::fs::Disk;
 use kvorum_storage::{DataDir, Layout, OpenError, ReadLock, Volume, read_json_on, write_json_durably_on};
 use kvorum_tls::Connector;
@@ -114,5 +115,19 @@ impl Host {
     /// Replaces a file atomically and durably.
     pub(crate) fn write_json(&self, path: &Path, contents: &impl Serialize) -> io::Result<()> {
         write_json_durably_on(&*self.volume, path, contents)
+    }
+}
+
+/// Starts Raft. A real member reads its data on another thread, so that probes get a response meanwhile.
+pub(crate) async fn start_raft(
+    start: raft::Start,
+    simulator: Option<Arc<dyn raft::Simulator>>,
+) -> Result<raft::Handle, raft::StartError> {
+    if let Some(simulator) = simulator {
+        return Box::pin(raft::start_simulated(start, simulator)).await;
+    }
+    match tokio::task::spawn_blocking(move || raft::start(start)).await {
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        started => started.map_err(|error| raft::StartError::Thread(error.into()))?,
     }
 }

@@ -3,4 +3,6 @@
 pub(crate) mod local_member;
 pub(crate) mod probes;
 pub(crate) mod progress;
+pub(crate) mod refusal;
 pub(crate) mod report;
+mod running;

@@ -1,17 +1,7 @@
-//! The server: everything wired together, started in order and stopped in the reverse order.
+//! The server: the flags, ports and background work around a member.
 //!
-//! ```text
-//! flags -> Config
-//!   ports open, clients get HTTP/1 only      so that probes and other members get an answer at once
-//!   DataDir                                  the folder is ours
-//!   bootstrap -> Identity                    who am I, in which cluster; may wait for the others
-//!   Wal, Checkpoints -> raft::start          what the disk holds is applied before anything is served
-//!   rpc::Services, health, metrics           status, health and metrics are live
-//!   publish                                  name and client URLs go into the member list
-//!   catch up                                 clients are served from here on
-//!   ... until a signal, removal, or a fault
-//!   drain clients, then stop Raft            so that requests in flight complete
-//! ```
+//! `run` opens the ports first, so that probes and other members get a response at once. It then runs the member's
+//! [lifecycle](kvorum_bootstrap::lifecycle).
 
 mod api_threads;
 mod authority;
@@ -37,7 +27,7 @@ mod publish;
 mod run;
 mod socket;
 mod source;
-mod startup;
+mod storage;
 mod steering;
 mod systemd;
 mod tls;
@@ -45,4 +35,5 @@ mod unread_body;
 
 pub use api_threads::api_runtime;
 pub(crate) use api_threads::fit_threads;
-pub use run::{Ended, Error, run};
+pub use kvorum_bootstrap::lifecycle::{Ended, Error};
+pub use run::run;

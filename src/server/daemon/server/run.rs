@@ -1,76 +1,26 @@
-//! The order in which a member starts and stops.
+//! Runs a member's [lifecycle] on the real machine.
 
-use std::io;
-use std::time::Duration;
+use std::convert::Infallible;
+use std::sync::OnceLock;
 
-use kvorum_bootstrap::{self as bootstrap, Bootstrapper};
+use kvorum_bootstrap::lifecycle::{self, Ended, Error, Holds, Phase, Process, Started};
+use kvorum_bootstrap::{self as bootstrap, Bootstrapper, Identity, Opened, Refusal, Unidentified};
 use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION};
 use kvorum_raft as raft;
-use kvorum_storage::{self as storage, wal};
+use kvorum_state::watch::Hub;
+use kvorum_storage::{Ballast, DataDir};
 use kvorum_telemetry::metrics::Metrics;
+use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::config::Config;
-use super::corruption::Withdrawal;
 use super::descriptors::Budget;
 use super::facts::count_leader_changes;
 use super::listeners::Ports;
-use super::member::{Member, Waited, ballasts};
-use super::startup::Startup;
+use super::member::Member;
+use super::storage;
 use super::tls::MemberTls;
-
-/// How a run ended without an error.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
-    /// It was asked to.
-    Stopped,
-    /// The member was removed from its cluster.
-    Removed,
-}
-
-/// Why a server cannot start or go on.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    #[error(transparent)]
-    Port(io::Error),
-    #[error("cannot load the TLS files: {0}")]
-    Tls(#[from] kvorum_tls::Error),
-    #[error(transparent)]
-    DataDir(#[from] storage::OpenError),
-    #[error(transparent)]
-    Log(#[from] wal::Error),
-    #[error("compaction thread: {0}")]
-    Thread(io::Error),
-    #[error("checkpoints: {0}")]
-    Checkpoints(io::Error),
-    #[error(transparent)]
-    Bootstrap(#[from] bootstrap::Error),
-    #[error(transparent)]
-    Raft(#[from] raft::StartError),
-    /// etcd's text.
-    #[error("{0}")]
-    Inconsistent(String),
-    #[error("cannot bootstrap the cluster: {0}")]
-    Founding(raft::Error),
-    #[error(transparent)]
-    Fault(#[from] raft::Fault),
-}
-
-impl Error {
-    /// Returns whether the data is corrupt or too new. Unlike an I/O error, a restart cannot fix that.
-    pub(super) fn is_unreadable_data(&self) -> bool {
-        match self {
-            Error::Log(error) => {
-                matches!(error, wal::Error::Corrupt { .. } | wal::Error::UnsupportedVersion(_))
-            }
-            Error::Raft(raft::StartError::Checkpoint(error) | raft::StartError::Log(error)) => {
-                error.kind() == io::ErrorKind::InvalidData
-                    || storage::UnsupportedVersion::find(error).is_some()
-            }
-            _ => false,
-        }
-    }
-}
+use crate::rpc::DrainControl;
 
 /// Runs a member until `stop`, its removal, or a fault.
 pub async fn run(config: Config, stop: CancellationToken) -> Result<Ended, Error> {
@@ -80,117 +30,119 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<Ended, Error
     metrics.set_features(&config.feature_gates);
     metrics.log_slow_calls(config.warning_unary_request);
     metrics.log_slow_applies(config.warning_apply);
-    ballasts(&config).iter().for_each(storage::Ballast::release_if_full);
+    storage::ballasts(&config).iter().for_each(Ballast::release_if_full);
     let opened = bootstrap::open_data_dir(&config.data_dir, config.wal_dir.as_deref(), &config.first_start)?;
     let tls = MemberTls::load(&config)?;
     let names = config.peer_resolver();
-    let founding = Bootstrapper::with_peer_tls(
+    let bootstrapper = Bootstrapper::with_peer_tls(
         config.first_start.clone(),
         opened.layout(),
         names,
         tls.connector.clone(),
     )?;
-    let ports = Ports::open(&config, budget, &tls, &founding, &metrics).map_err(Error::Port)?;
-    let data = tokio::select! {
-        biased;
-        data = founding.data_dir(opened) => data?,
-        () = stop.cancelled() => {
-            ports.close().await;
-            return Ok(Ended::Stopped);
-        }
+    let ports = Ports::open(&config, budget, &tls, &bootstrapper, &metrics).map_err(Error::Port)?;
+    let options = lifecycle::Options {
+        name: config.name.clone(),
+        client_urls: config.advertise_client.iter().map(ToString::to_string).collect(),
+        initial_peer_urls: config.first_start.initial_peer_urls(),
+        timing: raft::Timing { heartbeat: config.heartbeat, election: config.election },
+        holds: Holds { when_refused: config.hold_when_refused, when_removed: config.hold_when_removed },
+        simulator: None,
     };
-    let come = async {
-        if founding.is_held() {
-            founding.stay_held().await;
-        }
-        match founding.identity().await {
-            Err(bootstrap::Error::Refused(reason)) if config.hold_when_refused => {
-                founding.stay_refused(&reason).await;
-                Err(bootstrap::Error::Refused(reason))
-            }
-            identity => identity,
-        }
-    };
-    let identity = tokio::select! {
-        identity = come => identity?,
-        () = stop.cancelled() => {
-            ports.close().await;
-            return Ok(Ended::Stopped);
-        }
-    };
-    let start = || {
-        let (levels, lineage) = (founding.feature_levels(), founding.lineage());
-        Member::start(&config, &data, &identity, levels, lineage, tls.connector.clone(), &metrics)
-    };
-    let startup = Startup { founding: &founding, election: config.election, stop: &stop };
-    let Some(member) = Box::pin(startup.run(start)).await? else {
-        ports.close().await;
-        return Ok(Ended::Stopped);
-    };
-    if config.corruption.initial {
-        member.checker.initial().await.map_err(Error::Inconsistent)?;
+    let opened = Mutex::new(Some(opened));
+    let daemon = Daemon { config, stop, metrics, tls, bootstrapper, ports, opened, data: OnceLock::new() };
+    let ended = lifecycle::run(&daemon, &options).await;
+    daemon.ports.close().await;
+    ended
+}
+
+struct Daemon {
+    config: Config,
+    stop: CancellationToken,
+    metrics: Metrics,
+    tls: MemberTls,
+    bootstrapper: Bootstrapper,
+    ports: Ports,
+    /// The locked directory. It becomes `data` once any files of etcd have been converted.
+    opened: Mutex<Option<Opened>>,
+    data: OnceLock<DataDir>,
+}
+
+struct Server {
+    member: Member,
+    drain: Mutex<Option<DrainControl>>,
+}
+
+impl Process for Daemon {
+    type Server = Server;
+
+    fn enter(&self, phase: &Phase) {
+        tracing::debug!(?phase, "entering a phase");
     }
-    tokio::spawn(count_leader_changes(member.raft.clone(), metrics.clone()));
-    founding.running(member.standing(&config));
-    let drain = ports.go_live(&config, &identity, &member, &metrics);
-    let epoch = &identity.epoch;
-    tracing::info!(local_member_id = %identity.me, cluster_id = %identity.cluster, %epoch, "member started");
-    let ended = tokio::select! {
-        ended = member.wait(&config, &identity, &stop) => ended,
-        never = ports.steer_clients(&member, drain) => match never {},
-    };
-    match &ended {
-        Ok(Waited::Withdrawn(Withdrawal(reason))) => founding.withdraw(reason).await?,
-        Ok(Waited::Diverged(reason)) => {
-            member.raft.shutdown(Duration::ZERO).await;
-            founding.mark_as_diverged(reason).await?;
-        }
-        Ok(Waited::Copied(reason)) => {
-            member.raft.shutdown(Duration::ZERO).await;
-            founding.mark_as_copy(reason).await?;
-        }
-        _ => {}
+
+    async fn stop_requested(&self) {
+        self.stop.cancelled().await;
     }
-    member.close_streams();
-    if config.hold_when_removed && matches!(ended, Ok(Waited::Ended(Ended::Removed))) {
-        ports.refuse_grpc();
-        stop.cancelled().await;
-    }
-    let reason = match &ended {
-        Ok(Waited::Ended(Ended::Stopped)) => "shutdown requested".to_owned(),
-        Ok(Waited::Ended(Ended::Removed)) => "removed from the cluster".to_owned(),
-        Ok(Waited::Withdrawn(Withdrawal(reason)) | Waited::Diverged(reason) | Waited::Copied(reason)) => {
-            reason.clone()
+
+    async fn identify(&self) -> Result<Result<Identity, Unidentified>, Error> {
+        if let Some(opened) = self.opened.lock().await.take() {
+            let data = self.bootstrapper.data_dir(opened).await?;
+            self.data.get_or_init(|| data);
         }
-        Err(error) => error.to_string(),
-    };
-    tracing::info!(reason, "stopping");
-    match ended {
-        // Raft must outlive the requests in flight, because clients do not retry a failed write.
-        Ok(Waited::Ended(Ended::Stopped)) => tokio::select! {
-            () = ports.drain_clients(config.request_timeout()) => {}
-            () = member.wait_for_isolation(config.heartbeat) => {}
-            _ = member.raft.fault() => {}
-        },
-        _ => ports.refuse_grpc(),
+        Ok(self.bootstrapper.identify().await)
     }
-    member.raft.shutdown(config.request_timeout()).await;
-    if let Ok(Waited::Withdrawn(Withdrawal(reason)) | Waited::Diverged(reason) | Waited::Copied(reason)) =
-        &ended
-    {
-        founding.stopped();
-        ports.go_back();
-        let is_intact = matches!(ended, Ok(Waited::Copied(_) | Waited::Diverged(_)));
-        tokio::select! {
-            () = founding.stay_copied(reason), if is_intact => {}
-            () = founding.stay_out(reason), if !is_intact => {}
-            () = stop.cancelled() => {}
+
+    async fn open(&self, identity: &Identity) -> Result<(raft::Start, Hub), Error> {
+        let layout = self.data.get().expect("the member has an identity").layout();
+        storage::open(&self.config, layout, identity, &self.bootstrapper, &self.tls.connector, &self.metrics)
+            .await
+    }
+
+    async fn go_live(&self, started: &Started) -> Result<Server, Error> {
+        let Self { config, metrics, .. } = self;
+        let member = Member::new(config, started.clone(), self.tls.connector.clone(), metrics);
+        if config.corruption.initial {
+            member.checker.initial().await.map_err(Error::Inconsistent)?;
         }
+        tokio::spawn(count_leader_changes(member.raft.clone(), metrics.clone()));
+        self.bootstrapper.running(member.hooks(config));
+        let drain = self.ports.go_live(config, &started.identity, &member, metrics);
+        Ok(Server { member, drain: Mutex::new(Some(drain)) })
     }
-    ports.close().await;
-    match ended? {
-        Waited::Ended(ended) => Ok(ended),
-        Waited::Withdrawn(_) | Waited::Diverged(_) | Waited::Copied(_) => Ok(Ended::Stopped),
+
+    async fn serve(&self, Server { member, drain }: &Server) -> Infallible {
+        let drain = drain.lock().await.take().expect("a process serves once");
+        tokio::join!(member.serve(&self.config), self.ports.steer_clients(member, drain)).0
+    }
+
+    async fn find_corruption(&self, server: &Server) -> String {
+        server.member.guard(&self.config).await.0
+    }
+
+    async fn drain_clients(&self, server: &Server) {
+        server.member.close_streams();
+        self.ports.drain_clients(self.config.request_timeout()).await;
+    }
+
+    fn refuse_clients(&self, server: &Server) {
+        server.member.close_streams();
+        self.ports.refuse_grpc();
+    }
+
+    async fn mark(&self, refusal: &Refusal) -> Result<(), Error> {
+        Ok(self.bootstrapper.mark(refusal).await?)
+    }
+
+    fn go_back(&self) {
+        self.bootstrapper.stopped();
+        self.ports.go_back();
+    }
+
+    async fn report(&self, refusal: Option<&Refusal>) {
+        match refusal {
+            Some(refusal) => self.bootstrapper.report_refusal(refusal).await,
+            None => self.bootstrapper.resume_start(),
+        }
     }
 }
 

@@ -248,10 +248,11 @@ impl Wal {
         folder: &Path,
         options: Options,
         on_push: impl Fn() + Send + Sync + 'static,
-    ) -> io::Result<(Self, Recovered, Batcher)> {
+    ) -> Result<(Self, Recovered, Batcher), Error> {
         let (scan, recovered) = Self::scan(&*fs, folder, &options)?;
         let connect = |writer| Ok(Queue::new(writer, Some(Box::new(on_push))));
-        let (wal, batcher) = Self::start_with(fs, folder, options, scan, connect)?;
+        let (wal, batcher) = Self::start_with(fs, folder, options, scan, connect)
+            .map_err(|source| Error::Io { folder: folder.to_owned(), source })?;
         Ok((wal, recovered, batcher))
     }
 
