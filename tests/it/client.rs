@@ -20,6 +20,30 @@ pub(super) async fn enable_auth(client: &Client) -> User {
 }
 
 #[test]
+fn a_request_outlasts_user_changes_that_outdate_each_new_token() {
+    kvorum_test(Duration::from_secs(120), async |ctx| {
+        let key = ctx.dir().join("hmac");
+        std::fs::write(&key, [b'k'; 32]).unwrap();
+        let flags = vec![
+            format!("--auth-token=jwt,sign-method=HS256,priv-key={}", key.display()),
+            "--bcrypt-cost=4".to_owned(),
+        ];
+        let cluster =
+            Cluster::start_new(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() }).await;
+        let user = enable_auth(&cluster.client()).await;
+        let add_roles_and_write = async |name: &str| {
+            let client = cluster.client().as_user(user.clone());
+            for round in 0..10 {
+                client.call(&pb::AuthRoleAddRequest { name: format!("{name}{round}") }).await.unwrap();
+                client.call(&pb::PutRequest { key: "key".into(), ..Default::default() }).await.unwrap();
+            }
+        };
+        tokio::join!(add_roles_and_write("a"), add_roles_and_write("b"), add_roles_and_write("c"));
+        assert_eq!(cluster.client().as_user(user).status().await.unwrap().header.unwrap().revision, 31);
+    });
+}
+
+#[test]
 fn a_keep_alive_survives_a_frozen_member_and_a_revoked_token() {
     kvorum_test(Duration::from_secs(120), async |ctx| {
         let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;

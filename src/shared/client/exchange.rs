@@ -91,11 +91,17 @@ impl Client {
             let deadline = Instant::now().checked_add(self.timeouts.call);
             self.sign_in_once(deadline).await?;
             match self.ask(&call, deadline).await {
-                Err(error) if self.may_sign_in_again(&error) => {
-                    self.sign_in(deadline).await?;
-                    self.ask(&call, deadline).await
+                Err(error) if self.may_sign_in_again(&error) => {}
+                result => return result,
+            }
+            // Each change of a user or a role outdates every JWT, including one that was just issued.
+            loop {
+                self.sign_in(deadline).await?;
+                let result = self.ask(&call, deadline).await;
+                let is_outdated = result.as_ref().is_err_and(|error| error.kind() == ErrorKind::InvalidToken);
+                if !is_outdated || within(deadline, tokio::time::sleep(RETRY_AFTER)).await.is_none() {
+                    return result;
                 }
-                result => result,
             }
         })
     }
