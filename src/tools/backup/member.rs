@@ -36,9 +36,9 @@ pub(crate) struct Member {
     pub leaderships: Option<Leaderships>,
     times: Vec<kvorumpb::RevisionTimes>,
     pub role: Option<Role>,
-    /// The member's peer URLs, if it is not at its registered ones.
+    /// The member's peer URLs, if it may be a clone: it is the only voter, and not at its registered URLs. In a larger
+    /// cluster, the probe's read shows that the other voters have admitted it.
     pub away_at: Option<String>,
-    pub is_sole_voter: bool,
     pub origin: Origin,
     /// The members' hashes differ, and no majority shows which is right.
     has_diverged: bool,
@@ -77,8 +77,8 @@ impl Member {
         let origin = Origin::of(import, history.since_revision);
         let is_lowered = lower::is_marked(import);
         let role = import.and_then(|import| Label::parse(&import.source).role);
-        let away_at = state.as_ref().and_then(|state| state.away_at.clone());
-        let is_sole_voter = state.as_ref().is_some_and(|state| state.position.config.voters.len() == 1);
+        let sole_voter = state.as_ref().filter(|state| state.position.config.voters.len() == 1);
+        let away_at = sole_voter.and_then(|state| state.away_at.clone());
         let has_tables = state.as_ref().is_some_and(|state| state.feature_level >= Some(TIMELINE_LEVEL));
         let tables = if has_tables { Some(read_timeline(&client).await?) } else { None };
         let (leaderships, times) = (tables.as_ref().map(Leaderships::of), tables.unwrap_or_default().times);
@@ -94,7 +94,6 @@ impl Member {
             times,
             role,
             away_at,
-            is_sole_voter,
             origin,
             has_diverged,
         })

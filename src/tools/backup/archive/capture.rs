@@ -192,9 +192,9 @@ impl<'a> Capture<'a> {
         Ok(member)
     }
 
-    /// A sole voter at a new URL may be a clone, whose backups start another history. No quorum has admitted it.
+    /// A member that may be a clone starts another history.
     fn has_moved(&self, member: &Member) -> bool {
-        member.is_sole_voter && member.away_at.is_some() && member.away_at != self.away_at
+        member.away_at.is_some() && member.away_at != self.away_at
     }
 
     async fn check_continuity(&mut self, member: &Member) -> Result<(), Disconnect> {
