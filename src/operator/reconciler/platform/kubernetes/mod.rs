@@ -218,6 +218,7 @@ impl Platform for Kubernetes {
         found: &Found,
     ) -> Result<(), PlatformError> {
         let hints = self.sync_hints(found).await;
+        self.resync_missed_hints(observed, found).await;
         self.sync_slices(validated, observed, found).await.and(hints)
     }
 

@@ -2,14 +2,19 @@
 //!
 //! A kubelet can see its new Pod before the node authorizer lets it read the Pod's PVC. It then fails with "no relationship
 //! found between node and this object", and backs off until the Pod changes. So the operator changes an annotation.
+//!
+//! A kubelet can also miss a change of the address hints, and then writes their file only with the next sync of the Pod.
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::api::Patch;
+use kvorum_core::types::MemberId;
 use serde_json::json;
 
 use super::{Found, Kubernetes, failed};
+use crate::build::hints::has_hints_volume;
+use crate::observed::{Answer, Observed};
 use crate::platform::chain;
 use crate::pod_status::{self, node, scheduled_at};
 
@@ -19,6 +24,9 @@ const TRIED_AGAIN_AT: &str = "kvorum.dev/tried-again-at";
 /// Most Pods have a container this long after scheduling, whose time is in whole seconds. Each other Pod that starts on the
 /// node adds as much.
 const FIRST_DELAY: SignedDuration = SignedDuration::from_millis(1500);
+
+/// A kubelet syncs each Pod at least this often.
+const KUBELET_PERIOD: SignedDuration = SignedDuration::from_secs(90);
 
 /// The kubelet's longest backoff.
 const BACKOFF_MAX: SignedDuration = SignedDuration::from_secs(15);
@@ -36,33 +44,66 @@ impl Kubernetes {
         let nodes = self.server.scan(&self.namespace, starts_on);
         let beside = |pod: &Pod| nodes.iter().filter(|other| other.as_deref() == node(pod)).count();
         for pod in found.pods.values().filter(|pod| is_due(pod, found.now, beside(pod))) {
-            let patch =
-                json!({ "metadata": { "uid": pod.uid(), "annotations": { TRIED_AGAIN_AT: found.now } } });
-            let name = pod.name_any();
-            match self.server.patch::<Pod>(self.scope(), &name, &Patch::Merge(&patch)).await {
-                Ok(()) => {}
-                Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => {}
-                // The kubelet retries by itself after its backoff.
-                Err(error) => {
-                    let error = failed(format!("request kubelet resync of Pod {name}"), error);
-                    tracing::warn!(
-                        namespace = self.namespace,
-                        error = chain(&error),
-                        "Pod startup may be delayed"
-                    );
-                }
+            self.resync(pod, found.now).await;
+        }
+    }
+
+    /// Asks for a resync of each member that has no link to a new Pod, although that Pod's member is healthy.
+    pub(super) async fn resync_missed_hints(&self, observed: &Observed, found: &Found) {
+        let running = || {
+            found.pods.iter().filter_map(|(name, pod)| match observed.answers.get(name)? {
+                Answer::Told(status) => Some((status, pod)),
+                _ => None,
+            })
+        };
+        let is_new = |pod| pod_status::is_scheduled_within(pod, found.now, KUBELET_PERIOD);
+        let new = running().filter(|(status, pod)| status.healthy && is_new(pod));
+        let new: Vec<_> = new.map(|(status, _)| status.member).collect();
+        let links: Vec<_> = observed.measured.iter().map(|link| (link.from, link.to)).collect();
+        let unlinked = running().filter(|(status, _)| lacks_link(status.member, &new, &links));
+        let pods: Vec<_> = unlinked.map(|(_, pod)| pod).collect();
+        for pod in pods {
+            if has_hints_volume(pod)
+                && requested_at(pod).is_none_or(|at| found.now.duration_since(at) >= FIRST_DELAY)
+            {
+                self.resync(pod, found.now).await;
             }
         }
     }
+
+    async fn resync(&self, pod: &Pod, now: Timestamp) {
+        let patch = json!({ "metadata": { "uid": pod.uid(), "annotations": { TRIED_AGAIN_AT: now } } });
+        let name = pod.name_any();
+        match self.server.patch::<Pod>(self.scope(), &name, &Patch::Merge(&patch)).await {
+            Ok(()) => {}
+            Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => {}
+            // The kubelet retries by itself after its backoff.
+            Err(error) => {
+                let error = failed(format!("request kubelet resync of Pod {name}"), error);
+                tracing::warn!(
+                    namespace = self.namespace,
+                    error = chain(&error),
+                    "Pod startup may be delayed"
+                );
+            }
+        }
+    }
+}
+
+fn lacks_link(member: MemberId, peers: &[MemberId], links: &[(MemberId, MemberId)]) -> bool {
+    peers.iter().any(|peer| *peer != member && !links.contains(&(member, *peer)))
+}
+
+fn requested_at(pod: &Pod) -> Option<Timestamp> {
+    pod.annotations().get(TRIED_AGAIN_AT)?.parse().ok()
 }
 
 /// Returns whether to request a resync of a new Pod without a container. The delay doubles with each request. `beside`
 /// counts the Pods that are starting on its node.
 fn is_due(pod: &Pod, now: Timestamp, beside: usize) -> bool {
     let Some(scheduled_at) = scheduled_at(pod).filter(|_| awaits_container(pod, now)) else { return false };
-    let requested_at = pod.annotations().get(TRIED_AGAIN_AT).and_then(|at| at.parse::<Timestamp>().ok());
     let first_delay = FIRST_DELAY * i32::try_from(beside.max(1)).unwrap_or(i32::MAX);
-    let after = requested_at.map_or(first_delay, |at| at.duration_since(scheduled_at) * 2);
+    let after = requested_at(pod).map_or(first_delay, |at| at.duration_since(scheduled_at) * 2);
     now.duration_since(scheduled_at) >= after
 }
 
@@ -119,5 +160,13 @@ mod tests {
         let mut going = pod(None, None);
         going.metadata.deletion_timestamp = Some(Time(at(101)));
         assert!(!is_due(&going, at(103), 1));
+    }
+
+    #[test]
+    fn only_the_member_that_cannot_dial_a_new_one_needs_its_hints_again() {
+        let members @ [linked, unlinked, new] = [1, 2, 3].map(MemberId);
+        let links = [(linked, new), (new, linked), (new, unlinked)];
+        assert_eq!(members.map(|member| lacks_link(member, &[new], &links)), [false, true, false]);
+        assert!(!lacks_link(unlinked, &[], &links));
     }
 }
