@@ -7,6 +7,7 @@ use kvorum_core::transfer::TransferError;
 use kvorum_core::transfer::check::Verdict;
 use kvorum_proto::kvorumpb::{MemberFacts, StandbyStatus, StatusRequest};
 use kvorum_transfer::load::has_guards;
+use tokio::time::{Instant, sleep};
 
 use super::left_behind::{self, Compactor};
 use super::limits::{self, Limits};
@@ -19,6 +20,8 @@ use crate::state::SwitchState;
 use crate::{Migration, direct};
 
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Members serve before DNS has their addresses, and Kubernetes caches a missing or old record for 30 s.
+const DNS_TIMEOUT: Duration = Duration::from_secs(35);
 
 pub(crate) struct Survey {
     /// The clients will be forwarded, and there will be a way back.
@@ -51,6 +54,22 @@ pub(crate) struct Target {
 }
 
 impl Target {
+    /// Asks again while a missing voter may only be missing from a DNS cache.
+    async fn inspect_after_dns(target: &Client) -> Target {
+        let deadline = Instant::now() + DNS_TIMEOUT;
+        loop {
+            let found = Self::inspect(target).await;
+            let is_silent =
+                |endpoint: &&str| found.members.iter().all(|(responded, _)| responded != endpoint);
+            let has_silent_pod =
+                target.endpoints().filter(is_silent).any(|endpoint| endpoint.contains(".svc"));
+            if found.has_all_voters || !has_silent_pod || Instant::now() >= deadline {
+                return found;
+            }
+            sleep(Duration::from_secs(1)).await;
+        }
+    }
+
     pub(crate) async fn inspect(target: &Client) -> Target {
         let target = target.clone().patient(false).with_call_timeout(MEMBER_TIMEOUT);
         let responses = inspect_members(&target, no_lists()).await;
@@ -89,7 +108,8 @@ impl Migration {
     ) -> Result<Survey, TransferError> {
         let status = member.status().await.map_err(failure)?;
         crate::source::check_version(&status.version)?;
-        let (protection, target) = (Protection::of(member).await?, Target::inspect(&self.target).await);
+        let protection = Protection::of(member).await?;
+        let target = Target::inspect_after_dns(&self.target).await;
         let endpoints = self.source.clone().patient(false).with_call_timeout(MEMBER_TIMEOUT);
         let source = SourceMembers::read(&endpoints, member).await;
         let compactor = match left_behind::find_compactor(member).await? {
