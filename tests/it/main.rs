@@ -58,6 +58,7 @@ mod tour;
 mod traces;
 mod transfer;
 mod undo_apiserver;
+mod verdict;
 mod walk_through;
 mod watch;
 

@@ -16,6 +16,7 @@ use kvorum_core::clock::WallClock;
 use kvorum_core::membership::Member;
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, MemberId};
+use kvorum_core::verdict::Cause;
 use kvorum_raft::{
     FeatureLevels, Handle, Names, OnApplied, PeerStream, Resources, Simulator, Start, TransferOptions,
 };
@@ -292,7 +293,8 @@ async fn count_reports(Server { id, raft, .. }: Server) {
     let (mut repairs, mut had_stepped_aside) = (0, false);
     loop {
         sleep(POLL_INTERVAL).await;
-        let (status, has_stepped_aside) = (raft.repair_status(), raft.has_stepped_aside());
+        let status = raft.repair_status();
+        let has_stepped_aside = raft.verdict().get().has(Cause::VolumeFull);
         if !status.damage.is_empty()
             && !machine(id, |machine| machine.was_damaged || machine.disk.may_have_failed)
         {

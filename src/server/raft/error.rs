@@ -3,6 +3,7 @@
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::Refusal;
 use kvorum_core::space::Limit;
+use kvorum_core::verdict::{Cause, Verdict};
 use kvorum_state::apply::Rejection;
 
 /// The variants follow etcd's errors of the same names; `rpc::status` gives them their texts and codes.
@@ -103,4 +104,16 @@ pub enum StartError {
     Timing { heartbeat_ms: u64, election_ms: u64, reason: String },
     #[error("raft cannot be started: {0}")]
     Raft(String),
+}
+
+impl Error {
+    /// # Errors
+    /// Fails if a request to a member with this verdict would only time out.
+    pub fn check_progress(verdict: Verdict) -> Result<(), Self> {
+        match verdict.stall() {
+            None => Ok(()),
+            Some(_) if verdict.has(Cause::VolumeFull) => Err(Self::SteppedAside),
+            Some(_) => Err(Self::Stalled),
+        }
+    }
 }

@@ -8,6 +8,7 @@ use kvorum_core::membership::{Change, Member};
 use kvorum_core::recovery::Position;
 use kvorum_core::space::Usage;
 use kvorum_core::types::{LeaseId, MemberId, Revision};
+use kvorum_core::verdict::Cause;
 use kvorum_state::apply::{Checkpoint, Command, State};
 use kvorum_storage::wal::Wal;
 use tokio::sync::watch;
@@ -27,9 +28,9 @@ use crate::membership::message::Condition;
 use crate::monitor::Monitor;
 use crate::node::exit::ExitSignals;
 use crate::node::holds::Needed;
-use crate::node::stall::Stall;
 use crate::node::status::{Status, StatusCell};
 use crate::node::tasks::Tasks;
+use crate::node::verdict::VerdictCell;
 use crate::peer_server::PeerServer;
 use crate::pending::applied::AppliedIndex;
 use crate::pending::proposals::{Proposals, Proposed};
@@ -215,8 +216,7 @@ impl Handle {
 
     /// Returns whether this member follows a leader to which it cannot forward writes.
     pub fn is_forwarding_blocked(&self) -> bool {
-        let leader = self.parts.status.get().leader.and_then(|leader| self.parts.peers.get(leader));
-        leader.is_some_and(|leader| leader.forward.is_blocked())
+        self.verdict().get().has(Cause::ForwardingBlocked)
     }
 
     /// Returns the current term, at less cost than [`Handle::status`].
@@ -294,9 +294,9 @@ impl Handle {
         self.parts.repairs.record(Damaged::Checkpoint, damage.to_owned());
     }
 
-    /// Subscribes to whether this member has stalled.
-    pub fn stall(&self) -> watch::Receiver<Option<Stall>> {
-        self.parts.admission.stall.clone()
+    /// Returns this member's verdict, to which the server adds the causes that it detects.
+    pub fn verdict(&self) -> &VerdictCell {
+        &self.parts.admission.verdict
     }
 
     /// Fails while this member has stalled.
@@ -363,11 +363,6 @@ impl Handle {
             .iter()
             .map(|id| reports.get(id).map_or(Needed::UNKNOWN, |report| report.needed))
             .fold(own, Needed::and)
-    }
-
-    /// Returns whether this member's volume is full, and the other voters continue without it.
-    pub fn has_stepped_aside(&self) -> bool {
-        self.parts.admission.fitness.get().has_stepped_aside
     }
 
     /// Resolves when this member cannot continue, for example after a failed WAL sync. The process must then exit.

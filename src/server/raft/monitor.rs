@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_core::types::{LogIndex, MemberId, Term};
+use kvorum_core::verdict::Cause;
 use kvorum_state::apply::State;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -25,6 +26,7 @@ use crate::node::election_timer::{ElectionTimer, LeaderContact};
 use crate::node::exit::ExitSignals;
 use crate::node::running_time::RunningClock;
 use crate::node::status::{Role, Status, StatusCell};
+use crate::node::verdict::VerdictCell;
 use crate::pending::applied::AppliedIndex;
 use crate::pending::proposals::{Proposals, Timeouts};
 use crate::timing::Timing;
@@ -42,6 +44,7 @@ pub(crate) struct Monitor {
     pub timing: Timing,
     pub raft: Raft,
     pub status: StatusCell,
+    pub verdict: VerdictCell,
     pub state: State,
     pub applied: Arc<AppliedIndex>,
     pub proposals: Arc<Proposals>,
@@ -140,6 +143,11 @@ impl Monitor {
             is_leader && metrics.membership_config.membership().nodes().all(|(id, _)| *id == self.me);
         self.raft.runtime_config().tick(!is_alone);
         let status = self.status_from(metrics);
+        let leader = status.leader.and_then(|leader| self.peers.get(leader));
+        let is_blocked = leader.is_some_and(|leader| leader.forward.is_blocked());
+        self.verdict.update(|verdict| {
+            verdict.with(Cause::NoLeader, status.leader.is_none()).with(Cause::ForwardingBlocked, is_blocked)
+        });
         let previous = self.status.publish(status);
         if (previous.leader, previous.term) != (status.leader, status.term) {
             observed.elected_at = status.leader.map(|_| Instant::now());

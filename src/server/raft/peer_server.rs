@@ -204,7 +204,7 @@ impl ControlService {
             Request::Fitness => {
                 let own = self.fitness.get();
                 Reply::Fitness(PeerFitness {
-                    is_fit: own.is_fit(),
+                    is_fit: self.fitness.verdict.get().may_lead(),
                     lacks_space: own.lacks_space,
                     progress: Some(self.stall.progress()),
                     // A stuck member raises no alarm, but its quota and memory limit apply again once it recovers.

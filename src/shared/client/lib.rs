@@ -4,6 +4,7 @@
 //! received a request, the client retries it only if it is idempotent.
 
 mod calls;
+mod classify;
 mod credential;
 mod dial;
 mod drain;
@@ -34,6 +35,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 pub use calls::{Consistency, Membership, Role};
+#[doc(hidden)]
+pub use classify::Observation;
 pub use credential::Credential;
 #[doc(hidden)]
 pub use credential::{CredentialCheck, CredentialHashes, ServiceRole};

@@ -5,6 +5,7 @@ use kvorum_core::feature::{FeatureLevel, MemberLevels};
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::recovery::Position;
 use kvorum_core::types::{KVORUM_VERSION, MemberId};
+use kvorum_core::verdict::Verdict;
 use serde::{Deserialize, Serialize};
 
 use super::error::Error;
@@ -22,6 +23,9 @@ pub struct MemberState {
     /// The machine-readable form of `reason`. Kvorum 0.1 sends none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<ReasonCode>,
+    /// Whether the member may serve and lead, and why not. Absent before Kvorum 0.6.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verdict: Option<Verdict>,
     /// The cluster's feature level, as far as this member has applied the log. Absent unless the member runs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub feature_level: Option<FeatureLevel>,

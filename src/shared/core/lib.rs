@@ -16,3 +16,4 @@ pub mod recovery;
 pub mod space;
 pub mod tenant;
 pub mod transfer;
+pub mod verdict;

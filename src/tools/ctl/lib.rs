@@ -47,6 +47,8 @@ mod undo;
 pub mod waiting;
 mod watch;
 
+pub use self::status::summary::State as StatusState;
+
 use std::ffi::OsString;
 use std::io::Write;
 use std::os::unix::ffi::OsStringExt;

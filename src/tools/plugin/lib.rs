@@ -34,6 +34,8 @@ mod switch;
 mod tenants;
 mod top;
 
+pub use self::status::probe::Probe as StatusProbe;
+
 use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::path::Path;

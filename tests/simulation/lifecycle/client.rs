@@ -44,12 +44,12 @@ pub(super) async fn run(server: Server) {
     if update(&|service| service.waiting_since = None).is_none() {
         return std::future::pending().await;
     }
-    let mut stall = server.raft.stall();
+    let verdict = server.raft.verdict();
     loop {
-        if stall.borrow().is_some() {
+        if verdict.get().sends_clients_away() {
             count("member stalled");
             update(&|service| service.waiting_since = None);
-            _ = stall.wait_for(Option::is_none).await;
+            verdict.wait_for(|verdict| !verdict.sends_clients_away()).await;
         }
         update(&|service| _ = service.waiting_since.get_or_insert(trace::now()));
         if let Ok(Some(())) = timeout(config().timing.election, put_watch_and_renew(&server)).await {

@@ -7,6 +7,7 @@ use kvorum_core::feature::{FeatureLevel, MemberLevels};
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::recovery::{Epoch, Position};
 use kvorum_core::types::{ClusterId, LogIndex, MemberId};
+use kvorum_core::verdict::{Cause, Verdict};
 
 /// The result of querying a member.
 #[derive(Clone, Debug, PartialEq)]
@@ -122,6 +123,33 @@ pub struct VolumeHealth {
     pub last_repaired: String,
     /// Another program has filled the volume.
     pub stepped_aside: bool,
+    /// The member has stalled on its own disk, for no reason that ends by itself.
+    pub hung_disk: Option<Cause>,
+    /// Why the member cannot serve, and what to do, in its own words.
+    pub blocked: Option<String>,
+}
+
+impl VolumeHealth {
+    pub fn of(verdict: Verdict) -> Self {
+        Self {
+            stepped_aside: verdict.has(Cause::VolumeFull),
+            hung_disk: verdict.hung_disk(),
+            ..Self::default()
+        }
+    }
+}
+
+impl Told {
+    /// Returns whether a running member with this verdict counts as healthy.
+    pub fn is_healthy(verdict: Verdict, is_learner: bool, is_leader: bool) -> bool {
+        // A learner is there to catch up. A leader with a full volume leads only because no other voter can.
+        let excused: &[Cause] = match is_learner {
+            true => &[Cause::CatchingUp, Cause::ReplicationStalled],
+            false if is_leader => &[Cause::VolumeFull],
+            false => &[],
+        };
+        excused.iter().fold(verdict, |verdict, cause| verdict.with(*cause, false)).may_serve()
+    }
 }
 
 /// The cluster's member list.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kvorum_core::types::MemberId;
+use kvorum_core::verdict::Cause;
 
 use crate::names::MemberName;
 use crate::observed::{Disk, Listed, Observed, Process, ProcessState, Told, VolumeHealth};
@@ -169,6 +170,11 @@ impl<'a> Seat<'a> {
     /// Returns whether it is repairing its files. It may serve meanwhile.
     pub(crate) fn is_damaged(&self) -> bool {
         self.volume_health.is_some_and(|health| health.damage.is_some())
+    }
+
+    /// Returns how it has stalled, if its disk hangs.
+    pub(crate) fn hung_disk(&self) -> Option<Cause> {
+        self.volume_health?.hung_disk
     }
 
     /// Returns whether it is repairing its files or has stepped aside.

@@ -194,8 +194,13 @@ fn were_together(observed: &Observed, since: Timestamp) -> bool {
     alone || longest + MEASURED_WITHIN >= missed.min(REMEMBERED)
 }
 
+/// A member whose disk hangs takes no entries, even if it still responds to pings.
 fn is_linked(roster: &Roster<'_>, seat: &Seat<'_>) -> Option<bool> {
-    roster.observed.links.as_ref().map(|links| links.up.contains(&seat.listed.id))
+    roster
+        .observed
+        .links
+        .as_ref()
+        .map(|links| links.up.contains(&seat.listed.id) && seat.hung_disk().is_none())
 }
 
 /// There is no room for it. There would be none for another in its place either.

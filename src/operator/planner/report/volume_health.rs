@@ -35,7 +35,11 @@ pub(super) fn explain(observed: &Observed, degraded: Verdict) -> Verdict {
             reason = ConditionReason::MemberCorrupt;
             causes.push(describe_damage(name, damage));
         }
-        causes.extend(health.stepped_aside.then(|| describe_full_volume(name)));
+        if health.stepped_aside {
+            causes.push(describe_full_volume(name));
+        } else if let Some(blocked) = health.blocked.as_ref().filter(|_| health.damage.is_none()) {
+            causes.push(format!("{name} cannot serve: {blocked}"));
+        }
     }
     causes.extend(observed.answers.keys().filter_map(|name| {
         if let Some(detail) = observed.diverged_volume(name) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
-use kvorum_client::{Client, Consistency, Error, ErrorKind, MemberState, ServerState};
+use kvorum_client::{Client, Consistency, Error, ErrorKind, MemberState, Observation, ServerState};
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::types::{ClusterId, LogIndex, MemberId, Release};
 use tokio::time::timeout;
@@ -81,9 +81,15 @@ impl Probe {
         let quota_alarms = state.quota_alarms.iter().filter_map(|id| id.parse().ok()).collect();
         self.space.insert(name.clone(), MemberSpace { limits: state.limits.clone(), quota_alarms });
         let id = status.member;
-        // A follower that has stepped aside may still serve reads, but it acknowledges no write.
-        if state.stepped_aside && status.leader != Some(id) {
-            (status.healthy, status.list) = (false, None);
+        let observation = Observation {
+            state: Some(state),
+            metrics: None,
+            has_leader: Some(status.leader.is_some()),
+            has_read: (!status.learner).then_some(status.healthy),
+        };
+        if !Told::is_healthy(observation.classify(), status.learner, status.leader == Some(id)) {
+            status.healthy = false;
+            status.list = None;
         }
         if status.leader == Some(id) && self.links.is_none() {
             self.links = Some(state::links(&state.links));

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use kvorum_client::{Link, MemberState, Membership, ServerState};
+use kvorum_client::{Link, MemberState, Membership, Observation, ServerState};
 use kvorum_core::feature::FeatureLevel;
-use kvorum_core::reason::ReasonCode;
 use kvorum_core::types::MemberId;
+use kvorum_core::verdict::{Cause, Verdict};
 
 use crate::observed::{
     Agreement, Answer, Compared, DiskFault, Links, Listed, Measured, MemberList, Stand, Unborn, VolumeHealth,
@@ -46,15 +46,21 @@ pub(super) fn compared(check: &kvorum_client::Compared) -> Option<Compared> {
     Some(Compared { agreement, detail: check.detail.clone() })
 }
 
+fn classify(state: &MemberState) -> Verdict {
+    Observation { state: Some(state), ..Observation::default() }.classify()
+}
+
 /// Returns `None` unless the member runs, because it knows nothing about its volume before that.
 pub(super) fn volume_health(state: &MemberState) -> Option<VolumeHealth> {
+    let verdict = classify(state);
     let repair = state.repair.clone().unwrap_or_default();
     matches!(state.state, ServerState::Voter | ServerState::Learner).then(|| VolumeHealth {
         damage: Some(repair.damage).filter(|damage| !damage.is_empty()),
         stalled_for: Duration::from_secs(repair.stalled_seconds),
         repairs: repair.repairs,
         last_repaired: repair.last_repaired,
-        stepped_aside: state.stepped_aside,
+        blocked: state.blocked.clone(),
+        ..VolumeHealth::of(verdict)
     })
 }
 
@@ -64,10 +70,11 @@ pub(super) fn not_serving(member: MemberState) -> Option<Answer> {
     if !member.needs_release.is_empty() {
         return Some(Answer::TooOld { needs: member.needs_release });
     }
-    if member.reason_code == Some(ReasonCode::DataCopied) {
+    let verdict = classify(&member);
+    if verdict.has(Cause::DataCopied) {
         return Some(Answer::Unfit { fault: DiskFault::Copied, detail: member.reason, position: None });
     }
-    if member.reason_code == Some(ReasonCode::DataDiverged) {
+    if verdict.has(Cause::DataDiverged) {
         return Some(Answer::Unfit { fault: DiskFault::Diverged, detail: member.reason, position: None });
     }
     if let Some(stand) = progress(&member) {
@@ -87,16 +94,10 @@ pub(super) fn not_serving(member: MemberState) -> Option<Answer> {
         ServerState::Refused if position.is_whole() => {
             Some(Answer::Held { position, refused: Some(member.reason) })
         }
+        // Newer data must never be grounds for replacing the member.
+        _ if verdict.has(Cause::DataTooNew) => None,
         ServerState::Refused | ServerState::Safe => {
-            let fault = match member.reason_code {
-                Some(ReasonCode::DataCorrupt) => DiskFault::Corrupt,
-                Some(ReasonCode::DataLost) => DiskFault::Lost,
-                // Newer data must never be grounds for replacing the member.
-                Some(ReasonCode::DataTooNew) => return None,
-                // A member learns from its peers that its data is lost, but detects corruption itself.
-                _ if member.waiting_for.is_empty() => DiskFault::Corrupt,
-                _ => DiskFault::Lost,
-            };
+            let fault = if verdict.has(Cause::DataLost) { DiskFault::Lost } else { DiskFault::Corrupt };
             let because = member.waiting_for.into_iter().next().map(|peer| format!(": {}", peer.because));
             let detail = format!("{}{}", member.reason, because.unwrap_or_default());
             // A missing log reads as an empty and intact one, so the position must carry the fault.
@@ -141,6 +142,7 @@ pub(super) fn member_list(Membership { list, seen }: Membership) -> MemberList {
 mod tests {
     use super::*;
     use kvorum_client::Waiting;
+    use kvorum_core::reason::ReasonCode;
     use kvorum_core::recovery::{CHECKSUM_OK, Position};
 
     fn member_state(state: ServerState, stage: &str, checksum: &str) -> MemberState {

@@ -18,7 +18,7 @@ pub(super) async fn catch_up(member: &Started, options: &Options) {
     while let Err(error) = member.raft.read_index().await {
         tracing::warn!(%error, "not serving clients until this member has caught up with a leader");
         sleep(options.timing.heartbeat).await;
-        let _ = member.raft.stall().wait_for(Option::is_none).await;
+        member.raft.verdict().wait_for(|verdict| verdict.stall().is_none()).await;
     }
 }
 

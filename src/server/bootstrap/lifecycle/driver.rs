@@ -3,6 +3,7 @@
 use std::io;
 use std::time::Duration;
 
+use kvorum_core::verdict::Cause;
 use kvorum_raft::{self as raft, CheckpointFetch, Handle};
 use tokio::time::{Instant, sleep};
 
@@ -49,6 +50,12 @@ struct Driver<'a, P: Process> {
 impl<P: Process> Driver<'_, P> {
     async fn run(&mut self, phase: &Phase) -> Event {
         let process = self.process;
+        if let Some((member, _)) = &self.running {
+            match phase.cause() {
+                Some(cause) => member.raft.verdict().set(cause, true),
+                None => member.raft.verdict().set(Cause::CatchingUp, false),
+            }
+        }
         match phase {
             Phase::Identifying => unless_stopped(process, self.identify()).await,
             Phase::Opening { repaired } => self.open(repaired.as_deref()).await,
@@ -132,6 +139,7 @@ impl<P: Process> Driver<'_, P> {
         if let Some(damage) = repaired {
             raft.record_fetched_checkpoint(damage);
         }
+        raft.verdict().set(Cause::CatchingUp, true);
         let member = Started { identity, raft, state, hub };
         let server = self.process.go_live(&member).await?;
         let Identity { me, cluster, epoch, .. } = &member.identity;

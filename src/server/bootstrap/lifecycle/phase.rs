@@ -1,6 +1,7 @@
 //! The phases of a member's process, and the transitions between them. Does no I/O.
 
 use kvorum_core::reason::ReasonCode;
+use kvorum_core::verdict::Cause;
 
 use super::exit::{Ended, Error};
 use crate::status::refusal::Refusal;
@@ -67,6 +68,16 @@ pub struct Holds {
 }
 
 impl Phase {
+    /// Returns what this phase adds to the verdict, once Raft has started.
+    pub(super) fn cause(&self) -> Option<Cause> {
+        match self {
+            Phase::CatchingUp => Some(Cause::CatchingUp),
+            Phase::Serving => None,
+            Phase::Removed => Some(Cause::Removed),
+            _ => Some(Cause::Stopping),
+        }
+    }
+
     /// Returns the next phase. An event that cannot occur in this phase changes nothing.
     pub(super) fn next(self, event: Event, holds: Holds) -> Phase {
         match (self, event) {

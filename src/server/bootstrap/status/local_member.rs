@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kvorum_client::{MemberState, ServerState, Waiting};
+use kvorum_client::{MemberState, Observation, ServerState, Waiting};
 use kvorum_core::membership::Member;
 use kvorum_core::reason::ReasonCode;
 use kvorum_storage::Layout;
@@ -175,7 +175,11 @@ impl LocalMember {
                 let position = self.directory.with_identity(last.position.clone());
                 let needs_release =
                     self.directory.needed_release().map(|release| release.to_string()).unwrap_or_default();
-                MemberState { position, needs_release, ..last }
+                let report = MemberState { position, needs_release, ..last };
+                let verdict =
+                    Observation { state: Some(&report), has_leader: Some(false), ..Observation::default() }
+                        .classify();
+                MemberState { verdict: Some(verdict), ..report }
             }
         };
         self.with_levels(report)

@@ -48,6 +48,7 @@ impl Facts for StartingFacts {
     fn refresh(&self, metrics: &Metrics) {
         let report = self.local.own_report();
         metrics.set_state(report.state.as_str());
+        metrics.set_verdict(report.verdict.unwrap_or_default());
         let waiting = i64::try_from(report.waiting_for.len()).unwrap_or(i64::MAX);
         metrics.own.bootstrap_waiting_for.set(waiting);
     }

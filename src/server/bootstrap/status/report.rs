@@ -9,6 +9,7 @@ use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::Member;
 use kvorum_core::recovery::Position;
 use kvorum_core::types::MemberId;
+use kvorum_core::verdict::{Cause, Verdict};
 
 /// The running server's current status.
 #[derive(Clone, Debug, Default)]
@@ -27,7 +28,7 @@ pub struct MemberStatus {
     pub standby: Option<StandbyState>,
     pub history: Option<HistoryState>,
     pub repair: Option<RepairState>,
-    pub stepped_aside: bool,
+    pub verdict: Verdict,
     pub blocked: Option<String>,
     pub limits: Vec<kvorum_core::space::Usage>,
     pub quota_alarms: Vec<MemberId>,
@@ -66,7 +67,8 @@ pub(crate) fn running(
         standby: standing.standby.clone(),
         history: standing.history.clone(),
         repair: standing.repair.clone(),
-        stepped_aside: standing.stepped_aside,
+        verdict: Some(standing.verdict.with(Cause::Removed, standing.is_removed)),
+        stepped_aside: standing.verdict.has(Cause::VolumeFull),
         blocked: standing.blocked.clone(),
         limits: standing.limits.clone(),
         away_at: standing.away_at.clone(),
@@ -92,7 +94,10 @@ fn absent(member: &Member, reply: &Result<MemberState, String>) -> Option<Waitin
     let because = match reply {
         Err(error) => format!("no response: {error}"),
         Ok(report) => match report.state {
-            ServerState::Voter | ServerState::Learner => return None,
+            ServerState::Voter | ServerState::Learner => report
+                .verdict
+                .filter(|verdict| verdict.has(Cause::NotAdmitted))
+                .map(|_| Cause::NotAdmitted.to_string())?,
             state if report.reason.is_empty() => format!("in state {}", state.as_str()),
             state => format!("in state {}: {}", state.as_str(), report.reason),
         },

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use kvorum_client::{HistoryState, Link, Measured, RepairState, StandbyPhase, StandbyState};
+use kvorum_core::verdict::Cause;
 use kvorum_raft::{self as raft, Handle};
 use kvorum_state::apply::State;
 use kvorum_state::standby::{ClientAccess, Phase};
@@ -27,6 +28,7 @@ impl ServerHooks {
 }
 
 fn status(raft: &Handle, state: &State) -> MemberStatus {
+    let verdict = raft.verdict().get();
     MemberStatus {
         is_learner: raft.status().role == raft::Role::Learner,
         // A member may learn of its removal from a peer, and never apply the entry.
@@ -41,12 +43,12 @@ fn status(raft: &Handle, state: &State) -> MemberStatus {
             since_revision: history.since_revision.0,
         }),
         repair: repair_state(raft.repair_status()),
-        stepped_aside: raft.has_stepped_aside(),
+        verdict,
         away_at: raft.away_at(),
         limits: raft.limits(),
         quota_alarms: state.quota_alarms(),
         blocked: raft.move_advice().or_else(|| {
-            let stall = raft.stall().borrow().filter(|stall| *stall != raft::Stall::Replication)?;
+            let stall = verdict.stall().filter(|stall| *stall != Cause::ReplicationStalled)?;
             Some(format!("the member has stalled: {stall}"))
         }),
         ..MemberStatus::default()

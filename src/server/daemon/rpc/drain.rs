@@ -9,7 +9,7 @@ use std::time::Duration;
 use kvorum_core::membership::Refusal;
 use kvorum_core::types::MemberId;
 use kvorum_proto::kvorumpb as pb;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::TaskTracker;
 use tonic::Status;
@@ -34,8 +34,6 @@ pub(crate) struct DrainCommand {
 /// The listeners' side of the service.
 pub(crate) struct DrainControl {
     pub(crate) commands: mpsc::Receiver<DrainCommand>,
-    /// While this is true, the gate ends the calls that would keep a connection open, such as watches.
-    pub(crate) is_drained: watch::Sender<bool>,
 }
 
 pub(super) struct Drain {

@@ -267,7 +267,8 @@ pub(super) fn register_health_list(routes: &mut Routes, dispatcher: &Dispatcher)
     let (dispatcher, bytes_max) = (dispatcher.clone(), routes.message_bytes_max);
     let list = tower::service_fn(move |request| {
         let dispatcher = dispatcher.clone();
-        async move { dispatcher.unary(Kind::Read, request, Health::list).await }.boxed()
+        let health = Arc::new(Health { verdict: dispatcher.admission.gate.verdict().clone() });
+        async move { dispatcher.unary(Kind::Read, request, |call| health.list(call)).await }.boxed()
     });
     let server = tower::service_fn(move |request| {
         let codec = ProstCodec::<health::HealthListResponse, health::HealthListRequest>::default();

@@ -57,6 +57,7 @@ use axum::routing::{any, post};
 use http::{Request, Response};
 use kvorum_core::clock::Clock;
 use kvorum_core::types::{ClusterId, MemberId};
+use kvorum_core::verdict::Cause;
 use kvorum_proto::kvorumpb::MemberFacts;
 use kvorum_raft::{Handle, ImportQueue};
 use kvorum_state::apply::State;
@@ -66,6 +67,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
 pub use self::access::{Access, AuthOptions};
+pub use self::admission::effects::{readiness_failure, serving_status};
 use self::admission::gate::{self, Gate};
 use self::admission::{Admission, StandbyGate};
 use self::auth::Auth;
@@ -188,6 +190,14 @@ impl Services {
 
     /// Like [`Services::routes`], but keeps gRPC and the gateway apart.
     pub fn routers(self) -> Routers {
+        // The caller runs no lifecycle, so its token decides when the member has caught up.
+        let verdict = self.handle.verdict().clone();
+        let published = self.published.clone();
+        verdict.set(Cause::CatchingUp, !published.is_cancelled());
+        tokio::spawn(async move {
+            published.cancelled().await;
+            verdict.set(Cause::CatchingUp, false);
+        });
         self.routers_with(MigrationSettings::default(), None)
     }
 
@@ -245,7 +255,6 @@ impl Services {
             self.is_founder,
             self.handle.clone(),
             self.state.clone(),
-            self.published.clone(),
             self.draining.clone(),
             self.metrics.server.client_requests.clone(),
         ));
@@ -342,7 +351,7 @@ impl Services {
         cluster.clone().register(routes, dispatcher);
         let (sender, commands) = mpsc::channel(1);
         Arc::new(Drain { cluster, commands: sender }).register(routes, dispatcher);
-        DrainControl { commands, is_drained: dispatcher.admission.gate.is_drained.clone() }
+        DrainControl { commands }
     }
 
     fn register_admin_services(
@@ -382,7 +391,7 @@ impl Services {
             .register(routes, dispatcher);
         Arc::new(maintenance).register(routes, dispatcher);
         Arc::new(auth).register(routes, dispatcher);
-        Arc::new(Health).register(routes, dispatcher);
+        Arc::new(Health { verdict: self.handle.verdict().clone() }).register(routes, dispatcher);
         methods::register_health_list(routes, dispatcher);
     }
 

@@ -14,6 +14,7 @@ use std::time::Duration;
 use kvorum_core::clock::Clock;
 use kvorum_core::space::{Usage, scale};
 use kvorum_core::types::Revision;
+use kvorum_core::verdict::Cause;
 use kvorum_raft::{Error, Handle, Needed, Role};
 use kvorum_state::apply::{Command, Rejection, State};
 use kvorum_state::standby::ClientAccess;
@@ -59,7 +60,7 @@ async fn compact(floor: AutoCompaction, raft: &Handle, state: &State) -> Result<
         state.feature_level() >= Timeline::FEATURE_LEVEL
             && state.client_access() == ClientAccess::Full
             && raft.status().role != Role::Learner
-            && !raft.has_stepped_aside()
+            && !raft.verdict().get().has(Cause::VolumeFull)
             && !store.is_compacting()
     };
     let pressure =

@@ -13,9 +13,8 @@ use kvorum_state::mvcc::{Event, EventKind};
 use kvorum_state::watch::Hub;
 use kvorum_telemetry::health::Facts;
 use kvorum_telemetry::metrics::Metrics;
-use tokio_util::sync::CancellationToken;
 
-use crate::rpc::Forwarder;
+use crate::rpc::{Forwarder, readiness_failure};
 
 /// How often a member that runs looks at itself for a probe that waits.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -25,8 +24,6 @@ pub(super) struct Running {
     pub(super) raft: Handle,
     pub(super) state: State,
     pub(super) hub: Hub,
-    /// Cancelled when the member starts serving clients.
-    pub(super) ready: CancellationToken,
     /// A linearizable read that takes longer counts as failed.
     pub(super) request_timeout: Duration,
     pub(super) quota_bytes: i64,
@@ -53,26 +50,19 @@ impl Facts for Running {
 
     fn linearizable_read(&self) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send + '_>> {
         Box::pin(async {
-            let read = async {
-                if self.raft.has_stepped_aside() {
-                    return Err(raft::Error::SteppedAside);
-                }
-                self.raft.read_index().await?;
-                self.ready.cancelled().await;
-                if !self.raft.is_forwarding_blocked() {
-                    self.raft.check_writes().await?;
-                }
-                Ok::<_, raft::Error>(())
+            let verdict = self.raft.verdict();
+            let check_verdict = || readiness_failure(verdict.get()).map_or(Ok(()), Err);
+            // Probes use this check to decide whether clients can use the member, and clients also write.
+            let check = async {
+                check_verdict()?;
+                self.raft.read_index().await.map_err(|error| error.to_string())?;
+                verdict.wait_for(|verdict| verdict.may_serve() || verdict.failure().is_some()).await;
+                check_verdict()?;
+                self.raft.check_writes().await.map_err(|error| error.to_string())?;
+                self.forwarder.check_readiness()
             };
-            match tokio::time::timeout(self.request_timeout, read).await {
-                // Probes use this check to decide whether clients can use the member, and clients also write.
-                Ok(Ok(())) if self.raft.is_forwarding_blocked() => {
-                    Err("cannot connect to the leader to forward writes".to_owned())
-                }
-                Ok(Ok(())) => self.forwarder.check_readiness(),
-                Ok(Err(error)) => Err(error.to_string()),
-                Err(_) => Err("request timed out".to_owned()),
-            }
+            let checked = tokio::time::timeout(self.request_timeout, check).await;
+            checked.unwrap_or_else(|_| Err("request timed out".to_owned()))
         })
     }
 
@@ -90,6 +80,7 @@ impl Facts for Running {
         server.quota_backend_bytes.set(self.quota_bytes);
         server.proposals_committed.set(status.committed.0 as i64);
         server.proposals_applied.set(status.applied.0 as i64);
+        metrics.set_verdict(self.raft.verdict().get());
         metrics.set_state(if status.role == raft::Role::Learner { "learner" } else { "voter" });
         if let Some(version) = self.state.cluster_version() {
             metrics.set_cluster_version(&version);

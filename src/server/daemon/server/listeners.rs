@@ -196,7 +196,6 @@ impl Ports {
             raft: member.raft.clone(),
             state: member.state.clone(),
             hub: member.hub.clone(),
-            ready: member.ready.clone(),
             request_timeout: config.request_timeout(),
             quota_bytes: quota_bytes(config),
             forwarder,

@@ -7,6 +7,7 @@
 use std::convert::Infallible;
 
 use futures::future::OptionFuture;
+use kvorum_core::verdict::Cause;
 use tokio::time::sleep_until;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -40,16 +41,15 @@ impl ClientStages<'_> {
 }
 
 pub(super) async fn run(stages: &[&Stage], member: &Member, mut drain: DrainControl) -> Infallible {
-    member.ready.cancelled().await;
     let mut stages = ClientStages { stages, release: None };
-    let mut stall = member.raft.stall();
+    let verdict = member.raft.verdict();
     let mut drained_until = None;
     loop {
-        let is_stalled = stall.borrow_and_update().is_some();
-        drain.is_drained.send_replace(drained_until.is_some());
-        stages.set_held(is_stalled || drained_until.is_some());
+        verdict.set(Cause::Drained, drained_until.is_some());
+        let is_held = verdict.get().sends_clients_away();
+        stages.set_held(is_held);
         tokio::select! {
-            Ok(()) = stall.changed() => {}
+            () = verdict.wait_for(|verdict| verdict.sends_clients_away() != is_held) => {}
             Some(()) = OptionFuture::from(drained_until.map(sleep_until)) => drained_until = None,
             Some(command) = drain.commands.recv() => {
                 drained_until = command.deadline;
@@ -60,7 +60,6 @@ pub(super) async fn run(stages: &[&Stage], member: &Member, mut drain: DrainCont
                 // If the caller has gone, the drain ends at its deadline.
                 let _ = command.closing.send(closing.unwrap_or_default());
             }
-            else => return std::future::pending().await,
         }
     }
 }

@@ -73,7 +73,7 @@ impl Campaigner {
                 has_campaigned_alone = is_sole_voter;
                 timeout = random_timeout();
                 timer.reset();
-                let yields = !fitness.get().is_fit()
+                let yields = !fitness.verdict.get().may_lead()
                     && !is_sole_voter
                     && !leader_contact.is_silent_for(UNFIT_DELAY * election);
                 let is_unreached = placement.borrow().is_unreached && !is_sole_voter;

@@ -78,7 +78,7 @@ impl Failover {
         while !peer.is_usable() {
             if self.raft.voters().contains(&self.me)
                 && self.vote_floor.admits(self.raft.last_log_id())
-                && self.fitness.get().is_fit()
+                && self.fitness.verdict.get().may_lead()
                 && let Some(ranks) = self.ask_quorum(leadership).await
             {
                 // The voter with the highest rank syncs its own vote before it asks for ours. Ranks are compared in

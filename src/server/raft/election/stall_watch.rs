@@ -10,8 +10,8 @@ use bytes::BytesMut;
 use futures::future::join_all;
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::MemberId;
+use kvorum_core::verdict::Cause;
 use openraft::async_runtime::WatchReceiver;
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::transfer::LeaderTransfer;
@@ -19,7 +19,7 @@ use crate::error::Error;
 use crate::log::RaftExt;
 use crate::log::sync_gate::SyncGate;
 use crate::node::fitness::FitnessCell;
-use crate::node::stall::{Stall, Standstill, reached_by};
+use crate::node::stall::{Standstill, reached_by};
 use crate::node::vote_floor::VoteFloor;
 use crate::pending::applied::AppliedIndex;
 use crate::pending::proposals::{Proposals, Timeouts};
@@ -38,13 +38,12 @@ pub(crate) struct StallWatch {
     pub applied: Arc<AppliedIndex>,
     pub proposals: Arc<Proposals>,
     pub fitness: FitnessCell,
-    pub verdict: watch::Sender<Option<Stall>>,
 }
 
 impl StallWatch {
     pub(crate) fn progress(&self) -> Progress {
         let position = self.applied.index().min(self.sync_gate.first_unsynced().unwrap_or(u64::MAX));
-        Progress { position, has_stalled: self.verdict.borrow().is_some() }
+        Progress { position, has_stalled: self.fitness.verdict.get().stall().is_some() }
     }
 
     /// Runs until the member stops.
@@ -109,29 +108,32 @@ impl StallWatch {
         Some(client_index(raft.last_log_id()))
     }
 
-    fn cause(&self, own: u64) -> Stall {
+    fn cause(&self, own: u64) -> Cause {
         let committed = client_index(self.transfer.raft.data_metrics().borrow_watched().local_committed);
         if self.sync_gate.first_unsynced() == Some(own) || self.dialer.leaderships.wal.is_waiting_for_space()
         {
-            Stall::Wal
+            Cause::WalStalled
         } else if committed > own {
-            Stall::Apply
+            Cause::ApplyStalled
         } else {
-            Stall::Replication
+            Cause::ReplicationStalled
         }
     }
 
-    fn publish(&self, verdict: Option<Stall>) {
-        if self.verdict.send_if_modified(|current| std::mem::replace(current, verdict) != verdict) {
-            self.dialer.metrics.capacity.stalled.set(verdict.is_some().into());
-            match verdict {
+    fn publish(&self, stall: Option<Cause>) {
+        let has_changed = self.fitness.verdict.update(|verdict| {
+            let cleared = verdict.stall().map_or(verdict, |earlier| verdict.with(earlier, false));
+            stall.map_or(cleared, |cause| cleared.with(cause, true))
+        });
+        if has_changed {
+            match stall {
                 Some(cause) => {
                     tracing::warn!(%cause, "this member has stalled; sending its clients to the others")
                 }
                 None => tracing::info!("this member accepts clients again"),
             }
         }
-        if verdict.is_some() {
+        if stall.is_some() {
             self.end_requests();
         }
     }

@@ -21,7 +21,7 @@ impl StepAside {
     /// Runs until the member stops. It sleeps unless this member is unfit.
     pub(crate) async fn run(self: Arc<Self>) {
         loop {
-            self.fitness.wait_for(|fitness| !fitness.is_fit()).await;
+            self.fitness.verdict.wait_for(|verdict| !verdict.may_lead()).await;
             self.hand_over().await;
             sleep(self.transfer.timing.ping_interval()).await;
         }

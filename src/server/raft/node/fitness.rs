@@ -1,9 +1,9 @@
-//! Whether this member's storage is fit to lead: it has no damage, has not stepped aside and is not stuck.
-//!
-//! An unfit member still votes and appends as far as its WAL allows. It hands the leadership over, and campaigns only
-//! after the fit members have had their chance.
+//! The state of this member's storage, and the causes that it adds to the verdict.
 
+use kvorum_core::verdict::{Cause, Verdict};
 use tokio::sync::watch;
+
+use super::verdict::VerdictCell;
 
 /// Why no entry is being applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,29 +28,38 @@ pub(crate) struct Fitness {
 }
 
 impl Fitness {
-    pub(crate) fn is_fit(&self) -> bool {
-        !self.is_damaged
-            && !self.is_stuck
-            && !self.has_stepped_aside
-            && self.apply_wait != Some(ApplyWait::Files)
+    fn add_to(self, verdict: Verdict) -> Verdict {
+        verdict
+            .with(Cause::Repairing, self.is_damaged)
+            .with(Cause::VolumeFull, self.has_stepped_aside)
+            .with(Cause::FetchingFiles, self.apply_wait == Some(ApplyWait::Files))
+            .with(Cause::Stuck, self.is_stuck)
     }
 }
 
 /// Clones share the value.
 #[derive(Clone, Default)]
-pub(crate) struct FitnessCell(watch::Sender<Fitness>);
+pub(crate) struct FitnessCell {
+    current: watch::Sender<Fitness>,
+    pub verdict: VerdictCell,
+}
 
 impl FitnessCell {
+    pub(crate) fn new(verdict: VerdictCell) -> Self {
+        Self { current: watch::Sender::default(), verdict }
+    }
+
     pub(crate) fn get(&self) -> Fitness {
-        *self.0.borrow()
+        *self.current.borrow()
     }
 
     /// Returns the previous value.
     pub(crate) fn update(&self, change: impl FnOnce(&mut Fitness)) -> Fitness {
         let mut previous = Fitness::default();
-        self.0.send_if_modified(|fitness| {
+        self.current.send_if_modified(|fitness| {
             previous = *fitness;
             change(fitness);
+            self.verdict.update(|verdict| fitness.add_to(verdict));
             previous != *fitness
         });
         previous
@@ -58,6 +67,6 @@ impl FitnessCell {
 
     pub(crate) async fn wait_for(&self, condition: impl FnMut(&Fitness) -> bool) {
         // This cannot fail, because `self` holds the sender.
-        let _ = self.0.subscribe().wait_for(condition).await;
+        let _ = self.current.subscribe().wait_for(condition).await;
     }
 }

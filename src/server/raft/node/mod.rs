@@ -13,5 +13,6 @@ pub(crate) mod running_time;
 pub(crate) mod stall;
 pub(crate) mod status;
 pub(crate) mod tasks;
+pub(crate) mod verdict;
 pub(crate) mod vote;
 pub(crate) mod vote_floor;

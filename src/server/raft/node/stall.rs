@@ -7,28 +7,9 @@
 //! **Invariants.** Each verdict rests on the latest reports, so a member without such peers keeps its clients. The most
 //! advanced voter never stalls. A verdict never withholds a vote or prevents a campaign.
 
-use std::fmt;
 use std::time::Duration;
 
 use tokio::time::Instant;
-
-/// Why a member cannot serve its clients.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stall {
-    Wal,
-    Apply,
-    Replication,
-}
-
-impl fmt::Display for Stall {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Wal => "its WAL is not being synced; check whether that volume is full or hung",
-            Self::Apply => "it cannot apply entries; check whether its data volume is full, hung or damaged",
-            Self::Replication => "it is waiting for entries or a snapshot from the leader",
-        })
-    }
-}
 
 /// Decides whether a member stands still behind a reference, such as the position that a quorum has reached.
 #[derive(Default)]

@@ -6,15 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kvorum_state::apply::{Command, State};
 use kvorum_state::mvcc::KeyRange;
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
 use crate::codec::{self, invalid_data};
 use crate::error::Error;
 use crate::log::{Raft, RaftExt};
 use crate::membership::feature_level::LevelNegotiation;
-use crate::node::fitness::FitnessCell;
-use crate::node::stall::Stall;
+use crate::node::verdict::VerdictCell;
 use crate::pending::applied::AppliedIndex;
 use crate::resources::capacity::CapacityCheck;
 use crate::resources::flow_control::FlowControl;
@@ -31,18 +30,13 @@ pub(crate) struct Admission {
     pub flow_control: FlowControl,
     pub capacity: Arc<CapacityCheck>,
     pub wal_pressure: Arc<WalPressure>,
-    pub fitness: FitnessCell,
-    pub stall: watch::Receiver<Option<Stall>>,
+    pub verdict: VerdictCell,
 }
 
 impl Admission {
     /// Fails if this member has stalled. A request would only time out.
     pub(crate) fn require_progress(&self) -> Result<(), Error> {
-        match *self.stall.borrow() {
-            None => Ok(()),
-            Some(_) if self.fitness.get().has_stepped_aside => Err(Error::SteppedAside),
-            Some(_) => Err(Error::Stalled),
-        }
+        Error::check_progress(self.verdict.get())
     }
 
     /// Fails if a value in `ranges` is damaged and not repaired soon. Once committed, the entry would have to wait for that

@@ -515,7 +515,6 @@ impl CapacityCheck {
 
     fn set_stepped_aside(&self, steps_aside: bool) {
         let previous = self.fitness.update(|fitness| fitness.has_stepped_aside = steps_aside);
-        self.metrics.capacity.disk_stepped_aside.set(steps_aside.into());
         match (previous.has_stepped_aside, steps_aside) {
             (false, true) => {
                 tracing::warn!("the volume is full, but a quorum may have space; stepping aside")

@@ -52,9 +52,9 @@ use crate::node::fitness::FitnessCell;
 use crate::node::leader_commit::LeaderCommit;
 use crate::node::levels::LevelStore;
 use crate::node::running_time::RunningClock;
-use crate::node::stall::Stall;
 use crate::node::status::StatusCell;
 use crate::node::tasks::Tasks;
+use crate::node::verdict::VerdictCell;
 use crate::peer_server::{ControlService, PeerServer};
 use crate::pending::applied::AppliedIndex;
 use crate::pending::proposals::Proposals;
@@ -197,6 +197,7 @@ pub(super) fn dialer(
         exit: Arc::new(ExitSignals::new(start.me)),
         metrics: start.metrics.clone(),
         host,
+        verdict: VerdictCell::default(),
         own_address_checked: CancellationToken::new(),
         placement: watch::Sender::default(),
         incarnations,
@@ -218,7 +219,6 @@ pub(crate) struct Builder {
     exit: Arc<ExitSignals>,
     status: StatusCell,
     fitness: FitnessCell,
-    stall: watch::Sender<Option<Stall>>,
     running: RunningClock,
     votes: VoteStore,
     election_timer: ElectionTimer,
@@ -289,8 +289,7 @@ impl Builder {
             wall_clock: start.wall_clock.clone(),
             votes: log.votes.clone(),
             election_timer: log.election_timer.clone(),
-            fitness: FitnessCell::default(),
-            stall: watch::Sender::default(),
+            fitness: FitnessCell::new(dialer.verdict.clone()),
             running: RunningClock::default(),
             leader_contact: LeaderContact::default(),
             leader_commit: LeaderCommit::default(),
@@ -494,9 +493,8 @@ impl Builder {
             negotiation: negotiation.clone(),
             flow_control,
             capacity,
-            stall: self.stall.subscribe(),
+            verdict: self.dialer.verdict.clone(),
             wal_pressure: self.wal_pressure.clone(),
-            fitness: self.fitness.clone(),
         }
     }
 
@@ -524,6 +522,7 @@ impl Builder {
 
     fn monitor(&self, raft: &Raft) -> Monitor {
         Monitor {
+            verdict: self.dialer.verdict.clone(),
             running: self.running.clone(),
             host: self.tasks.host.clone(),
             me: self.me,
@@ -640,7 +639,6 @@ impl Builder {
                 applied: self.applied.clone(),
                 proposals: self.proposals.clone(),
                 fitness: self.fitness.clone(),
-                verdict: self.stall.clone(),
             }),
             fitness: self.fitness.clone(),
         };

@@ -32,6 +32,7 @@ use crate::node::exit::ExitSignals;
 use crate::node::incarnations::Incarnations;
 use crate::node::levels::LevelStore;
 use crate::node::lineage::Lineage;
+use crate::node::verdict::VerdictCell;
 use crate::timing::Timing;
 
 /// An established connection.
@@ -66,6 +67,7 @@ pub(crate) struct Dialer {
     pub names: Names,
     pub tls: Connector,
     pub exit: Arc<ExitSignals>,
+    pub verdict: VerdictCell,
     pub metrics: Metrics,
     pub host: Host,
     /// Cancelled once this process has looked for its twin. No link opens before that, in either direction.

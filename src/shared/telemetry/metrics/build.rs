@@ -394,6 +394,8 @@ impl<'a> Build<'a> {
                 "kvorum_data_differing_members",
                 "Members whose hash differed from the majority in the last corruption check; 1 if no majority agreed.",
             ),
+            may_serve: self.gauge("kvorum_server_may_serve", "1 unless a cause keeps the member from serving clients."),
+            impaired: self.gauges("kvorum_server_impaired", "1 for each cause that keeps the member from serving or leading.", &["cause"]),
             state: self.gauges("kvorum_server_state", "1 for the current server state.", &["state"]),
             build_info: self.gauges("kvorum_build_info", "Kvorum version.", &["version"]),
         }

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use build::Build;
 use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION, MemberId};
+use kvorum_core::verdict::{Cause, Verdict};
 use prometheus::{GaugeVec, Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
 
 pub use peer::{PeerMetrics, SnapshotMetrics};
@@ -244,6 +245,8 @@ pub struct Own {
     pub comparisons: IntCounter,
     /// Members that differed in the last of them.
     pub differing: IntGauge,
+    may_serve: IntGauge,
+    impaired: IntGaugeVec,
     state: IntGaugeVec,
     build_info: IntGaugeVec,
 }
@@ -310,6 +313,16 @@ impl Metrics {
         for (name, stage, on) in gates {
             self.server.feature_enabled.with_label_values(&[*name, *stage]).set(i64::from(*on));
         }
+    }
+
+    /// Sets every gauge that follows from the member's verdict.
+    pub fn set_verdict(&self, verdict: Verdict) {
+        self.own.may_serve.set(verdict.may_serve().into());
+        for cause in Cause::ALL {
+            self.own.impaired.with_label_values(&[cause.name()]).set(verdict.has(*cause).into());
+        }
+        self.capacity.stalled.set(verdict.stall().is_some().into());
+        self.capacity.disk_stepped_aside.set(verdict.has(Cause::VolumeFull).into());
     }
 
     /// Says which state the server is in; exactly one is 1.

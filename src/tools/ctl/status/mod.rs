@@ -2,7 +2,7 @@
 //!
 //! `survey` asks the members, `summary` decides what their responses mean, and `view` fills the shared screen.
 
-mod summary;
+pub(super) mod summary;
 mod survey;
 #[cfg(test)]
 mod tests;

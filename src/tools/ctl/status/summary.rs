@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
-use kvorum_client::{MemberState, ServerState, StandbyPhase};
+use kvorum_client::{MemberState, Observation, ServerState, StandbyPhase};
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::space::{Limit, Usage};
 use kvorum_core::transfer::migration::MigrationStatus;
 use kvorum_core::transfer::next_step::NextStep;
 use kvorum_core::transfer::switch::parse_fence;
 use kvorum_core::types::MemberId;
+use kvorum_core::verdict::{Cause, Verdict};
 use serde::Serialize;
 
 use super::survey::{Probe, Survey};
@@ -108,7 +109,7 @@ pub(super) enum Role {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub(super) enum State {
+pub enum State {
     InSync,
     CatchingUp,
     /// A peer is connected to it, but this client is not.
@@ -125,6 +126,18 @@ pub(super) enum State {
 }
 
 impl State {
+    /// Returns what the table shows for a member that has responded.
+    pub fn of(verdict: Verdict) -> Self {
+        match verdict.causes().next() {
+            Some(Cause::VolumeFull) => State::SteppedAside,
+            Some(Cause::Repairing) => State::Repairing,
+            Some(Cause::NoLeader) => State::NoLeader,
+            Some(Cause::CatchingUp | Cause::FetchingFiles | Cause::ReplicationStalled) => State::CatchingUp,
+            _ if verdict.may_serve() => State::InSync,
+            _ => State::Unhealthy,
+        }
+    }
+
     pub(super) fn is_ready(self) -> bool {
         matches!(self, State::InSync | State::SeenByPeers)
     }
@@ -516,24 +529,33 @@ fn is_vote_pending(survey: &Survey, probes: &[&Probe], id: &String, listed: &Lis
 }
 
 fn judge_response(probe: &Probe, lag: Option<u64>) -> (State, Option<String>) {
-    match (&probe.state, &probe.read) {
-        (Some(state), _) if !is_running(state) => (State::Unhealthy, Some(state.summary())),
-        (Some(state), _) if state.stepped_aside => {
-            (State::SteppedAside, Some("its volume is full".to_owned()))
-        }
-        (Some(MemberState { repair: Some(repair), .. }), _) if !repair.damage.is_empty() => {
-            let message =
-                format!("is repairing, without progress for {} s: {}", repair.stalled_seconds, repair.damage);
-            (State::Repairing, Some(message))
-        }
-        (Some(MemberState { blocked: Some(reason), .. }), _) => (State::Unhealthy, Some(reason.clone())),
-        _ if probe.leader_id().is_none() => (State::NoLeader, None),
-        _ if lag > Some(IN_SYNC_LAG_MAX) => (State::CatchingUp, None),
-        // A standby refuses reads by design.
-        (state, Some(Err(error))) if state.as_ref().and_then(import).is_none() => {
-            (State::Unhealthy, Some(format!("a read failed: {error}")))
-        }
-        _ => (State::InSync, None),
+    let state = probe.state.as_ref();
+    // A standby refuses reads by design.
+    let read = probe.read.as_ref().filter(|_| state.and_then(import).is_none());
+    let has_leader = Some(probe.leader_id().is_some());
+    let verdict =
+        Observation { state, metrics: None, has_leader, has_read: read.map(Result::is_ok) }.classify();
+    let is_behind = lag > Some(IN_SYNC_LAG_MAX);
+    let message = match (State::of(verdict), verdict.causes().next()) {
+        (State::InSync, _) | (_, Some(Cause::ReadFailed)) if is_behind => return (State::CatchingUp, None),
+        (State::NoLeader, _) => state.and_then(|state| state.blocked.clone()),
+        (State::InSync | State::CatchingUp, _) | (_, None) => None,
+        (_, Some(cause)) => Some(explain(probe, cause).unwrap_or_else(|| cause.to_string())),
+    };
+    (State::of(verdict), message)
+}
+
+/// Returns the details that the member has reported for a cause.
+fn explain(probe: &Probe, cause: Cause) -> Option<String> {
+    match (cause, &probe.state) {
+        (Cause::ReadFailed, _) => Some(format!("a read failed: {}", probe.read.clone()?.err()?)),
+        (Cause::VolumeFull, _) | (_, None) => None,
+        (_, Some(state)) if !is_running(state) => Some(state.summary()),
+        (Cause::Repairing, Some(MemberState { repair: Some(repair), .. })) => Some(format!(
+            "is repairing, without progress for {} s: {}",
+            repair.stalled_seconds, repair.damage
+        )),
+        (_, Some(state)) => state.blocked.clone(),
     }
 }
 

@@ -55,7 +55,8 @@ impl Summary {
 
 impl Member {
     fn has_failed_since(&self) -> bool {
-        self.status.health == MemberHealth::Healthy && matches!(self.probe, Probe::Down | Probe::NoLeader)
+        self.status.health == MemberHealth::Healthy
+            && matches!(self.probe, Probe::Down | Probe::NoLeader | Probe::Impaired)
     }
 }
 

@@ -1,7 +1,7 @@
 //! `status`: gathers the resource, its backups and the members' metrics, and shows them on one screen.
 
 mod headline;
-mod probe;
+pub(super) mod probe;
 mod screen;
 mod summary;
 

@@ -5,6 +5,8 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, ResourceExt};
 use kvorum_api::KvorumCluster;
+use kvorum_client::Observation;
+use kvorum_core::verdict::Cause;
 use kvorum_planner::pod_status;
 use serde::Serialize;
 
@@ -15,10 +17,12 @@ const LEASE_MARGIN: SignedDuration = SignedDuration::from_secs(15);
 
 /// What the plugin itself has found out about a member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub(crate) enum Probe {
-    /// It responds, and has a leader.
+pub enum Probe {
+    /// It responds, and may serve.
     Serving,
     NoLeader,
+    /// It has a leader, but may not serve, for example because its disk hangs.
+    Impaired,
     /// It does not respond, and Kubernetes says that its Pod is missing or not ready.
     Down,
     /// It does not respond to the plugin, but may serve its clients.
@@ -28,12 +32,12 @@ pub(crate) enum Probe {
 
 impl Probe {
     /// `pod` is an error if it could not be read, and `None` if it does not exist.
-    pub(super) fn of(metrics: Option<&str>, pod: &kube::Result<Option<Pod>>) -> Self {
+    pub fn of(metrics: Option<&str>, pod: &kube::Result<Option<Pod>>) -> Self {
+        let verdict = Observation { metrics, ..Observation::default() }.classify();
         match (metrics, pod) {
-            (Some(metrics), _) if metrics.lines().any(|line| line == "etcd_server_has_leader 1") => {
-                Self::Serving
-            }
-            (Some(_), _) => Self::NoLeader,
+            (Some(_), _) if verdict.may_serve() => Self::Serving,
+            (Some(_), _) if verdict.has(Cause::NoLeader) => Self::NoLeader,
+            (Some(_), _) => Self::Impaired,
             (None, Ok(None)) => Self::Down,
             (None, Ok(Some(pod))) if pod_status::condition(pod, "Ready", true).is_none() => Self::Down,
             (None, _) => Self::Unreachable,

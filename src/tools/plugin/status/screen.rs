@@ -192,6 +192,7 @@ fn row(
         (MemberState::Starting, _) => style("starting").yellow(),
         (_, MemberHealth::Unknown) => style("unreachable").red(),
         (_, MemberHealth::Unhealthy) => style("unhealthy").red(),
+        _ if *probe == Probe::Impaired => style("not serving").red(),
         _ if *probe == Probe::Down => style("down").red(),
         _ if *probe == Probe::NoLeader => style("no leader").red(),
         _ if *probe == Probe::Unreachable => style("not reached").yellow(),

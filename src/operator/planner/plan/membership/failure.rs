@@ -55,7 +55,11 @@ impl Failure<'_, '_> {
         match &self.cause {
             Cause::Data { detail } => Reason::MemberFailed { member, why: detail.clone() },
             Cause::Unreachable { since } => {
-                let why = format!("unreachable from the leader since {}", since.strftime(TO_THE_SECOND));
+                let since = since.strftime(TO_THE_SECOND);
+                let why = match self.member.hung_disk() {
+                    Some(cause) => format!("stalled since {since}: {cause}"),
+                    None => format!("unreachable from the leader since {since}"),
+                };
                 Reason::MemberFailed { member, why }
             }
             Cause::Drained { node } => Reason::NodeDrained { member, node: node.clone() },

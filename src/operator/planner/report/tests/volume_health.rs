@@ -109,6 +109,20 @@ fn a_member_that_has_stepped_aside_is_reported_and_not_replaced() {
 }
 
 #[test]
+fn a_member_whose_disk_hangs_is_named_and_replaced_even_if_it_responds_to_pings() {
+    for linked in [&[2][..], &[2, 3]] {
+        let mut observed = cluster(&[2], linked);
+        let hung = VolumeHealth::of(kvorum_core::verdict::Cause::WalStalled.into());
+        observed
+            .volume_health
+            .insert(name(2), VolumeHealth { blocked: Some("it has stalled".into()), ..hung });
+        assert_eq!(plan_of(&observed).step, Step::Nothing);
+        assert_eq!(plan_after_an_hour(&mut observed).step.to_string(), "start db-3");
+        assert!(message(&observed, ConditionType::Degraded).contains("db-2 cannot serve: it has stalled"));
+    }
+}
+
+#[test]
 fn a_damaged_member_is_replaced_only_if_its_repair_has_stalled() {
     let mut observed = cluster(&[2], &[2]);
     damage(&mut observed, 2, 299);

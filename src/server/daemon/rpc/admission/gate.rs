@@ -7,11 +7,11 @@ use std::time::Duration;
 use http::HeaderMap;
 use kvorum_core::clock::Clock;
 use kvorum_core::types::MemberId;
-use kvorum_raft::Handle;
+use kvorum_core::verdict::{Cause, Verdict};
+use kvorum_raft::{Handle, VerdictCell};
 use kvorum_state::apply::State;
 use parking_lot::{Mutex, RwLock};
 use prometheus::IntCounterVec;
-use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
@@ -38,11 +38,7 @@ pub(in crate::rpc) struct Gate {
     state: State,
     /// Cancelled and replaced to end the streams that require a leader.
     leader_lost: Mutex<CancellationToken>,
-    /// Cancelled when the member has caught up after its start.
-    ready: CancellationToken,
     draining: CancellationToken,
-    /// True during the drain before a removal. Unlike the drain before a stop, that one can end.
-    pub(in crate::rpc) is_drained: watch::Sender<bool>,
     /// By type and version.
     requests: IntCounterVec,
     versions: Versions,
@@ -76,24 +72,37 @@ impl Gate {
         is_founder: bool,
         handle: Handle,
         state: State,
-        ready: CancellationToken,
         draining: CancellationToken,
         requests: IntCounterVec,
     ) -> Self {
-        let (leader_lost, versions) = Default::default();
-        let is_drained = watch::Sender::new(false);
-        Gate { me, is_founder, handle, state, leader_lost, ready, draining, is_drained, requests, versions }
+        Gate {
+            me,
+            is_founder,
+            handle,
+            state,
+            leader_lost: Mutex::default(),
+            draining,
+            requests,
+            versions: Versions::default(),
+        }
+    }
+
+    pub(in crate::rpc) fn verdict(&self) -> &VerdictCell {
+        self.handle.verdict()
     }
 
     /// Refuses a call until the member has caught up, because its keys and its auth state may be old or missing.
     pub(super) async fn require_caught_up(&self, kind: Kind) -> Result<(), Status> {
-        if self.ready.is_cancelled() || kind == Kind::Diagnosis {
+        let has_caught_up = |verdict: Verdict| !verdict.has(Cause::CatchingUp);
+        if has_caught_up(self.verdict().get()) || kind == Kind::Diagnosis {
             return Ok(());
         }
         let has_leader = || self.handle.status().leader.is_some();
         // Without a leader, another member is the better choice. A snapshot waits in case one is about to be heard.
         if (has_leader() || kind == Kind::Snapshot)
-            && Box::pin(tokio::time::timeout(CATCH_UP_TIMEOUT, self.ready.cancelled())).await.is_ok()
+            && Box::pin(tokio::time::timeout(CATCH_UP_TIMEOUT, self.verdict().wait_for(has_caught_up)))
+                .await
+                .is_ok()
         {
             return Ok(());
         }
@@ -104,7 +113,7 @@ impl Gate {
 
     /// Returns whether the member is sending its clients away, before a stop or a removal.
     pub(in crate::rpc) fn is_leaving(&self) -> bool {
-        self.draining.is_cancelled() || *self.is_drained.borrow()
+        self.draining.is_cancelled() || self.verdict().get().has(Cause::Drained)
     }
 
     /// Resolves when the server must end a stream that it has admitted.
@@ -113,17 +122,16 @@ impl Gate {
         kind: Kind,
         requires_leader: bool,
     ) -> impl Future<Output = Status> + use<> {
-        let mut stall = self.handle.stall();
-        let mut is_drained = self.is_drained.subscribe();
+        let verdict = self.verdict().clone();
         let is_endless = !matches!(kind, Kind::ChunkedRead | Kind::Snapshot);
         let (leader_lost, draining) = (self.leader_lost.lock().clone(), self.draining.clone());
         async move {
             tokio::select! {
                 biased;
                 () = draining.cancelled() => status::stopped(),
-                Ok(_) = is_drained.wait_for(|is_drained| *is_drained), if is_endless => status::stopped(),
+                () = verdict.wait_for(|verdict| verdict.has(Cause::Drained)), if is_endless => status::stopped(),
                 () = leader_lost.cancelled(), if requires_leader => status::no_leader(),
-                Ok(_) = stall.wait_for(Option::is_some), if kind != Kind::Snapshot => {
+                () = verdict.wait_for(|verdict| verdict.stall().is_some()), if kind != Kind::Snapshot => {
                     status::of_raft(kvorum_raft::Error::Stalled)
                 }
             }

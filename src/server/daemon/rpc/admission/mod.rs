@@ -10,6 +10,7 @@
 //! The last check concerns each message, so the dispatcher runs it with the [`Caller`] that is identified here.
 //! A request type must have an [`Availability`] and an access rule, or its method does not compile.
 
+pub(super) mod effects;
 pub(super) mod gate;
 mod standby;
 
