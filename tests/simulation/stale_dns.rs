@@ -7,6 +7,7 @@ use rand::Rng;
 use rand::rngs::StdRng;
 
 use crate::cluster::Cluster;
+use crate::disk::Disk;
 use crate::scenario::check_liveness;
 use crate::trace::{count, fail, log};
 use crate::world::{Id, World, config, machine, pick, world};
@@ -34,6 +35,21 @@ pub(crate) fn run(cluster: &mut Cluster, plan: &mut StdRng) {
         settle(cluster);
     }
     lose_admitting_leader(cluster, &members, plan);
+    restore_outdated_volume(cluster, &members, plan);
+}
+
+/// Puts back a volume snapshot from before a change of address. The others must admit it again.
+fn restore_outdated_volume(cluster: &mut Cluster, members: &[Id], plan: &mut StdRng) {
+    let id = pick(plan, members);
+    let snapshot = machine(id, |machine| machine.disk.fs.copy_all());
+    recreate(cluster, id, plan);
+    settle(cluster);
+    cluster.kill(id);
+    machine(id, |machine| machine.disk = Disk::new(snapshot));
+    if plan.random() {
+        refresh_dns(members);
+    }
+    settle(cluster);
 }
 
 /// The leader commits an admission, and fails before another member learns of the commit. A bare quorum remains.

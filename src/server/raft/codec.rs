@@ -98,6 +98,12 @@ pub(crate) fn vote_record(vote: &Vote, floor: Option<LogId>, own: OwnIncarnation
         put_optional_position(&mut bytes, floor.as_ref());
         bytes.put_u64_le(own.number);
         bytes.put_u64_le(own.pending.map_or(0, NonZeroU64::get));
+        // Kvorum 0.5 ignores these bytes, and drops them with its next vote.
+        match own.home {
+            Home::Registered => {}
+            Home::Nowhere => bytes.put_u64_le(u64::MAX),
+            Home::At(checksum) => bytes.put_u64_le(checksum.into()),
+        }
     }
     bytes.freeze()
 }
@@ -109,7 +115,12 @@ pub(crate) fn get_vote_record(mut record: Bytes) -> io::Result<(Vote, Option<Log
         return Ok((vote, floor, OwnIncarnation::default()));
     }
     let (floor, number) = (get_optional_position(&mut record)?, get_u64(&mut record)?);
-    Ok((vote, floor, OwnIncarnation { number, pending: NonZeroU64::new(get_u64(&mut record)?) }))
+    let pending = NonZeroU64::new(get_u64(&mut record)?);
+    let home = match record.is_empty() {
+        true => Home::Registered,
+        false => u32::try_from(get_u64(&mut record)?).map_or(Home::Nowhere, Home::At),
+    };
+    Ok((vote, floor, OwnIncarnation { number, pending, home }))
 }
 
 /// A data directory's incarnation.
@@ -118,6 +129,17 @@ pub(crate) struct OwnIncarnation {
     pub number: u64,
     /// The ID of a request for the next number, which may have been committed.
     pub pending: Option<NonZeroU64>,
+    pub home: Home,
+}
+
+/// Where a data directory counts without a new admission.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Home {
+    #[default]
+    Registered,
+    /// At the URLs with this checksum.
+    At(u32),
+    Nowhere,
 }
 
 pub(crate) fn vote_bytes(vote: &Vote) -> Bytes {
@@ -442,8 +464,13 @@ mod tests {
         );
         let vote = Vote::new(RaftTerm(4), MemberId(1));
         for floor in [None, Some(position(3, 8))] {
-            for (number, pending) in [(0, 0), (0, 9), (2, 0)] {
-                let own = OwnIncarnation { number, pending: NonZeroU64::new(pending) };
+            for (number, pending, home) in [
+                (0, 0, Home::Registered),
+                (0, 9, Home::Registered),
+                (0, 0, Home::Nowhere),
+                (2, 0, Home::At(7)),
+            ] {
+                let own = OwnIncarnation { number, pending: NonZeroU64::new(pending), home };
                 assert_eq!(get_vote_record(vote_record(&vote, floor, own)).unwrap(), (vote, floor, own));
             }
         }

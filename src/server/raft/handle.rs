@@ -309,10 +309,16 @@ impl Handle {
         self.parts.server.moves.advice()
     }
 
-    /// Returns this process's peer URLs, if the member list has it at other addresses only.
+    /// Returns this process's peer URLs, if it is not at its registered ones.
     pub fn away_at(&self) -> Option<String> {
         let dialer = &self.parts.server.moves.dialer;
-        dialer.is_away().then(|| dialer.identity.peer_urls.join(","))
+        let is_away = dialer.is_away() && !dialer.placement.borrow().has_found_itself;
+        is_away.then(|| dialer.identity.peer_urls.join(","))
+    }
+
+    /// Waits until this process has looked for itself at its registered URL, so that [`Self::away_at`] is known.
+    pub async fn wait_for_address_check(&self) {
+        self.parts.server.moves.dialer.own_address_checked.cancelled().await;
     }
 
     /// Returns the highest revision that has existed for `age` of the cluster's running time, if one is known.

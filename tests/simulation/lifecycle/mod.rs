@@ -22,7 +22,8 @@ use crate::trace::{self, log};
 pub(crate) const FIRST_SEED: u64 = 10_000_000_000;
 
 /// The seeds that `make test` runs, as offsets from [`FIRST_SEED`]. The first runs twice.
-pub(crate) const SEEDS: &[u64] = &[15, 10, 11, 12, 3, 4, 6, 7, 8, 104, 114, 105, 115, 125];
+pub(crate) const SEEDS: &[u64] =
+    &[15, 10, 11, 12, 3, 4, 6, 7, 8, 104, 114, 105, 115, 125, 106, 107, 108, 118];
 
 /// Each of these must be counted in at least one of the seeds.
 pub(crate) const REQUIRED: &[&str] = &[
@@ -40,6 +41,7 @@ pub(crate) const REQUIRED: &[&str] = &[
     "only copy kept",
     "original refused after its copy stood in",
     "member stalled",
+    "member with a vote for another leader returned",
     "moved member waited for a quorum",
 ];
 
@@ -70,6 +72,9 @@ pub(crate) fn run(seed: u64) {
     let (name, case): (&str, Case) = match (seed / 100 % 2, seed % 10) {
         (1, 4) => ("rollback of a majority", two_histories::roll_back_majority),
         (1, 5) => ("stand-in", two_histories::stand_in),
+        (1, 6) => ("two stand-ins", two_histories::two_stand_ins),
+        (1, 7) => ("restart of a stand-in", two_histories::restart_stand_in),
+        (1, 8) => ("two leaders of a term", two_histories::reuse_term),
         (_, digit) => CASES[digit as usize],
     };
     log(format_args!("lifecycle: {name}"));

@@ -22,7 +22,7 @@ use kvorum_bootstrap::{
 use kvorum_client::MemberState;
 use kvorum_core::flags::HostUrl;
 use kvorum_core::membership::{Change, Refusal};
-use kvorum_core::types::{LeaseId, Revision};
+use kvorum_core::types::{LeaseId, MemberId, Revision};
 use kvorum_raft::{self as raft, Condition, Handle, PREFACE, Start};
 use kvorum_state::apply::{Command, Outcome, State};
 use kvorum_state::mvcc::{KeyRange, PutOp, RangeOp};
@@ -52,6 +52,8 @@ pub(super) struct Node {
     pub must_verify: bool,
     /// Set by a case. Cleared once this member has made the change.
     pub change: Option<Change>,
+    /// The same for a new peer URL.
+    pub update: Option<(MemberId, String)>,
     /// Its disk holds writes that the case has destroyed on the others.
     pub may_diverge: bool,
     /// The error with which a process last exited.
@@ -294,6 +296,11 @@ impl Server {
         loop {
             if self.raft.status().leader.is_some() {
                 ledger::observe_voter(&self.identity, disk);
+            }
+            if let Some((member, url)) = node(self.id, |node| node.update.clone())
+                && self.raft.propose(Command::UpdateMember { member, peer_urls: vec![url] }).await.is_ok()
+            {
+                node(self.id, |node| node.update = None);
             }
             if let Some(change) = node(self.id, |node| node.change.clone()) {
                 let condition =

@@ -145,6 +145,7 @@ impl Site {
             state: None,
             must_verify: false,
             change: None,
+            update: None,
             may_diverge: false,
             last_error: None,
             service: None,

@@ -15,6 +15,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// committed before its start.
 pub(super) async fn catch_up(member: &Started, options: &Options) {
     publish(member, options).await;
+    member.raft.wait_for_address_check().await;
     while let Err(error) = member.raft.read_index().await {
         tracing::warn!(%error, "not serving clients until this member has caught up with a leader");
         sleep(options.timing.heartbeat).await;

@@ -55,10 +55,7 @@ impl Refusal {
                 "data directory is unusable. If the cluster has quorum, remove this member and add it again \
                  with an empty data directory. Otherwise run kvorumctl recover to see what can be salvaged"
             }
-            Self::Copied(_) => {
-                "data directory is a copy and cannot rejoin its cluster. Delete it, or make it an independent cluster \
-                 with kvorumctl recover or --force-new-cluster"
-            }
+            Self::Copied(_) => "data directory is a copy and cannot rejoin its cluster",
             Self::Diverged(_) => {
                 "data directory holds writes that its cluster has lost. Stop the member, and save them with \
                  kvorumctl snapshot save --data-dir before you replace it"

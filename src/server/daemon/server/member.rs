@@ -79,7 +79,7 @@ impl Member {
 
     /// Admits clients, and runs the background work.
     pub(super) async fn serve(&self, config: &Config) -> Infallible {
-        self.check_peer_urls(config);
+        self.check_peer_urls();
         self.ready.cancel();
         tracing::info!("ready to serve client requests");
         let maintenance = async {
@@ -90,14 +90,13 @@ impl Member {
     }
 
     /// Warns of a directory that was restored for another member, such as etcdutl's default one.
-    fn check_peer_urls(&self, config: &Config) {
+    fn check_peer_urls(&self) {
         let members = self.state.members();
-        let advertised: Vec<String> = config.advertise_peer.iter().map(ToString::to_string).collect();
         if let Some(me) = members.get(self.checker.me)
-            && !advertised.iter().any(|url| me.peer_urls.contains(url))
+            && let Some(advertised) = self.raft.away_at()
         {
             tracing::warn!(
-                advertised = advertised.join(","),
+                advertised,
                 listed = me.peer_urls.join(","),
                 voters = members.voters().count(),
                 "the cluster lists this member under other peer URLs; run member update, or restore the \

@@ -16,7 +16,7 @@ use crate::log::{Raft, RaftExt};
 use crate::node::election_timer::{ElectionTimer, LeaderContact};
 use crate::node::fitness::FitnessCell;
 use crate::node::vote_floor::VoteFloor;
-use crate::transport::address::Placement;
+use crate::transport::placement::Placement;
 
 /// An unfit member campaigns only after this many election timeouts without a leader. A fit one has tried twice by then.
 const UNFIT_DELAY: u32 = 4;

@@ -1,6 +1,6 @@
 //! Admits a process that its registered address does not reach, from feature level 4.
 //!
-//! Such a process may be a moved member or a copy. Either way, only one of its directories may count from now on:
+//! [`crate::transport::placement`] decides which process needs an admission. It has three steps:
 //!
 //! 1. The process opens no link. It stores a random ID, and asks the leader for its next *incarnation* number.
 //! 2. The leader appends the incarnation. A member with that entry in its log refuses lower numbers, on open links too.
@@ -33,17 +33,22 @@ use kvorum_state::apply::{Command, INCARNATION_FEATURE_LEVEL, Incarnation};
 use tokio::time::{sleep, timeout};
 
 use super::feature_level::LevelNegotiation;
-use crate::codec::{self, OwnIncarnation};
+use crate::codec::{self, Home, OwnIncarnation};
 use crate::log::RaftExt;
 use crate::log::store::VoteStore;
 use crate::pending::reads::Reads;
-use crate::transport::address::{self, Location, Placement};
+use crate::transport::address::{self, Location};
 use crate::transport::dial::{Connection, Dialer};
 use crate::transport::frame::{FrameReader, FrameWriter};
 use crate::transport::message::{Hello, Link, Request};
 use crate::transport::move_message::{MoveReply, MoveRequest};
 use crate::transport::peer::Peer;
+use crate::transport::placement::{self, Event, Origin, Placement, Wait};
 use crate::transport::twin;
+
+const HAS_TWIN: &str = "the leader is connected to another process that runs as this member";
+const IS_SUPERSEDED: &str =
+    "the member has run from another directory since, so start that one, or replace the member if it is lost";
 
 pub(crate) struct Moves {
     pub dialer: Arc<Dialer>,
@@ -55,45 +60,67 @@ pub(crate) struct Moves {
 impl Moves {
     /// Decides whether this process must wait, before any link opens. The returned task runs until the member stops.
     pub(crate) fn start(self: Arc<Self>) -> impl Future<Output = ()> {
-        let Dialer { identity, state, placement, incarnations, .. } = &*self.dialer;
+        let Dialer { identity, state, incarnations, .. } = &*self.dialer;
         if state.members().voters().map(|voter| voter.id).eq([identity.me]) {
             // A recovery has dropped the number. The vote for this member's next term stores it again.
-            incarnations.set_own(OwnIncarnation {
-                number: incarnations.required(state, identity.me, None),
-                pending: None,
-            });
+            let number = incarnations.required(state, identity.me, None);
+            incarnations.set_own(OwnIncarnation { number, ..OwnIncarnation::default() });
         } else if identity.levels.get().stored >= INCARNATION_FEATURE_LEVEL {
-            placement.send_replace(Placement {
-                is_waiting: self.dialer.is_away(),
-                is_unreached: true,
-                ..Placement::default()
-            });
+            let origin = Origin {
+                home: incarnations.own().home,
+                here: address::home_at(&identity.peer_urls),
+                is_away: self.dialer.is_away(),
+                can_be_admitted: self.admitting_quorum().is_some(),
+            };
+            self.dialer.change_placement(|_| Placement::at_start(origin));
         }
         self.run()
+    }
+
+    /// Returns the size of a quorum, if there are that many other voters.
+    fn admitting_quorum(&self) -> Option<usize> {
+        let members = self.dialer.state.members();
+        let others = members.voters().filter(|voter| voter.id != self.dialer.identity.me).count();
+        Some(members.voters().count() / 2 + 1).filter(|quorum| others >= *quorum)
     }
 
     /// Returns what the user can do, if this process is waiting for a quorum.
     pub(crate) fn advice(&self) -> Option<String> {
         let Dialer { identity, state, placement, .. } = &*self.dialer;
-        let members = state.members();
-        let registered =
-            members.get(identity.me).filter(|_| placement.borrow().is_waiting)?.peer_urls.join(",");
-        let (me, urls, quorum) =
-            (identity.me, identity.peer_urls.join(","), members.voters().count() / 2 + 1);
-        let update = format!("`member update {me} --peer-urls={urls}`");
-        let step = match members.voters().filter(|voter| voter.id != me).count() >= quorum {
-            true => format!("Make sure that {quorum} other voters run, and then run {update}"),
-            false => format!("Start it at that URL, run {update}, and then move it"),
+        let Placement { wait, has_found_itself, .. } = *placement.borrow();
+        let wait = wait?;
+        let registered = state.members().get(identity.me)?.peer_urls.join(",");
+        let update = format!("`member update {} --peer-urls={}`", identity.me, identity.peer_urls.join(","));
+        let cause = match wait {
+            Wait::Away if has_found_itself => {
+                format!("no other member has reached this one at {registered} yet")
+            }
+            Wait::Away => format!("this member is not at its registered peer URL {registered}"),
+            Wait::LeftHome => "this data directory was last admitted at another peer URL".to_owned(),
+            Wait::Outdated => {
+                "this member has run at another address since this data directory was used".to_owned()
+            }
+        };
+        let step = match (wait, self.admitting_quorum()) {
+            (Wait::Away, _) if has_found_itself => {
+                "Start the others, and check that they resolve that name".to_owned()
+            }
+            (Wait::Away, Some(quorum)) => {
+                format!("Make sure that {quorum} other voters run, and then run {update}")
+            }
+            (Wait::Away, None) => format!("Start it at that URL, run {update}, and then move it"),
+            (_, Some(quorum)) => format!("Make sure that {quorum} other voters serve"),
+            (_, None) => "There are too few voters for that, so start its latest data directory".to_owned(),
         };
         Some(format!(
-            "this member is not at its registered peer URL {registered}, so a quorum without it must admit it. {step}. \
-             If that is impossible, stop all members and run `kvorumctl recover plan`"
+            "{cause}, so a quorum without it must admit it. {step}. If that is impossible, keep every data directory, \
+             stop all members and run `kvorumctl recover plan`"
         ))
     }
 
     async fn run(self: Arc<Self>) {
         let Dialer { placement, timing, host, .. } = &*self.dialer;
-        let (id, mut attempts) = (NonZeroU64::new(host.random()).unwrap_or(NonZeroU64::MIN), 0_u64);
+        let id = NonZeroU64::new(host.random()).unwrap_or(NonZeroU64::MIN);
         let may_have_stale_name = placement.borrow().is_unreached
             && !self.dialer.is_away()
             && address::named_url(&self.dialer.identity.peer_urls).is_some();
@@ -101,16 +128,11 @@ impl Moves {
         if may_have_stale_name {
             self.until_reached(id).await;
         }
-        while placement.subscribe().wait_for(|own| own.is_waiting || own.is_refused).await.is_ok()
+        let mut attempts = 0_u64;
+        while placement.subscribe().wait_for(|own| own.wait.is_some() || own.is_refused).await.is_ok()
             && !self.dialer.exit.copied.initialized()
         {
-            match self.attempt(id).await {
-                Ok(true) => {
-                    _ = placement.send_replace(Placement { is_confirmed: true, ..Placement::default() })
-                }
-                Ok(false) => placement.send_modify(|own| own.is_refused = false),
-                Err(error) => tracing::warn!(%error, "cannot store a new incarnation"),
-            }
+            self.attempt(id).await;
             if let Some(reason) = self.advice().filter(|_| attempts % 120 == 2) {
                 tracing::warn!(reason, "waiting to be admitted at a new address");
             }
@@ -119,66 +141,89 @@ impl Moves {
         }
     }
 
-    /// Asks until this process leads, or the leader reaches it.
+    /// Asks until this process leads or must wait, or the leader reaches it.
     async fn until_reached(&self, id: NonZeroU64) {
-        let Dialer { timing, exit, .. } = &*self.dialer;
+        let Dialer { timing, exit, placement, .. } = &*self.dialer;
         let mut pause = timing.heartbeat;
-        while !self.negotiation.status.get().is_leader() && !exit.copied.initialized() {
-            match self.attempt(id).await {
-                Ok(true) => return self.dialer.placement.send_modify(|own| own.is_refused = false),
-                Ok(false) => {}
-                Err(error) => tracing::warn!(%error, "cannot store a new incarnation"),
-            }
+        let must_wait = || placement.borrow().wait.is_some() || exit.copied.initialized();
+        while !self.negotiation.status.get().is_leader() && !must_wait() && !self.attempt(id).await {
             sleep(pause).await;
             pause = (2 * pause).min(timing.ping_interval());
         }
     }
 
     /// Returns whether this process counts now.
-    async fn attempt(&self, id: NonZeroU64) -> io::Result<bool> {
+    async fn attempt(&self, id: NonZeroU64) -> bool {
+        let event = self.request(id).await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot store a new incarnation");
+            None
+        });
+        event.into_iter().chain([Event::Asked]).for_each(|event| self.dialer.observe(event));
+        event.is_some()
+    }
+
+    /// Returns why this process counts, or `None` if it does not yet.
+    async fn request(&self, id: NonZeroU64) -> io::Result<Option<Event>> {
         let dialer = &*self.dialer;
         if dialer.is_away()
             && twin::is_listed_by_others(dialer, &dialer.state.members()).await
-            && dialer.placement.borrow().is_waiting
+            && dialer.placement.borrow().wait == Some(Wait::Away)
         {
-            return Ok(true);
+            return Ok(Some(Event::Admitted));
         }
+        let mut number = dialer.incarnations.own().number + 1;
         loop {
             let own = dialer.incarnations.own();
-            let number = own.number + 1;
-            match self.ask_peers(MoveRequest { number, id: own.pending }).await {
-                MoveReply::Undecided => return Ok(false),
-                MoveReply::Reached => return Ok(true),
-                MoveReply::Possible => {
-                    let levels = dialer.identity.levels.clone();
-                    dialer.host.spawn_blocking(move || levels.raise(INCARNATION_FEATURE_LEVEL)).await??;
-                    self.votes.save_incarnation(OwnIncarnation { pending: Some(id), ..own }).await?;
-                }
+            // The leader admits a process at its registered URL only if that insists.
+            let insists =
+                own.pending.is_none() && dialer.placement.borrow().needs_quorum() && !dialer.is_away();
+            let request = MoveRequest { number, id: own.pending };
+            let reply = if insists { MoveReply::Possible } else { self.ask_peers(request).await };
+            match reply {
+                MoveReply::Undecided => return Ok(None),
+                MoveReply::Reached => return Ok(Some(Event::Found)),
+                MoveReply::Possible => self.store(OwnIncarnation { pending: Some(id), ..own }).await?,
+                MoveReply::Committed if own.pending == Some(id) => return self.store_admission(number).await,
+                // The request of an earlier process may be in other copies too.
                 MoveReply::Committed => {
-                    self.votes.save_incarnation(OwnIncarnation { number, pending: None }).await?;
-                    tracing::info!(
-                        incarnation = number,
-                        "a quorum has admitted this data directory; older copies cannot return"
-                    );
-                    // The request of an earlier process may be in other copies too.
-                    if own.pending == Some(id) {
-                        return Ok(true);
-                    }
+                    let home = if own.home == Home::Registered { own.home } else { Home::Nowhere };
+                    self.store(OwnIncarnation { number, pending: None, home }).await?;
+                    number += 1;
                 }
-                MoveReply::Twin => {
-                    dialer
-                        .exit
-                        .set_copied("the leader is connected to another process that runs as this member");
-                    return Ok(false);
+                MoveReply::Outdated { current } => {
+                    self.store(OwnIncarnation { home: Home::Nowhere, ..own }).await?;
+                    number = current.saturating_add(1);
                 }
-                MoveReply::Superseded => {
-                    dialer.exit.set_copied(
-                        "the member has run from another directory since, so start that one, or replace the member if it is lost",
-                    );
-                    return Ok(false);
+                MoveReply::Twin | MoveReply::Superseded => {
+                    dialer.exit.set_copied(if reply == MoveReply::Twin { HAS_TWIN } else { IS_SUPERSEDED });
+                    return Ok(None);
                 }
             }
         }
+    }
+
+    async fn store_admission(&self, number: u64) -> io::Result<Option<Event>> {
+        let here = address::home_at(&self.dialer.identity.peer_urls);
+        let home = if self.dialer.is_away() { here } else { Home::Registered };
+        self.store(OwnIncarnation { number, pending: None, home }).await?;
+        tracing::info!(
+            incarnation = number,
+            "a quorum has admitted this data directory; older copies cannot return"
+        );
+        Ok(Some(Event::Admitted))
+    }
+
+    async fn store(&self, own: OwnIncarnation) -> io::Result<()> {
+        let dialer = &*self.dialer;
+        if own.home == Home::Nowhere {
+            dialer.observe(Event::Outdated);
+        }
+        if own == dialer.incarnations.own() {
+            return Ok(());
+        }
+        let levels = dialer.identity.levels.clone();
+        dialer.host.spawn_blocking(move || levels.raise(INCARNATION_FEATURE_LEVEL)).await??;
+        self.votes.save_incarnation(own).await
     }
 
     async fn ask_peers(&self, request: MoveRequest) -> MoveReply {
@@ -186,13 +231,17 @@ impl Moves {
         let ask = |peer| timeout(self.dialer.timing.request_timeout(), self.ask(peer, request));
         let mut replies: FuturesUnordered<_> =
             peers.states().iter().filter_map(|state| peers.get(state.id)).map(ask).collect();
+        let mut result = MoveReply::Undecided;
         while let Some(reply) = replies.next().await {
             match reply {
-                Ok(Ok(reply)) if reply != MoveReply::Undecided => return reply,
-                _ => {}
+                Err(_) | Ok(Err(_) | Ok(MoveReply::Undecided)) => {}
+                // Kvorum 0.5 does not say why, so another peer may know better.
+                Ok(Ok(MoveReply::Superseded)) => result = MoveReply::Superseded,
+                Ok(Ok(MoveReply::Reached)) if result == MoveReply::Superseded => {}
+                Ok(Ok(reply)) => return reply,
             }
         }
-        MoveReply::Undecided
+        result
     }
 
     async fn ask(&self, peer: Arc<Peer>, request: MoveRequest) -> io::Result<MoveReply> {
@@ -221,7 +270,7 @@ impl Moves {
 
     async fn decide(&self, hello: &Hello, source: Option<IpAddr>, request: MoveRequest) -> Option<MoveReply> {
         let LevelNegotiation { me, raft, status, state, peers, .. } = &*self.negotiation;
-        let settled = || outcome(state.incarnation(hello.from)?, request);
+        let settled = || placement::settle(state.incarnation(hello.from)?, request);
         if let reply @ Some(_) = settled() {
             return reply;
         }
@@ -235,7 +284,7 @@ impl Moves {
                 return reply;
             }
         } else if request.id.is_none()
-// A copy learns of a running twin from its next handshake.
+            // A copy learns of a running twin from its next handshake.
             && let Some(is_there) = twin::check_peer(&self.dialer, &peer, process).await
         {
             return is_there.then_some(MoveReply::Reached);
@@ -251,12 +300,25 @@ impl Moves {
             return None;
         }
         self.reads.wait().await.ok()?;
+        if request.number > hello.claims.incarnation.saturating_add(1) && self.has_running_twin(hello).await {
+            return Some(MoveReply::Twin);
+        }
         let Some(id) = request.id else { return settled().or(Some(MoveReply::Possible)) };
         let incarnation =
             Incarnation { member: hello.from.0, number: request.number, id: id.get(), ..Default::default() };
         let incarnation = location.map_or(incarnation, |location| location.add_to(incarnation));
         self.negotiation.append(status.term, codec::leader_proposal(Command::Incarnate(incarnation))).await;
         settled()
+    }
+
+    /// Returns whether the process that outdated the dialer still responds. The leader may have no link to it yet.
+    async fn has_running_twin(&self, hello: &Hello) -> bool {
+        let state = &self.dialer.state;
+        let url = state.members().get(hello.from).and_then(|member| address::named_url(&member.peer_urls));
+        match url.zip(state.incarnation(hello.from).and_then(Location::of)) {
+            Some((url, location)) => self.dialer.is_at(hello.from, &url, location).await,
+            None => false,
+        }
     }
 
     /// Examines a dialer that has its registered name. Returns `None` if it needs an incarnation at `location`.
@@ -291,13 +353,5 @@ impl Moves {
                 if is_found_by_name || !dialer.is_at(peer.id, url, location).await { undecided } else { None }
             }
         }
-    }
-}
-
-/// Returns `None` if the requested number is still free.
-fn outcome(current: Incarnation, request: MoveRequest) -> Option<MoveReply> {
-    match current.number == request.number && NonZeroU64::new(current.id) == request.id {
-        true => Some(MoveReply::Committed),
-        false => (current.number >= request.number).then_some(MoveReply::Superseded),
     }
 }

@@ -42,7 +42,8 @@ impl ExitSignals {
     /// Records that another process runs as this member at its registered address.
     pub(crate) fn set_copied(&self, evidence: &str) {
         let reason = format!(
-            "this data directory is a copy of member {}: {evidence}. Delete the copy, or make it an independent \
+            "this data directory is a copy of member {}: {evidence}. Keep it while its cluster has no quorum, \
+             because `kvorumctl recover plan` can use it. Otherwise you can discard it, or make it an independent \
              cluster with kvorumctl recover apply or --force-new-cluster",
             self.me
         );

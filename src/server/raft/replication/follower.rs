@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use futures::{FutureExt, StreamExt, stream};
+use kvorum_storage::wal::Wal;
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -16,13 +17,17 @@ use crate::log::store::VoteStore;
 use crate::log::{Raft, RaftExt};
 use crate::node::election_timer::{ElectionTimer, LeaderContact};
 use crate::node::exit::ExitSignals;
+use crate::node::status::StatusCell;
 use crate::transport::frame::{FrameReader, FrameWriter};
 use crate::transport::message::{NO_RESPONSE, Reply, Request};
+use crate::transport::placement;
 use crate::types::TypeConfig;
 
 pub(crate) struct Follower {
     pub raft: Raft,
     pub votes: VoteStore,
+    pub wal: Wal,
+    pub status: StatusCell,
     pub leader_contact: LeaderContact,
     pub election_timer: ElectionTimer,
     pub exit: Arc<ExitSignals>,
@@ -32,14 +37,30 @@ pub(crate) struct Follower {
 impl Follower {
     /// Records contact with the leader, and returns whether the append or heartbeat may go to openraft.
     fn admit(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+        let vote = self.votes.latest.get();
+        if vote.is_some_and(|own| placement::are_rival_leaders(&own, &request.vote)) {
+            return self.admit_rival(request.vote.leader_id.term.0);
+        }
         // openraft responds to a deposed leader with the new term.
-        if self.votes.latest.get().is_some_and(|own| own.leader_id.term > request.vote.leader_id.term) {
+        if vote.is_some_and(|own| own.leader_id.term > request.vote.leader_id.term) {
             return true;
         }
         self.leader_contact.record();
         self.election_timer.reset();
         self.votes.floor.raise(request.leader_commit);
         !divergence::detect(&self.raft, &self.exit, request)
+    }
+
+    /// Returns whether a second leader of this member's term may learn of the first, and so start a new term. Raft
+    /// cannot tell the entries of the two apart. Only the blank entry with which both begin is the same.
+    fn admit_rival(&self, term: u64) -> bool {
+        let first =
+            self.wal.terms().pop().and_then(|(last_term, first)| (last_term == term).then_some(first));
+        let Some(first) = first.filter(|first| self.wal.bounds().1 > Some(*first)) else { return true };
+        if self.status.get().leader.is_none() {
+            self.exit.set_diverged(first + 2);
+        }
+        false
     }
 
     /// Serves an append link. Requests go to openraft as they arrive, and the responses keep their order.

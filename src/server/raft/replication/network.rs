@@ -27,6 +27,7 @@ use crate::node::leader_commit::LeaderCommit;
 use crate::transport::message::{Reply, Request};
 use crate::transport::peer::Peer;
 use crate::transport::peers::Peers;
+use crate::transport::placement;
 use crate::types::{TypeConfig, Vote};
 
 /// openraft's backoff between failed attempts.
@@ -105,12 +106,16 @@ async fn heartbeat(
         return Err(unreachable_error(&io::ErrorKind::NotConnected.into()));
     }
     network.leader_commit.record_sent(&request.vote, request.leader_commit);
+    let vote = request.vote;
     let reply = peer.control.request(Request::Append(request), option.hard_ttl()).await;
     // If the link is down, no heartbeat was sent.
     if reply.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
         network.metrics.server.heartbeat_failures.inc();
     }
     match reply.map_err(|error| unreachable_error(&error))? {
+        Reply::Append(Err(AppendError::HigherVote(theirs))) => {
+            Ok(Err(AppendError::HigherVote(placement::resolve_rivalry(&vote, theirs))))
+        }
         Reply::Append(result) => {
             // A heartbeat refers to an entry that the follower has acknowledged.
             if let Err(AppendError::Conflict { log_id: entry, .. }) = &result {

@@ -608,6 +608,8 @@ impl Builder {
             campaign_term: AtomicU64::new(0),
         });
         let follower = Arc::new(Follower {
+            wal: self.wal.clone(),
+            status: self.status.clone(),
             raft: raft.clone(),
             votes: self.votes.clone(),
             leader_contact: self.leader_contact.clone(),

@@ -17,6 +17,7 @@ use super::dial::{Dialer, Identity};
 use super::frame::{FrameReader, FrameWriter};
 use super::message::{ANY_MEMBER, Greeting, Hello, Link, PREFACE, Welcome};
 use super::peers::Peers;
+use super::placement::{Event, Sighting};
 use super::welcome::{self, Findings, find_refusal};
 use super::{address, twin};
 use crate::codec::invalid_data;
@@ -97,14 +98,14 @@ impl Acceptor {
         }
         let reader = reader.counted_by(metrics.received_bytes.clone());
         let writer = FrameWriter::new(writer).counted_by(metrics.sent_bytes.clone());
-        Ok(Some(Accepted { hello, is_away: found.is_away, reader, writer, metrics }))
+        Ok(Some(Accepted { hello, is_away: found.sighting.is_away, reader, writer, metrics }))
     }
 
     /// Gathers the findings in three steps. The later steps have effects, so a refusal skips them.
     async fn examine(&self, hello: &Hello) -> io::Result<Findings> {
         let mut found = self.compare_identity(hello);
         if find_refusal(hello, &found).is_none() {
-            self.examine_placement(hello, &mut found).await?;
+            self.examine_placement(hello, &mut found.sighting).await?;
         }
         if find_refusal(hello, &found).is_none() {
             found.is_other_restore =
@@ -123,18 +124,21 @@ impl Acceptor {
             is_other_epoch: hello.epoch != own.epoch,
             is_removed: members.is_removed(hello.from),
             is_incompatible: !own.levels.get().is_compatible_with(hello.levels),
-            is_away: address::is_dialer_away(&members, hello),
+            sighting: Sighting { is_away: address::is_dialer_away(&members, hello), ..Sighting::default() },
             ..Findings::default()
         }
     }
 
-    async fn examine_placement(&self, hello: &Hello, found: &mut Findings) -> io::Result<()> {
-        if !(hello.is_probe() && hello.link == Link::Move) {
+    async fn examine_placement(&self, hello: &Hello, found: &mut Sighting) -> io::Result<()> {
+        match (hello.is_probe(), hello.link) {
+            _ if hello.from == self.identity.me => {}
             // Any other probe goes only to a registered address.
-            self.dialer.placement.send_modify(|own| {
-                own.is_waiting &= !hello.is_probe();
-                own.is_unreached &= own.is_waiting;
-            });
+            (true, Link::Move) => {}
+            (true, _) => self.dialer.observe(Event::Found),
+            (false, _) => self.dialer.observe(Event::Dialed),
+        }
+        if self.dialer.placement.borrow().needs_quorum() {
+            return Err(io::Error::other("this data directory has not been admitted"));
         }
         if hello.is_probe() {
             return Ok(());
@@ -143,18 +147,24 @@ impl Acceptor {
         let id = hello.process.map(|process| process.id);
         found.is_superseded = !self.dialer.is_current(hello.from, id, hello.claims.incarnation);
         found.is_strict = self.identity.is_strict || hello.process.is_some_and(|process| process.is_strict);
-        let peer = self.peers.get(hello.from).filter(|_| found.is_away);
-        if let Some(peer) = peer.filter(|peer| peer.is_linked_to_other_than(id) || peer.is_copy(id)) {
-            // Processes without an ID cannot be told apart, so a verdict on one holds only for now.
-            found.has_twin = (id.is_some() && peer.is_copy(id))
-                || twin::check_peer(&self.dialer, &peer, id).await == Some(false);
+        found.has_incarnations = self.state.feature_level() >= INCARNATION_FEATURE_LEVEL;
+        let Some(peer) = self.peers.get(hello.from) else {
+            // A member that is joining cannot probe yet, and has no vote.
+            found.is_away &= !found.needs_probe(hello);
+            return Ok(());
+        };
+        let is_suspect = found.is_away && (peer.is_linked_to_other_than(id) || peer.is_copy(id));
+        if is_suspect || found.needs_probe(hello) {
+            let is_there = match id {
+                // Processes without an ID cannot be told apart, so a verdict on one holds only for now.
+                Some(_) if peer.is_copy(id) => Some(false),
+                Some(_) if peer.linked_process() == id => Some(true),
+                _ => twin::check_peer(&self.dialer, &peer, id).await,
+            };
+            found.is_away = is_there != Some(true);
+            found.has_twin = is_there == Some(false);
             found.is_linked_to_other = peer.is_linked_to_other_than(id);
         }
-        let has_checked = hello.levels.stored >= INCARNATION_FEATURE_LEVEL
-            && hello.process.is_some_and(|process| process.is_away);
-        found.is_unconfirmed = self.state.feature_level() >= INCARNATION_FEATURE_LEVEL
-            && !has_checked
-            && !hello.claims.is_confirmed;
         Ok(())
     }
 

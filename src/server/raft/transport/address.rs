@@ -1,8 +1,7 @@
-//! Decides whether a process is at its member's *registered address*, which is a peer URL in the member list.
-//!
-//! A process that is *away* from it is either a member that has moved or a copy of one, and only the original can
-//! tell them apart, by running. [`super::twin`] looks for it. In strict mode no process is admitted while it is away.
+//! Compares a process's URLs with its member's *registered address*, which is a peer URL in the member list.
+//! [`super::placement`] decides what follows from a difference.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
 
 use kvorum_core::flags::HostUrl;
@@ -11,6 +10,7 @@ use kvorum_core::types::MemberId;
 use kvorum_state::apply::Incarnation;
 
 use super::message::Hello;
+use crate::codec::Home;
 
 /// What the dialing process says about itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,19 +24,6 @@ pub(crate) struct Process {
     pub is_strict: bool,
     /// It only wants to know which process responds.
     pub is_probe: bool,
-}
-
-/// Whether this process may count for a quorum where it runs (see [`crate::membership::moving`]).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Placement {
-    /// It has started away from its registered address, and opens no link yet.
-    pub is_waiting: bool,
-    /// A peer has demanded a new incarnation.
-    pub is_refused: bool,
-    /// No member has dialed it yet, so it may be a copy with the flags of its original. It does not campaign.
-    pub is_unreached: bool,
-    /// It has a new incarnation, or a peer has found it at its registered address.
-    pub is_confirmed: bool,
 }
 
 /// A process, and the address at which a quorum has admitted it while DNS had another.
@@ -65,6 +52,14 @@ impl Location {
             ..incarnation
         }
     }
+}
+
+/// Returns the home of a directory that is admitted with these URLs. Their order and their schemes do not count.
+pub(crate) fn home_at(urls: &[String]) -> Home {
+    let urls = urls.iter().flat_map(|url| HostUrl::parse(url));
+    let addresses: BTreeSet<_> =
+        urls.map(|url| format!("{}:{},", url.host().to_ascii_lowercase(), url.port())).collect();
+    Home::At(crc32c::crc32c(String::from_iter(addresses).as_bytes()))
 }
 
 pub(crate) fn needs_dns(url: &HostUrl) -> bool {

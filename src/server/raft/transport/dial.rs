@@ -14,6 +14,7 @@ use kvorum_core::feature::MemberLevels;
 use kvorum_core::flags::HostUrl;
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, MemberId};
+use kvorum_core::verdict::Cause;
 use kvorum_state::apply::State;
 use kvorum_telemetry::metrics::{Metrics, PeerMetrics};
 use kvorum_tls::Connector;
@@ -21,11 +22,12 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::address::{self, Location, Placement, Process};
+use super::address::{self, Location, Process};
 use super::frame::{FrameReader, FrameWriter, superseded};
 use super::leaderships::Leaderships;
 use super::message::{Claims, Greeting, Hello, Link, PREFACE, Welcome};
 use super::peer::Peer;
+use super::placement::{Event, Placement};
 use super::resolver::Names;
 use crate::host::{Host, PeerStream};
 use crate::node::exit::ExitSignals;
@@ -89,11 +91,22 @@ pub(super) struct Probed {
 type Greeted = (Greeting, FrameReader, FrameWriter);
 
 impl Dialer {
+    pub(crate) fn observe(&self, event: Event) {
+        self.change_placement(|placement| placement.after(event));
+    }
+
+    pub(crate) fn change_placement(&self, change: impl FnOnce(Placement) -> Placement) {
+        self.placement.send_modify(|placement| {
+            *placement = change(*placement);
+            self.verdict.set(Cause::NotAdmitted, placement.wait.is_some());
+        });
+    }
+
     /// Waits until this process may open or accept a link. A copy waits forever.
     pub(super) async fn until_cleared(&self) {
         self.own_address_checked.cancelled().await;
         // This cannot fail, because `self` holds the sender.
-        let _ = self.placement.subscribe().wait_for(|placement| !placement.is_waiting).await;
+        let _ = self.placement.subscribe().wait_for(|placement| placement.wait.is_none()).await;
         if self.exit.copied.initialized() {
             std::future::pending().await
         }
@@ -106,7 +119,7 @@ impl Dialer {
         number >= own.max(self.incarnations.required(&self.state, member, process))
     }
 
-    /// Makes a link end when its peer no longer counts.
+    /// Makes a link end when its peer or this process no longer counts.
     pub(super) fn while_current(
         &self,
         reader: FrameReader,
@@ -114,8 +127,12 @@ impl Dialer {
         process: Option<u64>,
         number: u64,
     ) -> FrameReader {
-        let (incarnations, state) = (self.incarnations.clone(), self.state.clone());
-        reader.only_while(move || number >= incarnations.required(&state, member, process))
+        let incarnations = self.incarnations.clone();
+        let state = self.state.clone();
+        let placement = self.placement.subscribe();
+        reader.only_while(move || {
+            placement.borrow().wait.is_none() && number >= incarnations.required(&state, member, process)
+        })
     }
 
     pub(super) fn registered_urls(&self, peer: &Peer) -> Vec<String> {
@@ -330,7 +347,10 @@ impl Dialer {
         {
             return Err(superseded());
         }
-        let reader = self.while_current(reader, peer.id, greeting.process_id, greeting.incarnation);
+        let reader = match link {
+            Link::Move => reader,
+            _ => self.while_current(reader, peer.id, greeting.process_id, greeting.incarnation),
+        };
         self.admit((greeting, reader, writer)).await
     }
 
@@ -343,7 +363,7 @@ impl Dialer {
         let (levels, directories) = (levels.get(), lineage.get());
         let claims = Claims {
             incarnation: self.incarnations.own().number,
-            is_confirmed: self.placement.borrow().is_confirmed,
+            basis: self.placement.borrow().basis,
             leaderships: if is_probe { Vec::new() } else { self.leaderships.present(link, process_id) },
         };
         Hello {
@@ -393,7 +413,7 @@ impl Dialer {
             }
             Welcome::Unregistered => Err(self.unregistered()),
             Welcome::NeedsIncarnation => {
-                self.placement.send_modify(|placement| placement.is_refused = true);
+                self.observe(Event::Refused);
                 refused("the peer does not count this data directory at this address yet")
             }
             Welcome::Diverged => Err(io::Error::new(
@@ -407,6 +427,7 @@ impl Dialer {
         }
     }
 
+    /// Returns whether this process advertises none of its registered URLs.
     pub(crate) fn is_away(&self) -> bool {
         address::is_away(&self.state.members(), self.identity.me, &self.identity.peer_urls)
     }

@@ -79,9 +79,19 @@ pub(crate) struct Hello {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Claims {
     pub incarnation: u64,
-    /// As [`super::address::Placement::is_confirmed`].
-    pub is_confirmed: bool,
+    pub basis: Basis,
     pub leaderships: Vec<timeline::Leadership>,
+}
+
+/// Why a dialer may count where it runs. Kvorum 0.5 reads `Found` as `Admitted`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Basis {
+    /// It started at a URL in its member list.
+    #[default]
+    Listed = 0,
+    Admitted = 1,
+    /// It advertises another URL, but a probe of the registered one has found it.
+    Found = 2,
 }
 
 /// The response to [`Hello`].
@@ -249,6 +259,15 @@ pub(super) fn unexpected<T>(frame: &Frame, wanted: &str) -> io::Result<T> {
 }
 
 impl Hello {
+    pub(super) fn is_probe(&self) -> bool {
+        self.process.is_some_and(|process| process.is_probe)
+    }
+
+    /// Returns whether the link can affect a quorum.
+    pub(super) fn counts(&self) -> bool {
+        !self.is_probe() && !matches!(self.link, Link::Move | Link::Repair)
+    }
+
     pub(crate) fn put(&self, to: &mut BytesMut) {
         put_frame(to, kind::HELLO, 0, |body| {
             body.put_u64_le(self.cluster);
@@ -333,7 +352,7 @@ fn get_process(body: &mut Bytes) -> io::Result<Process> {
 
 fn put_claims(body: &mut BytesMut, claims: &Claims) {
     body.put_u64_le(claims.incarnation);
-    body.put_u8(claims.is_confirmed.into());
+    body.put_u8(claims.basis as u8);
     body.put_u32_le(claims.leaderships.len() as u32);
     let fields =
         claims.leaderships.iter().flat_map(|row| [row.id, row.term, row.first_index, row.last_index]);
@@ -342,7 +361,13 @@ fn put_claims(body: &mut BytesMut, claims: &Claims) {
 
 fn get_claims(body: &mut Bytes) -> io::Result<Claims> {
     const COUNT_MAX: usize = timeline::LEADERSHIPS_MAX + 1;
-    let (incarnation, is_confirmed, count) = (get_u64(body)?, get_u8(body)? != 0, get_u32(body)? as usize);
+    let incarnation = get_u64(body)?;
+    let basis = match get_u8(body)? {
+        0 => Basis::Listed,
+        1 => Basis::Admitted,
+        _ => Basis::Found,
+    };
+    let count = get_u32(body)? as usize;
     if count > COUNT_MAX {
         return Err(invalid_data(format!(
             "the handshake lists {count} leaderships; the limit is {COUNT_MAX}"
@@ -358,7 +383,7 @@ fn get_claims(body: &mut Bytes) -> io::Result<Claims> {
             revisions: None,
         })
     };
-    Ok(Claims { incarnation, is_confirmed, leaderships: (0..count).map(row).collect::<io::Result<_>>()? })
+    Ok(Claims { incarnation, basis, leaderships: (0..count).map(row).collect::<io::Result<_>>()? })
 }
 
 /// An empty list is left out if nothing follows it.

@@ -19,16 +19,20 @@ pub(crate) struct MoveRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MoveReply {
     /// The peer does not lead a quorum without the dialer.
-    Undecided = 0,
+    Undecided,
     /// The same request with an ID would be proposed.
-    Possible = 1,
-    Committed = 2,
+    Possible,
+    Committed,
     /// The registered address leads to the dialer.
-    Reached = 3,
+    Reached,
     /// Another directory has that number or a higher one.
-    Superseded = 4,
+    Superseded,
+    /// Like `Superseded`, but that directory was admitted for a new IP address. Kvorum 0.5 reads it as `Superseded`.
+    Outdated {
+        current: u64,
+    },
     /// Another process is running as the member.
-    Twin = 5,
+    Twin,
 }
 
 impl MoveRequest {
@@ -46,12 +50,21 @@ impl MoveRequest {
 
 impl MoveReply {
     pub(crate) fn put(self, to: &mut BytesMut) {
-        put_frame(to, kind::MOVE, 0, |body| body.put_u8(self as u8));
+        let code = match self {
+            Self::Undecided => 0,
+            Self::Possible => 1,
+            Self::Committed => 2,
+            Self::Reached => 3,
+            Self::Superseded | Self::Outdated { .. } => 4,
+            Self::Twin => 5,
+        };
+        let id = if let Self::Outdated { current } = self { current } else { 0 };
+        put_frame(to, kind::MOVE, id, |body| body.put_u8(code));
     }
 
     pub(crate) fn get(mut frame: Frame) -> io::Result<Self> {
-        let all =
-            [Self::Undecided, Self::Possible, Self::Committed, Self::Reached, Self::Superseded, Self::Twin];
+        let superseded = if frame.id == 0 { Self::Superseded } else { Self::Outdated { current: frame.id } };
+        let all = [Self::Undecided, Self::Possible, Self::Committed, Self::Reached, superseded, Self::Twin];
         match all.get(usize::from(get_u8(&mut frame.body)?)) {
             Some(reply) if frame.kind == kind::MOVE => Ok(*reply),
             _ => unexpected(&frame, "a move response"),

@@ -1,4 +1,4 @@
-//! Finds copies of a data directory by probing the member's registered address (see [`super::address`]).
+//! Finds copies of a data directory by probing the member's registered address (see [`super::placement`]).
 //!
 //! The process that responds there is the member. Any other process with its ID is a copy, and leaves for good. Both
 //! sides look, because either may be unable to reach the address:
@@ -13,15 +13,18 @@
 //! Probes ignore address hints. A verdict is permanent, and a hint stays stale for as long as the operator is down. A
 //! probe would also tell a copy at the hinted address that it is the member.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures::future::join_all;
+use kvorum_core::flags::HostUrl;
 use kvorum_core::membership::Members;
 use tokio::time::{sleep, sleep_until, timeout};
 
 use super::address;
 use super::dial::{Dialer, Probed};
 use super::peer::Peer;
+use super::placement::Event;
 
 /// The pauses between the probes of a process that advertises its registered address, in election timeouts.
 const PAUSES: [u32; 4] = [1, 4, 16, 64];
@@ -32,6 +35,9 @@ pub(crate) async fn watch_own_address(dialer: Arc<Dialer>) {
     let (mut confirmed, mut failures) = (Vec::new(), 0);
     loop {
         let members = dialer.state.members();
+        if !dialer.own_address_checked.is_cancelled() || members.iter().count() == 1 {
+            let _ = timeout(timing.dial_timeout(), find_by_name(&dialer, &members)).await;
+        }
         // The copy of a sole member reaches no other process. Unrelated sole members also often share their IDs.
         let own = members.get(identity.me).filter(|_| members.iter().count() > 1);
         let Some(urls) = own.map(|own| &own.peer_urls).filter(|urls| **urls != confirmed) else {
@@ -55,10 +61,10 @@ pub(crate) async fn watch_own_address(dialer: Arc<Dialer>) {
         // Only the peers can tell whether a pending request has been committed.
         let may_have_superseded =
             || dialer.incarnations.own().pending.is_some() || dialer.incarnations.own() != incarnation;
+        let is_itself = found.as_ref().is_some_and(|found| found.process_id == Some(identity.process_id));
+        dialer.observe(Event::ProbedItself(is_itself));
         match found {
-            Some(found) if found.process_id == Some(identity.process_id) => {
-                (confirmed, failures) = (urls.clone(), 0)
-            }
+            _ if is_itself => (confirmed, failures) = (urls.clone(), 0),
             Some(twin)
                 if !(may_have_superseded()
                     || is_away && (twin.lists_dialer || is_listed_by_others(&dialer, &members).await)) =>
@@ -73,6 +79,37 @@ pub(crate) async fn watch_own_address(dialer: Arc<Dialer>) {
             }
         }
     }
+}
+
+/// Looks for this process at a registered URL that resolves to one of its advertised addresses. It tries again until
+/// the peer port is served.
+async fn find_by_name(dialer: &Dialer, members: &Members) {
+    let Dialer { identity, timing, .. } = dialer;
+    let Some(own) = members.get(identity.me) else { return };
+    if !dialer.is_away() || dialer.placement.borrow().has_found_itself {
+        return;
+    }
+    let advertised = resolve(dialer, &identity.peer_urls).await;
+    if resolve(dialer, &own.peer_urls).await.iter().any(|address| advertised.contains(address)) {
+        let found = loop {
+            match dialer.probe(identity.me, &own.peer_urls).await {
+                Some(found) => break found,
+                None => sleep(timing.heartbeat / 4).await,
+            }
+        };
+        dialer.observe(Event::ProbedItself(found.process_id == Some(identity.process_id)));
+    }
+}
+
+async fn resolve(dialer: &Dialer, urls: &[String]) -> Vec<SocketAddr> {
+    let mut addresses = Vec::new();
+    for url in urls {
+        if let Some(url) = HostUrl::parse(url).ok().filter(|url| !url.scheme().is_unix()) {
+            addresses
+                .extend(dialer.names.addresses(&url, dialer.timing.dns_timeout()).await.unwrap_or_default());
+        }
+    }
+    addresses
 }
 
 /// Returns whether another member has a newer list, with this process's address. A directory that was moved before
