@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
 use kvorum_bootstrap::OfflineDirectory;
-use kvorum_core::recovery::{Evidence, Plan, Position, Survivor, Token, Verdict, plan};
+use kvorum_core::recovery::{Evidence, Plan, PlanError, Position, Survivor, Token, Verdict, plan};
 use serde_json::json;
 
 use super::fail::{Exit, Failure};
@@ -176,17 +176,23 @@ fn decide(session: &Session, held: &[Held]) -> Result<Plan, Failure> {
     let voters = held.iter().flat_map(|held| &held.position.config.voters);
     let known = Evidence {
         unknown: voters.filter(|voter| !of_members.contains(voter)).cloned().collect(),
+        is_confirmed_current: session.flags.bool("confirm-current"),
         treated_as_lost: session.flags.list("lost").iter().cloned().collect(),
         source: Some(session.flags.text("source").to_owned()).filter(|source| !source.is_empty()),
         epoch: held.first().map(|held| held.position.epoch.clone()).unwrap_or_default(),
         ..Evidence::default()
     };
     plan(&survivors, &known).map_err(|refusal| {
-        Failure::new(Exit::Failed, format!("cannot plan a recovery: {refusal}{}", advice(&known)))
+        Failure::new(Exit::Failed, format!("cannot plan a recovery: {refusal}{}", advice(&refusal, &known)))
     })
 }
 
-fn advice(known: &Evidence) -> String {
+fn advice(refusal: &PlanError, known: &Evidence) -> String {
+    if matches!(refusal, PlanError::MajorityIsThere { .. }) {
+        return ". If they start but wait to be admitted, make sure that these are the members' latest directories, and \
+                that all other members and copies are stopped. Then pass --confirm-current"
+            .to_owned();
+    }
     match known.unknown.iter().find(|member| !known.treated_as_lost.contains(*member)) {
         Some(member) => {
             format!(" (pass --lost={member},... to declare members lost)")
@@ -284,6 +290,7 @@ fn after(held: &[Held], source: &Held) -> String {
             others.join(", ")
         );
     }
-    text + "then add the other members again, with new names and empty directories\n\
+    text + "if it runs at a new peer URL, register that with `member update`\n\
+            then add the other members again, with new names and empty directories\n\
             make sure that no old member restarts: a majority of them would run as a second cluster\n"
 }

@@ -54,6 +54,9 @@ pub struct Evidence {
     pub unknown: BTreeSet<String>,
     /// The members that the user has declared lost.
     pub treated_as_lost: BTreeSet<String>,
+    /// A person has confirmed that the survivors are their members' latest directories, and that all other members and
+    /// copies are stopped. The operator cannot know that, and never sets it.
+    pub is_confirmed_current: bool,
     /// The name of the source that the user has chosen.
     pub source: Option<String>,
     /// The latest epoch that is known to have begun.
@@ -250,6 +253,10 @@ fn check_quorum_is_lost(
     // A copy never starts in its epoch, so it cannot be part of that majority.
     let whole = count_intact_voters(survivors.iter().filter(|survivor| !survivor.position.copied), voters);
     if whole >= quorum(voters.len()) {
+        // Members that have moved or were restored may be unable to admit each other.
+        if known.is_confirmed_current {
+            return Ok(());
+        }
         return Err(PlanError::MajorityIsThere { whole, voters: voters.len() });
     }
     let held: BTreeSet<_> = survivors.iter().map(|survivor| &survivor.position.member_id).collect();

@@ -61,6 +61,10 @@ fn recover() -> Command {
         .flags([
             list("lost", "", "Hexadecimal IDs of members that are permanently lost"),
             path("source", "", "Data directory to recover from (default: chosen automatically)"),
+            switch(
+                "confirm-current",
+                "Accept an intact majority: these directories are the latest, and all others are stopped",
+            ),
         ]),
         command(
             "apply --plan=<PLAN> <DIR[=WAL_DIR]>...",
@@ -70,6 +74,7 @@ fn recover() -> Command {
         .flags([
             list("lost", "", "Same value as for `recover plan`"),
             path("source", "", "Same value as for `recover plan`"),
+            switch("confirm-current", "Same value as for `recover plan`"),
             text("plan", "", "ID of the plan to apply"),
             switch("no-copy", "Do not back up the source directory first"),
         ])

@@ -226,6 +226,7 @@ impl<'a> Members<'a> {
         let last = observed.status.recovery.as_ref().and_then(|status| status.last_position);
         let number = |number: i64| u64::try_from(number).unwrap_or_default();
         recovery::Evidence {
+            is_confirmed_current: false,
             recorded,
             refuses_by_hand: membership.is_some_and(|recorded| recorded.managed)
                 && is_managed(&validated.spec),
