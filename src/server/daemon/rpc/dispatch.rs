@@ -41,6 +41,8 @@ pub(super) enum Kind {
     Read,
     /// A read whose stream ends by itself, so a drain waits for it.
     ChunkedRead,
+    /// A stream of lease renewals. It needs no local disk, so it outlasts a stall.
+    Renewal,
     /// A read that a learner may serve.
     LocalRead,
     /// A local read that describes the member, which serves it even before it has caught up.
@@ -136,6 +138,7 @@ impl Dispatcher {
 
     pub(super) async fn bidi_stream<Q, A, S>(
         &self,
+        kind: Kind,
         request: Request<Streaming<Q>>,
         handler: impl FnOnce(Call<RequestStream<Q>>) -> S,
     ) -> Result<Response<ResponseStream<A>>, Status>
@@ -145,8 +148,8 @@ impl Dispatcher {
         S: Stream<Item = Result<A, Status>> + Send + 'static,
     {
         let Admitted { caller, session, requires_leader } =
-            self.admission.admit(incoming::<Q, _>(Kind::Read, true, &request)).await?;
-        let interrupt = self.admission.gate.interrupt(Kind::Read, requires_leader);
+            self.admission.admit(incoming::<Q, _>(kind, true, &request)).await?;
+        let interrupt = self.admission.gate.interrupt(kind, requires_leader);
         let Call { caller, headers, message, .. } = into_call(caller, request);
         let subscription = self.admission.access.subscribe::<Q>(&caller);
         self.admission.access.admit_stream(&caller).await?;

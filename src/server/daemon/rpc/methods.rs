@@ -84,7 +84,7 @@ macro_rules! service {
         $(ServerStream $stream_name:literal $stream:ident($stream_in:ty)
             -> $stream_type:ident<$stream_out:ty>, $stream_kind:ident $(, encoded $stream_encoding:ident)?;)*
         $(BidiStream $bidi_name:literal $bidi:ident($bidi_in:ty)
-            -> $bidi_type:ident<$bidi_out:ty> $(, encoded $encoding:ident)?;)*
+            -> $bidi_type:ident<$bidi_out:ty>, $bidi_kind:ident $(, encoded $encoding:ident)?;)*
     ) => {
         impl $module::$service for Dispatched<$handlers> {
             $(type $stream_type = ResponseStream<$stream_out>;)*
@@ -103,7 +103,7 @@ macro_rules! service {
 
             $(method!($handlers, $bidi(this, request: Streaming<$bidi_in>) -> ResponseStream<$bidi_out>, {
                 let handler = |call| this.handlers.clone().$bidi(call);
-                this.dispatcher.bidi_stream(request, handler).await$(.map($encoding))?
+                this.dispatcher.bidi_stream(Kind::$bidi_kind, request, handler).await$(.map($encoding))?
             });)*
         }
 
@@ -135,7 +135,7 @@ service! {
 
 service! {
     RoutedWatch: watch_server::{Watch, WatchServer};
-    BidiStream "Watch" watch(pb::WatchRequest) -> WatchStream<pb::WatchResponse>, encoded without_idle_buffer;
+    BidiStream "Watch" watch(pb::WatchRequest) -> WatchStream<pb::WatchResponse>, Read, encoded without_idle_buffer;
 }
 
 service! {
@@ -146,7 +146,7 @@ service! {
         -> pb::LeaseTimeToLiveResponse, read;
     Unary "LeaseLeases" lease_leases(pb::LeaseLeasesRequest) -> pb::LeaseLeasesResponse, read;
     BidiStream "LeaseKeepAlive" lease_keep_alive(pb::LeaseKeepAliveRequest)
-        -> LeaseKeepAliveStream<pb::LeaseKeepAliveResponse>;
+        -> LeaseKeepAliveStream<pb::LeaseKeepAliveResponse>, Renewal;
 }
 
 service! {

@@ -1,12 +1,9 @@
 //! Gathers the evidence for [`crate::node::stall`], and publishes the verdict.
 //!
-//! A follower may sync on the Raft thread, so a hung disk can block that thread and all its links. This task therefore
-//! runs on the callers' runtime, and dials its own connections. It does so only while the member makes no progress.
+//! It runs on the callers' runtime and uses [`DirectLinks`], but only while the member makes no progress.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::BytesMut;
 use futures::future::join_all;
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::MemberId;
@@ -23,8 +20,9 @@ use crate::node::stall::{Standstill, reached_by};
 use crate::node::vote_floor::VoteFloor;
 use crate::pending::applied::AppliedIndex;
 use crate::pending::proposals::{Proposals, Timeouts};
-use crate::transport::dial::{Connection, Dialer};
-use crate::transport::message::{Link, Progress, Reply, Request};
+use crate::transport::dial::Dialer;
+use crate::transport::direct::DirectLinks;
+use crate::transport::message::{Progress, Reply, Request};
 use crate::types::client_index;
 
 /// A peer that supports this level reports its [`Progress`].
@@ -50,7 +48,8 @@ impl StallWatch {
     pub(crate) async fn run(self: Arc<Self>) {
         let LeaderTransfer { timing, raft, status, .. } = &*self.transfer;
         let (mut stuck, mut stalled) = (Standstill::default(), Standstill::default());
-        let (mut links, mut last_position) = (BTreeMap::new(), 0);
+        let links = DirectLinks::new(self.dialer.clone());
+        let mut last_position = 0;
         loop {
             let position = self.progress().position;
             let known = client_index(raft.last_log_id()).max(client_index(self.vote_floor.get()));
@@ -59,7 +58,7 @@ impl StallWatch {
                 || status.get().leader.is_none();
             let has_moved = std::mem::replace(&mut last_position, position) != position;
             if (has_work && !has_moved) || self.fitness.get().is_stuck {
-                let reports = self.ask_voters(&mut links).await;
+                let reports = self.ask_voters(&links).await;
                 let (now, own, fitness) = (Instant::now(), self.progress().position, self.fitness.get());
                 // A slower machine finishes a long entry later than its peers.
                 let is_busy = fitness.is_applying_long_entry && fitness.apply_wait.is_none();
@@ -71,33 +70,30 @@ impl StallWatch {
                 self.fitness.update(|fitness| fitness.is_stuck = is_stuck);
                 self.publish(has_stalled.then(|| self.cause(own)));
             } else {
-                links.clear();
+                links.close();
             }
             sleep(if has_work { timing.ping_interval() } else { timing.election }).await;
         }
     }
 
     /// Returns the positions of the other voters that respond.
-    async fn ask_voters(&self, links: &mut BTreeMap<MemberId, Connection>) -> Vec<u64> {
-        let ask = |voter| timeout(self.transfer.timing.dial_timeout(), self.ask(voter, links.remove(&voter)));
-        let replies = join_all(self.transfer.raft.voters().into_iter().map(ask)).await;
-        let positions;
-        (positions, *links) = replies.into_iter().flatten().flatten().unzip();
-        positions
+    async fn ask_voters(&self, links: &DirectLinks) -> Vec<u64> {
+        let ask = |voter| timeout(self.transfer.timing.dial_timeout(), self.ask(voter, links));
+        join_all(self.transfer.raft.voters().into_iter().map(ask))
+            .await
+            .into_iter()
+            .flatten()
+            .flatten()
+            .collect()
     }
 
-    async fn ask(&self, voter: MemberId, link: Option<Connection>) -> Option<(u64, (MemberId, Connection))> {
+    async fn ask(&self, voter: MemberId, links: &DirectLinks) -> Option<u64> {
         let peer = self.transfer.peers.get(voter)?;
-        let mut link = match link {
-            Some(link) => link,
-            None if peer.levels()?.supported >= LEVEL => self.dialer.dial(&peer, Link::Control).await.ok()?,
-            None => return None,
-        };
-        let mut out = BytesMut::new();
-        Request::Fitness.put(0, &mut out);
-        link.writer.send(&mut out).await.ok()?;
-        let Ok(Reply::Fitness(fitness)) = Reply::get(link.reader.next().await.ok()?) else { return None };
-        Some((fitness.progress?.position, (voter, link)))
+        if !links.is_open(voter) && peer.levels()?.supported < LEVEL {
+            return None;
+        }
+        let Reply::Fitness(fitness) = links.request(&peer, Request::Fitness).await? else { return None };
+        Some(fitness.progress?.position)
     }
 
     /// Returns the end of a leader's log while it waits for its WAL. Its followers may need entries from that disk, and

@@ -1,7 +1,14 @@
 //! Collects a member's renewals and TTL reads, so that one round trip to the leader serves many.
+//!
+//! A renewal needs no local disk. While this member's disk hangs, its Raft thread may be blocked, and may not know who
+//! leads. It then also asks every other voter over [`DirectLinks`]. Only a leader with a quorum responds with leases.
 
+use std::pin::pin;
 use std::sync::Arc;
 
+use futures::StreamExt;
+use futures::future::{Either, ready, select};
+use futures::stream::FuturesUnordered;
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::{LeaseId, MemberId};
 use kvorum_state::apply::State;
@@ -14,8 +21,10 @@ use super::leader::LeaseLeader;
 use crate::error::Error;
 use crate::host::Host;
 use crate::node::status::StatusCell;
+use crate::node::verdict::VerdictCell;
 use crate::pending::reads::Reads;
 use crate::timing::Timing;
+use crate::transport::direct::DirectLinks;
 use crate::transport::lease_message::{LeaseRequest, LeaseStatus, Query};
 use crate::transport::message::{Reply, Request};
 use crate::transport::peers::Peers;
@@ -67,6 +76,10 @@ pub(crate) struct LeaseClient {
     pub state: State,
     pub reads: Arc<Reads>,
     pub peers: Arc<Peers>,
+    pub direct: DirectLinks,
+    pub verdict: VerdictCell,
+    /// Returns the first entry that waits for this member's disk.
+    pub first_unsynced: Box<dyn Fn() -> Option<u64> + Send + Sync>,
     pub stop: CancellationToken,
 }
 
@@ -89,17 +102,37 @@ impl LeaseClient {
         queries.queue.lock().take();
     }
 
-    /// Retries until every query has a result or the request times out.
+    /// Fails the queries that get no result in time. A stalled member gives up early, so that its clients try another.
     async fn resolve(&self, mut batch: Vec<Pending>) {
-        let deadline = self.timing.request_deadline();
+        let stalled = async {
+            self.verdict.wait_for(|verdict| verdict.stall().is_some()).await;
+            sleep(self.timing.election).await;
+        };
+        let error = tokio::select! {
+            biased;
+            () = self.retry(&mut batch) => self.status.get().leader.map_or(Error::NoLeader, |_| Error::Timeout),
+            () = stalled => Error::Stalled,
+        };
+        batch.into_iter().for_each(|(_, sender)| drop(sender.send(Err(error.clone()))));
+    }
+
+    /// Retries until every query has a result or the request times out.
+    async fn retry(&self, batch: &mut Vec<Pending>) {
+        let started = Instant::now();
+        let deadline = started + self.timing.request_timeout();
+        let unsynced = (self.first_unsynced)();
+        let may_hang = || {
+            let stands_still =
+                (self.first_unsynced)().is_some_and(|now| unsynced.is_none_or(|before| before == now));
+            !self.verdict.get().may_lead() || (stands_still && started.elapsed() >= self.timing.heartbeat)
+        };
         let mut status = self.status.subscribe();
         while !batch.is_empty() && Instant::now() < deadline {
             let current = *status.borrow_and_update();
             let attempt = async {
                 let request = LeaseRequest { queries: batch.iter().map(|(query, _)| *query).collect() };
-                let leases = self.send(current.leader, request).await;
-                if let Some(leases) = leases.filter(|leases| leases.len() == batch.len()) {
-                    batch = batch.drain(..).zip(leases).filter_map(respond).collect();
+                if let Some(leases) = self.send_either_way(current.leader, &request, &may_hang).await {
+                    *batch = batch.drain(..).zip(leases).filter_map(respond).collect();
                 }
                 if !batch.is_empty() {
                     sleep(self.timing.heartbeat / 4).await;
@@ -110,8 +143,44 @@ impl LeaseClient {
                 _ = status.wait_for(|status| (status.term, status.leader) != (current.term, current.leader)) => {}
             }
         }
-        let error = if self.status.get().leader.is_some() { Error::Timeout } else { Error::NoLeader };
-        batch.into_iter().for_each(|(_, sender)| drop(sender.send(Err(error.clone()))));
+    }
+
+    async fn send_either_way(
+        &self,
+        leader: Option<MemberId>,
+        request: &LeaseRequest,
+        may_hang: &impl Fn() -> bool,
+    ) -> Option<Vec<LeaseStatus>> {
+        let usual = pin!(self.send(leader, request.clone()));
+        let direct = pin!(async {
+            loop {
+                if !may_hang() {
+                    self.direct.close();
+                } else if let Some(leases) = self.ask_voters(request).await {
+                    return leases;
+                }
+                sleep(self.timing.heartbeat).await;
+            }
+        });
+        match select(usual, direct).await {
+            Either::Left((Some(leases), _)) if leases.len() == request.queries.len() => Some(leases),
+            Either::Left((_, direct)) if may_hang() => timeout(self.timing.election, direct).await.ok(),
+            Either::Left(_) => None,
+            Either::Right((leases, _)) => Some(leases),
+        }
+    }
+
+    async fn ask_voters(&self, request: &LeaseRequest) -> Option<Vec<LeaseStatus>> {
+        let ask = |voter| async move {
+            let peer = self.peers.get(voter)?;
+            let reply = self.direct.request(&peer, Request::Lease(request.clone()));
+            match timeout(self.timing.dial_timeout(), reply).await.ok()?? {
+                Reply::Lease(reply) if reply.leases.len() == request.queries.len() => Some(reply.leases),
+                _ => None,
+            }
+        };
+        let replies: FuturesUnordered<_> = self.state.members().voters().map(|voter| ask(voter.id)).collect();
+        replies.filter_map(ready).next().await
     }
 
     async fn send(&self, leader: Option<MemberId>, request: LeaseRequest) -> Option<Vec<LeaseStatus>> {

@@ -87,6 +87,7 @@ use crate::transfer::Transfers;
 use crate::transport::accept::Acceptor;
 use crate::transport::control::ControlContext;
 use crate::transport::dial::{Dialer, Identity};
+use crate::transport::direct::DirectLinks;
 use crate::transport::forward::ForwardContext;
 use crate::transport::leaderships::Leaderships;
 use crate::transport::peers::Peers;
@@ -507,7 +508,11 @@ impl Builder {
             proposals: self.proposals.clone(),
             metrics: self.metrics.clone(),
         });
+        let sync_gate = self.sync_gate.clone();
         LeaseClient {
+            direct: DirectLinks::new(self.dialer.clone()),
+            verdict: self.dialer.verdict.clone(),
+            first_unsynced: Box::new(move || sync_gate.first_unsynced()),
             me: self.me,
             timing: self.timing,
             queries: QueryQueue::new(),

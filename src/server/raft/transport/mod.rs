@@ -21,6 +21,7 @@ pub(crate) mod accept;
 pub(crate) mod address;
 pub(crate) mod control;
 pub(crate) mod dial;
+pub(crate) mod direct;
 pub(crate) mod forward;
 pub(crate) mod frame;
 pub(crate) mod fuzz;

@@ -38,6 +38,8 @@ pub(in crate::rpc) struct Gate {
     state: State,
     /// Cancelled and replaced to end the streams that require a leader.
     leader_lost: Mutex<CancellationToken>,
+    /// The same for lease renewals. A member whose disk hangs may not know the leader that confirms them.
+    renewals_lost: Mutex<CancellationToken>,
     draining: CancellationToken,
     /// By type and version.
     requests: IntCounterVec,
@@ -81,6 +83,7 @@ impl Gate {
             handle,
             state,
             leader_lost: Mutex::default(),
+            renewals_lost: Mutex::default(),
             draining,
             requests,
             versions: Versions::default(),
@@ -124,14 +127,17 @@ impl Gate {
     ) -> impl Future<Output = Status> + use<> {
         let verdict = self.verdict().clone();
         let is_endless = !matches!(kind, Kind::ChunkedRead | Kind::Snapshot);
-        let (leader_lost, draining) = (self.leader_lost.lock().clone(), self.draining.clone());
+        let needs_progress = !matches!(kind, Kind::Snapshot | Kind::Renewal);
+        let leader_lost =
+            if kind == Kind::Renewal { &self.renewals_lost } else { &self.leader_lost }.lock().clone();
+        let draining = self.draining.clone();
         async move {
             tokio::select! {
                 biased;
                 () = draining.cancelled() => status::stopped(),
                 () = verdict.wait_for(|verdict| verdict.has(Cause::Drained)), if is_endless => status::stopped(),
                 () = leader_lost.cancelled(), if requires_leader => status::no_leader(),
-                () = verdict.wait_for(|verdict| verdict.stall().is_some()), if kind != Kind::Snapshot => {
+                () = verdict.wait_for(|verdict| verdict.stall().is_some()), if needs_progress => {
                     status::of_raft(kvorum_raft::Error::Stalled)
                 }
             }
@@ -186,6 +192,9 @@ pub(in crate::rpc) async fn watch_leader(gate: Weak<Gate>, election: Duration, c
         without_leader += 1;
         if without_leader >= LEADERLESS_TIMEOUTS_MAX {
             std::mem::take(&mut *gate.leader_lost.lock()).cancel();
+            if !gate.verdict().get().has(Cause::Stuck) {
+                std::mem::take(&mut *gate.renewals_lost.lock()).cancel();
+            }
         }
     }
 }
