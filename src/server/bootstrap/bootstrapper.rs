@@ -14,6 +14,7 @@ use kvorum_storage::{DataDir, Layout, OpenError};
 use kvorum_telemetry::health::Facts;
 use parking_lot::Mutex;
 
+use crate::decide::recovery::explain_ignored;
 use crate::decide::start_action::{StartAction, choose_action};
 use crate::directory::identity::{DirectoryId, DirectoryOwner, Identity, IdentityFile};
 use crate::error::{DiskError, Error, StartError};
@@ -229,7 +230,14 @@ impl Bootstrapper {
     /// After a wrong token or a corrupt WAL the member stays up to report it. After an I/O error, such as a full
     /// volume, it exits, and the next start resumes the recovery.
     async fn recover(&self) -> Result<(), Unidentified> {
-        let (local, recover) = (self.local.clone(), self.flags.recover.clone());
+        let local = self.local.clone();
+        let recover = self.flags.recover.clone();
+        if let Some(note) =
+            local.directory.document().and_then(|document| explain_ignored(&document, &recover))
+        {
+            tracing::warn!("{note}");
+            local.ignored_flag.get_or_init(|| note);
+        }
         let run = move || recover::run(&local.host, &local.directory, &recover, Backup::IfSpaceAllows);
         match self.local.host.run_blocking(run).await.map_err(StartError::Recovery).flatten() {
             Err(StartError::Refused(code, reason)) => Err(Refusal::Rejected(code, reason).into()),
@@ -278,6 +286,11 @@ impl Bootstrapper {
             tracing::error!(%error, "failed to inspect the data directory");
         }
         Ok(())
+    }
+
+    /// Returns whether the data directory was created with `--kvorum-standby`.
+    pub fn was_created_as_standby(&self) -> bool {
+        self.local.directory.document().is_some_and(|document| document.is_standby)
     }
 
     /// Returns whether `--kvorum-hold` is set.

@@ -110,6 +110,7 @@ fn machines(count: usize) -> Vec<Machine> {
             wait_until_added: false,
             peer_hints: Default::default(),
             hold: false,
+            standby: false,
             recover: Recover::No,
             max_feature_level: FeatureLevel::LATEST,
         },

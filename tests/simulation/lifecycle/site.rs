@@ -132,6 +132,7 @@ impl Site {
             wait_until_added: false,
             peer_hints: Default::default(),
             hold: false,
+            standby: false,
             recover: Recover::No,
             max_feature_level: FeatureLevel::LATEST,
             patience: Duration::MAX,

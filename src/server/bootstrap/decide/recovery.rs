@@ -38,6 +38,14 @@ pub(crate) fn choose_recovery(document: &IdentityFile, recover: &Recover) -> Rec
     }
 }
 
+/// Returns why `--force-new-cluster` has no effect on this start, and how to give it one.
+pub(crate) fn explain_ignored(document: &IdentityFile, recover: &Recover) -> Option<&'static str> {
+    (*recover == Recover::Forced && choose_recovery(document, recover) == RecoveryAction::Skip).then_some(
+        "--force-new-cluster is ignored, because it has already taken effect on this data directory. To force a new \
+         cluster again, start the member once without the flag, and then with it",
+    )
+}
+
 /// Checks that the token was issued for this directory in its present state.
 ///
 /// # Errors

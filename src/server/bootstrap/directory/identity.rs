@@ -90,6 +90,9 @@ pub(crate) struct IdentityFile {
     /// `--force-new-cluster` has taken effect, and every start since has had the flag.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_forced: bool,
+    /// The directory was created with `--kvorum-standby`. Kvorum 0.5 ignores this field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_standby: bool,
     /// Why this directory must not be served: it differs from the other members' data, or it is a copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub withdrawn: Option<String>,
@@ -303,6 +306,7 @@ impl IdentityFile {
             seen,
             recovery: None,
             is_forced: false,
+            is_standby: false,
             withdrawn: None,
             is_copy: false,
             has_diverged: false,

@@ -52,6 +52,8 @@ pub(crate) struct MemberDirectory {
     allowed_level: FeatureLevel,
     /// `--force-new-cluster`. A first start counts as having applied it.
     is_forced: bool,
+    /// `--kvorum-standby`
+    is_standby: bool,
     is_manual_recovery: bool,
     /// The position from the last inspection of the stopped member's files.
     on_disk: RwLock<Position>,
@@ -73,6 +75,7 @@ impl MemberDirectory {
             newer: needs.map(NewerData::readable_since).map(OnceLock::from).unwrap_or_default(),
             allowed_level: FeatureLevel::LATEST,
             is_forced: false,
+            is_standby: false,
             is_manual_recovery: false,
             on_disk: RwLock::default(),
             document: Mutex::new(document),
@@ -81,7 +84,12 @@ impl MemberDirectory {
 
     /// Applies the server's flags. Offline tools have none.
     pub(crate) fn with_flags(self, flags: &BootstrapFlags) -> Self {
-        Self { is_forced: flags.recover == Recover::Forced, allowed_level: flags.max_feature_level, ..self }
+        Self {
+            is_forced: flags.recover == Recover::Forced,
+            is_standby: flags.standby,
+            allowed_level: flags.max_feature_level,
+            ..self
+        }
     }
 
     /// Reads the identity that a conversion has just written.
@@ -218,6 +226,7 @@ impl MemberDirectory {
             let stored = document.as_ref().map(|document| document.readable_since).unwrap_or_default();
             let new = IdentityFile {
                 is_forced: new.is_forced || (comes_in && self.is_forced),
+                is_standby: new.is_standby || (comes_in && self.is_standby),
                 readable_since: new.readable_since.max(stored),
                 ..new
             };

@@ -36,6 +36,8 @@ pub struct BootstrapFlags {
     pub peer_hints: PeerHints,
     /// `--kvorum-hold`: report the directory's position, and take no part in the cluster.
     pub hold: bool,
+    /// `--kvorum-standby`, which a new data directory stores.
+    pub standby: bool,
     pub recover: Recover,
     /// `--kvorum-max-feature-level`.
     pub max_feature_level: FeatureLevel,

@@ -276,6 +276,7 @@ mod tests {
             wait_until_added: false,
             peer_hints: Default::default(),
             hold: false,
+            standby: false,
             recover: Recover::No,
             max_feature_level: kvorum_core::feature::FeatureLevel::LATEST,
         }

@@ -1,6 +1,7 @@
 //! The state of the local member, which the startup task and the HTTP handlers share.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use kvorum_client::{MemberState, Observation, ServerState, Waiting};
@@ -35,6 +36,8 @@ pub(crate) struct LocalMember {
     pub(crate) is_managed: bool,
     /// `--kvorum-wait-until-added`.
     pub(crate) waits_until_added: bool,
+    /// Why a flag has no effect. It is reported while there is no leader.
+    pub(crate) ignored_flag: OnceLock<&'static str>,
     report: RwLock<MemberState>,
     running: RwLock<Option<ServerHooks>>,
     /// Whether this data directory has a bootstrap grant.
@@ -56,6 +59,7 @@ impl LocalMember {
             is_managed: flags.managed,
             waits_until_added: flags.wait_until_added,
             report: RwLock::new(MemberState::starting("the member is starting")),
+            ignored_flag: OnceLock::new(),
             running: RwLock::default(),
             granted: AtomicBool::new(false),
             met: Notify::new(),
@@ -162,7 +166,9 @@ impl LocalMember {
 
     pub(crate) fn standing(&self) -> Option<MemberStatus> {
         let standing = self.running.read().as_ref().map(|running| (running.standing)())?;
-        Some(MemberStatus { position: self.directory.with_identity(standing.position), ..standing })
+        let ignored_flag = self.ignored_flag.get().filter(|_| !standing.has_leader());
+        let blocked = standing.blocked.or(ignored_flag.map(|note| format!("no leader, and {note}")));
+        Some(MemberStatus { blocked, position: self.directory.with_identity(standing.position), ..standing })
     }
 
     /// Returns the member's state without querying its peers.

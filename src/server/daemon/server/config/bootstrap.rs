@@ -31,6 +31,7 @@ pub(super) fn first_start(
         managed: settings.bool("kvorum-managed-membership"),
         await_grant: settings.bool("kvorum-await-founding-grant"),
         wait_until_added: settings.bool("kvorum-wait-until-added"),
+        standby: settings.bool("kvorum-standby"),
         peer_hints: peer_hints(settings)?,
         hold: settings.bool("kvorum-hold"),
         recover: recover(settings)?,
