@@ -138,8 +138,9 @@ long-docs: docs
 	tests/docs/browser.sh $(CARGO_TARGET_DIR)/docs $(CARGO_TARGET_DIR)/docs-screenshots
 
 long-availability:
-	tests/tools/install.sh faults
+	tests/tools/install.sh availability
 	$(LONG_TESTS) --test faults -- availability::
+	tests/availability/run.sh $(BIN) $(TOOLS) $(CASES)
 
 long-faults:
 	tests/tools/install.sh faults

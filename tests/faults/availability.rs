@@ -8,15 +8,18 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use kvorum::client::Client;
+use kvorum::proto::etcdserverpb::LeaseGrantRequest;
+use kvorum::types::LeaseId;
 use kvorum_testkit::address::Address;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test, server_test};
+use kvorum_testkit::load::put;
 use kvorum_testkit::local::{LocalCluster, spec};
 use kvorum_testkit::member::Member;
 use kvorum_testkit::network::LinkFault;
 use kvorum_testkit::process::{Process, read_log};
 use kvorum_testkit::programs::program;
-use kvorum_testkit::tools::tool;
+use kvorum_testkit::tools::{etcd, server, tool};
 use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use rustix::process::Signal;
 use serde::Deserialize;
@@ -219,6 +222,42 @@ fn hung_sync_on_the_leader_transfers_leadership() {
         testbed.ctx.note(&format!("new leader after {elapsed:.1?}"));
         assert!(elapsed >= 5 * election, "the leader stepped down after only {elapsed:?}");
         assert_serving(testbed, &[1, 2]).await;
+    });
+}
+
+#[test]
+fn clock_steps_of_a_day_stop_neither_server() {
+    for server in [etcd(), server()] {
+        kvorum_test(LIMIT, async |ctx| {
+            let cluster = Cluster::start_new(ctx, ClusterConfig { server, ..ClusterConfig::default() }).await;
+            for member in &cluster.members {
+                let shifted = member.shift_clock(Duration::from_hours(24));
+                let ahead = put(member.client(), "key", "ahead").await;
+                drop(shifted);
+                assert_ne!(put(member.client(), "key", "back").await, ahead);
+            }
+        });
+    }
+}
+
+#[test]
+fn a_stalled_member_confirms_no_renewal_without_a_leader() {
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
+        cluster.move_leader_to(0).await;
+        let [leader, stalled, other] = &cluster.members[..] else { panic!("three members") };
+        let lease = leader.client().call(&LeaseGrantRequest { id: 0, ttl: 600 }).await.unwrap().id;
+        let _disk = SlowDisk::attach(ctx, stalled, HUNG).await;
+        until("the stall", WAIT_TIMEOUT, async || {
+            put(leader.client(), "key", "value").await;
+            stalled.state().await?.blocked.ok_or_else(String::new)
+        })
+        .await;
+        let renew = async || stalled.client().keep_alive_once(LeaseId(lease)).await;
+        until("a renewal", WAIT_TIMEOUT, async || renew().await.map_err(|error| error.to_string())).await;
+        leader.pause();
+        other.pause();
+        assert!(renew().await.is_err());
     });
 }
 

@@ -117,6 +117,10 @@ main() {
     mdbook) install_parts mdbook ;;
     browser) need_programs chromium chromedriver:chromium-driver curl jq ;;
     faults) command -v strace >/dev/null || apt_install strace; install_parts clientv3-writer ;;
+    availability)
+      need_programs curl jq socat strace ip:iproute2 mkfs.ext4:e2fsprogs
+      install_parts clientv3-writer etcd kube kvorum-0.5
+      ;;
     conformance)
       need_programs curl ip:iproute2
       install_parts etcd etcd-tests etcd-integration etcd-robustness kubernetes-tests

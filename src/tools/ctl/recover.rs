@@ -193,12 +193,13 @@ fn advice(refusal: &PlanError, known: &Evidence) -> String {
                 that all other members and copies are stopped. Then pass --confirm-current"
             .to_owned();
     }
-    match known.unknown.iter().find(|member| !known.treated_as_lost.contains(*member)) {
-        Some(member) => {
-            format!(" (pass --lost={member},... to declare members lost)")
-        }
-        None => String::new(),
+    if known.unknown.is_subset(&known.treated_as_lost) {
+        return String::new();
     }
+    format!(
+        " (pass --lost={} to declare members lost)",
+        Vec::from_iter(known.unknown.iter().cloned()).join(",")
+    )
 }
 
 fn plan_of(position: &Position) -> String {
