@@ -151,6 +151,7 @@ long-power-cuts:
 	$(LONG_TESTS) --test faults -- power_cut::
 
 long-soak:
+	tests/tools/install.sh faults
 	$(LONG_TESTS) --test soak -- injected::
 	@$(MAKE) soak UPGRADE=$(lastword $(FROM))
 
@@ -270,6 +271,7 @@ test-differential: tools ## compare Kvorum with etcd 3.7.3 on random requests fr
 	KVORUM_SEED=new KVORUM_DIFFERENTIAL_SECONDS=300 $(LONG_TESTS) --test differential
 
 soak: ## run all features together under random faults for 15 minutes; DURATION=seconds, SEED=n, UPGRADE=0.5
+	tests/tools/install.sh faults
 	$(if $(UPGRADE),tests/tools/install.sh kvorum-$(UPGRADE))
 	KVORUM_SEED=$(or $(SEED),new) KVORUM_SOAK_SECONDS=$(or $(DURATION),900) $(if $(UPGRADE),KVORUM_UPGRADE_FROM=$(UPGRADE)) \
 	  $(LONG_TESTS) --no-capture --test soak -- all_features

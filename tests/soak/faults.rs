@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kvorum_testkit::balancer::Balancer;
 use kvorum_testkit::local::{LocalCluster, ordinal};
-use kvorum_testkit::process::{Launch, Process, kill};
+use kvorum_testkit::process::{Launch, Process, is_alive, kill};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::sleep;
 
@@ -20,6 +20,8 @@ const RECONNECTIONS: u32 = 6;
 pub(crate) enum Fault {
     KillMember,
     PauseMember,
+    /// A member's syncs hang, so that it stalls.
+    PauseDisk,
     KillAllMembers,
     KillOperator,
     KillArchiver,
@@ -35,8 +37,8 @@ pub(crate) struct Programs {
 }
 
 impl Fault {
-    pub(crate) const TRANSIENT: [Fault; 5] =
-        [Self::KillMember, Self::PauseMember, Self::KillAllMembers, Self::KillOperator, Self::KillArchiver];
+    pub(crate) const TRANSIENT: [Fault; 6] =
+        [Self::KillMember, Self::PauseMember, Self::PauseDisk, Self::KillAllMembers, Self::KillOperator, Self::KillArchiver];
     pub(crate) const LOSING_A_MEMBER: [Fault; 2] = [Self::LoseVolume, Self::EmptyMember];
 
     /// Returns when the fault has ended. `choice` selects one of the running members.
@@ -58,6 +60,19 @@ impl Fault {
                 signal_if_alive(*pid, Signal::STOP);
                 sleep(DURATION).await;
                 signal_if_alive(*pid, Signal::CONT);
+            }
+            Fault::PauseDisk => {
+                let scratch = tempfile::tempdir().unwrap();
+                let arguments = format!("-f -p {pid} --trace=fsync,fdatasync --inject=fsync,fdatasync:delay_enter=60s");
+                let mut strace = Process::start(&Launch {
+                    program: "strace".into(),
+                    arguments: arguments.split(' ').map(str::to_owned).collect(),
+                    environment: Vec::new(),
+                    dir: scratch.path().to_owned(),
+                    log: scratch.path().join("log"),
+                });
+                sleep(DURATION).await;
+                assert!(strace.exit_status().is_none() || !is_alive(*pid), "strace needs root or kernel.yama.ptrace_scope=0");
             }
             Fault::KillOperator => {
                 local.kill_operator();

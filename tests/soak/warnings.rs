@@ -42,6 +42,8 @@ const EXPECTED: &[(Disturbance, &[&str])] = &[
     (Disturbance::Fault, &["! Failed ", "! AuthFailed "]),
     // A volume that is lost while another member restarts costs the quorum until that member is back.
     (Disturbance::Fault, &["voters remain; the state of"]),
+    // A member whose disk hangs says so, and hands over.
+    (Disturbance::Fault, &["this member has stalled", "stalled; giving up leadership", "slow fdatasync"]),
     // A member says that it has lost its data.
     (Disturbance::Fault, &["this member starts without data", r#""DataLost""#]),
 ];
