@@ -107,7 +107,9 @@ start_proxy() {
   create_host "$1"
   create_host "10$1"
   ip -n "host$1" route add blackhole "$subnet.10$1"
-  nsenter --net="/run/netns/host10$1" socat TCP-LISTEN:2380,fork,reuseaddr "TCP:$(address "$1"):2380" 2>/dev/null &
+  ip -n "host10$1" address add "$subnet.11$1/24" dev eth0
+  nsenter --net="/run/netns/host10$1" \
+    socat TCP-LISTEN:2380,fork,reuseaddr "TCP:$(address "$1"):2380,bind=$subnet.11$1" 2>/dev/null &
 }
 
 initial_cluster() {

@@ -35,7 +35,7 @@ fn a_request_outlasts_user_changes_that_outdate_each_new_token() {
             let client = cluster.client().as_user(user.clone());
             for round in 0..10 {
                 client.call(&pb::AuthRoleAddRequest { name: format!("{name}{round}") }).await.unwrap();
-                client.call(&pb::PutRequest { key: "key".into(), ..Default::default() }).await.unwrap();
+                client.put(&pb::PutRequest { key: "key".into(), ..Default::default() }).await.unwrap();
             }
         };
         tokio::join!(add_roles_and_write("a"), add_roles_and_write("b"), add_roles_and_write("c"));

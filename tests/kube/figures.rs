@@ -298,10 +298,16 @@ fn members(stage: &Stage) -> Result<Vec<String>> {
     Ok(listed.iter().map(|member| text(&member["name"])).collect())
 }
 
-/// Hands leadership to that member.
+/// Transfers the leadership. A new member gives it up again if a peer has not connected to it yet.
 fn lead(stage: &Stage, member: &str) -> Result<()> {
-    stage.hand_over(&stage.leader()?, member)?;
-    timed("it leads", || Ok(stage.leader()? == member)).map(drop)
+    let leads = || {
+        let leader = stage.leader()?;
+        if leader != member {
+            stage.hand_over(&leader, member)?;
+        }
+        Ok(leader == member)
+    };
+    timed("it leads", leads).map(drop)
 }
 
 /// Two clients that write all the time, and how long each got no answer.
