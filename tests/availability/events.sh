@@ -115,6 +115,30 @@ event_moved_member_moves_back() {
   restart_on 3 3
 }
 
+event_planned_move_after_an_unplanned_one() {
+  create_cluster
+  restart_on 3 23
+  write 3
+  on 3 member update "$(id_of 3 3)" --peer-urls "$(peer_url 3)"
+  sleep 2
+  crash 2
+  move_as_planned 3 1
+}
+
+event_restart_during_a_move() {
+  create_cluster
+  crash 2
+  move 3 13
+  wait_until 30 on 1 member update "$(id_of 3 1)" --peer-urls "$(peer_url 3)"
+  sleep 2
+  restart_on 3 3
+}
+
+way_out_restart_during_a_move() {
+  expect_advice 3 NotAdmitted 'start it at that URL'
+  restart_on 3 13
+}
+
 event_move_without_quorum() {
   create_cluster
   crash 1
@@ -132,7 +156,7 @@ event_move_back_without_quorum() {
 }
 
 way_out_move_back_without_quorum() {
-  expect_advice 3 NotAdmitted 'another peer URL'
+  expect_advice 3 NotAdmitted 'Start it at its previous URL'
   restart_on 3 13
 }
 

@@ -167,10 +167,15 @@ refusal_too_new() {
 }
 
 refusal_standby_without_its_flag() {
+  local release
   use_members 1
-  start 1 --kvorum-standby
-  ready 1
-  restart_on 1 1
+  for release in kvorum-0.5 kvorum; do
+    use_server "$release"
+    start 1 --kvorum-standby
+    ready 1
+    stop 1
+  done
+  start 1
   ready 1
   if on 1 lease grant 60; then fail "the standby has forgotten its role"; fi
   stop 1

@@ -37,8 +37,14 @@ pub(crate) struct Programs {
 }
 
 impl Fault {
-    pub(crate) const TRANSIENT: [Fault; 6] =
-        [Self::KillMember, Self::PauseMember, Self::PauseDisk, Self::KillAllMembers, Self::KillOperator, Self::KillArchiver];
+    pub(crate) const TRANSIENT: [Fault; 6] = [
+        Self::KillMember,
+        Self::PauseMember,
+        Self::PauseDisk,
+        Self::KillAllMembers,
+        Self::KillOperator,
+        Self::KillArchiver,
+    ];
     pub(crate) const LOSING_A_MEMBER: [Fault; 2] = [Self::LoseVolume, Self::EmptyMember];
 
     /// Returns when the fault has ended. `choice` selects one of the running members.
@@ -63,7 +69,8 @@ impl Fault {
             }
             Fault::PauseDisk => {
                 let scratch = tempfile::tempdir().unwrap();
-                let arguments = format!("-f -p {pid} --trace=fsync,fdatasync --inject=fsync,fdatasync:delay_enter=60s");
+                let arguments =
+                    format!("-f -p {pid} --trace=fsync,fdatasync --inject=fsync,fdatasync:delay_enter=60s");
                 let mut strace = Process::start(&Launch {
                     program: "strace".into(),
                     arguments: arguments.split(' ').map(str::to_owned).collect(),
@@ -72,7 +79,10 @@ impl Fault {
                     log: scratch.path().join("log"),
                 });
                 sleep(DURATION).await;
-                assert!(strace.exit_status().is_none() || !is_alive(*pid), "strace needs root or kernel.yama.ptrace_scope=0");
+                assert!(
+                    strace.exit_status().is_none() || !is_alive(*pid),
+                    "strace needs root or kernel.yama.ptrace_scope=0"
+                );
             }
             Fault::KillOperator => {
                 local.kill_operator();

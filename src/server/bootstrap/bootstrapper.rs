@@ -288,8 +288,8 @@ impl Bootstrapper {
         Ok(())
     }
 
-    /// Returns whether the data directory was created with `--kvorum-standby`.
-    pub fn was_created_as_standby(&self) -> bool {
+    /// Returns whether the data directory has been used with `--kvorum-standby`.
+    pub fn has_run_as_standby(&self) -> bool {
         self.local.directory.document().is_some_and(|document| document.is_standby)
     }
 
@@ -380,6 +380,9 @@ impl Bootstrapper {
 
     /// Reports that Raft is running. While there is no leader, logs which peers are missing.
     pub fn running(&self, running: ServerHooks) {
+        if let Err(error) = self.local.directory.store_standby_role() {
+            tracing::warn!(%error, "cannot store the standby role; keep --kvorum-standby for the next start");
+        }
         self.local.set_running(running);
         self.local.host.spawn(watch_leader(Arc::downgrade(&self.local)));
         self.local.host.spawn(scrub_files(Arc::downgrade(&self.local)));

@@ -125,6 +125,14 @@ impl MemberDirectory {
         self.update(|document| ((), document.map(|document| document.as_member(None))))
     }
 
+    /// Stores `--kvorum-standby` in a directory that lacks it, such as one of Kvorum 0.5.
+    pub(crate) fn store_standby_role(&self) -> Result<(), DiskError> {
+        self.update(|document| {
+            let unmarked = document.filter(|document| self.is_standby && !document.is_standby);
+            ((), unmarked.map(|document| IdentityFile { is_standby: true, ..document.clone() }))
+        })
+    }
+
     /// Durably marks the directory as a copy. Only a recovery removes the mark.
     pub(crate) fn mark_as_copy(&self, reason: String, has_diverged: bool) -> Result<(), DiskError> {
         let mark = |old: &IdentityFile| Some(IdentityFile { has_diverged, ..old.marked_as_copy(reason)? });

@@ -36,7 +36,7 @@ pub struct BootstrapFlags {
     pub peer_hints: PeerHints,
     /// `--kvorum-hold`: report the directory's position, and take no part in the cluster.
     pub hold: bool,
-    /// `--kvorum-standby`, which a new data directory stores.
+    /// `--kvorum-standby`, which the data directory stores.
     pub standby: bool,
     pub recover: Recover,
     /// `--kvorum-max-feature-level`.

@@ -37,7 +37,7 @@ pub(super) async fn open(
     let seed = load(move || bootstrap::open_seed(&seed_dir?, &own)).await?;
     let applier = Applier::new();
     let state = applier.state();
-    if config.standby || bootstrapper.was_created_as_standby() {
+    if config.standby || bootstrapper.has_run_as_standby() {
         state.expect_import();
     }
     let store = state.store().clone();

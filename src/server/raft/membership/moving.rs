@@ -106,9 +106,14 @@ impl Moves {
                 "Start the others, and check that they resolve that name".to_owned()
             }
             (Wait::Away, Some(quorum)) => {
-                format!("Make sure that {quorum} other voters run, and then run {update}")
+                format!(
+                    "Either start it at that URL, or make sure that {quorum} other voters run, and then run {update}"
+                )
             }
             (Wait::Away, None) => format!("Start it at that URL, run {update}, and then move it"),
+            (Wait::LeftHome, Some(quorum)) => {
+                format!("Start it at its previous URL until {quorum} other voters serve, and then move it")
+            }
             (_, Some(quorum)) => format!("Make sure that {quorum} other voters serve"),
             (_, None) => "There are too few voters for that, so start its latest data directory".to_owned(),
         };
@@ -129,9 +134,11 @@ impl Moves {
             self.until_reached(id).await;
         }
         let mut attempts = 0_u64;
-        while placement.subscribe().wait_for(|own| own.wait.is_some() || own.is_refused).await.is_ok()
-            && !self.dialer.exit.copied.initialized()
-        {
+        loop {
+            self.until_admission_is_needed().await;
+            if self.dialer.exit.copied.initialized() {
+                return;
+            }
             self.attempt(id).await;
             if let Some(reason) = self.advice().filter(|_| attempts % 120 == 2) {
                 tracing::warn!(reason, "waiting to be admitted at a new address");
@@ -139,6 +146,22 @@ impl Moves {
             attempts += 1;
             sleep(timing.ping_interval()).await;
         }
+    }
+
+    /// Meanwhile, notices a `member update` that registers the admitted URL.
+    async fn until_admission_is_needed(&self) {
+        let Dialer { placement, incarnations, identity, timing, .. } = &*self.dialer;
+        let is_needed = |own: &Placement| own.wait.is_some() || own.is_refused;
+        let here = address::home_at(&identity.peer_urls);
+        while incarnations.own().home == here && !is_needed(&placement.borrow()) {
+            let home = placement::home_of_admitted(here, self.dialer.is_away());
+            if let Err(error) = self.store(OwnIncarnation { home, ..incarnations.own() }).await {
+                tracing::warn!(%error, "cannot store a new incarnation");
+            }
+            sleep(timing.heartbeat).await;
+        }
+        // This cannot fail, because the dialer holds the sender.
+        let _ = placement.subscribe().wait_for(is_needed).await;
     }
 
     /// Asks until this process leads or must wait, or the leader reaches it.
@@ -204,7 +227,7 @@ impl Moves {
 
     async fn store_admission(&self, number: u64) -> io::Result<Option<Event>> {
         let here = address::home_at(&self.dialer.identity.peer_urls);
-        let home = if self.dialer.is_away() { here } else { Home::Registered };
+        let home = placement::home_of_admitted(here, self.dialer.is_away());
         self.store(OwnIncarnation { number, pending: None, home }).await?;
         tracing::info!(
             incarnation = number,

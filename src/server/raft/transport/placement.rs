@@ -128,6 +128,11 @@ impl Placement {
     }
 }
 
+/// Returns the home of a process that is admitted at `here`. Once that is registered, a planned move needs no admission.
+pub(crate) fn home_of_admitted(here: Home, is_away: bool) -> Home {
+    if is_away { here } else { Home::Registered }
+}
+
 /// What an acceptor knows of the place from which a peer has dialed it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sighting {

@@ -323,6 +323,15 @@ impl Summary {
         })
     }
 
+    /// New members dial only the registered URL.
+    fn action_for_moved(&self, survey: &Survey) -> Option<String> {
+        survey.probes.iter().find_map(|probe| {
+            let urls = probe.state.as_ref()?.away_at.as_ref()?;
+            let Member { name, id, .. } = self.members.iter().find(|member| probe.member_id().as_ref() == Some(&member.id))?;
+            Some(format!("{name} is not at its registered peer URL. Run `kvorumctl member update {id} --peer-urls={urls}`, or finish its move."))
+        })
+    }
+
     fn action_for_two_voters(&self) -> Option<String> {
         let advice = "Two voters survive no failure. Add a third (docs/hosts/add-member.md).";
         let are_voters = self.members.iter().all(|member| member.role != Role::Learner);
@@ -359,6 +368,7 @@ impl Summary {
         let blocked = reporting(|state| state.blocked.is_some());
         let unfenced = of_earlier_epochs(survey.probes.iter().filter(|probe| !is_foreign(survey, probe)));
         let pending = self.action_for_pending_votes().filter(|_| self.leader.is_none());
+        let moved = self.action_for_moved(survey);
         let corrupt = || self.alarms.iter().flatten().filter(|raised| raised.alarm == "CORRUPT");
         let command = |verb: &str, flags: &str| {
             format!("kvorumctl migrate {verb} --config-file=FILE {flags}").trim_end().to_owned()
@@ -419,6 +429,7 @@ Phase::Unavailable if migration.is_some() => return migration,
                 "Finish the restore, or see `kvorumctl migrate status`.".to_owned()
             }
             Phase::Unavailable => "Fix the causes above, and read the members' logs.".to_owned(),
+            _ if moved.is_some() && migration.is_none() => return moved,
             _ if !cut_off.is_empty() => {
                 format!("The leader does not reach {cut_off}. Check the network and TLS to the peer URLs.")
             }
