@@ -148,6 +148,8 @@ fn hold_and_standby_are_obeyed_beside_a_file_and_our_other_options_warn() {
             let result = member.client().put(&put_request("key", "value")).await;
             assert_eq!(result.is_ok(), accepts_writes, "{flag} {variable}: {result:?}");
             member.stop().await;
+            // A directory keeps the role of a standby.
+            member.wipe();
         }
         assert!(member.log_text().contains("set kvorum-max-feature-level in that file"));
 

@@ -46,7 +46,7 @@ fn suite() -> Suite {
     Suite {
         repeated_seeds: vec![raft[0], lifecycle[0]],
         seeds: [raft, lifecycle, lifecycle::table::seeds()].concat(),
-        spare_seeds: 0..0,
+        spare_seeds: 9008..9020,
         required: required.chain(Fault::all().map(Fault::event_name)).collect(),
     }
 }

@@ -40,7 +40,7 @@ use crate::pending::reads::Reads;
 use crate::transport::address::{self, Location};
 use crate::transport::dial::{Connection, Dialer};
 use crate::transport::frame::{FrameReader, FrameWriter};
-use crate::transport::message::{Hello, Link, Request};
+use crate::transport::message::{Basis, Hello, Link, Request};
 use crate::transport::move_message::{MoveReply, MoveRequest};
 use crate::transport::peer::Peer;
 use crate::transport::placement::{self, Event, Origin, Placement, Wait};
@@ -135,11 +135,14 @@ impl Moves {
         }
         let mut attempts = 0_u64;
         loop {
-            self.until_admission_is_needed().await;
+            self.until_admission_is_needed(id).await;
             if self.dialer.exit.copied.initialized() {
                 return;
             }
-            self.attempt(id).await;
+            let number = self.dialer.incarnations.own().number;
+            if self.attempt(id).await && self.dialer.incarnations.own().number > number {
+                continue;
+            }
             if let Some(reason) = self.advice().filter(|_| attempts % 120 == 2) {
                 tracing::warn!(reason, "waiting to be admitted at a new address");
             }
@@ -148,14 +151,25 @@ impl Moves {
         }
     }
 
-    /// Meanwhile, notices a `member update` that registers the admitted URL.
-    async fn until_admission_is_needed(&self) {
-        let Dialer { placement, incarnations, identity, timing, .. } = &*self.dialer;
+    /// Meanwhile, stores the home of an admitted directory: once it has applied its admission, and again once a
+    /// `member update` has registered its URL.
+    async fn until_admission_is_needed(&self, id: NonZeroU64) {
+        let Dialer { placement, incarnations, identity, timing, state, .. } = &*self.dialer;
         let is_needed = |own: &Placement| own.wait.is_some() || own.is_refused;
+        let is_admitted = |own: &Placement| own.basis == Basis::Admitted && !is_needed(own);
         let here = address::home_at(&identity.peer_urls);
-        while incarnations.own().home == here && !is_needed(&placement.borrow()) {
+        while is_admitted(&placement.borrow()) {
+            let own = incarnations.own();
             let home = placement::home_of_admitted(here, self.dialer.is_away());
-            if let Err(error) = self.store(OwnIncarnation { home, ..incarnations.own() }).await {
+            if own.home == Home::Registered && home == Home::Registered {
+                break;
+            }
+            let is_applied = state
+                .incarnation(identity.me)
+                .is_some_and(|last| last.id == id.get() && last.number == own.number);
+            if (is_applied || own.home == here)
+                && let Err(error) = self.store(OwnIncarnation { home, ..own }).await
+            {
                 tracing::warn!(%error, "cannot store a new incarnation");
             }
             sleep(timing.heartbeat).await;
@@ -206,11 +220,17 @@ impl Moves {
                 MoveReply::Undecided => return Ok(None),
                 MoveReply::Reached => return Ok(Some(Event::Found)),
                 MoveReply::Possible => self.store(OwnIncarnation { pending: Some(id), ..own }).await?,
-                MoveReply::Committed if own.pending == Some(id) => return self.store_admission(number).await,
-                // The request of an earlier process may be in other copies too.
                 MoveReply::Committed => {
-                    let home = if own.home == Home::Registered { own.home } else { Home::Nowhere };
+                    let home = placement::home_until_caught_up(own.home);
                     self.store(OwnIncarnation { number, pending: None, home }).await?;
+                    // The request of an earlier process may be in other copies too.
+                    if own.pending == Some(id) {
+                        tracing::info!(
+                            incarnation = number,
+                            "a quorum has admitted this data directory; older copies cannot return"
+                        );
+                        return Ok(Some(Event::Admitted));
+                    }
                     number += 1;
                 }
                 MoveReply::Outdated { current } => {
@@ -223,17 +243,6 @@ impl Moves {
                 }
             }
         }
-    }
-
-    async fn store_admission(&self, number: u64) -> io::Result<Option<Event>> {
-        let here = address::home_at(&self.dialer.identity.peer_urls);
-        let home = placement::home_of_admitted(here, self.dialer.is_away());
-        self.store(OwnIncarnation { number, pending: None, home }).await?;
-        tracing::info!(
-            incarnation = number,
-            "a quorum has admitted this data directory; older copies cannot return"
-        );
-        Ok(Some(Event::Admitted))
     }
 
     async fn store(&self, own: OwnIncarnation) -> io::Result<()> {
@@ -274,7 +283,11 @@ impl Moves {
         let mut out = BytesMut::new();
         request.put(&mut out);
         writer.send(&mut out).await?;
-        MoveReply::get(reader.next().await?)
+        let (reply, numbers) = MoveReply::get(reader.next().await?)?;
+        for (member, number) in numbers {
+            self.dialer.incarnations.record_presented(member, number);
+        }
+        Ok(reply)
     }
 
     /// Serves a move link.
@@ -287,7 +300,14 @@ impl Moves {
     ) -> io::Result<()> {
         let request = MoveRequest::get(reader.next_unless_silent(self.dialer.timing.link_timeout()).await?)?;
         let mut out = BytesMut::new();
-        self.decide(hello, source, request).await.unwrap_or(MoveReply::Undecided).put(&mut out);
+        let reply = self.decide(hello, source, request).await.unwrap_or(MoveReply::Undecided);
+        let state = &self.dialer.state;
+        let others =
+            Vec::from_iter(state.members().iter().map(|member| member.id).filter(|id| *id != hello.from));
+        reply.put(
+            others.into_iter().filter_map(|id| Some((id, state.incarnation(id)?.number))).collect(),
+            &mut out,
+        );
         writer.send(&mut out).await
     }
 

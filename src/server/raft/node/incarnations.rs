@@ -18,7 +18,7 @@ struct Known {
     own: OwnIncarnation,
     /// The entries in the log, by openraft's index. Like a membership, each counts before it is committed.
     logged: BTreeMap<u64, Incarnation>,
-    /// The highest number that each peer has presented. A process presents only a committed one.
+    /// The highest number that a peer has presented for each member. A process presents only a committed one.
     presented: BTreeMap<MemberId, u64>,
 }
 

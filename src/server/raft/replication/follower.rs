@@ -21,7 +21,7 @@ use crate::node::status::StatusCell;
 use crate::transport::frame::{FrameReader, FrameWriter};
 use crate::transport::message::{NO_RESPONSE, Reply, Request};
 use crate::transport::placement;
-use crate::types::TypeConfig;
+use crate::types::{TypeConfig, Vote};
 
 pub(crate) struct Follower {
     pub raft: Raft,
@@ -37,12 +37,11 @@ pub(crate) struct Follower {
 impl Follower {
     /// Records contact with the leader, and returns whether the append or heartbeat may go to openraft.
     fn admit(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
-        let vote = self.votes.latest.get();
-        if vote.is_some_and(|own| placement::are_rival_leaders(&own, &request.vote)) {
-            return self.admit_rival(request.vote.leader_id.term.0);
+        if self.find_rival(&request.vote).is_some() {
+            return false;
         }
         // openraft responds to a deposed leader with the new term.
-        if vote.is_some_and(|own| own.leader_id.term > request.vote.leader_id.term) {
+        if self.votes.latest.get().is_some_and(|own| own.leader_id.term > request.vote.leader_id.term) {
             return true;
         }
         self.leader_contact.record();
@@ -51,16 +50,29 @@ impl Follower {
         !divergence::detect(&self.raft, &self.exit, request)
     }
 
-    /// Returns whether a second leader of this member's term may learn of the first, and so start a new term. Raft
-    /// cannot tell the entries of the two apart. Only the blank entry with which both begin is the same.
-    fn admit_rival(&self, term: u64) -> bool {
-        let first =
-            self.wal.terms().pop().and_then(|(last_term, first)| (last_term == term).then_some(first));
-        let Some(first) = first.filter(|first| self.wal.bounds().1 > Some(*first)) else { return true };
+    /// Returns this member's vote, if it has known another leader in the term of `leader`.
+    fn find_rival(&self, leader: &Vote) -> Option<Vote> {
+        let own = self.votes.latest.get().filter(|own| own.leader_id != leader.leader_id)?;
+        // A leader that restarts is a candidate again, but keeps its entries.
+        let committed = own.committed || self.first_entry_of(&own).is_some();
+        Some(Vote { committed, ..own }).filter(|own| placement::are_rival_leaders(own, leader))
+    }
+
+    fn first_entry_of(&self, vote: &Vote) -> Option<u64> {
+        self.wal.terms().pop().and_then(|(term, first)| (term == vote.leader_id.term.0).then_some(first))
+    }
+
+    /// Makes the second leader of a term start a new one. Raft cannot tell the entries of the two leaders apart, so this
+    /// member has diverged instead if it holds more than the blank entry with which both begin.
+    fn refuse_rival(&self, leader: &Vote, earlier: Vote) -> Option<AppendResult<TypeConfig>> {
+        let Some(first) = self.first_entry_of(&earlier).filter(|first| self.wal.bounds().1 > Some(*first))
+        else {
+            return Some(Err(AppendError::HigherVote(placement::resolve_rivalry(leader, earlier))));
+        };
         if self.status.get().leader.is_none() {
             self.exit.set_diverged(first + 2);
         }
-        false
+        None
     }
 
     /// Serves an append link. Requests go to openraft as they arrive, and the responses keep their order.
@@ -112,6 +124,9 @@ impl Follower {
         &self,
         request: AppendEntriesRequest<TypeConfig>,
     ) -> Option<AppendResult<TypeConfig>> {
+        if let Some(earlier) = self.find_rival(&request.vote) {
+            return self.refuse_rival(&request.vote, earlier);
+        }
         if !self.admit(&request) {
             return None;
         }

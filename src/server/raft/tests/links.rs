@@ -104,6 +104,9 @@ async fn a_silent_forward_link_is_replaced_and_a_refused_one_is_reported() {
     let leader = cluster.handle(2).parts.peers.get(MemberId(1)).unwrap();
     timeout(PATIENCE, leader.forward.until_blocked(true)).await.unwrap();
     cluster.put(1, "key").await.unwrap();
+    timeout(PATIENCE, cluster.handle(2).verdict().wait_for(|verdict| verdict.failure().is_some()))
+        .await
+        .unwrap();
     assert!(cluster.handle(2).is_forwarding_blocked());
     cluster.members[&1].link_faults.0.lock().clear();
     timeout(PATIENCE, leader.forward.until_blocked(false)).await.unwrap();

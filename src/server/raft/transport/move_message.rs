@@ -4,6 +4,7 @@ use std::io;
 use std::num::NonZeroU64;
 
 use bytes::{BufMut, BytesMut};
+use kvorum_core::types::MemberId;
 
 use super::frame::{Frame, put_frame};
 use super::message::{kind, unexpected};
@@ -48,8 +49,11 @@ impl MoveRequest {
     }
 }
 
+/// The committed incarnations of the other members. Kvorum 0.5 sends none, and ignores ours as trailing bytes.
+type Numbers = Vec<(MemberId, u64)>;
+
 impl MoveReply {
-    pub(crate) fn put(self, to: &mut BytesMut) {
+    pub(crate) fn put(self, numbers: Numbers, to: &mut BytesMut) {
         let code = match self {
             Self::Undecided => 0,
             Self::Possible => 1,
@@ -59,14 +63,25 @@ impl MoveReply {
             Self::Twin => 5,
         };
         let id = if let Self::Outdated { current } = self { current } else { 0 };
-        put_frame(to, kind::MOVE, id, |body| body.put_u8(code));
+        put_frame(to, kind::MOVE, id, |body| {
+            body.put_u8(code);
+            for (member, number) in numbers {
+                body.put_u64_le(member.0);
+                body.put_u64_le(number);
+            }
+        });
     }
 
-    pub(crate) fn get(mut frame: Frame) -> io::Result<Self> {
+    pub(crate) fn get(mut frame: Frame) -> io::Result<(Self, Numbers)> {
         let superseded = if frame.id == 0 { Self::Superseded } else { Self::Outdated { current: frame.id } };
         let all = [Self::Undecided, Self::Possible, Self::Committed, Self::Reached, superseded, Self::Twin];
-        match all.get(usize::from(get_u8(&mut frame.body)?)) {
-            Some(reply) if frame.kind == kind::MOVE => Ok(*reply),
+        let code = get_u8(&mut frame.body)?;
+        let mut numbers = Numbers::new();
+        while !frame.body.is_empty() {
+            numbers.push((MemberId(get_u64(&mut frame.body)?), get_u64(&mut frame.body)?));
+        }
+        match all.get(usize::from(code)) {
+            Some(reply) if frame.kind == kind::MOVE => Ok((*reply, numbers)),
             _ => unexpected(&frame, "a move response"),
         }
     }

@@ -14,7 +14,9 @@
 //!    nor counts until it is admitted again. It never displaces a running twin.
 //! 6. A leader that meets another leader's vote in its term starts a new term. If that other leader has written to the
 //!    voter's log, the voter has diverged instead.
-//! 7. With strict peer URLs, no process is admitted while it is away.
+//! 7. An admitted directory may be too old to know which directories of the *other* members are superseded. So its process
+//!    learns their numbers with its admission, and the directory gets its home only once it has applied that entry.
+//! 8. With strict peer URLs, no process is admitted while it is away.
 //!
 //! An older copy at its home is a rolled-back volume. As in any Raft cluster, a majority of those loses writes.
 //!
@@ -131,6 +133,11 @@ impl Placement {
 /// Returns the home of a process that is admitted at `here`. Once that is registered, a planned move needs no admission.
 pub(crate) fn home_of_admitted(here: Home, is_away: bool) -> Home {
     if is_away { here } else { Home::Registered }
+}
+
+/// Returns the home to store with a new number, in place of `earlier`.
+pub(crate) fn home_until_caught_up(earlier: Home) -> Home {
+    if earlier == Home::Registered { earlier } else { Home::Nowhere }
 }
 
 /// What an acceptor knows of the place from which a peer has dialed it.

@@ -52,6 +52,8 @@ struct Directory {
     is_latest: bool,
     /// The incarnation of each member in its log.
     known: [u64; MEMBERS],
+    /// Those that its process has learned with its admission.
+    learned: [u64; MEMBERS],
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,6 +70,7 @@ enum Flaw {
     OwnProbeCounts,
     RegisteredUrlIsAlwaysHome,
     OutdatedCounts,
+    AdmissionHasNoNumbers,
 }
 
 struct Rules {
@@ -124,7 +127,8 @@ impl Rules {
             claims: Claims { incarnation: dialer.number, basis, leaderships: Vec::new() },
         };
         let is_excused = self.flaw == Some(Flaw::OutdatedCounts) && dialer.place == Place::Registered;
-        let is_superseded = dialer.number < acceptor.known[dialer.member] && !is_excused;
+        let is_superseded =
+            dialer.number < acceptor.known[dialer.member].max(acceptor.learned[dialer.member]) && !is_excused;
         let sighting = Sighting { is_away, is_superseded, has_incarnations: true, ..Sighting::default() };
         placement.wait.is_none() && !placement.is_unreached && sighting.find_refusal(&hello).is_none()
     }
@@ -140,6 +144,7 @@ impl Rules {
             is_current: true,
             is_latest: true,
             known: [0; MEMBERS],
+            learned: [0; MEMBERS],
         };
         let directories = (0..MEMBERS).map(original).collect();
         let mut waiting =
@@ -163,9 +168,9 @@ impl Rules {
             for (b, other) in others.filter(|(_, other)| self.counts(one, *other) && self.counts(*other, one))
             {
                 (one.is_current || other.is_current).then_some(())?;
-                next.push(world.clone().commit([a, b]));
+                next.push(self.commit(world.clone(), [a, b]));
                 let outside = all().filter(|(_, third)| ![one.member, other.member].contains(&third.member));
-                next.extend(outside.filter_map(|(c, _)| Some(self.admit(world, c)?.commit([a, b]))));
+                next.extend(outside.filter_map(|(c, _)| Some(self.commit(self.admit(world, c)?, [a, b]))));
             }
         }
         Some(next)
@@ -175,6 +180,7 @@ impl Rules {
     fn copy(&self, world: &World, source: usize, place: Place) -> Option<World> {
         let mut next = world.clone();
         next.directories[source].is_admitted = false;
+        next.directories[source].learned = [0; MEMBERS];
         let copy = Directory { place, ..next.directories[source] };
         if copy == next.directories[source] {
             return Some(next);
@@ -205,24 +211,30 @@ impl Rules {
         directory.number = next.numbers[member];
         directory.is_admitted = true;
         directory.home =
-            if place.is_away() && !self.is_old(*directory) { place.url() } else { Home::Registered };
+            home_until_caught_up(if number < current.number { Home::Nowhere } else { directory.home });
+        // Kvorum 0.5 neither sends nor reads these. Beside it, this assumes that the leader's first entries arrive.
+        if self.flaw != Some(Flaw::AdmissionHasNoNumbers) {
+            directory.learned = next.numbers;
+        }
         (is_admitted && next.numbers.iter().sum::<u64>() <= ADMISSIONS_MAX).then_some(next)
     }
-}
 
-impl World {
-    fn commit(mut self, quorum: [usize; 2]) -> Self {
-        let members = quorum.map(|index| self.directories[index].member);
-        for (index, directory) in self.directories.iter_mut().enumerate() {
+    fn commit(&self, mut world: World, quorum: [usize; 2]) -> World {
+        let members = quorum.map(|index| world.directories[index].member);
+        for (index, directory) in world.directories.iter_mut().enumerate() {
             directory.is_current = quorum.contains(&index);
             if members.contains(&directory.member) {
                 directory.is_latest = directory.is_current;
             }
             if directory.is_current {
-                directory.known = self.numbers;
+                directory.known = world.numbers;
+                directory.learned = [0; MEMBERS];
+            }
+            if directory.is_current && directory.is_admitted && !self.is_old(*directory) {
+                directory.home = home_of_admitted(directory.place.url(), directory.place.is_away());
             }
         }
-        self
+        world
     }
 }
 
@@ -230,13 +242,18 @@ impl World {
 fn no_stand_in_costs_a_write_beside_any_number_of_older_members() {
     for old_members in 0..=MEMBERS {
         let explored = Rules { old_members, flaw: None }.explore();
-        assert!(matches!(explored, Ok(100..)), "{old_members} older members: {explored:#?}");
+        assert!(matches!(explored, Ok(100..)), "{old_members} older members: {explored:?}");
     }
 }
 
 #[test]
 fn the_model_refutes_each_weaker_rule() {
-    for flaw in [Flaw::OwnProbeCounts, Flaw::RegisteredUrlIsAlwaysHome, Flaw::OutdatedCounts] {
+    for flaw in [
+        Flaw::OwnProbeCounts,
+        Flaw::RegisteredUrlIsAlwaysHome,
+        Flaw::OutdatedCounts,
+        Flaw::AdmissionHasNoNumbers,
+    ] {
         assert!(Rules { old_members: 0, flaw: Some(flaw) }.explore().is_err());
     }
 }
