@@ -113,6 +113,8 @@ fn start_stand_in(site: &mut Site, members: &[Id], original: Id, copy: Id) {
     install_copy(site, members, original, copy, copy_disk(original));
     site.start_with_cuts(copy, 30, || has_leader(copy));
     site.verify(&[copy]);
+    // It stores its new home within a heartbeat of catching up.
+    site.cluster.run_for(site.config.timing.election);
 }
 
 /// Two stand-ins acknowledge writes by themselves. Both originals then return beside the third member, which lags.

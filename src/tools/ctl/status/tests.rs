@@ -218,12 +218,15 @@ fn the_action_never_discards_an_only_copy_or_overlooks_a_second_cluster() {
     assert!(diverged.starts_with("Keep the data directory of m3"), "{diverged}");
     assert_eq!(action(|state| state.blocked = Some("why".into())), "Follow the warning above for m3.");
     assert!(
-        action(|state| state.away_at = Some("http://new:2380".into()))
-            .contains("member update 3 --peer-urls=http://new:2380")
-    );
-    assert!(
         action(|state| state.position.epoch = "1-7f3c".parse().unwrap()).contains("A recovery has excluded")
     );
+}
+
+#[test]
+fn a_member_that_has_moved_needs_an_update() {
+    let summary =
+        summarize(|survey| survey.probes[2].state.as_mut().unwrap().away_at = Some("http://new:2380".into()));
+    assert!(summary.action.unwrap().contains("member update 3 --peer-urls=http://new:2380"));
 }
 
 /// m3 was added as a voter, and has not published its name.

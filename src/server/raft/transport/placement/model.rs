@@ -13,7 +13,7 @@ use crate::transport::address::Process;
 use crate::transport::message::{Claims, Link};
 
 const MEMBERS: usize = 3;
-const ADMISSIONS_MAX: u64 = 3;
+const ADMISSIONS_MAX: u64 = 2;
 const COPIES_MAX: u8 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
