@@ -27,6 +27,7 @@
 #   install.sh browser      Chromium and its WebDriver (needs root if they, curl or jq are missing)
 #   install.sh mutants      cargo-mutants
 #   install.sh faults       clientv3-writer and strace (needs root if strace is missing)
+#   install.sh availability both servers, Kvorum 0.5, CoreDNS and the network tools (needs root if one is missing)
 #   install.sh switch       etcd 3.5, 3.6 and 3.7, the Kubernetes programs and switch-trial
 #   install.sh conformance  etcd 3.7, its test suites and Kubernetes' storage tests
 #   install.sh examples     clients and linters for docs/examples (needs root if pip, a JDK, Maven or jq is missing)
@@ -58,7 +59,7 @@ main() {
     etcd | kube | all | stores | helm | lint | mutants | faults | conformance | examples | clients | patroni) ;;
     benchmark | perf | cert-manager | prometheus | go | kvorum-0.[1-5] | publish) ;;
     test | nextest | mdbook | browser | age | flux | policies | deny | old-helms | power-cuts) ;;
-    kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm) ;;
+    availability | kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
   esac
 
