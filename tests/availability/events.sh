@@ -370,5 +370,19 @@ renew_during_a_pause() {
   sleep 14
 }
 
+event_connection_during_a_paused_disk() {
+  mount_volume 3
+  create_cluster
+  lead 1
+  pause_disk 3 30 &
+  local pause=$! lease
+  sleep 1
+  lease=$(on 1 lease grant 14 | cut -d ' ' -f 2)
+  on 1 put kept/1 value --lease "$lease"
+  sleep 7
+  etcdctl --endpoints "$(address 3):2379" lease keep-alive "$lease" >renewals.log &
+  wait "$pause"
+}
+
 event_paused_disk_of_a_follower() { renew_during_a_pause 1; }
 event_paused_disk_of_the_leader() { renew_during_a_pause 3; }

@@ -4,10 +4,16 @@
 //! it they send their calls to other endpoints, as they do while etcd starts. Kvorum's own client sends its first
 //! request at once. That ends the hold, so the operator and kvorumctl can still get the member's status or a
 //! snapshot. The hold only steers clients; `rpc::admission` decides what is served.
+//!
+//! A client that knows no other member would lose its leases while it is held. A stalled member therefore makes an
+//! *offer* after a while: it completes the handshake, and sends a GOAWAY a moment later. A keep-alive stream that was
+//! waiting stays open. Every other call is refused in a way that its client retries, on another member if it can.
 
 use std::io;
+use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use axum::body::Body;
+use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio_util::sync::CancellationToken;
 
@@ -16,20 +22,45 @@ use super::authority::{FrameHeader, HEADERS, PREFACE};
 /// A client that only waits sends far less.
 const HELD_BYTES_MAX: usize = 4096;
 
-/// Reads until the client sends a request or `ready` is cancelled. Returns the bytes that it has read.
+/// How long a client may use an offered connection.
+pub(super) const OFFER_TIME: Duration = Duration::from_millis(50);
+pub(super) const KEEP_ALIVE_PATH: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
+
+/// How new HTTP/2 connections are held.
+#[derive(Clone)]
+pub(super) struct Hold {
+    pub(super) release: CancellationToken,
+    /// `None` if the member could not renew a lease, or is about to leave.
+    pub(super) offer_after: Option<Duration>,
+}
+
+/// Refuses a call on an offered connection. It waits for the GOAWAY, so that the retry takes another connection.
+pub(super) async fn refuse(request: http::Request<Body>) -> Result<http::Response<Body>, h2::Error> {
+    tokio::time::sleep(2 * OFFER_TIME).await;
+    // gRPC retries a refused stream once. etcd's Go client retries even a write until its deadline, but only for this text.
+    let path = request.uri().path();
+    let is_long_read = path.ends_with("/RangeStream") || path.ends_with("/Snapshot");
+    if request.headers().contains_key("client-api-version") && !is_long_read {
+        return Ok(tonic::Status::unavailable("there is no connection available").into_http());
+    }
+    Err(h2::Reason::REFUSED_STREAM.into())
+}
+
+/// Reads until the client sends a request or `ready` is cancelled. It can be cancelled without a loss.
 pub(super) async fn wait_for_request(
     stream: &mut (impl AsyncRead + Unpin),
+    received: &mut BytesMut,
     ready: &CancellationToken,
-) -> io::Result<Bytes> {
-    let mut received = BytesMut::with_capacity(HELD_BYTES_MAX);
-    while received.len() < HELD_BYTES_MAX && !has_request(&received) {
-        match ready.run_until_cancelled(stream.read_buf(&mut received)).await.transpose()? {
+) -> io::Result<()> {
+    received.reserve(HELD_BYTES_MAX);
+    while received.len() < HELD_BYTES_MAX && !has_request(received) {
+        match ready.run_until_cancelled(stream.read_buf(received)).await.transpose()? {
             None => break,
             Some(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
             Some(_) => {}
         }
     }
-    Ok(received.freeze())
+    Ok(())
 }
 
 /// Returns whether the first bytes of a connection are HTTP/1, or include the start of an HTTP/2 request.

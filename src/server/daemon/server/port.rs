@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use axum::Router;
 use axum::body::Body;
-use bytes::Bytes;
+use bytes::BytesMut;
 use futures::{FutureExt, TryFutureExt};
 use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
@@ -26,6 +26,7 @@ use super::coalesce;
 use super::config::Keepalive;
 use super::connection::{Connection, ConnectionSlot};
 use super::handshake::Handshakes;
+use super::hold::Hold;
 use super::overload::Clients;
 use super::socket::Listener;
 use super::unread_body::drain_on_drop;
@@ -82,8 +83,7 @@ struct Current {
     /// Checked before `routes`.
     methods: Arc<MethodTable>,
     versions: Versions,
-    /// New HTTP/2 connections are [held](hold) until this is cancelled.
-    ready: Option<CancellationToken>,
+    hold: Option<Hold>,
     over: CancellationToken,
     connections: TaskTracker,
 }
@@ -94,7 +94,7 @@ impl Stage {
             routes,
             methods: Arc::default(),
             versions,
-            ready: None,
+            hold: None,
             over: CancellationToken::new(),
             connections: TaskTracker::new(),
         };
@@ -107,31 +107,25 @@ impl Stage {
 
     /// Like [`Stage::replace`], but calls the gRPC methods without the cost of the router.
     pub(super) fn serve_grpc(&self, routes: Router, methods: MethodTable, ready: CancellationToken) {
-        self.swap(routes, Arc::new(methods), Versions::Any, Some(ready));
+        self.swap(routes, Arc::new(methods), Versions::Any, Some(Hold { release: ready, offer_after: None }));
     }
 
-    fn swap(
-        &self,
-        routes: Router,
-        methods: Arc<MethodTable>,
-        versions: Versions,
-        ready: Option<CancellationToken>,
-    ) {
+    fn swap(&self, routes: Router, methods: Arc<MethodTable>, versions: Versions, hold: Option<Hold>) {
         let next = Current {
             routes,
             methods,
             versions,
-            ready,
+            hold,
             over: CancellationToken::new(),
             connections: TaskTracker::new(),
         };
         self.0.swap(Arc::new(next)).over.cancel();
     }
 
-    /// Keeps the routes, but holds new connections until `release` is cancelled. Closes and returns the existing ones.
-    pub(super) fn hold(&self, release: CancellationToken) -> TaskTracker {
+    /// Keeps the routes, but holds new connections. Closes and returns the existing ones.
+    pub(super) fn hold(&self, hold: Hold) -> TaskTracker {
         let current = self.0.load();
-        self.swap(current.routes.clone(), current.methods.clone(), current.versions, Some(release));
+        self.swap(current.routes.clone(), current.methods.clone(), current.versions, Some(hold));
         current.connections.clone()
     }
 
@@ -248,13 +242,23 @@ pub(super) async fn serve(
 pub(super) async fn serve_connection(mut stream: Stream, slot: ConnectionSlot, stage: Stage, http: Http) {
     let current = stage.0.load_full();
     let _counted = current.connections.token();
-    let mut received = Bytes::new();
-    if let Some(ready) = current.ready.as_ref().filter(|ready| !ready.is_cancelled()) {
-        let request = slot.client.unless_shed(hold::wait_for_request(&mut stream, ready));
-        let request = tokio::time::timeout(http.header_timeout, request);
-        let Some(Ok(Ok(bytes))) = current.over.run_until_cancelled(request).await else { return };
-        received = bytes;
+    let mut received = BytesMut::new();
+    let mut is_offered = false;
+    if let Some(Hold { release, offer_after }) =
+        current.hold.as_ref().filter(|hold| !hold.release.is_cancelled())
+    {
+        let request = slot.client.unless_shed(hold::wait_for_request(&mut stream, &mut received, release));
+        let request = tokio::time::timeout(offer_after.unwrap_or(http.header_timeout), request);
+        match current.over.run_until_cancelled(request).await {
+            Some(Ok(Ok(()))) => {}
+            // An HTTP/1 client has sent nothing yet, and is served as usual.
+            Some(Err(_)) if offer_after.is_some() => is_offered = !received.is_empty(),
+            _ => return,
+        }
     }
+    let over = async {
+        if is_offered { tokio::time::sleep(hold::OFFER_TIME).await } else { current.over.cancelled().await }
+    };
     let is_tls = stream.is_tls();
     let certificate = stream.peer_names();
     let remote = stream.socket().remote_address().ok().flatten();
@@ -272,17 +276,21 @@ pub(super) async fn serve_connection(mut stream: Stream, slot: ConnectionSlot, s
             request.extensions_mut().insert(identity.clone());
         }
         let (request, call) = footprint.open(request);
+        let respond = |response: http::Response<Body>| response.map(|body| call.respond(body));
         let request = drain_on_drop(request.map(Body::new));
+        if is_offered && request.uri().path() != hold::KEEP_ALIVE_PATH {
+            return Box::pin(hold::refuse(request)).map_ok(respond).left_future();
+        }
         let response = match methods.get(request.uri().path()) {
             Some(method) => Box::pin(method.clone().serve(request)).left_future(),
             None => Box::pin(routes.call(request)).right_future(),
         };
-        response.map_ok(|response| response.map(|body| call.respond(body)))
+        response.map_ok(respond).map_err(|never| match never {}).right_future()
     });
     let unsent_bytes_max = rpc::stream_window_bytes(http.memory_bytes) / 2;
     let connection = Connection::new(
         stream,
-        received,
+        received.freeze(),
         slot,
         http.header_timeout,
         unsent_bytes_max,
@@ -295,14 +303,12 @@ pub(super) async fn serve_connection(mut stream: Stream, slot: ConnectionSlot, s
         Versions::Http1Only => {
             let builder = builder(http).http1_only();
             let connection = pin!(builder.serve_connection(io, service));
-            drive(connection, output, remote, &current.over, |connection| connection.graceful_shutdown())
-                .await
+            drive(connection, output, remote, over, |connection| connection.graceful_shutdown()).await
         }
         Versions::Any => {
             let builder = builder(http);
             let connection = pin!(builder.serve_connection_with_upgrades(io, service));
-            drive(connection, output, remote, &current.over, |connection| connection.graceful_shutdown())
-                .await
+            drive(connection, output, remote, over, |connection| connection.graceful_shutdown()).await
         }
     };
     if let Err(error) = ended.unwrap_or_else(|error| Err(error.into())) {
@@ -310,17 +316,17 @@ pub(super) async fn serve_connection(mut stream: Stream, slot: ConnectionSlot, s
     }
 }
 
-/// Polls `connection` to its end, and calls `shut_down` when `over` is cancelled.
+/// Polls `connection` to its end, and calls `shut_down` when `over` resolves.
 async fn drive<C: Future>(
     mut connection: Pin<&mut C>,
     output: coalesce::Output<Connection>,
     remote: Option<SocketAddr>,
-    over: &CancellationToken,
+    over: impl Future<Output = ()>,
     shut_down: fn(Pin<&mut C>),
 ) -> std::io::Result<C::Output> {
     tokio::select! {
         ended = logs::with_client(remote, output.drive(connection.as_mut())) => return ended,
-        () = over.cancelled() => shut_down(connection.as_mut()),
+        () = over => shut_down(connection.as_mut()),
     }
     logs::with_client(remote, output.drive(connection)).await
 }

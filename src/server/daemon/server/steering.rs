@@ -5,6 +5,7 @@
 //! responses, and the member can serve again.
 
 use std::convert::Infallible;
+use std::time::Duration;
 
 use futures::future::OptionFuture;
 use kvorum_core::verdict::Cause;
@@ -12,9 +13,13 @@ use tokio::time::sleep_until;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::hold::Hold;
 use super::member::Member;
 use super::port::Stage;
 use crate::rpc::DrainControl;
+
+/// How long a stalled member holds a connection before its [offer](super::hold). The shortest usual TTL is 2 seconds.
+const OFFER_DELAY: Duration = Duration::from_secs(1);
 
 /// The stages of the client ports. Dropping this releases no connection, because the member is then about to stop.
 struct ClientStages<'a> {
@@ -25,14 +30,14 @@ struct ClientStages<'a> {
 
 impl ClientStages<'_> {
     /// Returns the connections that are now closing.
-    fn hold(&mut self) -> Vec<TaskTracker> {
+    fn hold(&mut self, offer_after: Option<Duration>) -> Vec<TaskTracker> {
         let release = self.release.get_or_insert_default();
-        self.stages.iter().map(|stage| stage.hold(release.clone())).collect()
+        self.stages.iter().map(|stage| stage.hold(Hold { release: release.clone(), offer_after })).collect()
     }
 
     fn set_held(&mut self, is_held: bool) {
         if is_held && self.release.is_none() {
-            self.hold();
+            self.hold(Some(OFFER_DELAY));
         } else if !is_held && let Some(release) = self.release.take() {
             release.cancel();
             tracing::info!("serving clients again");
@@ -55,7 +60,7 @@ pub(super) async fn run(stages: &[&Stage], member: &Member, mut drain: DrainCont
                 drained_until = command.deadline;
                 let closing = drained_until.map(|_| {
                     tracing::info!("draining clients before this member is removed");
-                    stages.hold()
+                    stages.hold(None)
                 });
                 // If the caller has gone, the drain ends at its deadline.
                 let _ = command.closing.send(closing.unwrap_or_default());
