@@ -1,6 +1,6 @@
 //! Consensus: openraft behind one [`Handle`]. No other crate refers to openraft.
 //!
-//! Each directory is a part, and its `mod.rs` explains it. A part owns its state, and `start/wiring.rs` gives it the
+//! Each directory is a part, and its `mod.rs` explains it. A part owns its state, and `start/wiring` gives it the
 //! pieces of other parts that it uses. A part imports only from the parts below it; ARCHITECTURE.md lists them in
 //! order, and `tests/tidy/imports.rs` checks that. To follow a write or a read, start at `requests/mod.rs`.
 //!

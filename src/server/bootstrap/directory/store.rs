@@ -125,11 +125,11 @@ impl MemberDirectory {
         self.update(|document| ((), document.map(|document| document.as_member(None))))
     }
 
-    /// Stores `--kvorum-standby` in a directory that lacks it, such as one of Kvorum 0.5.
+    /// Each update stores `--kvorum-standby`. This makes one if the directory lacks it, such as one of Kvorum 0.5.
     pub(crate) fn store_standby_role(&self) -> Result<(), DiskError> {
         self.update(|document| {
             let unmarked = document.filter(|document| self.is_standby && !document.is_standby);
-            ((), unmarked.map(|document| IdentityFile { is_standby: true, ..document.clone() }))
+            ((), unmarked.cloned())
         })
     }
 
@@ -234,7 +234,7 @@ impl MemberDirectory {
             let stored = document.as_ref().map(|document| document.readable_since).unwrap_or_default();
             let new = IdentityFile {
                 is_forced: new.is_forced || (comes_in && self.is_forced),
-                is_standby: new.is_standby || (comes_in && self.is_standby),
+                is_standby: new.is_standby || (new.has_started() && self.is_standby),
                 readable_since: new.readable_since.max(stored),
                 ..new
             };
