@@ -94,6 +94,16 @@ fn the_table_of_flags_in_the_documents_is_the_codes() {
 }
 
 #[test]
+fn the_memory_budgets_match_the_plan() {
+    let path = root().join("docs/reference/memory-budgets.md");
+    let text = fs::read_to_string(&path).unwrap();
+    let [begin, end] = [BEGIN, END].map(|mark| mark.replace("flags", "budgets"));
+    let (before, rest) = text.split_once(&begin).unwrap();
+    let (_, after) = rest.split_once(&end).unwrap();
+    compare(&path, &format!("{before}{begin}{}{end}{after}", kvorum_core::space::memory::markdown()));
+}
+
+#[test]
 fn the_api_reference_matches_the_crd() {
     let crd = serde_json::to_value(kvorum::api::crds().remove(0)).expect("the CRD serializes");
     let mut page = format!(

@@ -77,7 +77,11 @@ impl Program {
     /// Pretends that the member runs, without a leader.
     fn run(&self, members: Vec<Member>) {
         let standing = Box::new(MemberStatus::default);
-        self.founding.running(ServerHooks { standing, members: Box::new(move || members.clone()) });
+        self.founding.running(ServerHooks {
+            raft: None,
+            standing,
+            members: Box::new(move || members.clone()),
+        });
     }
 }
 
@@ -492,7 +496,7 @@ async fn the_stored_level_is_durable_and_never_goes_down() {
     let starting = program.founding.report();
     assert_eq!((starting.member_levels, starting.feature_level), (expected, None));
     let standing = Box::new(|| MemberStatus { feature_level: FeatureLevel(1), ..MemberStatus::default() });
-    program.founding.running(ServerHooks { standing, members: Box::new(Vec::new) });
+    program.founding.running(ServerHooks { raft: None, standing, members: Box::new(Vec::new) });
     let running = full_report(&program.founding.local).await;
     assert_eq!((running.member_levels, running.feature_level), (expected, Some(FeatureLevel(1))));
 }

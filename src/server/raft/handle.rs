@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kvorum_core::membership::{Change, Member};
 use kvorum_core::recovery::Position;
-use kvorum_core::space::Usage;
+use kvorum_core::space::{PeerFree, Usage};
 use kvorum_core::types::{LeaseId, MemberId, Revision};
 use kvorum_core::verdict::Cause;
 use kvorum_state::apply::{Checkpoint, Command, State};
@@ -348,6 +348,20 @@ impl Handle {
         self.parts.admission.capacity.learn_free_space().await;
     }
 
+    /// Returns the free space of a peer, unless it is silent or runs Kvorum 0.5 or older.
+    pub async fn peer_free_space(&self, peer: MemberId) -> Option<PeerFree> {
+        self.parts.admission.capacity.peer_free_space(peer).await
+    }
+
+    /// Raises this member's NOSPACE alarm, because a write does not fit its quota.
+    ///
+    /// # Errors
+    /// Fails if the alarm cannot be committed.
+    pub async fn raise_quota_alarm(&self, quota_bytes: u64, size_bytes: u64) -> Result<(), Error> {
+        self.parts.admission.require_progress()?;
+        self.parts.admission.capacity.raise_quota_alarm(quota_bytes, size_bytes).await
+    }
+
     /// Records that a reader needs the history from `revision` on.
     pub fn hold_history(&self, reader: u64, revision: Revision) {
         self.parts.admission.capacity.capacity.holds.lock().renew(
@@ -359,12 +373,9 @@ impl Handle {
 
     /// Asks all voters which history their readers need. Learners serve none.
     pub async fn needed_history(&self) -> Needed {
-        let (me, state) = (self.status().me, &self.parts.state);
-        let others: Vec<_> = state.members().voters().map(|voter| voter.id).filter(|id| *id != me).collect();
+        let others = self.parts.admission.capacity.other_voters();
         let reports = self.parts.peers.ask_fitness(others.clone()).await;
-        let (holds, compacted) =
-            (&self.parts.admission.capacity.capacity.holds, state.store().compacted_revision());
-        let own = holds.lock().needed(compacted, tokio::time::Instant::now());
+        let own = self.parts.admission.capacity.needed_history();
         others
             .iter()
             .map(|id| reports.get(id).map_or(Needed::UNKNOWN, |report| report.needed))

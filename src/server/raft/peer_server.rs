@@ -12,7 +12,6 @@ use futures::{FutureExt, StreamExt};
 use kvorum_core::clock::WallClock;
 use kvorum_core::types::MemberId;
 use kvorum_state::apply::State;
-use kvorum_state::mvcc::Store;
 use kvorum_storage::wal::Wal;
 use kvorum_telemetry::metrics::PeerMetrics;
 use tokio::sync::watch;
@@ -32,7 +31,7 @@ use crate::replication::follower::Follower;
 use crate::replication::snapshot::SnapshotReceiver;
 use crate::requests::forwarded::ForwardReceiver;
 use crate::requests::read_index::ReadIndex;
-use crate::resources::capacity::Capacity;
+use crate::resources::capacity::CapacityCheck;
 use crate::transport::accept::{Accepted, Acceptor};
 use crate::transport::frame::{FrameReader, FrameWriter};
 use crate::transport::message::{Ceilings, Hello, Link, PeerFitness, Reply, Request};
@@ -56,8 +55,7 @@ pub(crate) struct PeerServer {
 
 /// The handlers of control requests.
 pub(crate) struct ControlService {
-    pub capacity: Arc<Capacity>,
-    pub store: Store,
+    pub capacity: Arc<CapacityCheck>,
     pub raft: Raft,
     pub wall_clock: WallClock,
     pub follower: Arc<Follower>,
@@ -214,11 +212,8 @@ impl ControlService {
                         }
                         ceilings => ceilings,
                     },
-                    needed: self
-                        .capacity
-                        .holds
-                        .lock()
-                        .needed(self.store.compacted_revision(), tokio::time::Instant::now()),
+                    needed: self.capacity.needed_history(),
+                    space: self.capacity.space(),
                 })
             }
             Request::Ping => Reply::Pong(self.wall_clock.micros()),

@@ -1,6 +1,7 @@
 //! The rules for tenants that the server, the operator and the tools share.
 
 use crate::feature::FeatureLevel;
+use crate::space::threshold;
 
 pub const FEATURE_LEVEL: FeatureLevel = FeatureLevel(4);
 pub const TENANTS_MAX: usize = 1000;
@@ -12,9 +13,9 @@ pub fn overlap(a: &[u8], b: &[u8]) -> bool {
     a.starts_with(b) || b.starts_with(a)
 }
 
-/// Returns the use of a limit up to which small overwrites pass: 110%.
+/// Returns the use of a limit up to which small overwrites pass.
 pub fn with_grace(limit_bytes: u64) -> u64 {
-    limit_bytes.saturating_add(limit_bytes / 10)
+    threshold::part(limit_bytes, threshold::TENANT_GRACE)
 }
 
 /// Formats a size in the binary units in which quotas are usually set.

@@ -13,6 +13,7 @@ mod continuity;
 mod coverage;
 mod creations;
 mod deletions;
+mod demand;
 mod rescue;
 mod space;
 mod times;

@@ -7,26 +7,18 @@ use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use kvorum_client::{Client, Consistency, ErrorKind, MemberState, ServerKind};
-use kvorum_core::feature::FeatureLevel;
-use kvorum_core::space::{Limit, PeerFree};
+use kvorum_core::space::allowance::{Free, FreeDisk, Limit as TenantLimit};
+use kvorum_core::space::{Limit, PeerFree, threshold};
 use kvorum_core::types::MemberId;
 use kvorum_proto::etcdserverpb::{Member, StatusResponse};
 use kvorum_proto::kvorumpb::{TenantListRequest, TenantStatus};
 use serde::Serialize;
 
+use crate::Write;
 use crate::cluster::MEMBER_TIMEOUT;
+use crate::demand::{self, Demand, Need};
 use crate::projection::{Readings, UnknownLimit, find_unknown, project_missing};
-use crate::{Kind, Write};
 
-/// What a stored version needs beside its key and value, rounded up.
-const RECORD_BYTES: u64 = 64;
-/// What a put or a deletion adds to the key index at most, beside a copy of its key.
-const INDEX_BYTES: u64 = 150;
-/// The quota charges this much for each put of the transaction that it admits.
-const ADMISSION_BYTES: u64 = 256;
-const TRANSACTION_PUTS: u64 = 128;
-/// An undo leaves one part in this many of the cluster's free space to other clients.
-const SPARE_DIVISOR: u64 = 10;
 /// The default of `--max-request-bytes`. A plan up to this size risks no more than one request of any client.
 const UNCHECKED_BYTES_MAX: u64 = 1536 * 1024;
 
@@ -82,71 +74,13 @@ struct MemberSpace {
     state_error: Option<String>,
 }
 
-#[derive(Clone, Copy, Default)]
-struct Demand {
-    puts: u64,
-    bytes: u64,
-    index_bytes: u64,
-}
-
-impl Demand {
-    fn of(writes: &[&Write]) -> Self {
-        let mut demand = Self::default();
-        for write in writes {
-            let key_bytes = write.key.len() as u64;
-            demand.puts += u64::from(write.desired.is_some());
-            demand.bytes += stored_bytes(write).unwrap_or(RECORD_BYTES + key_bytes);
-            demand.index_bytes += INDEX_BYTES + key_bytes;
-        }
-        demand
-    }
-
-    /// Returns the bytes that the writes need of `limit` at this cluster feature level.
-    fn needed(self, limit: Limit, level: Option<FeatureLevel>) -> u64 {
-        match limit {
-            Limit::Quota => self.bytes + ADMISSION_BYTES * self.puts.min(TRANSACTION_PUTS),
-            Limit::Disk => self.bytes,
-            // At the base level, the values stay in memory too.
-            Limit::Memory if level == Some(FeatureLevel::BASE) => self.index_bytes + self.bytes,
-            Limit::Memory => self.index_bytes,
-        }
-    }
-}
-
-/// The free space that tenants share, on the voters that have the least.
-#[derive(Clone, Copy, Default)]
-struct SharedSpace {
-    quota_free: Option<u64>,
-    disk_free: Option<u64>,
-    /// The compressed size of the store.
-    stored_bytes: Option<u64>,
-}
-
-impl SharedSpace {
-    fn include(&mut self, state: &MemberState) {
-        self.quota_free =
-            list_free_space(state).filter_map(|free| free.quota_bytes).chain(self.quota_free).min();
-        self.disk_free = list_free_space(state).filter_map(|free| free.disk_bytes).min();
-        self.stored_bytes =
-            state.limits.iter().find(|usage| usage.limit == Limit::Disk).map(|disk| disk.used_bytes);
-    }
-
-    /// Returns what a tenant of `total` bytes may add. As in the server, it gets 80% of what the others leave.
-    fn left_for(self, total: u64) -> u64 {
-        let left = |used: u64, free: Option<u64>| {
-            free.map_or(u64::MAX, |free| (used.saturating_add(free) / 5 * 4).saturating_sub(used))
-        };
-        left(total, self.quota_free).min(left(total.min(self.stored_bytes.unwrap_or(total)), self.disk_free))
-    }
-}
-
 impl Space {
     pub(crate) fn of_cluster(limit: Limit, needed: u64, free: u64) -> Self {
         Self {
             limit: limit.to_string(),
             needed,
             free,
-            fits: needed <= free - free / SPARE_DIVISOR,
+            fits: needed <= threshold::part(free, threshold::UNDO_SHARE),
             counts_history: true,
             endpoint: String::new(),
             member: None,
@@ -204,8 +138,9 @@ pub(crate) async fn check(client: &Client, writes: &[&Write]) -> (SpaceCheck, Ba
     if let Some(error) = endpoint_error.filter(|_| checked.is_empty()) {
         unchecked = vec![format!("the quota: {error}")];
     }
-    let needs_override =
-        !unchecked.is_empty() && demand.bytes > UNCHECKED_BYTES_MAX && !deletes_under_alarm(&checked, demand);
+    let needs_override = !unchecked.is_empty()
+        && demand.charge.bytes > UNCHECKED_BYTES_MAX
+        && !deletes_under_alarm(&checked, demand);
     let limits = if checked.is_empty() { None } else { Some(find_tightest(&checked, demand)) };
     (SpaceCheck { limits, unchecked, needs_override }, Baseline { others, readings: list_readings(&checked) })
 }
@@ -299,8 +234,7 @@ async fn check_member(member: Client, writes: &[&Write], demand: Demand) -> Resu
         quota => quota,
     };
     let mut spaces = Vec::from_iter(check_quota(&status, quota, kind, demand));
-    let mut shared =
-        SharedSpace { quota_free: spaces.first().map(|quota| quota.free), ..SharedSpace::default() };
+    let mut shared = Free { quota_bytes: spaces.first().map(|quota| quota.free), ..Free::default() };
     let tenants = match member.call(&TenantListRequest { serializable: true, permitted_only: true }).await {
         Err(error) if matches!(error.kind(), ErrorKind::Unimplemented | ErrorKind::FeatureLevelTooLow) => {
             Vec::new()
@@ -318,7 +252,7 @@ async fn check_member(member: Client, writes: &[&Write], demand: Demand) -> Resu
                 usage.limit_bytes.saturating_sub(usage.used_bytes),
             ));
         }
-        shared.include(state);
+        include_shared(&mut shared, state);
     }
     spaces.extend(tenants.iter().filter_map(|status| check_tenant(status, writes, shared)).flatten());
     for space in spaces.iter_mut().chain(reports.values_mut().flatten()) {
@@ -388,47 +322,33 @@ fn check_quota(status: &StatusResponse, quota: i64, kind: ServerKind, demand: De
     Some(Space::of_cluster(Limit::Quota, needed, quota.saturating_sub(used.unsigned_abs())))
 }
 
-/// Returns `None` for a deletion.
-fn stored_bytes(write: &Write) -> Option<u64> {
-    Some(RECORD_BYTES + write.key.len() as u64 + write.desired.as_ref()?.size)
-}
-
 /// Returns `None` unless the plan puts keys of this tenant, and the member has counted them against a quota.
-fn check_tenant(status: &TenantStatus, writes: &[&Write], shared: SharedSpace) -> Option<[Space; 2]> {
-    let (tenant, usage) = (status.tenant.as_ref()?, status.usage.as_ref()?);
-    let (quota, total) = (tenant.quota_bytes?, usage.live_bytes + usage.history_bytes);
-    let writes = &writes[writes.partition_point(|write| write.key[..] < tenant.prefix[..])..];
-    let writes = &writes[..writes.partition_point(|write| write.key.starts_with(&tenant.prefix))];
-    let added = writes.iter().filter_map(|write| stored_bytes(write)).reduce(u64::saturating_add)?;
-    let total_max = quota + tenant.history_quota_bytes.unwrap_or(quota);
-    let space = |name: &str, needed, free, counts_history| Space {
-        limit: format!("{name} of tenant {:?}", tenant.name),
-        needed,
-        free,
-        fits: needed <= free,
-        counts_history,
-        endpoint: String::new(),
-        member: None,
-    };
-    Some([
-        space("quota", peak_growth(writes), quota.saturating_sub(usage.live_bytes), false),
-        space("quota with history", added, total_max.saturating_sub(total).min(shared.left_for(total)), true),
-    ])
+fn check_tenant(status: &TenantStatus, writes: &[&Write], free: Free) -> Option<Vec<Space>> {
+    let tenant = status.tenant.as_ref()?;
+    let spaces = demand::of_tenant(status, writes, free)?.into_iter().map(|Need { limit, needed, free }| {
+        let name = match limit {
+            TenantLimit::Quota => "quota",
+            TenantLimit::ClusterMemory => "share of the index memory",
+            _ => "quota with history",
+        };
+        Space {
+            limit: format!("{name} of tenant {:?}", tenant.name),
+            needed,
+            free,
+            fits: needed <= free,
+            counts_history: limit != TenantLimit::Quota,
+            endpoint: String::new(),
+            member: None,
+        }
+    });
+    Some(spaces.collect())
 }
 
-/// Returns by how much the current keys grow at most. What a write frees counts only in a later transaction.
-fn peak_growth(writes: &[&Write]) -> u64 {
-    let growth = |write: &Write| {
-        let replaced = RECORD_BYTES + write.key.len() as u64 + write.expected_size;
-        stored_bytes(write).unwrap_or(0).cast_signed()
-            - if write.kind() == Kind::Created { 0 } else { replaced.cast_signed() }
-    };
-    let (mut sum, mut peak) = (0_i64, 0_i64);
-    for (index, write) in writes.iter().enumerate() {
-        let earlier =
-            index.checked_sub(TRANSACTION_PUTS as usize).map_or(0, |earlier| growth(writes[earlier]));
-        sum += growth(write).max(0) + earlier.min(0);
-        peak = sum.max(peak);
-    }
-    peak.unsigned_abs()
+/// Lowers the space that tenants share to what the voters in `state` have free.
+fn include_shared(shared: &mut Free, state: &MemberState) {
+    let lowest = |limit: fn(PeerFree) -> Option<u64>| list_free_space(state).filter_map(limit).min();
+    let disk = state.limits.iter().find(|usage| usage.limit == Limit::Disk);
+    let stored_bytes = disk.map_or(u64::MAX, |disk| disk.used_bytes);
+    shared.quota_bytes = lowest(|free| free.quota_bytes).into_iter().chain(shared.quota_bytes).min();
+    shared.disk = lowest(|free| free.disk_bytes).map(|bytes| FreeDisk { bytes, stored_bytes });
 }

@@ -1,11 +1,11 @@
 //! Whether the data fits a lower quota, memory limit or volume, and the smallest one that it fits.
 
-use kvorum_core::space::scale;
+use kvorum_core::space::{scale, threshold};
 
 const MIB: u64 = 1 << 20;
 
 /// The data must take less of a new limit, or the change would lead straight to a warning.
-pub(crate) const FITS_PERCENT: u64 = 70;
+pub(crate) const FITS_PERCENT: u64 = threshold::GROW;
 
 /// Returns whether `used` is below `percent` of `allowed`.
 pub(crate) fn fits(used: u64, allowed: u64, percent: u64) -> bool {

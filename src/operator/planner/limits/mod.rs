@@ -20,7 +20,7 @@ mod tests;
 mod volume;
 
 use kvorum_api::KvorumClusterSpec;
-use kvorum_core::space::{DEFAULT_QUOTA_BYTES, MEMORY_BYTES_MIN};
+use kvorum_core::space::{DEFAULT_QUOTA_BYTES, MEMORY_BYTES_MIN, threshold};
 
 use self::fit::{FITS_PERCENT, fits, quantity, smallest};
 use self::running::{Reading, Source, allowed, has_effect, readings};
@@ -30,7 +30,7 @@ use self::setting::{QUOTA_FIELD, Setting};
 pub use self::volume::derived_quota;
 use crate::observed::Observed;
 
-const REVERT_AT_PERCENT: u64 = 90;
+const REVERT_AT_PERCENT: u64 = threshold::FULL;
 
 /// Why a change waits while the use of its limit is unknown.
 pub(crate) const UNKNOWN_USE: &str = "no member has reported the size of the data";

@@ -4,7 +4,8 @@
 //! in hibernation, `status.storage` and `status.memory` stand in for them.
 
 use kvorum_api::MemoryStatus;
-use kvorum_core::space::{Limit, index_limit};
+use kvorum_core::space::Limit;
+use kvorum_core::space::memory::index_limit;
 
 use super::setting::{Kind, MEMORY_FIELD, Setting, UNLIMITED};
 use crate::feature::cluster_level;

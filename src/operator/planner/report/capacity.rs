@@ -3,7 +3,7 @@
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{CapacityLimit, CapacityStatus, CapacityTrend, ConditionReason, ConditionStatus};
-use kvorum_core::space::{Forecast, Limit, Usage};
+use kvorum_core::space::{Forecast, Limit, Usage, threshold};
 
 use crate::arguments::names;
 use crate::backup::whole_seconds;
@@ -19,7 +19,7 @@ const HISTORY_PERCENT_LOW: i32 = 10;
 const WARN_BEFORE: SignedDuration = SignedDuration::from_hours(7 * 24);
 
 /// The put that raises NOSPACE does not fit, so a full limit can be below 100%.
-const FULL_PERCENT: u64 = 90;
+const FULL_PERCENT: u64 = threshold::FULL;
 
 /// The last status stays while it is close, or while no member responds, so that a steady cluster causes no writes.
 pub(super) fn status(observed: &Observed) -> Option<CapacityStatus> {

@@ -3,6 +3,7 @@
 use kvorum_api::{
     CapacityLimit, ConditionReason, ConditionStatus, ConditionType, KvorumClusterStatus, StorageStatus,
 };
+use kvorum_core::space::threshold;
 
 use super::capacity;
 use crate::condition::{Event, Verdict};
@@ -10,8 +11,8 @@ use crate::limits::{Kind, decides_alike};
 use crate::observed::Observed;
 use crate::space;
 
-const WARN_AT_PERCENT: i32 = 80;
-const CLEAR_BELOW_PERCENT: i32 = 75;
+const WARN_AT_PERCENT: i32 = threshold::WARN as i32;
+const CLEAR_BELOW_PERCENT: i32 = threshold::END_WARNING as i32;
 
 /// Returns the usage of the fullest member. The last status stays if it is within 1% of the quota, or if no member
 /// responds. An edit of the spec refreshes it, so that it is exact when a hibernation begins.

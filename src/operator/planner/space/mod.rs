@@ -10,7 +10,7 @@ mod tests;
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{AutoGrowStatus, KvorumClusterStatus, Storage};
-use kvorum_core::space::{Limit, Usage};
+use kvorum_core::space::{Limit, Usage, threshold};
 use kvorum_core::types::MemberId;
 
 use crate::arguments::names;
@@ -20,10 +20,10 @@ use crate::observed::{Growth, Observed, Told};
 use crate::validate::bytes;
 
 /// Growth starts below the 80% of the QuotaPressure condition, so that the condition means that it has not helped.
-const GROW_AT_PERCENT: i64 = 70;
+const GROW_AT_PERCENT: i64 = threshold::GROW as i64;
 
 /// The alarm stays while a member is this full, because a few writes would raise it again.
-const FULL_PERCENT: i64 = 90;
+const FULL_PERCENT: i64 = threshold::FULL as i64;
 
 /// An alarm that returns has another cause than the quota, such as memory.
 const DISARM_INTERVAL: SignedDuration = SignedDuration::from_secs(60);

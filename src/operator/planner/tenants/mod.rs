@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 
 use kvorum_api::ConditionStatus::{False, True, Unknown};
 use kvorum_api::{Condition, ConditionReason as Reason, ConditionType};
+use kvorum_core::space::threshold;
 use kvorum_core::tenant::FEATURE_LEVEL;
 
 pub use self::diff::{Change, Diff, diff};
@@ -28,7 +29,7 @@ pub const NOT_IMPORTED: &str = "if the source had tenant limits that are not in 
 
 pub(crate) const FIELD: &str = "spec.tenants";
 
-const PRESSURE_PERCENT: u64 = 80;
+const PRESSURE_PERCENT: u64 = threshold::WARN;
 /// The tenants or roles that a message names.
 const NAMED_MAX: usize = 5;
 

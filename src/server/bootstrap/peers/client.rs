@@ -112,12 +112,20 @@ impl PeerLimits {
         }
         let (members, me) = (local.members()?, local.directory.document()?.me);
         let voters = members.iter().filter(|member| member.id != me && !member.is_learner);
-        let states = join_all(voters.map(|member| ask_state(local, member))).await;
-        let limits = states.into_iter().filter_map(|(id, state)| {
-            PeerFree::of(id, &state.ok().filter(|state| state.position.member_id == id.to_string())?.limits)
-        });
-        Some(last.insert((Instant::now(), limits.collect())).1.clone())
+        let limits = join_all(voters.map(|member| ask_free_space(local, member))).await;
+        Some(last.insert((Instant::now(), limits.into_iter().flatten().collect())).1.clone())
     }
+}
+
+/// Kvorum 0.5 reports its free space only over HTTP. So does a member whose disk blocks its Raft thread.
+async fn ask_free_space(local: &LocalMember, member: &Member) -> Option<PeerFree> {
+    if let Some(raft) = local.raft()
+        && let Ok(Some(free)) = tokio::time::timeout(STATE_TIMEOUT / 2, raft.peer_free_space(member.id)).await
+    {
+        return Some(free);
+    }
+    let (id, state) = ask_state(local, member).await;
+    PeerFree::of(id, &state.ok().filter(|state| state.position.member_id == id.to_string())?.limits)
 }
 
 async fn ask_state(local: &LocalMember, member: &Member) -> (MemberId, Result<MemberState, String>) {

@@ -25,6 +25,8 @@ use crate::status::report::MemberStatus;
 pub struct ServerHooks {
     pub standing: Box<dyn Fn() -> MemberStatus + Send + Sync>,
     pub members: Box<dyn Fn() -> Vec<Member> + Send + Sync>,
+    /// Knows what the peers report. Without it, they are asked over HTTP.
+    pub raft: Option<kvorum_raft::Handle>,
 }
 
 pub(crate) struct LocalMember {
@@ -158,6 +160,10 @@ impl LocalMember {
 
     pub(crate) fn set_stopped(&self) {
         *self.running.write() = None;
+    }
+
+    pub(crate) fn raft(&self) -> Option<kvorum_raft::Handle> {
+        self.running.read().as_ref()?.raft.clone()
     }
 
     pub(crate) fn members(&self) -> Option<Vec<Member>> {

@@ -21,6 +21,7 @@ impl ServerHooks {
     ) -> Self {
         let listed = state.clone();
         Self {
+            raft: Some(raft.clone()),
             standing: Box::new(move || complete(status(&raft, &state))),
             members: Box::new(move || listed.members().to_vec()),
         }

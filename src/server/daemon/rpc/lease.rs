@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::{FutureExt, Stream, StreamExt, TryStreamExt, future};
 use kvorum_core::clock::WallClock;
+use kvorum_core::space::price::LEASE_ADMISSION_BYTES;
 use kvorum_core::types::{LeaseId, MemberId};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_state::apply::{Command, Outcome};
@@ -16,7 +17,7 @@ use tonic::{Response, Status};
 use super::consensus::{Consensus, wrong_outcome};
 use super::dispatch::{Call, MessageError, RequestStream};
 use super::header::Headers;
-use super::quota::{self, Quota};
+use super::quota::Quota;
 use super::reads::Reads;
 use super::tenant_quota::Write;
 use super::{Limits, status};
@@ -64,7 +65,8 @@ impl Lease {
         self: Arc<Self>,
         call: Call<pb::LeaseGrantRequest>,
     ) -> Result<pb::LeaseGrantResponse, Status> {
-        let _reserved = self.quota.admit(Some(Write::LeaseGrant(&call.caller)), quota::LEASE_COST).await?;
+        let _reserved =
+            self.quota.admit(Some(Write::LeaseGrant(&call.caller)), LEASE_ADMISSION_BYTES).await?;
         let id = if call.message.id == 0 { self.unused_id() } else { LeaseId(call.message.id) };
         let grant = LeaseCommand::Grant { id, ttl: call.message.ttl.max(self.ttl_min) };
         match self.consensus.propose(&call.caller, Command::Lease(grant)).await? {

@@ -288,7 +288,6 @@ impl Services {
     ) {
         let limits = &self.limits;
         let quota = Quota {
-            me: self.me,
             handle: self.handle.clone(),
             state: self.state.clone(),
             bytes: u64::try_from(limits.quota_bytes).ok(),

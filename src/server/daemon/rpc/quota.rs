@@ -3,24 +3,17 @@
 
 use std::sync::Arc;
 
-use kvorum_core::membership::{Alarm, AlarmKind};
-use kvorum_core::types::MemberId;
+use kvorum_core::space::price;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_raft::Handle;
-use kvorum_state::apply::{Command, Rejection, State};
+use kvorum_state::apply::{Rejection, State};
 use tonic::Status;
 
 use super::status;
 use super::tenant_quota::{Reserved, TenantQuotas, Write};
 
-/// What etcd counts for a key beside key and value.
-const KEY_OVERHEAD_BYTES: u64 = 256;
-/// What etcd counts for a lease.
-pub(super) const LEASE_COST: u64 = 64;
-
 #[derive(Clone)]
 pub(super) struct Quota {
-    pub(super) me: MemberId,
     pub(super) handle: Handle,
     pub(super) state: State,
     /// None: no limit.
@@ -55,25 +48,13 @@ impl Quota {
         if size + cost < bytes {
             return Ok(());
         }
-        let alarm = Alarm { member: self.me, kind: AlarmKind::NoSpace };
-        if !self.state.alarms().contains(&alarm) {
-            tracing::warn!(
-                "quota-size-bytes" = bytes,
-                "size-bytes" = size,
-                hint = "kvorumctl top shows the largest prefixes",
-                "space quota exceeded; raising alarm"
-            );
-            self.handle
-                .propose(Command::raise_quota_alarm(self.me, self.state.feature_level()))
-                .await
-                .map_err(status::of_raft)?;
-        }
+        self.handle.raise_quota_alarm(bytes, size).await.map_err(status::of_raft)?;
         Err(status::of_rejection(Rejection::NoSpace))
     }
 }
 
 pub(super) fn cost_of_put(request: &pb::PutRequest) -> u64 {
-    KEY_OVERHEAD_BYTES + (request.key.len() + request.value.len()) as u64
+    price::admission_bytes(request.key.len(), request.value.len())
 }
 
 /// The dearer branch's puts; deletes and reads cost nothing, so that room can be made under the quota.

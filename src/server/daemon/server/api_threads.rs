@@ -7,13 +7,11 @@ use std::io;
 use std::num::NonZero;
 use std::time::Duration;
 
+use kvorum_core::space::memory::MemoryPlan;
 use tokio::runtime::{Builder, Runtime};
 
 /// Raft applies writes on one thread, which limits the use of more.
 const DEFAULT_THREADS_MAX: usize = 8;
-/// Each thread has its own heap, which no budget counts. Below this limit, the budgets leave space for only one.
-const SEVERAL_THREADS_BYTES_MIN: u64 = 256 << 20;
-const BYTES_PER_THREAD: u64 = SEVERAL_THREADS_BYTES_MIN / DEFAULT_THREADS_MAX as u64;
 /// The allocator cannot reuse or return the memory of an idle thread, even after other threads have freed it.
 const BLOCKING_THREAD_IDLE_MAX: Duration = Duration::from_millis(20);
 
@@ -32,10 +30,9 @@ pub fn api_runtime(threads: usize) -> io::Result<Runtime> {
 
 /// Lowers `--kvorum-api-threads` to what the memory limit allows.
 pub(crate) fn fit_threads(threads: usize, memory_bytes: Option<u64>) -> usize {
-    match memory_bytes {
-        None => threads,
-        Some(..SEVERAL_THREADS_BYTES_MIN) => 1,
-        Some(bytes) => (bytes / BYTES_PER_THREAD).min(threads as u64) as usize,
+    match MemoryPlan::new(memory_bytes).api_threads_max() {
+        1 => 1,
+        max => threads.min(max),
     }
 }
 

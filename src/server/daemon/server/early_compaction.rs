@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use kvorum_core::clock::Clock;
-use kvorum_core::space::{Usage, scale};
+use kvorum_core::space::{Usage, scale, threshold};
 use kvorum_core::types::Revision;
 use kvorum_core::verdict::Cause;
 use kvorum_raft::{Error, Handle, Needed, Role};
@@ -23,12 +23,6 @@ use kvorum_state::timeline::Timeline;
 use super::config::AutoCompaction;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Between the 70% at which the operator grows the volumes and the 80% at which it warns.
-const START_PERCENT: u64 = 75;
-const PASS_UNKNOWN_PERCENT: u64 = 85;
-const PASS_READERS_PERCENT: u64 = 92;
-/// If live keys fill the limit, less history than this is not worth losing.
-const HISTORY_PERCENT_MIN: u64 = 2;
 /// A compaction visits the whole index, so it must drop at least one in this many revisions.
 const PROGRESS_DIVISOR: i64 = 32;
 
@@ -89,22 +83,25 @@ async fn compact(floor: AutoCompaction, raft: &Handle, state: &State) -> Result<
 }
 
 fn is_pressing(usage: &Usage) -> bool {
-    usage.percent() >= START_PERCENT && usage.history_percent() >= HISTORY_PERCENT_MIN
+    usage.percent() >= threshold::COMPACT && usage.history_percent() >= threshold::COMPACTED_HISTORY_MIN
 }
 
 /// Assumes that all revisions are equally large. If they are not, the next check compacts again.
 fn choose_revision(usage: Usage, history: History, needed: Needed) -> Option<Revision> {
-    if needed.is_incomplete && usage.percent() < PASS_UNKNOWN_PERCENT {
+    if needed.is_incomplete && usage.percent() < threshold::COMPACT_PAST_UNKNOWN {
         return None;
     }
     let (first, count) = (history.compacted.0, history.current.0 - history.compacted.0);
-    let excess = usage.used_bytes.saturating_sub(usage.limit_bytes / 2).min(usage.history_bytes);
+    let excess = usage
+        .used_bytes
+        .saturating_sub(threshold::part(usage.limit_bytes, threshold::COMPACT_TO))
+        .min(usage.history_bytes);
     let dropped = scale(count.unsigned_abs(), excess, usage.history_bytes).max(1).cast_signed();
     let wanted = Revision(first + dropped).min(history.floor);
     let sparing = needed.oldest.map_or(wanted, |oldest| oldest.min(wanted));
     let revision = match sparing.0 - first > count / PROGRESS_DIVISOR {
         true => sparing,
-        false if usage.percent() >= PASS_READERS_PERCENT => wanted,
+        false if usage.percent() >= threshold::COMPACT_PAST_READERS => wanted,
         false => return None,
     };
     (revision.0 > first.max(0)).then_some(revision)

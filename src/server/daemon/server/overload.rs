@@ -20,6 +20,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use futures::task::AtomicWaker;
+use kvorum_core::space::memory::Overload;
 use parking_lot::Mutex;
 
 use super::memory_limit::SocketMemory;
@@ -200,7 +201,8 @@ struct Policy {
 
 impl Policy {
     fn must_shed(&mut self, bytes: u64) -> bool {
-        let must_shed = bytes >= (self.limit_bytes / 8 * 7).max(self.shed_at_bytes + self.limit_bytes / 256);
+        let at = Overload::of(self.limit_bytes);
+        let must_shed = bytes >= at.close_connections.max(self.shed_at_bytes + at.step);
         self.shed_at_bytes = if must_shed { bytes } else { self.shed_at_bytes.min(bytes) };
         must_shed
     }

@@ -6,6 +6,7 @@ use std::thread;
 use kvorum_bootstrap::lifecycle::Error;
 use kvorum_bootstrap::{self as bootstrap, Bootstrapper, Identity};
 use kvorum_core::clock::WallClock;
+use kvorum_core::space::memory::{MemoryPlan, Part};
 use kvorum_raft as raft;
 use kvorum_state::apply::Applier;
 use kvorum_state::watch::Hub;
@@ -14,9 +15,6 @@ use kvorum_telemetry::metrics::Metrics;
 
 use super::config::Config;
 use super::facts::count_events;
-
-/// The events of one write may take this part of the memory limit.
-const EVENT_MEMORY_DIVISOR: u64 = 128;
 
 pub(super) async fn open(
     config: &Config,
@@ -48,9 +46,8 @@ pub(super) async fn open(
     let hub = Hub::new(state.store().clone());
     let watchers = hub.clone();
     let written = metrics.clone();
-    if let Some(bytes) = config.memory_bytes {
+    if let Some(bytes) = MemoryPlan::new(config.memory_bytes).budget(Part::Events) {
         let written = metrics.clone();
-        let bytes = usize::try_from(bytes / EVENT_MEMORY_DIVISOR).unwrap_or(usize::MAX);
         state.store().limit_events(bytes, move |events| count_events(&written, events));
     }
     let start = raft::Start {
@@ -112,7 +109,7 @@ fn wal_options(config: &Config, metrics: &Metrics) -> wal::Options {
         on_sync: Some(Arc::new(move |took| fsync.disk.wal_fsync.observe(took))),
         on_write: Some(Arc::new(move |bytes, took| written.disk.wrote(bytes, took))),
         unsafe_no_fsync: config.unsafe_no_fsync,
-        tail_bytes: (config.memory_bytes.unwrap_or(u64::MAX) / 32).min(default.tail_bytes as u64) as usize,
+        tail_bytes: MemoryPlan::new(config.memory_bytes).bytes(Part::WalCache),
         ballast: ballasts(config).pop(),
         waits_for_space: true,
         ..default

@@ -7,6 +7,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kvorum_core::space::memory::{MemoryPlan, Part};
+use kvorum_core::space::price;
 use kvorum_state::apply::{Command, State};
 use kvorum_state::auth::AuthCommand;
 use kvorum_state::mvcc::{Deletes, KeyRange, Op, PutOp, Store, TOMBSTONE_BYTES, TxnOp};
@@ -14,7 +16,8 @@ use kvorum_storage::wal::Wal;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use super::capacity::{CapacityCheck, IndexMemory};
+use super::capacity::CapacityCheck;
+use super::headroom::IndexMemory;
 use crate::error::Error;
 use crate::host::Host;
 use crate::pending::reads::Reads;
@@ -22,8 +25,6 @@ use crate::timing::Timing;
 
 /// Proposals up to this size are limited only by their number.
 const SMALL_BYTES: usize = 1024;
-/// What a put adds to the index, beside its key.
-const PUT_BYTES: usize = 200;
 
 /// The bytes that this member may have proposed but not applied.
 pub(crate) struct Window {
@@ -33,7 +34,7 @@ pub(crate) struct Window {
 
 impl Window {
     pub(crate) fn new(memory_bytes: Option<u64>, wal_budget: u64) -> Self {
-        let bytes = (memory_bytes.unwrap_or(u64::MAX) / 48).min(wal_budget / 64) as usize;
+        let bytes = MemoryPlan::new(memory_bytes).bytes(Part::Proposals).min(wal_budget as usize / 64);
         Self { permits: Arc::new(Semaphore::new(bytes)), bytes }
     }
 }
@@ -83,7 +84,7 @@ impl Writes {
     }
 
     fn add_put(&mut self, put: &PutOp) {
-        self.put_bytes += PUT_BYTES + put.key.len() + put.value.len();
+        self.put_bytes += price::proposal_bytes(put.key.len(), put.value.len());
         self.copied_keys.extend(put.ignore_value.then(|| put.key.clone()));
     }
 
@@ -182,8 +183,8 @@ impl FlowControl {
 
     /// Refuses a large proposal if the WAL's write queue is too long. Followers can commit without a slow leader's disk.
     pub(crate) fn check_wal_backlog(&self, proposal_bytes: usize) -> Result<(), Error> {
-        let limit = self.capacity.memory_limit().filter(|_| proposal_bytes > SMALL_BYTES);
-        match limit.is_some_and(|limit| self.wal.cached_bytes() > limit / 4) {
+        let limit = MemoryPlan::new(self.capacity.memory_limit()).bytes(Part::WalBacklog);
+        match proposal_bytes > SMALL_BYTES && self.wal.cached_bytes() > limit as u64 {
             true => Err(Error::TooManyRequests),
             false => Ok(()),
         }

@@ -1,6 +1,8 @@
 //! Keeps this member within its memory, disk space and quota.
 //!
 //! A committed entry must be applied on every member, so the limits are enforced before a command is proposed.
+//! `measure` reads the volumes and the key index. `headroom`, `neighbours`, `alarm` and `shared_limits` decide without
+//! I/O, and `enforce` acts. Prices and thresholds are in [`kvorum_core::space`].
 
 pub(crate) mod alarm;
 pub(crate) mod capacity;
@@ -9,6 +11,9 @@ pub(crate) mod flow_control;
 pub(crate) mod flush;
 pub(crate) mod neighbours;
 pub(crate) mod wal_pressure;
+mod enforce;
 mod growth;
+mod headroom;
+mod measure;
 mod peer_limits;
 mod shared_limits;

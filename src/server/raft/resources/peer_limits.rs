@@ -6,13 +6,16 @@ use std::time::Duration;
 
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::Refusal;
+use kvorum_core::space::PeerFree;
 use kvorum_core::types::MemberId;
 use kvorum_state::tenant::Free;
 use tokio::time::{Instant, sleep};
 
-use super::capacity::CapacityCheck;
-use super::shared_limits::find_outgrown;
+use super::capacity::{CapacityCheck, REUSE_TIME};
+use super::shared_limits::{OwnLimits, find_outgrown, lowest};
 use crate::error::Error;
+use crate::node::holds::Needed;
+use crate::transport::message::{Ceilings, PeerSpace};
 
 /// A learner that has just started may be connected only to the leader. This covers several attempts to dial it.
 const LEARNER_WAIT: Duration = Duration::from_millis(500);
@@ -22,14 +25,65 @@ const CEILINGS_FEATURE_LEVEL: FeatureLevel = FeatureLevel(4);
 impl CapacityCheck {
     pub(crate) fn free_space(&self) -> Free {
         let in_use = self.state.store().size_in_use_in_bytes();
-        self.capacity.shared.lock().free(in_use, || self.index_memory().counted_bytes())
+        let own = self.own_limits().unwrap_or_default();
+        own.free(self.peer_ceilings(), in_use, || self.index_memory().counted_bytes())
+    }
+
+    fn own_limits(&self) -> Option<OwnLimits> {
+        *self.capacity.own_limits.lock()
+    }
+
+    pub(crate) fn other_voters(&self) -> Vec<MemberId> {
+        self.state.members().voters().map(|voter| voter.id).filter(|id| *id != self.me).collect()
+    }
+
+    fn peer_ceilings(&self) -> Ceilings {
+        let voters = self.other_voters();
+        let reports = self.peers.reports.lock();
+        lowest(voters.into_iter().filter_map(|id| reports.get(id)))
+    }
+
+    /// Returns the ceilings to report to peers, or `None` before the first measurement.
+    pub(crate) fn ceilings(&self) -> Option<Ceilings> {
+        let own = self.own_limits()?;
+        // Only tenants need the ceilings of a silent voter, and only they keep its report current.
+        let voters = if self.state.tenants().is_empty() { Vec::new() } else { self.other_voters() };
+        let reports = self.peers.reports.lock();
+        Some(own.reported(voters.into_iter().filter_map(|id| reports.get(id))))
+    }
+
+    /// Returns the free space to report to peers.
+    pub(crate) fn space(&self) -> Option<PeerSpace> {
+        let free = PeerFree::of(self.me, &self.limits(Instant::now()))?;
+        Some(PeerSpace {
+            free_quota: free.quota_bytes,
+            free_disk: free.disk_bytes,
+            free_memory: free.memory_bytes,
+            index_bytes: self.index_memory().counted_bytes(),
+        })
+    }
+
+    pub(crate) async fn peer_free_space(&self, member: MemberId) -> Option<PeerFree> {
+        let space = self.peers.recent_fitness([member], REUSE_TIME).await.remove(&member)?.space?;
+        Some(PeerFree {
+            member,
+            quota_bytes: space.free_quota,
+            disk_bytes: space.free_disk,
+            memory_bytes: space.free_memory,
+        })
+    }
+
+    /// Returns which history this member's readers need.
+    pub(crate) fn needed_history(&self) -> Needed {
+        self.capacity.holds.lock().needed(self.state.store().compacted_revision(), Instant::now())
     }
 
     /// Returns whether [`Self::free_space`] covers every voter that responds.
     pub(crate) fn knows_free_space(&self) -> bool {
-        let members = self.state.members();
-        let peers = members.voters().map(|voter| voter.id).filter(|id| *id != self.me);
-        !self.capacity.is_checked || self.capacity.shared.lock().knows(peers)
+        let now = Instant::now();
+        let is_awaited = |id| self.peers.reports.lock().is_awaited(id, self.timing.election, now);
+        !self.capacity.is_checked
+            || (self.own_limits().is_some() && !self.other_voters().into_iter().any(is_awaited))
     }
 
     /// Waits until [`Self::knows_free_space`] holds, or there are no tenants.
@@ -65,7 +119,7 @@ impl CapacityCheck {
                 _ => sleep(LEARNER_WAIT / 10).await,
             }
         };
-        let own = self.capacity.ceilings().unwrap_or_default();
+        let own = self.ceilings().unwrap_or_default();
         let in_use = self.state.store().size_in_use_in_bytes();
         match find_outgrown(learner, own, in_use, self.index_memory().counted_bytes()) {
             Some((limit, used, allowed)) => Err(Error::LearnerTooSmall { limit, used, allowed }),
@@ -89,15 +143,9 @@ impl CapacityCheck {
     }
 
     async fn ask_peers(&self) {
-        let peers: Vec<MemberId> =
-            self.state.members().voters().map(|voter| voter.id).filter(|id| *id != self.me).collect();
-        let asked_at = Instant::now();
-        let reports = self.peers.ask_fitness(peers.clone()).await;
-        let responses = peers.iter().map(|id| (*id, reports.get(id).and_then(|report| report.ceilings)));
+        self.peers.ask_fitness(self.other_voters()).await;
         let in_use = self.state.store().size_in_use_in_bytes();
-        let mut shared = self.capacity.shared.lock();
-        shared.record(responses, asked_at, Instant::now(), self.timing.election);
-        if let Some(ceiling) = shared.peer_ceilings().filter_map(|ceilings| ceilings.disk).min() {
+        if let Some(ceiling) = self.peer_ceilings().disk {
             // A peer's WAL lowers its ceiling as it grows, so ask twice as often as that peer measures.
             self.capacity.check_within(ceiling.saturating_sub(in_use) / 8);
         }

@@ -7,15 +7,13 @@
 //! A voter that is down would raise the alarm on its return, so its quota and memory limit count until it is removed.
 //! The other members include them in their own reports meanwhile, because a member forgets them when it restarts.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kvorum_core::space::Limit;
-use kvorum_core::types::MemberId;
 use kvorum_state::tenant::{Free, FreeDisk};
-use tokio::time::Instant;
 
 use crate::transport::message::Ceilings;
+use crate::transport::reports::Report;
 
 /// How long the disk of a silent voter counts. A member that runs out of space while it catches up raises no alarm.
 const DISK_LIFETIME: Duration = Duration::from_secs(600);
@@ -31,99 +29,49 @@ pub(super) struct OwnLimits {
     pub blames_neighbours: bool,
 }
 
-#[derive(Clone, Copy)]
-enum Report {
-    /// The voter has been asked since this time, and has not responded.
-    Awaited(Instant),
-    Received(Ceilings, Instant),
-    /// The voter has not responded since this report.
-    Silent(Ceilings, Instant),
-    /// The voter is taken to be down, so writes do not wait for it.
-    Missing,
+impl Ceilings {
+    fn lowest(self, other: Self) -> Self {
+        let lower = |a: Option<u64>, b: Option<u64>| a.into_iter().chain(b).min();
+        Self {
+            disk: lower(self.disk, other.disk),
+            quota: lower(self.quota, other.quota),
+            memory: lower(self.memory, other.memory),
+        }
+    }
 }
 
-#[derive(Default)]
-pub(super) struct SharedLimits {
-    /// `None` until the first measurement.
-    pub own: Option<OwnLimits>,
-    peers: BTreeMap<MemberId, Report>,
+/// Returns the lowest of each ceiling in the reports of the other voters.
+pub(super) fn lowest<'a>(reports: impl Iterator<Item = &'a Report>) -> Ceilings {
+    let ceilings = reports.filter_map(|report| {
+        let (ceilings, reported_at) = report.ceilings?;
+        Some(Ceilings { disk: ceilings.disk.filter(|_| report.at - reported_at < DISK_LIFETIME), ..ceilings })
+    });
+    ceilings.fold(Ceilings::default(), Ceilings::lowest)
 }
 
-impl SharedLimits {
+impl OwnLimits {
     /// Returns what is left of each limit on the voter that has the least of it.
-    pub(super) fn free(&self, in_use: u64, index_bytes: impl FnOnce() -> u64) -> Free {
-        let own = self.own.unwrap_or_default();
-        let lowest = |limit: fn(Ceilings) -> Option<u64>| {
-            self.peer_ceilings().chain([own.ceilings]).filter_map(limit).min()
-        };
+    pub(super) fn free(&self, peers: Ceilings, in_use: u64, index_bytes: impl FnOnce() -> u64) -> Free {
+        let lowest = self.ceilings.lowest(peers);
         // A member with a full volume raises the alarm or steps aside, and a tenant's error must not hide that.
-        let disk = lowest(|ceilings| ceilings.disk).filter(|_| !own.is_disk_full);
+        let disk = lowest.disk.filter(|_| !self.is_disk_full);
         Free {
-            quota_bytes: lowest(|ceilings| ceilings.quota).map(|quota| quota.saturating_sub(in_use)),
-            memory_bytes: lowest(|ceilings| ceilings.memory)
-                .map(|memory| memory.saturating_sub(index_bytes())),
+            quota_bytes: lowest.quota.map(|quota| quota.saturating_sub(in_use)),
+            memory_bytes: lowest.memory.map(|memory| memory.saturating_sub(index_bytes())),
             disk: disk.map(|ceiling| FreeDisk {
                 bytes: ceiling.saturating_sub(in_use),
-                stored_bytes: in_use.saturating_sub(own.saved_bytes),
+                stored_bytes: in_use.saturating_sub(self.saved_bytes),
             }),
         }
     }
 
-    /// Returns the ceilings that the other members must respect, or `None` before the first measurement.
-    pub(super) fn reported_ceilings(&self) -> Option<Ceilings> {
-        let own = self.own?;
-        let disk = own.ceilings.disk.filter(|_| !own.is_disk_full && !own.blames_neighbours);
-        let lowest = |limit: fn(Ceilings) -> Option<u64>| {
-            let silent = self.peers.values().filter_map(|report| match report {
-                Report::Silent(ceilings, _) => limit(*ceilings),
-                Report::Awaited(_) | Report::Received(..) | Report::Missing => None,
-            });
-            silent.chain(limit(own.ceilings)).min()
-        };
-        Some(Ceilings {
+    /// Returns the ceilings that the other members must respect.
+    pub(super) fn reported<'a>(&self, reports: impl Iterator<Item = &'a Report>) -> Ceilings {
+        let disk = self.ceilings.disk.filter(|_| !self.is_disk_full && !self.blames_neighbours);
+        Ceilings {
             disk,
-            quota: lowest(|ceilings| ceilings.quota),
-            memory: lowest(|ceilings| ceilings.memory),
-        })
-    }
-
-    pub(super) fn peer_ceilings(&self) -> impl Iterator<Item = Ceilings> {
-        self.peers.values().filter_map(|report| match report {
-            Report::Received(ceilings, _) | Report::Silent(ceilings, _) => Some(*ceilings),
-            Report::Awaited(_) | Report::Missing => None,
-        })
-    }
-
-    /// Returns whether this member has measured itself, and each of `peers` has reported or is taken to be down.
-    pub(super) fn knows(&self, mut peers: impl Iterator<Item = MemberId>) -> bool {
-        self.own.is_some() && peers.all(|id| !matches!(self.peers.get(&id), None | Some(Report::Awaited(_))))
-    }
-
-    /// Records the response of each other voter, and forgets all other members. A first report is awaited for `timeout`.
-    pub(super) fn record(
-        &mut self,
-        responses: impl IntoIterator<Item = (MemberId, Option<Ceilings>)>,
-        asked_at: Instant,
-        now: Instant,
-        timeout: Duration,
-    ) {
-        let reports = responses.into_iter().map(|(id, response)| {
-            let report = match (response, self.peers.get(&id).copied().unwrap_or(Report::Awaited(asked_at))) {
-                (Some(ceilings), _) => Report::Received(ceilings, now),
-                (None, Report::Awaited(since)) if now - since >= timeout => Report::Missing,
-                (None, Report::Received(ceilings, at) | Report::Silent(ceilings, at)) => {
-                    let disk = ceilings.disk.filter(|_| now - at < DISK_LIFETIME);
-                    Report::Silent(Ceilings { disk, ..ceilings }, at)
-                }
-                (None, report) => report,
-            };
-            (id, report)
-        });
-        self.peers = reports.collect();
-    }
-
-    pub(super) fn forget_peers(&mut self) {
-        self.peers.clear();
+            ..self.ceilings.lowest(lowest(reports.filter(|report| !report.has_current_ceilings())))
+        }
     }
 }
 
@@ -147,7 +95,12 @@ pub(super) fn find_outgrown(
 
 #[cfg(test)]
 mod tests {
+    use kvorum_core::types::MemberId;
+    use tokio::time::Instant;
+
     use super::*;
+    use crate::transport::message::PeerFitness;
+    use crate::transport::reports::Reports;
 
     const TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -158,12 +111,9 @@ mod tests {
     #[test]
     fn the_lowest_of_each_limit_counts_and_a_member_reports_only_its_own() {
         let free_and_reported = |own: OwnLimits, peer: Ceilings| {
-            let (mut limits, now) =
-                (SharedLimits { own: Some(own), ..SharedLimits::default() }, Instant::now());
-            limits.record([(MemberId(1), Some(peer))], now, now, TIMEOUT);
-            let free = limits.free(10, || 1);
+            let free = own.free(peer, 10, || 1);
             let left = ceilings(free.disk.map(|disk| disk.bytes), free.quota_bytes, free.memory_bytes);
-            (left, limits.reported_ceilings().unwrap())
+            (left, own.reported(std::iter::empty()))
         };
         let own = OwnLimits { ceilings: ceilings(Some(100), Some(200), None), ..OwnLimits::default() };
         let (small, large) = (ceilings(Some(40), Some(50), Some(60)), ceilings(Some(400), None, None));
@@ -178,32 +128,19 @@ mod tests {
             free_and_reported(OwnLimits { blames_neighbours: true, ..own }, large),
             (own_left, no_disk)
         );
-        assert_eq!(SharedLimits::default().reported_ceilings(), None);
-    }
-
-    #[test]
-    fn a_report_is_awaited_and_then_counts_until_it_is_withdrawn_or_its_voter_leaves() {
-        let mut limits = SharedLimits { own: Some(OwnLimits::default()), ..SharedLimits::default() };
-        let ([a, b], start) = ([1, 2].map(MemberId), Instant::now());
-        let quota = |bytes| Some(ceilings(None, bytes, None));
-        let mut record = |responses: &[(MemberId, Option<Ceilings>)], after: Duration| {
-            limits.record(responses.iter().copied(), start + after, start + after, TIMEOUT);
-            (limits.knows([a, b].into_iter()), limits.free(0, || 0).quota_bytes)
-        };
-        assert_eq!(record(&[(a, quota(Some(10))), (b, None)], Duration::ZERO), (false, Some(10)));
-        assert_eq!(record(&[(a, None), (b, None)], TIMEOUT), (true, Some(10)));
-        assert_eq!(record(&[(a, quota(None)), (b, quota(Some(20)))], TIMEOUT), (true, Some(20)));
-        assert_eq!(record(&[(a, quota(Some(30)))], TIMEOUT), (false, Some(30)));
-        assert_eq!(record(&[(a, None), (b, quota(None))], TIMEOUT + DISK_LIFETIME), (true, Some(30)));
     }
 
     #[test]
     fn the_settings_of_a_silent_voter_are_passed_on_until_it_responds_but_its_disk_expires() {
-        let mut limits = SharedLimits { own: Some(OwnLimits::default()), ..SharedLimits::default() };
-        let (start, small) = (Instant::now(), Some(ceilings(Some(1), Some(2), Some(3))));
-        let mut record = |response, after: Duration| {
-            limits.record([(MemberId(1), response)], start + after, start + after, TIMEOUT);
-            (limits.free(0, || 0).disk.is_some(), limits.reported_ceilings().unwrap())
+        let mut reports = Reports::default();
+        let start = Instant::now();
+        let small = Some(ceilings(Some(1), Some(2), Some(3)));
+        let mut record = |ceilings, after: Duration| {
+            let response = PeerFitness { ceilings, ..PeerFitness::UNREPORTED };
+            reports.record(MemberId(1), Some(response), start + after, start + after);
+            let known = || reports.get(MemberId(1)).into_iter();
+            assert_eq!(lowest(known()).quota, Some(2));
+            (lowest(known()).disk.is_some(), OwnLimits::default().reported(known()))
         };
         let settings = ceilings(None, Some(2), Some(3));
         assert_eq!(record(small, Duration::ZERO), (true, Ceilings::default()));

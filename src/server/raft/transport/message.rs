@@ -147,6 +147,33 @@ pub(crate) struct PeerFitness {
     pub needed: Needed,
     /// It is sent only after `needed`, and `None` takes no bytes.
     pub ceilings: Option<Ceilings>,
+    /// It is sent only after `ceilings`, from Kvorum 0.6 on.
+    pub space: Option<PeerSpace>,
+}
+
+impl PeerFitness {
+    /// Stands for a release that does not know the request, and exits if its storage is unfit.
+    pub(crate) const UNREPORTED: Self = Self {
+        is_fit: true,
+        lacks_space: false,
+        progress: None,
+        needed: Needed::UNKNOWN,
+        ceilings: None,
+        space: None,
+    };
+}
+
+/// The free bytes of each limit that a member has. It ends the message, so new fields go here.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct PeerSpace {
+    #[prost(uint64, optional, tag = "1")]
+    pub free_quota: Option<u64>,
+    #[prost(uint64, optional, tag = "2")]
+    pub free_disk: Option<u64>,
+    #[prost(uint64, optional, tag = "3")]
+    pub free_memory: Option<u64>,
+    #[prost(uint64, required, tag = "4")]
+    pub index_bytes: u64,
 }
 
 /// The sizes at which a member would raise the NOSPACE alarm. `None` is no limit, and is sent as `u64::MAX`.
@@ -544,6 +571,7 @@ impl Reply {
                         for ceiling in [disk, quota, memory] {
                             body.put_u64_le(ceiling.unwrap_or(u64::MAX));
                         }
+                        fitness.space.inspect(|space| space.encode_raw(body));
                     }
                 }
             }),
@@ -599,7 +627,8 @@ impl Reply {
                         Some(Ceilings { disk, quota, memory })
                     }
                 };
-                Self::Fitness(PeerFitness { is_fit, lacks_space, progress, needed, ceilings })
+                let space = if body.is_empty() { None } else { Some(PeerSpace::decode(body)?) };
+                Self::Fitness(PeerFitness { is_fit, lacks_space, progress, needed, ceilings, space })
             }
             kind::PING => Self::Pong(get_u64(body)?.cast_signed()),
             kind::SNAPSHOT => Self::Snapshot(codec::get_vote(body)?),

@@ -36,6 +36,7 @@ pub(crate) mod pieces;
 pub(crate) mod placement;
 pub(crate) mod probes;
 pub(crate) mod repair_message;
+pub(crate) mod reports;
 pub(crate) mod resolver;
 pub(crate) mod twin;
 mod welcome;

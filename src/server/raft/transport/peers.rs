@@ -16,13 +16,14 @@ use super::control::{Control, ControlContext};
 use super::forward::{Forward, ForwardContext};
 use super::message::{PeerFitness, Reply, Request};
 use super::peer::{Peer, PeerState};
-use crate::node::holds::Needed;
+use super::reports::Reports;
 use crate::node::tasks::Tasks;
 use crate::types::Membership;
 
 pub(crate) struct Peers {
     me: MemberId,
     open: Mutex<BTreeMap<MemberId, OpenPeer>>,
+    pub reports: Mutex<Reports>,
     control: Arc<ControlContext>,
     forward: Arc<ForwardContext>,
     tasks: Tasks,
@@ -33,6 +34,7 @@ struct OpenPeer {
     peer: Arc<Peer>,
     /// Stops the tasks of its links.
     close: CancellationToken,
+    asking: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Peers {
@@ -46,6 +48,7 @@ impl Peers {
         Self {
             me,
             open: Mutex::default(),
+            reports: Mutex::default(),
             control: Arc::new(control),
             forward: Arc::new(forward),
             tasks,
@@ -61,7 +64,7 @@ impl Peers {
         let tasks = self.tasks.child();
         tasks.spawn(control_task.run(Arc::clone(&self.control), Arc::clone(&peer)));
         tasks.spawn(forward_task.run(Arc::clone(&self.forward), Arc::clone(&peer)));
-        OpenPeer { peer, close: tasks.stop }
+        OpenPeer { peer, close: tasks.stop, asking: Arc::default() }
     }
 
     pub(crate) fn get_or_open(&self, member: &Member) -> Arc<Peer> {
@@ -81,6 +84,7 @@ impl Peers {
 
     /// Closes the links to members that have left, and opens links to new ones.
     pub(crate) fn update(&self, membership: &Membership) {
+        self.reports.lock().retain(|id| membership.get_node(id).is_some());
         let mut open = self.open.lock();
         for (_, removed) in open.extract_if(.., |id, _| membership.get_node(id).is_none()) {
             removed.close.cancel();
@@ -108,27 +112,45 @@ impl Peers {
         &self,
         members: impl IntoIterator<Item = MemberId>,
     ) -> BTreeMap<MemberId, PeerFitness> {
+        let ask = |id| async move { Some((id, self.ask(id).await?)) };
+        join_all(members.into_iter().map(ask)).await.into_iter().flatten().collect()
+    }
+
+    /// Like [`Self::ask_fitness`], but asks each member at most once in `age_max`, however many callers there are.
+    pub(crate) async fn recent_fitness(
+        &self,
+        members: impl IntoIterator<Item = MemberId>,
+        age_max: std::time::Duration,
+    ) -> BTreeMap<MemberId, PeerFitness> {
         let ask = |id| async move {
-            let peer = self.get(id).filter(|peer| peer.control.is_up())?;
-            // Such a release does not know the request, and exits if its storage is unfit.
-            if peer.levels()?.supported < REPAIR_FEATURE_LEVEL {
-                return Some((
-                    id,
-                    PeerFitness {
-                        is_fit: true,
-                        lacks_space: false,
-                        progress: None,
-                        needed: Needed::UNKNOWN,
-                        ceilings: None,
-                    },
-                ));
-            }
-            match peer.control.request(Request::Fitness, self.control.timing.election).await {
-                Ok(Reply::Fitness(fitness)) => Some((id, fitness)),
-                _ => None,
-            }
+            let asking = self.open.lock().get(&id)?.asking.clone();
+            let _one_at_a_time = asking.lock().await;
+            let recent = self.reports.lock().get(id).copied().filter(|report| report.at.elapsed() < age_max);
+            let response = match recent {
+                Some(report) => report.response,
+                None => self.ask(id).await,
+            };
+            Some((id, response?))
         };
         join_all(members.into_iter().map(ask)).await.into_iter().flatten().collect()
+    }
+
+    async fn ask(&self, id: MemberId) -> Option<PeerFitness> {
+        let asked_at = Instant::now();
+        let response = self.request_fitness(id).await;
+        self.reports.lock().record(id, response, asked_at, Instant::now());
+        response
+    }
+
+    async fn request_fitness(&self, id: MemberId) -> Option<PeerFitness> {
+        let peer = self.get(id).filter(|peer| peer.control.is_up())?;
+        if peer.levels()?.supported < REPAIR_FEATURE_LEVEL {
+            return Some(PeerFitness::UNREPORTED);
+        }
+        match peer.control.request(Request::Fitness, self.control.timing.election).await {
+            Ok(Reply::Fitness(fitness)) => Some(fitness),
+            _ => None,
+        }
     }
 
     /// Returns the state of each peer, ordered by ID.

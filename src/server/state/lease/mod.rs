@@ -28,7 +28,6 @@ use std::time::Duration;
 
 use kvorum_core::types::{LeaseId, LogIndex, Term};
 pub use lessor::{Lessor, Timer};
-pub(crate) use table::LEASE_BYTES;
 pub use table::{Lease, LeaseTable};
 
 /// The longest TTL in seconds, as in etcd.

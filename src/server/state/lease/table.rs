@@ -12,13 +12,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
+use kvorum_core::space::price::LEASE_BYTES;
 use kvorum_core::types::{LeaseId, LogIndex, Term};
 
 use super::TTL_MAX;
 use crate::mvcc::TOMBSTONE_BYTES;
 
-/// Estimated memory of a lease, with its timer, its copy in a checkpoint and the first node of its key set.
-pub(crate) const LEASE_BYTES: usize = 640;
 /// The memory that an attached key counts as, beside the key itself. It needs less, but its tombstone takes its place
 /// when the lease ends, and that cannot be refused.
 const KEY_BYTES: usize = TOMBSTONE_BYTES as usize;

@@ -17,7 +17,7 @@ const PLANNED_KEY_BYTES: usize = 48;
 const LOADED_KEY_BYTES: usize = 128;
 
 /// The memory that deleting a key adds to the index until the next compaction, beside a copy of the key.
-pub const TOMBSTONE_BYTES: u64 = 150;
+pub const TOMBSTONE_BYTES: u64 = kvorum_core::space::price::INDEX_BYTES;
 
 /// The keys that a write deletes, and the memory of their tombstones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -5,62 +5,10 @@
 
 use std::sync::Arc;
 
+use kvorum_core::space::price::Charge;
+
 use super::{Tenant, Tenants};
-use crate::lease::LEASE_BYTES;
-use crate::mvcc::{Op, PutOp, Store, TOMBSTONE_BYTES, TxnOp};
-
-/// Kubernetes marks an object before it deletes it, which adds far less than this.
-const SMALL_GROWTH_BYTES: usize = 1 << 10;
-/// Enough for a Kubernetes Lease.
-const SMALL_VALUE_BYTES: usize = 2 << 10;
-/// About what a record takes beside its key and value.
-const RECORD_OVERHEAD_BYTES: usize = 64;
-
-/// What a write adds to one tenant.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Charge {
-    pub live_bytes: u64,
-    /// The growth of live bytes and history together.
-    pub bytes: u64,
-    pub memory_bytes: u64,
-    /// It creates a key, or grows a value by more than 1 KiB.
-    pub(super) has_large_growth: bool,
-    /// It creates a key or a lease, or writes a value of more than 2 KiB.
-    pub(super) has_large_write: bool,
-}
-
-impl Charge {
-    pub(super) fn of_put(key_len: usize, value_len: usize, previous_len: Option<usize>) -> Self {
-        let bytes = RECORD_OVERHEAD_BYTES + key_len + value_len;
-        let growth = previous_len.map(|previous| value_len.saturating_sub(previous));
-        Charge {
-            live_bytes: growth.unwrap_or(bytes) as u64,
-            bytes: bytes as u64,
-            memory_bytes: TOMBSTONE_BYTES + key_len as u64,
-            has_large_growth: growth.is_none_or(|growth| growth > SMALL_GROWTH_BYTES),
-            has_large_write: growth.is_none() || value_len > SMALL_VALUE_BYTES,
-        }
-    }
-
-    pub(super) fn of_lease() -> Self {
-        Charge { memory_bytes: LEASE_BYTES as u64, has_large_write: true, ..Charge::default() }
-    }
-
-    pub fn times(self, factor: u64) -> Self {
-        let [live_bytes, bytes, memory_bytes] =
-            [self.live_bytes, self.bytes, self.memory_bytes].map(|size| size * factor);
-        Charge { live_bytes, bytes, memory_bytes, ..self }
-    }
-
-    /// Combines each size with that of `other`.
-    pub fn merge(&mut self, other: &Charge, combine: fn(u64, u64) -> u64) {
-        self.live_bytes = combine(self.live_bytes, other.live_bytes);
-        self.bytes = combine(self.bytes, other.bytes);
-        self.memory_bytes = combine(self.memory_bytes, other.memory_bytes);
-        self.has_large_growth |= other.has_large_growth;
-        self.has_large_write |= other.has_large_write;
-    }
-}
+use crate::mvcc::{Op, PutOp, Store, TxnOp};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Precision {

@@ -12,13 +12,15 @@ pub(crate) mod tests;
 
 use std::sync::Arc;
 
-pub use charge::{Charge, Charges, Precision};
-pub use limits::{Exceeded, Free, FreeDisk, Limit, Usage};
+pub use charge::{Charges, Precision};
+pub use kvorum_core::space::allowance::{Free, FreeDisk, Limit, Usage};
+pub use kvorum_core::space::price::Charge;
+use kvorum_core::space::price::LEASE_BYTES;
+pub use limits::Exceeded;
 pub use table::{Refusal, Settings, Tenant, Tenants};
 
 use crate::apply::State;
 use crate::auth::ROOT;
-use crate::lease::LEASE_BYTES;
 
 impl State {
     /// Returns the first tenant by name whose role the user holds. Root has none, nor has any user while auth is disabled.

@@ -2,12 +2,10 @@
 
 use std::fmt;
 
+use kvorum_core::space::memory::WATCHER_BYTES;
 use kvorum_core::types::Revision;
 
 use crate::mvcc::{Event, EventKind, KeyRange};
-
-/// Estimated memory of a watcher in its stream, its queue and the hub, beside its keys.
-const WATCHER_BYTES: usize = 1024;
 
 /// Identity of a watcher within its stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::{SignedDuration, Timestamp};
 use kvorum_client::{MemberState, Observation, ServerState, StandbyPhase};
 use kvorum_core::reason::ReasonCode;
-use kvorum_core::space::{Limit, Usage};
+use kvorum_core::space::{Limit, Usage, threshold};
 use kvorum_core::transfer::migration::MigrationStatus;
 use kvorum_core::transfer::next_step::NextStep;
 use kvorum_core::transfer::switch::parse_fence;
@@ -19,7 +19,7 @@ use crate::screen;
 /// The members are asked at slightly different times, so a busy one always seems a little behind.
 const IN_SYNC_LAG_MAX: u64 = 1000;
 const UNKNOWN_MEMBER: &str = "unknown";
-const QUOTA_WARNING_PERCENT: i64 = 80;
+const QUOTA_WARNING_PERCENT: i64 = threshold::WARN as i64;
 const EXPIRY_WARNING: SignedDuration = SignedDuration::from_hours(14 * 24);
 
 #[derive(Debug, Default, Serialize)]

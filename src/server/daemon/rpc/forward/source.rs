@@ -9,6 +9,7 @@ use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use kvorum_client::{Client, Code, Error};
 use kvorum_core::reason::ReasonCode;
+use kvorum_core::space::memory::{MemoryPlan, Part};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_state::apply::State;
 use kvorum_state::auth::AuthError;
@@ -32,8 +33,6 @@ const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(300);
 const FIRST_CHECK_WAIT: Duration = Duration::from_secs(2);
 /// The limit for a forwarded request whose client has set no earlier deadline.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// One response of the source may take this part of the memory limit.
-const RESPONSE_MEMORY_DIVISOR: u64 = 4;
 
 /// Creates a client of the source. It is called again if the source rejects the credentials.
 pub(crate) type SourceConnector = Arc<dyn Fn() -> Result<Client, String> + Send + Sync>;
@@ -82,7 +81,7 @@ impl Check {
 
 impl Source {
     pub(super) fn new(connector: Option<SourceConnector>, state: State, memory_bytes: Option<u64>) -> Source {
-        let limit = memory_bytes.and_then(|bytes| usize::try_from(bytes / RESPONSE_MEMORY_DIVISOR).ok());
+        let limit = MemoryPlan::new(memory_bytes).budget(Part::SourceResponse);
         Source {
             connector,
             state,

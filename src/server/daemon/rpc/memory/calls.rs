@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use futures::StreamExt;
+use kvorum_core::space::memory::CALL_BYTES;
 use tonic::Status;
 
 use super::pressure;
@@ -12,8 +13,6 @@ use crate::rpc::meter::MessageCounter;
 use crate::rpc::shares::{Account, Budget, Held, Holding};
 use crate::rpc::status;
 
-/// Estimated memory of an open call without its messages.
-pub(crate) const CALL_BYTES: usize = 8 << 10;
 /// A stream keeps a buffer for its largest message, and a watch filter of one byte is decoded into four.
 const STREAM_MESSAGE_COPIES: usize = 6;
 /// A compressed message up to this size is not counted. A larger one counts as fully expanded.

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use kvorum_core::space::memory::{ELEMENT_BYTES, Part};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use tokio::time::timeout;
 use tonic::Status;
@@ -14,8 +15,6 @@ use crate::rpc::parse::Invalid;
 use crate::rpc::shares::{Account, Pool, PoolPermit, Pooled};
 use crate::rpc::status;
 
-/// Estimated memory of an operation, from its decoding to its response.
-const ELEMENT_BYTES: usize = 512;
 /// The decoder rejects deeper messages.
 const DEPTH_MAX: usize = 100;
 /// An import cannot split a revision, and its member serves no writes, so it may send this many times more elements.
@@ -98,7 +97,8 @@ pub(super) struct Elements {
 
 impl Elements {
     pub(super) fn new(memory_bytes: u64, txn_ops_max: usize) -> Self {
-        let count_max = (memory_bytes / 16 / ELEMENT_BYTES as u64).min(u32::MAX.into()) as usize;
+        let count_max =
+            (Part::Elements.of(memory_bytes) / ELEMENT_BYTES as u64).min(u32::MAX.into()) as usize;
         Self { permits: Pool::new(Pooled::Elements, count_max as u64), count_max, txn_ops_max }
     }
 

@@ -20,10 +20,11 @@ mod uploads;
 use std::sync::Arc;
 
 use axum::body::Body;
+pub(crate) use kvorum_core::space::memory::CALL_BYTES;
+use kvorum_core::space::memory::{CONNECTION_BYTES, MemoryPlan, Part, RENEWAL_BYTES};
 use kvorum_telemetry::metrics::RpcKind;
 use tonic::Status;
 
-pub(crate) use self::calls::CALL_BYTES;
 pub(super) use self::calls::Charge;
 use self::calls::{Calls, Class};
 use self::elements::Elements;
@@ -32,41 +33,31 @@ pub(super) use self::uploads::{SMALL_BYTES, TIMEOUT, Uploads};
 use super::Limits;
 use super::shares::{Account, Budget, Held};
 
-/// Estimated memory of an idle connection with TLS.
-const CONNECTION_BYTES: u64 = 32 << 10;
-/// Estimated memory of a lease renewal in flight.
-const RENEWAL_BYTES: u64 = 512;
-
-/// Returns the size from which the budgets for calls, watchers and connections are derived.
-fn client_bytes(memory_bytes: u64) -> u64 {
-    let buffers = (memory_bytes / 2).min(memory_bytes / 4 + (256 << 20));
-    (buffers / 2).saturating_sub(16 << 20).max(memory_bytes / 8)
-}
-
 /// Returns the HTTP/2 stream window and the HTTP/1 read buffer for a memory limit.
 pub(crate) fn stream_window_bytes(memory_bytes: Option<u64>) -> u32 {
-    (memory_bytes.unwrap_or(u64::MAX) / 8192).clamp(64 << 10, 1 << 20) as u32
+    MemoryPlan::new(memory_bytes).bytes(Part::StreamWindow) as u32
 }
 
 /// Returns the size limit for what is read whole before any budget applies: headers and WebSocket messages.
 pub(crate) fn unmetered_bytes_max(memory_bytes: Option<u64>) -> u32 {
-    (memory_bytes.unwrap_or(u64::MAX) / 2048).clamp(64 << 10, u32::MAX.into()) as u32
+    MemoryPlan::new(memory_bytes).bytes(Part::Unmetered) as u32
 }
 
 pub(crate) fn connections_max(memory_bytes: Option<u64>) -> usize {
-    memory_bytes.map_or(usize::MAX, |bytes| (2 * client_bytes(bytes) / CONNECTION_BYTES) as usize)
+    MemoryPlan::new(memory_bytes).bytes(Part::Connections) / CONNECTION_BYTES
 }
 
 impl Limits {
+    pub(super) fn memory(&self) -> MemoryPlan {
+        MemoryPlan::new(self.memory_bytes)
+    }
+
     pub(super) fn watcher_budget(&self) -> Arc<Budget> {
-        Budget::new(
-            Held::Watchers,
-            self.memory_bytes.map_or(usize::MAX, |bytes| client_bytes(bytes) as usize),
-        )
+        Budget::new(Held::Watchers, self.memory().bytes(Part::Watchers))
     }
 
     pub(super) fn renewals_max(&self) -> usize {
-        self.memory_bytes.map_or(usize::MAX, |bytes| (bytes / 32 / RENEWAL_BYTES) as usize)
+        self.memory().bytes(Part::Renewals) / RENEWAL_BYTES
     }
 
     /// A waiting JSON request has a chunk in the splitter and another in the HTTP/1 read buffer, and both may have
@@ -89,7 +80,7 @@ impl RequestMemory {
     pub(super) fn new(limits: &Limits) -> Option<Arc<Self>> {
         let bytes = limits.memory_bytes?;
         Some(Arc::new(Self {
-            calls: Calls::new(client_bytes(bytes) as usize / 4 * 3),
+            calls: Calls::new(limits.memory().bytes(Part::Calls)),
             uploads: Uploads::new(bytes, stream_window_bytes(Some(bytes)) as usize),
             elements: Elements::new(bytes, limits.txn_ops_max),
             message_bytes_max: limits.message_bytes_max(),
@@ -129,17 +120,5 @@ impl Admission {
             permits.elements = elements.admit(account, &message, self.shape).await?;
         }
         Ok(permits)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_client_budget_follows_the_sizing_table() {
-        for (limit, clients) in [(32, 4), (128, 16), (256, 48), (1024, 240), (4096, 624)] {
-            assert_eq!(client_bytes(limit << 20), clients << 20);
-        }
     }
 }

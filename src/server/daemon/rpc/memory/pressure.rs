@@ -15,13 +15,12 @@ use std::task::{Context, Poll, ready};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
+use kvorum_core::space::memory::Overload;
 use parking_lot::Mutex;
 use tokio::time::{Sleep, sleep};
 
 /// The shortest time between two renewals under pressure.
 pub(crate) const TICK: Duration = Duration::from_millis(5);
-/// The allowance under pressure, as a part of the limit. It is 100 MiB a second for a limit of 128 MiB.
-const ALLOWANCE_DIVISOR: u64 = 256;
 
 static GAUGE: Mutex<Option<Gauge>> = Mutex::new(None);
 static IS_HIGH: AtomicBool = AtomicBool::new(false);
@@ -70,14 +69,14 @@ pub(crate) fn measure() -> Option<Reading> {
 
 impl Gauge {
     fn measure(&mut self) -> Option<Reading> {
-        let (bytes, eighth) = (anonymous_bytes(&self.statm)? + socket_bytes(), self.limit_bytes / 8);
-        let is_eager = bytes >= eighth * if self.is_releasing_eagerly { 2 } else { 3 };
+        let bytes = anonymous_bytes(&self.statm)? + socket_bytes();
+        let at = Overload::of(self.limit_bytes);
+        let is_eager = bytes >= if self.is_releasing_eagerly { at.keep_freed } else { at.release_freed };
         if std::mem::replace(&mut self.is_releasing_eagerly, is_eager) != is_eager {
             kvorum_allocator::release_eagerly(is_eager);
         }
-        // While the allocator keeps freed memory, every copy of the data adds up.
-        let headroom_bytes = (eighth * if is_eager { 6 } else { 4 }).saturating_sub(bytes);
-        let allowance = (headroom_bytes / 4).max(self.limit_bytes / ALLOWANCE_DIVISOR);
+        let headroom_bytes = if is_eager { at.slow_down } else { at.slow_down_early }.saturating_sub(bytes);
+        let allowance = (headroom_bytes / 4).max(at.step);
         ALLOWANCE.store(allowance.cast_signed(), Ordering::Relaxed);
         if !IS_HIGH.swap(headroom_bytes == 0, Ordering::Relaxed) && headroom_bytes == 0 {
             self.monitor.unpark();

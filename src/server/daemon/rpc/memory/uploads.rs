@@ -14,6 +14,7 @@ use flate2::read::GzDecoder;
 use futures::{FutureExt, StreamExt, TryStreamExt, future, stream};
 use http_body::Body as _;
 use http_body_util::BodyExt;
+use kvorum_core::space::memory::Part;
 use tokio::time::timeout;
 use tonic::Status;
 
@@ -58,7 +59,7 @@ impl Uploads {
 
     fn of_kind(admitted: Pooled, waiting: Held, memory_bytes: u64, window_bytes: usize) -> Self {
         Self {
-            admitted: Pool::new(admitted, memory_bytes / 24),
+            admitted: Pool::new(admitted, Part::Uploads.of(memory_bytes)),
             waiting: Budget::new(waiting, WAITING_BYTES_MAX),
             window_bytes,
         }

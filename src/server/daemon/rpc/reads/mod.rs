@@ -12,6 +12,7 @@ use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_core::space::memory::Part;
 use kvorum_state::mvcc::{Store, TxnOp};
 use prost::Message;
 use tokio::sync::Semaphore;
@@ -40,21 +41,17 @@ const HASHES_MAX: usize = 2;
 
 /// The parts of the member's memory limit. `None` means no limit.
 impl Limits {
-    fn memory_share(&self, divisor: u64) -> Option<usize> {
-        self.memory_bytes.map(|bytes| usize::try_from(bytes / divisor).unwrap_or(usize::MAX))
-    }
-
     /// A budget that can refuse a response must admit an event with the largest value and its previous value.
-    fn refusing_share(&self, divisor: u64) -> Option<usize> {
-        self.memory_share(divisor).map(|bytes| bytes.max(self.message_bytes_max().saturating_mul(8)))
+    fn refusing_share(&self, part: Part) -> Option<usize> {
+        self.memory().budget(part).map(|bytes| bytes.max(self.message_bytes_max().saturating_mul(8)))
     }
 
     pub(super) fn watch_queue_bytes(&self) -> Option<usize> {
-        self.memory_share(16)
+        self.memory().budget(Part::WatchQueues)
     }
 
     pub(super) fn gateway_bytes(&self) -> Option<usize> {
-        self.refusing_share(16)
+        self.refusing_share(Part::Gateway)
     }
 }
 
@@ -78,14 +75,20 @@ pub(super) struct Reads {
 impl Reads {
     pub(super) fn new(store: Store, limits: &Limits) -> Arc<Self> {
         let cpus = std::thread::available_parallelism().map_or(1, NonZero::get);
-        let scans = limits.memory_share(128 << 20).map_or(cpus, |scans| scans.clamp(1, cpus));
+        let scans = limits.memory().scans_max().min(cpus);
         // A sort by value counts its values twice.
-        store.limit_write_responses(limits.refusing_share(8).map_or(usize::MAX, |bytes| bytes / 2 * 3));
+        store.limit_write_responses(
+            limits.refusing_share(Part::Responses).map_or(usize::MAX, |bytes| bytes / 2 * 3),
+        );
         Arc::new(Reads {
             store,
-            responses: Budget::new(limits.refusing_share(8), RESPONSE_STALL_TIMEOUT),
-            small_responses: Budget::counting_from(TINY_BYTES, limits.memory_share(32), PIECE_STALL_TIMEOUT),
-            pieces: Budget::new(limits.memory_share(16), PIECE_STALL_TIMEOUT),
+            responses: Budget::new(limits.refusing_share(Part::Responses), RESPONSE_STALL_TIMEOUT),
+            small_responses: Budget::counting_from(
+                TINY_BYTES,
+                limits.memory().budget(Part::SmallResponses),
+                PIECE_STALL_TIMEOUT,
+            ),
+            pieces: Budget::new(limits.memory().budget(Part::Pieces), PIECE_STALL_TIMEOUT),
             scans: Arc::new(Semaphore::new(scans)),
             disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
             hashes: Arc::new(Semaphore::new(HASHES_MAX)),

@@ -130,8 +130,6 @@ impl Builder {
             neighbours: Default::default(),
             timing: self.timing,
             status: self.status.clone(),
-            silent_since: Default::default(),
-            last_survey: Default::default(),
         });
         let window = Window::new(self.capacity.resources.memory_bytes, self.wal.budget_bytes());
         let flow_control = FlowControl {
@@ -279,8 +277,7 @@ impl Builder {
             stop: self.tasks.stop.clone(),
         });
         let control = ControlService {
-            capacity: self.capacity.clone(),
-            store: self.state.store().clone(),
+            capacity: admission.capacity.clone(),
             raft: raft.clone(),
             wall_clock: self.wall_clock.clone(),
             follower: follower.clone(),

@@ -1,4 +1,18 @@
-//! The three limits at which a member refuses puts, and how full each one is.
+//! The account of space that the server, the operator and the tools share. Does no I/O.
+//!
+//! This file has the three limits at which a member refuses puts, and how full each one is.
+//!
+//! | Module | Decides |
+//! |---|---|
+//! | [`price`] | What a write takes of each limit |
+//! | [`threshold`] | What happens as a limit fills, and in which order |
+//! | [`allowance`] | What a tenant may hold |
+//! | [`memory`] | How the memory limit is divided |
+
+pub mod allowance;
+pub mod memory;
+pub mod price;
+pub mod threshold;
 
 use std::fmt;
 
@@ -11,19 +25,6 @@ pub const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
 
 /// The lowest `--kvorum-memory-limit-bytes`.
 pub const MEMORY_BYTES_MIN: u64 = 32 << 20;
-
-/// Returns the part of a memory limit that is not set aside for buffers.
-pub fn memory_for_data(limit: u64) -> u64 {
-    limit - (limit / 2).min(limit / 4 + (256 << 20))
-}
-
-/// Returns the size of the key index at which a member with this memory limit raises the NOSPACE alarm.
-///
-/// Installing a snapshot holds two indexes. If the values are in memory too, there is no allowance for that,
-/// because an upgrade from 0.1 would then stop the writes of a cluster that fits its limit.
-pub fn index_limit(limit: u64, values_on_disk: bool) -> u64 {
-    memory_for_data(limit) / if values_on_disk { 2 } else { 1 }
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -1,0 +1,206 @@
+//! Measures this member's volumes and key index.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use kvorum_core::space::{Forecast, Limit, Usage, scale};
+use kvorum_state::apply::AlarmCause;
+use kvorum_storage::Ballast;
+use tokio::time::Instant;
+
+use super::capacity::{CapacityCheck, REUSE_TIME, gauge};
+use super::headroom::{IndexMemory, Measured, Shortage, Volume};
+use super::neighbours::{History, Sample};
+use super::shared_limits::OwnLimits;
+use crate::error::Error;
+use crate::transport::message::Ceilings;
+
+/// How often the member's own files are measured while there is space.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// What other programs take of the data volume and the WAL's volume.
+#[derive(Default)]
+pub(crate) struct Neighbours {
+    histories: Option<[History; 2]>,
+    sampled_at: Option<Instant>,
+    was_short: bool,
+    /// Whether a shortage would have been theirs at the last sample.
+    are_blamed: bool,
+    /// It stays set until there is a margin again.
+    have_filled_volume: bool,
+}
+
+impl CapacityCheck {
+    pub(super) fn memory_limit(&self) -> Option<u64> {
+        self.capacity.resources.memory_bytes
+    }
+
+    pub(crate) fn index_memory(&self) -> IndexMemory {
+        let (store, uses_segments) = (self.state.store(), self.engine.uses_segments());
+        let lease_bytes = self.state.leases().memory_bytes();
+        let other_bytes = lease_bytes + self.state.auth().memory_bytes() as u64;
+        // Values that are about to be flushed count as buffers.
+        let is_flushing = uses_segments && !self.flusher.is_disk_full();
+        let bytes = store.index_bytes() + other_bytes + if is_flushing { 0 } else { store.unwritten_bytes() };
+        let index =
+            IndexMemory::new(bytes, self.capacity.resources.memory_bytes.unwrap_or(u64::MAX), uses_segments);
+        IndexMemory { dead_bytes: if is_flushing { store.dead_index_bytes() } else { 0 }, ..index }
+    }
+
+    /// Compacted records count as free, because they are reclaimed when space is low.
+    fn measure_ceilings(&self, volume: Option<Volume>, index: IndexMemory, is_disk_full: bool) -> OwnLimits {
+        let (store, stored) = (self.state.store(), self.disk_bytes());
+        let (size, in_use) = (store.size_in_bytes(), store.size_in_use_in_bytes());
+        let compacted = scale(stored, size.saturating_sub(in_use), size);
+        let ceilings = Ceilings {
+            disk: volume.map(|volume| volume.slack().saturating_add(compacted).saturating_add(in_use)),
+            quota: self.capacity.resources.quota_bytes,
+            memory: self.memory_limit().map(|_| index.alarm_bytes),
+        };
+        let blames_neighbours = self.neighbours.lock().are_blamed;
+        OwnLimits {
+            ceilings,
+            saved_bytes: in_use.saturating_sub(stored - compacted),
+            is_disk_full,
+            blames_neighbours,
+        }
+    }
+
+    /// Returns the use of each limit, and records it for the forecast.
+    pub(crate) fn limits(&self, now: Instant) -> Vec<Usage> {
+        let (store, index, resources) = (self.state.store(), self.index_memory(), &self.capacity.resources);
+        let (in_use, history) = (store.size_in_use_in_bytes(), store.history_size_in_bytes());
+        // Segments are compressed, and contain garbage.
+        let on_disk = |bytes| scale(self.disk_bytes(), bytes, store.size_in_bytes());
+        let in_memory = index.bytes.saturating_sub(index.dead_bytes);
+        let limits = [
+            (Limit::Quota, resources.quota_bytes, in_use, history),
+            (Limit::Disk, *self.capacity.disk_limit.lock(), on_disk(in_use), on_disk(history)),
+            (
+                Limit::Memory,
+                resources.memory_bytes.map(|_| index.alarm_bytes),
+                in_memory,
+                store.history_bytes(),
+            ),
+        ];
+        let usages = limits.into_iter().filter_map(|(limit, limit_bytes, used_bytes, history)| {
+            let history_bytes = history.min(used_bytes);
+            Some(Usage {
+                limit,
+                limit_bytes: limit_bytes?,
+                used_bytes,
+                history_bytes,
+                forecast: Forecast::Unknown,
+            })
+        });
+        usages.map(|usage| self.capacity.growth.lock().record(usage, now)).collect()
+    }
+
+    /// Includes the values that are about to be flushed.
+    fn disk_bytes(&self) -> u64 {
+        self.engine.segments().bytes() + self.state.store().unwritten_bytes()
+    }
+
+    /// Returns the bytes of values that can be written at once: to the disk, or to memory if they cannot be flushed.
+    pub(crate) async fn space_for_values(self: &Arc<Self>) -> Result<u64, Error> {
+        if !self.engine.uses_segments() || self.flusher.is_disk_full() {
+            return Ok(self.index_memory().slack());
+        }
+        let measured = Arc::clone(self);
+        let volume = self.host.spawn_blocking(move || measured.measure_volumes()).await;
+        Ok(volume.map_err(|_| Error::Stopped)?.map_or(0, |volume| volume.slack()))
+    }
+
+    /// `volume` is the fullest one, unless it could not be measured.
+    pub(super) fn measure(&self, volume: Option<Volume>, now: Instant) -> Measured {
+        let (index, metrics) = (self.index_memory(), &self.metrics.capacity);
+        let sized = volume.filter(|volume| volume.free != u64::MAX);
+        *self.capacity.disk_limit.lock() = sized.map(|volume| self.disk_bytes() + volume.slack());
+        self.limits(now);
+        metrics.index_bytes.set(gauge(index.bytes));
+        metrics.disk_segment_bytes.set(gauge(self.engine.segments().bytes()));
+        self.capacity.is_memory_wasted.store(index.is_wasted(), Ordering::Relaxed);
+        if let Some(limit) = self.capacity.resources.memory_bytes {
+            metrics.memory_limit_bytes.set(gauge(limit));
+            metrics.index_limit_bytes.set(gauge(index.alarm_bytes));
+        }
+        // An entry is written twice, and a transaction of tiny puts adds many times its size to the index.
+        let safe_bytes = volume.map_or(u64::MAX, |volume| volume.slack() / 4).min(index.slack() / 32);
+        self.capacity.bytes_until_check.store(gauge(safe_bytes.clamp(64 << 10, 32 << 20)), Ordering::Relaxed);
+        let is_write_failing = self.flusher.is_disk_full() || self.wal.is_waiting_for_space();
+        let is_short = volume.is_some_and(|volume| volume.slack() == 0 || is_write_failing);
+        let has_disk_margin = !is_short && volume.is_some_and(|volume| volume.slack() >= volume.margin());
+        let is_filled = volume.is_some_and(|volume| self.is_filled(volume, is_short, has_disk_margin, now));
+        let full = volume.filter(|_| is_short || is_filled);
+        let own = self.measure_ceilings(sized.filter(|volume| volume.name == "data"), index, full.is_some());
+        *self.capacity.own_limits.lock() = Some(own);
+        Measured {
+            shortage: full.map(Shortage::Disk).or((index.slack() == 0).then_some(Shortage::Memory(index))),
+            is_filled,
+            has_margin: has_disk_margin && index.slack() >= index.alarm_bytes / 16,
+        }
+    }
+
+    /// Returns whether other programs have filled `volume`, and samples their share when that is due.
+    fn is_filled(&self, volume: Volume, is_short: bool, has_margin: bool, now: Instant) -> bool {
+        let mut known = self.neighbours.lock();
+        known.have_filled_volume &= !has_margin;
+        // Writes fail in spite of free space, so a shared limit is exhausted: inodes, a user's quota or a thin pool.
+        known.have_filled_volume |= is_short && volume.slack() >= volume.margin();
+        let is_new = !std::mem::replace(&mut known.was_short, is_short) && is_short;
+        let interval = if is_short && !known.have_filled_volume { REUSE_TIME } else { SAMPLE_INTERVAL };
+        if !is_new && known.sampled_at.is_some_and(|at| now.saturating_duration_since(at) < interval) {
+            return known.have_filled_volume;
+        }
+        let Ok(samples) = self.sample_volumes(now) else { return known.have_filled_volume };
+        let index = usize::from(volume.name == "wal");
+        let is_blamed = match &known.histories {
+            Some(histories) => histories[index].blames_neighbours(&samples[index], volume.margin()),
+            // The member's own growth would have raised its alarm before this start.
+            None => !self.state.alarm_causes().contains(&(self.me, AlarmCause::Disk)),
+        };
+        known.have_filled_volume |= is_short && is_blamed;
+        known.are_blamed = is_blamed && known.histories.is_some();
+        known.sampled_at = Some(now);
+        let histories = known.histories.get_or_insert_with(|| samples.each_ref().map(History::new));
+        histories.iter_mut().zip(&samples).for_each(|(history, sample)| history.add(sample));
+        known.have_filled_volume
+    }
+
+    /// Measures the data volume and the WAL's volume, which may be the same.
+    fn sample_volumes(&self, at: Instant) -> io::Result<[Sample; 2]> {
+        let measure_own = || {
+            let (data, wal) = (self.engine.segments().usage()?, self.wal.usage()?);
+            let ballasts = &self.capacity.resources.ballasts;
+            let ballast = |index: usize| ballasts.get(index).map_or(0, Ballast::allocated_bytes);
+            let own = [data.bytes + ballast(0), wal.bytes + ballast(1)];
+            io::Result::Ok(if data.volume == wal.volume { [own[0] + own[1]; 2] } else { own })
+        };
+        let before = measure_own()?;
+        let spaces = [self.engine.segments().space()?, self.wal.space()?];
+        let after = measure_own()?;
+        Ok([0, 1].map(|index| Sample {
+            at,
+            used: spaces[index].total.saturating_sub(spaces[index].free),
+            own_min: before[index].min(after[index]),
+            own_max: before[index].max(after[index]),
+        }))
+    }
+
+    pub(super) fn measure_volumes(&self) -> io::Result<Volume> {
+        let Self { engine, wal, metrics, .. } = self;
+        let before = engine.working_bytes();
+        let spaces = (engine.segments().space()?, wal.space()?);
+        // A concurrent write must not count both as used and as still needed.
+        let working_bytes = before.min(engine.working_bytes());
+        let data = Volume::new("data", spaces.0, working_bytes, wal.budget_bytes());
+        let wal = Volume::new("wal", spaces.1, working_bytes.and(Some(0)), wal.budget_bytes());
+        for volume in [data, wal] {
+            metrics.capacity.disk_free_bytes.with_label_values(&[volume.name]).set(gauge(volume.free));
+            metrics.capacity.disk_reserve_bytes.with_label_values(&[volume.name]).set(gauge(volume.reserve));
+        }
+        Ok(std::cmp::min_by_key(data, wal, Volume::slack))
+    }
+}
