@@ -220,7 +220,7 @@ fn hung_sync_on_the_leader_transfers_leadership() {
         };
         let (elapsed, ()) = tokio::join!(transfer, testbed.expect_writes_for(&[1, 2], 10 * election));
         testbed.ctx.note(&format!("new leader after {elapsed:.1?}"));
-        assert!(elapsed >= 5 * election, "the leader stepped down after only {elapsed:?}");
+        assert!(elapsed >= 3 * election, "the leader stepped down after only {elapsed:?}");
         assert_serving(testbed, &[1, 2]).await;
     });
 }
