@@ -1,6 +1,7 @@
 //! Tenant quotas. This file holds the fixtures.
 
 mod apiservers;
+mod backups;
 mod features;
 mod limits;
 

@@ -355,7 +355,7 @@ pub enum ConditionReason {
     TenantNearlyFull,
     /// No tenant is close to a limit.
     TenantsWithinLimits,
-    /// A tenant was set with `kvorumctl`, so a restore would lose its limits.
+    /// A tenant was set with `kvorumctl`. Only Kvorum 0.5 reports this, because its backups hold no limits.
     TenantsUndeclared,
 }
 

@@ -14,7 +14,7 @@ use crate::history::{Histories, History, audit};
 use crate::restore::plan::Plan;
 use crate::restore::{Planned, Preview, plan, preview};
 use crate::scanner::check_backup;
-use crate::{Progress, Result, Selection, Store, download};
+use crate::{Progress, Result, Selection, Store, download, tenants};
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -248,12 +248,13 @@ async fn verify_ciphertext(
 }
 
 /// Saves the named or newest backup as a plain etcd snapshot. If this fails, `output` stays as it was.
+/// Also returns a warning if the file lacks a part of the backup.
 pub async fn fetch(
     store: &Store,
     selection: &Selection,
     output: &Path,
     progress: &Progress,
-) -> Result<BackupInfo> {
+) -> Result<(BackupInfo, Option<String>)> {
     let failed = |error| Reason::LocalIoError.error(format!("cannot write {}: {error}", output.display()));
     // The final rename must not replace a link, a device or a pipe.
     if output.symlink_metadata().is_ok_and(|metadata| !metadata.is_file()) {
@@ -269,5 +270,12 @@ pub async fn fetch(
     file.as_file().sync_all().map_err(failed)?;
     file.persist(output).map_err(|error| failed(error.error))?;
     File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed)?;
-    Ok(manifest.info.clone())
+    let warning = tenants::are_held(manifest).then(|| {
+        format!(
+            "snapshots hold no tenant limits, so {} lacks those of the backup; to keep them, restore from the store \
+             with `kvorumctl backup restore`",
+            output.display()
+        )
+    });
+    Ok((manifest.info.clone(), warning))
 }

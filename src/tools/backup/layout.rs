@@ -35,6 +35,8 @@ pub(crate) const DRILLS: &str = "drills";
 pub(crate) const REQUIRE_ENCRYPTION: &str = "policy/require-encryption";
 pub(crate) const MANIFEST_FILE: &str = "manifest.json";
 pub(crate) const CHAIN_FILE: &str = "chain.json";
+/// A larger object is not one of our documents. Earlier releases have the same limit.
+pub(crate) const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
 const SNAPSHOT_SUFFIX: &str = ".db.zst";
 const HISTORY_MARKER_SUFFIX: &str = ".history";
 const AGE_SUFFIX: &str = ".age";
@@ -220,7 +222,8 @@ pub(crate) struct Manifest {
     /// The snapshot's access rules. Absent in manifests of Kvorum 0.3 and earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<AuthVersion>,
-    /// An archiver took it only because the access rules or its recipients had changed. In 0.4, a restart also did.
+    /// An archiver took it only because the access rules, the tenant limits or its recipients had changed.
+    /// In 0.4, a restart also did.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub for_auth_change: bool,
     /// It started its history because the samples of an earlier one have another digest key.
@@ -235,6 +238,12 @@ pub(crate) struct Manifest {
     /// Replaces `key_digest`, which would confirm a guess of all keys. It is an age file in hexadecimal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encrypted_key_digest: Option<String>,
+    /// See `tenants`. Absent in Kvorum 0.5 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant_limits: Option<String>,
+    /// Lets an archiver notice that the limits have changed. It is keyed if the backup is encrypted.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub tenant_limits_digest: String,
 }
 
 impl Manifest {

@@ -24,6 +24,7 @@ mod save;
 mod scanner;
 mod snapshot_file;
 mod store;
+mod tenants;
 mod upload;
 mod zip;
 

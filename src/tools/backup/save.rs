@@ -25,6 +25,7 @@ use crate::layout::{self, Encryption, Manifest, Samples};
 use crate::member::Member;
 use crate::retention::{Pruning, Scope};
 use crate::scanner::{Scanner, check_backup};
+use crate::tenants::{self, Table};
 use crate::upload::{discard_snapshot, open_snapshot, upload_snapshot};
 use crate::{Progress, Result, Retention, Store, digest, download};
 
@@ -37,7 +38,7 @@ pub struct SaveOptions {
     pub request_id: Option<String>,
     /// Verifies and returns the existing backup of this name, and takes none.
     pub adopt: bool,
-    /// The backup is an archive's base for new access rules or recipients. It displaces no scheduled backup.
+    /// The backup is an archive's base for new access rules, tenant limits or recipients. It displaces no scheduled backup.
     pub for_auth_change: bool,
     pub retention: Option<Retention>,
     pub scratch_dir: PathBuf,
@@ -144,12 +145,19 @@ impl Save<'_> {
                 self.name
             )
         });
+        let no_limits = tenants::are_unknown(manifest).then(|| {
+            format!(
+                "backup {} holds no tenant limits, because they were not listed or are too large; if the cluster has \
+                 tenants, keep the output of `kvorumctl tenant list --commands`",
+                self.name
+            )
+        });
         Saved {
             result: SaveResult { backup: manifest.info.clone(), ..result },
             encrypted: manifest.is_encrypted(),
             digest_key_changed: key_changed.is_some(),
             undrilled: undrilled.is_some(),
-            warnings: key_changed.into_iter().chain(undrilled).collect(),
+            warnings: key_changed.into_iter().chain(undrilled).chain(no_limits).collect(),
         }
     }
 
@@ -211,6 +219,7 @@ impl Save<'_> {
             }
             None => BTreeMap::new(),
         };
+        let limits = if member.leaderships.is_some() { Table::read(&member.client).await } else { None };
         let checks = ChecksumWriter::new(self.new_scanner(&samples));
         let sent = upload_snapshot(&member, self.store, &mut manifest, checks, self.progress).await?;
         let (key_digest, scan) = (sent.digest, self.verify_upload(sent.copy, sent.crc, &mut manifest).await);
@@ -238,6 +247,9 @@ impl Save<'_> {
         (manifest.role, manifest.away_at) = (member.role, member.away_at.clone());
         if let Some(key_digest) = key_digest.finish(scan.revision).await {
             digest::record(&mut manifest, key_digest, &self.store.keys);
+        }
+        if let Some(limits) = limits {
+            limits.record(&mut manifest, &self.store.keys);
         }
         let encoded = layout::encode(&manifest);
         let stored = self.store.put_if_absent(&Manifest::path(&self.name), encoded.clone()).await;

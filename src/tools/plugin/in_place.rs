@@ -49,7 +49,7 @@ pub(crate) async fn run(
     if !yes {
         output::note(format!(
             "This stops all members of {name} and replaces ALL of its data. Later writes are lost, and clients fail until \
-             the restore is complete. Tenant limits that are not in spec.tenants are lost too. The old PVCs are kept."
+             the restore is complete. The old PVCs are kept."
         ));
         output::confirm(name, "--yes")?;
     }

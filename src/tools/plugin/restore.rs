@@ -166,10 +166,9 @@ fn progress(cluster: &KvorumCluster) -> Result<Progress> {
     }
     Ok(match is_true(cluster, ConditionType::Ready) {
         true => Progress::Done(format!(
-            "{name} is restored to {} and ready at {}. It has no backup schedule, and generated passwords and CAs are new. Also, {}.",
+            "{name} is restored to {} and ready at {}. It has no backup schedule, and generated passwords and CAs are new.",
             describe_point(&restore),
-            status.endpoints.join(", "),
-            kvorum_planner::tenants::NOT_IMPORTED
+            status.endpoints.join(", ")
         )),
         false => Progress::Running(message(ConditionType::Ready)),
     })

@@ -270,7 +270,7 @@ fn tenants_are_adopted_enforced_restored_and_removed_without_a_restart() {
         put("/uid/1").await.unwrap();
         assert!(put("/uid/2").await.unwrap_err().contains(r#"tenant "hosted""#));
 
-        // A restore loses the limits in the same way.
+        // A restore of a snapshot loses the limits in the same way.
         local.kill_operator();
         for name in ["app", "hosted"] {
             root.call("Tenants/Remove", json!({"name": name})).await.unwrap();

@@ -13,7 +13,7 @@ use super::*;
 const NO_LIMITS: &str = "hold no tenant limits";
 
 #[test]
-fn backups_and_drills_say_that_they_lack_the_limits_and_a_script_sets_them_again() {
+fn snapshots_say_that_they_lack_the_limits_and_a_script_sets_them_again() {
     kvorum_test(LIMIT, async |ctx| {
         let source = &mut start(ctx, 1, &[]).await.members[0];
         assert!(!ctl(source, "snapshot save plain.db").await.unwrap().contains(NO_LIMITS));
@@ -23,7 +23,10 @@ fn backups_and_drills_say_that_they_lack_the_limits_and_a_script_sets_them_again
         let (before, script) =
             (usage(source.client(), "a").await, ctl(source, "tenant list --commands").await.unwrap());
         let backup = |verb: &str| format!("backup {verb} --store=file://{}/store", ctx.dir().display());
-        for line in [&backup("save"), &backup("drill"), "snapshot save a.db"] {
+        assert!(!ctl(source, &backup("save")).await.unwrap().contains(NO_LIMITS));
+        let file = ctx.dir().join("fetched.db");
+        let fetch = backup(&format!("fetch --output={}", file.display()));
+        for line in [fetch.as_str(), "snapshot save a.db"] {
             assert_has(&ctl(source, line).await.unwrap(), NO_LIMITS);
         }
         source.stop().await;
@@ -33,7 +36,7 @@ fn backups_and_drills_say_that_they_lack_the_limits_and_a_script_sets_them_again
         assert_has(&text(&offline.output().await.unwrap().stderr), NO_LIMITS);
 
         let target = &start(ctx, 1, &["--kvorum-standby"]).await.members[0];
-        ctl(target, &backup("restore")).await.unwrap();
+        ctl(target, &format!("backup restore --snapshot={}", file.display())).await.unwrap();
         assert_has(&ctl(target, "tenant list").await.unwrap(), "no tenants");
         let mut bash = tokio::process::Command::new("/bin/bash");
         bash.args(["-c", &script, "tenants.sh", "--command-timeout=30s", "--endpoints", &target.client_url]);

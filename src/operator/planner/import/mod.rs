@@ -247,7 +247,7 @@ fn complete(observed: &Observed, decision: &mut Decision) {
             if status.switch.as_ref().is_some_and(switch::needs_lock) {
                 message += "; the source is not locked and may accept writes, so run the step Finish once it responds";
             }
-            (ConditionReason::ImportCompleted, format!("{message}; {}", crate::tenants::NOT_IMPORTED))
+            (ConditionReason::ImportCompleted, message)
         }
         None => (
             ConditionReason::ExistingDataKept,

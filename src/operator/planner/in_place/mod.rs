@@ -160,9 +160,7 @@ fn advance(observed: &Observed, current: &CurrentRestore, actions: &mut Vec<Acti
             })
         }
         InPlacePhase::Restoring if !observed.awaits_import() => match describe_success(observed) {
-            Some(message) => {
-                Next::End(InPlaceResult::Succeeded, format!("{message}; {}", crate::tenants::NOT_IMPORTED))
-            }
+            Some(message) => Next::End(InPlaceResult::Succeeded, message),
             None => Next::Continue(current),
         },
         InPlacePhase::Restoring if request.is_none() && has_never_served(observed) => {

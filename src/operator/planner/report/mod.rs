@@ -76,9 +76,7 @@ impl Report {
             ),
             ConditionType::TenantsReady => matches!(
                 condition.reason,
-                ConditionReason::TenantsFailed
-                    | ConditionReason::DefaultsNotApplied
-                    | ConditionReason::TenantsUndeclared
+                ConditionReason::TenantsFailed | ConditionReason::DefaultsNotApplied
             ),
             ConditionType::TLSReady => tls::is_warning(condition.reason),
             ConditionType::Progressing => condition.reason == ConditionReason::AwaitingConfirmation,

@@ -3,8 +3,8 @@
 //! The cluster marks the tenants that the operator has set, and [`diff()`] removes no others. TenantsReady is published
 //! before the first tenant is set and stays until the last one is removed.
 //!
-//! Adopted volumes can hold marked tenants that this resource has never declared. These *inherited* tenants are kept,
-//! and reported in `status.pendingChanges`. TenantsReady cannot report them, because it allows their removal.
+//! Adopted volumes and backups can hold marked tenants that this resource has never declared. These *inherited* tenants
+//! are kept, and reported in `status.pendingChanges`. TenantsReady cannot report them, because it allows their removal.
 
 mod diff;
 #[cfg(test)]
@@ -23,9 +23,6 @@ use crate::condition::Verdict;
 use crate::feature::cluster_level;
 use crate::observed::Observed;
 pub use crate::observed::tenants::{StoredTenant, TenantLimits, TenantsView, WritableRanges};
-
-/// Ends the report of every import, which cannot know whether its source had tenants.
-pub const NOT_IMPORTED: &str = "if the source had tenant limits that are not in spec.tenants, set them again";
 
 pub(crate) const FIELD: &str = "spec.tenants";
 
@@ -145,16 +142,10 @@ fn readiness(observed: &Observed, diff: Option<Diff>) -> Verdict {
 
 fn settled(diff: &Diff, stored: &BTreeMap<String, StoredTenant>) -> Verdict {
     let count = stored.len();
-    let undeclared = stored.iter().filter(|(_, tenant)| !tenant.is_managed).map(|(name, _)| {
-        format!("tenant {name:?} was set with kvorumctl, so a restore loses its limits: list it with its quotas in spec.tenants.roles")
-    });
-    let warnings = Vec::from_iter(diff.warnings.iter().cloned().chain(undeclared));
     if !diff.errors.is_empty() {
         Verdict::new(False, Reason::TenantsFailed, list(&diff.errors))
     } else if !diff.warnings.is_empty() {
-        Verdict::new(True, Reason::DefaultsNotApplied, list(&warnings))
-    } else if !warnings.is_empty() {
-        Verdict::new(True, Reason::TenantsUndeclared, list(&warnings))
+        Verdict::new(True, Reason::DefaultsNotApplied, list(&diff.warnings))
     } else {
         Verdict::new(
             True,

@@ -142,12 +142,11 @@ fn invalid_tenants_are_refused_with_the_field_and_the_fix() {
 }
 
 #[test]
-fn a_tenant_that_a_restore_would_lose_is_reported_until_the_spec_lists_it() {
+fn a_tenant_that_was_set_by_hand_causes_no_warning() {
     let table = &mut Table::from([("a".to_owned(), StoredTenant::default())]);
     let diff = converge(table, &json!({}), "a=/a/");
     let verdict = settled(&diff, table);
-    assert_eq!((verdict.status, verdict.reason), (True, Reason::TenantsUndeclared));
-    assert!(verdict.message.starts_with(r#"tenant "a" was set with kvorumctl"#), "{}", verdict.message);
+    assert_eq!((verdict.status, verdict.reason), (True, Reason::TenantsApplied));
     let diff = converge(table, &json!({"roles": [{"name": "a"}]}), "a=/a/");
     assert_eq!(settled(&diff, table).reason, Reason::TenantsApplied);
 }

@@ -1,6 +1,6 @@
 //! Takes a full backup whenever the end of the chain has no base: in a new chain, or after objects were lost. It also
-//! takes one after the access rules have changed, because a restore gets those from its base. A new recipient
-//! gets one too, so that its private key alone restores the latest point.
+//! takes one after the access rules or the tenant limits have changed, because a restore gets those from its base.
+//! A new recipient gets one too, so that its private key alone restores the latest point.
 //!
 //! A new chain belongs to the history of its first base. The same check finds where the window starts after
 //! retention has run.
@@ -19,6 +19,7 @@ use crate::catalog::{Backup, Catalog, Chain, Span};
 use crate::history::Histories;
 use crate::layout::{AuthVersion, ChainHeader};
 use crate::member::Member;
+use crate::tenants::Table;
 use crate::{Result, SaveOptions};
 
 const FLUSHES_PER_CHECK: u32 = 12;
@@ -51,6 +52,8 @@ struct Base {
     /// Each of the archiver's recipients can read it, and the segments after it.
     is_readable: bool,
     rules: AuthVersion,
+    /// The newest base has other tenant limits than the cluster.
+    lacks_limits: bool,
 }
 
 /// A base that this process took, and what the cluster reported before it. A member that forwards to etcd can report
@@ -84,8 +87,9 @@ impl<'a> Bases<'a> {
         monitor.wait_for_upload(0, chain.header.start_time).await;
         let (mut has_waited, mut last_listing) = (false, Duration::ZERO);
         loop {
+            let limits = self.read_limits(&chain).await;
             let started = Instant::now();
-            let base = match self.find_base(&chain).await {
+            let base = match self.find_base(&chain, limits).await {
                 Ok(base) => base,
                 Err(error) => {
                     monitor.set_error(Activity::Base, Some(error));
@@ -96,7 +100,7 @@ impl<'a> Bases<'a> {
             let may_save = std::mem::take(&mut has_waited);
             match base {
                 None => self.missing.wait().await,
-                Some(Base { is_readable: true, rules }) if auth.get() <= Some(rules) => {
+                Some(Base { is_readable: true, rules, lacks_limits: false }) if auth.get() <= Some(rules) => {
                     monitor.set_error(Activity::Base, None);
                     // One slow listing may only mean that this process was paused.
                     let usual = std::mem::replace(&mut last_listing, started.elapsed()).min(last_listing);
@@ -137,8 +141,16 @@ impl<'a> Bases<'a> {
         }
     }
 
+    /// Returns `None` if there is nothing to compare, or the cluster does not list its tenants.
+    async fn read_limits(&self, chain: &Chain) -> Option<Table> {
+        if chain.header.awaits_base || chain.header.timeline.epoch.is_empty() {
+            return None;
+        }
+        Table::read(&self.archiver.client).await
+    }
+
     /// Returns the best base of the chain's end, if it has any. Also updates the status.
-    async fn find_base(&self, chain: &Chain) -> Result<Option<Base>> {
+    async fn find_base(&self, chain: &Chain, limits: Option<Table>) -> Result<Option<Base>> {
         let Archiver { store, monitor, .. } = self.archiver;
         if chain.header.awaits_base {
             return Ok(None);
@@ -177,7 +189,12 @@ impl<'a> Bases<'a> {
         if history.backups.iter().any(|backup| stored.contradicts(backup)) {
             return Ok(None);
         }
-        let describe = |base| Base { is_readable: self.is_readable(base), rules: self.rules_of(base) };
+        let newest =
+            history.bases(span).map(|(base, _)| base).max_by_key(|base| (base.info().revision, base.time()));
+        let lacks_limits =
+            limits.zip(newest).is_some_and(|(limits, base)| !limits.matches(&base.manifest, &store.keys));
+        let describe =
+            |base| Base { is_readable: self.is_readable(base), rules: self.rules_of(base), lacks_limits };
         let Some(backup) = history.bases(span).map(|(base, _)| base).max_by_key(|&base| describe(base))
         else {
             return Ok(None);

@@ -11,13 +11,11 @@ use super::{Backup, Catalog, Chain, Orphan, Unreadable, is_withheld};
 use crate::archive::segment;
 use crate::history::infer;
 use crate::history::role::Declaration;
-use crate::layout::{self, AuthVersion, ChainHeader, Manifest, SegmentName};
+use crate::layout::{self, AuthVersion, ChainHeader, DOCUMENT_BYTES_MAX, Manifest, SegmentName};
 use crate::store::Object;
 use crate::{Result, Store};
 
 const CONCURRENT_READS: usize = 16;
-/// A larger object is not one of our documents.
-const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
 
 /// The last two segments can be heartbeats, which the archiver keeps replacing.
 const LAST_SEGMENTS_TRIED: usize = 3;

@@ -28,7 +28,7 @@ use crate::catalog::Catalog;
 use crate::encryption::drills;
 use crate::history::audit;
 use crate::member::Member;
-use crate::restore::{Bump, Planned, restore_plan};
+use crate::restore::{Bump, Planned, is_tenant_warning, restore_plan};
 use crate::{Identities, Progress, RestoreOptions, RestoreSource, Result, Store, StoreConfig, digest};
 
 /// Retention and compaction can each remove what a drill is reading.
@@ -138,6 +138,7 @@ impl Drill<'_> {
         };
         let mut drilled = self.record_keys(result, &point.plan.base.recipients).await;
         drilled.warnings.extend_from_slice(&point.warnings);
+        drilled.warnings.extend(restored.warnings.into_iter().filter(|text| is_tenant_warning(text)));
         Ok(drilled)
     }
 
@@ -167,6 +168,7 @@ impl Drill<'_> {
             role: None,
             bump: Bump::default(),
             above_revision: 0,
+            is_operator: false,
             scratch_dir: scratch_dir.clone(),
         };
         let planned = Planned { store: &self.store, catalog, selection: &point.selection, plan: &point.plan };

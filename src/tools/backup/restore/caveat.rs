@@ -20,6 +20,9 @@ pub(crate) enum Caveat {
     Clock,
     Fenced,
     OldStore,
+    UnsupportedLimits,
+    DamagedLimits,
+    UnknownLimits,
 }
 
 /// Each with its code, which restored clusters store, and its text.
@@ -47,6 +50,18 @@ const ALL: &[(Caveat, &str, &str)] = &[
         "lowered",
         "revisions of more than 14 digits were lowered, so fencing tokens have fallen; restart every client, and reset \
          the revisions that other systems have stored. Then save a backup, so that later restores stay low",
+    ),
+    (
+        Caveat::UnsupportedLimits,
+        "unsupported-limits",
+        "tenant limits of the backup were not set, because the cluster is below feature level 4; raise the level, and \
+         set them with `kvorumctl tenant set`",
+    ),
+    (
+        Caveat::DamagedLimits,
+        "damaged-limits",
+        "tenant limits are damaged in the backup's manifest, so the restored data has none; set them with `kvorumctl \
+         tenant set`, or restore another backup",
     ),
     (
         Caveat::UnknownRules,
@@ -89,6 +104,12 @@ const ALL: &[(Caveat, &str, &str)] = &[
         "old-store",
         "if Kvorum 0.4 has restored from this store before, that cluster's clients have seen higher revisions; \
          restart them and reset their fencing tokens, or restore into a new cluster with --above-revision=100000000000000",
+    ),
+    (
+        Caveat::UnknownLimits,
+        "unknown-limits",
+        "tenant limits are unknown, because the backup does not record them; if the source had tenants, set them with \
+         `kvorumctl tenant set` or in spec.tenants",
     ),
 ];
 

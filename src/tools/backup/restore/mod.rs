@@ -12,6 +12,7 @@ pub(crate) mod relatives;
 mod replay;
 pub(crate) mod select;
 mod stream;
+mod tenants;
 pub(crate) mod time;
 
 use std::path::{Path, PathBuf};
@@ -20,7 +21,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use kvorum_client::Client;
 use kvorum_core::transfer::{FailureReason as Reason, RestoreResult};
-use kvorum_proto::kvorumpb::Phase;
+use kvorum_proto::kvorumpb::{Phase, Tenant};
 use kvorum_snapshot::Checksum;
 
 pub use bump::Bump;
@@ -29,6 +30,7 @@ use caveat::Caveat;
 use input::{Input, Loaded, Survey};
 use plan::{Plan, Target};
 use stream::Streamed;
+pub(crate) use tenants::is_tenant_warning;
 
 use crate::catalog::Catalog;
 use crate::history::audit;
@@ -36,6 +38,7 @@ use crate::history::label::Label;
 use crate::layout::{AuthVersion, short_digest};
 use crate::load::{self, LoadError, Promotion};
 use crate::snapshot_file::SnapshotFile;
+use crate::tenants::{Table, are_unknown, list as list_tenants};
 use crate::{Identities, Progress, Result, Store, StoreConfig};
 
 pub struct RestoreOptions {
@@ -44,6 +47,8 @@ pub struct RestoreOptions {
     pub bump: Bump,
     /// A revision that clients have seen, and that the bump must also pass. Zero if none is known.
     pub above_revision: i64,
+    /// Keeps the mark of the tenants that an operator had set, because `spec.tenants.defaults` applies only to those.
+    pub is_operator: bool,
     pub scratch_dir: PathBuf,
 }
 
@@ -124,7 +129,10 @@ pub(crate) struct Planned<'a> {
 
 impl Planned<'_> {
     fn caveats(&self, restored: AuthVersion) -> Vec<String> {
-        let found = caveat::find(self.catalog, self.selection, self.plan, restored);
+        let mut found = caveat::find(self.catalog, self.selection, self.plan, restored);
+        let limits = Table::unpack(&self.plan.base, &self.store.keys.identities);
+        found.extend(limits.is_none().then_some(Caveat::DamagedLimits));
+        found.extend(are_unknown(&self.plan.base).then_some(Caveat::UnknownLimits));
         let relatives = relatives::find(self.catalog, self.selection, &self.plan.base.info.history);
         found.into_iter().map(Caveat::code).chain(relatives).collect()
     }
@@ -190,12 +198,14 @@ impl Restore<'_> {
                 role.as_str()
             )
         });
+        // The restored access rules may deny this.
+        let listed = list_tenants(self.client).await.unwrap_or_default();
         Ok(RestoreResult {
             source: self.options.source.describe(),
             restored_revision: status.revision,
             revision: status.header.unwrap_or_default().revision,
             already_restored: true,
-            ..result_of(label).with_warnings(undeclared)
+            ..result_of(label, tenants::describe_full(&listed)).with_warnings(undeclared)
         })
     }
 
@@ -215,23 +225,24 @@ impl Restore<'_> {
         let (Planned { store, catalog, plan, .. }, scratch) = (planned, &self.options.scratch_dir);
         // Clients may have seen any revision in the store, including those after the target.
         let seen = Seen::in_store(catalog, self.options.above_revision).lowered_if(lowers);
+        let (limits, unsupported) = tenants::prepare(self.client, planned, self.options.is_operator).await?;
         let label = |auth| Label {
             restore_id: self.options.source.id(),
             time: Some(self.start_time.max(seen.newest_time)),
-            caveats: planned.caveats(auth),
+            caveats: planned.caveats(auth).into_iter().chain(unsupported.map(Caveat::code)).collect(),
             role: self.options.role,
             history: Some((plan.base.info.history.clone(), plan.seen_revision)),
         };
         if let Some(streamed) = self.prepare_stream(planned, &seen).await? {
             let label = self.add_revision_caveats(label(streamed.auth), &seen, plan.revision)?;
             if let Some(loaded) = streamed.load(self.client, &label.to_string(), scratch).await? {
-                return self.promote(loaded, &plan.base.info.name, &seen, label).await;
+                return self.promote(loaded, &plan.base.info.name, &seen, label, &limits).await;
             }
         }
         let input = Input::download(store, plan, scratch, self.progress).await?;
         let survey = self.survey(&input, lowers).await?;
         let label = label(AuthVersion::of(&survey.base.auth));
-        self.import(&input, survey, seen, label).await
+        self.import(&input, survey, seen, label, &limits).await
     }
 
     /// A stream begins its import before the data is verified. So it is not used on a cluster that serves clients, or
@@ -268,7 +279,7 @@ impl Restore<'_> {
         let local_path = input.file.path();
         let fences = load::blocking(move || kvorum_snapshot::fences(&local_path)).await;
         label.caveats.extend(fences.is_ok_and(|ids| !ids.is_empty()).then(|| Caveat::Fenced.code()));
-        self.import(&input, survey, seen, label).await
+        self.import(&input, survey, seen, label, &[]).await
     }
 
     async fn survey(&self, input: &Input<'_>, lowers: bool) -> Result<Survey> {
@@ -285,6 +296,7 @@ impl Restore<'_> {
         mut survey: Survey,
         mut seen: Seen,
         label: Label,
+        limits: &[Tenant],
     ) -> Result<RestoreResult> {
         self.check_quota(&survey).await?;
         if self.renumbers(&seen, survey.replay.revision) {
@@ -295,7 +307,7 @@ impl Restore<'_> {
         }
         let label = self.add_revision_caveats(label, &seen, survey.replay.revision)?;
         let loaded = input.load(self.client, &label.to_string(), survey).await?;
-        self.promote(loaded, input.name, &seen, label).await
+        self.promote(loaded, input.name, &seen, label, limits).await
     }
 
     /// Returns whether the keys of this revision get lower ones.
@@ -323,8 +335,16 @@ impl Restore<'_> {
         Ok(label)
     }
 
-    async fn promote(&self, loaded: Loaded, name: &str, seen: &Seen, label: Label) -> Result<RestoreResult> {
+    async fn promote(
+        &self,
+        loaded: Loaded,
+        name: &str,
+        seen: &Seen,
+        label: Label,
+        limits: &[Tenant],
+    ) -> Result<RestoreResult> {
         let Loaded { import, base, replay, revision } = loaded;
+        let warnings = tenants::apply(self.client, &import, limits).await?;
         let promotion = Promotion {
             revision,
             leases: base.leases.into_iter().chain(replay.leases()).collect(),
@@ -337,7 +357,7 @@ impl Restore<'_> {
             restored_revision: replay.revision,
             revision: import.promote(promotion).await?,
             time: replay.time,
-            ..result_of(label)
+            ..result_of(label, warnings)
         })
     }
 
@@ -364,8 +384,13 @@ impl Restore<'_> {
     }
 }
 
-/// Returns the fields of a result that the cluster keeps, and that a rerun therefore repeats.
-fn result_of(label: Label) -> RestoreResult {
+/// Returns the fields of a result that the cluster keeps, and that a rerun therefore repeats. A result holds few
+/// warnings, so those about tenants follow the two most important caveats.
+fn result_of(label: Label, tenant_warnings: impl IntoIterator<Item = String>) -> RestoreResult {
     let history = label.history.map(|(id, _)| id).unwrap_or_default();
-    RestoreResult { history, ..RestoreResult::default() }.with_warnings(caveat::describe(&label.caveats))
+    let mut caveats = caveat::describe(&label.caveats).into_iter();
+    RestoreResult { history, ..RestoreResult::default() }
+        .with_warnings(caveats.by_ref().take(2))
+        .with_warnings(tenant_warnings)
+        .with_warnings(caveats)
 }

@@ -11,7 +11,6 @@ use serde::Serialize;
 use crate::fail::{Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::print::Format;
-use crate::tenant::warnings as tenants;
 use crate::{Session, print, transfer};
 use output::progress;
 
@@ -24,9 +23,6 @@ pub(super) async fn save(session: Session) -> Result<(), Failure> {
         let store = if request.adopt { store.open()? } else { store.create()? };
         crate::first_contact::wait(session).await;
         let saved = kvorum_backup::save(&client, &store, request, &progress()).await;
-        if saved.is_ok() {
-            tenants::after_save(&client).await;
-        }
         saved.inspect(|saved| output::warn(&saved.warnings))
     })
     .await
@@ -69,7 +65,9 @@ pub(super) async fn fetch(session: Session) -> Result<(), Failure> {
         let flags = &session.flags;
         let selection = options::scope(flags, options::backup_name(flags)?)?;
         let (path, store) = (options::required(flags, "output")?, options::store(flags)?.open()?);
-        kvorum_backup::fetch(&store, &selection, path.as_ref(), &progress()).await
+        let (backup, warning) = kvorum_backup::fetch(&store, &selection, path.as_ref(), &progress()).await?;
+        output::warn(warning.as_slice());
+        Ok(backup)
     })
     .await
 }
@@ -145,9 +143,6 @@ pub(super) async fn drill(session: Session) -> Result<(), Failure> {
         let client = client(session)?;
         crate::first_contact::wait(session).await;
         let drilled = kvorum_backup::drill(&client, &options::drill(&session.flags)?, &progress()).await;
-        if drilled.is_ok() {
-            tenants::after_save(&client).await;
-        }
         drilled.inspect(|drilled| output::warn(&drilled.warnings))
     })
     .await

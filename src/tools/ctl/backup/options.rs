@@ -240,6 +240,8 @@ _ if flags.bool("clients-will-restart") => return Err(invalid("--clients-will-re
         role: role(flags)?,
         bump,
         above_revision,
+        // Of the service credentials, only the operator's can restore.
+        is_operator: flags.non_empty("credential-file").is_some(),
         scratch_dir: scratch_dir(flags),
     })
 }

@@ -15,8 +15,8 @@ use crate::{say, text};
 /// A warning must not hold up the command that it accompanies.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(crate) const NOT_SAVED: &str = "snapshots and backups hold no tenant limits, so set them again after a restore; \
-     `kvorumctl tenant list --commands` prints a script for that";
+pub(crate) const NOT_SAVED: &str = "snapshots hold no tenant limits; use `kvorumctl backup save`, or keep the script \
+     that `kvorumctl tenant list --commands` prints";
 
 /// Lists the tenants without a quorum. etcd and Kvorum 0.4 have none.
 pub(crate) async fn list_locally(client: &Client, permitted_only: bool) -> Result<Vec<TenantStatus>, Error> {
@@ -27,7 +27,7 @@ pub(crate) async fn list_locally(client: &Client, permitted_only: bool) -> Resul
     }
 }
 
-/// Warns after a snapshot, a backup or a drill if the cluster has limits that no operator would set again.
+/// Warns after a snapshot if the cluster has limits that no operator would set again.
 pub(crate) async fn after_save(client: &Client) {
     match list_locally(client, false).await {
         Ok(tenants) if tenants.iter().flat_map(|status| &status.tenant).all(|tenant| tenant.managed) => {}

@@ -234,6 +234,16 @@ impl Import {
         self.target.call(&pb::CompactRequest { session: self.session, revision }).await.map(drop)
     }
 
+    pub async fn list_tenants(&self) -> Result<Vec<pb::Tenant>, LoadError> {
+        let listed = self.target.call(&pb::TenantListRequest::default()).await?;
+        Ok(listed.tenants.into_iter().filter_map(|status| status.tenant).collect())
+    }
+
+    /// Sets a tenant's limits. They apply from the promotion, and outlast this session.
+    pub async fn set_tenant(&self, tenant: pb::Tenant) -> Result<(), LoadError> {
+        self.target.call(&pb::TenantSetRequest { tenant: Some(tenant) }).await.map(drop)
+    }
+
     /// Returns the page of keys at `revision` that follows the key `after`.
     pub async fn scan(&self, revision: i64, after: Bytes) -> Result<pb::ScanResponse, LoadError> {
         self.target.call(&pb::ScanRequest { session: self.session, revision, after }).await
