@@ -117,6 +117,10 @@ pub(crate) fn operation(put: pb::PutRequest) -> pb::RequestOp {
     pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) }
 }
 
+pub(crate) fn read_operation(range: pb::RangeRequest) -> pb::RequestOp {
+    pb::RequestOp { request: Some(pb::request_op::Request::RequestRange(range)) }
+}
+
 pub(crate) fn revision(header: Option<pb::ResponseHeader>) -> Result<i64> {
     Ok(header.context("the response has no header")?.revision)
 }

@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use clap::ValueEnum;
 use kvorum_proto::kvorumpb::{Tenant, TenantSetRequest};
 
-use self::users::{Flood, Login, NOISY, NOISY_PREFIX, Request};
+use self::users::{Flood, Login, NOISY, NOISY_PREFIX, Quiet, Request};
 use crate::cluster::{Cluster, Network, Spec};
 use crate::figures::{Figures, HEADER, compare};
 use crate::flags::parse_number;
@@ -51,12 +51,17 @@ pub(crate) struct Flags {
 enum Row {
     Idle,
     Writes,
+    Reader,
+    Monitor,
+    Alone,
     Distant,
     Large,
     Lists,
     Fill,
     Watches,
     Leases,
+    Logins,
+    Scans,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -66,6 +71,7 @@ struct Scenario {
     before: Option<Flood>,
     /// The measurement ends early if this runs out of requests.
     during: Option<Flood>,
+    quiet: Quiet,
     quota_mib: u64,
     /// etcd has neither a memory limit nor tenants.
     memory_mib: u64,
@@ -81,6 +87,21 @@ impl Row {
         match self {
             Row::Idle => base("the other user is idle"),
             Row::Writes => Scenario { during: flood(small, 1000, 1_000_000), ..base("floods small puts") },
+            Row::Reader => Scenario {
+                title: "floods small puts, and the quiet user only reads",
+                quiet: Quiet::Reader,
+                ..Row::Writes.scenario()
+            },
+            Row::Monitor => Scenario {
+                title: "floods small puts, beside one get in 5 s",
+                quiet: Quiet::Monitor,
+                ..Row::Writes.scenario()
+            },
+            Row::Alone => Scenario {
+                title: "floods small puts, with no other user",
+                quiet: Quiet::Absent,
+                ..Row::Writes.scenario()
+            },
             Row::Distant => Scenario {
                 title: "floods small puts, members 20 ms apart",
                 round_trip: Some(Duration::from_millis(20)),
@@ -109,6 +130,16 @@ impl Row {
                 has_tenant: true,
                 ..base("has requested 60,000 leases, with 128 MiB")
             },
+            Row::Logins => Scenario {
+                during: flood(Request::Login, 300, usize::MAX),
+                quiet: Quiet::Logins,
+                ..base("runs a login loop")
+            },
+            Row::Scans => Scenario {
+                before: flood(Request::CreateKeys, 4, 1000),
+                during: flood(Request::Scan, 50, usize::MAX),
+                ..base("floods transactions that scan 100,000 keys")
+            },
         }
     }
 }
@@ -118,7 +149,7 @@ pub(crate) async fn run(flags: &Flags) -> Result<()> {
     let version = server_version("--kvorum", &flags.kvorum)?;
     server_version("--etcd", &flags.etcd)?;
     let mut table = format!(
-        "Measured on {} and {} CPUs. The latencies and errors are those of a quiet user with 50 requests a second.\n\n{HEADER}",
+        "Measured on {} and {} CPUs. The latencies and errors are those of the quiet user.\n\n{HEADER}",
         version.replace(" Version:", ""),
         std::thread::available_parallelism()?,
     );
@@ -136,12 +167,14 @@ async fn measure(flags: &Flags, is_kvorum: bool, scenario: Scenario, duration: D
     let mut spec = Spec {
         binary: binary.clone(),
         members: 3,
-        flags: ["--log-level=error", "--bcrypt-cost=4", "--auto-compaction-retention=5m"]
-            .map(String::from)
-            .into(),
+        flags: ["--log-level=error", "--auto-compaction-retention=5m"].map(String::from).into(),
         network: scenario.round_trip.map(Network::with_round_trip),
         ..Spec::default()
     };
+    // Each new watch logs in, so only the row on logins pays the default cost of a hash.
+    if scenario.quiet != Quiet::Logins {
+        spec.flags.push("--bcrypt-cost=4".into());
+    }
     spec.flags.push(format!("--quota-backend-bytes={}", scenario.quota_mib << 20));
     spec.flags
         .extend(is_kvorum.then(|| format!("--kvorum-memory-limit-bytes={}", scenario.memory_mib << 20)));
@@ -161,7 +194,10 @@ async fn measure(flags: &Flags, is_kvorum: bool, scenario: Scenario, duration: D
                 .await
                 .context("setting the tenant")?;
         }
-        Login::create_users(leader).await?.run(scenario.before, scenario.during, duration).await
+        Login::create_users(leader)
+            .await?
+            .run(scenario.quiet, scenario.before, scenario.during, duration)
+            .await
     };
     let outcome = within(ROW_TIMEOUT, workload).await;
     let figures = cluster.finish(outcome, flags.keep)?;

@@ -17,15 +17,14 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cluster::Member;
 use crate::figures::Figures;
-use crate::traffic::{at_rate, end_of, put};
+use crate::traffic::{at_rate, end_of, operation, put, read_operation};
 
 pub(super) const NOISY: &str = "noisy";
 pub(super) const NOISY_PREFIX: &str = "/noisy/";
 const QUIET: &str = "quiet";
 const QUIET_PREFIX: &str = "/quiet/";
 
-/// The quiet user repeats these.
-const QUIET_REQUESTS: [Request; 5] =
+const MIXED_REQUESTS: [Request; 5] =
     [Request::Get, Request::Put { bytes: 256 }, Request::Get, Request::Put { bytes: 4096 }, Request::Watch];
 const QUIET_RATE: f64 = 50.0;
 const QUIET_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,6 +32,33 @@ const QUIET_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECTIONS: usize = 50;
 const KEYS: usize = 5000;
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(50);
+const KEYS_PER_TRANSACTION: usize = 100;
+const SOLO_REQUESTS: usize = 9;
+
+/// What the quiet user does.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Quiet {
+    #[default]
+    Mixed,
+    Reader,
+    Monitor,
+    Logins,
+    Absent,
+}
+
+impl Quiet {
+    /// Returns the requests to repeat, and how many to start each second.
+    fn schedule(self) -> Option<(&'static [Request], f64)> {
+        match self {
+            Quiet::Mixed => Some((&MIXED_REQUESTS, QUIET_RATE)),
+            Quiet::Reader => Some((&[Request::Get], QUIET_RATE)),
+            Quiet::Monitor => Some((&[Request::Get], 0.2)),
+            // At a higher rate, the user would wait for its own hashes.
+            Quiet::Logins => Some((&[Request::Login], 2.0)),
+            Quiet::Absent => None,
+        }
+    }
+}
 
 #[derive(Clone, Copy)]
 pub(super) enum Request {
@@ -44,6 +70,11 @@ pub(super) enum Request {
     List,
     Watch,
     Lease,
+    Login,
+    /// A transaction that creates [`KEYS_PER_TRANSACTION`] keys.
+    CreateKeys,
+    /// A transaction that puts one key and reads the user's oldest key, as a lock does.
+    Scan,
 }
 
 #[derive(Clone, Copy)]
@@ -84,11 +115,15 @@ impl Login {
     /// Measures the quiet user after the flood `before`, and while the flood `during` runs.
     pub(super) async fn run(
         self,
+        quiet: Quiet,
         before: Option<Flood>,
         during: Option<Flood>,
         duration: Duration,
     ) -> Result<Figures> {
-        let quiet = self.connect(QUIET, QUIET_PREFIX).await?;
+        let quiet = match quiet.schedule() {
+            Some(schedule) => Some((self.connect(QUIET, QUIET_PREFIX).await?, schedule)),
+            None => None,
+        };
         let ((start, started), stop) = (oneshot::channel(), CancellationToken::new());
         // If this future is dropped, the other thread must end too.
         let _guard = stop.clone().drop_guard();
@@ -99,7 +134,14 @@ impl Login {
                 flood.run(&clients, &prepared).await;
                 ensure!(prepared.succeeded.get() > 0, "all requests of the noisy user failed");
             }
-            let (_, since) = (start.send(()), Instant::now());
+            let solo_millis = match during.map(|flood| flood.request) {
+                Some(request @ (Request::Login | Request::Scan)) => {
+                    Some(request.time_alone(&clients[0]).await?)
+                }
+                _ => None,
+            };
+            let _ = start.send(solo_millis);
+            let since = Instant::now();
             match during {
                 Some(flood) => drop(timeout(duration, flood.run(&clients, &measured)).await),
                 None => sleep(duration).await,
@@ -119,7 +161,12 @@ impl Login {
             runtime.block_on(ended.run_until_cancelled(noisy())).context("interrupted")?
         });
         // If the noisy user has failed, its error follows.
-        let mut figures = if started.await.is_ok() { measure_quiet(quiet, &stop).await? } else { Vec::new() };
+        let mut figures = match (started.await, quiet) {
+            (Ok(solo_millis), Some((client, schedule))) => {
+                measure_quiet(client, schedule, solo_millis, &stop).await?
+            }
+            _ => Vec::new(),
+        };
         figures.extend(noisy.await??);
         Ok(figures)
     }
@@ -136,19 +183,31 @@ impl Login {
     }
 }
 
-async fn measure_quiet(client: Client, stop: &CancellationToken) -> Result<Figures> {
+/// `solo_millis` is the time of one of the noisy user's requests on an idle cluster.
+async fn measure_quiet(
+    client: Client,
+    (requests, rate): (&[Request], f64),
+    solo_millis: Option<f64>,
+    stop: &CancellationToken,
+) -> Result<Figures> {
     let errors = Arc::new(AtomicU32::new(0));
     let request = |client: Client, number: usize| {
-        let (request, errors) = (QUIET_REQUESTS[number % QUIET_REQUESTS.len()], errors.clone());
+        let request = requests[number % requests.len()];
+        let errors = errors.clone();
         async move {
             let result = timeout(QUIET_TIMEOUT, request.send(&client, QUIET_PREFIX, 0)).await;
             errors.fetch_add(u32::from(!matches!(result, Ok(Ok(_)))), Ordering::Relaxed);
             Ok(())
         }
     };
-    let latencies = at_rate(&[client], QUIET_RATE, stop, request).await?;
+    let latencies = at_rate(&[client], rate, stop, request).await?;
     let errors = errors.load(Ordering::Relaxed).into();
-    Ok(vec![("p50 ms", latencies.millis(0.5)), ("p99 ms", latencies.millis(0.99)), ("errors", errors)])
+    let median = latencies.millis(0.5);
+    let mut figures = vec![("p50 ms", median), ("p99 ms", latencies.millis(0.99)), ("errors", errors)];
+    if let Some(solo) = solo_millis {
+        figures.extend([("one noisy request alone, ms", solo), ("p50 in noisy requests", median / solo)]);
+    }
+    Ok(figures)
 }
 
 #[derive(Default)]
@@ -178,6 +237,18 @@ impl Flood {
 }
 
 impl Request {
+    /// Returns the median time in milliseconds, with one request in flight.
+    async fn time_alone(self, client: &Client) -> Result<f64> {
+        let mut times = Vec::new();
+        for number in 0..SOLO_REQUESTS {
+            let started = Instant::now();
+            self.send(client, NOISY_PREFIX, number).await?;
+            times.push(started.elapsed());
+        }
+        times.sort();
+        Ok(times[SOLO_REQUESTS / 2].as_secs_f64() * 1e3)
+    }
+
     async fn send(self, client: &Client, prefix: &'static str, number: usize) -> Result<Option<WatchStream>> {
         let key = format!("{prefix}{}", number % KEYS).into();
         match self {
@@ -197,6 +268,24 @@ impl Request {
                     .await?;
             }
             Request::Lease => drop(client.call(&pb::LeaseGrantRequest { ttl: 3600, id: 0 }).await?),
+            Request::Login => client.authenticate().await?,
+            Request::CreateKeys => {
+                let keys = (0..KEYS_PER_TRANSACTION).map(|index| format!("{prefix}{number}/{index}"));
+                let success = keys.map(|key| operation(put(key.into(), "v".into()))).collect();
+                client.txn(&pb::TxnRequest { success, ..Default::default() }).await?;
+            }
+            Request::Scan => {
+                let oldest = pb::RangeRequest {
+                    key: prefix.into(),
+                    range_end: end_of(prefix),
+                    limit: 1,
+                    sort_order: pb::range_request::SortOrder::Ascend.into(),
+                    sort_target: pb::range_request::SortTarget::Create.into(),
+                    ..Default::default()
+                };
+                let success = vec![operation(put(key, "v".into())), read_operation(oldest)];
+                client.txn(&pb::TxnRequest { success, ..Default::default() }).await?;
+            }
             Request::Watch => {
                 let mut stream = client.watch(pb::WatchCreateRequest { key, ..Default::default() }).await?;
                 let response = stream.next().await.context("the watch stream ended")??;
