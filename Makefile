@@ -69,7 +69,7 @@ RESULTS := $(CARGO_TARGET_DIR)/release-check
 
 .PHONY: help build demo test test-unit test-slow timings test-long test-differential soak simulate explore mutants lint verify fix generate images bench figures \
         clients release-check publish advisories long-parts test-install \
-        dist push fleet workloads bulk noisy-neighbour large-store test-kube-external docs \
+        dist push fleet bench-tools workloads bulk noisy-neighbour large-store test-kube-external docs \
         conformance fuzz kube-up kube-down kube-programs test-kube tools $(addprefix long-,$(LONG_PARTS))
 .NOTPARALLEL:
 
@@ -371,23 +371,30 @@ push: ## publish the images and charts to REGISTRY=host/path, and write target/p
 	$(RELEASE_PROGRAMS)
 	manifests/push.sh "$$REGISTRY" $(RELEASE_BINS) $(CARGO_TARGET_DIR)/push
 
-bench: build tools ## benchmark the server against etcd and update docs/benchmarks.md
+# EARLIER=0.5 adds that release to a comparison with etcd.
+COMPARED = --kvorum $(BIN)/kvorum --etcd $(TOOLS)/etcd$(if $(EARLIER), --earlier $(TOOLS)/kvorum-$(EARLIER))
+
+bench-tools: tools
+	$(if $(EARLIER),tests/tools/install.sh kvorum-$(EARLIER))
+
+bench: build bench-tools ## benchmark the server against etcd and update docs/benchmarks.md; EARLIER=0.5
 	tests/tools/install.sh benchmark
-	$(BIN)/kvorum-bench versus-etcd --kvorum $(BIN)/kvorum --etcd $(TOOLS)/etcd \
-	  --benchmark-tool $(TOOLS)/etcd-benchmark --rounds 4 --seconds 180 $(or $(BENCH_FLAGS),--out docs/benchmarks.md)
+	$(BIN)/kvorum-bench versus-etcd $(COMPARED) \
+	  --benchmark-tool $(TOOLS)/etcd-benchmark --rounds 4 --seconds 600 $(or $(BENCH_FLAGS),--out docs/benchmarks.md)
 	$(if $(BENCH_FLAGS),,@$(MAKE) --no-print-directory workloads)
 
 workloads bulk noisy-neighbour large-store: profile = $(or $(PROFILE),release)
-workloads: build tools ## benchmark idle, light and Kubernetes loads against etcd and update docs/benchmarks.md (needs root)
+workloads: build bench-tools ## benchmark idle, light and Kubernetes loads against etcd and update docs/benchmarks.md (needs root)
 	tests/tools/install.sh perf
-	$(BIN)/kvorum-bench workloads --kvorum $(BIN)/kvorum --etcd $(TOOLS)/etcd --out docs/benchmarks.md
+	$(BIN)/kvorum-bench workloads $(COMPARED) --rounds 3 $(or $(BENCH_FLAGS),--out docs/benchmarks.md)
 
-bulk: build tools ## benchmark moving data and distant members against etcd and update docs/benchmarks.md; MB=n
-	$(BIN)/kvorum-bench bulk --kvorum $(BIN)/kvorum --kvorumctl $(BIN)/kvorumctl --etcd $(TOOLS)/etcd \
+bulk: build bench-tools ## benchmark moving data and distant members against etcd and update docs/benchmarks.md; MB=n
+	$(BIN)/kvorum-bench bulk $(COMPARED) --rounds 3 --kvorumctl $(BIN)/kvorumctl \
+	  $(if $(EARLIER),--earlier-kvorumctl $(TOOLS)/kvorumctl-$(EARLIER)) \
 	  --etcdctl $(TOOLS)/etcdctl --etcdutl $(TOOLS)/etcdutl $(if $(MB),--mb $(MB) )$(or $(BENCH_FLAGS),--out docs/benchmarks.md)
 
-noisy-neighbour: build tools ## benchmark what one user's load does to another, beside etcd, and update docs/benchmarks.md
-	$(BIN)/kvorum-bench noisy-neighbour --kvorum $(BIN)/kvorum --etcd $(TOOLS)/etcd $(or $(BENCH_FLAGS),--out docs/benchmarks.md)
+noisy-neighbour: build bench-tools ## benchmark what one user's load does to another, beside etcd, and update docs/benchmarks.md
+	$(BIN)/kvorum-bench noisy-neighbour $(COMPARED) --rounds 3 $(or $(BENCH_FLAGS),--out docs/benchmarks.md)
 
 large-store: build ## measure maintenance with 30 GB and update docs/benchmarks.md (needs root); GB=n
 	$(BIN)/kvorum-bench large-store --kvorum $(BIN)/kvorum --kvorumctl $(BIN)/kvorumctl \

@@ -133,7 +133,9 @@ fn the_wrapper_and_the_benchmark_have_the_same_flags() {
             names.dedup();
             names
         };
-        let own = flags(program("kvorum-bench"), "versus-etcd --help").await;
+        let mut own = flags(program("kvorum-bench"), "versus-etcd --help").await;
+        // Only kvorum-bench compares releases.
+        own.retain(|name| name != "--earlier");
         assert!(own.contains(&"--kvorum-only".to_owned()), "{own:?}");
         let (wrapper, group) = (
             flags(program("kvorumctl"), "bench versus-etcd --help").await,
@@ -157,6 +159,8 @@ fn bad_input_is_named_before_a_cluster_starts() {
             ("workloads --rows idle,busy", 128, "unknown row \"busy\"; valid rows are idle, "),
             ("workloads", 128, "--scale (KVORUM_WORKLOAD_SCALE) is \"half\"; use a number from"),
             ("noisy-neighbour --seconds 0", 128, "--seconds is \"0\"; use a number from"),
+            ("workloads --scale 1 --seconds 0", 128, "--seconds is \"0\"; use a number from"),
+            ("bulk --rounds 0", 1, "invalid value '0' for '--rounds"),
             ("bulk --mb 0", 128, "--mb is \"0\"; use a number from"),
             ("bulk --rows create,busy", 1, "possible values: create, maintenance, delay"),
             ("large-store --gb 0", 128, "--gb (KVORUM_STORE_GB) is \"0\"; use a number from"),

@@ -1,20 +1,61 @@
 //! A Markdown table of Kvorum's figures beside etcd's.
 
+use std::collections::HashSet;
 use std::fmt::Write;
 
-pub(crate) const HEADER: &str = "| workload | metric | kvorum | etcd | ratio |\n|---|---|--:|--:|--:|\n";
-
 /// The metrics of one workload on one server. A value is NaN if this machine cannot measure it.
+/// A metric occurs once for each round.
 pub(crate) type Figures = Vec<(&'static str, f64)>;
 
-/// Returns one line for each metric.
-pub(crate) fn compare(mut title: &str, ours: Figures, theirs: Figures) -> String {
+/// Returns the head of the table. Each server after the first also gets a column for the first one's ratio to it.
+pub(crate) fn header(servers: &[&'static str]) -> String {
+    let names = column_names(servers);
+    format!("| workload | metric | {} |\n|---|---|{}\n", names.join(" | "), "--:|".repeat(names.len()))
+}
+
+pub(crate) fn column_names(servers: &[&'static str]) -> Vec<&'static str> {
+    let mut names = vec![servers[0]];
+    for &server in &servers[1..] {
+        names.extend([server, if server == "etcd" { "ratio" } else { "ratio to earlier" }]);
+    }
+    names
+}
+
+/// Returns one line for each metric of the first server.
+pub(crate) fn compare(mut title: &str, servers: &[Figures]) -> String {
     let mut lines = String::new();
-    for ((metric, ours), (_, theirs)) in ours.into_iter().zip(theirs) {
-        let (title, ratio) = (std::mem::take(&mut title), format_ratio(ours / theirs));
-        let _ = writeln!(lines, "| {title} | {metric} | {} | {} | {ratio} |", round(ours), round(theirs));
+    let mut seen = HashSet::new();
+    for &(metric, _) in servers[0].iter().filter(|figure| seen.insert(figure.0)) {
+        let (ours, cell) = summarize(&servers[0], metric);
+        let _ = write!(lines, "| {} | {metric} | {cell} |", std::mem::take(&mut title));
+        for figures in &servers[1..] {
+            let (theirs, cell) = summarize(figures, metric);
+            let _ = write!(lines, " {cell} | {} |", format_ratio(ours / theirs));
+        }
+        lines.push('\n');
     }
     lines
+}
+
+/// Returns the median of a metric's rounds, and its cell.
+fn summarize(figures: &[(&str, f64)], metric: &str) -> (f64, String) {
+    let values: Vec<_> = figures.iter().filter(|figure| figure.0 == metric).map(|figure| figure.1).collect();
+    let range = format_range(&values, round);
+    let median = median(values).unwrap_or(f64::NAN);
+    (median, round(median) + &range)
+}
+
+pub(crate) fn median(mut values: Vec<f64>) -> Option<f64> {
+    values.sort_by(f64::total_cmp);
+    let last = values.len().checked_sub(1)?;
+    Some(f64::midpoint(values[last / 2], values[values.len() / 2]))
+}
+
+/// Returns a suffix such as ` (3 to 5)`, or nothing if the rounds do not differ.
+pub(crate) fn format_range(values: &[f64], format: fn(f64) -> String) -> String {
+    let least = values.iter().copied().fold(f64::INFINITY, f64::min);
+    let most = values.iter().copied().fold(f64::NEG_INFINITY, f64::max);
+    if least < most { format!(" ({} to {})", format(least), format(most)) } else { String::new() }
 }
 
 fn round(value: f64) -> String {
@@ -30,5 +71,17 @@ fn format_ratio(ratio: f64) -> String {
         ratio if !ratio.is_finite() => "-".to_owned(),
         ratio if ratio < 0.01 => format!("**{ratio:.3}**"),
         ratio => format!("**{ratio:.2}**"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rounds_give_a_median_a_range_and_a_ratio_to_each_server() {
+        let ours = vec![("ms", 900.0), ("ms", 100.0), ("ms", 200.0)];
+        let lines = compare("put", &[ours, vec![("ms", 400.0)], vec![("ms", f64::NAN)]]);
+        assert_eq!(lines, "| put | ms | 200 (100 to 900) | 400 | **0.50** | - | - |\n");
     }
 }

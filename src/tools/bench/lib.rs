@@ -5,6 +5,7 @@
 
 mod bulk;
 mod cluster;
+mod comparison;
 mod figures;
 mod flags;
 mod large_store;

@@ -17,7 +17,7 @@ const PUTS_PER_SECOND: f64 = 300.0;
 const READS_PER_SECOND: f64 = 200.0;
 const KEYS: usize = 100;
 const WARM_UP: Duration = Duration::from_secs(2);
-const TIMED: Duration = Duration::from_secs(4);
+const TIMED: Duration = Duration::from_secs(7);
 
 pub(super) async fn measure(contender: &Contender<'_>) -> Result<Results> {
     let mut results = Vec::new();

@@ -38,7 +38,7 @@ pub(super) async fn measure(contender: &Contender<'_>) -> Result<Results> {
     let outcome = maintain(contender, &mut cluster, &backup).await;
     let mut results = cluster.finish(outcome, contender.flags.keep)?;
 
-    let standby = (contender.server == Server::Kvorum).then_some("--kvorum-standby");
+    let standby = (contender.server != Server::Etcd).then_some("--kvorum-standby");
     let mut cluster = Cluster::prepare(contender.spec(Duration::ZERO, standby.as_slice()))?;
     let outcome = restore(contender, &mut cluster, &backup).await;
     results
@@ -62,8 +62,8 @@ async fn back_up(contender: &Contender<'_>, cluster: &mut Cluster, backup: &str)
     let endpoints = format!("--endpoints={}", cluster.members[cluster.leadership().await?.leader].endpoint);
     let store = format!("--store=file://{backup}");
     let (tool, arguments) = match contender.server {
-        Server::Kvorum => (&contender.flags.kvorumctl, ["backup", "save", &store, &endpoints]),
-        Server::Etcd => (&contender.flags.etcdctl, ["snapshot", "save", backup, &endpoints]),
+        Server::Kvorum | Server::Earlier => (contender.kvorumctl(), ["backup", "save", &store, &endpoints]),
+        Server::Etcd => (contender.flags.etcdctl.as_str(), ["snapshot", "save", backup, &endpoints]),
     };
     let mut figures = cost::measure(cluster, async |_| program::run(tool, &arguments).await).await?.figures;
     figures.push(("MB of backup", disk_megabytes(Path::new(backup))));
@@ -114,7 +114,9 @@ async fn replace_follower(cluster: &mut Cluster, count: usize) -> Result<Figures
 async fn restore(contender: &Contender<'_>, cluster: &mut Cluster, backup: &str) -> Result<Figures> {
     let cost = cost::measure(cluster, async |cluster| {
         match contender.server {
-            Server::Kvorum => restore_kvorum(&contender.flags.kvorumctl, cluster, backup).await?,
+            Server::Kvorum | Server::Earlier => {
+                restore_kvorum(contender.kvorumctl(), cluster, backup).await?
+            }
             Server::Etcd => restore_etcd(&contender.flags.etcdutl, cluster, backup).await?,
         }
         try_join_all(cluster.members.iter_mut().map(wait_until_serving)).await.map(drop)

@@ -12,7 +12,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use crate::cluster::{Cluster, Network, Spec};
-use crate::figures::{Figures, HEADER, compare};
+use crate::comparison::{Comparison, Server};
+use crate::figures::{Figures, compare};
 use crate::flags::parse_number;
 use crate::output::say;
 use crate::page::Section;
@@ -31,21 +32,20 @@ type Results = Vec<(String, Figures)>;
 
 #[derive(clap::Args)]
 pub(crate) struct Flags {
-    /// The etcd binary
-    #[arg(long, value_name = "PATH", default_value = "etcd")]
-    etcd: String,
+    #[command(flatten)]
+    comparison: Comparison,
     /// The etcdctl binary, which backs up etcd
     #[arg(long, value_name = "PATH", default_value = "etcdctl")]
     etcdctl: String,
     /// The etcdutl binary, which restores etcd
     #[arg(long, value_name = "PATH", default_value = "etcdutl")]
     etcdutl: String,
-    /// The kvorum binary
-    #[arg(long, value_name = "PATH", default_value = "kvorum")]
-    kvorum: String,
     /// The kvorumctl binary, which backs up and restores Kvorum
     #[arg(long, value_name = "PATH", default_value = "kvorumctl")]
     kvorumctl: String,
+    /// The kvorumctl binary of the earlier release (default: that of --kvorumctl)
+    #[arg(long, value_name = "PATH", requires = "earlier")]
+    earlier_kvorumctl: Option<String>,
     /// Size of two versions of all Pods, in MB. Needs ten times as much free disk space
     #[arg(long, default_value = "500", allow_hyphen_values = true)]
     mb: String,
@@ -70,12 +70,6 @@ enum Workload {
     Delay,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Server {
-    Kvorum,
-    Etcd,
-}
-
 /// The settings of one server's measurements.
 struct Contender<'a> {
     server: Server,
@@ -85,14 +79,17 @@ struct Contender<'a> {
 
 pub(crate) async fn run(flags: &Flags) -> Result<()> {
     let megabytes = parse_number("--mb", &flags.mb, 1.0..=30_000.0)?;
-    let versions = [
-        program::server_version("--kvorum", &flags.kvorum)?,
-        program::server_version("--etcd", &flags.etcd)?,
-    ];
+    let versions = flags.comparison.versions()?;
+    let header = flags.comparison.header();
     if flags.rows.contains(&Workload::Maintenance) {
         program::output("--kvorumctl", &flags.kvorumctl, "version")?;
-        program::output("--etcdctl", &flags.etcdctl, "version")?;
-        program::output("--etcdutl", &flags.etcdutl, "version")?;
+        if let Some(earlier) = &flags.earlier_kvorumctl {
+            program::output("--earlier-kvorumctl", earlier, "version")?;
+        }
+        if !flags.comparison.kvorum_only {
+            program::output("--etcdctl", &flags.etcdctl, "version")?;
+            program::output("--etcdutl", &flags.etcdutl, "version")?;
+        }
     }
     let pods = (megabytes * 1e6 / 2.0 / pods::pod(0, 0).len() as f64) as usize;
     let (mut lines, mut errors) = (String::new(), Vec::new());
@@ -104,8 +101,7 @@ pub(crate) async fn run(flags: &Flags) -> Result<()> {
     }
     if !lines.is_empty() {
         let text = format!(
-            "Measured on {}, with {pods} Pods, whose two versions take {megabytes} MB.\n{}.\n\n{HEADER}{lines}",
-            versions.join(" and ").replace(" Version:", ""),
+            "Measured on {versions}, with {pods} Pods, whose two versions take {megabytes} MB.\n{}.\n\n{header}{lines}",
             machine::describe(),
         );
         SECTION.publish(flags.out.as_deref().unwrap_or_default(), &text, None)?;
@@ -116,14 +112,17 @@ pub(crate) async fn run(flags: &Flags) -> Result<()> {
 
 /// Returns the table's lines for one workload.
 async fn compare_servers(flags: &Flags, pods: usize, workload: Workload) -> Result<String> {
-    let [kvorum, etcd] = [Server::Kvorum, Server::Etcd].map(|server| Contender { server, flags, pods });
-    let ours = kvorum.measure(workload).await.context("kvorum")?;
-    let theirs = etcd.measure(workload).await.context("etcd")?;
-    Ok(ours
-        .into_iter()
-        .zip(theirs)
-        .map(|((title, ours), (_, theirs))| compare(&title, ours, theirs))
-        .collect())
+    let mut rows: Vec<(String, Vec<Figures>)> = Vec::new();
+    for (column, server) in flags.comparison.turns() {
+        let results = Contender { server, flags, pods }.measure(workload).await.context(server.name())?;
+        for (index, (title, figures)) in results.into_iter().enumerate() {
+            if index == rows.len() {
+                rows.push((title, vec![Figures::new(); flags.comparison.servers().len()]));
+            }
+            rows[index].1[column].extend(figures);
+        }
+    }
+    Ok(rows.iter().map(|(title, columns)| compare(title, columns)).collect())
 }
 
 impl Contender<'_> {
@@ -149,9 +148,13 @@ impl Contender<'_> {
     }
 
     fn binary(&self) -> &str {
-        match self.server {
-            Server::Kvorum => &self.flags.kvorum,
-            Server::Etcd => &self.flags.etcd,
+        self.flags.comparison.binary(self.server)
+    }
+
+    fn kvorumctl(&self) -> &str {
+        match &self.flags.earlier_kvorumctl {
+            Some(earlier) if self.server == Server::Earlier => earlier,
+            _ => &self.flags.kvorumctl,
         }
     }
 

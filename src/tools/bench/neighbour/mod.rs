@@ -12,11 +12,11 @@ use kvorum_proto::kvorumpb::{Tenant, TenantSetRequest};
 
 use self::users::{Flood, Login, NOISY, NOISY_PREFIX, Quiet, Request};
 use crate::cluster::{Cluster, Network, Spec};
-use crate::figures::{Figures, HEADER, compare};
+use crate::comparison::{Comparison, Server};
+use crate::figures::Figures;
 use crate::flags::parse_number;
 use crate::output::say;
 use crate::page::Section;
-use crate::program::server_version;
 use crate::wait::within;
 
 const SECTION: Section =
@@ -27,16 +27,12 @@ const TENANT_QUOTA_BYTES: u64 = 8 << 20;
 #[derive(clap::Args)]
 #[command(after_help = "Example:\n  kvorum-bench noisy-neighbour --rows idle,writes,large")]
 pub(crate) struct Flags {
-    /// The etcd binary
-    #[arg(long, value_name = "PATH", default_value = "etcd")]
-    etcd: String,
-    /// The kvorum binary
-    #[arg(long, value_name = "PATH", default_value = "kvorum")]
-    kvorum: String,
+    #[command(flatten)]
+    comparison: Comparison,
     /// What the other user does, separated by commas (default: all)
     #[arg(long, value_delimiter = ',')]
     rows: Vec<Row>,
-    /// How long to measure each row on each server
+    /// How long to measure each round of a row on each server
     #[arg(long, default_value = "8", allow_hyphen_values = true)]
     seconds: String,
     /// Markdown file in which to replace or append the results (default: standard output)
@@ -107,7 +103,7 @@ impl Row {
                 round_trip: Some(Duration::from_millis(20)),
                 ..Row::Writes.scenario()
             },
-            Row::Large => Scenario { during: flood(large, 200, 4000), ..base("floods puts of 100 kB") },
+            Row::Large => Scenario { during: flood(large, 200, 10_000), ..base("floods puts of 100 kB") },
             Row::Lists => Scenario {
                 before: flood(Request::Put { bytes: 2048 }, 50, 5000),
                 during: flood(Request::List, 32, usize::MAX),
@@ -146,26 +142,25 @@ impl Row {
 
 pub(crate) async fn run(flags: &Flags) -> Result<()> {
     let duration = Duration::from_secs_f64(parse_number("--seconds", &flags.seconds, 0.1..=300.0)?);
-    let version = server_version("--kvorum", &flags.kvorum)?;
-    server_version("--etcd", &flags.etcd)?;
+    let versions = flags.comparison.versions()?;
+    let header = flags.comparison.header();
     let mut table = format!(
-        "Measured on {} and {} CPUs. The latencies and errors are those of the quiet user.\n\n{HEADER}",
-        version.replace(" Version:", ""),
+        "Measured on {versions} and {} CPUs. The latencies and errors are those of the quiet user.\n\n{header}",
         std::thread::available_parallelism()?,
     );
     for row in if flags.rows.is_empty() { Row::value_variants() } else { &flags.rows } {
-        let scenario @ Scenario { title, .. } = row.scenario();
-        let ours = measure(flags, true, scenario, duration).await.context(format!("{title:?} on kvorum"))?;
-        let theirs = measure(flags, false, scenario, duration).await.context(format!("{title:?} on etcd"))?;
-        table += &compare(title, ours, theirs);
+        let scenario = row.scenario();
+        let turn = async |server: Server| measure(flags, server, scenario, duration).await;
+        table += &flags.comparison.run(scenario.title, turn).await?;
     }
     SECTION.publish(flags.out.as_deref().unwrap_or_default(), &table, None)
 }
 
-async fn measure(flags: &Flags, is_kvorum: bool, scenario: Scenario, duration: Duration) -> Result<Figures> {
-    let binary = if is_kvorum { &flags.kvorum } else { &flags.etcd };
+async fn measure(flags: &Flags, server: Server, scenario: Scenario, duration: Duration) -> Result<Figures> {
+    let binary = flags.comparison.binary(server);
+    let is_kvorum = server != Server::Etcd;
     let mut spec = Spec {
-        binary: binary.clone(),
+        binary: binary.to_owned(),
         members: 3,
         flags: ["--log-level=error", "--auto-compaction-retention=5m"].map(String::from).into(),
         network: scenario.round_trip.map(Network::with_round_trip),

@@ -34,7 +34,7 @@ const SECTION: Section = Section { name: "server", heading: "# Kvorum against et
 /// The kernel reports CPU time in ticks of 10 ms, so a shorter turn would be too imprecise.
 const TURN_MIN: Duration = Duration::from_millis(250);
 
-// `kvorumctl bench versus-etcd` declares the same flags, and passes on those that are set.
+// `kvorumctl bench versus-etcd` declares the same flags except --earlier, and passes on those that are set.
 #[derive(clap::Args)]
 pub(crate) struct Flags {
     /// The etcd binary
@@ -43,6 +43,9 @@ pub(crate) struct Flags {
     /// The kvorum binary
     #[arg(long, value_name = "PATH", default_value = "kvorum")]
     kvorum: String,
+    /// The kvorum binary of an earlier release, as a third server
+    #[arg(long, value_name = "PATH")]
+    earlier: Option<String>,
     /// The binary of etcd's benchmark tool (default: skip its row)
     #[arg(long, value_name = "PATH")]
     benchmark_tool: Option<String>,
@@ -93,10 +96,15 @@ pub(crate) async fn run(flags: &Flags) -> Result<()> {
     if !flags.kvorum_only {
         contenders.push(Contender::new("etcd", &flags.etcd)?);
     }
+    if let Some(earlier) = &flags.earlier {
+        contenders.push(Contender::new("earlier", earlier)?);
+    }
     let outcome = unless_interrupted(compete(&mut contenders, &plan)).await;
     if contenders.iter().any(|contender| contender.results.has_samples()) {
         let chart = match &contenders[..] {
-            [kvorum, etcd] => chart::render(&kvorum.results, &etcd.results, plan.scale),
+            [kvorum, etcd, ..] if !flags.kvorum_only => {
+                chart::render(&kvorum.results, &etcd.results, plan.scale)
+            }
             _ => None,
         };
         SECTION.publish(

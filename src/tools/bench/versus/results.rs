@@ -71,10 +71,7 @@ impl Results {
     }
 
     pub(super) fn median(&self, row: &str, metric: Metric) -> Option<f64> {
-        let mut values = self.values(row, metric);
-        values.sort_by(f64::total_cmp);
-        let last = values.len().checked_sub(1)?;
-        Some(f64::midpoint(values[last / 2], values[values.len() / 2]))
+        crate::figures::median(self.values(row, metric))
     }
 }
 

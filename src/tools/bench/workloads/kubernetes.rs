@@ -39,9 +39,9 @@ impl Kubernetes {
     }
 
     /// Returns the latencies of Pod updates, Lease updates and list pages, once every watch has seen every update.
-    pub(super) async fn run(&self, servers: &[Client]) -> Result<[Latencies; 3]> {
+    pub(super) async fn run(&self, servers: &[Client], duration: Duration) -> Result<[Latencies; 3]> {
         let (events, mut watches) = watch(servers).await?;
-        let stop = stop_after(DURATION);
+        let stop = stop_after(duration);
         let pods = at_rate(servers, 1000.0 * self.scale, &stop, |client, number| {
             // Upstream's write test also patches a subset: 10,000 Pods.
             let hot = self.pods.len().div_ceil(15);

@@ -7,16 +7,16 @@ mod kubernetes;
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use tokio::time::sleep;
 
 use crate::cluster::{Cluster, Spec};
-use crate::figures::{Figures, HEADER, compare};
+use crate::comparison::{Comparison, Server};
+use crate::figures::Figures;
 use crate::flags::{BadFlag, parse_number};
 use crate::output::say;
 use crate::page::Section;
 use crate::pods::{self, Values};
-use crate::program::server_version;
 use crate::traffic::{LIGHT_RATE, connect, fill, light_load, stop_after};
 use crate::usage::{Meter, anonymous_megabytes, disk_megabytes};
 use crate::wait::within;
@@ -34,7 +34,6 @@ const ROWS: [Row; 6] = [
     ("kubernetes", "Kubernetes", 3),
 ];
 const TIMED: Duration = Duration::from_secs(30);
-const COUNTED: Duration = Duration::from_secs(10);
 /// Lets deferred work end.
 const SETTLE: Duration = Duration::from_secs(5);
 const ROW_TIMEOUT: Duration = Duration::from_mins(100);
@@ -43,12 +42,8 @@ const SECTION: Section =
 
 #[derive(clap::Args)]
 pub(crate) struct Flags {
-    /// The etcd binary
-    #[arg(long, value_name = "PATH", default_value = "etcd")]
-    etcd: String,
-    /// The kvorum binary
-    #[arg(long, value_name = "PATH", default_value = "kvorum")]
-    kvorum: String,
+    #[command(flatten)]
+    comparison: Comparison,
     /// Workloads to run, separated by commas or spaces: idle, light, events, history, random, kubernetes
     /// (default: all). events needs perf and root
     #[arg(long, env = "KVORUM_WORKLOAD_ROWS")]
@@ -56,6 +51,9 @@ pub(crate) struct Flags {
     /// The Kubernetes workload's share of a 5,000-node cluster
     #[arg(long, env = "KVORUM_WORKLOAD_SCALE", default_value = "0.15", allow_hyphen_values = true)]
     scale: String,
+    /// How long to measure each round of a timed row on each server (default: at least 20 in all rounds together)
+    #[arg(long, allow_hyphen_values = true)]
+    seconds: Option<String>,
     /// Markdown file in which to replace or append the results (default: standard output)
     #[arg(long, value_name = "PATH")]
     out: Option<String>,
@@ -67,22 +65,22 @@ pub(crate) struct Flags {
 pub(crate) async fn run(flags: &Flags) -> Result<()> {
     let rows = select(flags.rows.as_deref().unwrap_or_default())?;
     let scale = parse_number("--scale (KVORUM_WORKLOAD_SCALE)", &flags.scale, 0.001..=100.0)?;
-    let version = server_version("--kvorum", &flags.kvorum)?;
-    server_version("--etcd", &flags.etcd)?;
+    let seconds =
+        flags.seconds.as_deref().map(|text| parse_number("--seconds", text, 1.0..=3600.0)).transpose()?;
+    let versions = flags.comparison.versions()?;
+    let header = flags.comparison.header();
     if rows.iter().any(|(name, ..)| *name == "events") {
         events::check_available().await?;
     }
     let mut table = format!(
-        "Measured on {} and {} CPUs. The Kubernetes load is scaled by {scale}.\n{}\n\n{HEADER}",
-        version.replace(" Version:", ""),
+        "Measured on {versions} and {} CPUs. The Kubernetes load is scaled by {scale}.\n{}\n\n{header}",
         std::thread::available_parallelism()?,
         pods::describe()?,
     );
     for row @ (name, title, _) in rows {
-        let ours =
-            measure(&flags.kvorum, row, scale, flags.keep).await.context(format!("{name} on kvorum"))?;
-        let theirs = measure(&flags.etcd, row, scale, flags.keep).await.context(format!("{name} on etcd"))?;
-        table += &compare(title, ours, theirs);
+        let duration = seconds.map_or(default_duration(name), Duration::from_secs_f64);
+        let turn = async |server: Server| measure(flags, server, row, scale, duration).await;
+        table += &flags.comparison.run(title, turn).await?;
     }
     SECTION.publish(flags.out.as_deref().unwrap_or_default(), &table, None)
 }
@@ -100,31 +98,47 @@ fn select(list: &str) -> Result<Vec<Row>, BadFlag> {
     Ok(if rows.is_empty() { ROWS.to_vec() } else { rows })
 }
 
-async fn measure(binary: &str, (name, _, members): Row, scale: f64, keep: bool) -> Result<Figures> {
-    let flags = vec!["--quota-backend-bytes=17179869184".into(), "--log-level=error".into()];
+fn default_duration(name: &str) -> Duration {
+    match name {
+        "kubernetes" => kubernetes::DURATION,
+        _ => TIMED,
+    }
+}
+
+async fn measure(
+    flags: &Flags,
+    server: Server,
+    (name, _, members): Row,
+    scale: f64,
+    duration: Duration,
+) -> Result<Figures> {
+    let binary = flags.comparison.binary(server);
+    let settings = vec!["--quota-backend-bytes=17179869184".into(), "--log-level=error".into()];
     let cluster =
-        Cluster::start(Spec { binary: binary.to_owned(), members, flags, ..Spec::default() }).await?;
+        Cluster::start(Spec { binary: binary.to_owned(), members, flags: settings, ..Spec::default() })
+            .await?;
+    say(&format!("{name}: {binary}: process IDs {:?}", cluster.pids()));
     sleep(SETTLE).await;
     let workload = async {
         match name {
-            "idle" => idle(&cluster).await,
-            "light" => light(&cluster).await,
-            "events" => kernel_events(&cluster).await,
+            "idle" => idle(&cluster, duration).await,
+            "light" => light(&cluster, duration).await,
+            "events" => kernel_events(&cluster, duration).await,
             "history" => history(&cluster, pods::pod).await,
             "random" => history(&cluster, pods::encrypted).await,
-            _ => kubernetes(&cluster, scale).await,
+            _ => kubernetes(&cluster, duration, scale).await,
         }
     };
     let outcome = within(ROW_TIMEOUT, workload).await;
-    let figures = cluster.finish(outcome, keep)?;
+    let figures = cluster.finish(outcome, flags.keep)?;
     say(&format!("{name}: {binary}: {figures:.2?}"));
     Ok(figures)
 }
 
-async fn idle(cluster: &Cluster) -> Result<Figures> {
+async fn idle(cluster: &Cluster, duration: Duration) -> Result<Figures> {
     let used = Meter::start(cluster.pids());
-    sleep(TIMED).await;
-    let seconds = TIMED.as_secs_f64();
+    sleep(duration).await;
+    let seconds = duration.as_secs_f64();
     Ok(vec![
         ("CPU ms per second", used.cpu_seconds()? * 1e3 / seconds),
         ("wake-ups per second", used.wake_ups() / seconds),
@@ -132,10 +146,10 @@ async fn idle(cluster: &Cluster) -> Result<Figures> {
     ])
 }
 
-async fn light(cluster: &Cluster) -> Result<Figures> {
+async fn light(cluster: &Cluster, duration: Duration) -> Result<Figures> {
     let clients = connect(&cluster.members, 30).await?;
     let used = Meter::start(cluster.pids());
-    let puts = light_load(&clients, &stop_after(TIMED)).await?;
+    let puts = light_load(&clients, &stop_after(duration)).await?;
     let count = puts.count() as f64;
     Ok(vec![
         ("CPU us per put", used.cpu_seconds()? * 1e6 / count),
@@ -146,13 +160,15 @@ async fn light(cluster: &Cluster) -> Result<Figures> {
     ])
 }
 
-async fn kernel_events(cluster: &Cluster) -> Result<Figures> {
+async fn kernel_events(cluster: &Cluster, duration: Duration) -> Result<Figures> {
     let pids = cluster.pids();
-    let (idle, seconds) = (events::count(&pids, COUNTED).await?, COUNTED.as_secs_f64());
+    // perf counts for whole seconds.
+    let seconds = duration.as_secs() as f64;
+    let idle = events::count(&pids, duration).await?;
     let clients = connect(&cluster.members, 30).await?;
     // The load outlasts the count, which starts a little later.
-    let stop = stop_after(COUNTED + Duration::from_secs(1));
-    let (_, busy) = tokio::try_join!(light_load(&clients, &stop), events::count(&pids, COUNTED))?;
+    let stop = stop_after(duration + Duration::from_secs(1));
+    let (_, busy) = tokio::try_join!(light_load(&clients, &stop), events::count(&pids, duration))?;
     let puts = LIGHT_RATE * seconds;
     Ok(vec![
         ("system calls per idle second", idle.system_calls / seconds),
@@ -178,13 +194,13 @@ async fn history(cluster: &Cluster, values: Values) -> Result<Figures> {
     ])
 }
 
-async fn kubernetes(cluster: &Cluster, scale: f64) -> Result<Figures> {
+async fn kubernetes(cluster: &Cluster, duration: Duration, scale: f64) -> Result<Figures> {
     let load = Kubernetes::create(&connect(&cluster.members, 12).await?, scale).await?;
     sleep(SETTLE).await;
     let servers = connect(&cluster.members, 3).await?;
     let used = Meter::start(cluster.pids());
-    let [pods, leases, pages] = load.run(&servers).await?;
-    let seconds = kubernetes::DURATION.as_secs_f64();
+    let [pods, leases, pages] = load.run(&servers, duration).await?;
+    let seconds = duration.as_secs_f64();
     Ok(vec![
         ("CPU ms per second", used.cpu_seconds()? * 1e3 / seconds),
         ("MB written per second", used.written_bytes().unwrap_or(f64::NAN) / 1e6 / seconds),
