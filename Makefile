@@ -386,7 +386,9 @@ bench: build bench-tools ## benchmark the server against etcd and update docs/be
 workloads bulk noisy-neighbour large-store: profile = $(or $(PROFILE),release)
 workloads: build bench-tools ## benchmark idle, light and Kubernetes loads against etcd and update docs/benchmarks.md (needs root)
 	tests/tools/install.sh perf
-	$(BIN)/kvorum-bench workloads $(COMPARED) --rounds 3 $(or $(BENCH_FLAGS),--out docs/benchmarks.md)
+	tests/tools/install.sh fleet
+	$(BIN)/kvorum-bench workloads $(COMPARED) --rounds 3 --kube-apiserver $(TOOLS)/kube-apiserver \
+	  $(or $(BENCH_FLAGS),--out docs/benchmarks.md)
 
 bulk: build bench-tools ## benchmark moving data and distant members against etcd and update docs/benchmarks.md; MB=n
 	$(BIN)/kvorum-bench bulk $(COMPARED) --rounds 3 --kvorumctl $(BIN)/kvorumctl \

@@ -186,3 +186,17 @@ fn a_neighbour_that_fills_the_store_causes_errors_only_on_etcd() {
         assert_eq!(files_in(ctx.dir()), [""; 0]);
     });
 }
+
+#[test]
+fn a_short_workload_prints_a_column_for_an_earlier_release() {
+    server_test(3 * LIMIT, async |ctx| {
+        let line = "workloads --rows large-get --seconds 1 --kvorum-only";
+        let mut command = command(program("kvorum-bench"), line, ctx.dir());
+        command.args(["--kvorum", program("kvorum"), "--earlier", program("kvorum")]);
+        let (code, page, log) = outcome(&mut command).await;
+        assert_eq!(code, Some(0), "{log}");
+        assert!(page.contains("| kvorum | earlier | ratio to earlier |"), "{page}");
+        assert!(page.contains("| get of 200 kB | CPU us per request |"), "{page}");
+        assert_eq!(files_in(ctx.dir()), [""; 0]);
+    });
+}

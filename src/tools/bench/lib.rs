@@ -43,7 +43,7 @@ const EXIT_BAD_FLAG: u8 = 128;
 enum Benchmark {
     /// Compares three-member Kvorum and etcd clusters at full load
     VersusEtcd(versus::Flags),
-    /// Compares Kvorum and etcd while idle, at a light load and at the load of Kubernetes
+    /// Compares Kvorum and etcd while idle, at a light load, under Kubernetes and in costly requests
     Workloads(workloads::Flags),
     /// Compares Kvorum and etcd in moving data, and with a delay between the members
     Bulk(bulk::Flags),

@@ -60,6 +60,22 @@ pub(crate) fn pod(pod: usize, version: u64) -> Bytes {
     .into()
 }
 
+/// Returns a Pod that kube-apiserver accepts, with the annotations and containers of the synthetic one.
+pub(crate) fn manifest(number: usize) -> serde_json::Result<Value> {
+    let mut synthetic: Value = serde_json::from_slice(&pod(number, 0))?;
+    let spec = &mut synthetic["spec"];
+    for container in spec["containers"].as_array_mut().into_iter().flatten() {
+        // The Pod has no volumes.
+        container["volumeMounts"] = json!([]);
+    }
+    Ok(json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": format!("pod-{number}"), "annotations": spec["annotations"]},
+        "spec": {"containers": spec["containers"]},
+    }))
+}
+
 /// The end of a Pod, as a small object that also compresses.
 pub(crate) fn small(key: usize, version: u64) -> Bytes {
     let pod = pod(key, version);

@@ -41,11 +41,11 @@ pub(crate) async fn connect(members: &[Member], count: usize) -> Result<Vec<Clie
 }
 
 /// Starts `per_second` requests a second until `stop`, each at the next client. Fails if one fails.
-pub(crate) async fn at_rate<F>(
-    clients: &[Client],
+pub(crate) async fn at_rate<C: Clone, F>(
+    clients: &[C],
     per_second: f64,
     stop: &CancellationToken,
-    mut request: impl FnMut(Client, usize) -> F,
+    mut request: impl FnMut(C, usize) -> F,
 ) -> Result<Latencies>
 where
     F: Future<Output = Result<()>> + Send + 'static,

@@ -19,6 +19,7 @@ pub(crate) use cgroup::MemoryLimit;
 pub(crate) use member::Member;
 pub(crate) use network::Network;
 use network::Proxy;
+pub(crate) use security::write_certificates;
 
 /// What all members of a cluster have in common.
 #[derive(Clone, Default)]
@@ -77,7 +78,7 @@ impl Cluster {
         let directory = temporary_directory()?;
         let mut tls = Tls::default();
         if spec.is_secure {
-            tls = security::write_certificates(directory.path()).context("creating certificates")?;
+            tls = write_certificates(directory.path()).context("creating certificates")?;
             spec.flags.extend(security::server_flags(directory.path()));
         }
         let addresses = free_addresses(&spec, spec.members)?;

@@ -12,7 +12,7 @@ const FILES: [(&str, &str); 3] =
     [("trusted-ca-file", "ca.pem"), ("cert-file", "cert.pem"), ("key-file", "key.pem")];
 
 /// Creates a CA and one ECDSA certificate for all members and clients. Returns the client's settings.
-pub(super) fn write_certificates(directory: &Path) -> io::Result<Tls> {
+pub(crate) fn write_certificates(directory: &Path) -> io::Result<Tls> {
     let paths = FILES.map(|(_, name)| directory.join(name));
     for (path, pem) in paths.iter().zip(generate().map_err(io::Error::other)?) {
         fs::write(path, pem)?;

@@ -1,9 +1,11 @@
-//! `workloads`: runs idle, light and Kubernetes loads, each on a new cluster of Kvorum and then of etcd.
+//! `workloads`: runs idle, light and Kubernetes loads and costly requests, each on a new cluster of each server.
 //!
 //! A failed request fails the run. Times and sizes are only reported.
 
+mod apiserver;
 mod events;
 mod kubernetes;
+mod requests;
 
 use std::time::Duration;
 
@@ -17,6 +19,7 @@ use crate::flags::{BadFlag, parse_number};
 use crate::output::say;
 use crate::page::Section;
 use crate::pods::{self, Values};
+use crate::program::server_version;
 use crate::traffic::{LIGHT_RATE, connect, fill, light_load, stop_after};
 use crate::usage::{Meter, anonymous_megabytes, disk_megabytes};
 use crate::wait::within;
@@ -25,15 +28,27 @@ use kubernetes::Kubernetes;
 /// The name, title and member count of a workload.
 type Row = (&'static str, &'static str, usize);
 
-const ROWS: [Row; 6] = [
+const ROWS: [Row; 16] = [
     ("idle", "idle", 3),
     ("light", "200 puts of 2 kB a second", 3),
     ("events", "kernel events", 3),
     ("history", "8 versions of 10,000 Pods, one member", 1),
     ("random", "the same with incompressible values", 1),
     ("kubernetes", "Kubernetes", 3),
+    ("apiserver", "Pods through kube-apiserver", 3),
+    ("list", "page of 500 Pods", 1),
+    ("cold", "page of 500 Pods with a cold cache", 1),
+    ("conflict", "update that conflicts", 1),
+    ("compare", "value compare", 3),
+    ("catch-up", "watch that catches up on 4,000 Pods", 1),
+    ("large-put", "put of 200 kB", 1),
+    ("large-get", "get of 200 kB", 1),
+    ("churn", "put while range watchers come and go", 1),
+    ("hash", "HashKV over 4,000 Pods", 1),
 ];
 const TIMED: Duration = Duration::from_secs(30);
+/// The time of a row of [`requests`], in all rounds together.
+const REPEATED_SECONDS: u32 = 20;
 /// Lets deferred work end.
 const SETTLE: Duration = Duration::from_secs(5);
 const ROW_TIMEOUT: Duration = Duration::from_mins(100);
@@ -44,7 +59,11 @@ const SECTION: Section =
 pub(crate) struct Flags {
     #[command(flatten)]
     comparison: Comparison,
-    /// Workloads to run, separated by commas or spaces: idle, light, events, history, random, kubernetes
+    /// The kube-apiserver binary (default: skip its row, or search PATH if --rows names it)
+    #[arg(long, value_name = "PATH")]
+    kube_apiserver: Option<String>,
+    /// Workloads to run, separated by commas or spaces: idle, light, events, history, random, kubernetes,
+    /// apiserver, list, cold, conflict, compare, catch-up, large-put, large-get, churn, hash
     /// (default: all). events needs perf and root
     #[arg(long, env = "KVORUM_WORKLOAD_ROWS")]
     rows: Option<String>,
@@ -62,12 +81,25 @@ pub(crate) struct Flags {
     keep: bool,
 }
 
+impl Flags {
+    fn apiserver(&self) -> &str {
+        self.kube_apiserver.as_deref().unwrap_or("kube-apiserver")
+    }
+}
+
 pub(crate) async fn run(flags: &Flags) -> Result<()> {
-    let rows = select(flags.rows.as_deref().unwrap_or_default())?;
+    let list = flags.rows.as_deref().unwrap_or_default();
+    let mut rows = select(list)?;
+    if flags.kube_apiserver.is_none() && !list.contains("apiserver") {
+        rows.retain(|row| row.0 != "apiserver");
+    }
     let scale = parse_number("--scale (KVORUM_WORKLOAD_SCALE)", &flags.scale, 0.001..=100.0)?;
     let seconds =
         flags.seconds.as_deref().map(|text| parse_number("--seconds", text, 1.0..=3600.0)).transpose()?;
-    let versions = flags.comparison.versions()?;
+    let mut versions = flags.comparison.versions()?;
+    if rows.iter().any(|row| row.0 == "apiserver") {
+        versions += &format!(", {}", server_version("--kube-apiserver", flags.apiserver())?);
+    }
     let header = flags.comparison.header();
     if rows.iter().any(|(name, ..)| *name == "events") {
         events::check_available().await?;
@@ -78,7 +110,8 @@ pub(crate) async fn run(flags: &Flags) -> Result<()> {
         pods::describe()?,
     );
     for row @ (name, title, _) in rows {
-        let duration = seconds.map_or(default_duration(name), Duration::from_secs_f64);
+        let duration =
+            seconds.map_or(default_duration(name, flags.comparison.rounds), Duration::from_secs_f64);
         let turn = async |server: Server| measure(flags, server, row, scale, duration).await;
         table += &flags.comparison.run(title, turn).await?;
     }
@@ -98,10 +131,11 @@ fn select(list: &str) -> Result<Vec<Row>, BadFlag> {
     Ok(if rows.is_empty() { ROWS.to_vec() } else { rows })
 }
 
-fn default_duration(name: &str) -> Duration {
+fn default_duration(name: &str, rounds: u32) -> Duration {
     match name {
         "kubernetes" => kubernetes::DURATION,
-        _ => TIMED,
+        "idle" | "light" | "events" | "apiserver" => TIMED,
+        _ => Duration::from_secs(REPEATED_SECONDS.div_ceil(rounds).into()),
     }
 }
 
@@ -113,8 +147,9 @@ async fn measure(
     duration: Duration,
 ) -> Result<Figures> {
     let binary = flags.comparison.binary(server);
-    let settings = vec!["--quota-backend-bytes=17179869184".into(), "--log-level=error".into()];
-    let cluster =
+    let mut settings = vec!["--quota-backend-bytes=17179869184".into(), "--log-level=error".into()];
+    settings.extend((name == "cold").then(|| requests::COLD_FLAG.to_owned()));
+    let mut cluster =
         Cluster::start(Spec { binary: binary.to_owned(), members, flags: settings, ..Spec::default() })
             .await?;
     say(&format!("{name}: {binary}: process IDs {:?}", cluster.pids()));
@@ -126,6 +161,16 @@ async fn measure(
             "events" => kernel_events(&cluster, duration).await,
             "history" => history(&cluster, pods::pod).await,
             "random" => history(&cluster, pods::encrypted).await,
+            "apiserver" => apiserver::measure(&cluster, duration, flags.apiserver()).await,
+            "list" => requests::list(&cluster, duration).await,
+            "cold" => requests::list_cold(&mut cluster, duration).await,
+            "conflict" => requests::conflict(&cluster, duration).await,
+            "compare" => requests::compare_value(&cluster, duration).await,
+            "catch-up" => requests::catch_up(&cluster, duration).await,
+            "large-put" => requests::put_large(&cluster, duration).await,
+            "large-get" => requests::get_large(&cluster, duration).await,
+            "churn" => requests::churn_watchers(&cluster, duration).await,
+            "hash" => requests::hash(&cluster, duration).await,
             _ => kubernetes(&cluster, duration, scale).await,
         }
     };
