@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Compares `kvorumctl backup` with etcdctl and etcdutl, and measures how many seconds of writes the archive loses
-# and how long commands take with 30 days of segments.
+# Compares the peak memory of `kvorumctl backup`, and a restore to one member, with etcdctl and etcdutl. Also measures
+# how many seconds of writes the archive loses and how long commands take with 30 days of segments.
+# `make bulk` measures the time and CPU of a backup.
 #
 #   [MEGABYTES=1000] [ROUNDS=3] backup.sh DIRECTORY
 #
@@ -68,13 +69,18 @@ measure() {
   awk -v label="$1" '{ printf "  %-28s %6.2f s %5d MiB\n", label, $1, $2 / 1024 }' "$work/time"
 }
 
+# measure_memory LABEL COMMAND...
+measure_memory() {
+  measure "$@" >/dev/null
+  awk -v label="$1" '{ printf "  %-37s %5d MiB\n", label, $2 / 1024 }' "$work/time"
+}
+
 measure_etcd() {
   start "$tools/etcd" etcd
   check_keys
-  measure 'etcdctl snapshot save' "$tools/etcdctl" snapshot save "$work/local.db"
-  measure '+ copy to the store' dd "if=$work/local.db" "of=$work/stored.db" bs=8M conv=fsync
+  measure_memory 'etcdctl snapshot save' "$tools/etcdctl" snapshot save "$work/stored.db"
   kill_jobs
-  rm -rf "$work"/{local.db,restored}
+  rm -rf "$work/restored"
   measure 'copy from the store' dd "if=$work/stored.db" "of=$work/local.db" bs=8M
   measure '+ etcdutl snapshot restore' "$tools/etcdutl" snapshot restore "$work/local.db" "${identity[@]}" \
     "--data-dir=$work/restored" --bump-revision=1000000000 --mark-compacted
@@ -84,7 +90,7 @@ measure_etcd() {
 measure_kvorum() {
   start "$programs/kvorum" kvorum
   check_keys
-  measure 'kvorumctl backup save' "${backup[@]}" save
+  measure_memory 'kvorumctl backup save' "${backup[@]}" save
   kill_jobs
   start_standby
   measure 'kvorumctl backup restore' "${backup[@]}" restore
