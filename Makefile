@@ -46,7 +46,7 @@ EXPLORE_PARTS := explore-small explore-three explore-five explore-five-full expl
                  explore-loss-small explore-loss-automatic explore-loss-confirm explore-loss-five
 LONG_PARTS    := upgrade differential conformance examples docs availability faults memory crash migration tenants backups stores \
                  fault-table switch convert dist arm64 kubeadm fleet simulation patroni subchart threads timings clients \
-                 install oldest power-cuts soak rustdoc licenses $(KUBE_PARTS) $(EXPLORE_PARTS)
+                 install oldest power-cuts counts soak rustdoc licenses $(KUBE_PARTS) $(EXPLORE_PARTS)
 comma         := ,
 UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
 
@@ -68,7 +68,7 @@ DIST    := $(CARGO_TARGET_DIR)/dist
 RESULTS := $(CARGO_TARGET_DIR)/release-check
 
 .PHONY: help build demo test test-unit test-slow timings test-long test-differential soak simulate explore mutants lint verify fix generate images bench figures \
-        clients release-check publish advisories long-parts test-install \
+        clients release-check publish advisories long-parts update-counts test-install \
         dist push fleet bench-tools workloads bulk noisy-neighbour large-store test-kube-external docs \
         conformance fuzz kube-up kube-down kube-programs test-kube tools $(addprefix long-,$(LONG_PARTS))
 .NOTPARALLEL:
@@ -163,6 +163,18 @@ long-fault-table:
 
 long-simulation:
 	tests/simulation/mutations.sh $(abspath $(CARGO_TARGET_DIR))/mutations $(BUILD)
+
+long-counts update-counts: profile = release
+long-counts:
+	tests/tools/install.sh counts
+	$(PROGRAMS)
+	KVORUM_UPDATE= tests/counts/count.py $(BIN)/kvorum
+	tests/counts/mutations.sh $(abspath $(CARGO_TARGET_DIR))/count-mutations $(HOST)
+
+update-counts: ## update the instruction and allocation counts that `make test-long PART=counts` checks
+	tests/tools/install.sh counts
+	$(PROGRAMS)
+	KVORUM_UPDATE=1 tests/counts/count.py $(BIN)/kvorum
 
 long-migration: tools
 	tests/tools/install.sh kube

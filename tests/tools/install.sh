@@ -35,6 +35,7 @@
 #   install.sh patroni      Patroni, PostgreSQL and etcdctl (needs root if pip or PostgreSQL is missing)
 #   install.sh benchmark    etcd's benchmark tool
 #   install.sh perf         Linux's perf (needs root if it is missing)
+#   install.sh counts       valgrind, gdb and Debian's grpcio (needs root if they are missing)
 #   install.sh cert-manager cert-manager's controllers and CRDs
 #   install.sh flux         Flux's source and kustomize controllers
 #   install.sh policies     kube-router (needs root if ipset is missing)
@@ -58,7 +59,7 @@ main() {
   case $wanted in
     etcd | kube | all | stores | helm | lint | mutants | faults | conformance | examples | clients | patroni) ;;
     benchmark | perf | cert-manager | prometheus | go | kvorum-0.[1-5] | publish) ;;
-    test | nextest | mdbook | browser | age | flux | policies | deny | old-helms | power-cuts) ;;
+    test | nextest | mdbook | browser | age | flux | policies | deny | old-helms | power-cuts | counts) ;;
     availability | kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
   esac
@@ -112,6 +113,10 @@ main() {
       ;;
     qemu) need_programs qemu-aarch64:qemu-user ip:iproute2 ;;
     perf) need_programs perf:linux-perf ;;
+    counts)
+      need_programs valgrind gdb git pgrep:procps
+      /usr/bin/python3 -c "import grpc" 2>/dev/null || apt_install python3-grpcio
+      ;;
     kubeadm) install_parts kubeadm ;;
     flux) install_parts flux ;;
     policies) need_programs ipset; install_parts kube-router ;;
