@@ -106,6 +106,7 @@ unary_requests!("Tenants", kvorumpb, {
     Remove(TenantRemoveRequest) -> TenantRemoveResponse, Never;
     Get(TenantGetRequest) -> TenantGetResponse, Safe;
     List(TenantListRequest) -> TenantListResponse, Safe;
+    Leases(TenantLeasesRequest) -> TenantLeasesResponse, Safe;
 });
 
 unary_requests!("Usage", kvorumpb, {

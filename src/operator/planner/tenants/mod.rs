@@ -169,6 +169,7 @@ fn pressure(observed: &Observed) -> Verdict {
             "cluster-quota" => "share of the cluster's quota",
             "cluster-disk" => "share of the fullest member's disk",
             "cluster-memory" => "share of the members' memory",
+            "cluster-history" => "share of the cluster's history",
             other => other,
         };
         format!("tenant {name:?} uses {amount} of its {limit}")

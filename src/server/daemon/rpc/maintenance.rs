@@ -159,7 +159,7 @@ impl Maintenance {
         _: Call<pb::SnapshotRequest>,
     ) -> Result<ResponseStream<pb::SnapshotResponse>, Status> {
         if self.headers.state.tenants().iter().any(|tenant| !tenant.managed) {
-            tracing::warn!("snapshots hold no tenant limits; set them again after a restore");
+            tracing::warn!("snapshots hold no tenant limits; kvorumctl backup keeps them");
         }
         self.snapshots.save().await
     }

@@ -242,6 +242,7 @@ service! {
     Unary "Remove" remove(kvorumpb::TenantRemoveRequest) -> kvorumpb::TenantRemoveResponse, action;
     Unary "Get" get(kvorumpb::TenantGetRequest) -> kvorumpb::TenantGetResponse, read;
     Unary "List" list(kvorumpb::TenantListRequest) -> kvorumpb::TenantListResponse, tenant_list_kind;
+    Unary "Leases" leases(kvorumpb::TenantLeasesRequest) -> kvorumpb::TenantLeasesResponse, read;
 }
 
 service! {

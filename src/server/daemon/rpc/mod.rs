@@ -98,6 +98,7 @@ use self::reads::Reads;
 use self::scheduler::Lanes;
 use self::snapshot::Snapshots;
 use self::standby::Standby;
+pub(crate) use self::tenant_quota::Compaction;
 use self::tenant_quota::TenantQuotas;
 use self::tenants::Tenants;
 pub(crate) use self::tenants::refresh_tenant_metrics;
@@ -147,7 +148,7 @@ pub(crate) struct MigrationSettings {
     /// Every client URL uses TLS.
     pub(crate) requires_tls: bool,
     pub(crate) verifies_clients: bool,
-    pub(crate) auto_compacts: bool,
+    pub(crate) compaction: Compaction,
 }
 
 /// The flags that bound or time what clients ask.
@@ -224,7 +225,7 @@ impl Services {
             requires_tls: migration.requires_tls,
             requires_certificate: migration.requires_tls && migration.verifies_clients,
             certificates_name_users: self.auth.client_cert_auth,
-            auto_compacts: Some(migration.auto_compacts),
+            auto_compacts: Some(migration.compaction.is_automatic),
             ..MemberFacts::default()
         };
         let forwarder = Forwarder::start(
@@ -240,7 +241,7 @@ impl Services {
             &dispatcher,
             reads.clone(),
             forwarder.clone(),
-            migration.auto_compacts,
+            migration.compaction,
         );
         let drain = self.register_membership_services(&mut routes, &dispatcher);
         self.register_admin_services(&mut routes, &dispatcher, reads, forwarder.clone());
@@ -284,14 +285,16 @@ impl Services {
         dispatcher: &Dispatcher,
         reads: Arc<Reads>,
         forwarder: Arc<Forwarder>,
-        auto_compacts: bool,
+        compaction: Compaction,
     ) {
         let limits = &self.limits;
+        Arc::new(Tenants { headers: self.headers(), consensus: self.consensus(), compaction })
+            .register(routes, dispatcher);
         let quota = Quota {
             handle: self.handle.clone(),
             state: self.state.clone(),
             bytes: u64::try_from(limits.quota_bytes).ok(),
-            tenants: TenantQuotas::new(self.state.clone(), self.consensus(), auto_compacts),
+            tenants: TenantQuotas::new(self.state.clone(), self.consensus(), compaction),
         };
         let kv = Kv::new(
             self.headers(),
@@ -385,8 +388,6 @@ impl Services {
         };
         Arc::new(usage).register(routes, dispatcher);
         Arc::new(Timeline { headers: self.headers(), consensus: self.consensus() })
-            .register(routes, dispatcher);
-        Arc::new(Tenants { headers: self.headers(), consensus: self.consensus() })
             .register(routes, dispatcher);
         Arc::new(maintenance).register(routes, dispatcher);
         Arc::new(auth).register(routes, dispatcher);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use kvorum_core::reason::ReasonCode;
 use kvorum_state::apply::State;
 use kvorum_state::mvcc::{PutOp, TxnOp};
-use kvorum_state::tenant::{Charge, Charges, Exceeded, Limit, Precision};
+use kvorum_state::tenant::{Charge, Charges, Exceeded, Free, Limit, Precision, Usage};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tonic::{Code, Status};
@@ -26,10 +26,26 @@ pub(super) enum Write<'a> {
     LeaseGrant(&'a Caller),
 }
 
+/// How the member compacts by itself.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Compaction {
+    pub(crate) is_automatic: bool,
+    pub(crate) is_by_revision: bool,
+    /// It compacts before the retention has passed if a limit fills.
+    pub(crate) can_be_early: bool,
+}
+
+impl Compaction {
+    /// Adds the history that a tenant with this usage could make the others lose.
+    pub(super) fn complete(self, free: Free, state: &State, usage: &Usage) -> Free {
+        Free { history: self.can_be_early.then(|| state.shared_history(usage)).flatten(), ..free }
+    }
+}
+
 pub(super) struct TenantQuotas {
     state: State,
     consensus: Consensus,
-    auto_compacts: bool,
+    compaction: Compaction,
     in_flight: Mutex<InFlight>,
     released: Notify,
 }
@@ -77,11 +93,11 @@ enum Obstacle {
 }
 
 impl TenantQuotas {
-    pub(super) fn new(state: State, consensus: Consensus, auto_compacts: bool) -> Arc<Self> {
+    pub(super) fn new(state: State, consensus: Consensus, compaction: Compaction) -> Arc<Self> {
         Arc::new(TenantQuotas {
             state,
             consensus,
-            auto_compacts,
+            compaction,
             in_flight: Mutex::default(),
             released: Notify::new(),
         })
@@ -114,7 +130,11 @@ impl TenantQuotas {
                     self.consensus.metrics.tenants.refused.with_label_values(&[&exceeded.tenant]).inc();
                     // The suffix keeps Go clients from taking it for ErrNoSpace, whose remedy is to disarm an alarm.
                     let mut text = format!("mvcc: database space exceeded: {exceeded}");
-                    if exceeded.limit != Limit::Quota && !self.auto_compacts {
+                    let counts_history = !matches!(exceeded.limit, Limit::Quota | Limit::Leases);
+                    if counts_history && self.compaction.is_by_revision {
+                        text +=
+                            "; the cluster compacts by revision, so the next compaction needs further writes";
+                    } else if counts_history && !self.compaction.is_automatic {
                         text += "; automatic compaction is off, so compact as root or set --auto-compaction-retention";
                     }
                     return Err(status::with_reason(
@@ -146,6 +166,7 @@ impl TenantQuotas {
             let members = self.state.members().voters().count().max(1) as u64;
             for (tenant, charge) in &charges.0 {
                 let usage = self.state.tenant_usage(tenant);
+                free = self.compaction.complete(free, &self.state, &usage);
                 let own = in_flight.by_tenant.get(&tenant.id).copied().unwrap_or_default();
                 let mut others = in_flight.total;
                 others.merge(&own, u64::saturating_sub);

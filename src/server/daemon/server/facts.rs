@@ -14,7 +14,7 @@ use kvorum_state::watch::Hub;
 use kvorum_telemetry::health::Facts;
 use kvorum_telemetry::metrics::Metrics;
 
-use crate::rpc::{Forwarder, readiness_failure};
+use crate::rpc::{Compaction, Forwarder, readiness_failure};
 
 /// How often a member that runs looks at itself for a probe that waits.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -27,6 +27,7 @@ pub(super) struct Running {
     /// A linearizable read that takes longer counts as failed.
     pub(super) request_timeout: Duration,
     pub(super) quota_bytes: i64,
+    pub(super) compaction: Compaction,
     pub(super) forwarder: Arc<Forwarder>,
 }
 
@@ -88,7 +89,7 @@ impl Facts for Running {
         metrics.own.feature_level.set(self.state.feature_level().0.into());
         metrics.auth.revision.set(self.state.auth().revision().cast_signed());
         self.refresh_peers(metrics, status.me);
-        crate::rpc::refresh_tenant_metrics(&self.state, self.raft.free_space(), metrics);
+        crate::rpc::refresh_tenant_metrics(&self.state, self.raft.free_space(), self.compaction, metrics);
         let store = self.state.store();
         let mvcc = &metrics.mvcc;
         mvcc.db_total_size_bytes.set(store.size_in_bytes() as i64);

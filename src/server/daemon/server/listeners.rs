@@ -198,6 +198,7 @@ impl Ports {
             hub: member.hub.clone(),
             request_timeout: config.request_timeout(),
             quota_bytes: quota_bytes(config),
+            compaction: compaction(config),
             forwarder,
         }));
         let guard = Guard { origins: config.cors.clone(), hosts: config.host_whitelist.clone() };
@@ -291,6 +292,14 @@ fn client_pool(config: &Config, budget: Budget) -> Pool {
     Pool { is_paced: true, ..Pool::new(limit) }
 }
 
+fn compaction(config: &Config) -> rpc::Compaction {
+    rpc::Compaction {
+        is_automatic: config.auto_compaction.or(config.min_retention).is_some(),
+        is_by_revision: matches!(config.auto_compaction, Some(super::config::AutoCompaction::Revision(_))),
+        can_be_early: config.min_retention.is_some(),
+    }
+}
+
 fn http_options(config: &Config) -> Http {
     Http {
         streams_max: config.max_concurrent_streams,
@@ -357,7 +366,7 @@ fn migration_settings(config: &Config) -> rpc::MigrationSettings {
         source: config.migration_source.as_ref().map(|source| source.connector(names())),
         requires_tls: urls.all(|url| url.scheme().is_tls()),
         verifies_clients: config.tls.client.verifies_clients(),
-        auto_compacts: config.auto_compaction.or(config.min_retention).is_some(),
+        compaction: compaction(config),
     }
 }
 

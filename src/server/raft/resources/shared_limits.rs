@@ -58,6 +58,8 @@ impl OwnLimits {
         Free {
             quota_bytes: lowest.quota.map(|quota| quota.saturating_sub(in_use)),
             memory_bytes: lowest.memory.map(|memory| memory.saturating_sub(index_bytes())),
+            memory_limit_bytes: lowest.memory,
+            history: None,
             disk: disk.map(|ceiling| FreeDisk {
                 bytes: ceiling.saturating_sub(in_use),
                 stored_bytes: in_use.saturating_sub(self.saved_bytes),

@@ -115,6 +115,14 @@ impl LeaseTable {
         }
     }
 
+    /// Returns the leases of a tenant in order of ID, from `first` on.
+    pub fn of_tenant(&self, tenant: u64, first: LeaseId) -> impl Iterator<Item = (LeaseId, &Lease)> {
+        self.leases
+            .range(first..)
+            .filter(move |(_, lease)| lease.tenant == Some(tenant))
+            .map(|(id, lease)| (*id, lease))
+    }
+
     pub(crate) fn count_of_tenant(&self, tenant: u64) -> u64 {
         self.tenant_counts.get(&tenant).copied().unwrap_or(0)
     }

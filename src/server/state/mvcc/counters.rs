@@ -25,6 +25,8 @@ pub(crate) struct Counts {
     /// Live bytes and history.
     pub(crate) bytes: u64,
     pub(crate) memory_bytes: u64,
+    /// Estimated as in `Store::history_bytes`.
+    pub(crate) history_memory_bytes: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -54,6 +56,7 @@ impl Counts {
         add(&mut self.bytes, stored, bytes);
         add(&mut self.memory_bytes, stored, record.len + INDEXED_BYTES);
         add(&mut self.memory_bytes, live, attached);
+        add(&mut self.history_memory_bytes, stored - live, TOMBSTONE_BYTES as usize + fields.key.len());
     }
 }
 

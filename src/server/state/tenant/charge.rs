@@ -12,7 +12,7 @@ use crate::mvcc::{Op, PutOp, Store, TxnOp};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Precision {
-    /// Treats each key as new, which saves a lookup.
+    /// Assumes the worst of each key, which saves a lookup.
     UpperBound,
     Exact,
 }
@@ -31,10 +31,14 @@ impl Charges {
         let Some(tenant) = tenants.of_key(&op.key).filter(|tenant| tenant.quota_bytes.is_some()) else {
             return Charges::default();
         };
-        let needs_previous = op.ignore_value || precision == Precision::Exact;
-        let previous_len = needs_previous.then(|| store.current_value_len(&op.key)).flatten();
-        let value_len = previous_len.filter(|_| op.ignore_value).unwrap_or(op.value.len());
-        Charges(vec![(Arc::clone(tenant), Charge::of_put(op.key.len(), value_len, previous_len))])
+        let charge = if op.ignore_value || precision == Precision::Exact {
+            let previous_len = store.current_value_len(&op.key);
+            let value_len = previous_len.filter(|_| op.ignore_value).unwrap_or(op.value.len());
+            Charge::of_put(op.key.len(), value_len, previous_len)
+        } else {
+            Charge::of_any_put(op.key.len(), op.value.len())
+        };
+        Charges(vec![(Arc::clone(tenant), charge)])
     }
 
     pub fn of_txn(tenants: &Tenants, store: &Store, txn: &TxnOp, precision: Precision) -> Self {

@@ -40,6 +40,22 @@ impl fmt::Display for Exceeded {
                 ", its share of the index memory",
                 "revoke leases, delete keys and wait for the next compaction, or raise the members' memory limit",
             ),
+            Limit::ClusterHistory(resource) => {
+                return write!(
+                    f,
+                    "tenant {:?} has {used} of history in the {resource}, and more would discard the history of the others; \
+                     wait for the next compaction, or raise that limit of the cluster",
+                    self.tenant
+                );
+            }
+            Limit::Leases => {
+                return write!(
+                    f,
+                    "tenant {:?} has {} of {} leases; revoke some, which root can do with kvorumctl tenant leases, or raise \
+                     its quota and the members' memory limit",
+                    self.tenant, self.used, self.allowed
+                );
+            }
         };
         write!(
             f,
@@ -74,7 +90,8 @@ impl Tenant {
         in_flight: &Charge,
         charge: &Charge,
     ) -> Result<(), Exceeded> {
-        let Some(mut found) = self.limits(usage, free).find(|limit| !limit.admits(in_flight, charge)) else {
+        let Some(mut found) = self.limits(usage, free).find(|limit| !limit.admits(usage, in_flight, charge))
+        else {
             return Ok(());
         };
         let needed = found.limit.share_of(charge);

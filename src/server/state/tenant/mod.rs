@@ -13,7 +13,7 @@ pub(crate) mod tests;
 use std::sync::Arc;
 
 pub use charge::{Charges, Precision};
-pub use kvorum_core::space::allowance::{Free, FreeDisk, Limit, Usage};
+pub use kvorum_core::space::allowance::{Free, FreeDisk, Limit, SharedHistory, Usage};
 pub use kvorum_core::space::price::Charge;
 use kvorum_core::space::price::LEASE_BYTES;
 pub use limits::Exceeded;
@@ -31,6 +31,18 @@ impl State {
         roles.iter().find_map(|role| tenants.get(role)).cloned()
     }
 
+    /// Returns the history that a tenant with this usage shares with others, or `None` if it is alone.
+    pub fn shared_history(&self, usage: &Usage) -> Option<SharedHistory> {
+        let store = self.store();
+        // kube-apiserver keeps one key outside its prefix.
+        let is_alone = self.tenants().iter().nth(1).is_none() && store.key_count() <= usage.keys + 1;
+        (!is_alone).then(|| SharedHistory {
+            store_bytes: store.size_in_use_in_bytes(),
+            history_bytes: store.history_size_in_bytes(),
+            history_memory_bytes: store.history_bytes(),
+        })
+    }
+
     /// Returns what a tenant holds on this member.
     pub fn tenant_usage(&self, tenant: &Tenant) -> Usage {
         let (counts, is_complete) = self.store().counts(&tenant.prefix);
@@ -41,6 +53,7 @@ impl State {
             history_bytes: counts.bytes - counts.live_bytes,
             leases,
             memory_bytes: counts.memory_bytes + leases * LEASE_BYTES as u64,
+            history_memory_bytes: counts.history_memory_bytes,
             is_complete,
         }
     }

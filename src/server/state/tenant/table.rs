@@ -29,7 +29,7 @@ pub struct Tenant {
     pub prefix: Vec<u8>,
     pub quota_bytes: Option<u64>,
     history_quota_bytes: Option<u64>,
-    /// The operator has set the tenant, and sets it again after a restore.
+    /// The operator has set the tenant, and sets it again after the restore of a snapshot.
     pub managed: bool,
 }
 

@@ -4,6 +4,8 @@
 pub const COMPACT_TO: u64 = 50;
 /// The operator grows the volumes. It also refuses a lower limit that the data would fill this far.
 pub const GROW: u64 = 70;
+/// A tenant that holds most of the history is refused, so that the others keep theirs.
+pub const STOP_HISTORY: u64 = 72;
 /// Early compaction starts, and spares all that a reader needs or may need.
 pub const COMPACT: u64 = 75;
 /// A warning ends below this use.
@@ -21,6 +23,10 @@ pub const COMPACT_PAST_READERS: u64 = 92;
 
 /// A tenant's small overwrites pass up to this much of each of its limits.
 pub const TENANT_GRACE: u64 = 110;
+/// A tenant's history may always take this much. If less triggers early compaction, the live keys are the cause.
+pub const TENANT_HISTORY_MIN: u64 = 10;
+/// A tenant's leases may take this much of the index memory.
+pub const TENANT_LEASES: u64 = 10;
 /// If live keys fill the limit, less history than this is not worth losing.
 pub const COMPACTED_HISTORY_MIN: u64 = 2;
 /// An undo may take this much of the free space, and leaves the rest to other clients.
@@ -29,6 +35,8 @@ pub const UNDO_SHARE: u64 = 90;
 // The remedies that cost nothing come first, and a warning means that they have not helped.
 const _: () = assert!(COMPACT_TO < GROW && GROW < COMPACT && COMPACT < WARN && END_WARNING < WARN);
 const _: () = assert!(WARN < COMPACT_PAST_UNKNOWN && COMPACT_PAST_UNKNOWN < COMPACT_PAST_READERS);
+// A runaway is refused only after the volumes could grow, and before its neighbours lose their history.
+const _: () = assert!(GROW < STOP_HISTORY && STOP_HISTORY < COMPACT);
 // A tenant that is alone is freed by early compaction before it is refused, and never fills the cluster.
 const _: () = assert!(COMPACT < TENANT_SHARE && TENANT_SHARE * TENANT_GRACE < FULL * 100);
 

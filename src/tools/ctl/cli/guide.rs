@@ -113,8 +113,10 @@ tenant set orders --prefix /orders/ --quota 2Gi --history-quota 4Gi
 tenant get orders
 # Compare all tenants
 tenant list
-# Print the limits as commands, to set them again after a restore
+# Print the limits as commands, to set them again after the restore of a snapshot
 tenant list --commands
+# End the leases that a tenant has leaked
+tenant leases orders --revoke
 # Lift a tenant's limits
 tenant remove orders
 

@@ -18,6 +18,10 @@ pub(super) fn command() -> Command {
         online("list", "Shows the usage and limits of all tenants", tenant::list)
             .flags([switch("commands", "Print a bash script that sets the same limits again")])
             .details("-w json prints JSON."),
+        online("leases <ROLE>", "Lists the leases that a tenant's users have granted, or revokes them", tenant::leases::run)
+            .flags([switch("revoke", "Revoke them and delete their keys, but skip those with a key outside the tenant's prefix")])
+            .details("It needs the root role. -w json prints JSON.")
+            .exact(),
         online("remove <ROLE>", "Removes a tenant's limits, and keeps its keys and its role", tenant::remove)
             .exact(),
     ];

@@ -1,5 +1,6 @@
-//! `tenant set`, `get`, `list` and `remove`.
+//! `tenant set`, `get`, `list`, `leases` and `remove`.
 
+pub(crate) mod leases;
 pub(crate) mod output;
 pub(crate) mod warnings;
 
@@ -23,6 +24,8 @@ use crate::print::Format;
 use crate::{Session, print, text};
 
 const COUNT_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const BY_REVISION: &str = "the cluster compacts by revision, so a tenant that has filled its history stays refused \
+    until others have written enough; use --auto-compaction-mode=periodic";
 
 pub(super) async fn set(mut session: Session) -> Result<(), Failure> {
     let [name] = session.text_args("tenant set takes one argument, the name of a role")?;
@@ -42,13 +45,16 @@ pub(super) async fn set(mut session: Session) -> Result<(), Failure> {
     let quota_bytes = quota_bytes.unwrap_or(kept.quota_bytes);
     let history_quota_bytes = history_quota_bytes.unwrap_or(quota_bytes.and(kept.history_quota_bytes));
     let tenant = Tenant { name, prefix, quota_bytes, history_quota_bytes, managed: false };
-    client.call(&TenantSetRequest { tenant: Some(tenant.clone()) }).await.map_err(failure)?;
+    let response = client.call(&TenantSetRequest { tenant: Some(tenant.clone()) }).await.map_err(failure)?;
 
     // The limits are set, so nothing after this fails the command.
     let counted = wait_for_count(&client, &tenant.name, session.flags.duration("command-timeout")).await;
     let status =
         counted.unwrap_or_else(|| TenantStatus { tenant: Some(tenant.clone()), ..Default::default() });
     warn(&warnings::of_change(previous.as_ref(), &tenant, status.usage));
+    if response.compacts_by_revision && tenant.quota_bytes.is_some() {
+        warn(&[BY_REVISION.to_owned()]);
+    }
     warn(check_role(&client, &tenant).await.as_slice());
     print_one(&status, is_json)
 }
@@ -76,9 +82,14 @@ pub(super) async fn list(mut session: Session) -> Result<(), Failure> {
 pub(super) async fn remove(mut session: Session) -> Result<(), Failure> {
     let [name] = session.text_args("tenant remove takes one argument, the name of a role")?;
     let (client, is_json) = connect(&mut session).await?;
-    let previous = read(&client, &name).await.map_err(failure)?.tenant;
+    let TenantStatus { tenant: previous, usage, .. } = read(&client, &name).await.map_err(failure)?;
     client.call(&TenantRemoveRequest { name: name.clone() }).await.map_err(failure)?;
     warn(previous.as_ref().and_then(warnings::if_managed).as_slice());
+    if let Some(leases) = usage.map(|usage| usage.leases).filter(|leases| *leases > 0) {
+        warn(&[format!(
+            "the tenant's leases ({leases}) remain until they expire, and now belong to no tenant"
+        )]);
+    }
     match is_json {
         true => print(format!("{}\n", json!({ "removed": name }))),
         false => print(format!("Removed the limits of tenant {name:?}. Its keys and its role remain.\n")),

@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::screen;
 use crate::undo::output::shell_word;
 
-/// The JSON form. Its texts are escaped to printable ASCII. The usage is `None` while the member counts the keys.
+/// The JSON form. The usage is `None` while the member counts the keys.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Row {
@@ -19,7 +19,7 @@ pub(crate) struct Row {
     pub keys: Option<u64>,
     pub live_bytes: Option<u64>,
     pub history_bytes: Option<u64>,
-    leases: Option<u64>,
+    pub leases: Option<u64>,
     memory_bytes: Option<u64>,
     pub used_percent: Option<u64>,
     tightest_limit: Option<String>,
@@ -29,10 +29,9 @@ pub(crate) struct Row {
 impl Row {
     pub(crate) fn new(status: &TenantStatus) -> Row {
         let (tenant, usage) = (status.tenant.clone().unwrap_or_default(), status.usage);
-        let escape = |text: &[u8]| text.escape_ascii().to_string();
         Row {
-            name: escape(tenant.name.as_bytes()),
-            prefix: escape(&tenant.prefix),
+            name: key_text(tenant.name.as_bytes()),
+            prefix: key_text(&tenant.prefix),
             managed: tenant.managed,
             quota_bytes: tenant.quota_bytes,
             history_quota_bytes: tenant.history_quota_bytes.or(tenant.quota_bytes),
@@ -42,9 +41,17 @@ impl Row {
             leases: usage.map(|usage| usage.leases),
             memory_bytes: usage.map(|usage| usage.memory_bytes),
             used_percent: status.used_percent,
-            tightest_limit: status.used_percent.map(|_| escape(status.tightest_limit.as_bytes())),
+            tightest_limit: status.used_percent.map(|_| key_text(status.tightest_limit.as_bytes())),
             refused: status.refused,
         }
+    }
+}
+
+/// Returns printable UTF-8 as it is, so that the next command accepts it, and escapes anything else.
+pub(super) fn key_text(bytes: &[u8]) -> String {
+    match str::from_utf8(bytes) {
+        Ok(text) if !text.contains(char::is_control) => text.to_owned(),
+        _ => bytes.escape_ascii().to_string(),
     }
 }
 

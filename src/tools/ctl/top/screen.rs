@@ -47,7 +47,7 @@ pub(super) fn render(report: &Report, rows: [usize; 4], width: usize) -> Vec<Str
     if let Some(tenants) = report.tenants.as_ref().filter(|tenants| !tenants.is_empty()) {
         lines.extend([
             String::new(),
-            "    KEYS     LIVE  HISTORY    QUOTA     USED  REFUSED  TENANT".to_owned(),
+            "    KEYS     LIVE  HISTORY    QUOTA   LEASES     USED  REFUSED  TENANT".to_owned(),
         ]);
         lines.extend(tenants.iter().take(rows[3]).map(|row| tenant(row, width)));
     }
@@ -108,6 +108,7 @@ fn tenant(row: &TenantRow, width: usize) -> String {
         row.live_bytes.map(size_cell),
         row.history_bytes.map(size_cell),
         row.quota_bytes.map(size_cell),
+        row.leases.map(|leases| leases.to_string()),
         row.used_percent.map(|percent| format!("{percent}%")),
         Some(row.refused.to_string()),
     ];

@@ -141,6 +141,7 @@ rule!([
 rule!([
     pb::DowngradeRequest, kvorumpb::ExportAuthRequest,
     pb::AuthEnableRequest, pb::AuthDisableRequest, kvorumpb::TenantSetRequest, kvorumpb::TenantRemoveRequest,
+    kvorumpb::TenantLeasesRequest,
     pb::AuthUserAddRequest, pb::AuthUserListRequest, pb::AuthUserDeleteRequest,
     pb::AuthUserChangePasswordRequest, pb::AuthUserGrantRoleRequest, pb::AuthUserRevokeRoleRequest,
     pb::AuthRoleAddRequest, pb::AuthRoleListRequest, pb::AuthRoleDeleteRequest,
@@ -291,7 +292,7 @@ impl Guarded for kvorumpb::TenantGetRequest {
     }
 }
 
-/// A backup lists the tenants to warn that it does not hold their limits.
+/// A backup stores the tenants' limits.
 impl Guarded for kvorumpb::TenantListRequest {
     fn check(&self, policy: &Policy<'_>) -> Result<(), AuthError> {
         if self.permitted_only { policy.require_credentials() } else { policy.require_root() }

@@ -56,7 +56,7 @@ availability! {
     Always: [
         health::HealthCheckRequest, health::HealthListRequest,
         kvorumpb::TenantSetRequest, kvorumpb::TenantRemoveRequest, kvorumpb::TenantGetRequest,
-        kvorumpb::TenantListRequest,
+        kvorumpb::TenantListRequest, kvorumpb::TenantLeasesRequest,
         pb::MemberAddRequest, pb::MemberRemoveRequest, pb::MemberUpdateRequest, pb::MemberPromoteRequest,
         pb::MemberListRequest, pb::StatusRequest, pb::AlarmRequest, pb::DefragmentRequest, pb::HashRequest,
         pb::HashKvRequest, pb::MoveLeaderRequest, pb::DowngradeRequest, kvorumpb::DrainClientsRequest,
