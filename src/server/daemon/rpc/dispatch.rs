@@ -125,6 +125,9 @@ impl Dispatcher {
         let admitted = self.admission.admit(incoming::<Q, _>(kind, true, &request)).await;
         let Admitted { caller, session, requires_leader } =
             admitted.inspect_err(|status| self.trace_refusal(&trace, &request, status))?;
+        if trace.uses_data() {
+            caller.mark_active();
+        }
         let (call, interrupt) =
             (into_call(caller, request), self.admission.gate.interrupt(kind, requires_leader));
         let subscription = self.admission.access.subscribe::<Q>(&call.caller);

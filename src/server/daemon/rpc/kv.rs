@@ -24,6 +24,7 @@ use super::memory::pressure;
 use super::quota::{self, Quota};
 use super::range_stream::Cursor;
 use super::reads::{Frames, LazyMessage, Plan, Reads, Reservation, SMALL_BYTES};
+use super::shares::Line;
 use super::tenant_quota::Write;
 use super::{answer, parse, status};
 
@@ -70,7 +71,7 @@ impl Kv {
             self.record_range(true, started);
             return Ok(answer::range(self.headers.at(result.revision), result).into());
         }
-        let sending = self.send_range(op, true, planned, started, |kv, planned| {
+        let sending = self.send_range(call.caller.line(), op, true, planned, started, |kv, planned| {
             let keys = planned.entries.len();
             Ok((vec![LazyMessage::range(kv.headers.at(planned.revision), planned, false)?], keys))
         });
@@ -87,11 +88,12 @@ impl Kv {
         if !op.serializable {
             self.consensus.read_index().await?;
         }
+        let line = call.caller.line();
         let mut chunks = stream::try_unfold(Some(Cursor::new(op)), move |cursor| {
             let this = self.clone();
             async move {
                 let Some(cursor) = cursor else { return Ok(None) };
-                let (frames, next) = this.send_chunk(cursor).await?;
+                let (frames, next) = this.send_chunk(line, cursor).await?;
                 Ok(Some((Outgoing::Encoded(frames), next)))
             }
         })
@@ -108,7 +110,8 @@ impl Kv {
         let (cost, op) = (quota::cost_of_put(&call.message), parse::put(call.message));
         let _reserved = self.quota.admit(op.as_ref().ok().map(Write::Put), cost).await?;
         let op = op.map_err(status::of_invalid)?;
-        let reservation = if op.prev_kv { Some(self.admit(Op::Put(op.clone())).await?) } else { None };
+        let reservation =
+            if op.prev_kv { Some(self.admit(call.caller.line(), Op::Put(op.clone())).await?) } else { None };
         match self.consensus.propose(&call.caller, Command::Put(op)).await? {
             Outcome::Put(result) => {
                 offload_if_large(answer::put(self.headers.at(result.revision), result), reservation)
@@ -124,7 +127,11 @@ impl Kv {
         call: Call<pb::DeleteRangeRequest>,
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
         let op = parse::delete_range(call.message).map_err(status::of_invalid)?;
-        let reservation = if op.prev_kv { Some(self.admit(Op::Delete(op.clone())).await?) } else { None };
+        let reservation = if op.prev_kv {
+            Some(self.admit(call.caller.line(), Op::Delete(op.clone())).await?)
+        } else {
+            None
+        };
         match self.consensus.propose(&call.caller, Command::DeleteRange(op)).await? {
             Outcome::DeleteRange(result) => {
                 let keys = result.prev_kvs.len();
@@ -147,9 +154,9 @@ impl Kv {
         let _reserved = self.quota.admit(op.as_ref().ok().map(Write::Txn), cost).await?;
         let op = op.map_err(status::of_invalid)?;
         let (result, reservation) = if is_read_only {
-            self.read_txn(op).await?
+            self.read_txn(call.caller.line(), op).await?
         } else {
-            let reservation = self.admit_write(&op).await?;
+            let reservation = self.admit_write(call.caller.line(), &op).await?;
             match self.consensus.propose(&call.caller, Command::Txn(op)).await? {
                 Outcome::Txn(result) => (result, reservation),
                 Outcome::ResponseUnreadable { revision } => {
@@ -166,7 +173,7 @@ impl Kv {
         Ok(with_key_count(offload_if_large(message, Some(reservation))?, keys))
     }
 
-    async fn read_txn(&self, op: TxnOp) -> Result<(TxnResult, Reservation), Status> {
+    async fn read_txn(&self, line: Line, op: TxnOp) -> Result<(TxnResult, Reservation), Status> {
         if !parse::txn_is_serializable(&op) {
             self.consensus.read_index().await?;
         }
@@ -178,8 +185,11 @@ impl Kv {
         {
             return Ok((result.map_err(status::of_store)?, Reservation::default()));
         }
-        let (reservation, store) = (self.reads.admit(&op).await?, self.store.clone());
-        self.reads.load(move || Ok((store.read_txn(&op).map_err(status::of_store)?, reservation))).await
+        let (reservation, store) = (self.reads.admit(line, &op).await?, self.store.clone());
+        self.reads
+            .in_line(line)
+            .load(move || Ok((store.read_txn(&op).map_err(status::of_store)?, reservation)))
+            .await
     }
 
     pub(super) async fn compact(
@@ -197,25 +207,29 @@ impl Kv {
         Ok(pb::CompactionResponse { header: self.headers.now() })
     }
 
-    async fn admit(&self, op: Op) -> Result<Reservation, Status> {
-        self.admit_write(&TxnOp { success: vec![op], ..TxnOp::default() }).await
+    async fn admit(&self, line: Line, op: Op) -> Result<Reservation, Status> {
+        self.admit_write(line, &TxnOp { success: vec![op], ..TxnOp::default() }).await
     }
 
-    async fn admit_write(&self, op: &TxnOp) -> Result<Reservation, Status> {
+    async fn admit_write(&self, line: Line, op: &TxnOp) -> Result<Reservation, Status> {
         // A member that lags would estimate from old data.
         if self.reads.is_limited() && returns_unlimited_range(op) {
             self.consensus.read_index().await?;
         }
-        self.reads.admit(op).await
+        self.reads.admit(line, op).await
     }
 
     /// Returns the frames of a RangeStream's next message, and the cursor for the one after it.
-    async fn send_chunk(self: Arc<Self>, cursor: Cursor) -> Result<(Frames, Option<Cursor>), Status> {
+    async fn send_chunk(
+        self: Arc<Self>,
+        line: Line,
+        cursor: Cursor,
+    ) -> Result<(Frames, Option<Cursor>), Status> {
         // The dispatcher can interrupt a stream only while it is pending.
         tokio::task::yield_now().await;
         let (op, counts_all, started) = (cursor.op.clone(), cursor.counts_all(), Instant::now());
         let planned = self.try_plan(&op, counts_all, started)?;
-        let sending = self.send_range(op, counts_all, planned, started, move |kv, mut planned| {
+        let sending = self.send_range(line, op, counts_all, planned, started, move |kv, mut planned| {
             let next = cursor.advance(&mut planned, kv.request_bytes_max);
             let header = if next.is_none() { kv.headers.at(planned.revision) } else { None };
             Ok((vec![LazyMessage::range(header, planned, true)?], next))
@@ -236,6 +250,7 @@ impl Kv {
     /// Sends the message that `build` makes of a range. Plans it on the blocking pool unless it is `planned`.
     async fn send_range<T: Send + 'static>(
         self: Arc<Self>,
+        line: Line,
         op: RangeOp,
         counts_all: bool,
         planned: Option<PlannedRange>,
@@ -244,10 +259,12 @@ impl Kv {
     ) -> Result<(Frames, T), Status> {
         let sending = if let Some(planned) = planned {
             let (messages, found) = build(&self, planned)?;
-            (self.reads.send(messages), found)
+            (self.reads.in_line(line).send(messages), found)
         } else {
             let reservation = match op.sort {
-                Some(sort) if sort.target == SortTarget::Value => self.admit(Op::Range(op.clone())).await?,
+                Some(sort) if sort.target == SortTarget::Value => {
+                    self.admit(line, Op::Range(op.clone())).await?
+                }
                 _ => Reservation::default(),
             };
             let (this, plan) =
@@ -255,7 +272,7 @@ impl Kv {
             let search = move || {
                 build(&this, plan(&this.store, &op).map_err(|error| this.fail_range(error, started))?)
             };
-            self.reads.clone().search_and_send(reservation, search).await?
+            self.reads.in_line(line).search_and_send(reservation, search).await?
         };
         self.record_range(true, started);
         Ok(sending)

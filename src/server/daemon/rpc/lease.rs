@@ -149,13 +149,13 @@ impl Lease {
             };
             Ok(pb::LeaseTimeToLiveResponse { header: this.headers.now(), id: id.0, ttl, granted_ttl, keys })
         };
-        self.reads.list(bytes, build).await
+        self.reads.in_line(call.caller.line()).list(bytes, build).await
     }
 
     /// Lists the leases that this member has applied. As in etcd, this needs no leader.
     pub(super) async fn lease_leases(
         self: Arc<Self>,
-        _: Call<pb::LeaseLeasesRequest>,
+        call: Call<pb::LeaseLeasesRequest>,
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
         let bytes = self.headers.state.leases().len() * LISTED_BYTES;
         let headers = self.headers.clone();
@@ -163,7 +163,7 @@ impl Lease {
             let leases = headers.state.leases().iter().map(|(id, _)| pb::LeaseStatus { id: id.0 }).collect();
             Ok(pb::LeaseLeasesResponse { header: headers.now(), leases })
         };
-        self.reads.list(bytes, build).await
+        self.reads.in_line(call.caller.line()).list(bytes, build).await
     }
 
     fn unused_id(&self) -> LeaseId {

@@ -33,7 +33,7 @@ use super::reads::{
     FRAME_BYTES, Frames, LazyMessage, Pause, Plan, Reads, Reservation, SMALL_BYTES, event_len, in_task,
 };
 use super::scheduler::{Lane, poll_slice};
-use super::shares::{Account, Budget, Share};
+use super::shares::{Account, Budget, Line, Share};
 use super::{answer, parse, status};
 
 /// The shortest interval between two progress messages of a watcher.
@@ -62,7 +62,7 @@ pub(super) struct Watch {
 
 impl Watch {
     pub(super) fn watch(self: Arc<Self>, call: Call<RequestStream<pb::WatchRequest>>) -> Responses {
-        let mut responses = self.open(gate::requires_leader(&call.headers));
+        let mut responses = self.open(call.caller.line(), gate::requires_leader(&call.headers));
         let Share { account, flow } = call.caller.share;
         let reader = read(call.message, responses.requests.clone(), self.watchers.clone(), account);
         responses.reader = Some(tokio::spawn(self.lane.join(flow).run(reader)).abort_handle());
@@ -71,16 +71,17 @@ impl Watch {
 
     /// Opens a stream with a single watcher, which the budget for calls has admitted.
     pub(super) fn watch_one(self: &Arc<Self>, call: Call<pb::WatchCreateRequest>) -> Responses {
-        let responses = self.open(gate::requires_leader(&call.headers));
+        let responses = self.open(call.caller.line(), gate::requires_leader(&call.headers));
         responses.requests.create(parse::watch_create(call.message));
         responses
     }
 
-    fn open(self: &Arc<Self>, requires_leader: bool) -> Responses {
+    fn open(self: &Arc<Self>, line: Line, requires_leader: bool) -> Responses {
         let stream = self.hub.stream();
         let ticks = Ticks::new(self.clock.clone(), self.progress_interval);
         Responses {
             watch: self.clone(),
+            line,
             reader: None,
             requests: stream.requests(),
             stream,
@@ -147,7 +148,7 @@ impl Watch {
     }
 
     /// Returns the response to a short search, if it has events.
-    fn respond_planned(&self, planned: PlannedEvents, pause: &Pause) -> Option<Item> {
+    fn respond_planned(&self, line: Line, planned: PlannedEvents, pause: &Pause) -> Option<Item> {
         planned.events.first()?;
         if planned.events.iter().map(event_len).try_fold(FRAME_BYTES, usize::checked_sub).is_some()
             && let Ok(events) =
@@ -157,8 +158,9 @@ impl Watch {
             return Some(self.respond(Message::Events { id, revision, events, fragment }));
         }
         Some(
-            self.plan(planned, pause)
-                .map(|(messages, events)| self.respond_encoded(self.reads.send(messages), events)),
+            self.plan(planned, pause).map(|(messages, events)| {
+                self.respond_encoded(self.reads.in_line(line).send(messages), events)
+            }),
         )
     }
 
@@ -177,8 +179,8 @@ impl Watch {
         Ok((LazyMessage::events(self.response(id, revision), events, bytes_max, pause)?, count))
     }
 
-    fn start_long_search(self: Arc<Self>, catch_up: CatchUp, pause: Pause) -> LongSearch {
-        let search = self.reads.clone().search_and_send(Reservation::default(), move || {
+    fn start_long_search(self: Arc<Self>, line: Line, catch_up: CatchUp, pause: Pause) -> LongSearch {
+        let search = self.reads.in_line(line).search_and_send(Reservation::default(), move || {
             let CaughtUp { planned, resume } = catch_up.plan(self.headers.state.store());
             self.plan(planned, &pause).map(|(messages, events)| (messages, (events, resume)))
         });
@@ -262,6 +264,7 @@ impl Ticks {
 /// The responses of one stream. Dropping it cancels the watchers.
 pub(super) struct Responses {
     watch: Arc<Watch>,
+    line: Line,
     reader: Option<AbortHandle>,
     requests: Requests,
     stream: watch::Stream,
@@ -322,12 +325,12 @@ impl Responses {
         let store = self.watch.headers.state.store();
         let done = catch_up.is_short(store).then(|| catch_up.plan(store));
         let Some(done) = done.filter(|done| size_of_val(&done.planned.events[..]) <= SMALL_BYTES) else {
-            self.search = Some(self.watch.clone().start_long_search(catch_up, self.pause.clone()));
+            self.search = Some(self.watch.clone().start_long_search(self.line, catch_up, self.pause.clone()));
             return None;
         };
         match self.stream.resume(done.resume) {
             Some(failure) => Some(self.watch.respond(failure)),
-            None => self.watch.respond_planned(done.planned, &self.pause),
+            None => self.watch.respond_planned(self.line, done.planned, &self.pause),
         }
     }
 }

@@ -45,6 +45,29 @@ pub struct Applier {
     files: Option<BlockList>,
 }
 
+impl State {
+    /// Returns whether applying a command takes so long that it must not hold up a thread that others share.
+    pub fn is_long(&self, command: &Command) -> bool {
+        match command {
+            Command::DeleteRange(op) => self.store().is_long_delete(op),
+            Command::Txn(op) => self.store().is_long_txn(op),
+            Command::Lease(LeaseCommand::Revoke(id) | LeaseCommand::Expire { id, .. }) => {
+                self.leases().get(*id).is_some_and(|lease| lease.keys().len() > SOON_DONE_KEYS)
+            }
+            Command::Auth(command) => {
+                !matches!(**command, AuthCommand::Login(_))
+                    && self.auth().entry_count() > MAX_INLINE_AUTH_STEPS
+            }
+            Command::Standby(_) => true,
+            Command::AsUser { identity, command } => {
+                self.is_long(command)
+                    || Policy::lease_check_cost(&self.auth(), &identity.user, command) > MAX_INLINE_AUTH_STEPS
+            }
+            _ => false,
+        }
+    }
+}
+
 impl Default for Applier {
     fn default() -> Self {
         Self::new()
@@ -62,26 +85,9 @@ impl Applier {
         self.state.clone()
     }
 
-    /// Whether applying this takes so long that it must not hold up a thread that others share.
+    /// See [`State::is_long`].
     pub fn is_long(&self, command: &Command) -> bool {
-        match command {
-            Command::DeleteRange(op) => self.state.store().is_long_delete(op),
-            Command::Txn(op) => self.state.store().is_long_txn(op),
-            Command::Lease(LeaseCommand::Revoke(id) | LeaseCommand::Expire { id, .. }) => {
-                self.state.leases().get(*id).is_some_and(|lease| lease.keys().len() > SOON_DONE_KEYS)
-            }
-            Command::Auth(command) => {
-                !matches!(**command, AuthCommand::Login(_))
-                    && self.state.auth().entry_count() > MAX_INLINE_AUTH_STEPS
-            }
-            Command::Standby(_) => true,
-            Command::AsUser { identity, command } => {
-                self.is_long(command)
-                    || Policy::lease_check_cost(&self.state.auth(), &identity.user, command)
-                        > MAX_INLINE_AUTH_STEPS
-            }
-            _ => false,
-        }
+        self.state.is_long(command)
     }
 
     /// Returns whether applying a command that is not long may read a value from disk.

@@ -1,22 +1,58 @@
-//! Detects that several users use the cluster at once. This is local state, so applying must not read it.
+//! Detects that several users keep using the log at once. This is local state, so applying must not read it.
 //!
-//! Several users are active within a period exactly if two consecutive requests in it have different users. It is
-//! therefore enough to remember the last user.
+//! Calls that follow each other closely form a *run*. After each call, its user is active for twice as long as its run
+//! has lasted, up to the gap that would end the run. A steady user is therefore always active, while a single call
+//! counts only for a moment.
 
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Relaxed;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
-/// How long a user counts as active after a request. A kube-apiserver writes at least every ten seconds.
-const ACTIVE_SECONDS: u64 = 30;
+use parking_lot::Mutex;
+
+const ACTIVE_MIN: Duration = Duration::from_millis(50);
+/// Two calls a second are steady. A monitor that calls once a second is not.
+const GAP_MIN: Duration = Duration::from_millis(750);
 
 #[derive(Debug, Default)]
-pub struct ActiveUsers {
-    /// In seconds, like the deadlines.
-    now: AtomicU64,
-    last_user_hash: AtomicU64,
-    last_user_until: AtomicU64,
-    /// When the user before the last one stops being active.
-    other_user_until: AtomicU64,
+pub struct ActiveUsers(Mutex<Runs>);
+
+#[derive(Debug, Default)]
+struct Runs {
+    by_user: BTreeMap<u64, Run>,
+    /// The user that stays active longest, and until when.
+    longest: Option<(u64, Instant)>,
+    /// Until when a second user is active too.
+    several_until: Option<Instant>,
+    latency: Duration,
+}
+
+#[derive(Debug)]
+struct Run {
+    first: Instant,
+    last: Instant,
+}
+
+impl Runs {
+    /// A user that waits for each response cannot call more often than the log commits.
+    fn gap(&self) -> Duration {
+        GAP_MIN.max(2 * self.latency)
+    }
+
+    fn record(&mut self, user: u64, now: Instant) {
+        let gap = self.gap();
+        let run = self.by_user.entry(user).or_insert(Run { first: now, last: now });
+        if now - std::mem::replace(&mut run.last, now) > gap {
+            run.first = now;
+        }
+        let until = now + (2 * (now - run.first)).clamp(ACTIVE_MIN, gap);
+        let longest = self.longest.get_or_insert((user, until));
+        if longest.0 != user {
+            self.several_until = self.several_until.max(Some(until.min(longest.1)));
+        }
+        if until > longest.1 {
+            *longest = (user, until);
+        }
+    }
 }
 
 impl ActiveUsers {
@@ -24,25 +60,22 @@ impl ActiveUsers {
     pub fn record(&self, user: &str) {
         // FNV-1a
         let mix = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
-        let hash = user.bytes().fold(0xcbf2_9ce4_8422_2325, mix);
-        let (previous, until) = (self.last_user_until.load(Relaxed), self.now.load(Relaxed) + ACTIVE_SECONDS);
-        // A single user's requests only read, so threads do not contend for the cache line.
-        if self.last_user_hash.load(Relaxed) != hash {
-            self.last_user_hash.store(hash, Relaxed);
-            self.other_user_until.store(previous, Relaxed);
-        }
-        if previous != until {
-            self.last_user_until.store(until, Relaxed);
-        }
+        self.0.lock().record(user.bytes().fold(0xcbf2_9ce4_8422_2325, mix), Instant::now());
+    }
+
+    /// Records how long a write has waited in the log. A quick one lowers the estimate only a little.
+    pub fn record_latency(&self, latency: Duration) {
+        let mut runs = self.0.lock();
+        runs.latency = latency.max(runs.latency - runs.latency / 16);
     }
 
     pub fn are_several(&self) -> bool {
-        self.other_user_until.load(Relaxed) > self.now.load(Relaxed)
+        self.0.lock().several_until.is_some_and(|until| Instant::now() < until)
     }
 
-    /// Must be called once a second.
+    /// Forgets the users that have been silent for a minute.
     pub fn tick(&self) {
-        self.now.fetch_add(1, Relaxed);
+        self.0.lock().by_user.retain(|_, run| run.last.elapsed() < Duration::from_secs(60));
     }
 }
 
@@ -50,19 +83,24 @@ impl ActiveUsers {
 mod tests {
     use super::*;
 
+    /// Returns for what percentage of 100 seconds a flood counts as sharing the log with a user who calls periodically.
+    fn shared_percent(period_millis: u64, latency_millis: u64) -> usize {
+        let mut runs = Runs { latency: Duration::from_millis(latency_millis), ..Runs::default() };
+        let start = Instant::now();
+        let is_shared = |millis: &u64| {
+            let now = start + Duration::from_millis(*millis);
+            runs.record(1, now);
+            if millis.is_multiple_of(period_millis) {
+                runs.record(2, now);
+            }
+            runs.several_until > Some(now)
+        };
+        (0..100_000).step_by(10).filter(is_shared).count() / 100
+    }
+
     #[test]
-    fn a_second_user_counts_until_it_has_been_silent_for_the_period() {
-        let users = ActiveUsers::default();
-        users.record("quiet");
-        assert!(!users.are_several());
-        for _ in 0..ACTIVE_SECONDS {
-            users.record("noisy");
-            assert!(users.are_several());
-            users.tick();
-        }
-        assert!(!users.are_several());
-        (0..ACTIVE_SECONDS).for_each(|_| users.tick());
-        users.record("quiet");
-        assert!(!users.are_several());
+    fn a_steady_user_always_counts_and_an_occasional_one_hardly() {
+        assert_eq!([10, 500, 1000, 5000].map(|period| shared_percent(period, 50)), [100, 99, 5, 1]);
+        assert_eq!(shared_percent(2000, 2000), 98, "it calls as often as the flood lets it");
     }
 }

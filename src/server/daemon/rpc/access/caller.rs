@@ -12,7 +12,7 @@ use super::jwt::Claims;
 use super::removed_users::is_removed;
 use super::{Guarded, auth_status, unix_time};
 use crate::rpc::observe::Principal;
-use crate::rpc::shares::Share;
+use crate::rpc::shares::{Line, Share};
 use crate::rpc::status;
 
 #[derive(Clone)]
@@ -71,6 +71,11 @@ impl Caller {
         share: Share,
     ) -> Caller {
         Caller { state, credentials, proof, verifies_operator, user_list, share }
+    }
+
+    /// Returns the line in which the caller's reads wait.
+    pub(in crate::rpc) fn line(&self) -> Line {
+        self.share.account.line()
     }
 
     /// Records that the caller's user reads or writes keys, so that the writes of other users leave it a share.

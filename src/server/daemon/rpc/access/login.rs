@@ -25,7 +25,7 @@ impl Access {
             )));
         }
         let cost = self.inner.options.bcrypt_cost;
-        let hash = self.inner.new_passwords.run(move || bcrypt::hash_with_result(password, cost)).await?;
+        let hash = self.inner.new_passwords.run("", move || bcrypt::hash_with_result(password, cost)).await?;
         let hash = hash.map_err(|error| Status::internal(format!("cannot hash the password: {error}")))?;
         Ok(hash.format_for_version(bcrypt::Version::TwoA).into())
     }
@@ -49,15 +49,17 @@ impl Access {
             {
                 return Err(auth_status(AuthError::AuthFailed));
             }
-            let (user, revision) = (user.to_owned(), store.revision());
+            let name = user.to_owned();
+            let revision = store.revision();
             match self.inner.options.tokens.clone() {
                 TokenKind::Disabled => return Err(auth_status(AuthError::AuthFailed)),
                 TokenKind::Jwt(jwt) => {
-                    let token = self.inner.signatures.run(move || jwt.issue(&user, revision, unix_time()));
+                    let token =
+                        self.inner.signatures.run(user, move || jwt.issue(&name, revision, unix_time()));
                     return token.await?.map_err(Status::unknown);
                 }
                 TokenKind::Simple => {
-                    if let Some(token) = self.issue_simple_token(user, revision).await? {
+                    if let Some(token) = self.issue_simple_token(name, revision).await? {
                         return Ok(token);
                     }
                 }
@@ -79,7 +81,7 @@ impl Access {
         // Do not keep an oversized password in the queue.
         password.truncate(password.ceil_char_boundary(MAX_PASSWORD_BYTES));
         password.shrink_to_fit();
-        let matched = self.inner.logins.run(move || {
+        let matched = self.inner.logins.run(user, move || {
             let Some(hash) = hash else {
                 // Take as long as for a wrong password, so that timing does not reveal which users exist.
                 std::hint::black_box(bcrypt::hash(password, cost).ok());

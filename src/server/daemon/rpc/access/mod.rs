@@ -221,8 +221,9 @@ impl Access {
         if let Some(claims) = jwt.cached(token) {
             return Some(Credentials::Jwt(claims));
         }
-        let (jwt, token) = (jwt.clone(), token.to_owned());
-        let verified = Box::pin(self.inner.signatures.run(move || jwt.verify(&token))).await.ok()?;
+        let jwt = jwt.clone();
+        let owned = token.to_owned();
+        let verified = Box::pin(self.inner.signatures.run(token, move || jwt.verify(&owned))).await.ok()?;
         verified.inspect_err(|reason| tracing::debug!(reason, "rejected a JWT")).ok().map(Credentials::Jwt)
     }
 

@@ -1,33 +1,43 @@
 //! Runs expensive cryptography off the API thread, with limits on threads and on queue length.
 
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 use tonic::Status;
 
+use crate::rpc::shares::{Line, Turns};
+use crate::rpc::status;
+
 /// The most jobs that can be running or waiting.
 const MAX_JOBS: usize = 4096;
 
 pub(super) struct Workers {
-    threads: Arc<Semaphore>,
+    turns: Arc<Turns>,
+    hasher: RandomState,
     jobs: Semaphore,
 }
 
 impl Workers {
     pub(super) fn new(threads: usize) -> Workers {
-        Workers { threads: Arc::new(Semaphore::new(threads)), jobs: Semaphore::new(MAX_JOBS) }
+        Workers { turns: Turns::new(threads), hasher: RandomState::new(), jobs: Semaphore::new(MAX_JOBS) }
     }
 
-    /// Runs jobs in order of arrival. A job is skipped if its request is cancelled while it waits.
+    /// Runs a job in the turn of `name`, which need not be verified. One name gets at most four times the free places.
+    /// A job is skipped if its request is cancelled while it waits.
     pub(super) async fn run<T: Send + 'static>(
         &self,
+        name: &str,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Status> {
-        let _slot = self
+        let line = Line(self.hasher.hash_one(name));
+        let slot = self
             .jobs
             .try_acquire()
-            .map_err(|_| Status::resource_exhausted("etcdserver: too many requests"))?;
-        let thread = self.threads.clone().acquire_owned().await.expect("the semaphore is never closed");
+            .ok()
+            .filter(|_| self.turns.count(line) <= 4 * self.jobs.available_permits());
+        let _slot = slot.ok_or_else(status::too_many_requests)?;
+        let thread = self.turns.take(line).await;
         let running = tokio::task::spawn_blocking(move || {
             // Cancelling the request does not stop the job, so the job holds the permit.
             let _thread = thread;
@@ -48,16 +58,20 @@ mod tests {
     async fn cancelled_requests_cannot_exceed_the_limits() {
         let workers = Workers::new(1);
         let (release, blocked) = std::sync::mpsc::channel();
-        assert!(workers.run(move || blocked.recv()).now_or_never().is_none());
-        assert_eq!(workers.threads.available_permits(), 0);
+        assert!(workers.run("a", move || blocked.recv()).now_or_never().is_none());
+        assert!(workers.turns.try_take(Line::default()).is_none());
 
-        let mut waiting: Vec<_> =
-            (0..MAX_JOBS).map(|_| Box::pin(unconstrained(workers.run(|| ())))).collect();
-        assert!(waiting.iter_mut().all(|job| job.now_or_never().is_none()));
-        assert_eq!(workers.run(|| ()).await.unwrap_err().code(), tonic::Code::ResourceExhausted);
+        let fill = |name| {
+            let jobs = std::iter::repeat_with(|| Box::pin(unconstrained(workers.run(name, || ()))));
+            Vec::from_iter(jobs.map_while(|mut job| job.as_mut().now_or_never().is_none().then_some(job)))
+        };
+        let waiting = ["a", "b", "c", "d", "e", "f", "g"].map(fill);
+        assert_eq!([waiting[0].len(), waiting[1].len()], [3276, 656], "no name fills the queue");
+        assert_eq!(waiting.iter().map(Vec::len).sum::<usize>(), MAX_JOBS);
+        assert_eq!(workers.run("h", || ()).await.unwrap_err().code(), tonic::Code::ResourceExhausted);
 
         drop(waiting);
         release.send(()).unwrap();
-        assert_eq!(workers.run(|| 7).await.unwrap(), 7);
+        assert_eq!(workers.run("a", || 7).await.unwrap(), 7);
     }
 }

@@ -130,9 +130,11 @@ impl Trace {
         (self.received_messages.swap(0, Ordering::Relaxed), self.received_bytes.swap(0, Ordering::Relaxed))
     }
 
-    /// Returns whether the call names a key, other than the one that `etcdctl endpoint health` reads.
+    /// Returns whether the call names a key, other than those that health checks and archivers read for the revision.
     pub(in crate::rpc) fn uses_data(&self) -> bool {
-        self.keys().first().is_some_and(|first| first.span.key[..] != *b"health")
+        self.keys().first().is_some_and(|first| {
+            !first.span.range_end.is_empty() || !matches!(&first.span.key[..], b"health" | b"\0")
+        })
     }
 
     pub(super) fn keys(&self) -> &[KeyUse] {

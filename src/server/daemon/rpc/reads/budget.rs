@@ -14,6 +14,7 @@ use tonic::Status;
 
 use super::{SMALL_BYTES, in_task};
 use crate::rpc::memory::pressure;
+use crate::rpc::shares::{Line, Turns};
 
 /// The default has no limit.
 #[derive(Clone, Default)]
@@ -29,7 +30,7 @@ struct Pool {
     free: Mutex<usize>,
     released: Notify,
     /// Orders the waiters.
-    turn: tokio::sync::Mutex<()>,
+    turns: Arc<Turns>,
     /// The bytes that the first waiter needs, as long as it waits.
     awaited: Mutex<Weak<usize>>,
     evictable: Mutex<Vec<Weak<dyn Evict>>>,
@@ -54,7 +55,7 @@ impl Budget {
                 stall_timeout,
                 free: Mutex::new(bytes),
                 released: Notify::new(),
-                turn: Default::default(),
+                turns: Turns::new(1),
                 awaited: Mutex::default(),
                 evictable: Mutex::default(),
             })
@@ -90,9 +91,14 @@ impl Budget {
 
     /// Waits for `bytes`, or for the largest possible reservation if that is less.
     pub(in crate::rpc) async fn reserve(&self, bytes: usize) -> Reservation {
+        self.reserve_for(Line::default(), bytes).await
+    }
+
+    /// Like [`Self::reserve`], but takes turns with the other lines.
+    pub(super) async fn reserve_for(&self, line: Line, bytes: usize) -> Reservation {
         match (self.try_reserve(bytes), &self.0) {
             (None, Some(pool)) => {
-                in_task(Arc::clone(pool).wait(bytes).map(Ok).boxed()).await.unwrap_or_default()
+                in_task(Arc::clone(pool).wait(line, bytes).map(Ok).boxed()).await.unwrap_or_default()
             }
             (reservation, _) => reservation.unwrap_or_default(),
         }
@@ -107,8 +113,8 @@ impl Pool {
         Some(Reservation { pool: Some(Arc::clone(self)), bytes })
     }
 
-    async fn wait(self: Arc<Self>, bytes: usize) -> Reservation {
-        let _turn = self.turn.lock().await;
+    async fn wait(self: Arc<Self>, line: Line, bytes: usize) -> Reservation {
+        let _turn = self.turns.take(line).await;
         let awaited = Arc::new(bytes.min(self.reservation_max));
         *self.awaited.lock() = Arc::downgrade(&awaited);
         loop {
@@ -226,5 +232,19 @@ mod tests {
         assert!(budget.try_reserve(SMALL_BYTES).is_some());
         budget.reserve(MIB).await;
         assert_eq!(held.map(|held| held.get()), [None, Some(2)]);
+    }
+
+    #[tokio::test]
+    async fn a_response_waits_for_one_of_a_runaway() {
+        let budget = Budget::new(Some(1 << 20), Duration::from_secs(60));
+        let held = budget.reserve(1 << 20).await;
+        let order = Mutex::new(Vec::new());
+        let read = async |line| {
+            let _reservation = budget.reserve_for(Line(line), 1 << 20).await;
+            order.lock().push(line);
+        };
+        let release = tokio::task::yield_now().map(|()| drop(held));
+        tokio::join!(futures::future::join_all([1, 1, 1, 1, 2].map(read)), release);
+        assert_eq!(*order.lock(), [1, 2, 1, 1, 1]);
     }
 }

@@ -15,7 +15,6 @@ use std::time::Duration;
 use kvorum_core::space::memory::Part;
 use kvorum_state::mvcc::{Store, TxnOp};
 use prost::Message;
-use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Response, Status};
 
@@ -23,6 +22,7 @@ pub(super) use self::budget::{Budget, Reservation};
 pub(super) use self::lazy::{LazyMessage, Pause, event_len, kvs_len};
 pub(super) use self::transfer::{Frames, send_encoded};
 use super::encoding::offload_if_large;
+use super::shares::{Line, Turns};
 use super::{Limits, status};
 
 /// A response up to this size never waits for memory that a slow client holds.
@@ -58,7 +58,11 @@ impl Limits {
 /// Messages to send, and what else their search has found.
 pub(super) type Plan<T> = (Vec<LazyMessage>, T);
 
+/// Clones share the budgets and the threads.
+#[derive(Clone)]
 pub(super) struct Reads {
+    /// In whose turn the reads wait.
+    line: Line,
     store: Store,
     /// For plans, and for responses that are built in memory.
     responses: Budget,
@@ -67,9 +71,9 @@ pub(super) struct Reads {
     /// For the large values that transfers are sending.
     pieces: Budget,
     /// Limits long scans, because a plan is counted only when it is complete.
-    scans: Arc<Semaphore>,
-    disk_reads: Arc<Semaphore>,
-    hashes: Arc<Semaphore>,
+    scans: Arc<Turns>,
+    disk_reads: Arc<Turns>,
+    hashes: Arc<Turns>,
 }
 
 impl Reads {
@@ -81,6 +85,7 @@ impl Reads {
             limits.refusing_share(Part::Responses).map_or(usize::MAX, |bytes| bytes / 2 * 3),
         );
         Arc::new(Reads {
+            line: Line::default(),
             store,
             responses: Budget::new(limits.refusing_share(Part::Responses), RESPONSE_STALL_TIMEOUT),
             small_responses: Budget::counting_from(
@@ -89,10 +94,15 @@ impl Reads {
                 PIECE_STALL_TIMEOUT,
             ),
             pieces: Budget::new(limits.memory().budget(Part::Pieces), PIECE_STALL_TIMEOUT),
-            scans: Arc::new(Semaphore::new(scans)),
-            disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
-            hashes: Arc::new(Semaphore::new(HASHES_MAX)),
+            scans: Turns::new(scans),
+            disk_reads: Turns::new(DISK_READS_MAX),
+            hashes: Turns::new(HASHES_MAX),
         })
+    }
+
+    /// Returns the same reads, which wait in another line.
+    pub(super) fn in_line(&self, line: Line) -> Arc<Self> {
+        Arc::new(Self { line, ..self.clone() })
     }
 
     pub(super) fn is_limited(&self) -> bool {
@@ -100,7 +110,7 @@ impl Reads {
     }
 
     /// Reserves the memory for building the response to `op`. Fails if it can never fit.
-    pub(super) async fn admit(&self, op: &TxnOp) -> Result<Reservation, Status> {
+    pub(super) async fn admit(&self, line: Line, op: &TxnOp) -> Result<Reservation, Status> {
         if !self.responses.is_limited() {
             return Ok(Reservation::default());
         }
@@ -109,15 +119,18 @@ impl Reads {
                 Some(bytes) => bytes,
                 None => {
                     let (store, op) = (self.store.clone(), op.clone());
-                    Box::pin(run_blocking(&self.scans, move || Ok(store.estimate_response(&op)))).await?
+                    Box::pin(run_blocking(&self.scans, line, move || Ok(store.estimate_response(&op))))
+                        .await?
                 }
             };
         self.responses.check(bytes, "use a smaller key range or a plain Range request")?;
-        Ok(self.reserve(bytes).await)
+        Ok(self.reserve(line, bytes).await)
     }
 
-    async fn reserve(&self, bytes: usize) -> Reservation {
-        if bytes > SMALL_BYTES { &self.responses } else { &self.small_responses }.reserve(bytes).await
+    async fn reserve(&self, line: Line, bytes: usize) -> Reservation {
+        if bytes > SMALL_BYTES { &self.responses } else { &self.small_responses }
+            .reserve_for(line, bytes)
+            .await
     }
 
     /// Builds a list of the member's own state within the response budget. `bytes` estimates its memory. Such a list
@@ -128,9 +141,9 @@ impl Reads {
         bytes: usize,
         build: impl FnOnce() -> Result<A, Status> + Send + 'static,
     ) -> Result<Response<A>, Status> {
-        let reservation = self.reserve(bytes).await;
+        let reservation = self.reserve(self.line, bytes).await;
         let respond = move || offload_if_large(build()?, Some(reservation));
-        if bytes <= SMALL_BYTES { respond() } else { run_blocking(&self.scans, respond).await }
+        if bytes <= SMALL_BYTES { respond() } else { run_blocking(&self.scans, self.line, respond).await }
     }
 
     /// Runs a read of the whole store.
@@ -138,7 +151,7 @@ impl Reads {
         &self,
         hash: impl FnOnce() -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
-        run_blocking(&self.hashes, hash).await
+        run_blocking(&self.hashes, self.line, hash).await
     }
 
     /// Runs an admitted read that may wait for the disk.
@@ -146,7 +159,7 @@ impl Reads {
         &self,
         read: impl FnOnce() -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
-        run_blocking(&self.disk_reads, read).await
+        run_blocking(&self.disk_reads, self.line, read).await
     }
 
     /// Sends a plan that is too small to be counted.
@@ -164,9 +177,11 @@ impl Reads {
         let search = Arc::new(search);
         loop {
             let (this, search) = (Arc::clone(&self), Arc::clone(&search));
-            match run_blocking(&self.scans, move || Ok(this.try_send(search()?, reservation))).await? {
+            match run_blocking(&self.scans, self.line, move || Ok(this.try_send(search()?, reservation)))
+                .await?
+            {
                 Ok(sending) => return Ok(sending),
-                Err(bytes) => reservation = self.responses.reserve(bytes).await,
+                Err(bytes) => reservation = self.responses.reserve_for(self.line, bytes).await,
             }
         }
     }
@@ -188,7 +203,8 @@ impl Reads {
 
 /// Runs `work` on the blocking pool. It keeps its permit even if the call is cancelled.
 async fn run_blocking<T: Send + 'static>(
-    permits: &Arc<Semaphore>,
+    turns: &Arc<Turns>,
+    line: Line,
     work: impl FnOnce() -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {
     let run = |permit| async move {
@@ -198,10 +214,10 @@ async fn run_blocking<T: Send + 'static>(
         });
         task.await.unwrap_or_else(|_| Err(status::broken("reading the store")))
     };
-    let permits = Arc::clone(permits);
-    match Arc::clone(&permits).try_acquire_owned() {
-        Ok(permit) => run(Ok(permit)).await,
-        Err(_) => in_task(async move { run(permits.acquire_owned().await).await }).await,
+    let turns = Arc::clone(turns);
+    match turns.try_take(line) {
+        Some(turn) => run(turn).await,
+        None => in_task(async move { run(turns.take(line).await).await }).await,
     }
 }
 

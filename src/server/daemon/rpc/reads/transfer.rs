@@ -72,7 +72,7 @@ impl Transfer {
 
     async fn load_frame(&mut self, piece: &Piece) -> Result<Bytes, Status> {
         let (data, reservation) = loop {
-            let reservation = self.reads.pieces.reserve(piece.bytes).await;
+            let reservation = self.reads.pieces.reserve_for(self.reads.line, piece.bytes).await;
             let error = match self.load(piece.clone()).await? {
                 Ok(data) => break (data, reservation),
                 Err(error) => error,
@@ -102,7 +102,12 @@ impl Transfer {
         }
         let store = self.reads.store.clone();
         let read = move |entries: &[Entry]| Entry::load(entries).or_else(|_| store.reload(entries));
-        run_blocking(&self.reads.disk_reads, move || Ok(messages[index].encode(&piece, read))).await
+        run_blocking(
+            &self.reads.disk_reads,
+            self.reads.line,
+            move || Ok(messages[index].encode(&piece, read)),
+        )
+        .await
     }
 }
 

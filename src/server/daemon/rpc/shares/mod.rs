@@ -9,11 +9,14 @@
 //! | Writes in flight | A window for each account, while several users are active | `writes` |
 //! | Calls, streams and watchers | An account holds at most four times what is free. More is refused | `budget` |
 //! | Large requests | The same share, but a request waits for it | `budget` |
+//! | Long scans, disk reads and the memory for responses | Accounts take turns | `turns` |
+//! | Password hashes and signatures | User names take turns, and so do unverified tokens | `access::workers` |
 //!
 //! An account decides only who waits, and never who may do what. It can therefore be up to a second out of date.
 
 mod budget;
 mod gate;
+mod turns;
 mod writes;
 
 use std::collections::HashMap;
@@ -26,6 +29,7 @@ use parking_lot::Mutex;
 
 pub(super) use self::budget::{Budget, Held, Holding, Pool, PoolPermit, Pooled};
 use self::gate::Gate;
+pub(super) use self::turns::{Line, Turns};
 use self::writes::WriteWindow;
 use super::scheduler::{Flow, Group};
 
@@ -62,6 +66,10 @@ pub(super) struct Account {
 }
 
 impl Account {
+    pub(super) fn line(&self) -> Line {
+        Line(std::ptr::from_ref(self).addr() as u64)
+    }
+
     /// Waits in a gate's queue, and records the time even if the call is cancelled.
     async fn wait<T>(&self, queued: impl Future<Output = T>) -> T {
         let _timer = WaitTimer(self, Instant::now());

@@ -32,6 +32,8 @@ const TOLERANCE: f64 = 1.2;
 const BASELINE_ROUNDS: u64 = 512;
 /// Even a single account leaves space in the table of proposals, for another user's first write.
 const CALLS_MAX: usize = PROPOSAL_WINDOW as usize / 16 * 15;
+/// The widest window. A write that scans many keys counts as this size, so it is alone in any window.
+const WINDOW_BYTES_MAX: usize = CALLS_MAX * WRITE_BYTES_MIN;
 
 pub(in crate::rpc) struct WriteWindow {
     state: State,
@@ -56,7 +58,7 @@ impl Account {
         wait_max: Duration,
     ) -> Result<Option<Pass<WriteWindow>>, kvorum_raft::Error> {
         let Some(window) = &self.write_window else { return Ok(None) };
-        match cost(command).map(|cost| self.writes.enter(window, cost)).transpose() {
+        match cost(command, &window.state).map(|cost| self.writes.enter(window, cost)).transpose() {
             Ok(pass) => Ok(pass),
             Err(queued) => {
                 let pass = Box::pin(timeout(wait_max, self.wait(queued))).await;
@@ -67,34 +69,38 @@ impl Account {
 }
 
 impl Limit for WriteWindow {
-    /// The round in which the write was admitted, and the time. It is `None` if the window did not apply.
-    type Ticket = Option<(u64, Instant)>;
+    /// The round for which the write counts, if any, and the time of its admission.
+    type Ticket = (Option<u64>, Instant);
 
     fn allows(&self, held: InFlight, cost: usize) -> bool {
         held.calls < CALLS_MAX
             && (!self.is_shared() || held.cost + cost <= self.controller.lock().window_bytes)
     }
 
-    fn take(&self, _: usize) -> Self::Ticket {
-        self.is_shared().then(|| (self.controller.lock().round.number, Instant::now()))
+    fn take(&self, cost: usize) -> Self::Ticket {
+        // The latency of a scan does not depend on the window.
+        let counts = cost < WINDOW_BYTES_MAX && self.is_shared();
+        (counts.then(|| self.controller.lock().round.number), Instant::now())
     }
 
-    fn give_back(&self, cost: usize, ticket: Self::Ticket, has_waiters: bool) {
-        if let Some((round, started)) = ticket {
-            self.controller.lock().record(round, cost, started.elapsed(), has_waiters);
+    fn give_back(&self, cost: usize, (round, started): Self::Ticket, has_waiters: bool) {
+        let latency = started.elapsed();
+        self.state.auth_enforcement().active_users.record_latency(latency);
+        if let Some(round) = round {
+            self.controller.lock().record(round, cost, latency, has_waiters);
         }
     }
 }
 
 /// Returns `None` for a command that never waits, such as a compaction or an alarm.
-fn cost(command: &Command) -> Option<usize> {
+fn cost(command: &Command, state: &State) -> Option<usize> {
     let bytes = match command {
         Command::Put(put) => put_bytes(put),
         Command::Txn(txn) => txn_bytes(txn),
         Command::DeleteRange(_) | Command::Lease(LeaseCommand::Grant { .. } | LeaseCommand::Revoke(_)) => 0,
         _ => return None,
     };
-    Some(bytes.max(WRITE_BYTES_MIN))
+    Some(if state.is_long(command) { WINDOW_BYTES_MAX } else { bytes.max(WRITE_BYTES_MIN) })
 }
 
 fn put_bytes(put: &PutOp) -> usize {
@@ -159,7 +165,7 @@ impl Controller {
         }
         let widens = self.round.had_waiters && latency <= self.baseline.mul_f64(TOLERANCE);
         let window = if widens { window / 4 * 5 } else { window / 4 * 3 };
-        self.window_bytes = window.clamp(WINDOW_BYTES_MIN, CALLS_MAX * WRITE_BYTES_MIN);
+        self.window_bytes = window.clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
         self.round = Round { number: self.round.number + 1, ..Round::default() };
     }
 }
@@ -169,6 +175,7 @@ mod tests {
     use futures::FutureExt;
     use kvorum_core::types::{LeaseId, Revision};
     use kvorum_state::apply::Applier;
+    use kvorum_state::mvcc::{DeleteOp, KeyRange};
 
     use super::super::{Accounts, Owner};
     use super::*;
@@ -204,7 +211,16 @@ mod tests {
         let write = Command::Lease(LeaseCommand::Revoke(LeaseId(1)));
         users.record("noisy");
         assert_eq!(fill(&noisy, &write).len(), 1000);
-        users.record("quiet");
+        // Runs of a second keep both users active for the rest of the test.
+        users.record_latency(Duration::from_secs(60));
+        for pause in [1, 0] {
+            ["noisy", "quiet"].into_iter().for_each(|user| users.record(user));
+            std::thread::sleep(Duration::from_secs(pause));
+        }
+        let delete = Op::Delete(DeleteOp { range: KeyRange::One("key".into()), prev_kv: false });
+        let scan = Command::Txn(TxnOp { success: vec![delete; 1001], ..TxnOp::default() });
+        assert_eq!(cost(&scan, &state), Some(WINDOW_BYTES_MAX));
+        assert_eq!(fill(&noisy, &scan).len(), 1);
         let held = [&noisy, &quiet, &account(Owner::Service)].map(|account| fill(account, &write));
         assert_eq!(held.each_ref().map(Vec::len), [16, 16, 1000]);
         assert_eq!(fill(&noisy, &Command::Compact { revision: Revision(1), physical: false }).len(), 1000);
