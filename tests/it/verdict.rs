@@ -20,6 +20,7 @@ fn expected(cause: Cause) -> &'static str {
                            => "leads  admits  keeps fails  NotServing unhealthy Unhealthy    Impaired",
         NotAdmitted        => "yields admits  keeps waits  Serving    unhealthy Unhealthy    Impaired",
         VolumeFull         => "yields admits  keeps fails  NotServing unhealthy SteppedAside Impaired",
+        MemoryFull         => "yields admits  keeps fails  NotServing unhealthy Unhealthy    Impaired",
         Repairing          => "yields admits  keeps passes Serving    healthy   Repairing    Serving",
         FetchingFiles      => "yields admits  keeps passes Serving    healthy   CatchingUp   Serving",
         WalStalled         => "yields refuses holds fails  NotServing replaces  Unhealthy    Impaired",
@@ -73,7 +74,7 @@ fn every_reader_knows_every_cause() {
 
 #[test]
 fn a_stall_that_ends_by_itself_replaces_no_member() {
-    for cause in [Cause::VolumeFull, Cause::Repairing, Cause::FetchingFiles] {
+    for cause in [Cause::VolumeFull, Cause::MemoryFull, Cause::Repairing, Cause::FetchingFiles] {
         assert_eq!(VolumeHealth::of(Verdict::from(Cause::ApplyStalled).with(cause, true)).hung_disk, None);
     }
 }

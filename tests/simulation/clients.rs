@@ -170,7 +170,10 @@ async fn grow(server: Server) {
                 world.rng.fill_bytes(&mut padding);
                 world.history.begin_write(server.id, &padding)
             });
-            let put = |value: &Bytes| Command::Put(put_op(space::bulk_key(&tag(value)), value, LeaseId(0)));
+            let suffix = "k".repeat(world(|world| world.space.key_padding));
+            let put = |value: &Bytes| {
+                Command::Put(put_op(space::bulk_key(&(tag(value) + &suffix)), value, LeaseId(0)))
+            };
             write(&server, Duration::MAX, value, put).await;
         }
         sleep(2 * POLL_INTERVAL).await;

@@ -17,6 +17,7 @@ mod network;
 mod scenario;
 mod seeds;
 mod single_fault;
+mod small_voter;
 mod space;
 mod stale_dns;
 mod synced;

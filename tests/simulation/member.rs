@@ -228,7 +228,10 @@ impl Files {
             managed_membership: false,
             feature_levels: feature_levels(id),
             lineage: Default::default(),
-            resources: config.disk_bytes.map(|_| Resources::default()),
+            resources: config.disk_bytes.map(|_| Resources {
+                memory_bytes: machine(id, |machine| machine.memory_bytes),
+                ..Resources::default()
+            }),
             on_applied: Box::new(|_, _| {}),
             peer_urls: network::peer_urls(network::current_ip(id)),
             strict_peer_urls: config.is_strict,
@@ -295,6 +298,9 @@ async fn count_reports(Server { id, raft, .. }: Server) {
         sleep(POLL_INTERVAL).await;
         let status = raft.repair_status();
         let has_stepped_aside = raft.verdict().get().has(Cause::VolumeFull);
+        if raft.verdict().get().has(Cause::MemoryFull) {
+            crate::small_voter::note_aside(id);
+        }
         if !status.damage.is_empty()
             && !machine(id, |machine| machine.was_damaged || machine.disk.may_have_failed)
         {

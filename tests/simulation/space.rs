@@ -39,6 +39,8 @@ pub(crate) enum Growth {
 #[derive(Default)]
 pub(crate) struct Space {
     pub growth: Option<Growth>,
+    /// Makes each new bulk key this much longer, so that the index grows.
+    pub key_padding: usize,
     has_grown: bool,
     /// The members that have lacked space at some time.
     lacking: BTreeSet<Id>,

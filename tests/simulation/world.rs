@@ -138,6 +138,8 @@ pub(crate) enum Exit {
 #[derive(Default)]
 pub(crate) struct Machine {
     pub disk: Disk,
+    /// The memory limit from its next start on.
+    pub memory_bytes: Option<u64>,
     pub stored_level: FeatureLevel,
     pub allowed_level: FeatureLevel,
     pub is_running: bool,

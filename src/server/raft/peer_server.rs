@@ -109,6 +109,10 @@ impl PeerServer {
             Link::Append => serve_until(removed, self.follower.serve_appends(reader, writer)).await,
             Link::Control => self.control.serve(hello.from, reader, writer, removed).await,
             Link::Snapshot => {
+                if self.control.capacity.refuses_snapshot(hello.from).await {
+                    sleep(self.acceptor.timing.election).await;
+                    return Ok(());
+                }
                 let receiving =
                     self.snapshots.receive(&metrics.received_snapshots, hello.levels, reader, writer);
                 serve_until(removed, receiving).await
@@ -203,7 +207,7 @@ impl ControlService {
                 let own = self.fitness.get();
                 Reply::Fitness(PeerFitness {
                     is_fit: self.fitness.verdict.get().may_lead(),
-                    lacks_space: own.lacks_space,
+                    lacks_space: own.lacks_space || own.is_too_small,
                     progress: Some(self.stall.progress()),
                     // A stuck member raises no alarm, but its quota and memory limit apply again once it recovers.
                     ceilings: match self.capacity.ceilings() {

@@ -71,6 +71,7 @@ causes! {
     Stopping: Failed, true, "it is stopping";
     NotAdmitted: Waiting, false, "it waits for a quorum of the other voters to admit its data directory";
     VolumeFull: Failed, false, "its volume is full";
+    MemoryFull: Failed, false, "the data has outgrown its memory limit, which is lower than that of the other voters";
     Repairing: Served, false, "it is repairing damaged files";
     FetchingFiles: Served, false, "it is fetching the files of an import";
     WalStalled: SentAway, false, "its WAL is not being synced; check whether that volume is full or hung";

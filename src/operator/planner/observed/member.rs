@@ -145,7 +145,7 @@ impl Told {
         // A learner is there to catch up. A leader with a full volume leads only because no other voter can.
         let excused: &[Cause] = match is_learner {
             true => &[Cause::CatchingUp, Cause::ReplicationStalled],
-            false if is_leader => &[Cause::VolumeFull],
+            false if is_leader => &[Cause::VolumeFull, Cause::MemoryFull],
             false => &[],
         };
         excused.iter().fold(verdict, |verdict, cause| verdict.with(*cause, false)).may_serve()

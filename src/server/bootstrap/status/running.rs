@@ -49,6 +49,12 @@ fn status(raft: &Handle, state: &State) -> MemberStatus {
         limits: raft.limits(),
         quota_alarms: state.quota_alarms(),
         blocked: raft.move_advice().or_else(|| {
+            if verdict.has(Cause::MemoryFull) {
+                return Some(format!(
+                    "the member has stepped aside: {}; restart it with their limit",
+                    Cause::MemoryFull
+                ));
+            }
             let stall = verdict.stall().filter(|stall| *stall != Cause::ReplicationStalled)?;
             Some(format!("the member has stalled: {stall}"))
         }),

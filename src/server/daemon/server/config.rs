@@ -97,6 +97,8 @@ pub struct Config {
     pub quota_backend_bytes: i64,
     /// `--kvorum-memory-limit-bytes`, or else the detected limit. `None` means no limit.
     pub memory_bytes: Option<u64>,
+    /// The limit is that of the cgroup or the machine at the start.
+    pub detects_memory: bool,
     /// `--kvorum-api-threads`; 0 selects a number from the CPU count.
     pub api_threads: usize,
     /// None: history is never compacted by itself.
@@ -361,6 +363,7 @@ fn build(settings: &Settings) -> Result<Config, String> {
         max_request_bytes: keep(settings.uint("max-request-bytes")),
         max_concurrent_streams: u32::try_from(settings.uint("max-concurrent-streams")).unwrap_or(u32::MAX),
         quota_backend_bytes: settings.int("quota-backend-bytes"),
+        detects_memory: settings.int("kvorum-memory-limit-bytes") == 0,
         memory_bytes: memory_limit::resolve(settings.int("kvorum-memory-limit-bytes"))?,
         api_threads: api_threads(settings)?,
         auto_compaction: retention(settings, "auto-compaction-retention")?,

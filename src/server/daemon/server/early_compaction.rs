@@ -55,6 +55,7 @@ async fn compact(floor: AutoCompaction, raft: &Handle, state: &State) -> Result<
             && state.client_access() == ClientAccess::Full
             && raft.status().role != Role::Learner
             && !raft.verdict().get().has(Cause::VolumeFull)
+            && !raft.verdict().get().has(Cause::MemoryFull)
             && !store.is_compacting()
     };
     let pressure =

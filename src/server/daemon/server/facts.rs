@@ -27,6 +27,7 @@ pub(super) struct Running {
     /// A linearizable read that takes longer counts as failed.
     pub(super) request_timeout: Duration,
     pub(super) quota_bytes: i64,
+    pub(super) detects_memory: bool,
     pub(super) compaction: Compaction,
     pub(super) forwarder: Arc<Forwarder>,
 }
@@ -88,6 +89,11 @@ impl Facts for Running {
         }
         metrics.own.feature_level.set(self.state.feature_level().0.into());
         metrics.auth.revision.set(self.state.auth().revision().cast_signed());
+        if self.detects_memory
+            && let Ok(Some(bytes)) = super::memory_limit::resolve(0)
+        {
+            metrics.capacity.next_memory_limit_bytes.set(bytes.cast_signed());
+        }
         self.refresh_peers(metrics, status.me);
         crate::rpc::refresh_tenant_metrics(&self.state, self.raft.free_space(), self.compaction, metrics);
         let store = self.state.store();

@@ -199,6 +199,7 @@ impl Ports {
             request_timeout: config.request_timeout(),
             quota_bytes: quota_bytes(config),
             compaction: compaction(config),
+            detects_memory: config.detects_memory,
             forwarder,
         }));
         let guard = Guard { origins: config.cors.clone(), hosts: config.host_whitelist.clone() };

@@ -4,8 +4,8 @@
 //! proposals, and requesting a checkpoint if one is due. An entry that takes long or reads the disk is applied on
 //! another thread, so that no heartbeat waits for it.
 //!
-//! An entry waits if a damaged value decides it, or if values pile up in memory on a member that has stepped aside. The
-//! member keeps voting and appending meanwhile.
+//! An entry waits if a damaged value decides it, if values pile up in memory on a member that has stepped aside, or if
+//! the index has outgrown the memory. The member keeps voting and appending meanwhile.
 //!
 //! An entry that adopts a build waits until its files have been fetched. If the peers have released them, the member
 //! fetches a peer's later state. openraft ignores a snapshot of entries that are already committed, so the state machine
@@ -15,12 +15,15 @@ use std::io;
 use std::mem;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
 use kvorum_core::membership::Member;
 use kvorum_core::types::{LogIndex, MemberId, Revision, Term};
-use kvorum_state::apply::{Applier, Checkpoint, Command, Envelope, Outcome, ProposalId, Rejection, State};
+use kvorum_state::apply::{
+    AlarmCause, Applier, Checkpoint, Command, Envelope, Outcome, ProposalId, Rejection, State,
+};
 use kvorum_state::engine::{REPAIR_FEATURE_LEVEL, Received};
 use kvorum_state::mvcc::Event;
 use kvorum_state::standby::{BuildId, Import, Phase};
@@ -60,6 +63,8 @@ use crate::types::{
 const YIELD_ENTRIES: usize = 128;
 /// The WAL size is checked this many times per budget of applied bytes.
 const SIZE_CHECKS_PER_BUDGET: u64 = 64;
+/// The index is measured this many times per memory limit of applied bytes. An entry can add 32 times its size.
+const INDEX_CHECKS_PER_LIMIT: u64 = 1024;
 /// A checkpoint is due after this time if any entry was applied.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30 * 60);
 /// Values are flushed each time this many bytes of entries have been applied.
@@ -108,6 +113,7 @@ pub(crate) struct StateMachine {
     /// Applied since the WAL size was last checked.
     unchecked_bytes: u64,
     unflushed_bytes: u64,
+    bytes_until_index_check: u64,
     snapshot_count: u64,
     /// The member has not started yet, so an entry cannot wait.
     is_replaying: bool,
@@ -237,6 +243,7 @@ impl StateMachine {
             since_checkpoint: SinceCheckpoint::new(),
             unchecked_bytes: 0,
             unflushed_bytes: 0,
+            bytes_until_index_check: 0,
             snapshot_count,
             is_replaying: true,
             repairs_damage: false,
@@ -266,6 +273,7 @@ impl StateMachine {
             let needs = match reason {
                 ApplyWait::Repair => "a damaged value",
                 ApplyWait::Space => "free disk space",
+                ApplyWait::Memory => "more memory",
                 ApplyWait::Files => "the files of an import",
             };
             return Err(io::Error::new(io::ErrorKind::WouldBlock, format!("an entry needs {needs}")));
@@ -404,6 +412,9 @@ impl StateMachine {
     }
 
     async fn apply_proposal(&mut self, term: u64, index: u64, proposal: &Proposal) -> io::Result<()> {
+        if self.bytes_until_index_check == 0 {
+            Box::pin(self.wait_for_memory()).await?;
+        }
         let encoded = codec::unpack(proposal)?;
         let envelope = codec::decode_unpacked(&encoded)?;
         // Memory and the time to replay the log depend on the plain size.
@@ -466,6 +477,7 @@ impl StateMachine {
         self.context.capacity.count_applied(bytes);
         self.unchecked_bytes += bytes;
         self.unflushed_bytes += bytes;
+        self.bytes_until_index_check = self.bytes_until_index_check.saturating_sub(bytes);
         if self.unchecked_bytes >= self.context.wal_budget / SIZE_CHECKS_PER_BUDGET {
             self.unchecked_bytes = 0;
             self.context.wal_pressure.grown.notify_one();
@@ -501,6 +513,24 @@ impl StateMachine {
             }
             self.resume();
         }
+        Ok(())
+    }
+
+    /// Waits while the index has no room to grow (see [`crate::resources::small_voter`]).
+    async fn wait_for_memory(&mut self) -> io::Result<()> {
+        let context = Arc::clone(&self.context);
+        let ApplyContext { capacity, state, engine, flusher, me, .. } = &*context;
+        while state.feature_level() >= AlarmCause::FEATURE_LEVEL
+            && capacity.index_memory(state, engine, flusher).is_exhausted()
+            && !capacity.is_among_largest.load(Ordering::Relaxed)
+            && self.membership.voter_ids().any(|voter| voter != *me)
+        {
+            self.end_batch();
+            self.pause(ApplyWait::Memory).await?;
+        }
+        self.resume();
+        self.bytes_until_index_check =
+            capacity.resources.memory_bytes.unwrap_or(u64::MAX) / INDEX_CHECKS_PER_LIMIT;
         Ok(())
     }
 

@@ -10,6 +10,7 @@ use super::verdict::VerdictCell;
 pub(crate) enum ApplyWait {
     Repair,
     Space,
+    Memory,
     /// It adopts files that this member lacks.
     Files,
 }
@@ -21,6 +22,8 @@ pub(crate) struct Fitness {
     pub lacks_space: bool,
     /// A volume is full, and the other voters continue without this member.
     pub has_stepped_aside: bool,
+    /// The same for the memory limit (see [`crate::resources::small_voter`]).
+    pub is_too_small: bool,
     pub apply_wait: Option<ApplyWait>,
     pub is_applying_long_entry: bool,
     /// It stands still behind another voter (see [`super::stall`]).
@@ -32,6 +35,7 @@ impl Fitness {
         verdict
             .with(Cause::Repairing, self.is_damaged)
             .with(Cause::VolumeFull, self.has_stepped_aside)
+            .with(Cause::MemoryFull, self.is_too_small)
             .with(Cause::FetchingFiles, self.apply_wait == Some(ApplyWait::Files))
             .with(Cause::Stuck, self.is_stuck)
     }

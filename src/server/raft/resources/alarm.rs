@@ -2,7 +2,7 @@
 //!
 //! | This member lacks | Alarm | Ends when |
 //! |---|---|---|
-//! | Memory, or space that its own data has taken | Raised at once | It has a margin again |
+//! | Memory, or space that its own data has taken | Raised at once, unless it is a [small voter](super::small_voter) | It has a margin again |
 //! | Space that another program has taken | Raised only if no quorum can have space | Any member sees a quorum with space |
 //!
 //! Any member may end an alarm of the second kind, because the member that raised it may be unable to apply entries.

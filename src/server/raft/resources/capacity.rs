@@ -12,6 +12,7 @@ use kvorum_storage::wal::Wal;
 use kvorum_telemetry::metrics::Metrics;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::engine::AsyncEngine;
 use super::flush::Flusher;
@@ -52,6 +53,10 @@ pub(crate) struct Capacity {
     /// The next check is due after this many bytes of entries.
     pub(super) bytes_until_check: AtomicI64,
     pub(super) is_exhausted: AtomicBool,
+    /// This member is short of memory, and every other voter has reported that it has no room either.
+    pub is_among_largest: AtomicBool,
+    /// When a snapshot was last refused because its index would not fit.
+    pub(super) refused_snapshot: Mutex<Option<Instant>>,
     pub(super) is_space_low: AtomicBool,
     pub(super) is_memory_wasted: AtomicBool,
     /// The size that the segments may reach, as of the last check.

@@ -18,7 +18,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::alarm::{self, Survey};
 use super::capacity::{CapacityCheck, REUSE_TIME, Resources};
 use super::headroom::{Shortage, Volume};
+use super::small_voter::{self, Room, Step};
 use crate::error::Error;
+use crate::node::fitness::ApplyWait;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -105,13 +107,19 @@ impl CapacityCheck {
                 now,
             )
         };
-        let measured = self.host.spawn_blocking(measure).await.map_err(|_| Error::Stopped)?;
+        let mut measured = self.host.spawn_blocking(measure).await.map_err(|_| Error::Stopped)?;
         let lacks_space = matches!(measured.shortage, Some(Shortage::Disk(_)));
         self.fitness.update(|fitness| fitness.lacks_space = lacks_space);
 
         let has_causes = || self.state.feature_level() >= AlarmCause::FEATURE_LEVEL;
         let (mut commands, mut steps_aside) = (Vec::new(), false);
         if has_causes() {
+            let step = self.judge_memory().await;
+            if step != Step::RaiseAlarm
+                && measured.shortage.take_if(|found| matches!(found, Shortage::Memory(_))).is_some()
+            {
+                measured.has_margin = step == Step::StepAside;
+            }
             let mut shortage = measured.cause();
             if shortage.is_some() && !measured.is_filled && !self.keeps_up(is_raised).await {
                 shortage = shortage.and_then(alarm::local_cause);
@@ -154,6 +162,76 @@ impl CapacityCheck {
             self.proposals.propose_internal(command).await?;
         }
         Ok(shortage)
+    }
+
+    /// Steps aside or returns, and says what a shortage of memory leads to.
+    async fn judge_memory(&self) -> Step {
+        let index = self.index_memory();
+        let was_aside = self.fitness.get().is_too_small;
+        let mut step = Step::RaiseAlarm;
+        let mut is_among_largest = false;
+        if index.slack() == 0 || (was_aside && !index.has_margin()) {
+            // Puts wait for the decision, however slowly a peer responds.
+            self.capacity.is_exhausted.fetch_or(!was_aside, Ordering::Relaxed);
+            let others = self.ask_for_room(index.counted_bytes().max(index.alarm_bytes)).await;
+            is_among_largest = others.iter().all(|room| *room == Room::Lacking);
+            if self.is_voter(self.me) {
+                step = small_voter::decide(&others, was_aside);
+            }
+        }
+        self.capacity.is_among_largest.store(is_among_largest, Ordering::Relaxed);
+        let has_refused = self
+            .capacity
+            .refused_snapshot
+            .lock()
+            .is_some_and(|at| at.elapsed() < self.timing.store_timeout());
+        if has_refused || (self.fitness.get().apply_wait == Some(ApplyWait::Memory) && !is_among_largest) {
+            // It could not apply the end of its own alarm.
+            step = Step::StepAside;
+        }
+        let is_aside = step == Step::StepAside;
+        match (self.fitness.update(|fitness| fitness.is_too_small = is_aside).is_too_small, is_aside) {
+            (false, true) => tracing::warn!(
+                index_bytes = index.bytes,
+                index_limit_bytes = index.alarm_bytes,
+                "the data has outgrown this member's memory limit; stepping aside; restart it with the limit of the others"
+            ),
+            (true, false) => tracing::info!("no longer stepping aside for lack of memory"),
+            _ => {}
+        }
+        step
+    }
+
+    async fn ask_for_room(&self, index_bytes: u64) -> Vec<Room> {
+        let voters = self.other_voters();
+        let responses = self.peers.recent_fitness(voters.clone(), REUSE_TIME).await;
+        let room = |id| match responses.get(&id).and_then(|report| Room::of(report, index_bytes)) {
+            Some(room) => room,
+            None if self.peers.reports.lock().is_awaited(id, self.timing.stall_timeout(), Instant::now()) => {
+                Room::Awaited
+            }
+            // Kvorum 0.4 reports no limits.
+            None if responses.contains_key(&id) => Room::Lacking,
+            None => Room::Silent,
+        };
+        voters.into_iter().map(room).collect()
+    }
+
+    /// Returns whether a snapshot from a larger member is known not to fit beside the current index.
+    pub(crate) async fn refuses_snapshot(&self, sender: MemberId) -> bool {
+        if self.memory_limit().is_none() {
+            return false;
+        }
+        let index = self.index_memory();
+        let report = self.peers.recent_fitness([sender], REUSE_TIME).await.remove(&sender);
+        let refuses = report.is_some_and(|report| {
+            Room::of(&report, index.alarm_bytes) == Some(Room::Enough)
+                && report.space.is_some_and(|space| {
+                    space.index_bytes > index.alarm_bytes.max(index.available.saturating_sub(index.bytes))
+                })
+        });
+        *self.capacity.refused_snapshot.lock() = refuses.then(Instant::now);
+        refuses
     }
 
     fn is_voter(&self, id: MemberId) -> bool {

@@ -59,6 +59,16 @@ impl IndexMemory {
         self.alarm_bytes.saturating_sub(self.counted_bytes())
     }
 
+    /// Returns whether a shortage is over.
+    pub(super) fn has_margin(&self) -> bool {
+        self.slack() >= self.alarm_bytes / 16
+    }
+
+    /// Returns whether further growth would take the memory of the buffers.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.counted_bytes() >= self.available
+    }
+
     /// Returns the size up to which the index may grow while the alarm is raised. A snapshot install holds two.
     pub(super) fn ceiling(&self) -> u64 {
         self.alarm_bytes.max(self.available / 8 * 5)

@@ -7,10 +7,13 @@ use std::time::Duration;
 
 use kvorum_core::space::{Forecast, Limit, Usage, scale};
 use kvorum_state::apply::AlarmCause;
+use kvorum_state::apply::State;
 use kvorum_storage::Ballast;
 use tokio::time::Instant;
 
-use super::capacity::{CapacityCheck, REUSE_TIME, gauge};
+use super::capacity::{Capacity, CapacityCheck, REUSE_TIME, gauge};
+use super::engine::AsyncEngine;
+use super::flush::Flusher;
 use super::headroom::{IndexMemory, Measured, Shortage, Volume};
 use super::neighbours::{History, Sample};
 use super::shared_limits::OwnLimits;
@@ -32,21 +35,27 @@ pub(crate) struct Neighbours {
     have_filled_volume: bool,
 }
 
+impl Capacity {
+    pub(crate) fn index_memory(&self, state: &State, engine: &AsyncEngine, flusher: &Flusher) -> IndexMemory {
+        let store = state.store();
+        let uses_segments = engine.uses_segments();
+        let lease_bytes = state.leases().memory_bytes();
+        let other_bytes = lease_bytes + state.auth().memory_bytes() as u64;
+        // Values that are about to be flushed count as buffers.
+        let is_flushing = uses_segments && !flusher.is_disk_full();
+        let bytes = store.index_bytes() + other_bytes + if is_flushing { 0 } else { store.unwritten_bytes() };
+        let index = IndexMemory::new(bytes, self.resources.memory_bytes.unwrap_or(u64::MAX), uses_segments);
+        IndexMemory { dead_bytes: if is_flushing { store.dead_index_bytes() } else { 0 }, ..index }
+    }
+}
+
 impl CapacityCheck {
     pub(super) fn memory_limit(&self) -> Option<u64> {
         self.capacity.resources.memory_bytes
     }
 
     pub(crate) fn index_memory(&self) -> IndexMemory {
-        let (store, uses_segments) = (self.state.store(), self.engine.uses_segments());
-        let lease_bytes = self.state.leases().memory_bytes();
-        let other_bytes = lease_bytes + self.state.auth().memory_bytes() as u64;
-        // Values that are about to be flushed count as buffers.
-        let is_flushing = uses_segments && !self.flusher.is_disk_full();
-        let bytes = store.index_bytes() + other_bytes + if is_flushing { 0 } else { store.unwritten_bytes() };
-        let index =
-            IndexMemory::new(bytes, self.capacity.resources.memory_bytes.unwrap_or(u64::MAX), uses_segments);
-        IndexMemory { dead_bytes: if is_flushing { store.dead_index_bytes() } else { 0 }, ..index }
+        self.capacity.index_memory(&self.state, &self.engine, &self.flusher)
     }
 
     /// Compacted records count as free, because they are reclaimed when space is low.
@@ -139,7 +148,7 @@ impl CapacityCheck {
         Measured {
             shortage: full.map(Shortage::Disk).or((index.slack() == 0).then_some(Shortage::Memory(index))),
             is_filled,
-            has_margin: has_disk_margin && index.slack() >= index.alarm_bytes / 16,
+            has_margin: has_disk_margin && index.has_margin(),
         }
     }
 

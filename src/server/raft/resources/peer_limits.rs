@@ -30,7 +30,11 @@ impl CapacityCheck {
     }
 
     fn own_limits(&self) -> Option<OwnLimits> {
-        *self.capacity.own_limits.lock()
+        let mut own = (*self.capacity.own_limits.lock())?;
+        if self.fitness.get().is_too_small {
+            own.ceilings = Ceilings { disk: None, memory: None, ..own.ceilings };
+        }
+        Some(own)
     }
 
     pub(crate) fn other_voters(&self) -> Vec<MemberId> {

@@ -314,6 +314,10 @@ impl<'a> Build<'a> {
     pub(super) fn capacity(&self) -> Capacity {
         Capacity {
             memory_limit_bytes: self.gauge("kvorum_memory_limit_bytes", "Memory limit; 0 if there is none."),
+            next_memory_limit_bytes: self.gauge(
+                "kvorum_memory_next_limit_bytes",
+                "Memory limit that a restart would detect; 0 if a flag sets the limit.",
+            ),
             index_bytes: self.gauge(
                 "kvorum_memory_index_bytes",
                 "Estimated memory of the key index, leases and values that are not on disk.",

@@ -203,6 +203,7 @@ pub struct Disk {
 /// `kvorum_memory_*` and `kvorum_disk_*`: how close the member is to raising NOSPACE.
 pub struct Capacity {
     pub memory_limit_bytes: IntGauge,
+    pub next_memory_limit_bytes: IntGauge,
     pub index_bytes: IntGauge,
     pub index_limit_bytes: IntGauge,
     /// Label `volume`.

@@ -13,6 +13,7 @@ use kvorum_core::types::MemberId;
 use kvorum_core::verdict::{Cause, Verdict};
 use serde::Serialize;
 
+use super::limits::{find_resized, find_unequal};
 use super::survey::{Probe, Survey};
 use crate::screen;
 
@@ -286,6 +287,9 @@ impl Summary {
                  that limit."
 ));
         }
+        let named = self.name_probes(survey);
+        warnings.extend(find_unequal(&named));
+        warnings.extend(named.iter().filter_map(|(name, probe)| find_resized(name, probe)));
         let ratios = probes.iter().flat_map(|probe| probe.values("kvorum_tenant_used_ratio"));
         let fullest = ratios.map(|ratio| (ratio * 100.0).round() as i64).max();
         if let Some(percent) = fullest.filter(|percent| *percent >= QUOTA_WARNING_PERCENT) {
@@ -299,6 +303,12 @@ impl Summary {
         let difference = compared.map(|compared| &compared.detail).find(|detail| !detail.is_empty());
         warnings.extend(difference.map(|detail| format!("The members' data differs: {detail}")));
         warnings
+    }
+
+    fn name_probes<'a>(&'a self, survey: &'a Survey) -> Vec<(&'a str, &'a Probe)> {
+        let find =
+            |member: &Member| survey.probes.iter().find(|probe| member.endpoint.as_ref() == Some(&probe.url));
+        self.members.iter().filter_map(|member| Some((&*member.name, find(member)?))).collect()
     }
 
     fn names(&self, matches: impl Fn(&Member) -> bool) -> String {
@@ -420,6 +430,9 @@ impl Summary {
                 "Enough voters are running to elect a leader. If this lasts, \
                  check the network and TLS between their peer URLs."
                     .to_owned()
+            }
+            _ if self.has_alarm("NOSPACE") && !find_unequal(&self.name_probes(survey)).is_empty() => {
+                "Raise the lower limit that the warning names, then run `kvorumctl alarm disarm`.".to_owned()
             }
             _ if self.has_alarm("NOSPACE") => {
                 "Free space, then run `kvorumctl alarm disarm` (docs/operations/disk-full.md).".to_owned()

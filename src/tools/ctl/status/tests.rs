@@ -287,3 +287,13 @@ fn only_two_voters_are_advised_to_add_one() {
         );
     }
 }
+
+#[test]
+fn a_resized_member_needs_a_restart() {
+    let warnings = |next: u64| {
+        let metrics = format!("kvorum_memory_limit_bytes 1048576\nkvorum_memory_next_limit_bytes {next}\n");
+        summarize(|survey| survey.probes[2].metrics = metrics).warnings.join(" ")
+    };
+    assert!(warnings(2 << 20).contains("from 1.0 MiB to 2.0 MiB. Restart it"));
+    assert_eq!([0, 1_040_000].map(warnings), ["", ""]);
+}

@@ -1,0 +1,85 @@
+//! Decides what a member does whose memory limit the data has outgrown. Does no I/O.
+//!
+//! | The other voters | This member |
+//! |---|---|
+//! | A quorum reports room | Steps aside: it votes and appends, but does not lead, is not ready and bounds no tenant |
+//! | Fall silent later | Stays aside, because they may only be restarting |
+//! | Report that no quorum has room | Raises the alarm |
+//!
+//! A peer has *room* if its limit is clearly above this member's index. Equal members therefore never step aside, even
+//! if one of them is full first.
+//!
+//! Whatever the table says, the member stops applying once its index takes all the memory for data. That rule needs no
+//! stored state, so it also holds after a restart. Only if no other voter has room does the member go on, because the
+//! log then holds nothing larger, and the deletes that end the alarm must be applied.
+
+use crate::transport::message::PeerFitness;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Room {
+    Enough,
+    Lacking,
+    /// The peer has not had the time to report yet.
+    Awaited,
+    Silent,
+}
+
+impl Room {
+    /// Returns `None` if the peer has reported no limits.
+    pub(super) fn of(report: &PeerFitness, index_bytes: u64) -> Option<Self> {
+        let is_larger = report.ceilings?.memory.is_none_or(|limit| limit > index_bytes + index_bytes / 16);
+        Some(if is_larger && !report.lacks_space { Self::Enough } else { Self::Lacking })
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    StepAside,
+    AskAgain,
+    RaiseAlarm,
+}
+
+pub(super) fn decide(others: &[Room], is_aside: bool) -> Step {
+    let voters = others.len() + 1;
+    let is_quorum = |rooms: &[Room]| others.iter().filter(|room| rooms.contains(room)).count() > voters / 2;
+    if is_quorum(&[Room::Enough]) || (is_aside && is_quorum(&[Room::Enough, Room::Awaited, Room::Silent])) {
+        Step::StepAside
+    } else if is_quorum(&[Room::Enough, Room::Awaited]) {
+        Step::AskAgain
+    } else {
+        Step::RaiseAlarm
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use Room::*;
+    use Step::*;
+
+    use super::*;
+    use crate::transport::message::Ceilings;
+
+    #[test]
+    fn stepping_aside_needs_reports_and_outlasts_silence() {
+        for (others, expected) in [
+            (&[Enough, Enough][..], [StepAside, StepAside]),
+            (&[Enough, Awaited], [AskAgain, StepAside]),
+            (&[Enough, Silent], [RaiseAlarm, StepAside]),
+            (&[Awaited, Lacking], [RaiseAlarm, RaiseAlarm]),
+            (&[Enough, Enough, Enough, Lacking], [StepAside, StepAside]),
+            (&[Enough], [RaiseAlarm, RaiseAlarm]),
+            (&[], [RaiseAlarm, RaiseAlarm]),
+        ] {
+            assert_eq!([false, true].map(|is_aside| decide(others, is_aside)), expected, "{others:?}");
+        }
+    }
+
+    #[test]
+    fn a_peer_with_nearly_the_same_limit_has_no_room() {
+        let room = |memory| {
+            let ceilings = Some(Ceilings { memory, ..Ceilings::default() });
+            Room::of(&PeerFitness { ceilings, ..PeerFitness::UNREPORTED }, 100).unwrap()
+        };
+        assert_eq!([Some(100), Some(105), Some(110), None].map(room), [Lacking, Lacking, Enough, Enough]);
+    }
+}
