@@ -106,13 +106,17 @@ pub async fn apply(
         watched,
         values: &plan.desired,
         queue,
+        frees_first: false,
         keys_max: pace.keys_per_transaction.min(per_second.unwrap_or(usize::MAX)).max(1),
         bytes_max: TRANSACTION_BYTES,
         next_space_check: undo.checks_space.then(|| Instant::now() + SPACE_CHECK_INTERVAL),
     };
-    let progress = |report: &Report, next: Option<&Write>| {
+    if cluster.space_baseline.frees_first() {
+        writer.free_first();
+    }
+    let progress = |report: &Report, next: Option<&Bytes>| {
         if let Some(file) = &undo.rescue_file {
-            let open = report.too_large.first().or(next.map(|write| &write.key));
+            let open = report.too_large.iter().chain(next).min();
             file.record_progress(
                 plan.writes.partition_point(|write| open.is_none_or(|key| write.key < *key)),
             );
@@ -139,6 +143,8 @@ struct Writer<'a> {
     watched: watch::Receiver<i64>,
     values: &'a State,
     queue: VecDeque<&'a Write>,
+    /// The writes that free space are at the front of the queue. Otherwise it is in the order of the keys.
+    frees_first: bool,
     keys_max: usize,
     bytes_max: u64,
     /// Absent if the user has turned the check off.
@@ -150,7 +156,7 @@ impl<'a> Writer<'a> {
         &mut self,
         pace: Pace,
         report: &mut Report,
-        progress: impl Fn(&Report, Option<&Write>),
+        progress: impl Fn(&Report, Option<&Bytes>),
     ) -> Result<()> {
         let (mut next_start, mut fits) = (Instant::now(), Ok(()));
         while !self.queue.is_empty() {
@@ -168,7 +174,8 @@ impl<'a> Writer<'a> {
             if !batch.is_empty() {
                 self.send(batch, report).await?;
             }
-            progress(report, self.queue.front().copied());
+            let open = self.queue.front().into_iter().chain(self.queue.get(self.count_freeing()));
+            progress(report, open.map(|write| &write.key).min());
         }
         // The last creation is an event too, so the watch reaches it without a progress notification.
         let last = self.creations.last_revision;
@@ -183,8 +190,10 @@ impl<'a> Writer<'a> {
         if self.next_space_check.is_none_or(|due| start < due) {
             return Ok(());
         }
+        let mut remaining = Vec::from(self.queue.clone());
+        remaining.sort_by_key(|write| &write.key);
         let limits =
-            space::recheck(&self.cluster.client, &self.cluster.space_baseline, self.queue.make_contiguous())
+            space::recheck(&self.cluster.client, &self.cluster.space_baseline, &remaining)
                 .await.map_err(|UnknownLimit { member, limit }| {
  Reason::ClusterUnavailable.error(format!(
                         "cannot check the {limit} of member {member:x}, because it has stopped responding. Start that \
@@ -192,6 +201,9 @@ impl<'a> Writer<'a> {
  ))})?;
         self.next_space_check =
             Some(Instant::now() + SPACE_CHECK_INTERVAL.max(start.elapsed() * WRITE_TIME_FACTOR));
+        if limits.iter().any(|space| space.frees_first) {
+            self.free_first();
+        }
         match limits.into_iter().find(|space| space.needed > space.free) {
             Some(Space { limit, member: Some(id), .. }) => Err(Reason::ClusterUnavailable.error(format!(
                 "the remaining keys no longer fit the {limit} of member {id}. If that member is down, start it before \
@@ -230,9 +242,23 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
+    fn free_first(&mut self) {
+        self.frees_first = true;
+        self.queue.make_contiguous().sort_by_key(|write| write.freed_bytes() == 0);
+    }
+
+    fn count_freeing(&self) -> usize {
+        self.queue.partition_point(|write| self.frees_first && write.freed_bytes() > 0)
+    }
+
     fn next_batch(&mut self) -> Vec<&'a Write> {
         let mut bytes = 0;
-        let fitting = self.queue.iter().take(self.keys_max).take_while(|write| {
+        // A transaction gets no credit for what it frees itself.
+        let keys_max = match self.count_freeing() {
+            0 => self.keys_max,
+            freeing => freeing.min(self.keys_max),
+        };
+        let fitting = self.queue.iter().take(keys_max).take_while(|write| {
             bytes += request_bytes(write);
             bytes <= self.bytes_max
         });

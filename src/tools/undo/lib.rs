@@ -37,7 +37,7 @@ pub use kvorum_backup::past::{Received, Searched, Source};
 pub use past::{Past, Point, ResolvedTime};
 pub use plan::{Filter, PlanId, Skip, SkipReason, Write};
 pub use rescue::RescueFile;
-pub use space::{Space, SpaceCheck};
+pub use space::{Raise, Space, SpaceCheck};
 pub use state::State;
 pub use store::{Connect, Connection, LocalStore, Store, serve};
 pub use undo::{Drift, Plan, Undo};

@@ -11,7 +11,7 @@ use kvorum_core::space::allowance::{Free, FreeDisk, Limit as TenantLimit};
 use kvorum_core::space::{Limit, PeerFree, threshold};
 use kvorum_core::types::MemberId;
 use kvorum_proto::etcdserverpb::{Member, StatusResponse};
-use kvorum_proto::kvorumpb::{TenantListRequest, TenantStatus};
+use kvorum_proto::kvorumpb::{Tenant, TenantListRequest, TenantStatus};
 use serde::Serialize;
 
 use crate::Write;
@@ -39,6 +39,20 @@ pub struct Space {
     /// The member's ID in hex, if the limit is known from a report.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub member: Option<String>,
+    /// Set if the limit is a tenant's.
+    #[serde(skip)]
+    pub raise: Option<Raise>,
+    /// The plan fits only if the writes that free space come first.
+    #[serde(skip)]
+    pub frees_first: bool,
+}
+
+/// The change to a tenant that makes room for a plan.
+#[derive(Clone, Debug)]
+pub struct Raise {
+    pub tenant: Tenant,
+    /// The flag of `tenant set` and its value. `None` for a share of the cluster, which applies while there is a quota.
+    pub setting: Option<(&'static str, u64)>,
 }
 
 /// The result of the check before the first write.
@@ -58,6 +72,12 @@ pub(crate) struct Baseline {
     /// The members outside the client's endpoints that responded.
     others: Vec<Client>,
     readings: Readings,
+}
+
+impl Baseline {
+    pub(crate) fn frees_first(&self) -> bool {
+        self.readings.values().any(|space| space.frees_first)
+    }
 }
 
 /// The limits of one member.
@@ -82,6 +102,8 @@ impl Space {
             free,
             fits: needed <= threshold::part(free, threshold::UNDO_SHARE),
             counts_history: true,
+            raise: None,
+            frees_first: false,
             endpoint: String::new(),
             member: None,
         }
@@ -325,23 +347,36 @@ fn check_quota(status: &StatusResponse, quota: i64, kind: ServerKind, demand: De
 /// Returns `None` unless the plan puts keys of this tenant, and the member has counted them against a quota.
 fn check_tenant(status: &TenantStatus, writes: &[&Write], free: Free) -> Option<Vec<Space>> {
     let tenant = status.tenant.as_ref()?;
-    let spaces = demand::of_tenant(status, writes, free)?.into_iter().map(|Need { limit, needed, free }| {
-        let name = match limit {
-            TenantLimit::Quota => "quota",
-            TenantLimit::ClusterMemory => "share of the index memory",
-            _ => "quota with history",
-        };
-        Space {
-            limit: format!("{name} of tenant {:?}", tenant.name),
-            needed,
-            free,
-            fits: needed <= free,
-            counts_history: limit != TenantLimit::Quota,
-            endpoint: String::new(),
-            member: None,
-        }
-    });
-    Some(spaces.collect())
+    let spaces = demand::of_tenant(status, writes, free)?.into_iter().map(
+        |Need { limit, needed, free, total, frees_first }| {
+            // The margin is for the tenant's own clients.
+            let total = total + total / 4;
+            let setting = match limit {
+                TenantLimit::Quota => Some(("quota", total)),
+                TenantLimit::History => Some(("history-quota", total.saturating_sub(tenant.quota_bytes()))),
+                _ => None,
+            };
+            let name = match limit {
+                TenantLimit::Quota => "quota",
+                TenantLimit::ClusterMemory => "share of the index memory",
+                TenantLimit::ClusterHistory(resource) => &format!("{resource} for the history"),
+                _ => "quota with history",
+            };
+            Space {
+                limit: format!("{name} of tenant {:?}", tenant.name),
+                needed,
+                free,
+                fits: needed <= free,
+                raise: Some(Raise { tenant: tenant.clone(), setting }),
+                frees_first,
+                counts_history: limit != TenantLimit::Quota,
+                endpoint: String::new(),
+                member: None,
+            }
+        },
+    );
+    // A plan always shows the tenant's own quotas, and its other limits only if they matter.
+    Some(spaces.filter(|space| !space.fits || space.limit.starts_with("quota ")).collect())
 }
 
 /// Lowers the space that tenants share to what the voters in `state` have free.
@@ -350,5 +385,9 @@ fn include_shared(shared: &mut Free, state: &MemberState) {
     let disk = state.limits.iter().find(|usage| usage.limit == Limit::Disk);
     let stored_bytes = disk.map_or(u64::MAX, |disk| disk.used_bytes);
     shared.quota_bytes = lowest(|free| free.quota_bytes).into_iter().chain(shared.quota_bytes).min();
+    shared.memory_bytes = lowest(|free| free.memory_bytes);
+    let index = state.limits.iter().find(|usage| usage.limit == Limit::Memory);
+    shared.memory_limit_bytes =
+        shared.memory_bytes.map(|free| free + index.map_or(0, |index| index.used_bytes));
     shared.disk = lowest(|free| free.disk_bytes).map(|bytes| FreeDisk { bytes, stored_bytes });
 }

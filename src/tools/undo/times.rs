@@ -22,6 +22,7 @@ pub(crate) struct Row {
 
 pub(crate) struct Times {
     rows: Vec<Row>,
+    promotion: Option<Row>,
     last_revision: i64,
 }
 
@@ -51,7 +52,11 @@ impl Times {
                 row.latest = next;
             }
         }
-        Self { rows, last_revision: timeline.header.unwrap_or_default().revision }
+        Self {
+            rows,
+            promotion: timeline.promotion.as_ref().and_then(read),
+            last_revision: timeline.header.unwrap_or_default().revision,
+        }
     }
 
     pub(crate) fn time_of(&self, revision: i64) -> Option<Received> {
@@ -70,7 +75,9 @@ impl Times {
             ));
         }
         let last = later.first().map_or(self.last_revision, |next| next.revisions.first - 1);
-        match (past.last(), later.first()) {
+        let promotion =
+            self.promotion.as_ref().filter(|row| row.latest <= time && row.revisions.last == last);
+        match (past.last().or(promotion), later.first()) {
             (None, None) => Lookup::Unknown("the cluster has not recorded the time of any write yet".into()),
             (None, Some(first)) => Lookup::Unknown(format!(
                 "the earliest time that the cluster knows is {} (revision {})",

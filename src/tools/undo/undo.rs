@@ -185,6 +185,9 @@ impl Undo {
         if let Some(confirmed) = confirmed.filter(|confirmed| *confirmed != id) {
             return Err(mismatch(confirmed));
         }
+        if !is_same_cluster {
+            self.warn_of_move(revision);
+        }
         self.warn_of_neighbors(&writes, [&desired, &current]);
         let until_in_cluster = until.as_ref().filter(|state| is_same_cluster && !state.is_stored);
         let needed_revision = until_in_cluster.map_or(revision, |state| state.revision);
@@ -333,6 +336,19 @@ impl Undo {
     /// Returns the destination's cluster.
     pub(crate) fn target(&mut self) -> &mut Past {
         self.other_cluster.as_mut().unwrap_or(&mut self.source)
+    }
+
+    /// The destination's revision is never raised, because that would compact the history of its other clients.
+    fn warn_of_move(&mut self, destination_revision: i64) {
+        let revision = self.source.cluster.start.revision;
+        let change = match destination_revision < revision {
+            true => format!("the revision falls from {revision} to about {destination_revision}"),
+            false => "the keys get new revisions".to_owned(),
+        };
+        self.source.warn(format!(
+            "{change}, so restart every client of these keys, and the clients of a kube-apiserver too; otherwise their \
+             watches can miss events. The history, leases, users, roles and tenant limits stay behind"
+        ));
     }
 
     /// `/app/config` also selects `/app/config-old`.

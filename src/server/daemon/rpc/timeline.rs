@@ -48,6 +48,7 @@ impl Timeline {
             header: self.headers.at(revision),
             leaderships: timeline.leaderships(applied, revision),
             times: timeline.times(revision),
+            promotion: timeline.promotion,
             now_unix_millis: WallClock::system().micros() / 1000,
             clock_skew_millis: self.clock_skew_millis().unwrap_or(-1),
         })

@@ -394,6 +394,9 @@ impl Applier {
         } else if revision != revision_before {
             self.state.update_timeline(Timeline::note_replay);
         }
+        if import.phase == Phase::Promoted && before.is_some_and(|(phase, _)| phase != Phase::Promoted) {
+            self.state.update_timeline(|timeline| timeline.note_promotion(revision));
+        }
         let done = self.alter(|cluster| {
             if has_begun {
                 // The data that filled the disk is gone. A member that is still full raises its alarm again.

@@ -141,7 +141,7 @@ impl Command {
             | Command::DeleteRange(_)
             | Command::Txn(_)
             | Command::Lease(LeaseCommand::Revoke(_) | LeaseCommand::Expire { .. }) => true,
-            Command::Standby(step) => step.may_put(),
+            Command::Standby(step) => step.may_put() || step.is_promotion(),
             _ => false,
         }
     }

@@ -180,6 +180,10 @@ impl Step {
         matches!(self.0, Request::Load(_) | Request::Replay(_) | Request::Stage(_))
     }
 
+    pub(crate) fn is_promotion(&self) -> bool {
+        matches!(self.0, Request::Promote(_))
+    }
+
     /// Returns the session and the record offsets of a Load.
     pub fn load_range(&self) -> Option<(u64, Range<u64>)> {
         let Request::Load(load) = &self.0 else { return None };

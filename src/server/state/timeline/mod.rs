@@ -16,6 +16,7 @@ use std::time::Duration;
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::{LogIndex, Revision, Term};
 pub use kvorum_proto::command::Stamp;
+use kvorum_proto::kvorumpb::RevisionRange;
 pub use kvorum_proto::kvorumpb::{Leadership, RevisionTimes};
 
 pub use self::leaderships::{LEADERSHIPS_MAX, find_conflict};
@@ -33,6 +34,11 @@ pub struct Timeline {
     /// The log index of the last stamp.
     #[prost(uint64, tag = "4")]
     pub stamp_index: u64,
+    /// The revision at which an import was promoted, and when. A member that ran Kvorum 0.5 then or since lacks it.
+    #[prost(message, optional, tag = "5")]
+    pub promotion: Option<RevisionTimes>,
+    #[prost(int64, optional, tag = "6")]
+    stamp_unix_millis: Option<i64>,
 }
 
 impl Timeline {
@@ -51,6 +57,7 @@ impl Timeline {
         if std::mem::replace(&mut self.stamp_index, index.0) == stamp.previous_index {
             self.running_millis = self.running_millis.saturating_add(stamp.elapsed_millis);
         }
+        self.stamp_unix_millis = Some(stamp.unix_millis);
         self.leaderships.name(index, term, revision, stamp.leadership);
         self.times.begin(revision, stamp.unix_millis, self.running_millis);
     }
@@ -64,6 +71,15 @@ impl Timeline {
     pub(crate) fn note_load(&mut self, revision: Revision) {
         self.leaderships.forget_revisions(revision);
         self.times = times::Table::default();
+        self.promotion = None;
+    }
+
+    pub(crate) fn note_promotion(&mut self, revision: Revision) {
+        self.promotion = self.stamp_unix_millis.map(|millis| RevisionTimes {
+            revisions: Some(RevisionRange { first: revision.0, last: revision.0 }),
+            earliest_unix_millis: millis,
+            latest_unix_millis: millis.saturating_add(Self::STAMP_INTERVAL.as_millis() as i64),
+        });
     }
 
     pub(crate) fn compact(&mut self, revision: Revision) {

@@ -71,6 +71,9 @@ impl<'a> View<'a> {
             .iter()
             .flatten()
             .try_for_each(|space| out.line(format!("It {}.", safeguards::describe(space))))?;
+        if self.space.limits.iter().flatten().any(|space| space.frees_first) && deleted > 0 {
+            out.line("It deletes first, to make room in the tenant's quota.")?;
+        }
         out.line("")?;
         out.summary(&self.groups, ["CREATE", "CHANGE", "DELETE"])?;
         let listed = if is_confirmed { &[] } else { self.listed() };

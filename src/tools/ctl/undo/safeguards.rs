@@ -3,9 +3,10 @@
 
 use std::path::PathBuf;
 
-use kvorum_undo::{Drift, Plan, Space, SpaceCheck, Undo};
+use kvorum_undo::{Drift, Plan, Raise, Space, SpaceCheck, Undo};
 
 use super::Context;
+use super::output::shell_word;
 use crate::backup::output::warn;
 use crate::cli::Flags;
 use crate::fail::Failure;
@@ -70,7 +71,9 @@ pub(super) fn describe(space: &Space) -> String {
 }
 
 pub(super) fn find_shortage<'a>(context: &Context, limits: Option<&'a [Space]>) -> Option<&'a Space> {
-    limits?.iter().find(|space| !space.fits && !context.flags.bool("skip-space-check"))
+    let shortages = limits?.iter().filter(|space| !space.fits && !context.flags.bool("skip-space-check"));
+    // Raising a tenant's limit would not help in a full cluster.
+    shortages.min_by_key(|space| space.raise.is_some())
 }
 
 /// Returns why unchecked members block the plan, and what to do.
@@ -86,6 +89,33 @@ pub(super) fn explain_unchecked(context: &Context, check: &SpaceCheck) -> Option
     ))
 }
 
+/// A compaction would discard the history of the other tenants, so this never advises one.
+fn advise_raise(context: &Context, Raise { tenant, setting }: &Raise, repeat: &str) -> String {
+    let set = |flags: String| {
+        format!(
+            "{} -- {}",
+            context.suggest(&format!("tenant set {flags}")),
+            shell_word(tenant.name.as_bytes())
+        )
+    };
+    let how = if tenant.managed {
+        "in spec.tenants, because the operator would revert this command"
+    } else {
+        "as root"
+    };
+    if let Some((flag, bytes)) = setting {
+        let command = set(format!("--{flag}={}Mi", bytes.div_ceil(1 << 20)));
+        return format!("Raise that quota {how}:\n  {command}\nThen {repeat}");
+    }
+    let history = tenant.history_quota_bytes.map_or("auto".to_owned(), |bytes| bytes.to_string());
+    format!(
+        "The tenant has used its share of the cluster. Stop its clients, and lift its limits {how}:\n  {}\n\
+         Then {repeat}, and set the limits again:\n  {}",
+        set("--quota=none".to_owned()),
+        set(format!("--quota={} --history-quota={history}", tenant.quota_bytes()))
+    )
+}
+
 /// Refuses a plan that does not fit, or that unchecked members block.
 /// It advises a compaction only if that cannot lose the values.
 pub(super) fn check_space(
@@ -99,15 +129,15 @@ pub(super) fn check_space(
         let Some(cause) = explain_unchecked(context, check) else { return Ok(()) };
         return Err(Failure::failed(format!("nothing was written, because {cause}. Then {repeat}")));
     };
-    let mut advice = match is_saved {
-        true if !space.counts_history => format!("Raise that quota or delete other keys, and {repeat}"),
-        true => format!(
+    let mut advice = match (&space.raise, is_saved) {
+        (Some(raise), _) => advise_raise(context, raise, &repeat),
+        (None, true) => format!(
             "Raise that limit, or free the space of deleted and replaced values with these commands. This plan's values \
              are safe, but they discard all other history:\n  {}\n  {}\nThen {repeat}",
             context.suggest(&format!("compaction --physical {}", plan.compaction_limit())),
             context.suggest("defrag --cluster --command-timeout=10m"),
         ),
-        false => format!(
+        (None, false) => format!(
             "Do not compact, because only the cluster's history has the values. Raise that limit or set --rescue-dir, and {repeat}"
         ),
     };
