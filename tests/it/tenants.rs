@@ -4,6 +4,8 @@ mod apiservers;
 mod backups;
 mod features;
 mod limits;
+mod manual;
+mod runaways;
 
 use std::time::Duration;
 

@@ -21,6 +21,8 @@ pub(crate) enum Login {
     Load,
     /// The tenant of `app/`, with a certificate.
     App,
+    /// The tenant of `noisy/`, with a password and a small quota.
+    Noisy,
 }
 
 #[derive(Clone)]
@@ -68,6 +70,10 @@ impl Access {
         self.connect(login, &[self.balancer_url()])
     }
 
+    pub(crate) fn noisy(&self) -> User {
+        self.user("noisy", "db-user-noisy")
+    }
+
     pub(crate) fn root(&self) -> User {
         self.user("root", "db-root")
     }
@@ -107,6 +113,7 @@ impl Access {
         match login {
             Login::Root => client.as_user(self.root()),
             Login::Load => client.as_user(self.user("load", "db-user-load")),
+            Login::Noisy => client.as_user(self.noisy()),
             Login::App => client,
         }
     }

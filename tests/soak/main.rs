@@ -8,6 +8,7 @@ mod injected;
 mod operations;
 mod resources;
 mod run;
+mod runaway;
 mod warnings;
 mod workload;
 

@@ -50,14 +50,15 @@ impl Manifest {
             "replacement": {"maxPerHour": 16},
             "tls": {"caGeneration": self.ca_generation, "rotationGraceSeconds": 2},
             "auth": {
-                "roles": [role("load"), role("app")],
+                "roles": [role("load"), role("app"), role("noisy")],
                 "users": [
                     {"name": "load", "roles": ["load"]},
+                    {"name": "noisy", "roles": ["noisy"]},
                     {"name": "app", "roles": ["app"], "authentication": "Certificate"},
                     {"name": format!("guest{}", self.guest), "roles": ["app"]},
                 ],
             },
-            "tenants": {"roles": [tenant("load"), tenant("app")]},
+            "tenants": {"roles": [tenant("load"), tenant("app"), {"name": "noisy", "quota": "128Ki"}]},
         });
         match &self.replaced {
             Some(member) => local.write_with_annotation(&spec.to_string(), "replace", member),

@@ -96,6 +96,7 @@ impl<'a> Soak<'a> {
         let backups = Backups::new(ctx, &access, old("kvorumctl").unwrap_or_else(kvorumctl));
         backups.write_settings().await;
         workload::start_sessions(&access);
+        crate::runaway::start(&access);
         let root = access.direct(Login::Root);
         let mut soak = Soak {
             ctx,

@@ -17,6 +17,8 @@ pub(crate) enum Disturbance {
 const EXPECTED: &[(Disturbance, &[&str])] = &[
     // A busy machine slows requests.
     (Disturbance::None, &["request stats"]),
+    // The runaway reaches its limits.
+    (Disturbance::None, &["! TenantNearlyFull "]),
     // A gap in time stays if a new process has not yet measured the clocks of its peers.
     (Disturbance::PlannedRestart, &["fell behind"]),
     // A member stops or starts, so its peers and the archiver lose their connections.

@@ -1,6 +1,8 @@
 //! Fair shares: what one user takes, over any number of connections, leaves room for another.
 
+use futures::StreamExt;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use kvorum::client::{Client, WatchStream};
 use kvorum::proto::etcdserverpb as pb;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
@@ -104,7 +106,17 @@ fn another_users_write_overtakes_a_flood_which_is_delayed_but_not_refused() {
         };
 
         // The leader learns of the quiet user only from the log.
-        let before = revision(&connect(&quiet.at(first)), "quiet").await;
+        // A slow write shows it that even rare calls may be those of a waiting user.
+        [first, second].iter().for_each(|member| member.pause());
+        let resume_later = async {
+            tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+            [first, second].iter().for_each(|member| member.resume());
+        };
+        tokio::join!(revision(&clients[0], "app/key"), resume_later);
+        let elsewhere = connect(&quiet.at(first));
+        revision(&elsewhere, "quiet").await;
+        tokio::time::sleep(std::time::Duration::from_millis(1500)).await;
+        let before = revision(&elsewhere, "quiet").await;
         // Nothing commits until all writes have arrived, so the order does not depend on speed.
         [first, second].iter().for_each(|member| member.pause());
         let flood = join_all(clients.iter().cycle().take(FLOOD).map(|client| revision(client, "app/key")));
@@ -118,11 +130,26 @@ fn another_users_write_overtakes_a_flood_which_is_delayed_but_not_refused() {
             tokio::join!(revision(&client, "quiet"), resume).0
         };
         assert_eq!(tokio::join!(flood, overtake).1, before + 17);
-        assert_eq!(metric(r#"kvorum_tenant_requests_total{tenant="app"}"#).await, FLOOD as f64);
+        assert_eq!(metric(r#"kvorum_tenant_requests_total{tenant="app"}"#).await, (FLOOD + 1) as f64);
         assert!(metric(r#"kvorum_tenant_wait_seconds_total{tenant="app"}"#).await > 0.0);
     });
 }
 
 async fn revision(client: &Client, key: &str) -> i64 {
     client.put(&put_request(key, "")).await.unwrap().header.unwrap().revision
+}
+
+#[test]
+fn a_login_overtakes_the_logins_of_a_known_and_of_an_unknown_name() {
+    kvorum_test(LIMIT, async |ctx| {
+        let (member, callers) = start_with_auth(ctx, &["--bcrypt-cost=10"]).await;
+        let client = Client::connect([&member.client_url], TIMEOUTS).unwrap().with_call_timeout(LIMIT);
+        for name in ["app", "unknown"] {
+            let request = pb::AuthenticateRequest { name: name.into(), password: PASSWORD.into() };
+            let mut flood = FuturesUnordered::from_iter((0..1000).map(|_| client.call(&request)));
+            flood.by_ref().take(3).count().await;
+            let earlier = flood.take_until(callers.anonymous.log_in("root")).count().await;
+            assert!(earlier < 200, "{earlier} logins of {name} came first");
+        }
+    });
 }

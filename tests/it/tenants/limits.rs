@@ -175,7 +175,7 @@ fn leases_cannot_take_all_memory() {
     kvorum_test(LIMIT, async |ctx| {
         let cluster = start(ctx, 1, &["--kvorum-memory-limit-bytes=134217728"]).await;
         let [root, a, b] = enable_auth(&cluster.members[0]).await;
-        set(&root, "a", 1 << 20).await;
+        set(&root, "a", 1 << 30).await;
         // Long keys take most of the 32 MiB of index memory, which saves granting 40,000 leases.
         for number in 0..30 {
             put(&root, &format!("{number}{}", "k".repeat(1 << 20)), 0).await.unwrap();
