@@ -19,7 +19,13 @@ impl<'a> Shell<'a> {
     fn new(ctx: &'a TestContext, name: &str, local: &LocalCluster) -> Self {
         std::os::unix::fs::symlink(local.dir.join("secrets/datastore"), ctx.dir().join(name)).unwrap();
         let variables = vec![
-            ("PATH", format!("{}:/usr/bin:/bin", program("kvorumctl").parent().unwrap().display())),
+            (
+                "PATH",
+                format!(
+                    "{}:/usr/bin:/bin",
+                    std::path::Path::new(program("kvorumctl")).parent().unwrap().display()
+                ),
+            ),
             ("HOME", ctx.dir().display().to_string()),
             ("STORE", format!("{}/store", ctx.dir().display())),
             ("BACKUP", "good".to_owned()),
@@ -74,7 +80,10 @@ fn a_provider_creates_restores_exports_moves_and_deletes_a_tenant() {
         let spec =
             format!("{{{STEADY}, tls: {{}}, auth: {{users: [{ADMIN}]}}, connectionSecrets: [{DATASTORE}]}}");
         let mut old = LocalCluster::start_ready(ctx, &spec).await;
-        let mut new = LocalCluster::start_ready(ctx, &spec).await;
+        let mut new = LocalCluster::named(ctx, "second");
+        new.write(&spec);
+        new.start();
+        new.ready().await;
         let [old_store, new_store] = [&old, &new].map(|local| secret(local, "datastore"));
         let root = admin(&old_store);
         let mut shell = Shell::new(ctx, "old", &old);

@@ -1,7 +1,8 @@
 //! Edits of the limits of a cluster with 12 MiB of data and a key index of 40 MiB.
 
 use kvorum_api::{KvorumCluster, NextAction};
-use kvorum_core::space::{Forecast, Limit, Usage, index_limit};
+use kvorum_core::space::memory::index_limit;
+use kvorum_core::space::{Forecast, Limit, Usage};
 use serde_json::json;
 
 use super::*;

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::alarm::{self, Survey};
 use super::capacity::{CapacityCheck, REUSE_TIME, Resources};
 use super::headroom::{Shortage, Volume};
-use super::small_voter::{self, Room, Step};
+use super::small_voter::{self, Decision, Room};
 use crate::error::Error;
 use crate::node::fitness::ApplyWait;
 
@@ -114,11 +114,11 @@ impl CapacityCheck {
         let has_causes = || self.state.feature_level() >= AlarmCause::FEATURE_LEVEL;
         let (mut commands, mut steps_aside) = (Vec::new(), false);
         if has_causes() {
-            let step = self.judge_memory().await;
-            if step != Step::RaiseAlarm
+            let decision = self.judge_memory().await;
+            if decision != Decision::RaiseAlarm
                 && measured.shortage.take_if(|found| matches!(found, Shortage::Memory(_))).is_some()
             {
-                measured.has_margin = step == Step::StepAside;
+                measured.has_margin = decision == Decision::StepAside;
             }
             let mut shortage = measured.cause();
             if shortage.is_some() && !measured.is_filled && !self.keeps_up(is_raised).await {
@@ -165,10 +165,10 @@ impl CapacityCheck {
     }
 
     /// Steps aside or returns, and says what a shortage of memory leads to.
-    async fn judge_memory(&self) -> Step {
+    async fn judge_memory(&self) -> Decision {
         let index = self.index_memory();
         let was_aside = self.fitness.get().is_too_small;
-        let mut step = Step::RaiseAlarm;
+        let mut decision = Decision::RaiseAlarm;
         let mut is_among_largest = false;
         if index.slack() == 0 || (was_aside && !index.has_margin()) {
             // Puts wait for the decision, however slowly a peer responds.
@@ -176,7 +176,7 @@ impl CapacityCheck {
             let others = self.ask_for_room(index.counted_bytes().max(index.alarm_bytes)).await;
             is_among_largest = others.iter().all(|room| *room == Room::Lacking);
             if self.is_voter(self.me) {
-                step = small_voter::decide(&others, was_aside);
+                decision = small_voter::decide(&others, was_aside);
             }
         }
         self.capacity.is_among_largest.store(is_among_largest, Ordering::Relaxed);
@@ -187,9 +187,9 @@ impl CapacityCheck {
             .is_some_and(|at| at.elapsed() < self.timing.store_timeout());
         if has_refused || (self.fitness.get().apply_wait == Some(ApplyWait::Memory) && !is_among_largest) {
             // It could not apply the end of its own alarm.
-            step = Step::StepAside;
+            decision = Decision::StepAside;
         }
-        let is_aside = step == Step::StepAside;
+        let is_aside = decision == Decision::StepAside;
         match (self.fitness.update(|fitness| fitness.is_too_small = is_aside).is_too_small, is_aside) {
             (false, true) => tracing::warn!(
                 index_bytes = index.bytes,
@@ -199,7 +199,7 @@ impl CapacityCheck {
             (true, false) => tracing::info!("no longer stepping aside for lack of memory"),
             _ => {}
         }
-        step
+        decision
     }
 
     async fn ask_for_room(&self, index_bytes: u64) -> Vec<Room> {

@@ -33,28 +33,28 @@ impl Room {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum Decision {
     StepAside,
     AskAgain,
     RaiseAlarm,
 }
 
-pub(super) fn decide(others: &[Room], is_aside: bool) -> Step {
+pub(super) fn decide(others: &[Room], is_aside: bool) -> Decision {
     let voters = others.len() + 1;
     let is_quorum = |rooms: &[Room]| others.iter().filter(|room| rooms.contains(room)).count() > voters / 2;
     if is_quorum(&[Room::Enough]) || (is_aside && is_quorum(&[Room::Enough, Room::Awaited, Room::Silent])) {
-        Step::StepAside
+        Decision::StepAside
     } else if is_quorum(&[Room::Enough, Room::Awaited]) {
-        Step::AskAgain
+        Decision::AskAgain
     } else {
-        Step::RaiseAlarm
+        Decision::RaiseAlarm
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use Decision::*;
     use Room::*;
-    use Step::*;
 
     use super::*;
     use crate::transport::message::Ceilings;

@@ -2,8 +2,8 @@
 //!
 //! `survey` asks the members, `summary` decides what their responses mean, and `view` fills the shared screen.
 
-pub(super) mod limits;
-mod summary;
+mod limits;
+pub(crate) mod summary;
 mod survey;
 #[cfg(test)]
 mod tests;

@@ -215,7 +215,7 @@ mod tests {
         users.record_latency(Duration::from_secs(60));
         for pause in [1, 0] {
             ["noisy", "quiet"].into_iter().for_each(|user| users.record(user));
-            std::thread::sleep(Duration::from_secs(pause));
+            tokio::time::sleep(Duration::from_secs(pause)).await;
         }
         let delete = Op::Delete(DeleteOp { range: KeyRange::One("key".into()), prev_kv: false });
         let scan = Command::Txn(TxnOp { success: vec![delete; 1001], ..TxnOp::default() });
