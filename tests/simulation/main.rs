@@ -14,6 +14,7 @@ mod leases;
 mod lifecycle;
 mod member;
 mod network;
+mod old_leader;
 mod scenario;
 mod seeds;
 mod single_fault;
