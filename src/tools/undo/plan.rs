@@ -105,6 +105,7 @@ impl Inputs<'_> {
             if !self.is_selected(desired, until, current) {
                 continue;
             }
+            let desired = desired.filter(|desired| !self.is_stale_copy(desired, current));
             if let Some(reason) = self.find_obstacle(&key, desired, until, current) {
                 skipped.push(Skip { key, reason });
                 continue;
@@ -124,6 +125,12 @@ impl Inputs<'_> {
             });
         }
         Ok((writes, skipped))
+    }
+
+    /// A move skips a key that has got a lease. Its value from an earlier copy must go, because it would never expire.
+    fn is_stale_copy(&self, desired: &Version, current: Option<&Version>) -> bool {
+        let is_skipped = !self.is_in_place && desired.lease != 0 && !self.filter.include_leased;
+        is_skipped && current.is_some_and(|current| current.lease == 0 && current.digest != desired.digest)
     }
 
     fn is_selected(
@@ -303,6 +310,8 @@ mod tests {
         };
         let (plain, current) = (state("a/1=1@2 a/2=1@2"), state("new/2=1@3 new/3=1@3"));
         assert_eq!(describe(moved(&plain, &current)), "new/1:Created new/3:Deleted");
+        let leased = state("a/1=1@2* a/2=2@4* a/3=1@4*");
+        assert_eq!(describe(moved(&leased, &current)), "new/2:Deleted new/1:HadLease new/3:HadLease");
         let (encrypted, empty) = (state("a/1=k8s:enc:aesgcm:v1:x@2"), state(""));
         assert!(moved(&encrypted, &empty).decide().unwrap_err().message.contains("\"a/1\""));
         assert_eq!(describe(Inputs { is_in_place: false, ..inputs(&encrypted, &empty) }), "a/1:Created");

@@ -128,7 +128,12 @@ impl Undo {
             current => current?,
         };
         let desired = match (self.to, confirmed.and_then(|id| id.source_revision)) {
-            (Point::Now, Some(pinned)) => self.source.read_own(&self.keys, pinned, true).await?,
+            (Point::Now, Some(pinned)) => match self.source.read_own(&self.keys, pinned, true).await {
+                Err(error) if error.reason == Reason::TargetOutsideWindow => {
+                    return Err(error.reason.error(format!("the source has compacted the plan's revision {pinned}; make a new plan, without --confirm")));
+                }
+                state => state?,
+            },
             (point, pinned) => self.source.state(&self.keys, pin(point, pinned)).await?,
         };
         let until = match self.until {

@@ -98,6 +98,7 @@ use self::reads::Reads;
 use self::scheduler::Lanes;
 use self::snapshot::Snapshots;
 use self::standby::Standby;
+pub(crate) use self::status::retry_elsewhere;
 pub(crate) use self::tenant_quota::Compaction;
 use self::tenant_quota::TenantQuotas;
 use self::tenants::Tenants;

@@ -53,6 +53,11 @@ pub(super) fn too_many_requests() -> Status {
     etcdserver(Code::ResourceExhausted, "too many requests")
 }
 
+/// etcd's Go client retries a write only for this text, which says that the call had no effect.
+pub(crate) fn retry_elsewhere() -> Status {
+    Status::unavailable("there is no connection available")
+}
+
 /// A request that this member's memory limit does not allow.
 fn memory_limit(what: &str, advice: &str) -> Status {
     Status::resource_exhausted(format!("{MEMORY_LIMIT} {what}; {advice}, or raise the limit"))

@@ -37,11 +37,11 @@ pub(super) struct Hold {
 /// Refuses a call on an offered connection. It waits for the GOAWAY, so that the retry takes another connection.
 pub(super) async fn refuse(request: http::Request<Body>) -> Result<http::Response<Body>, h2::Error> {
     tokio::time::sleep(2 * OFFER_TIME).await;
-    // gRPC retries a refused stream once. etcd's Go client retries even a write until its deadline, but only for this text.
+    // gRPC retries a refused stream once. etcd's Go client retries even a write until its deadline.
     let path = request.uri().path();
     let is_long_read = path.ends_with("/RangeStream") || path.ends_with("/Snapshot");
     if request.headers().contains_key("client-api-version") && !is_long_read {
-        return Ok(tonic::Status::unavailable("there is no connection available").into_http());
+        return Ok(crate::rpc::retry_elsewhere().into_http());
     }
     Err(h2::Reason::REFUSED_STREAM.into())
 }

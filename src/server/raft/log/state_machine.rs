@@ -24,6 +24,7 @@ use kvorum_core::types::{LogIndex, MemberId, Revision, Term};
 use kvorum_state::apply::{
     AlarmCause, Applier, Checkpoint, Command, Envelope, Outcome, ProposalId, Rejection, State,
 };
+use kvorum_state::auth::ROOT;
 use kvorum_state::engine::{REPAIR_FEATURE_LEVEL, Received};
 use kvorum_state::mvcc::Event;
 use kvorum_state::standby::{BuildId, Import, Phase};
@@ -157,6 +158,12 @@ impl Worker {
         (envelope, encoded): Decoded,
     ) -> Result<Outcome, Rejection> {
         let (id, what, started) = (envelope.id, envelope.command.name(), Instant::now());
+        // The operator signs as root, so root counts only on the member that it calls.
+        if let Command::AsUser { identity, .. } = &envelope.command
+            && identity.user != ROOT
+        {
+            self.context.state.auth_enforcement().active_users.record_at(&identity.user, started.into_std());
+        }
         let apply = || self.applier.apply(index, term, envelope, &|| is_awaited(&self.context, id));
         let applied = self.context.state.store().with_frames(encoded, apply);
         let took = started.elapsed();

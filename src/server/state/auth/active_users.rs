@@ -24,6 +24,8 @@ struct Runs {
     /// Until when a second user is active too.
     several_until: Option<Instant>,
     latency: Duration,
+    /// The time of the latest call.
+    now: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -39,6 +41,7 @@ impl Runs {
     }
 
     fn record(&mut self, user: u64, now: Instant) {
+        self.now = self.now.max(Some(now));
         let gap = self.gap();
         let run = self.by_user.entry(user).or_insert(Run { first: now, last: now });
         if now - std::mem::replace(&mut run.last, now) > gap {
@@ -57,10 +60,10 @@ impl Runs {
 
 impl ActiveUsers {
     /// Records a request to this member, or an applied write from any member.
-    pub fn record(&self, user: &str) {
+    pub fn record_at(&self, user: &str, now: Instant) {
         // FNV-1a
         let mix = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
-        self.0.lock().record(user.bytes().fold(0xcbf2_9ce4_8422_2325, mix), Instant::now());
+        self.0.lock().record(user.bytes().fold(0xcbf2_9ce4_8422_2325, mix), now);
     }
 
     /// Records how long a write has waited in the log. A quick one lowers the estimate only a little.
@@ -70,12 +73,18 @@ impl ActiveUsers {
     }
 
     pub fn are_several(&self) -> bool {
-        self.0.lock().several_until.is_some_and(|until| Instant::now() < until)
+        let runs = self.0.lock();
+        runs.several_until > runs.now
+    }
+
+    pub(crate) fn latest_call(&self) -> Option<Instant> {
+        self.0.lock().now
     }
 
     /// Forgets the users that have been silent for a minute.
     pub fn tick(&self) {
-        self.0.lock().by_user.retain(|_, run| run.last.elapsed() < Duration::from_secs(60));
+        let now = self.latest_call();
+        self.0.lock().by_user.retain(|_, run| Some(run.last + Duration::from_secs(60)) > now);
     }
 }
 

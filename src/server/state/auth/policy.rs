@@ -92,10 +92,6 @@ impl<'a> Policy<'a> {
         match command {
             _ if !store.is_enabled() => Ok(()),
             Command::AsUser { identity, command } => {
-                // The operator signs as root, so root counts only on the member that it calls.
-                if identity.user != super::ROOT {
-                    state.auth_enforcement().active_users.record(&identity.user);
-                }
                 Policy::new(&store, state, &identity.user, identity.revision).check_command(command)
             }
             _ if is_internal(command) => Ok(()),

@@ -109,7 +109,8 @@ fn advise_raise(context: &Context, Raise { tenant, setting }: &Raise, repeat: &s
     }
     let history = tenant.history_quota_bytes.map_or("auto".to_owned(), |bytes| bytes.to_string());
     format!(
-        "The tenant has used its share of the cluster. Stop its clients, and lift its limits {how}:\n  {}\n\
+        "The tenant has used its share of the cluster. Raise that limit of the cluster, and {repeat}. If you cannot, stop \
+         its clients and lift its limits {how}. An early compaction may then discard the history of all tenants:\n  {}\n\
          Then {repeat}, and set the limits again:\n  {}",
         set("--quota=none".to_owned()),
         set(format!("--quota={} --history-quota={history}", tenant.quota_bytes()))

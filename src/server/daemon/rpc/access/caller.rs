@@ -86,7 +86,7 @@ impl Caller {
             Credentials::Jwt(claims) => &claims.username,
             _ => return,
         };
-        self.state.auth_enforcement().active_users.record(user);
+        self.state.auth_enforcement().active_users.record_at(user, std::time::Instant::now());
     }
 
     /// Returns whether the caller sent the operator credential, or `None` if the member has no service credentials.

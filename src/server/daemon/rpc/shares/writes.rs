@@ -209,14 +209,10 @@ mod tests {
             std::iter::from_fn(admit).take(1000).collect::<Vec<_>>()
         };
         let write = Command::Lease(LeaseCommand::Revoke(LeaseId(1)));
-        users.record("noisy");
+        let now = Instant::now();
+        users.record_at("noisy", now);
         assert_eq!(fill(&noisy, &write).len(), 1000);
-        // Runs of a second keep both users active for the rest of the test.
-        users.record_latency(Duration::from_secs(60));
-        for pause in [1, 0] {
-            ["noisy", "quiet"].into_iter().for_each(|user| users.record(user));
-            tokio::time::sleep(Duration::from_secs(pause)).await;
-        }
+        users.record_at("quiet", now);
         let delete = Op::Delete(DeleteOp { range: KeyRange::One("key".into()), prev_kv: false });
         let scan = Command::Txn(TxnOp { success: vec![delete; 1001], ..TxnOp::default() });
         assert_eq!(cost(&scan, &state), Some(WINDOW_BYTES_MAX));
