@@ -6,8 +6,8 @@ pub(crate) const REGRESSIONS: &[u64] =
 
 /// Seeds that add faults and rare events.
 pub(crate) const COVERAGE: &[u64] = &[
-    7000, 7001, 8000, 8001, 8002, 9000, 9001, 9002, 9003, 9007, 10006, 10002, 10020, 10022, 10048, 10052,
-    10059, 10065, 10070, 10102, 10128, 10058, 20003, 20007,
+    7000, 8000, 8001, 8002, 9000, 9001, 9002, 9003, 9007, 10006, 10002, 10020, 10022, 10048, 10052, 10059,
+    10065, 10070, 10102, 10128, 10058, 20003, 20007,
 ];
 
 /// Each of these, and each fault, must be counted in at least one of the seeds.

@@ -115,6 +115,10 @@ fn a_provider_creates_restores_exports_moves_and_deletes_a_tenant() {
             Shell::new(ctx, "new", &new).follow("Set a quota").await;
             assert_has(&shell.follow("Move a tenant").await, "the revision falls");
             kubectl("create configmap late").await;
+            // An Event has a lease.
+            let event = ctx.dir().join("event.yaml");
+            fs::write(&event, "apiVersion: v1\nkind: Event\nmetadata: {name: moved}\n").unwrap();
+            kubectl(&format!("create --validate=false -f {}", event.display())).await;
             drop(process);
             shell.follow("Move a tenant").await;
             let _process = orders.start(&new_store).await;
