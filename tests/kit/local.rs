@@ -226,7 +226,13 @@ impl LocalCluster {
             let note = self.json(&format!("members/{name}/process.json"))?;
             Some((name, note["pid"].as_i64()?))
         });
-        notes.filter(|(_, pid)| is_alive(*pid)).collect()
+        // The note of a removed member stays, and another process or thread may have got its ID. An exiting process has
+        // no command line.
+        let is_reused = |name: &str, pid: i64| {
+            let line = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+            !line.is_empty() && !line.contains(&format!("/members/{name}/"))
+        };
+        notes.filter(|(name, pid)| is_alive(*pid) && !is_reused(name, *pid)).collect()
     }
 
     /// Returns the operator's output so far.

@@ -81,8 +81,15 @@ fn loading_continues_after_the_leader_is_killed() {
         // The importer starts with the first endpoint.
         cluster.move_leader_to(0).await;
         let follower = Migrate::new(ctx, &etcd.client_url, &cluster.members).follow("");
-        wait_for_standby(&cluster.client(), |status| status.build.is_some_and(|build| build.records > 2))
-            .await;
+        // A release build can load everything between two polls that pause.
+        let leader = cluster.members[0].client().clone();
+        while leader
+            .call(&kvorumpb::StatusRequest {})
+            .await
+            .unwrap()
+            .build
+            .is_none_or(|build| build.records <= 2)
+        {}
         cluster.members[0].kill();
         let status = follower.wait_for_revision(put(etcd.client(), "last", "v").await).await;
         assert_eq!(status.snapshots, 1);

@@ -58,8 +58,8 @@ fn an_overwrite_loop_is_refused_below_early_compaction() {
             put(client, "/b/key", 10).await.unwrap();
         }
         let arguments = format!("/a/ --to-revision={good}");
-        assert_has(&undo(member, &arguments).await.unwrap_err(), "tenant set --quota=none");
-        ctl(member, "tenant set --quota=none -- a").await.unwrap();
+        assert_has(&undo(member, &arguments).await.unwrap_err(), "tenant set a --quota=none");
+        ctl(member, "tenant set a --quota=none").await.unwrap();
         undo(member, &arguments).await.unwrap();
     });
 }

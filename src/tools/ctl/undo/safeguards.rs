@@ -91,12 +91,10 @@ pub(super) fn explain_unchecked(context: &Context, check: &SpaceCheck) -> Option
 
 /// A compaction would discard the history of the other tenants, so this never advises one.
 fn advise_raise(context: &Context, Raise { tenant, setting }: &Raise, repeat: &str) -> String {
-    let set = |flags: String| {
-        format!(
-            "{} -- {}",
-            context.suggest(&format!("tenant set {flags}")),
-            shell_word(tenant.name.as_bytes())
-        )
+    let name = shell_word(tenant.name.as_bytes());
+    let set = |flags: String| match tenant.name.starts_with('-') {
+        true => format!("{} -- {name}", context.suggest(&format!("tenant set {flags}"))),
+        false => context.suggest(&format!("tenant set {name} {flags}")),
     };
     let how = if tenant.managed {
         "in spec.tenants, because the operator would revert this command"

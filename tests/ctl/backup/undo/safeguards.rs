@@ -216,8 +216,7 @@ fn the_quotas_of_a_tenant_count_too() {
         member.client().call(&TenantSetRequest { tenant: Some(tenant) }).await.unwrap();
         let good = put(&member, "t/a/1", 60_000).await;
         let expected = values(&member).await;
-        ctl.fails(&ctl.plan("undo t/a/ --dest-prefix=t/b/").await, "Raise that quota or delete other keys")
-            .await;
+        ctl.fails(&ctl.plan("undo t/a/ --dest-prefix=t/b/").await, "tenant set t --quota=1Mi").await;
         delete(&member, "t/a/1", "").await;
         let confirm = ctl.plan(&format!("undo t/ --to-revision={good}")).await;
         let refusal = ctl.try_json(&confirm).await.unwrap_err();
