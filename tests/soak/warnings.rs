@@ -42,6 +42,8 @@ const EXPECTED: &[(Disturbance, &[&str])] = &[
     (Disturbance::Fault, &["! MemberUnhealthy ", "! Start ", "! Remove "]),
     // A fault interrupts a step, which the operator then repeats.
     (Disturbance::Fault, &["! Failed ", "! AuthFailed "]),
+    // A restarted operator first says why the cluster is not ready.
+    (Disturbance::Fault, &["! AuthPending "]),
     // A volume that is lost while another member restarts costs the quorum until that member is back.
     (Disturbance::Fault, &["voters remain; the state of"]),
     // A member whose disk hangs says so, and hands over.
