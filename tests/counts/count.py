@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Counts the instructions and allocated bytes of five requests, and compares them with the committed figures.
 
-Usage: count.py SERVER. KVORUM_UPDATE=1 writes the figures instead. tests/counts/README.md describes the method.
+Usage: count.py SERVER. KVORUM_UPDATE=1 writes the figures instead. docs/develop/counts.md describes the method.
 """
 
 import contextlib
