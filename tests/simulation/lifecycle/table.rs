@@ -262,7 +262,7 @@ fn watch_clients(site: &mut Site, ids: &[Id], victim: Id) {
             // Only the victim may send its clients away.
             let since = match service(id, |service| *service) {
                 service if id != victim => service.served_at,
-                service => service.waiting_since.filter(|_| shows(id, |state| state.repair.is_some())),
+                service => service.waiting_since,
             };
             if since.is_some_and(|since| trace::now() > since.max(start) + 10 * election) {
                 fail(
