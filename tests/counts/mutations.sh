@@ -11,7 +11,7 @@ counts=$PWD/tests/counts
 
 rm -rf "$work/tree"
 mkdir -p "$work/tree"
-cp -R .cargo Cargo.lock Cargo.toml docs/develop/counts.md rust-toolchain.toml src tests "$work/tree"
+cp -R .cargo Cargo.lock Cargo.toml README.md rust-toolchain.toml src tests "$work/tree"
 cd "$work/tree"
 # Mutated artifacts must stay out of the real target directory, and git must not find the real repository.
 export CARGO_TARGET_DIR=$work/target GIT_CEILING_DIRECTORIES=$work
