@@ -115,12 +115,14 @@ impl CapacityCheck {
         let (mut commands, mut steps_aside) = (Vec::new(), false);
         if has_causes() {
             let decision = self.judge_memory().await;
-            if decision != Decision::RaiseAlarm
-                && measured.shortage.take_if(|found| matches!(found, Shortage::Memory(_))).is_some()
-            {
-                measured.has_margin = decision == Decision::StepAside;
+            if decision == Decision::StepAside {
+                measured.has_margin |=
+                    measured.shortage.take_if(|found| matches!(found, Shortage::Memory(_))).is_some();
             }
-            let mut shortage = measured.cause();
+            // Until its peers have reported, the member refuses puts but raises no alarm.
+            let mut shortage = measured
+                .cause()
+                .filter(|cause| *cause != AlarmCause::Memory || decision == Decision::RaiseAlarm);
             if shortage.is_some() && !measured.is_filled && !self.keeps_up(is_raised).await {
                 shortage = shortage.and_then(alarm::local_cause);
             }
