@@ -158,9 +158,9 @@ impl Worker {
         (envelope, encoded): Decoded,
     ) -> Result<Outcome, Rejection> {
         let (id, what, started) = (envelope.id, envelope.command.name(), Instant::now());
-        // The operator signs as root, so root counts only on the member that it calls.
+        // The operator signs as root, so root counts only on the member that it calls. Without auth, the name is empty.
         if let Command::AsUser { identity, .. } = &envelope.command
-            && identity.user != ROOT
+            && !matches!(identity.user.as_str(), "" | ROOT)
         {
             self.context.state.auth_enforcement().active_users.record_at(&identity.user, started.into_std());
         }
