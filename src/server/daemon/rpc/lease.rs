@@ -214,4 +214,14 @@ mod tests {
             assert!(first > 0 && second > 0 && first != second, "{member}");
         }
     }
+
+    #[test]
+    fn a_runaway_stream_leaves_another_its_own_renewals() {
+        let shared = Arc::new(Semaphore::new(20));
+        let streams = [OWN_RENEWALS; 2].map(Semaphore::new).map(Arc::new);
+        let admitted = streams.map(|own| {
+            Vec::from_iter(std::iter::from_fn(|| admit_renewal(&own, &shared).now_or_never().flatten()))
+        });
+        assert_eq!(admitted.map(|permits| permits.len()), [28, 8]);
+    }
 }

@@ -23,7 +23,7 @@ impl Workers {
         Workers { turns: Turns::new(threads), hasher: RandomState::new(), jobs: Semaphore::new(MAX_JOBS) }
     }
 
-    /// Runs a job in the turn of `name`, which need not be verified. One name gets at most four times the free places.
+    /// Runs a job in the turn of `name`, which need not be verified. One name cannot fill the queue.
     /// A job is skipped if its request is cancelled while it waits.
     pub(super) async fn run<T: Send + 'static>(
         &self,
@@ -31,11 +31,8 @@ impl Workers {
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Status> {
         let line = Line(self.hasher.hash_one(name));
-        let slot = self
-            .jobs
-            .try_acquire()
-            .ok()
-            .filter(|_| self.turns.count(line) <= 4 * self.jobs.available_permits());
+        let slot =
+            self.jobs.try_acquire().ok().filter(|_| self.turns.has_room(line, self.jobs.available_permits()));
         let _slot = slot.ok_or_else(status::too_many_requests)?;
         let thread = self.turns.take(line).await;
         let running = tokio::task::spawn_blocking(move || {
@@ -73,5 +70,20 @@ mod tests {
         drop(waiting);
         release.send(()).unwrap();
         assert_eq!(workers.run("a", || 7).await.unwrap(), 7);
+    }
+
+    #[tokio::test]
+    async fn a_jwt_check_waits_for_one_of_a_runaway() {
+        let signatures = Workers::new(1);
+        let busy = signatures.turns.try_take(Line::default()).unwrap();
+        let (checked, order) = std::sync::mpsc::channel();
+        let mut checks = ["runaway", "runaway", "runaway", "quiet"].map(|token| {
+            let checked = checked.clone();
+            Box::pin(signatures.run(token, move || checked.send(token).unwrap()))
+        });
+        assert!(checks.iter_mut().all(|check| check.now_or_never().is_none()));
+        drop(busy);
+        futures::future::try_join_all(checks).await.unwrap();
+        assert_eq!(Vec::from_iter(order.try_iter()), ["runaway", "quiet", "runaway", "runaway"]);
     }
 }

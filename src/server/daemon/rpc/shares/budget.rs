@@ -19,9 +19,14 @@ fn with_reserve(budget: usize) -> usize {
     budget.saturating_add(budget.div_ceil(HELD_PER_FREE))
 }
 
+/// Returns whether one caller may hold `held` while `free` is left for the others.
+pub(super) fn leaves_enough(held: usize, free: usize) -> bool {
+    held.div_ceil(HELD_PER_FREE) <= free
+}
+
 /// Returns whether an account may hold `held` while all accounts together hold `used`.
 fn is_fair(held: usize, used: usize, budget: usize) -> bool {
-    held.div_ceil(HELD_PER_FREE) <= with_reserve(budget).saturating_sub(used)
+    leaves_enough(held, with_reserve(budget).saturating_sub(used))
 }
 
 /// What a [`Budget`] counts.

@@ -9,6 +9,8 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::budget::leaves_enough;
+
 /// Names a caller. Work without one uses the default.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(in crate::rpc) struct Line(pub(in crate::rpc) u64);
@@ -30,9 +32,9 @@ impl Turns {
         Arc::new(Self { threads, running: Arc::new(Semaphore::new(threads)), lines: Mutex::default() })
     }
 
-    /// Returns about how many jobs of a line are running or waiting.
-    pub(in crate::rpc) fn count(&self, line: Line) -> usize {
-        self.lines.lock().get(&line).map_or(0, Weak::strong_count)
+    /// Returns whether a line may add a job to a queue that has `free` places left.
+    pub(in crate::rpc) fn has_room(&self, line: Line, free: usize) -> bool {
+        leaves_enough(self.lines.lock().get(&line).map_or(0, Weak::strong_count), free)
     }
 
     pub(in crate::rpc) fn try_take(&self, line: Line) -> Option<Turn> {
