@@ -96,6 +96,7 @@ use self::quota::Quota;
 pub(crate) use self::reads::FRAME_BYTES;
 use self::reads::Reads;
 use self::scheduler::Lanes;
+pub(crate) use self::shares::{Line, Turns};
 use self::snapshot::Snapshots;
 use self::standby::Standby;
 pub(crate) use self::status::retry_elsewhere;

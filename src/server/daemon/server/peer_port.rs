@@ -38,7 +38,7 @@ impl PeerPort {
     /// of being left to block the backlog.
     pub(super) async fn serve(self, listener: Listener) {
         while let Some(socket) = self.pool.stop.run_until_cancelled(listener.accept()).await {
-            let slot = self.handshakes.reserve(&socket).await;
+            let slot = self.handshakes.reserve(socket.remote_address().ok().flatten()).await;
             self.pool.tracker.spawn(self.clone().serve_connection(socket, slot));
             // Lets the new connection be read before the next is accepted.
             tokio::task::yield_now().await;

@@ -222,10 +222,13 @@ pub(super) async fn serve(
                 pool.tracker.spawn(serve_connection(socket.into(), place, stage.clone(), http));
                 continue;
             }
-            let slot = handshakes.reserve(&socket).await;
+            let free_connections = pool.permits.available_permits();
             let (handshakes, stage, stop) = (Arc::clone(&handshakes), stage.clone(), pool.stop.clone());
             pool.tracker.spawn(async move {
                 let client = place.client.clone();
+                let remote = socket.remote_address().ok().flatten();
+                let slot = client.unless_shed(handshakes.reserve_in_turn(remote, free_connections));
+                let Some(Ok(slot)) = stop.run_until_cancelled(slot).await else { return };
                 let handshake = client.unless_shed(handshakes.negotiate(socket, stage.protocols()));
                 let handshake = handshakes.supervise(slot, handshake);
                 if let Some(Some(stream)) = stop.run_until_cancelled(handshake).await {

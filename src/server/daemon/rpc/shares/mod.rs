@@ -11,6 +11,7 @@
 //! | Large requests | The same share, but a request waits for it | `budget` |
 //! | Long scans, disk reads and the memory for responses | Accounts take turns | `turns` |
 //! | Password hashes and signatures | User names take turns, and so do unverified tokens | `access::workers` |
+//! | TLS handshakes | IP addresses take turns, because the user is not known yet | `server::handshake` |
 //!
 //! An account decides only who waits, and never who may do what. It can therefore be up to a second out of date.
 
@@ -29,7 +30,7 @@ use parking_lot::Mutex;
 
 pub(super) use self::budget::{Budget, Held, Holding, Pool, PoolPermit, Pooled};
 use self::gate::Gate;
-pub(super) use self::turns::{Line, Turns};
+pub(crate) use self::turns::{Line, Turns};
 use self::writes::WriteWindow;
 use super::scheduler::{Flow, Group};
 

@@ -13,36 +13,36 @@ use super::budget::leaves_enough;
 
 /// Names a caller. Work without one uses the default.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub(in crate::rpc) struct Line(pub(in crate::rpc) u64);
+pub(crate) struct Line(pub(crate) u64);
 
-pub(in crate::rpc) struct Turns {
+pub(crate) struct Turns {
     threads: usize,
     running: Arc<Semaphore>,
     lines: Mutex<HashMap<Line, Weak<Semaphore>>>,
 }
 
 /// The right to run one job.
-pub(in crate::rpc) struct Turn {
+pub(crate) struct Turn {
     _thread: OwnedSemaphorePermit,
     _place: OwnedSemaphorePermit,
 }
 
 impl Turns {
-    pub(in crate::rpc) fn new(threads: usize) -> Arc<Self> {
+    pub(crate) fn new(threads: usize) -> Arc<Self> {
         Arc::new(Self { threads, running: Arc::new(Semaphore::new(threads)), lines: Mutex::default() })
     }
 
     /// Returns whether a line may add a job to a queue that has `free` places left.
-    pub(in crate::rpc) fn has_room(&self, line: Line, free: usize) -> bool {
+    pub(crate) fn has_room(&self, line: Line, free: usize) -> bool {
         leaves_enough(self.lines.lock().get(&line).map_or(0, Weak::strong_count), free)
     }
 
-    pub(in crate::rpc) fn try_take(&self, line: Line) -> Option<Turn> {
+    pub(crate) fn try_take(&self, line: Line) -> Option<Turn> {
         let place = self.open(line).try_acquire_owned().ok()?;
         Some(Turn { _thread: self.running.clone().try_acquire_owned().ok()?, _place: place })
     }
 
-    pub(in crate::rpc) async fn take(&self, line: Line) -> Turn {
+    pub(crate) async fn take(&self, line: Line) -> Turn {
         let place = self.open(line).acquire_owned().await.expect("the semaphore is never closed");
         let thread = self.running.clone().acquire_owned().await.expect("the semaphore is never closed");
         Turn { _thread: thread, _place: place }
