@@ -1,7 +1,7 @@
 //! One in-process gRPC call, with JSON input and output.
 
 use std::future::pending;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use axum::Router;
@@ -25,7 +25,7 @@ use super::{Options, decode};
 use crate::rpc::encoding::KeyCount;
 use crate::rpc::memory::{self, Uploads};
 use crate::rpc::reads::{Budget, RESPONSE_STALL_TIMEOUT, Reservation, SMALL_BYTES};
-use crate::rpc::shares::{Account, PoolPermit};
+use crate::rpc::shares::{Account, Line, Pass, Pool, PoolPermit, Pooled, Turns};
 use crate::rpc::{Origin, status};
 
 /// Larger messages are converted on the blocking pool.
@@ -49,13 +49,13 @@ pub(super) struct Gateway {
     pub(super) options: Options,
     grpc: Router,
     calls: Arc<Semaphore>,
-    memory: Budget,
+    memory: Arc<ResponseMemory>,
 }
 
 impl Gateway {
     pub(super) fn new(grpc: Router, options: Options) -> Gateway {
         let limit = if options.calls_max == 0 { usize::MAX } else { options.calls_max as usize };
-        let memory = Budget::new(options.memory_bytes, RESPONSE_STALL_TIMEOUT);
+        let memory = Arc::new(ResponseMemory::new(options.memory_bytes));
         Gateway { options, grpc, memory, calls: Arc::new(Semaphore::new(limit.min(Semaphore::MAX_PERMITS))) }
     }
 
@@ -91,16 +91,18 @@ impl Gateway {
         }
     }
 
-    /// Starts a call. Dropping the future or the reply cancels it.
+    /// Starts a call with the `first` frame of its input. Dropping the future or the reply cancels it.
     pub(super) async fn call(
         &self,
         route: &'static Route,
         metadata: Metadata,
-        body: Body,
+        input: Input,
+        first: Option<Bytes>,
     ) -> Result<Reply, Status> {
         let mut interrupted = self.interruption(route, &metadata);
+        let account = input.account.clone();
         // The origin is the only extension, so the client certificate never identifies the caller.
-        let mut request = Request::new(body);
+        let mut request = Request::new(input.into_body(first));
         request.extensions_mut().insert(metadata.origin);
         *request.method_mut() = Method::POST;
         *request.version_mut() = Version::HTTP_2;
@@ -121,7 +123,8 @@ impl Gateway {
             return Err(status);
         }
         let keys = head.extensions.get().map_or(0, |KeyCount(keys)| *keys);
-        let messages = Messages { route, receiver: Receiver::new(body), memory: self.memory.clone(), keys };
+        let messages =
+            Messages { account, route, receiver: Receiver::new(body), memory: self.memory.clone(), keys };
         Ok(Reply {
             headers: metadata::response_headers(&head.headers),
             route,
@@ -173,7 +176,7 @@ impl Input {
             return Ok(None);
         };
         let descriptor = self.route.method.input();
-        let convert = convert(json.len(), move || {
+        let convert = convert(self.account.line(), json.len(), move || {
             let data = decode::frame(descriptor, &json)?;
             Ok(Bytes::from_owner(Reserved { data, _memory: upload.map(|upload| upload.permit) }))
         });
@@ -220,7 +223,7 @@ impl Input {
     }
 
     /// Returns the gRPC request body, which begins with the frame that was already read.
-    pub(super) fn into_body(self, first: Option<Bytes>) -> Body {
+    fn into_body(self, first: Option<Bytes>) -> Body {
         if !self.route.method.is_client_streaming() {
             return Body::from(first.unwrap_or(EMPTY_FRAME));
         }
@@ -269,16 +272,17 @@ impl Reply {
 
 /// Runs a conversion, on the blocking pool if its input is large.
 async fn convert<T: Send + 'static>(
+    line: Line,
     bytes: usize,
     conversion: impl FnOnce() -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {
-    static CONVERSIONS: Semaphore = Semaphore::const_new(CONVERSIONS_MAX);
+    static CONVERSIONS: LazyLock<Arc<Turns>> = LazyLock::new(|| Turns::new(CONVERSIONS_MAX));
     if bytes <= INLINE_BYTES_MAX {
         return conversion();
     }
-    let permit = CONVERSIONS.acquire().await;
+    let turn = CONVERSIONS.take(line).await;
     let task = tokio::task::spawn_blocking(move || {
-        let _permit = permit;
+        let _turn = turn;
         conversion()
     });
     task.await.map_err(|error| Status::internal(format!("JSON conversion failed: {error}")))?
@@ -286,9 +290,10 @@ async fn convert<T: Send + 'static>(
 
 /// Converts a call's responses within the gateway's memory budget.
 struct Messages {
+    account: Arc<Account>,
     route: &'static Route,
     receiver: Receiver,
-    memory: Budget,
+    memory: Arc<ResponseMemory>,
     /// The number of key-values in a unary response.
     keys: usize,
 }
@@ -297,9 +302,9 @@ impl Messages {
     async fn next_json(&mut self) -> Result<Option<Bytes>, Status> {
         let Some(length) = self.receiver.next_length().await? else { return Ok(None) };
         let mut reservation =
-            if length > SMALL_BYTES { self.reserve(length).await? } else { Reservation::default() };
+            if length > SMALL_BYTES { self.reserve(length).await? } else { ResponsePermit::default() };
         let (message, route) = (self.receiver.read(length).await?, self.route);
-        convert(length, move || {
+        convert(self.account.line(), length, move || {
             let text = encode::message(&route.method, message)?;
             reservation.shrink_to(text.len());
             Ok(Some(Bytes::from_owner(Reserved { data: text.into_bytes(), _memory: reservation })))
@@ -307,15 +312,51 @@ impl Messages {
         .await
     }
 
-    async fn reserve(&mut self, length: usize) -> Result<Reservation, Status> {
+    async fn reserve(&mut self, length: usize) -> Result<ResponsePermit, Status> {
         let (method, bytes) = (&self.route.method, 3 * length + self.keys * DECODED_KEY_BYTES);
         // Any other call may have been applied, and its handler has already limited its size.
         if method.is_server_streaming() || method.name() == "Range" {
-            self.memory.check(bytes, "request fewer keys or use gRPC")?;
+            self.memory.total.check(bytes, "request fewer keys or use gRPC")?;
         }
-        tokio::time::timeout(MEMORY_TIMEOUT, self.memory.reserve(bytes)).await.map_err(|_| {
+        tokio::time::timeout(MEMORY_TIMEOUT, self.memory.reserve(&self.account, bytes)).await.map_err(|_| {
             Status::unavailable("kvorum: timed out waiting for memory that slow gateway clients hold")
         })
+    }
+}
+
+/// The memory for large responses. A stalled client keeps its part, so taking turns would not protect other accounts.
+struct ResponseMemory {
+    total: Budget,
+    shares: Option<Arc<Pool>>,
+}
+
+impl ResponseMemory {
+    fn new(bytes: Option<usize>) -> Self {
+        ResponseMemory {
+            total: Budget::new(bytes, RESPONSE_STALL_TIMEOUT),
+            shares: bytes.map(|bytes| Pool::within(Pooled::JsonResponses, bytes)),
+        }
+    }
+
+    async fn reserve(&self, account: &Account, bytes: usize) -> ResponsePermit {
+        let Some(shares) = &self.shares else { return ResponsePermit::default() };
+        let share = shares.promise(account, bytes).await;
+        ResponsePermit { reservation: self.total.reserve(bytes).await, share }
+    }
+}
+
+#[derive(Default)]
+struct ResponsePermit {
+    reservation: Reservation,
+    share: Option<Pass<Pool>>,
+}
+
+impl ResponsePermit {
+    fn shrink_to(&mut self, bytes: usize) {
+        self.reservation.shrink_to(bytes);
+        if let Some(share) = &mut self.share {
+            share.shrink_to(bytes);
+        }
     }
 }
 
@@ -328,5 +369,29 @@ struct Reserved<M> {
 impl<M> AsRef<[u8]> for Reserved<M> {
     fn as_ref(&self) -> &[u8] {
         &self.data
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    #[tokio::test]
+    async fn the_unread_responses_of_a_runaway_leave_memory_for_another_account() {
+        let memory = ResponseMemory::new(Some(20 * MIB));
+        let [runaway, quiet] = <[Account; 2]>::default();
+        let mut unread =
+            Vec::from_iter(std::iter::from_fn(|| memory.reserve(&runaway, 4 * MIB).now_or_never()));
+        assert_eq!(unread.len(), 4);
+        let mut waiter = Box::pin(memory.reserve(&runaway, 3 * MIB));
+        assert!(waiter.as_mut().now_or_never().is_none());
+        assert!(memory.reserve(&quiet, 4 * MIB).now_or_never().is_some());
+
+        unread[0].shrink_to(MIB);
+        assert!(waiter.now_or_never().is_some());
+        drop(unread);
+        assert_eq!(memory.shares.as_ref().unwrap().promised(), 0);
     }
 }

@@ -116,7 +116,7 @@ async fn post(
         input.discard_rest().await;
     }
     let envelope = Envelope::of(&route.method);
-    let result = match gateway.call(route, metadata, input.into_body(first?)).await {
+    let result = match gateway.call(route, metadata, input, first?).await {
         Ok(reply) => respond(reply, envelope).await,
         Err(status) => Err(status),
     };

@@ -113,7 +113,7 @@ async fn call(
     mut input: Input,
 ) -> BoxStream<'static, Bytes> {
     let result = match input.next_frame().await {
-        Ok(first) => gateway.call(route, metadata, input.into_body(first)).await,
+        Ok(first) => gateway.call(route, metadata, input, first).await,
         Err(status) => {
             gateway.audit_refusal(route, metadata.origin, status.code());
             Err(status)
