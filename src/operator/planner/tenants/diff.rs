@@ -2,8 +2,8 @@
 //!
 //! Prefixes must not overlap, so roles claim theirs in this order, and a role that comes too late is reported:
 //!
-//! 1. Unlisted tenants that were set with `kvorumctl`.
-//! 2. Listed roles.
+//! 1. Listed roles.
+//! 2. Unlisted tenants that were set with `kvorumctl`. One is removed only if a listed role gets an overlapping prefix.
 //! 3. Roles that `defaults` adopts.
 //!
 //! Within a group, existing tenants come first, so that a new role takes no limit away. Longer prefixes come next,
@@ -76,18 +76,23 @@ pub fn diff(spec: &TenantsSpec, roles: &WritableRanges, stored: &Stored) -> Diff
         Reverse((*is_listed, exists, limits.prefix.len()))
     });
     let mut sets = Vec::new();
-    for Candidate { name, limits, is_listed } in candidates {
-        if let Some(problem) = conflict(name, &limits.prefix, &desired) {
-            if is_listed { &mut diff.errors } else { &mut diff.warnings }.push(problem);
+    for Candidate { name, limits, is_listed: has_priority } in candidates {
+        let displaces =
+            |other: &str, prefix: &[u8]| has_priority && overlap(&limits.prefix, prefix) && !is_listed(other);
+        let staying = desired.iter().filter(|(other, theirs)| !displaces(other, &theirs.prefix));
+        if let Some(problem) = conflict(name, &limits.prefix, staying) {
+            if has_priority { &mut diff.errors } else { &mut diff.warnings }.push(problem);
             // A rejected change of the prefix leaves the tenant as it is.
-            let kept =
-                stored.get(name).filter(|tenant| conflict(name, &tenant.limits.prefix, &desired).is_none());
+            let kept = stored
+                .get(name)
+                .filter(|tenant| conflict(name, &tenant.limits.prefix, desired.iter()).is_none());
             desired.extend(kept.map(|tenant| (name, tenant.limits.clone())));
             continue;
         }
         if stored.get(name).is_none_or(|tenant| !tenant.is_managed || tenant.limits != limits) {
             sets.push(Change::Set { name: name.to_owned(), limits: limits.clone() });
         }
+        desired.retain(|other, theirs| !displaces(other, &theirs.prefix));
         desired.insert(name, limits);
     }
     let removed = stored.iter().filter(|(name, tenant)| must_remove(name, &tenant.limits.prefix, &desired));
@@ -186,13 +191,17 @@ fn only_prefix(ranges: &[KeyRange]) -> Option<Vec<u8>> {
 }
 
 /// Returns why a role cannot have the prefix.
-fn conflict(name: &str, prefix: &[u8], desired: &BTreeMap<&str, TenantLimits>) -> Option<String> {
-    if desired.len() >= TENANTS_MAX {
+fn conflict<'a>(
+    name: &str,
+    prefix: &[u8],
+    mut others: impl Iterator<Item = (&'a &'a str, &'a TenantLimits)> + Clone,
+) -> Option<String> {
+    if others.clone().count() >= TENANTS_MAX {
         return Some(format!(
             "role {name:?} exceeds the limit of {TENANTS_MAX} tenants: delete unused roles"
         ));
     }
-    let (other, _) = desired.iter().find(|(_, limits)| overlap(prefix, &limits.prefix))?;
+    let (other, _) = others.find(|(_, limits)| overlap(prefix, &limits.prefix))?;
     Some(format!(
         "the prefix \"{}\" of role {name:?} overlaps tenant {other:?}: give them separate prefixes",
         prefix.escape_ascii()

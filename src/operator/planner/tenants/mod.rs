@@ -1,7 +1,7 @@
 //! Decisions about `spec.tenants`, and the conditions TenantsReady and TenantPressure. Neither affects Ready.
 //!
-//! The cluster marks the tenants that the operator has set, and [`diff()`] removes no others. TenantsReady is published
-//! before the first tenant is set and stays until the last one is removed.
+//! The cluster marks the tenants that the operator has set, and [`diff()`] removes no others, unless they overlap a
+//! listed role. TenantsReady is published before the first tenant is set and stays until the last one is removed.
 //!
 //! Adopted volumes and backups can hold marked tenants that this resource has never declared. These *inherited* tenants
 //! are kept, and reported in `status.pendingChanges`. TenantsReady cannot report them, because it allows their removal.

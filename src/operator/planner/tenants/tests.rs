@@ -152,6 +152,28 @@ fn a_tenant_that_was_set_by_hand_causes_no_warning() {
 }
 
 #[test]
+fn only_a_listed_role_that_gets_its_prefix_displaces_a_tenant_that_was_set_by_hand() {
+    for (spec, roles, tenants, reason) in [
+        (json!({"roles": [{"name": "a"}]}), "a=/x/", "a=/x/0 y=/y/0", Reason::TenantsApplied),
+        (json!({"roles": [{"name": "a"}]}), "a=/", "a=/0", Reason::TenantsApplied),
+        (
+            json!({"roles": [{"name": "a"}, {"name": "b"}]}),
+            "a=/ b=/b/",
+            "b=/b/0 x=/x/0 y=/y/0",
+            Reason::TenantsFailed,
+        ),
+        (json!({"defaults": {"quota": "2k"}}), "a=/x/", "x=/x/0 y=/y/0", Reason::DefaultsNotApplied),
+    ] {
+        let table = &mut Table::from(["x", "y"].map(|name| {
+            let limits = TenantLimits { prefix: format!("/{name}/").into(), ..Default::default() };
+            (name.to_owned(), StoredTenant { limits, ..Default::default() })
+        }));
+        let diff = converge(table, &spec, roles);
+        assert_eq!((show(table).as_str(), settled(&diff, table).reason), (tenants, reason));
+    }
+}
+
+#[test]
 fn inherited_tenants_are_reported_and_kept_until_the_spec_has_declared_them() {
     let declare = |names: &[&str]| {
         let roles = Vec::from_iter(names.iter().map(|name| json!({"name": name})));
