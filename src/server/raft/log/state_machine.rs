@@ -162,7 +162,12 @@ impl Worker {
         if let Command::AsUser { identity, .. } = &envelope.command
             && !matches!(identity.user.as_str(), "" | ROOT)
         {
-            self.context.state.auth_enforcement().active_users.record_at(&identity.user, started.into_std());
+            let is_remote = id.origin != self.context.me;
+            self.context.state.auth_enforcement().active_users.record_write(
+                &identity.user,
+                is_remote,
+                started.into_std(),
+            );
         }
         let apply = || self.applier.apply(index, term, envelope, &|| is_awaited(&self.context, id));
         let applied = self.context.state.store().with_frames(encoded, apply);

@@ -2,7 +2,8 @@
 //!
 //! Calls that follow each other closely form a *run*. After each call, its user is active for twice as long as its run
 //! has lasted, up to the gap that would end the run. A steady user is therefore always active, while a single call
-//! counts only for a moment.
+//! counts only for a moment. A write through another member counts for longer, because the reads that its user makes
+//! there cannot be seen here.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -12,6 +13,8 @@ use parking_lot::Mutex;
 const ACTIVE_MIN: Duration = Duration::from_millis(50);
 /// Two calls a second are steady. A monitor that calls once a second is not.
 const GAP_MIN: Duration = Duration::from_millis(750);
+/// An idle kube-apiserver writes every ten seconds.
+const REMOTE_ACTIVE: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
 pub struct ActiveUsers(Mutex<Runs>);
@@ -40,14 +43,17 @@ impl Runs {
         GAP_MIN.max(2 * self.latency)
     }
 
-    fn record(&mut self, user: u64, now: Instant) {
+    fn record(&mut self, user: &str, now: Instant, active_min: Duration) {
+        // FNV-1a
+        let mix = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+        let user = user.bytes().fold(0xcbf2_9ce4_8422_2325, mix);
         self.now = self.now.max(Some(now));
         let gap = self.gap();
         let run = self.by_user.entry(user).or_insert(Run { first: now, last: now });
         if now - std::mem::replace(&mut run.last, now) > gap {
             run.first = now;
         }
-        let until = now + (2 * (now - run.first)).clamp(ACTIVE_MIN, gap);
+        let until = now + (2 * (now - run.first)).min(gap).max(active_min);
         let longest = self.longest.get_or_insert((user, until));
         if longest.0 != user {
             self.several_until = self.several_until.max(Some(until.min(longest.1)));
@@ -59,11 +65,14 @@ impl Runs {
 }
 
 impl ActiveUsers {
-    /// Records a request to this member, or an applied write from any member.
+    /// Records a request to this member.
     pub fn record_at(&self, user: &str, now: Instant) {
-        // FNV-1a
-        let mix = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
-        self.0.lock().record(user.bytes().fold(0xcbf2_9ce4_8422_2325, mix), now);
+        self.0.lock().record(user, now, ACTIVE_MIN);
+    }
+
+    /// Records an applied write.
+    pub fn record_write(&self, user: &str, is_remote: bool, now: Instant) {
+        self.0.lock().record(user, now, if is_remote { REMOTE_ACTIVE } else { ACTIVE_MIN });
     }
 
     /// Records how long a write has waited in the log. A quick one lowers the estimate only a little.
@@ -98,9 +107,9 @@ mod tests {
         let start = Instant::now();
         let is_shared = |millis: &u64| {
             let now = start + Duration::from_millis(*millis);
-            runs.record(1, now);
+            runs.record("flood", now, REMOTE_ACTIVE);
             if millis.is_multiple_of(period_millis) {
-                runs.record(2, now);
+                runs.record("other", now, ACTIVE_MIN);
             }
             runs.several_until > Some(now)
         };
@@ -111,5 +120,16 @@ mod tests {
     fn a_steady_user_always_counts_and_an_occasional_one_hardly() {
         assert_eq!([10, 500, 1000, 5000].map(|period| shared_percent(period, 50)), [100, 99, 5, 1]);
         assert_eq!(shared_percent(2000, 2000), 98, "it calls as often as the flood lets it");
+    }
+
+    #[test]
+    fn a_rare_writer_stays_active_only_at_another_member() {
+        for (is_remote, seconds, expected) in [(true, 10, true), (true, 31, false), (false, 10, false)] {
+            let users = ActiveUsers::default();
+            let start = Instant::now();
+            users.record_write("quiet", is_remote, start);
+            users.record_at("flood", start + Duration::from_secs(seconds));
+            assert_eq!(users.are_several(), expected);
+        }
     }
 }
