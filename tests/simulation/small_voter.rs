@@ -28,6 +28,8 @@ pub(crate) fn run(cluster: &mut Cluster, plan: &mut StdRng) {
         cluster.kill(*id);
         machine(*id, |machine| machine.is_held_down = true);
     }
+    cluster.kill(small);
+    cluster.run_for(config().recovery_limit() / 2);
     grow_to(cluster, others[0], LIMIT_BYTES / 4 * 3);
     cluster.kill(if plan.random() { small } else { others[0] });
     grow_to(cluster, others[0], LIMIT_BYTES);

@@ -33,8 +33,9 @@ use crate::requests::forwarded::ForwardReceiver;
 use crate::requests::read_index::ReadIndex;
 use crate::resources::capacity::CapacityCheck;
 use crate::transport::accept::{Accepted, Acceptor};
+use crate::transport::fitness_message::{Ceilings, PeerFitness};
 use crate::transport::frame::{FrameReader, FrameWriter};
-use crate::transport::message::{Ceilings, Hello, Link, PeerFitness, Reply, Request};
+use crate::transport::message::{Hello, Link, Reply, Request};
 use crate::types::StoredMembership;
 
 /// The maximum number of concurrent control requests from one peer.

@@ -154,6 +154,14 @@ fn a_small_voter_steps_aside_still_counts_and_returns_with_more_memory() {
         .await;
         set(&client, "a", 1 << 30).await;
         cluster.members[1].kill();
+        cluster.members[2].kill();
+        cluster.members[2].start();
+        until("the member to step aside again", WAIT_TIMEOUT, async || {
+            put(&client, "key", 1).await.map_err(|error| error.to_string())?;
+            let (Ok(status) | Err(status)) = ctl(&cluster.members[0], "status").await;
+            holds(status.contains("stepped aside"), status)
+        })
+        .await;
         grow("/a/").await;
         assert_no_alarm(&client).await;
         let index = cluster.members[2].state().await.unwrap().limits.pop().unwrap();

@@ -22,7 +22,8 @@ use crate::pending::applied::AppliedIndex;
 use crate::pending::proposals::{Proposals, Timeouts};
 use crate::transport::dial::Dialer;
 use crate::transport::direct::DirectLinks;
-use crate::transport::message::{Progress, Reply, Request};
+use crate::transport::fitness_message::Progress;
+use crate::transport::message::{Reply, Request};
 use crate::types::client_index;
 
 /// A peer that supports this level reports its [`Progress`].

@@ -112,6 +112,8 @@ pub(crate) struct CapacityCheck {
     pub metrics: Metrics,
     pub host: Host,
     pub neighbours: Mutex<Neighbours>,
+    /// The last entry in the WAL at the start, until the member has applied it and has a margin of memory or an alarm.
+    pub log_end_at_start: Mutex<Option<u64>>,
     pub timing: Timing,
     pub status: StatusCell,
 }

@@ -114,7 +114,7 @@ impl CapacityCheck {
         let has_causes = || self.state.feature_level() >= AlarmCause::FEATURE_LEVEL;
         let (mut commands, mut steps_aside) = (Vec::new(), false);
         if has_causes() {
-            let decision = self.judge_memory().await;
+            let decision = self.judge_memory(is_raised).await;
             if decision == Decision::StepAside {
                 measured.has_margin |=
                     measured.shortage.take_if(|found| matches!(found, Shortage::Memory(_))).is_some();
@@ -167,8 +167,14 @@ impl CapacityCheck {
     }
 
     /// Steps aside or returns, and says what a shortage of memory leads to.
-    async fn judge_memory(&self) -> Decision {
+    async fn judge_memory(&self, is_raised: bool) -> Decision {
+        let applied = self.status.get().applied;
         let index = self.index_memory();
+        let has_started_full = {
+            let mut log_end = self.log_end_at_start.lock();
+            log_end.take_if(|last| applied.0 > *last && (is_raised || index.has_margin()));
+            log_end.is_some() && !is_raised
+        };
         let was_aside = self.fitness.get().is_too_small;
         let mut decision = Decision::RaiseAlarm;
         let mut is_among_largest = false;
@@ -178,7 +184,7 @@ impl CapacityCheck {
             let others = self.ask_for_room(index.counted_bytes().max(index.alarm_bytes)).await;
             is_among_largest = others.iter().all(|room| *room == Room::Lacking);
             if self.is_voter(self.me) {
-                decision = small_voter::decide(&others, was_aside);
+                decision = small_voter::decide(&others, was_aside || has_started_full);
             }
         }
         self.capacity.is_among_largest.store(is_among_largest, Ordering::Relaxed);
@@ -226,12 +232,9 @@ impl CapacityCheck {
         }
         let index = self.index_memory();
         let report = self.peers.recent_fitness([sender], REUSE_TIME).await.remove(&sender);
-        let refuses = report.is_some_and(|report| {
-            Room::of(&report, index.alarm_bytes) == Some(Room::Enough)
-                && report.space.is_some_and(|space| {
-                    space.index_bytes > index.alarm_bytes.max(index.available.saturating_sub(index.bytes))
-                })
-        });
+        let free_bytes = index.available.saturating_sub(index.bytes);
+        let refuses = report
+            .is_some_and(|report| small_voter::refuses_snapshot(&report, index.alarm_bytes, free_bytes));
         *self.capacity.refused_snapshot.lock() = refuses.then(Instant::now);
         refuses
     }

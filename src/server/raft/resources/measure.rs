@@ -18,7 +18,7 @@ use super::headroom::{IndexMemory, Measured, Shortage, Volume};
 use super::neighbours::{History, Sample};
 use super::shared_limits::OwnLimits;
 use crate::error::Error;
-use crate::transport::message::Ceilings;
+use crate::transport::fitness_message::Ceilings;
 
 /// How often the member's own files are measured while there is space.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);

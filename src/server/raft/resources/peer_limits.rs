@@ -15,7 +15,7 @@ use super::capacity::{CapacityCheck, REUSE_TIME};
 use super::shared_limits::{OwnLimits, find_outgrown, lowest};
 use crate::error::Error;
 use crate::node::holds::Needed;
-use crate::transport::message::{Ceilings, PeerSpace};
+use crate::transport::fitness_message::{Ceilings, PeerSpace};
 
 /// A learner that has just started may be connected only to the leader. This covers several attempts to dial it.
 const LEARNER_WAIT: Duration = Duration::from_millis(500);

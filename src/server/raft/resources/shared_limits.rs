@@ -12,7 +12,7 @@ use std::time::Duration;
 use kvorum_core::space::Limit;
 use kvorum_state::tenant::{Free, FreeDisk};
 
-use crate::transport::message::Ceilings;
+use crate::transport::fitness_message::Ceilings;
 use crate::transport::reports::Report;
 
 /// How long the disk of a silent voter counts. A member that runs out of space while it catches up raises no alarm.
@@ -101,7 +101,7 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::transport::message::PeerFitness;
+    use crate::transport::fitness_message::PeerFitness;
     use crate::transport::reports::Reports;
 
     const TIMEOUT: Duration = Duration::from_secs(1);

@@ -6,6 +6,8 @@
 //! | Fall silent later | Stays aside, because they may only be restarting |
 //! | Report that no quorum has room | Raises the alarm |
 //!
+//! A member whose own log outgrows its limit at a restart, with no alarm in that log, is taken to have stood aside before.
+//!
 //! A peer has *room* if its limit is clearly above this member's index. Equal members therefore never step aside, even
 //! if one of them is full first.
 //!
@@ -13,7 +15,7 @@
 //! stored state, so it also holds after a restart. Only if no other voter has room does the member go on, because the
 //! log then holds nothing larger, and the deletes that end the alarm must be applied.
 
-use crate::transport::message::PeerFitness;
+use crate::transport::fitness_message::PeerFitness;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Room {
@@ -51,13 +53,19 @@ pub(super) fn decide(others: &[Room], is_aside: bool) -> Decision {
     }
 }
 
+/// Returns whether a snapshot comes from a larger member, and would not fit beside the current index.
+pub(super) fn refuses_snapshot(sender: &PeerFitness, alarm_bytes: u64, free_bytes: u64) -> bool {
+    Room::of(sender, alarm_bytes) == Some(Room::Enough)
+        && sender.space.is_some_and(|space| space.index_bytes > alarm_bytes.max(free_bytes))
+}
+
 #[cfg(test)]
 mod tests {
     use Decision::*;
     use Room::*;
 
     use super::*;
-    use crate::transport::message::Ceilings;
+    use crate::transport::fitness_message::{Ceilings, PeerSpace};
 
     #[test]
     fn stepping_aside_needs_reports_and_outlasts_silence() {
@@ -81,5 +89,19 @@ mod tests {
             Room::of(&PeerFitness { ceilings, ..PeerFitness::UNREPORTED }, 100).unwrap()
         };
         assert_eq!([Some(100), Some(105), Some(110), None].map(room), [Lacking, Lacking, Enough, Enough]);
+    }
+
+    #[test]
+    fn only_a_snapshot_of_a_larger_member_that_cannot_fit_is_refused() {
+        for (limit, index_bytes, expected) in
+            [(1000, Some(151), true), (1000, Some(150), false), (100, Some(151), false), (1000, None, false)]
+        {
+            let sender = PeerFitness {
+                ceilings: Some(Ceilings { memory: Some(limit), ..Ceilings::default() }),
+                space: index_bytes.map(|index_bytes| PeerSpace { index_bytes, ..PeerSpace::default() }),
+                ..PeerFitness::UNREPORTED
+            };
+            assert_eq!(refuses_snapshot(&sender, 100, 150), expected, "{sender:?}");
+        }
     }
 }

@@ -8,7 +8,7 @@ use std::io;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kvorum_core::feature::{FeatureLevel, MemberLevels};
 use kvorum_core::recovery::Epoch;
-use kvorum_core::types::{MemberId, Revision};
+use kvorum_core::types::MemberId;
 use kvorum_state::timeline;
 use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
@@ -16,10 +16,10 @@ use openraft::raft::{
 use prost::Message;
 
 use super::address::Process;
+use super::fitness_message::PeerFitness;
 use super::frame::{Frame, put_frame};
 use super::lease_message::{LeaseReply, LeaseRequest};
 use crate::codec::{self, get_u8, get_u32, get_u64, invalid_data};
-use crate::node::holds::Needed;
 use crate::node::lineage::Directories;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
@@ -134,63 +134,6 @@ pub(crate) enum Welcome {
 pub(crate) struct Leadership {
     pub leader: MemberId,
     pub term: u64,
-}
-
-/// What a member reports of its [`crate::node::fitness::Fitness`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PeerFitness {
-    pub is_fit: bool,
-    pub lacks_space: bool,
-    /// Kvorum 0.4 sends none, and ignores ours as trailing bytes.
-    pub progress: Option<Progress>,
-    /// It is sent only after `progress`.
-    pub needed: Needed,
-    /// It is sent only after `needed`, and `None` takes no bytes.
-    pub ceilings: Option<Ceilings>,
-    /// It is sent only after `ceilings`, from Kvorum 0.6 on.
-    pub space: Option<PeerSpace>,
-}
-
-impl PeerFitness {
-    /// Stands for a release that does not know the request, and exits if its storage is unfit.
-    pub(crate) const UNREPORTED: Self = Self {
-        is_fit: true,
-        lacks_space: false,
-        progress: None,
-        needed: Needed::UNKNOWN,
-        ceilings: None,
-        space: None,
-    };
-}
-
-/// The free bytes of each limit that a member has. It ends the message, so new fields go here.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub(crate) struct PeerSpace {
-    #[prost(uint64, optional, tag = "1")]
-    pub free_quota: Option<u64>,
-    #[prost(uint64, optional, tag = "2")]
-    pub free_disk: Option<u64>,
-    #[prost(uint64, optional, tag = "3")]
-    pub free_memory: Option<u64>,
-    #[prost(uint64, required, tag = "4")]
-    pub index_bytes: u64,
-}
-
-/// The sizes at which a member would raise the NOSPACE alarm. `None` is no limit, and is sent as `u64::MAX`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Ceilings {
-    /// The store's size in use that would fill the data volume. `None` also if the WAL's volume is fuller.
-    pub disk: Option<u64>,
-    pub quota: Option<u64>,
-    /// The size of the key index.
-    pub memory: Option<u64>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Progress {
-    /// The client index up to which the member has both synced and applied its log.
-    pub position: u64,
-    pub has_stalled: bool,
 }
 
 #[derive(Debug)]
@@ -560,21 +503,7 @@ impl Reply {
             Self::Reachable(members) => put_frame(to, kind::REACHABLE, id, |body| {
                 members.iter().for_each(|member| body.put_u64_le(member.0));
             }),
-            Self::Fitness(fitness) => put_frame(to, kind::FITNESS, id, |body| {
-                body.put_slice(&[fitness.is_fit, fitness.lacks_space].map(u8::from));
-                if let Some(progress) = fitness.progress {
-                    body.put_u64_le(progress.position);
-                    body.put_u8(progress.has_stalled.into());
-                    body.put_i64_le(fitness.needed.oldest.map_or(0, |revision| revision.0));
-                    body.put_u8(fitness.needed.is_incomplete.into());
-                    if let Some(Ceilings { disk, quota, memory }) = fitness.ceilings {
-                        for ceiling in [disk, quota, memory] {
-                            body.put_u64_le(ceiling.unwrap_or(u64::MAX));
-                        }
-                        fitness.space.inspect(|space| space.encode_raw(body));
-                    }
-                }
-            }),
+            Self::Fitness(fitness) => put_frame(to, kind::FITNESS, id, |body| fitness.put(body)),
             Self::Pong(clock) => put_frame(to, kind::PING, id, |body| body.put_i64_le(*clock)),
             Self::Snapshot(vote) => put_frame(to, kind::SNAPSHOT, id, |body| codec::put_vote(body, vote)),
             Self::Stopped => put_frame(to, kind::STOPPED, id, |_| {}),
@@ -605,31 +534,7 @@ impl Reply {
                 let members = (0..body.len().div_ceil(8)).map(|_| get_u64(body).map(MemberId));
                 Self::Reachable(members.collect::<io::Result<_>>()?)
             }
-            kind::FITNESS => {
-                let (is_fit, lacks_space) = (get_u8(body)? != 0, get_u8(body)? != 0);
-                let progress = match body.is_empty() {
-                    true => None,
-                    false => Some(Progress { position: get_u64(body)?, has_stalled: get_u8(body)? != 0 }),
-                };
-                let needed = match body.is_empty() {
-                    true => Needed::UNKNOWN,
-                    false => Needed {
-                        oldest: Some(Revision(get_u64(body)?.cast_signed()))
-                            .filter(|revision| revision.0 != 0),
-                        is_incomplete: get_u8(body)? != 0,
-                    },
-                };
-                let ceilings = match body.is_empty() {
-                    true => None,
-                    false => {
-                        let [disk, quota, memory] = [get_u64(body)?, get_u64(body)?, get_u64(body)?]
-                            .map(|bytes| (bytes != u64::MAX).then_some(bytes));
-                        Some(Ceilings { disk, quota, memory })
-                    }
-                };
-                let space = if body.is_empty() { None } else { Some(PeerSpace::decode(body)?) };
-                Self::Fitness(PeerFitness { is_fit, lacks_space, progress, needed, ceilings, space })
-            }
+            kind::FITNESS => Self::Fitness(PeerFitness::get(body)?),
             kind::PING => Self::Pong(get_u64(body)?.cast_signed()),
             kind::SNAPSHOT => Self::Snapshot(codec::get_vote(body)?),
             kind::STOPPED => Self::Stopped,

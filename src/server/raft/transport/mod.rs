@@ -22,6 +22,7 @@ pub(crate) mod address;
 pub(crate) mod control;
 pub(crate) mod dial;
 pub(crate) mod direct;
+pub(crate) mod fitness_message;
 pub(crate) mod forward;
 pub(crate) mod frame;
 pub(crate) mod fuzz;

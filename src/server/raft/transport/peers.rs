@@ -13,8 +13,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::control::{Control, ControlContext};
+use super::fitness_message::PeerFitness;
 use super::forward::{Forward, ForwardContext};
-use super::message::{PeerFitness, Reply, Request};
+use super::message::{Reply, Request};
 use super::peer::{Peer, PeerState};
 use super::reports::Reports;
 use crate::node::tasks::Tasks;

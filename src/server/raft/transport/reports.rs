@@ -9,7 +9,7 @@ use std::time::Duration;
 use kvorum_core::types::MemberId;
 use tokio::time::Instant;
 
-use super::message::{Ceilings, PeerFitness};
+use super::fitness_message::{Ceilings, PeerFitness};
 
 /// A peer that has not been asked for this long may have done anything meanwhile.
 const PAUSE_MAX: Duration = Duration::from_secs(30);

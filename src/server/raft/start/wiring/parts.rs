@@ -128,6 +128,7 @@ impl Builder {
             metrics: self.metrics.clone(),
             host: self.tasks.host.clone(),
             neighbours: Default::default(),
+            log_end_at_start: Some(self.wal.bounds().1.unwrap_or(0)).into(),
             timing: self.timing,
             status: self.status.clone(),
         });
