@@ -23,6 +23,7 @@ mod space;
 mod stale_dns;
 mod synced;
 mod trace;
+mod undialable_leader;
 mod world;
 
 use std::process::ExitCode;

@@ -13,7 +13,10 @@ use crate::faults::{self, Fault};
 use crate::lifecycle::table;
 use crate::trace::{self, count, fail, log};
 use crate::world::{Config, Id, Machine, World, config, millis, pick, world};
-use crate::{copies, damage, imports, member, old_leader, single_fault, small_voter, space, stale_dns};
+use crate::{
+    copies, damage, imports, member, old_leader, single_fault, small_voter, space, stale_dns,
+    undialable_leader,
+};
 
 const ROUNDS: usize = 3;
 /// Smaller seeds keep to the basic faults, because `seeds.rs` and the mutations rely on their plans.
@@ -21,7 +24,8 @@ const VARIED_SEEDS: Range<u64> = 10_000..10_000_000_000;
 /// Half of these run with the strict reconfiguration check, in blocks of 16 so that each scenario gets it.
 const STRICT_RECONFIG_SEEDS: Range<u64> = 20_000..VARIED_SEEDS.end;
 const SMALL_VOTER_SEEDS: Range<u64> = 7000..8000;
-const OLD_LEADER_SEEDS: Range<u64> = 6000..7000;
+const OLD_LEADER_SEEDS: Range<u64> = 6000..6500;
+const UNDIALABLE_LEADER_SEEDS: Range<u64> = 6500..7000;
 const STALE_DNS_SEEDS: Range<u64> = 8000..9000;
 const IMPORT_SEEDS: Range<u64> = 9000..10_000;
 /// A run that takes this much real time has deadlocked.
@@ -38,6 +42,7 @@ enum Scenario {
     Import,
     StaleDns,
     OldLeader,
+    UndialableLeader,
     SmallVoter,
 }
 
@@ -47,6 +52,7 @@ impl Scenario {
             _ if IMPORT_SEEDS.contains(&seed) => Self::Import,
             _ if SMALL_VOTER_SEEDS.contains(&seed) => Self::SmallVoter,
             _ if OLD_LEADER_SEEDS.contains(&seed) => Self::OldLeader,
+            _ if UNDIALABLE_LEADER_SEEDS.contains(&seed) => Self::UndialableLeader,
             _ if STALE_DNS_SEEDS.contains(&seed) => Self::StaleDns,
             _ if !VARIED_SEEDS.contains(&seed) => Self::Basic,
             5 if seed % 16 == 5 => Self::Import,
@@ -81,7 +87,7 @@ pub(crate) fn prepare(seed: u64) -> (Config, StdRng) {
             catchup_entries: 10_000,
             ..config
         },
-        Scenario::OldLeader => Config { size: 3, think_millis: 200, ..config },
+        Scenario::OldLeader | Scenario::UndialableLeader => Config { size: 3, think_millis: 200, ..config },
         Scenario::Mixed => config.with_self_repair(&mut plan),
         Scenario::SingleFault => {
             // Damage needs a checkpoint soon after the start.
@@ -111,6 +117,7 @@ pub(crate) fn run(seed: u64) {
         Scenario::Import => imports::run(&mut cluster, &mut plan),
         Scenario::SmallVoter => small_voter::run(&mut cluster, &mut plan),
         Scenario::OldLeader => old_leader::run(&mut cluster, &mut plan),
+        Scenario::UndialableLeader => undialable_leader::run(&mut cluster, &mut plan),
         Scenario::StaleDns => stale_dns::run(&mut cluster, &mut plan),
         Scenario::SingleFault => single_fault::run(&mut cluster, &mut plan),
         Scenario::Basic | Scenario::Mixed => run_rounds(&mut cluster, scenario, &mut plan),

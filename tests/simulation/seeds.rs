@@ -2,7 +2,7 @@
 
 /// Seeds that have found a bug, or that find a patch in `mutations/`. The first runs twice.
 pub(crate) const REGRESSIONS: &[u64] =
-    &[231, 245, 201, 204, 207, 211, 215, 336, 1006, 6000, 136421757, 10033, 10035, 10214];
+    &[231, 245, 201, 204, 207, 211, 215, 336, 1006, 6000, 6500, 136421757, 10033, 10035, 10214];
 
 /// Seeds that add faults and rare events.
 pub(crate) const COVERAGE: &[u64] = &[
