@@ -12,6 +12,7 @@ mod batch;
 mod catch_up;
 mod groups;
 mod hub;
+mod ranges;
 mod scans;
 mod stream;
 mod watcher;
