@@ -156,14 +156,14 @@ pub(crate) fn proposal(envelope: &[u8]) -> Proposal {
     Proposal(bytes.freeze())
 }
 
-/// Like [`proposal`], but compresses the large values. It needs [`PACKED_LEVEL`].
-pub(crate) fn packed_proposal(envelope: &Bytes) -> Proposal {
-    let packed = compression::pack(envelope, large_values(envelope).iter().map(|value| &value[..]));
+/// Like [`proposal`], but compresses the large values, and also returns the result of [`unpack`]. Returns `None` if no value
+/// shrinks. It needs [`PACKED_LEVEL`].
+pub(crate) fn pack(envelope: &Bytes) -> Option<(Proposal, Unpacked)> {
+    let packed = compression::pack(envelope, large_values(envelope).iter().map(|value| &value[..]))?;
+    let proposal = Proposal([&[PACKED], &packed[..]].concat().into());
     // A bad frame would reach every member.
-    match packed.filter(|packed| compression::unpack(packed).is_some_and(|plain| plain == *envelope)) {
-        Some(packed) => Proposal([&[PACKED], &packed[..]].concat().into()),
-        None => proposal(envelope),
-    }
+    let unpacked = unpack(&proposal).ok().filter(|unpacked| unpacked.data() == envelope)?;
+    Some((proposal, unpacked))
 }
 
 pub(crate) fn is_packed(payload: &[u8]) -> bool {
@@ -191,9 +191,12 @@ pub(crate) fn decode_unpacked(envelope: &Unpacked) -> io::Result<Envelope> {
 }
 
 /// Decodes what a follower forwarded. Only the leader creates entries of the other kinds.
-pub(crate) fn forwarded_envelope(bytes: &Bytes) -> io::Result<Envelope> {
+pub(crate) fn forwarded_envelope(bytes: &Bytes) -> io::Result<(Envelope, Unpacked)> {
     match bytes.first() {
-        Some(&(PROPOSAL | PACKED)) => decode_envelope(&Proposal(bytes.clone())),
+        Some(&(PROPOSAL | PACKED)) => {
+            let unpacked = unpack(&Proposal(bytes.clone()))?;
+            Ok((decode_unpacked(&unpacked)?, unpacked))
+        }
         _ => Err(invalid_data("the entry is not a proposal".into())),
     }
 }
@@ -426,8 +429,7 @@ mod tests {
             let payload = proposal(&Envelope { id: ProposalId::default(), command }.encode()).0;
             let packed = pack(&payload, compressible_values(&payload).iter().map(|value| &value[..]));
             assert_eq!(packed.is_some(), plain_bytes.is_some());
-            let entry = packed_proposal(&payload.slice(1..));
-            let unpacked = unpack(&entry).unwrap();
+            let (entry, unpacked) = super::pack(&payload.slice(1..)).unwrap();
             assert!(is_packed(&entry.0) && entry.0.len() < 400);
             assert_eq!(unpacked.data(), &payload[1..]);
             assert!(large_values(unpacked.data()).iter().all(|value| unpacked.frame_of(value).is_some()));

@@ -11,6 +11,8 @@
 //! ```
 //! Integers are little-endian. Decompression never allocates more than [`PLAIN_BYTES_MAX`], whatever the input says.
 
+use std::io::Cursor;
+
 use bytes::{Buf, BufMut, Bytes};
 use parking_lot::Mutex;
 use zstd::zstd_safe::{self, CCtx, DCtx};
@@ -76,13 +78,17 @@ pub(crate) fn saves_enough(frame: &[u8], value: &[u8]) -> bool {
 
 /// Returns the content of a frame, or `None` unless it is valid and exactly `len` bytes long.
 pub fn decompress(frame: &[u8], base: &[u8], len: usize) -> Option<Vec<u8>> {
-    let mut value = (len <= PLAIN_BYTES_MAX).then(|| vec![0; len])?;
-    decompress_into(frame, base, &mut value).map(|()| value)
+    let mut value = (len <= PLAIN_BYTES_MAX).then(|| Vec::with_capacity(len))?;
+    append_decompressed(frame, base, len, &mut value).map(|()| value)
 }
 
-fn decompress_into(frame: &[u8], base: &[u8], out: &mut [u8]) -> Option<()> {
-    let len = with_context(&DECOMPRESSORS, |context| context.decompress_using_dict(out, frame, base).ok())?;
-    (len == out.len()).then_some(())
+/// Writes into the spare capacity of `out`, which therefore need not be zeroed.
+fn append_decompressed(frame: &[u8], base: &[u8], len: usize, out: &mut Vec<u8>) -> Option<()> {
+    let mut end = Cursor::new(out);
+    end.set_position(end.get_ref().len() as u64);
+    let written =
+        with_context(&DECOMPRESSORS, |context| context.decompress_using_dict(&mut end, frame, base).ok())?;
+    (written == len).then_some(())
 }
 
 /// Compresses each of `values`, which are slices of `data` in ascending order. Other slices are ignored. Returns `None`
@@ -121,14 +127,12 @@ pub fn unpack(mut packed: &[u8]) -> Option<Vec<u8>> {
     while !rest.is_empty() {
         total = total.checked_add(take_part(&mut rest)?.0).filter(|total| *total <= PLAIN_BYTES_MAX)?;
     }
-    let mut data = vec![0; total];
-    let mut unfilled = &mut data[..];
+    let mut data = Vec::with_capacity(total);
     while let Some((len, stored)) = take_part(&mut packed) {
-        let out = unfilled.split_off_mut(..len)?;
         if stored.len() == len {
-            out.copy_from_slice(stored);
+            data.extend_from_slice(stored);
         } else {
-            decompress_into(stored, &[], out)?;
+            append_decompressed(stored, &[], len, &mut data)?;
         }
     }
     Some(data)

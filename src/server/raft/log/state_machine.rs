@@ -137,14 +137,29 @@ struct Worker {
     apply_seconds: Timings,
 }
 
+#[derive(PartialEq, Eq)]
+enum Effort {
+    ReadsNothing,
+    ReadsQuickly,
+    MayBlock,
+}
+
 fn is_awaited(context: &ApplyContext, id: ProposalId) -> bool {
     id.origin == context.me && context.proposals.is_awaited(id.sequence)
 }
 
 impl Worker {
-    fn may_block(&self, Envelope { id, command }: &Envelope) -> bool {
-        self.applier.is_long(command)
-            || self.applier.reads_values(command, &|| is_awaited(&self.context, *id))
+    fn effort(&self, Envelope { id, command }: &Envelope) -> Effort {
+        let is_awaited = || is_awaited(&self.context, *id);
+        if self.applier.is_long(command) {
+            Effort::MayBlock
+        } else if !self.applier.reads_values(command, &is_awaited) {
+            Effort::ReadsNothing
+        } else if self.applier.reads_quickly(command, is_awaited()) {
+            Effort::ReadsQuickly
+        } else {
+            Effort::MayBlock
+        }
     }
 
     fn can_read_values(&self, Envelope { id, command }: &Envelope) -> bool {
@@ -427,7 +442,7 @@ impl StateMachine {
         if self.bytes_until_index_check == 0 {
             Box::pin(self.wait_for_memory()).await?;
         }
-        let encoded = codec::unpack(proposal)?;
+        let encoded = self.context.proposals.unpacked.take(proposal)?;
         let envelope = codec::decode_unpacked(&encoded)?;
         // Memory and the time to replay the log depend on the plain size.
         self.count_bytes(wal::stored_bytes(1 + encoded.data().len()));
@@ -439,9 +454,12 @@ impl StateMachine {
             }
         }
         let is_stamp = matches!(envelope.command, Command::Stamp(_));
-        let outcome = if self.worker()?.may_block(&envelope) {
+        let effort = self.worker()?.effort(&envelope);
+        if effort != Effort::ReadsNothing {
             // A small entry can copy a large value.
             self.unflushed_bytes = self.unflushed_bytes.max(FLUSH_BYTES);
+        }
+        let outcome = if effort == Effort::MayBlock {
             // Earlier requests must not wait for this entry.
             self.end_batch();
             self.apply_blocking(index, term, (envelope, encoded)).await?

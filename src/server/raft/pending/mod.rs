@@ -6,4 +6,5 @@
 pub(crate) mod applied;
 pub(crate) mod proposals;
 pub(crate) mod reads;
+pub(crate) mod unpacked;
 pub(crate) mod waker;

@@ -29,6 +29,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
+use super::unpacked::UnpackedEntries;
 use super::waker::BatchWaker;
 use crate::codec;
 use crate::error::Error;
@@ -71,6 +72,7 @@ pub(crate) struct Proposals {
     table: Mutex<Table>,
     queued: Notify,
     waker: BatchWaker,
+    pub unpacked: UnpackedEntries,
 }
 
 struct Table {
@@ -112,6 +114,7 @@ impl Proposals {
             table: Mutex::new(table),
             queued: Notify::new(),
             waker,
+            unpacked: UnpackedEntries::default(),
         }
     }
 
@@ -135,8 +138,11 @@ impl Proposals {
         if envelope.len() > bytes_max {
             return Err(Error::TooLarge);
         }
-        let proposal = if level >= codec::PACKED_LEVEL {
-            codec::packed_proposal(&envelope)
+        let proposal = if level >= codec::PACKED_LEVEL
+            && let Some((proposal, unpacked)) = codec::pack(&envelope)
+        {
+            self.unpacked.keep(&proposal, unpacked);
+            proposal
         } else {
             codec::proposal(&envelope)
         };
@@ -310,6 +316,7 @@ impl Proposals {
     /// Fails the proposals that have timed out, with the error that `timeout_error` derives from their start time. Also
     /// fails those whose link broke while their term continues, because no new term will reveal their outcome.
     pub(crate) fn expire(&self, now: Instant, timeouts: Timeouts, timeout_error: impl Fn(Instant) -> Error) {
+        self.unpacked.clear();
         let is_lost = |waiting: &Waiting| {
             let is_overdue = waiting.link_lost.is_some_and(|lost| now - lost >= timeouts.link_lost);
             is_overdue && waiting.sent.is_some() && waiting.sent == timeouts.leader_term

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_state::apply::{Command, State};
+use kvorum_state::apply::{Command, Envelope, State};
 use kvorum_state::mvcc::KeyRange;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
@@ -18,6 +18,7 @@ use crate::pending::applied::AppliedIndex;
 use crate::resources::capacity::CapacityCheck;
 use crate::resources::flow_control::FlowControl;
 use crate::resources::wal_pressure::WalPressure;
+use crate::types::Proposal;
 
 /// As in etcd, proposals are refused while more than this many committed entries are not applied.
 const BACKLOG_MAX: u64 = 5000;
@@ -86,7 +87,7 @@ impl Admission {
     /// Checks that every member can apply a forwarded proposal. A committed entry that they cannot apply would stop
     /// all of them, and again at each restart.
     pub(super) fn check_forwarded(&self, proposal: &Bytes) -> io::Result<()> {
-        let command = codec::forwarded_envelope(proposal)?.command;
+        let (Envelope { command, .. }, unpacked) = codec::forwarded_envelope(proposal)?;
         if codec::is_packed(proposal) && self.state.feature_level() < codec::PACKED_LEVEL {
             return Err(invalid_data(format!(
                 "a packed proposal needs feature level {}",
@@ -100,6 +101,8 @@ impl Admission {
             .require(&command)
             .and_then(|()| self.wal_pressure.admit(&command))
             .and_then(|()| self.flow_control.check_wal_backlog(proposal.len()))
-            .map_err(io::Error::other)
+            .map_err(io::Error::other)?;
+        self.capacity.proposals.unpacked.keep(&Proposal(proposal.clone()), unpacked);
+        Ok(())
     }
 }

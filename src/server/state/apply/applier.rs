@@ -19,7 +19,7 @@ use super::proposals::Proposals;
 use super::state::{Cluster, State};
 use crate::auth::{AuthCommand, Policy};
 use crate::lease::{LeaseCommand, TTL_MAX};
-use crate::mvcc::{BlockList, Event, IsAwaited, LeaseChange, SOON_DONE_KEYS, WriteTxn};
+use crate::mvcc::{BlockList, Event, IsAwaited, LeaseChange, QuickReads, SOON_DONE_KEYS, WriteTxn};
 use crate::standby::{self, BuildId, Import, Mode, Phase, Refusal, Step};
 use crate::tenant::Tenants;
 use crate::timeline::Timeline;
@@ -97,6 +97,17 @@ impl Applier {
             Command::DeleteRange(op) => op.prev_kv && is_awaited(),
             Command::Txn(op) => self.state.store().txn_reads_values(op, is_awaited),
             _ => false,
+        }
+    }
+
+    /// Returns whether the values that a command reads are small, intact and cached. The command must not be long.
+    pub fn reads_quickly(&self, command: &Command, is_awaited: bool) -> bool {
+        let mut reads = QuickReads::new(self.state.store(), is_awaited);
+        match command.without_identity() {
+            Command::Put(op) => reads.put(op),
+            Command::DeleteRange(op) => reads.delete(op),
+            Command::Txn(op) => reads.txn(op),
+            _ => true,
         }
     }
 

@@ -200,6 +200,25 @@ impl Block {
         })
     }
 
+    /// Like [`Self::read`], for a client. It may use the cache of decompressed values.
+    pub(super) fn read_for_client(&self, range: Range<usize>, may_block: bool) -> io::Result<Values> {
+        let mut values = self.read(range, may_block)?;
+        if let Source::Disk(stored) = &mut values.0 {
+            stored.use_cache();
+        }
+        Ok(values)
+    }
+
+    /// Returns a value that has not left memory yet, or is in the cache.
+    pub(super) fn decoded(&self, reference: ValueRef) -> Option<Bytes> {
+        let range = reference.range();
+        match &*self.storage.read() {
+            _ if range.is_empty() => Some(Bytes::new()),
+            Storage::Memory { data, start, .. } => Some(data.slice(range.start - start..range.end - start)),
+            Storage::Disk(extent) => extent.decoded(range, reference.checksum),
+        }
+    }
+
     /// Reads one value. May wait for the disk.
     pub(super) fn read_value(&self, head: &Record<'_>) -> io::Result<Bytes> {
         let reference = ValueRef::of(head);
@@ -217,10 +236,13 @@ impl Block {
             .filter(move |(offset, _)| dead.next_if(|dead| **dead as usize == *offset).is_none())
     }
 
-    /// Reads the live values, and fails if one does not match its checksum.
+    /// Reads the live values as they are stored, and fails if one does not match its checksum.
     pub(super) fn verify(&self, dead: &[u32]) -> io::Result<()> {
-        let values = self.read_all()?;
-        self.live_heads(dead).try_for_each(|(_, head)| values.get(ValueRef::of(&head)).map(drop))
+        let Source::Disk(values) = self.read_all()?.0 else { return Ok(()) };
+        self.live_heads(dead)
+            .map(|(_, head)| ValueRef::of(&head))
+            .filter(|value| value.len > 0)
+            .try_for_each(|value| values.verify_with_base(value.range(), value.checksum))
     }
 
     /// Returns the live records with their values.

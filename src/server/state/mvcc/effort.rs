@@ -1,12 +1,18 @@
 //! Whether a write will take long, told before it begins and at little cost.
 
+use std::ops::ControlFlow;
+
+use super::entry::Entry;
 use super::op::{CompareTarget, DeleteOp, KeyRange, Op, PutOp, TxnOp};
 use super::store::Store;
 use super::txn::all_hold;
+use super::view::View;
 use super::write_txn::IsAwaited;
 
 /// A write that looks at more keys than these takes longer than a millisecond or so.
 pub(crate) const SOON_DONE_KEYS: usize = 1000;
+/// Reading this many bytes takes about as long as moving to another thread and back.
+pub(super) const QUICK_BYTES_MAX: usize = 32 << 10;
 
 impl PutOp {
     pub(crate) fn reads_value(&self, is_awaited: IsAwaited<'_>) -> bool {
@@ -65,5 +71,63 @@ impl Store {
             Op::Put(_) => keys.checked_sub(1),
             Op::Txn(op) => self.left_after_txn(op, keys.checked_sub(1)?),
         })
+    }
+}
+
+/// Tries the reads of a write that is not long. Each method returns whether the values are small, intact and in memory or
+/// in the page cache.
+pub(crate) struct QuickReads<'a> {
+    store: &'a Store,
+    is_awaited: bool,
+    bytes: u64,
+}
+
+impl<'a> QuickReads<'a> {
+    pub(crate) fn new(store: &'a Store, is_awaited: bool) -> Self {
+        Self { store, is_awaited, bytes: 0 }
+    }
+
+    pub(crate) fn put(&mut self, op: &PutOp) -> bool {
+        let key = || KeyRange::One(op.key.clone());
+        if op.ignore_value { self.can_decide(&key()) } else { !op.prev_kv || self.can_return(&key()) }
+    }
+
+    pub(crate) fn delete(&mut self, op: &DeleteOp) -> bool {
+        !op.prev_kv || self.can_return(&op.range)
+    }
+
+    /// Tries both branches.
+    pub(crate) fn txn(&mut self, op: &TxnOp) -> bool {
+        let mut compares =
+            op.compares.iter().filter(|compare| matches!(compare.target, CompareTarget::Value(_)));
+        compares.all(|compare| self.can_decide(&compare.range))
+            && op.success.iter().chain(&op.failure).all(|step| match step {
+                Op::Range(op) => op.count_only || (op.revision.0 == 0 && self.can_return(&op.range)),
+                Op::Put(op) => self.put(op),
+                Op::Delete(op) => self.delete(op),
+                Op::Txn(op) => self.txn(op),
+            })
+    }
+
+    fn can_decide(&mut self, range: &KeyRange) -> bool {
+        self.find(range).is_some_and(|entries| entries.iter().all(|entry| entry.load_stored(false).is_ok()))
+    }
+
+    fn can_return(&mut self, range: &KeyRange) -> bool {
+        !self.is_awaited || self.find(range).is_some_and(|entries| Entry::load_cached(&entries).is_some())
+    }
+
+    /// Returns `None` once the write reads too much.
+    fn find(&mut self, range: &KeyRange) -> Option<Vec<Entry>> {
+        let space = self.store.read();
+        let mut entries = Some(Vec::new());
+        (&*space).scan(range, space.revision, &mut |space, place| {
+            self.bytes += space.log.put_bytes(place.location());
+            entries.take_if(|_| self.bytes > QUICK_BYTES_MAX as u64);
+            let Some(entries) = &mut entries else { return ControlFlow::Break(()) };
+            entries.push(space.log.entry(place.location()));
+            ControlFlow::Continue(())
+        });
+        entries
     }
 }

@@ -71,6 +71,20 @@ impl Entry {
     pub fn load_cached(entries: &[Entry]) -> Option<Vec<KeyValue>> {
         read(entries, false).ok()
     }
+
+    /// Like [`Entry::load`], but returns `None` if a value would have to be read or decompressed.
+    pub fn load_decoded(entries: &[Entry]) -> Option<Vec<KeyValue>> {
+        let load = |entry: &Entry| {
+            Some(KeyValue { value: entry.block.decoded(ValueRef::of(&entry.record()))?, ..entry.head() })
+        };
+        entries.iter().map(load).collect()
+    }
+
+    /// Reads the value without the cache, which may evict it at any time.
+    pub(super) fn load_stored(&self, may_block: bool) -> io::Result<KeyValue> {
+        let reference = ValueRef::of(&self.record());
+        Ok(KeyValue { value: self.block.read(reference.range(), may_block)?.get(reference)?, ..self.head() })
+    }
 }
 
 /// Reads neighbouring values of a block in one call if at least half of the bytes between them are wanted.
@@ -78,13 +92,19 @@ fn read(entries: &[Entry], may_block: bool) -> io::Result<Vec<KeyValue>> {
     let mut kvs = Vec::with_capacity(entries.len());
     for run in entries.chunk_by(|a, b| Arc::ptr_eq(&a.block, &b.block)) {
         let block = &run[0].block;
-        let shared = dense_span(run).map(|span| block.read(span, may_block)).transpose()?;
+        let mut span = dense_span(run);
+        let mut shared = None;
         for entry in run {
             let fields = entry.fields();
             let reference = ValueRef::parse(fields.value).expect("the head was validated");
-            let value = match &shared {
-                Some(values) => values.get(reference)?,
-                None => block.read(reference.range(), may_block)?.get(reference)?,
+            let decoded = block.decoded(reference);
+            if let Some(span) = span.take_if(|_| decoded.is_none()) {
+                shared = Some(block.read_for_client(span, may_block)?);
+            }
+            let value = match (decoded, &shared) {
+                (Some(value), _) => value,
+                (None, Some(values)) => values.get(reference)?,
+                (None, None) => block.read_for_client(reference.range(), may_block)?.get(reference)?,
             };
             kvs.push(KeyValue { value, ..fields.cut_head(&block.heads) });
         }

@@ -6,8 +6,8 @@
 //! then etcd counts everything that is left. A key that was deleted and put again in the hashed revision itself
 //! has none: etcd looks no further than the tombstone.
 //!
-//! A compaction derives its hash from the checksums in the heads, so it reads no values. Every other hash reads and
-//! verifies them.
+//! The hash is derived from the checksums in the heads. A compaction therefore reads no values. Every other hash reads
+//! and verifies their stored bytes, but does not decompress them.
 
 use std::collections::HashSet;
 

@@ -38,7 +38,7 @@ mod record;
 mod revision;
 
 pub use block_list::BlockList;
-pub(crate) use effort::SOON_DONE_KEYS;
+pub(crate) use effort::{QuickReads, SOON_DONE_KEYS};
 pub use entry::Entry;
 pub use estimate::{Deletes, TOMBSTONE_BYTES};
 pub use events::History;

@@ -6,10 +6,12 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use kvorum_core::types::Revision;
 
+use super::effort::QUICK_BYTES_MAX;
 use super::entry::Entry;
-use super::op::{KeyRange, Op, PutOp, TxnOp};
-use super::store::Store;
+use super::op::{KeyRange, KeyValue, Op, PutOp, TxnOp};
+use super::store::{Error, Space, Store};
 use super::txn::all_hold;
 use super::view::View;
 
@@ -17,19 +19,18 @@ impl Store {
     /// Returns a key in `range` whose current value cannot be read. May wait for the disk.
     pub fn find_unreadable(&self, range: &KeyRange) -> Option<Bytes> {
         self.current_entries(range)
-            .chunks(1)
-            .find(|entry| Entry::load(entry).is_err())
-            .map(|entry| entry[0].head().key)
+            .iter()
+            .find(|entry| entry.load_stored(true).is_err())
+            .map(|entry| entry.head().key)
     }
 
     /// Returns true if `range` is one key, and its value can be verified at once and is intact.
     pub fn is_readable_now(&self, range: &KeyRange) -> bool {
-        const QUICK_BYTES_MAX: usize = 16 << 10;
         matches!(range, KeyRange::One(_))
             && self
                 .current_entries(range)
-                .chunks(1)
-                .all(|entry| entry[0].value_len() <= QUICK_BYTES_MAX && Entry::load_cached(entry).is_some())
+                .iter()
+                .all(|entry| entry.value_len() <= QUICK_BYTES_MAX && entry.load_stored(false).is_ok())
     }
 
     fn current_entries(&self, range: &KeyRange) -> Vec<Entry> {
@@ -49,11 +50,34 @@ impl Store {
 
     /// Checks only the branches that the transaction takes. The caller must be the store's writer.
     pub(crate) fn can_decide_txn(&self, op: &TxnOp) -> bool {
-        let Ok(holds) = self.at_one_revision(|view| all_hold(view, &op.compares)) else { return false };
+        let Ok(holds) = self.at_one_revision(|view| all_hold(&mut Verifying(view), &op.compares)) else {
+            return false;
+        };
         (if holds { &op.success } else { &op.failure }).iter().all(|step| match step {
             Op::Put(op) => self.can_decide_put(op),
             Op::Txn(op) => self.can_decide_txn(op),
             Op::Range(_) | Op::Delete(_) => true,
         })
+    }
+}
+
+/// A view in which a cached value does not hide its damage on the disk.
+struct Verifying<'a, V>(&'a mut V);
+
+impl<V: View> View for Verifying<'_, V> {
+    fn revision(&self) -> Revision {
+        self.0.revision()
+    }
+
+    fn compacted(&self) -> Revision {
+        self.0.compacted()
+    }
+
+    fn locked<T>(&mut self, at: Revision, is_resumed: bool, read: impl FnOnce(&Space) -> T) -> Option<T> {
+        self.0.locked(at, is_resumed, read)
+    }
+
+    fn load(&mut self, entries: &[Entry]) -> Result<Vec<KeyValue>, Error> {
+        Ok(entries.iter().map(|entry| entry.load_stored(true)).collect::<Result<_, _>>()?)
     }
 }

@@ -458,6 +458,7 @@ impl Store {
             restored.index.counters = space.index.counters.restarted();
             std::mem::swap(space, &mut restored);
         });
+        self.shared.segments.get().inspect(|segments| segments.clear_cache());
         self.compaction_decided();
     }
 

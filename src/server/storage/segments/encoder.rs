@@ -8,6 +8,8 @@ use std::collections::HashMap;
 use std::io;
 use std::ops::Range;
 
+use bytes::Bytes;
+
 use super::Segment;
 use super::frame::{BASE_BYTES_MAX, BaseRef, Frame};
 use super::offsets::{Mark, Offsets};
@@ -31,6 +33,8 @@ pub struct Compressible<'a> {
 pub(super) struct Encoded {
     pub(super) values: Vec<u8>,
     pub(super) offsets: Offsets,
+    /// The offsets of the deltas whose keys have newer values now.
+    pub(super) replaced: Vec<u64>,
 }
 
 #[derive(Clone, Copy)]
@@ -38,6 +42,8 @@ struct Base {
     location: BaseRef,
     /// The size of its deltas so far.
     delta_bytes: usize,
+    /// The offset of its latest delta.
+    last_delta: Option<u64>,
 }
 
 impl Base {
@@ -65,15 +71,20 @@ struct Output<'a> {
     segment: &'a Segment,
     offset: u64,
     values: Vec<u8>,
+    replaced: Vec<u64>,
 }
 
 impl Output<'_> {
-    fn read_base(&self, base: BaseRef) -> io::Result<Vec<u8>> {
+    fn read_base(&self, base: BaseRef) -> io::Result<Bytes> {
         let Some(start) = base.offset.checked_sub(self.offset) else {
-            return self.segment.read_base(base, true);
+            return match self.segment.cached_base(base) {
+                // A delta would be lost with a base that is damaged on the disk.
+                Some(value) => self.segment.verify_base(base).map(|()| value),
+                None => self.segment.read_and_offer_base(base, true),
+            };
         };
         let value = base.decode(&self.values[start as usize..][..base.stored_len as usize]);
-        value.ok_or_else(|| self.segment.corrupt(base.offset, "checksum mismatch"))
+        value.map(Bytes::from).ok_or_else(|| self.segment.corrupt(base.offset, "checksum mismatch"))
     }
 }
 
@@ -89,18 +100,25 @@ impl Encoder {
     ) -> io::Result<Option<Encoded>> {
         // Even values that stay plain get a mark, so that the offset of the values is known in advance.
         let offsets_len = Offsets::encoded_len(compressible.len());
-        let mut out = Output { segment, offset: heads_end + offsets_len as u64, values: Vec::new() };
+        let mut out = Output {
+            segment,
+            offset: heads_end + offsets_len as u64,
+            values: Vec::new(),
+            replaced: Vec::new(),
+        };
         let (mut marks, mut done) = (Vec::with_capacity(compressible.len()), 0);
         for Compressible { key, range, frame } in compressible {
             let value = &values[range.clone()];
-            let delta = self.delta(key, value, &out)?.map(|(base, delta)| (Some(base), Cow::from(delta)));
+            let offset = out.offset + (out.values.len() + range.start - done) as u64;
+            let delta =
+                self.delta(key, value, offset, &mut out)?.map(|(base, delta)| (Some(base), Cow::from(delta)));
             if let Some((base, zstd)) = delta.or_else(|| Some((None, whole(value, *frame)?))) {
                 out.values.extend_from_slice(&values[done..range.start]);
                 let start = out.values.len();
                 Frame { base, zstd: &zstd }.encode(&mut out.values);
                 done = range.end;
                 if base.is_none() && value.len() <= BASE_BYTES_MAX && can_be_base(value) {
-                    let (offset, stored_len) = (out.offset + start as u64, (out.values.len() - start) as u32);
+                    let stored_len = (out.values.len() - start) as u32;
                     self.remember(key, BaseRef { offset, stored_len, len: value.len() as u32 });
                 }
             }
@@ -114,7 +132,7 @@ impl Encoder {
             return Ok(None);
         }
         out.values.extend_from_slice(&values[done..]);
-        Ok(Some(Encoded { values: out.values, offsets }))
+        Ok(Some(Encoded { values: out.values, offsets, replaced: out.replaced }))
     }
 
     /// Returns the key's base and a zstd frame that refers to it. If that does not pay, it forgets the base.
@@ -122,9 +140,11 @@ impl Encoder {
         &mut self,
         key: &[u8],
         value: &[u8],
-        out: &Output<'_>,
+        offset: u64,
+        out: &mut Output<'_>,
     ) -> io::Result<Option<(BaseRef, Vec<u8>)>> {
         if let Some(base) = self.bases.get_mut(key) {
+            out.replaced.extend(base.last_delta.replace(offset));
             if base.suits(value.len())
                 && let Some(delta) = compress(value, &out.read_base(base.location)?)
                 && base.pays(delta.len())
@@ -145,7 +165,7 @@ impl Encoder {
             *self = Self::default();
         }
         self.bases_bytes += bytes;
-        self.bases.insert(key.into(), Base { location, delta_bytes: 0 });
+        self.bases.insert(key.into(), Base { location, delta_bytes: 0, last_delta: None });
     }
 }
 

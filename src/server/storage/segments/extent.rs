@@ -7,9 +7,10 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::frame::{Frame, is_intact};
+use super::cache::Place;
+use super::frame::{BaseRef, Frame, is_intact};
 use super::offsets::Offsets;
-use super::{Directory, HEADER_BYTES, Segment};
+use super::{Compressible, Directory, HEADER_BYTES, Segment};
 use crate::compression;
 
 /// The location of a stored block. It keeps its segment from being deleted.
@@ -99,7 +100,32 @@ impl Extent {
             0 => Bytes::new(),
             len => self.segment.read(self.values_offset() + stored.start as u64, len, may_block)?,
         };
-        Ok(StoredValues { extent: self, data, stored_start: stored.start, may_block })
+        Ok(StoredValues { extent: self, data, stored_start: stored.start, may_block, uses_cache: false })
+    }
+
+    /// Returns a compressed value from the cache, if it is there and its CRC-32C is `checksum`.
+    pub fn decoded(&self, range: Range<usize>, checksum: u32) -> Option<Bytes> {
+        let (value, found) = self.segment.directory.cache.get(self.compressed_at(range)?)?;
+        (found == checksum).then_some(value)
+    }
+
+    /// Adds this block's compressed values to the cache, in place of the earlier deltas of their keys.
+    pub(super) fn cache_written(&self, values: &[u8], compressible: &[Compressible<'_>], replaced: &[u64]) {
+        let cache = &self.segment.directory.cache;
+        replaced.iter().for_each(|offset| cache.remove((self.segment.id, *offset)));
+        for Compressible { range, .. } in compressible {
+            if let Some(place) =
+                self.compressed_at(range.clone()).filter(|(_, offset)| !replaced.contains(offset))
+            {
+                cache.add_written(place, &values[range.clone()]);
+            }
+        }
+    }
+
+    /// Returns `None` for a plain value.
+    fn compressed_at(&self, range: Range<usize>) -> Option<Place> {
+        let stored = self.stored(range.clone());
+        (stored.len() != range.len()).then(|| (self.segment.id, self.values_offset() + stored.start as u64))
     }
 
     fn offsets(&self) -> Option<&Offsets> {
@@ -121,9 +147,15 @@ pub struct StoredValues {
     data: Bytes,
     stored_start: usize,
     may_block: bool,
+    uses_cache: bool,
 }
 
 impl StoredValues {
+    /// Lets [`Self::get`] take bases from the cache, and offer it what it decompresses.
+    pub fn use_cache(&mut self) {
+        self.uses_cache = true;
+    }
+
     fn stored(&self, range: Range<usize>) -> Option<&[u8]> {
         let stored = self.extent.stored(range);
         let start = stored.start.checked_sub(self.stored_start)?;
@@ -141,6 +173,23 @@ impl StoredValues {
         if is_intact { Ok(()) } else { Err(self.mismatch(range)) }
     }
 
+    /// Verifies the stored bytes of a value and of its base, without decompressing them. May wait for the disk.
+    pub fn verify_with_base(&self, range: Range<usize>, checksum: u32) -> io::Result<()> {
+        let compressed = self.stored(range.clone()).filter(|data| data.len() != range.len());
+        match compressed.and_then(Frame::parse) {
+            Some(frame) => frame.base.map_or(Ok(()), |base| self.extent.segment.verify_base(base)),
+            None => self.verify(range, checksum),
+        }
+    }
+
+    fn read_base(&self, base: BaseRef) -> io::Result<Bytes> {
+        let segment = &self.extent.segment;
+        if !self.uses_cache {
+            return segment.read_base(base, self.may_block);
+        }
+        segment.cached_base(base).map_or_else(|| segment.read_and_offer_base(base, self.may_block), Ok)
+    }
+
     /// Returns the zstd frame of a value that is intact and compressed without a base.
     pub fn whole_frame(&self, range: Range<usize>) -> Option<&[u8]> {
         let frame = Frame::parse(self.stored(range.clone()).filter(|data| data.len() != range.len())?)?;
@@ -149,16 +198,24 @@ impl StoredValues {
 
     /// Returns one value, if its CRC-32C is `checksum`. A mismatch marks the segment as damaged.
     pub fn get(&self, range: Range<usize>, checksum: u32) -> io::Result<Bytes> {
-        let (segment, mismatch) = (&self.extent.segment, || self.mismatch(range.clone()));
+        let mismatch = || self.mismatch(range.clone());
         let data = self.stored(range.clone()).ok_or_else(mismatch)?;
         let value = if data.len() == range.len() {
             self.data.slice_ref(data)
         } else {
             let frame = Frame::parse(data).ok_or_else(mismatch)?;
-            let base = frame.base.map(|base| segment.read_base(base, self.may_block)).transpose()?;
+            let base = frame.base.map(|base| self.read_base(base)).transpose()?;
             let value = compression::decompress(frame.zstd, &base.unwrap_or_default(), range.len());
             value.ok_or_else(mismatch)?.into()
         };
-        if crc32c::crc32c(&value) == checksum { Ok(value) } else { Err(mismatch()) }
+        if crc32c::crc32c(&value) != checksum {
+            return Err(mismatch());
+        }
+        if self.uses_cache
+            && let Some(place) = self.extent.compressed_at(range)
+        {
+            self.extent.segment.directory.cache.offer(place, &value);
+        }
+        Ok(value)
     }
 }

@@ -18,6 +18,7 @@
 //! A failed read marks its segment as *damaged*. It is also a *fault*, which stops the member, unless the owner
 //! [repairs damage](Segments::tolerate_damage). A failed sync is always a fault.
 
+mod cache;
 mod copy;
 mod encoder;
 mod extent;
@@ -38,12 +39,13 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use self::cache::ValueCache;
 pub use self::copy::SegmentCopy;
 pub use self::encoder::Compressible;
 use self::encoder::{Encoded, Encoder};
 use self::extent::CountedOffsets;
 pub use self::extent::{Extent, StoredValues};
-use self::frame::BaseRef;
+use self::frame::{BaseRef, Frame};
 use self::front::{COMPRESSED, Front, HEADER_BYTES, block_checksum};
 pub use self::heads::HeadReader;
 use self::offsets::Offsets;
@@ -77,12 +79,21 @@ struct Directory {
     marks_faults: AtomicBool,
     tolerates_damage: AtomicBool,
     offsets_bytes: AtomicU64,
+    cache: ValueCache,
 }
 
 impl Directory {
     fn new(fs: Arc<dyn Fs>, path: PathBuf) -> Arc<Self> {
         let (fault, marks_faults, tolerates_damage, offsets_bytes) = Default::default();
-        Arc::new(Self { fs, path, fault, marks_faults, tolerates_damage, offsets_bytes })
+        Arc::new(Self {
+            fs,
+            path,
+            fault,
+            marks_faults,
+            tolerates_damage,
+            offsets_bytes,
+            cache: ValueCache::default(),
+        })
     }
 
     fn segment_path(&self, id: u64) -> PathBuf {
@@ -172,9 +183,25 @@ impl Segment {
         }
     }
 
-    fn read_base(&self, base: BaseRef, may_block: bool) -> io::Result<Vec<u8>> {
+    fn read_base(&self, base: BaseRef, may_block: bool) -> io::Result<Bytes> {
         let stored = self.read(base.offset, base.stored_len as usize, may_block)?;
-        base.decode(&stored).ok_or_else(|| self.corrupt(base.offset, "checksum mismatch"))
+        base.decode(&stored).map(Bytes::from).ok_or_else(|| self.corrupt(base.offset, "checksum mismatch"))
+    }
+
+    /// Verifies the stored bytes of a base, without decompressing them.
+    fn verify_base(&self, base: BaseRef) -> io::Result<()> {
+        let stored = self.read(base.offset, base.stored_len as usize, true)?;
+        let frame = Frame::parse(&stored).filter(|frame| frame.base.is_none());
+        frame.map(drop).ok_or_else(|| self.corrupt(base.offset, "checksum mismatch"))
+    }
+
+    fn cached_base(&self, base: BaseRef) -> Option<Bytes> {
+        self.directory.cache.get((self.id, base.offset)).map(|(value, _)| value)
+    }
+
+    fn read_and_offer_base(&self, base: BaseRef, may_block: bool) -> io::Result<Bytes> {
+        self.read_base(base, may_block)
+            .inspect(|value| self.directory.cache.offer((self.id, base.offset), value))
     }
 
     fn corrupt(&self, offset: u64, what: &str) -> io::Error {
@@ -266,6 +293,15 @@ impl Segments {
         self.directory.offsets_bytes.load(Ordering::Relaxed)
     }
 
+    /// Keeps up to `bytes` of decompressed values for [`Extent::decoded`].
+    pub fn enable_cache(&self, bytes: usize) {
+        self.directory.cache.reset(Some(bytes));
+    }
+
+    pub fn clear_cache(&self) {
+        self.directory.cache.reset(None);
+    }
+
     /// Returns the first fault. The member must stop after one.
     pub fn fault(&self) -> Option<&str> {
         self.directory.fault.get().map(String::as_str)
@@ -321,7 +357,11 @@ impl Segments {
         let mut encoder = std::mem::take(&mut writer.encoder);
         let heads_end = segment.size.load(Ordering::Acquire) + HEADER_BYTES + heads.len() as u64;
         let extent = match encoder.encode(&segment, heads_end, values, compressible) {
-            Ok(Some(Encoded { values, offsets })) => write_block(segment, heads, Some(offsets), &values)?,
+            Ok(Some(Encoded { values: stored, offsets, replaced })) => {
+                let extent = write_block(segment, heads, Some(offsets), &stored)?;
+                extent.cache_written(values, compressible, &replaced);
+                extent
+            }
             Ok(None) => write_block(segment, heads, None, values)?,
             // A base is damaged, so the block goes to a new segment.
             Err(_) if self.fault().is_none() => {

@@ -208,3 +208,25 @@ fn a_scrub_pass_ends_although_writes_outrun_it() {
         }));
     }
 }
+
+#[test]
+fn the_cache_holds_the_base_and_the_latest_delta_and_hides_no_damage_from_the_encoder() {
+    let fs = Forgetful::default();
+    let segments = open(&fs, 1 << 20);
+    segments.enable_cache(1 << 20);
+    segments.tolerate_damage();
+    let write = |number| append(&segments, &[(2, noise(number, 50)), (1, version(1, number))]).unwrap();
+    let is_cached = |block: &Written| {
+        let (range, value) = &block.values[1];
+        block.extent.decoded(range.clone(), crc32c::crc32c(value)).is_some_and(|cached| cached == *value)
+    };
+    let blocks = [0, 1, 2].map(write);
+    assert_eq!(blocks.each_ref().map(is_cached), [true, false, true]);
+
+    let base = &blocks[0].extent;
+    fs.flip(&segments.directory.segment_path(base.segment_id()), base.end() as usize - 1);
+    assert_ne!(write(3).extent.segment_id(), base.segment_id());
+    let (range, value) = &blocks[2].values[1];
+    let delta = blocks[2].extent.clone().read_values(range.clone(), true).unwrap();
+    assert!(delta.verify_with_base(range.clone(), crc32c::crc32c(value)).is_err());
+}

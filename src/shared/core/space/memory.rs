@@ -52,11 +52,14 @@ parts! {
     Proposals = (limit / 48).min(8 * MIB), "Proposals over 1 KiB, with what they add to the index", "Requests wait";
     WalBacklog = limit / 4, "Entries that wait for a slow WAL", "Proposals over 1 KiB get `etcdserver: too many requests`";
     WalCache = (limit / 32).min(16 * MIB), "Cached WAL entries", "Entries are read from disk";
+    ValueCache = (limit / 32).min(64 * MIB), "Decompressed values", "Values are decompressed again";
+    UnpackedEntries = (limit / 128).min(4 * MIB), "Decompressed entries that wait to be applied", "Entries are decompressed again";
     Events = limit / 128, "The events of one write", "Watchers read from the history";
     WatchQueues = limit / 16, "Events that watchers have not received", "Watchers read from the history";
     Responses = limit / 8, "The key lists of ranges and watches, and responses that cannot stream", "Requests wait";
     SmallResponses = limit / 32, "Responses of 4 to 64 KiB that cannot stream, until they are built", "Requests wait";
-    Pieces = limit / 16, "Values over 64 KiB that are being sent", "Streams take turns";
+    LargeFrames = (limit / 64).min(16 * MIB), "Large pieces of responses that are being sent", "Responses are sent in pieces of 32 KiB";
+    Pieces = limit / 16, "Other values over 64 KiB that are being sent", "Streams take turns";
     Gateway = limit / 16, "JSON responses", "Requests wait for up to 30 s, and then fail with `Unavailable`";
     SourceResponse = limit / 4, "One response of etcd during a switch", "The request fails";
 }

@@ -9,6 +9,7 @@ mod tasks;
 use std::sync::{Arc, OnceLock};
 
 use kvorum_core::clock::WallClock;
+use kvorum_core::space::memory::{MemoryPlan, Part};
 use kvorum_core::types::MemberId;
 use kvorum_state::apply::State;
 use kvorum_state::engine::Engine;
@@ -42,6 +43,7 @@ use crate::node::verdict::VerdictCell;
 use crate::pending::applied::AppliedIndex;
 use crate::pending::proposals::Proposals;
 use crate::pending::reads::Reads;
+use crate::pending::unpacked::UnpackedEntries;
 use crate::pending::waker::BatchWaker;
 use crate::recovery::{format, salvage};
 use crate::replication::append::AppendContext;
@@ -230,7 +232,11 @@ impl Builder {
         let dialer = Arc::new(dialer(start, host.clone(), levels, state.clone(), Some(&log.votes)));
         let status = dialer.leaderships.status.clone();
         let (tasks, engine) = (Tasks::new(host.clone()), AsyncEngine::new(engine, host.clone()));
-        let proposals = Arc::new(Proposals::new(me, status.clone(), waker.clone(), host.random()));
+        let memory = MemoryPlan::new(start.resources.as_ref().and_then(|resources| resources.memory_bytes));
+        engine.segments().enable_cache(memory.bytes(Part::ValueCache));
+        let mut proposals = Proposals::new(me, status.clone(), waker.clone(), host.random());
+        proposals.unpacked = UnpackedEntries::new(memory.bytes(Part::UnpackedEntries));
+        let proposals = Arc::new(proposals);
 
         let (identity, exit) = (dialer.identity.clone(), dialer.exit.clone());
         let control = ControlContext { timing, dialer: dialer.clone(), wall_clock: start.wall_clock.clone() };

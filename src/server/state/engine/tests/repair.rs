@@ -6,7 +6,7 @@ use kvorum_storage::segments::ScrubCursor;
 use super::corruption::{open, save};
 use super::for_each_point;
 use super::member::{Member, files};
-use super::workload::{Step, put, read_all, version};
+use super::workload::{Step, apply, put, read_all, version};
 use crate::apply::Command;
 use crate::engine::REPAIR_FEATURE_LEVEL;
 use crate::mvcc::{PutOp, Records};
@@ -107,4 +107,41 @@ fn the_scrub_finds_a_damaged_or_missing_checkpoint() {
     assert!(member.engine.scrub_checkpoint().unwrap_err().ends_with("checksum mismatch"));
     fs.unlink(path);
     assert!(member.engine.scrub_checkpoint().unwrap_err().ends_with("the file is missing"));
+}
+
+#[test]
+fn cached_values_serve_clients_but_hide_no_damage() {
+    let fs = disk();
+    let member = running(&fs);
+    let state = member.applier.state();
+    member.engine.segments().enable_cache(8 << 20);
+    let intact = [(); 2].map(|()| read_all(&state).unwrap());
+    fs.truncate(&files(&fs, ".segment")[0].0, 0);
+    assert_eq!(read_all(&state).unwrap(), intact[0]);
+    assert!(member.applier.reads_quickly(&Command::Put(put(0, "new")), true));
+
+    scrub(&member);
+    assert_eq!(repair(&member, &member), 8);
+    assert!(state.store().hash_kv(Revision(0)).is_err());
+    let compare = Compare {
+        range: KeyRange::One(put(0, "").key),
+        target: CompareTarget::Value("old".into()),
+        result: CompareResult::Equal,
+    };
+    for command in [
+        Command::Put(PutOp { ignore_value: true, ..put(0, "") }),
+        Command::Txn(TxnOp { compares: vec![compare], ..TxnOp::default() }),
+    ] {
+        assert!(!member.applier.reads_quickly(&command, false));
+        assert!(!member.applier.can_read_values(&command, &|| false));
+    }
+}
+
+#[test]
+fn only_a_small_value_is_read_quickly() {
+    let mut member = running(&disk());
+    for (bytes, is_awaited, expected) in [(100, true, true), (40_000, true, false), (40_000, false, true)] {
+        apply(&mut member.applier, Command::Put(put(0, "v".repeat(bytes)))).unwrap();
+        assert_eq!(member.applier.reads_quickly(&Command::Put(put(0, "new")), is_awaited), expected);
+    }
 }
