@@ -1,4 +1,4 @@
-//! Combines the small writes of an HTTP/2 connection, as `TCP_CORK` does but without its system calls.
+//! Combines the writes of an HTTP/2 connection, as `TCP_CORK` does but without its system calls.
 //!
 //! h2 writes and flushes each DATA frame of 256 bytes or more separately. That costs one packet and one TLS record
 //! per response. [`Output::drive`] collects the writes of one poll and sends them when that poll ends, so no
@@ -13,10 +13,16 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, BytesMut};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// Larger writes are not copied.
+/// A larger write is combined with others only in a large buffer.
 const SMALL_WRITE_BYTES: usize = 8 << 10;
 const BUFFER_BYTES_MAX: usize = 32 << 10;
+/// Clients limit a frame to 16 KiB, and copying one costs much less than sending it alone.
+const LARGE_BUFFER_BYTES: usize = 128 << 10;
+
+/// A stalled connection keeps its buffer, so the whole process has only a few large ones.
+static LARGE_BUFFERS: Semaphore = Semaphore::const_new(8);
 
 /// A stream that must be used inside [`Output::drive`] if it carries HTTP/2.
 pub(super) struct Coalescing<S>(Arc<Mutex<Buffered<S>>>);
@@ -29,11 +35,13 @@ struct Buffered<S> {
     /// Set by the first read. HTTP/1 is not buffered, because an upgrade moves the stream to another task.
     is_http2: Option<bool>,
     buffer: BytesMut,
+    large_buffer: Option<SemaphorePermit<'static>>,
     needs_flush: bool,
 }
 
 pub(super) fn wrap<S>(stream: S) -> (Coalescing<S>, Output<S>) {
-    let buffered = Buffered { stream, is_http2: None, buffer: BytesMut::new(), needs_flush: false };
+    let buffered =
+        Buffered { stream, is_http2: None, buffer: BytesMut::new(), large_buffer: None, needs_flush: false };
     let shared = Arc::new(Mutex::new(buffered));
     (Coalescing(shared.clone()), Output(shared))
 }
@@ -57,6 +65,24 @@ impl<S: AsyncWrite + Unpin> Output<S> {
 }
 
 impl<S: AsyncWrite + Unpin> Buffered<S> {
+    /// Makes room for a write, and returns false if it does not fit.
+    fn reserve(&mut self, len: usize) -> bool {
+        let total = self.buffer.len() + len;
+        if len <= SMALL_WRITE_BYTES && total <= BUFFER_BYTES_MAX {
+            self.buffer.reserve(len);
+            return true;
+        }
+        if total > LARGE_BUFFER_BYTES {
+            return false;
+        }
+        if self.large_buffer.is_none() {
+            let Ok(permit) = LARGE_BUFFERS.try_acquire() else { return false };
+            self.large_buffer = Some(permit);
+            self.buffer.reserve(LARGE_BUFFER_BYTES - self.buffer.len());
+        }
+        total <= self.buffer.capacity()
+    }
+
     fn poll_drain(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.buffer.is_empty() {
             match ready!(Pin::new(&mut self.stream).poll_write(cx, &self.buffer))? {
@@ -66,6 +92,7 @@ impl<S: AsyncWrite + Unpin> Buffered<S> {
         }
         // An idle connection holds no buffer.
         self.buffer = BytesMut::new();
+        self.large_buffer = None;
         Poll::Ready(Ok(()))
     }
 
@@ -97,14 +124,12 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Coalescing<S> {
         let mut this = self.0.lock();
         let len = bufs.iter().map(|buf| buf.len()).sum();
         this.needs_flush = this.is_http2 == Some(true);
-        if !this.needs_flush || len > SMALL_WRITE_BYTES {
+        while !(this.needs_flush && this.reserve(len)) {
+            if this.buffer.is_empty() {
+                return Pin::new(&mut this.stream).poll_write_vectored(cx, bufs);
+            }
             ready!(this.poll_drain(cx))?;
-            return Pin::new(&mut this.stream).poll_write_vectored(cx, bufs);
         }
-        if this.buffer.len() + len > BUFFER_BYTES_MAX {
-            ready!(this.poll_drain(cx))?;
-        }
-        this.buffer.reserve(len);
         bufs.iter().for_each(|buf| this.buffer.extend_from_slice(buf));
         Poll::Ready(Ok(len))
     }
@@ -160,12 +185,12 @@ mod tests {
     #[tokio::test]
     async fn a_slow_reader_gets_all_writes_in_order_from_a_bounded_buffer() {
         let (mut client, mut server, output) = connect("PRI * HTTP/2.0\r\n").await;
-        let sizes = [1, 300, 9000, 8000, 8000, 8000, 8000, 8000, 70_000, 500];
+        let sizes = [1, 300, 9000, 8000, 8000, 8000, 8000, 8000, 70_000, 70_000, 200_000, 500];
         let writes: Vec<Vec<u8>> = (0..).zip(sizes).map(|(byte, size)| vec![byte; size]).collect();
         let writing = pin!(async {
             for write in &writes {
                 server.write_all(write).await.unwrap();
-                assert!(server.0.lock().buffer.len() <= BUFFER_BYTES_MAX);
+                assert!(server.0.lock().buffer.len() <= LARGE_BUFFER_BYTES);
             }
             server.shutdown().await.unwrap();
         });

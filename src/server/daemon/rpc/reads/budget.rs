@@ -6,6 +6,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -148,6 +149,25 @@ impl Reservation {
         self.bytes == 0
     }
 
+    /// Returns false if the budget has granted less, because `bytes` can never fit.
+    pub(super) fn covers(&self, bytes: usize) -> bool {
+        self.bytes >= bytes
+    }
+
+    /// Returns the same data, and keeps the reservation until its last slice is dropped.
+    pub(super) fn attach_to(self, data: Bytes) -> Bytes {
+        struct Reserved {
+            data: Bytes,
+            _reservation: Reservation,
+        }
+        impl AsRef<[u8]> for Reserved {
+            fn as_ref(&self) -> &[u8] {
+                &self.data
+            }
+        }
+        Bytes::from_owner(Reserved { data, _reservation: self })
+    }
+
     pub(in crate::rpc) fn shrink_to(&mut self, bytes: usize) {
         if let Some(pool) = self.pool.as_ref().filter(|_| bytes < self.bytes) {
             *pool.free.lock() += self.bytes - bytes;
@@ -246,5 +266,14 @@ mod tests {
         let release = tokio::task::yield_now().map(|()| drop(held));
         tokio::join!(futures::future::join_all([1, 1, 1, 1, 2].map(read)), release);
         assert_eq!(*order.lock(), [1, 2, 1, 1, 1]);
+    }
+
+    #[test]
+    fn a_frame_holds_its_bytes_until_its_last_slice_is_dropped() {
+        let budget = Budget::counting_from(0, Some(1000), Duration::ZERO);
+        let slice = budget.try_reserve(600).unwrap().attach_to(vec![0; 600].into()).slice(..1);
+        assert!(budget.try_reserve(600).is_none());
+        drop(slice);
+        assert_eq!([600, 900].map(|bytes| budget.try_reserve(bytes).unwrap().covers(bytes)), [true, false]);
     }
 }

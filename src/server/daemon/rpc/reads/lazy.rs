@@ -19,7 +19,6 @@ use prost::encoding::{WireType, encode_key, encode_varint, message};
 use prost::{Message, length_delimiter_len};
 use tonic::Status;
 
-use super::FRAME_BYTES;
 use crate::rpc::answer;
 use crate::rpc::encoding::length_prefix;
 
@@ -116,15 +115,15 @@ impl LazyMessage {
         }
     }
 
-    /// Returns the items from `start` on that fit in a frame, or a single larger one.
-    pub(super) fn piece(&self, start: usize) -> Piece {
+    /// Returns the items from `start` on that fit in `bytes_max`, or a single larger one.
+    pub(super) fn piece(&self, start: usize, bytes_max: usize) -> Piece {
         let mut piece = Piece { items: start..start, bytes: if start == 0 { self.before.len() } else { 0 } };
         for index in start..self.item_count() {
             let bytes = match &self.items {
                 Items::KeyValues(planned) => kv_len(planned, &planned.entries[index]),
                 Items::Events(events) => event_len(&events[index]),
             };
-            if index > start && piece.bytes + bytes > FRAME_BYTES {
+            if index > start && piece.bytes + bytes > bytes_max {
                 return piece;
             }
             piece.items.end += 1;

@@ -29,7 +29,7 @@ use super::{Limits, status};
 pub(super) const SMALL_BYTES: usize = 64 << 10;
 /// A response up to this size is part of its call's own memory.
 const TINY_BYTES: usize = 4 << 10;
-/// The size of the frames of a large response, and of HTTP/2's send buffer for each stream.
+/// The size of the frames that no budget counts, and of HTTP/2's send buffer for each stream.
 pub(crate) const FRAME_BYTES: usize = 32 << 10;
 /// Evicting a response fails its call.
 pub(super) const RESPONSE_STALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -68,7 +68,9 @@ pub(super) struct Reads {
     responses: Budget,
     /// For small responses until they are built. One batch of applied entries builds many at once.
     small_responses: Budget,
-    /// For the large values that transfers are sending.
+    /// For pieces that HTTP/2 holds. Nothing waits for this budget.
+    large_frames: Budget,
+    /// For the other large values that transfers are sending.
     pieces: Budget,
     /// Limits long scans, because a plan is counted only when it is complete.
     scans: Arc<Turns>,
@@ -92,6 +94,11 @@ impl Reads {
                 TINY_BYTES,
                 limits.memory().budget(Part::SmallResponses),
                 PIECE_STALL_TIMEOUT,
+            ),
+            large_frames: Budget::counting_from(
+                0,
+                Some(limits.memory().bytes(Part::LargeFrames)),
+                Duration::ZERO,
             ),
             pieces: Budget::new(limits.memory().budget(Part::Pieces), PIECE_STALL_TIMEOUT),
             scans: Turns::new(scans),

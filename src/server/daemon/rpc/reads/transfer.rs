@@ -1,6 +1,7 @@
 //! Produces the frames of a large response as HTTP/2 asks for them.
 //!
-//! A frame that HTTP/2 has queued cannot be taken back, so frames are small and share no buffer with evictable data.
+//! A frame that HTTP/2 has queued cannot be taken back, so large frames have a budget of their own. While stalled
+//! clients hold all of it, frames are small and share no buffer with evictable data.
 
 use std::sync::Arc;
 
@@ -12,14 +13,15 @@ use tonic::Status;
 
 use super::budget::{Evictable, Reservation};
 use super::lazy::{LazyMessage, Piece};
-use super::{FRAME_BYTES, Reads, run_blocking};
+use super::{FRAME_BYTES, Reads, SMALL_BYTES, run_blocking};
 use crate::rpc::status;
 
 /// Length-prefixed messages, split anywhere.
 pub(in crate::rpc) type Frames = BoxStream<'static, Result<Bytes, Status>>;
 
-/// A larger piece is not encoded on an API thread even if it is cached.
-const INLINE_BYTES_MAX: usize = 256 << 10;
+const LARGE_FRAME_BYTES: usize = 256 << 10;
+/// A large frame of this many decompressed values is built sooner than it would reach another thread.
+const INLINE_ITEMS_MAX: usize = 32;
 
 /// Sends a message that is already encoded.
 pub(in crate::rpc) fn send_encoded(data: Bytes, mut reservation: Reservation) -> Frames {
@@ -52,13 +54,18 @@ struct Transfer {
 
 impl Transfer {
     async fn next_frame(&mut self) -> Result<Bytes, Status> {
-        let (piece, item_count) = {
+        let (piece, large, item_count) = {
             let message = &self.messages.get().ok_or_else(evicted)?[self.message];
-            (message.piece(self.item), message.item_count())
+            let (piece, large) = match self.reserve_large(message) {
+                Some((piece, reservation)) => (piece, Some(reservation)),
+                None => (message.piece(self.item, FRAME_BYTES), None),
+            };
+            (piece, large, message.item_count())
         };
-        let frame = match self.loaded.as_ref().and_then(Evictable::get) {
-            Some(data) => copy_frame(&data, self.offset),
-            None => self.load_frame(&piece).await?,
+        let frame = match (large, self.loaded.as_ref().and_then(Evictable::get)) {
+            (Some(reservation), _) => reservation.attach_to(self.load_repaired(&piece, 0).await?.0),
+            (None, Some(data)) => copy_frame(&data, self.offset),
+            (None, None) => self.load_frame(&piece).await?,
         };
         self.offset += frame.len();
         if self.offset == piece.bytes {
@@ -70,11 +77,28 @@ impl Transfer {
         Ok(frame)
     }
 
-    async fn load_frame(&mut self, piece: &Piece) -> Result<Bytes, Status> {
-        let (data, reservation) = loop {
-            let reservation = self.reads.pieces.reserve_for(self.reads.line, piece.bytes).await;
+    /// Returns the next piece if it can be sent as one large frame.
+    fn reserve_large(&self, message: &LazyMessage) -> Option<(Piece, Reservation)> {
+        if self.offset > 0 {
+            return None;
+        }
+        let budget = &self.reads.large_frames;
+        let mut reservation = budget.try_reserve(LARGE_FRAME_BYTES)?;
+        let piece = message.piece(self.item, LARGE_FRAME_BYTES);
+        if piece.bytes > LARGE_FRAME_BYTES {
+            drop(reservation);
+            reservation = budget.try_reserve(piece.bytes)?;
+        }
+        reservation.shrink_to(piece.bytes);
+        reservation.covers(piece.bytes).then_some((piece, reservation))
+    }
+
+    /// Loads a piece with `bytes` of the budget for pieces, which it does not hold while it waits for a repair.
+    async fn load_repaired(&self, piece: &Piece, bytes: usize) -> Result<(Bytes, Reservation), Status> {
+        loop {
+            let reservation = self.reads.pieces.reserve_for(self.reads.line, bytes).await;
             let error = match self.load(piece.clone()).await? {
-                Ok(data) => break (data, reservation),
+                Ok(data) => return Ok((data, reservation)),
                 Err(error) => error,
             };
             drop(reservation);
@@ -83,7 +107,11 @@ impl Transfer {
                 Some(pause) if error == mvcc::Error::Storage => pause().await?,
                 _ => return Err(status::of_store(mvcc::Error::Storage)),
             }
-        };
+        }
+    }
+
+    async fn load_frame(&mut self, piece: &Piece) -> Result<Bytes, Status> {
+        let (data, reservation) = self.load_repaired(piece, piece.bytes).await?;
         if reservation.is_empty() {
             return Ok(data);
         }
@@ -95,8 +123,10 @@ impl Transfer {
     /// The inner error is that of `Store::reload`.
     async fn load(&self, piece: Piece) -> Result<Result<Bytes, mvcc::Error>, Status> {
         let (messages, index) = (self.messages.get().ok_or_else(evicted)?, self.message);
-        if piece.bytes <= INLINE_BYTES_MAX
-            && let Ok(data) = messages[index].encode(&piece, |entries| Entry::load_cached(entries).ok_or(()))
+        let is_small = piece.bytes <= SMALL_BYTES;
+        let load_inline = if is_small { Entry::load_cached } else { Entry::load_decoded };
+        if (is_small || (piece.bytes <= LARGE_FRAME_BYTES && piece.items.len() <= INLINE_ITEMS_MAX))
+            && let Ok(data) = messages[index].encode(&piece, |entries| load_inline(entries).ok_or(()))
         {
             return Ok(Ok(data));
         }
