@@ -20,6 +20,7 @@ use crate::error::Error;
 use crate::host::Host;
 use crate::lease::timers::LeaseTimers;
 use crate::log::Raft;
+use crate::log::role_changes::RoleChanges;
 use crate::log::store::CommitHint;
 use crate::log::sync_gate::SyncGate;
 use crate::node::election_timer::{ElectionTimer, LeaderContact};
@@ -70,31 +71,19 @@ struct Observed {
 
 impl Monitor {
     /// Runs until Raft stops.
-    pub(crate) async fn run(self: Arc<Self>) {
+    pub(crate) async fn run(self: Arc<Self>, mut roles: RoleChanges) {
         let metrics = self.raft.metrics();
-        let (mut elections, mut progress) = (self.raft.server_metrics(), self.raft.data_metrics());
+        let mut progress = self.raft.data_metrics();
         let mut observed = Observed::default();
         let mut tick = self.host.interval(self.timing.heartbeat.min(TICK_MAX));
         // A tick has run since the last wake-up from idle.
         let mut has_ticked = false;
-        let mut last_election = None;
         loop {
             let is_idle = self.update(&metrics.borrow_watched(), &mut observed) && has_ticked;
             let idle_tick = self.host.next_tick(self.idle_period(&observed));
-            let next_election = async {
-                while WatchReceiver::changed(&mut elections).await.is_ok() {
-                    let mut current = elections.borrow_watched().clone();
-                    // Every append changes this field, and publishing the status wakes the API thread.
-                    current.last_leader_contact = None;
-                    if last_election.replace(current) != last_election {
-                        return true;
-                    }
-                }
-                false
-            };
             tokio::select! {
-                is_running = next_election => {
-                    if !is_running {
+                changed = roles.changed() => {
+                    if changed.is_err() {
                         // openraft has exited. Its last metrics hold the reason, unless it ended abruptly.
                         self.update(&metrics.borrow_watched(), &mut observed);
                         if !self.stop.is_cancelled() {

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use crate::host::Host;
+use crate::log::role_changes::RoleChanges;
 use crate::log::{Raft, RaftExt};
 use crate::node::election_timer::{ElectionTimer, LeaderContact};
 use crate::node::fitness::FitnessCell;
@@ -36,7 +37,7 @@ pub(crate) struct Campaigner {
 
 impl Campaigner {
     /// Starts elections until Raft stops. openraft ignores them on a learner.
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(self, mut roles: RoleChanges) {
         let Self {
             me,
             election_timeout: election,
@@ -50,7 +51,7 @@ impl Campaigner {
             host,
         } = self;
         let random_timeout = || host.random_duration(election..2 * election);
-        let mut metrics = raft.server_metrics();
+        let metrics = raft.server_metrics();
         let mut timeout = random_timeout();
         // As in etcd, the first election after a start comes early.
         let first_deadline = Instant::now() + timeout / 2;
@@ -68,7 +69,7 @@ impl Campaigner {
             let deadline = timer.started().map_or(first_deadline, |started| started + timeout);
             let is_running = if is_leader {
                 has_campaigned_alone = false;
-                WatchReceiver::changed(&mut metrics).await.is_ok()
+                roles.changed().await.is_ok()
             } else if Instant::now() >= deadline || (is_sole_voter && !has_campaigned_alone) {
                 has_campaigned_alone = is_sole_voter;
                 timeout = random_timeout();
@@ -82,7 +83,9 @@ impl Campaigner {
                     || !vote_floor.admits(raft.last_log_id())
                     || raft.trigger().elect(pre_vote && !is_sole_voter).await.is_ok()
             } else {
-                !matches!(timeout_at(deadline, WatchReceiver::changed(&mut metrics)).await, Ok(Err(_)))
+                // A reset can bring a delayed deadline forward.
+                let check_at = deadline.min(Instant::now() + election);
+                !matches!(timeout_at(check_at, roles.changed()).await, Ok(Err(_)))
             };
             if !is_running {
                 return;

@@ -12,6 +12,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::Instant;
 
 use crate::log::Raft;
+use crate::log::role_changes::RoleChanges;
 use crate::node::election_timer::ElectionTimer;
 use crate::node::tasks::Tasks;
 use crate::timing::Timing;
@@ -30,9 +31,9 @@ pub(crate) struct Heartbeats {
 
 impl Heartbeats {
     /// Runs until Raft stops. It sleeps unless this member leads other members.
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(self, mut roles: RoleChanges) {
         let raft = &self.raft;
-        let (mut elections, metrics) = (raft.server_metrics(), raft.metrics());
+        let (elections, metrics) = (raft.server_metrics(), raft.metrics());
         let mut tick = self.tasks.host.interval(self.timing.heartbeat);
         let mut probe = QuorumProbe::default();
         loop {
@@ -43,7 +44,7 @@ impl Heartbeats {
             };
             if !leads_others {
                 probe = QuorumProbe::default();
-                if WatchReceiver::changed(&mut elections).await.is_err() {
+                if roles.changed().await.is_err() {
                     return;
                 }
                 continue;

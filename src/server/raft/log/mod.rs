@@ -9,6 +9,7 @@ pub(crate) mod checkpoint;
 pub(crate) mod reclaim;
 pub(crate) mod replay;
 pub(crate) mod retention;
+pub(crate) mod role_changes;
 pub(crate) mod state_machine;
 pub(crate) mod store;
 pub(crate) mod sync_gate;

@@ -517,7 +517,9 @@ impl StateMachine {
     fn end_batch(&mut self) {
         self.follow_feature_level();
         self.context.applied.advance(client_index(self.last));
-        self.context.proposals.complete(self.responses.drain(..));
+        if !self.responses.is_empty() {
+            self.context.proposals.complete(self.responses.drain(..));
+        }
         if self.since_checkpoint.is_due(
             self.snapshot_count,
             self.context.wal_budget,

@@ -14,12 +14,12 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::sleep;
 
 use super::change::MembershipChanges;
+use crate::log::role_changes::RoleChanges;
 use crate::types::{Metrics, client_index};
 
 /// Promotes pending voters whenever this member leads, until Raft stops.
-pub(crate) async fn run(changes: Arc<MembershipChanges>) {
+pub(crate) async fn run(changes: Arc<MembershipChanges>, mut roles: RoleChanges) {
     let mut metrics = changes.raft.metrics();
-    let mut memberships = changes.raft.server_metrics();
     loop {
         let caught_up = find_caught_up(&metrics.borrow_watched());
         let has_pending = pending_voters(&metrics.borrow_watched()).next().is_some();
@@ -31,11 +31,11 @@ pub(crate) async fn run(changes: Arc<MembershipChanges>) {
             Some(_) => sleep(changes.timing.heartbeat).await,
             None => {
                 // Replication progress changes with every write, so watch it only while a voter is pending.
-                let changed = match has_pending {
-                    true => WatchReceiver::changed(&mut metrics).await,
-                    false => WatchReceiver::changed(&mut memberships).await,
+                let is_running = match has_pending {
+                    true => WatchReceiver::changed(&mut metrics).await.is_ok(),
+                    false => roles.changed().await.is_ok(),
                 };
-                if changed.is_err() {
+                if !is_running {
                     return;
                 }
             }

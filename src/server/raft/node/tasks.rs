@@ -1,5 +1,9 @@
 //! Spawns a member's tasks on the Raft thread. No task outlives the member.
 
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
+
 use tokio_util::sync::CancellationToken;
 
 use crate::host::Host;
@@ -31,10 +35,18 @@ impl Tasks {
     pub(crate) fn spawn_on(&self, host: &Host, task: impl Future<Output = ()> + Send + 'static) {
         let stop = self.stop.clone();
         host.spawn(async move {
-            tokio::select! {
-                () = stop.cancelled() => {}
-                () = task => {}
-            }
+            let mut stopped = pin!(stop.cancelled());
+            let mut task = pin!(task);
+            let mut is_registered = false;
+            // A task keeps its waker, so the token need not be polled at each wake-up.
+            poll_fn(|context| {
+                let is_stopped = match std::mem::replace(&mut is_registered, true) {
+                    true => stop.is_cancelled(),
+                    false => stopped.as_mut().poll(context).is_ready(),
+                };
+                if is_stopped { Poll::Ready(()) } else { task.as_mut().poll(context) }
+            })
+            .await;
         });
     }
 }

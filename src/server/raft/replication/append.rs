@@ -62,7 +62,8 @@ struct Session<'a, S> {
     /// The last entry that this session has sent.
     last_entry: Option<LogId>,
     held: Option<HeldNotice>,
-    hold_timer: HoldTimer,
+    hold_timer: LazyTimer,
+    response_timer: LazyTimer,
     out: BytesMut,
 }
 
@@ -72,9 +73,9 @@ struct HeldNotice {
     until: Instant,
 }
 
-/// Fires when a notice may have been held for too long. It is not reset for each notice, because setting a timer wakes
+/// Fires when a deadline may have passed. It is not reset for each request, because setting a timer takes a lock and can wake
 /// the thread that sets it.
-struct HoldTimer {
+struct LazyTimer {
     sleep: Pin<Box<Sleep>>,
     is_set: bool,
 }
@@ -98,7 +99,8 @@ impl AppendLink {
             in_flight: Window::default(),
             last_entry: None,
             held: None,
-            hold_timer: HoldTimer { sleep: Box::pin(sleep(Duration::ZERO)), is_set: false },
+            hold_timer: LazyTimer::new(),
+            response_timer: LazyTimer::new(),
             out: BytesMut::new(),
         };
         stream::unfold(session, |mut session| async move {
@@ -192,7 +194,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> 
             }
             let now = Instant::now();
             if !self.in_flight.is_empty() {
-                check_at.get_or_insert(now + check_interval);
+                self.response_timer.set(*check_at.get_or_insert(now + check_interval));
             }
             let opens_at = self.in_flight.opens_at(now).filter(|_| !self.has_all_requests);
             let has_capacity = opens_at == Some(now);
@@ -204,7 +206,11 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> 
                     }
                     return self.on_response(reply);
                 }
-                () = sleep_until_some(check_at) => {
+                () = &mut self.response_timer.sleep, if self.response_timer.is_set => {
+                    self.response_timer.is_set = false;
+                    if check_at.is_none_or(|at| Instant::now() < at) {
+                        continue;
+                    }
                     (check_at, waited) = (None, waited + check_interval);
                     if self.link.is_overdue(waited) {
                         self.link.response_timeout = self.link.context.timing.store_timeout().min(2 * waited);
@@ -299,7 +305,11 @@ async fn sleep_until_some(deadline: Option<Instant>) {
     }
 }
 
-impl HoldTimer {
+impl LazyTimer {
+    fn new() -> Self {
+        Self { sleep: Box::pin(sleep(Duration::ZERO)), is_set: false }
+    }
+
     /// Makes the timer fire at `at` or earlier.
     fn set(&mut self, at: Instant) {
         if !self.is_set {

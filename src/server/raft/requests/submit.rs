@@ -24,7 +24,9 @@ impl Submitter {
     pub(crate) async fn run(self) {
         loop {
             self.proposals.wait_for_queued().await;
-            self.appender.wait_for_lease().await;
+            if self.status.get().is_leader() {
+                self.appender.wait_for_lease().await;
+            }
             let status = self.status.get();
             match status.leader {
                 // The proposals stay queued. A new leader or the next tick wakes this task again.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 
 use super::{Builder, Callers};
 use crate::election::campaign::Campaigner;
@@ -12,6 +12,7 @@ use crate::election::step_aside::StepAside;
 use crate::handle::Parts;
 use crate::log::builds::BuildCleanup;
 use crate::log::retention::Retention;
+use crate::log::role_changes;
 use crate::membership::promotion;
 use crate::repair::repairer::Repairer;
 use crate::repair::scrub::Scrubber;
@@ -50,8 +51,10 @@ impl Builder {
         };
         tasks.spawn(parts.server.moves.clone().start());
         tasks.spawn(twin::watch_own_address(self.dialer.clone()));
-        tasks.spawn(parts.monitor.clone().run());
-        tasks.spawn(heartbeats.run());
+        let (changes, roles) = watch::channel(());
+        tasks.spawn(role_changes::relay(raft.clone(), changes));
+        tasks.spawn(parts.monitor.clone().run(roles.clone()));
+        tasks.spawn(heartbeats.run(roles.clone()));
         tasks.spawn(ConnectivityCheck { state: parts.state.clone(), transfer: parts.transfer.clone() }.run());
         tasks.spawn(submitter.appender.clone().stamp_elections(self.status.clone()));
         tasks.spawn(submitter.run());
@@ -64,9 +67,9 @@ impl Builder {
         tasks.spawn(parts.leases.leader.clone().expire_leases());
         tasks.spawn(parts.leases.leader.clone().commit_ticks());
         tasks.spawn(control.failover.clone().run());
-        tasks.spawn(promotion::run(parts.changes.clone()));
+        tasks.spawn(promotion::run(parts.changes.clone(), roles.clone()));
         tasks.spawn(parts.negotiation.clone().run());
-        tasks.spawn(campaigner.run());
+        tasks.spawn(campaigner.run(roles));
     }
 
     pub(super) fn spawn_repair_tasks(&self, parts: &Parts, scrub_bytes_per_second: u64) {

@@ -1,5 +1,6 @@
 //! Damages each byte of a segment, and repairs it from a peer.
 
+use kvorum_core::types::Revision;
 use kvorum_storage::fs_forgetful::Forgetful;
 use kvorum_storage::segments::ScrubCursor;
 
@@ -9,7 +10,7 @@ use super::member::{Member, files};
 use super::workload::{Step, apply, put, read_all, version};
 use crate::apply::Command;
 use crate::engine::REPAIR_FEATURE_LEVEL;
-use crate::mvcc::{PutOp, Records};
+use crate::mvcc::{Compare, CompareResult, CompareTarget, KeyRange, PutOp, Records, TxnOp};
 
 /// Each of four keys has a base and a delta.
 fn disk() -> Forgetful {
