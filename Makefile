@@ -30,7 +30,7 @@ bin-of       = $(subst /$(HOST)/,/$(1)/,$(BIN))
 RELEASED     = $(or $(foreach arch,$(sort $(ARCHS)),$(call target-of,$(arch))),$(HOST))
 # The directories of their programs, separated by colons.
 RELEASE_BINS = $(subst $() ,:,$(foreach target,$(RELEASED),$(call bin-of,$(target))))
-build-for    = $(if $(filter $(HOST),$(1)),$(PROGRAMS),manifests/cross.sh $(1) --profile $(profile) --bins)
+build-for    = $(if $(filter $(HOST),$(1)),$(PROGRAMS),manifests/release/cross.sh $(1) --profile $(profile) --bins)
 RELEASE_PROGRAMS = $(foreach target,$(RELEASED),$(call build-for,$(target));)
 IMAGES  := $(abspath $(CARGO_TARGET_DIR))/images
 # Kept apart from IMAGES, so that a test never replaces the release images.
@@ -343,7 +343,7 @@ generate: ## update the CRD, install.yaml, the generated docs and the planner tr
 	tests/tools/install.sh helm
 	$(PROGRAMS)
 	KVORUM_UPDATE=1 cargo test $(BUILD) --test tidy -- generated:: --skip install_yaml
-	manifests/render.sh
+	manifests/release/render.sh
 	KVORUM_UPDATE=1 cargo test $(BUILD) --test tidy generated
 	KVORUM_UPDATE=1 cargo test $(BUILD) --lib plan::tests::traces
 
@@ -362,7 +362,7 @@ dist push: export KVORUM_SOURCE_URL = $(SOURCE_URL)
 dist: ## write the release files to target/dist; ARCHS, and REPOSITORY or REGISTRY, RELEASE_URL and SOURCE_URL
 	$(if $(HOST),tests/tools/install.sh packages)
 	$(RELEASE_PROGRAMS)
-	manifests/dist.sh $(RELEASE_BINS) $(DIST)
+	manifests/release/dist.sh $(RELEASE_BINS) $(DIST)
 
 # Each profile has its own results, so a check of dev programs never allows a release.
 release-check: dist ## test the release files, and resume after an interruption (needs root); PART=install
@@ -372,16 +372,16 @@ publish: export KVORUM_TAG = $(TAG)
 publish: export KVORUM_REPOSITORY = $(REPOSITORY)
 publish: export KVORUM_SIGNING_KEY = $(SIGNING_KEY)
 publish: ## publish and sign the checked release files; TAG=vVERSION, and REPOSITORY or REGISTRY
-	manifests/push.sh --check "$${REGISTRY:-}"
+	manifests/release/push.sh --check "$${REGISTRY:-}"
 	tests/tools/install.sh publish
-	manifests/publish.sh "$$REGISTRY" $(DIST) $(RESULTS)/release
+	manifests/release/publish.sh "$$REGISTRY" $(DIST) $(RESULTS)/release
 
 push publish: export KVORUM_PLAIN_HTTP = $(PLAIN_HTTP)
 push: ## publish the images and charts to REGISTRY=host/path, and write target/push/install.yaml; ARCHS
-	manifests/push.sh --check "$${REGISTRY:-}"
+	manifests/release/push.sh --check "$${REGISTRY:-}"
 	tests/tools/install.sh push
 	$(RELEASE_PROGRAMS)
-	manifests/push.sh "$$REGISTRY" $(RELEASE_BINS) $(CARGO_TARGET_DIR)/push
+	manifests/release/push.sh "$$REGISTRY" $(RELEASE_BINS) $(CARGO_TARGET_DIR)/push
 
 # EARLIER=0.5 adds that release to a comparison with etcd.
 COMPARED = --kvorum $(BIN)/kvorum --etcd $(TOOLS)/etcd$(if $(EARLIER), --earlier $(TOOLS)/kvorum-$(EARLIER))

@@ -1,4 +1,4 @@
-# The Kvorum operator, its RBAC rules and the CRDs. Rendered by manifests/render.sh; do not edit.
+# The Kvorum operator, its RBAC rules and the CRDs. Rendered by manifests/release/render.sh; do not edit.
 #   kubectl apply --server-side -f install.yaml
 # To remove the operator, delete its namespace. `kubectl delete -f` on this file also deletes all clusters.
 apiVersion: v1

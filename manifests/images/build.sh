@@ -11,7 +11,7 @@
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-source "$here/../programs.sh"
+source "$here/../release/programs.sh"
 source "$here/archive.sh"
 
 main() {

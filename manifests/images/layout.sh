@@ -2,7 +2,7 @@
 # Writes the files of an image, for build.sh and the Dockerfile: layout.sh server|operator PROGRAMS DIRECTORY
 set -euo pipefail
 umask 022
-source "$(dirname "$0")/../programs.sh"
+source "$(dirname "$0")/../release/programs.sh"
 
 main() {
   [[ $# == 3 && $1 =~ ^(server|operator)$ ]] || fail "usage: layout.sh server|operator PROGRAMS DIRECTORY"

@@ -3,7 +3,7 @@
 source "$(dirname "$0")/lib.sh"
 programs=$(absolute "${1:?usage: files.sh PROGRAMS[:PROGRAMS...]}")
 cd "$work" || exit
-dist=$root/manifests/dist.sh files="release files"
+dist=$root/manifests/release/dist.sh files="release files"
 export KVORUM_REGISTRY=127.0.0.1:5000/team KVORUM_SOURCE_URL=https://example.com/source
 
 refuses "absent/kvorum is missing" "$dist" absent "$files"

@@ -21,7 +21,7 @@ export COSIGN_PASSWORD=secret KVORUM_SIGNING_KEY=$work/cosign.key
 unset KVORUM_REPOSITORY ACTIONS_ID_TOKEN_REQUEST_URL GITHUB_WORKFLOW_REF
 cosign generate-key-pair
 check() { checkout/tests/release/check.sh files results >/dev/null; }
-publish() { checkout/manifests/publish.sh "${1:-$registry}" files results; }
+publish() { checkout/manifests/release/publish.sh "${1:-$registry}" files results; }
 
 refuses "have not passed the release check" publish
 check

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Uploads the released images and charts to a registry on loopback, and pulls them as a node and Helm do: pull.sh FILES
 source "$(dirname "$0")/lib.sh"
-source "$root/manifests/registry.sh"
+source "$root/manifests/release/registry.sh"
 files=$(realpath "${1:?usage: pull.sh FILES}")
 isolate "$files"
 cd "$work" || exit

@@ -7,7 +7,7 @@ cd "$work" || exit
 
 start_registry
 registry=$host/team/db
-push=$root/manifests/push.sh
+push=$root/manifests/release/push.sh
 
 for invalid in "" team team/db "http://$host" "$host/Team" "$host/db:1" "$host/a b" "$host/a&b"; do
   refuses "REGISTRY is '$invalid'" "$push" --check "$invalid"
@@ -22,7 +22,7 @@ for chart in "$root"/charts/*; do
   helm pull --plain-http "oci://$registry/charts/${chart##*/}" --version "$version"
 done
 prints "kind: KvorumCluster" helm template db "kvorum-cluster-$version.tgz"
-"$root/manifests/render.sh" --print "kvorum-operator-$version.tgz" | diff - output/install.yaml
+"$root/manifests/release/render.sh" --print "kvorum-operator-$version.tgz" | diff - output/install.yaml
 
 for name in kvorum kvorum-operator; do
   grep -qF ": $registry/$name:$version" output/install.yaml || fail "install.yaml does not use $registry/$name"

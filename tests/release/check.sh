@@ -9,7 +9,7 @@
 # every part has passed on them.
 #
 # KVORUM_RELEASE_PARTS   another list of parts, for the tests of this script
-source "$(dirname "$0")/../../manifests/release.sh"
+source "$(dirname "$0")/../../manifests/release/lib.sh"
 # shellcheck source=tests/release/parts.sh
 source "${KVORUM_RELEASE_PARTS:-$root/tests/release/parts.sh}"
 

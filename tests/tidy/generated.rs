@@ -37,7 +37,8 @@ fn each_crd_fits_in_the_last_applied_annotation() {
 
 #[test]
 fn install_yaml_matches_the_chart() {
-    let output = Command::new(root().join("manifests/render.sh")).arg("--check").output().expect("it starts");
+    let output =
+        Command::new(root().join("manifests/release/render.sh")).arg("--check").output().expect("it starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 

@@ -1,4 +1,4 @@
-{{/* The operator's permissions. manifests/render.sh copies this file from kvorum-operator to kvorum-etcd. */}}
+{{/* The operator's permissions. manifests/release/render.sh copies this file from kvorum-operator to kvorum-etcd. */}}
 
 {{/* Minimum permissions in each watched namespace. */}}
 {{- define "kvorum.rules" -}}

@@ -6,7 +6,7 @@
 # helm is taken from KVORUM_TOOLS_BIN, the cache of tests/tools/install.sh, or PATH.
 set -euo pipefail
 
-root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 chart=$root/charts/kvorum-operator
 install=$root/manifests/install.yaml
 
@@ -29,9 +29,9 @@ main() {
       mv "$install.new" "$install"
       ;;
     --check)
-      render | diff --unified "$install" - || fail "manifests/install.yaml is stale: run manifests/render.sh"
+      render | diff --unified "$install" - || fail "manifests/install.yaml is stale: run manifests/release/render.sh"
       for copy in "${!copies[@]}"; do
-        diff --recursive --no-dereference "${copies[$copy]}" "$copy" || fail "$copy is stale: run manifests/render.sh"
+        diff --recursive --no-dereference "${copies[$copy]}" "$copy" || fail "$copy is stale: run manifests/release/render.sh"
       done
       ;;
     --print) chart=${2:?--print needs a chart} render ;;
@@ -50,7 +50,7 @@ copy_files() {
 # Helm does not manage these objects, so they get none of its labels and annotations.
 render() {
   cat <<'END'
-# The Kvorum operator, its RBAC rules and the CRDs. Rendered by manifests/render.sh; do not edit.
+# The Kvorum operator, its RBAC rules and the CRDs. Rendered by manifests/release/render.sh; do not edit.
 #   kubectl apply --server-side -f install.yaml
 # To remove the operator, delete its namespace. `kubectl delete -f` on this file also deletes all clusters.
 apiVersion: v1

@@ -1,5 +1,5 @@
-# Uploads release files to a registry. Source it after release.sh.
-# shellcheck shell=bash disable=SC2154  # release.sh sets the variables.
+# Uploads release files to a registry. Source it after lib.sh.
+# shellcheck shell=bash disable=SC2154  # lib.sh sets the variables.
 
 skopeo_flags=(--retry-times 3)
 helm_flags=()

@@ -6,7 +6,7 @@
 # KVORUM_REGISTRY      where the images will be published, for the charts and install.yaml
 # KVORUM_RELEASE_URL   where the files will be published, for the krew manifest
 # KVORUM_SOURCE_URL    where this commit can be browsed, for links to the manual
-source "$(dirname "$0")/release.sh"
+source "$(dirname "$0")/lib.sh"
 
 release_url=${KVORUM_RELEASE_URL:-https://example.com/kvorum/v$version}
 
@@ -89,7 +89,7 @@ write_packages() (
   local programs=$1 machine=$2 architecture=$3
   mkdir -p "$work/package-$machine/debian"
   cd "$work/package-$machine" || exit
-  cp "$programs"/{kvorum,kvorumctl} "$root"/manifests/packages/* "$root"/{LICENSE,rust-toolchain.toml} .
+  cp "$programs"/{kvorum,kvorumctl} "$root"/manifests/release/packages/* "$root"/{LICENSE,rust-toolchain.toml} .
   print_page docs/hosts/install-on-hosts.md >install-on-hosts.md
   cp after-install.sh debian/postinst
   cp before-remove.sh debian/prerm

@@ -8,8 +8,8 @@
 # KVORUM_REPOSITORY    OWNER/NAME on GitHub, which gets a release with the files. Without it, upload FILES yourself
 # KVORUM_SIGNING_KEY   a cosign key. Without it, cosign signs with the workflow's identity and the public log
 # KVORUM_PLAIN_HTTP=1  the registry has no TLS
-source "$(dirname "$0")/release.sh"
-source "$root/manifests/registry.sh"
+source "$(dirname "$0")/lib.sh"
+source "$root/manifests/release/registry.sh"
 
 main() {
   [[ $# == 3 ]] || fail "usage: publish.sh REGISTRY FILES RESULTS"

@@ -2,7 +2,7 @@
 # shellcheck shell=bash disable=SC2034  # The callers use the variables.
 set -euo pipefail
 umask 022
-# shellcheck source=manifests/programs.sh
+# shellcheck source=manifests/release/programs.sh
 source "$(dirname "${BASH_SOURCE[0]}")/programs.sh"
 
 PATH=${KVORUM_TOOLS_BIN:-$HOME/.cache/kvorum-tools/bin}:$PATH
@@ -74,5 +74,5 @@ package_charts() {
     (cd "$work/helm" && find "$name" -type f | LC_ALL=C sort) |
       pack "$output/$name-$version.tgz" --mode 644 --directory "$work/helm" --files-from -
   done
-  "$root/manifests/render.sh" --print "$output/kvorum-operator-$version.tgz" >"$output/install.yaml"
+  "$root/manifests/release/render.sh" --print "$output/kvorum-operator-$version.tgz" >"$output/install.yaml"
 }

@@ -5,8 +5,8 @@
 #
 # KVORUM_PLAIN_HTTP=1   the registry has no TLS
 # KVORUM_GZIP_LEVEL     1 (fastest) to 9 (default: 6)
-source "$(dirname "$0")/release.sh"
-source "$root/manifests/registry.sh"
+source "$(dirname "$0")/lib.sh"
+source "$root/manifests/release/registry.sh"
 
 main() {
   if [[ $# == 2 && $1 == --check ]]; then
