@@ -8,6 +8,7 @@ pub mod clock;
 pub mod dial;
 pub mod hints;
 pub mod number;
+pub mod units;
 pub mod yaml;
 pub mod flags;
 pub mod membership;

@@ -1,10 +1,11 @@
 //! Parses times as people and programs write them. A time of day always needs a zone, because the reader of a UTC log
 //! and the reader of a wall clock mean different instants by it.
 
-use jiff::civil::{DateTime, Time};
+use jiff::civil::{Date, DateTime, Time};
 use jiff::fmt::strtime;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use jiff::{Span, Timestamp};
+use kvorum_core::units::parse_span;
 
 const FORMS: &str =
     "use an age such as 10m, or an RFC 3339 time with an offset, such as 2026-03-01T14:30:00Z";
@@ -17,6 +18,7 @@ const LAYOUTS: [&str; 6] = [
     "%a %d %b %Y %I:%M:%S %p",
     "%Y/%m/%d %T%.f",
 ];
+const CLOCKS: [&str; 4] = ["%T%.f", "%H:%M", "%I:%M:%S %p", "%I:%M %p"];
 
 /// Parses an instant, or an age relative to `now`. The error says what to write instead.
 pub(crate) fn parse(text: &str, now: Timestamp) -> Result<Timestamp, String> {
@@ -49,17 +51,13 @@ fn parse_in(text: &str, now: Timestamp, local: &TimeZone) -> Result<Timestamp, S
         return Ok(instant);
     }
     let spaced = separate_zone(text);
-    let words = spaced.split([' ', ',']).filter(|word| !word.is_empty());
+    let words = spaced.split([' ', ',']).filter(|word| !word.is_empty()).map(strip_utc);
     let (zones, rest): (Vec<&str>, Vec<&str>) = words.partition(|word| is_zone(word));
     // Go prints an offset and then an abbreviation.
     let name = zones.iter().find(|zone| zone.starts_with(['+', '-'])).or(zones.first()).copied();
     let zone = name.and_then(|name| find_zone(name, local));
     let today = zone.as_ref().unwrap_or(local).to_datetime(now).date();
-    let rest = rest.join(" ");
-    let civil = (rest.parse::<DateTime>().ok())
-        .or_else(|| LAYOUTS.iter().find_map(|layout| DateTime::strptime(layout, &rest).ok()))
-        .or_else(|| Some(today.to_datetime(rest.parse::<Time>().ok().filter(|_| rest.contains(':'))?)))
-        .ok_or(FORMS)?;
+    let civil = parse_civil(&rest.join(" "), today).ok_or(FORMS)?;
     let offsets = match zone.as_ref().unwrap_or(local).to_ambiguous_timestamp(civil).offset() {
         AmbiguousOffset::Unambiguous { offset } => vec![offset],
         AmbiguousOffset::Fold { before, after } => vec![before, after],
@@ -75,6 +73,21 @@ fn parse_in(text: &str, now: Timestamp, local: &TimeZone) -> Result<Timestamp, S
         (_, Some(name)) => format!("the zone {name} is unknown or ambiguous;"),
     };
     Err(format!("{problem} use an RFC 3339 time with an offset, such as {civil}Z for UTC"))
+}
+
+/// Parses a time without its zone. A time of day alone is on `today`.
+fn parse_civil(text: &str, today: Date) -> Option<DateTime> {
+    let parse_clock = |clock: &str| {
+        // systemd puts the weekday before the date.
+        DateTime::strptime(format!("%a %F {clock}"), text)
+            .or_else(|_| DateTime::strptime(format!("%F {clock}"), text))
+            .or_else(|_| Time::strptime(clock, text).map(|time| today.to_datetime(time)))
+            .ok()
+    };
+    (text.parse::<DateTime>().ok())
+        .or_else(|| LAYOUTS.iter().find_map(|layout| DateTime::strptime(layout, text).ok()))
+        .or_else(|| CLOCKS.into_iter().find_map(parse_clock))
+        .or_else(|| Some(today.to_datetime(text.parse::<Time>().ok().filter(|_| text.contains(':'))?)))
 }
 
 /// Without `@`, the number of digits gives the unit. A shorter number is more likely a revision or an age.
@@ -94,10 +107,9 @@ fn parse_epoch(text: &str) -> Option<Timestamp> {
 fn parse_age(text: &str, now: Timestamp) -> Option<Timestamp> {
     let age: Span = match text.split_once(' ') {
         None if text == "now" => Span::new(),
-        Some(("a" | "an", unit)) => format!("1 {unit}").parse().ok()?,
-        // jiff would read 14:30:00 as a duration.
-        _ if text.contains([':', '+']) => return None,
-        _ => text.strip_prefix("now-").unwrap_or(text).parse().ok()?,
+        Some(("a" | "an", unit)) => parse_span(&format!("1 {unit}"))?,
+        _ if text.contains('+') || !text.ends_with(char::is_alphabetic) => return None,
+        _ => parse_span(text.strip_prefix("now-").unwrap_or(text))?,
     };
     Some(now.to_zoned(TimeZone::UTC).checked_sub(age.abs()).ok()?.timestamp())
 }
@@ -108,6 +120,12 @@ fn separate_zone(text: &str) -> String {
     let end = text[clock..].find(|char: char| !char.is_ascii_digit() && !":.".contains(char));
     let (time, zone) = text.split_at(end.map_or(text.len(), |end| clock + end));
     format!("{time} {}", zone.replace(['[', ']'], " "))
+}
+
+/// Reduces `UTC+1` to its offset, which is ahead of UTC. Only the `TZ` variable reverses the sign.
+fn strip_utc(word: &str) -> &str {
+    let offset = ["UTC", "utc", "GMT"].into_iter().find_map(|name| word.strip_prefix(name));
+    offset.filter(|offset| offset.starts_with(['+', '-'])).unwrap_or(word)
 }
 
 fn is_zone(word: &str) -> bool {
@@ -122,6 +140,10 @@ fn find_zone(name: &str, local: &TimeZone) -> Option<TimeZone> {
         "Z" | "UTC" | "utc" | "GMT" => Some(TimeZone::UTC),
         "local" => Some(local.clone()),
         _ if name.contains('/') => TimeZone::get(name).ok(),
+        // jiff needs two digits for the hour.
+        _ if matches!(name.as_bytes(), [b'+' | b'-', b'0'..=b'9'] | [b'+' | b'-', b'0'..=b'9', b':', ..]) => {
+            find_zone(&format!("{}0{}", &name[..1], &name[1..]), local)
+        }
         _ => ["%z", "%:::z"]
             .iter()
             .find_map(|form| strtime::parse(form, name).ok()?.offset())
@@ -144,7 +166,9 @@ mod tests {
             0001772375400000000|<2026-03-01T14:30:00.000000Z|2026-03-01 14:30:00 UTC|2026-03-01 15:30 +01:00|\
             2026-03-01 09:30:00 -0500 EST|2026-03-01 15:30 local|14:30Z|16:30+02|15:30:00 CET|20260301-143000|\
             Sun Mar  1 15:30:00 CET 2026|Sun Mar  1 02:30:00 PM UTC 2026|Sun 01 Mar 2026 02:30:00 PM UTC|\
-            Sun, 01 Mar 2026 14:30:00 +0000|Sun Mar 1 15:30:00 2026 +0100|2026/03/01 14:30:00 GMT";
+            Sun, 01 Mar 2026 14:30:00 +0000|Sun Mar 1 15:30:00 2026 +0100|2026/03/01 14:30:00 GMT|\
+            2026-03-01 15:30 UTC+1|20:00 GMT+5:30|9:30 UTC-5|2026-03-01 9:30 -0500|2:30pm UTC|\
+            2026-03-01 02:30 PM UTC|Sun 2026-03-01 14:30:00 UTC|60s9m";
         let wrong = forms.split('|').filter(|text| read(text).as_deref() != Ok("2026-03-01T14:30:00Z"));
         assert_eq!(Vec::from_iter(wrong), [""; 0]);
         assert_eq!(read("a day ago").unwrap(), "2026-02-28T14:40:00Z");
@@ -158,7 +182,7 @@ mod tests {
             ("14:30|14:30:00|2026-03-01|2026-03-01T14:30:00", "no time zone"),
             ("2026-03-01 14:30 CST|14:30 CEST", "unknown or ambiguous"),
             ("2026-10-25 02:30 local|2026-03-29 02:30 local", "skips or repeats"),
-            ("|10|812|@|+10m|in 10m|yesterday|01/03/2026 14:30 UTC|14:30 UTC+2|99999y|é:é", "an age"),
+            ("|10|812|@|+10m|in 10m|yesterday|01/03/2026 14:30 UTC|14:30 PM UTC|0|99999y|é:é", "an age"),
         ] {
             for text in texts.split('|') {
                 assert!(read(text).is_err_and(|error| error.contains(problem)), "{text}: {:?}", read(text));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
-use kvorum_core::flags::GoDuration;
+use kvorum_core::units;
 use kvorum_ctl::past_flags;
 
 use crate::kubeconfig::Connection;
@@ -83,8 +83,7 @@ pub(crate) struct Wait {
 }
 
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let nanos =
-        GoDuration::parse_with_days(text).ok().and_then(|duration| u64::try_from(duration.nanos).ok());
+    let nanos = units::parse_duration(text).ok().and_then(|duration| u64::try_from(duration.nanos).ok());
     nanos.map(Duration::from_nanos).ok_or_else(|| "use a duration such as 30s, 5m, 1h or 7d".to_owned())
 }
 

@@ -24,7 +24,7 @@ impl GoDuration {
         text.parse().ok()
     }
 
-    /// Parses a duration of one of Kvorum's own settings, which may start with days of 24 hours, as in `1d12h`.
+    /// Parses Go's notation after optional days of 24 hours, as in `1d12h`.
     pub fn parse_with_days(text: &str) -> Result<GoDuration, String> {
         let invalid = || "expected a duration of at most 290 years, such as 90s, 1h30m or 7d".to_owned();
         let nanos = |text: &str| GoDuration::parse(text).map(|duration| duration.nanos);

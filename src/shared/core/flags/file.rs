@@ -171,7 +171,11 @@ fn read_map(
             }),
             Some(flag) if section.is_primary(&key, flag) => {
                 let value = convert(flag.kind, node)
-                    .or_else(|problem| node.text().and_then(|text| flag.parse_with_unit(text)).ok_or(problem))
+                    .or_else(|problem| match flag.kind {
+                        // The problem already says that a file takes nanoseconds.
+                        Kind::Duration if flag.releases != super::Releases::Kvorum => Err(problem),
+                        _ => flag.parse_with_unit(node.text().unwrap_or_default(), problem),
+                    })
                     .map_err(|problem| invalid_value(flag, node, &problem))?;
                 settings.set(flag.name, value);
             }

@@ -495,4 +495,9 @@ fn only_own_flags_take_days_and_sizes() {
     }
     let settings = from_file("kvorum-memory-limit-bytes: 1Gi").unwrap();
     assert_eq!(settings.int("kvorum-memory-limit-bytes"), 1 << 30);
+    assert_eq!(parse("kvorum-corruption-check-time", "1w").as_deref(), Some("168h0m0s"));
+    assert_eq!(
+        find("quota-backend-bytes").unwrap().parse("8Gi").unwrap_err(),
+        "parse error; this setting has etcd's syntax, so use 8589934592"
+    );
 }

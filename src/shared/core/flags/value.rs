@@ -6,6 +6,7 @@ use super::duration::GoDuration;
 use super::gates;
 use super::url::HostUrl;
 use crate::number::{self, NumberError};
+use crate::units;
 
 /// The type of a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,18 +103,24 @@ impl Kind {
 impl super::Flag {
     /// Reads the flag's value from a command line or a variable.
     pub(super) fn parse(&self, text: &str) -> Result<Value, String> {
-        self.kind.parse(text).or_else(|problem| self.parse_with_unit(text).ok_or(problem))
+        self.kind.parse(text).or_else(|problem| self.parse_with_unit(text, problem))
     }
 
-    /// Reads a value such as `7d` or `2Gi`, which only Kvorum's own flags take.
-    pub(super) fn parse_with_unit(&self, text: &str) -> Option<Value> {
-        match self.kind {
-            _ if !self.name.starts_with("kvorum-") || !text.ends_with(char::is_alphabetic) => None,
-            Kind::Duration => GoDuration::parse_with_days(text).ok().map(Value::Duration),
+    /// Reads a value such as `7d` or `2Gi`, which etcd's syntax has refused with `problem`. Only Kvorum's own flags take
+    /// it. For the others, the error adds what to write.
+    pub(super) fn parse_with_unit(&self, text: &str, problem: String) -> Result<Value, String> {
+        let value = match self.kind {
+            _ if !text.ends_with(char::is_alphabetic) => None,
+            Kind::Duration => units::parse_duration(text).ok().map(Value::Duration),
             Kind::Int | Kind::Uint if self.name.contains("-bytes") => {
-                self.kind.parse(&crate::tenant::parse_size(text).ok()?.to_string()).ok()
+                units::parse_bytes(text).and_then(|bytes| self.kind.parse(&bytes.to_string()).ok())
             }
             _ => None,
+        };
+        match value {
+            Some(value) if self.name.starts_with("kvorum-") => Ok(value),
+            Some(value) => Err(units::advise_go_syntax(&problem, value)),
+            None => Err(problem),
         }
     }
 }

@@ -189,8 +189,12 @@ fn role_flags() -> [Arg; 2] {
 fn retention_flags() -> [Arg; 2] {
     [
         int("keep-last", 0, "Prune the schedule, but keep this many backups"),
-        duration("keep-within", 0, "Prune the schedule, but keep what restores this period, such as 7d")
-            .hide_default_value(true),
+        duration(
+            "keep-within",
+            0,
+            "Prune the schedule, but keep what restores this period, such as 7d or 6mo",
+        )
+        .hide_default_value(true),
     ]
 }
 

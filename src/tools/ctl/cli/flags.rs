@@ -1,9 +1,9 @@
 //! Flag definitions and parsed values, with the value syntax of Go's pflag.
 //!
 //! Booleans accept `--flag=false`, integers accept `0x` prefixes, and durations look like `1m30s`.
-//! The durations of Kvorum's own flags may also start with days, as in `1d12h`.
+//! Kvorum's own flags take the sizes and durations of [`units`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -12,6 +12,7 @@ use std::time::Duration;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, value_parser};
 use kvorum_core::flags::GoDuration;
+use kvorum_core::units;
 
 const ARGS: &str = "ARGS";
 const ARGS_AFTER_DASH: &str = "REST";
@@ -29,7 +30,7 @@ enum Value {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Syntax {
     Go,
-    WithDays,
+    Kvorum,
 }
 
 impl Value {
@@ -42,7 +43,7 @@ impl Value {
             Value::Duration(_, syntax) => {
                 let nanos = match syntax {
                     Syntax::Go => text.parse::<GoDuration>()?.nanos,
-                    Syntax::WithDays => GoDuration::parse_with_days(text)?.nanos,
+                    Syntax::Kvorum => units::parse_duration(text)?.nanos,
                 };
                 Value::Duration(Duration::from_nanos(u64::try_from(nanos).unwrap_or_default()), *syntax)
             }
@@ -125,7 +126,10 @@ pub(super) fn yes(help: &'static str) -> Arg {
 /// Defines a number of bytes that may have a unit, as in `4Ki`.
 pub(super) fn size(name: &'static str, default: i64, help: &'static str) -> Arg {
     let parse = |text: &str| match text.ends_with(char::is_alphabetic) && !text.contains(['x', 'X']) {
-        true => kvorum_core::tenant::parse_size(text).map(|bytes| Value::Int(bytes as i64)),
+        true => units::parse_bytes(text)
+            .and_then(|bytes| i64::try_from(bytes).ok())
+            .map(Value::Int)
+            .ok_or_else(|| "use a size such as 256 or 4Ki".to_owned()),
         false => Value::Int(0).parse_like(text),
     };
     int(name, default, help).value_name("SIZE").value_parser(parse)
@@ -146,7 +150,7 @@ pub(super) fn uint(name: &'static str, default: u64, help: &'static str) -> Arg 
 }
 
 pub(super) fn duration(name: &'static str, default_seconds: u64, help: &'static str) -> Arg {
-    flag(name, "DURATION", Value::Duration(Duration::from_secs(default_seconds), Syntax::WithDays), help)
+    flag(name, "DURATION", Value::Duration(Duration::from_secs(default_seconds), Syntax::Kvorum), help)
 }
 
 /// Defines a duration flag of etcdctl or etcdutl, which has no days.
@@ -183,7 +187,8 @@ pub(super) fn positionals() -> [Arg; 2] {
 /// The flags and arguments of one command. The getters panic if the command has no such flag.
 pub(crate) struct Flags {
     values: BTreeMap<String, Value>,
-    changed: BTreeSet<String>,
+    /// The last text of each flag that was set explicitly.
+    changed: BTreeMap<String, String>,
     /// Positional arguments. Keys and values need not be UTF-8.
     pub args: Vec<Vec<u8>>,
     /// The number of arguments before `--`, if it is present.
@@ -195,14 +200,16 @@ impl Flags {
         let matches = command
             .no_binary_name(true)
             .try_get_matches_from(words.iter().cloned().map(OsString::from_vec))?;
-        let (mut values, mut changed) = (BTreeMap::new(), BTreeSet::new());
+        let mut values = BTreeMap::new();
+        let mut changed = BTreeMap::new();
         for name in matches.ids().map(clap::Id::as_str) {
             let Ok(Some(occurrences)) = matches.try_get_many::<Value>(name) else { continue };
             values.extend(
                 occurrences.cloned().reduce(Value::followed_by).map(|value| (name.to_owned(), value)),
             );
             if matches.value_source(name) == Some(ValueSource::CommandLine) {
-                changed.insert(name.to_owned());
+                let text = matches.get_raw(name).and_then(|mut texts| texts.next_back()).unwrap_or_default();
+                changed.insert(name.to_owned(), text.to_string_lossy().into_owned());
             }
         }
         let [before, after] = [ARGS, ARGS_AFTER_DASH].map(|id| {
@@ -225,7 +232,7 @@ impl Flags {
     /// Sets a flag from its environment variable. An invalid value leaves the flag unchanged.
     pub(crate) fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
         self.values.insert(name.to_owned(), self.values[name].parse_like(text)?);
-        self.changed.insert(name.to_owned());
+        self.changed.insert(name.to_owned(), text.to_owned());
         Ok(())
     }
 
@@ -236,7 +243,12 @@ impl Flags {
 
     /// Returns whether the flag was set explicitly.
     pub(crate) fn changed(&self, name: &str) -> bool {
-        self.changed.contains(name)
+        self.changed.contains_key(name)
+    }
+
+    /// Returns the value as it was typed, or an empty text if the flag was not set.
+    pub(crate) fn typed(&self, name: &str) -> &str {
+        self.changed.get(name).map_or("", String::as_str)
     }
 
     pub(crate) fn bool(&self, name: &str) -> bool {

@@ -1,3 +1,7 @@
+use jiff::Timestamp;
+use kvorum_core::flags::GoDuration;
+use kvorum_core::units;
+
 use super::*;
 
 fn parse_line(line: &str) -> Result<Invocation, Failure> {
@@ -65,6 +69,61 @@ fn only_own_durations_have_days() {
     assert_eq!(["7d", "1d12h", "0.5d", "36h"].map(hours), [168, 36, 12, 36].map(Some));
     assert_eq!(["d", "7", "1h2d", "1d2d", "-1d", "1d-1h", "1d1", "999999d"].map(hours), [None; 8]);
     assert!(parse_line("get a --dial-timeout=1d").is_err());
+    assert_eq!(hours("1w"), Some(168));
+    assert_eq!(session("backup prune --keep-within=1h --keep-within=6m").flags.typed("keep-within"), "6m");
+}
+
+/// Returns the same pseudo-random numbers in each run, of every magnitude below 2^62.
+fn samples() -> impl Iterator<Item = u64> {
+    (0..5000_u64).map(|index| index.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (2 + index % 62))
+}
+
+#[test]
+fn every_printed_size_is_read_back() {
+    for bytes in samples() {
+        for text in [
+            kvorum_core::tenant::format_size(bytes),
+            crate::screen::bytes(bytes.cast_signed()),
+            crate::text::bytes(bytes),
+            indicatif::DecimalBytes(bytes).to_string(),
+        ] {
+            // The shortest form has two digits.
+            assert!(units::parse_bytes(&text).expect(&text).abs_diff(bytes) <= bytes / 16, "{bytes}: {text}");
+        }
+        assert_eq!(units::parse_bytes(&format!("{bytes} bytes")), Some(bytes));
+    }
+}
+
+#[test]
+fn every_printed_duration_is_read_back_also_as_an_age() {
+    let now = Timestamp::UNIX_EPOCH;
+    for duration in samples().map(std::time::Duration::from_nanos) {
+        let expected = GoDuration::from(duration);
+        for text in [expected.to_string(), format!("{duration:?}")] {
+            assert_eq!(units::parse_duration(&text), Ok(expected), "{text}");
+            assert_eq!(crate::time::parse(&text, now), Ok(now - duration), "{text}");
+        }
+        let age = crate::screen::relative(now - duration, now);
+        assert_eq!(crate::screen::relative(crate::time::parse(&age, now).expect(&age), now), age);
+    }
+}
+
+#[test]
+fn every_printed_time_is_read_back() {
+    let zone = jiff::tz::TimeZone::fixed(jiff::tz::offset(-5));
+    for nanos in samples().map(i128::from) {
+        let time = Timestamp::from_nanosecond(nanos).unwrap();
+        for (text, step) in [
+            (time.to_string(), 1),
+            (format!("<{time:.6}"), 1000),
+            (time.to_zoned(zone.clone()).strftime("%Y-%m-%dT%H:%M:%S%.6f%z").to_string(), 1000),
+            (format!("{time:.3}"), 1_000_000),
+            (time.strftime("%Y%m%d-%H%M%S").to_string(), 1_000_000_000),
+        ] {
+            let read = crate::time::parse(&text, Timestamp::UNIX_EPOCH).expect(&text);
+            assert_eq!(read.as_nanosecond(), nanos - nanos % step, "{text}");
+        }
+    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use kvorum_core::flags::{GoDuration, Settings};
+use kvorum_core::units;
 
 use super::AutoCompaction;
 
@@ -31,9 +32,14 @@ pub(super) fn retention(settings: &Settings, flag: &str) -> Result<Option<AutoCo
         ("periodic", Ok(hours)) if hours >= 0 => hours.saturating_mul(3_600_000_000_000),
         ("revision", Ok(revisions)) if revisions >= 0 => revisions,
         ("periodic" | "revision", _) => {
-            GoDuration::parse(&retention).map(|duration| duration.nanos).ok_or_else(|| {
-                format!("error parsing CompactionRetention: time: invalid duration {retention:?}")
-            })?
+            let problem = format!("error parsing CompactionRetention: time: invalid duration {retention:?}");
+            let period = units::parse_duration(&retention).ok().filter(|_| mode == "periodic");
+            match (GoDuration::parse(&retention), period) {
+                (Some(duration), _) => duration.nanos,
+                (None, Some(period)) if flag.starts_with("kvorum-") => period.nanos,
+                (None, Some(period)) => return Err(units::advise_go_syntax(&problem, period)),
+                (None, None) => return Err(problem),
+            }
         }
         ("", _) => return Err("undefined auto-compaction-mode".to_owned()),
         _ => return Err(format!("unknown auto-compaction-mode {mode:?}")),

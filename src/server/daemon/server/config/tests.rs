@@ -259,6 +259,15 @@ fn compaction_by_hours_by_time_or_by_revisions() {
 }
 
 #[test]
+fn only_the_minimum_retention_takes_days() {
+    let error = load("--auto-compaction-retention 7d").expect_err("etcd has no days").to_string();
+    assert!(error.ends_with("so use 168h0m0s"), "{error}");
+    let line =
+        |hours: u32| format!("--auto-compaction-retention {hours} --kvorum-auto-compaction-min-retention 1d");
+    assert_eq!([23, 24].map(|hours| load(&line(hours)).is_ok()), [false, true]);
+}
+
+#[test]
 fn help_version_and_mistakes_have_their_exit_codes() {
     let code = |line: &str| load(line).expect_err(line).exit_code();
     assert_eq!((code("--help"), code("--version"), code("--bogus"), code("stray")), (0, 0, 2, 1));
