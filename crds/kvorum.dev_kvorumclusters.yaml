@@ -234,7 +234,7 @@ spec:
                     minLength: 1
                     minimum: 0.0
                     nullable: true
-                    pattern: ^([0-9]+|[0-9]{1,5}d|([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$
+                    pattern: ^([0-9]+|[0-9]{1,5}d|([0-9]{1,5}d)?([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$
                     x-kubernetes-int-or-string: true
                   mode:
                     default: Periodic
@@ -249,7 +249,7 @@ spec:
                     maxLength: 32
                     minLength: 1
                     minimum: 0.0
-                    pattern: ^([0-9]+|[0-9]{1,5}d|([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$
+                    pattern: ^([0-9]+|[0-9]{1,5}d|([0-9]{1,5}d)?([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$
                     x-kubernetes-int-or-string: true
                 type: object
                 x-kubernetes-validations:
@@ -260,7 +260,7 @@ spec:
                 - fieldPath: .minRetention
                   messageExpression: '''spec.autoCompaction.minRetention is %s: must have the unit of spec.autoCompaction.retention and be at most that, which is %s''.format([self.minRetention, self.retention])'
                   reason: FieldValueInvalid
-                  rule: '!has(self.minRetention) || (self.mode == ''Revision'' ? (self.minRetention != string(self.minRetention) || self.minRetention.matches(''^[0-9]+$'')) && (self.retention != string(self.retention) || self.retention.matches(''^[0-9]+$'')) && double(self.minRetention) <= double(self.retention) : duration((self.minRetention != string(self.minRetention) || self.minRetention.matches(''^[0-9]+$'')) ? ''%sh''.format([self.minRetention]) : self.minRetention.endsWith(''d'') ? ''%dh''.format([int(self.minRetention.replace(''d'', '''')) * 24]) : self.minRetention) <= duration((self.retention != string(self.retention) || self.retention.matches(''^[0-9]+$'')) ? ''%sh''.format([self.retention]) : self.retention.endsWith(''d'') ? ''%dh''.format([int(self.retention.replace(''d'', '''')) * 24]) : self.retention))'
+                  rule: '!has(self.minRetention) || (self.mode == ''Revision'' ? (self.minRetention != string(self.minRetention) || self.minRetention.matches(''^[0-9]+$'')) && (self.retention != string(self.retention) || self.retention.matches(''^[0-9]+$'')) && double(self.minRetention) <= double(self.retention) : duration((self.minRetention != string(self.minRetention) || self.minRetention.matches(''^[0-9]+$'')) ? ''%sh''.format([self.minRetention]) : self.minRetention.contains(''d'') ? ''%dh%s''.format([int(self.minRetention.split(''d'')[0]) * 24, self.minRetention.split(''d'')[1]]) : self.minRetention) <= duration((self.retention != string(self.retention) || self.retention.matches(''^[0-9]+$'')) ? ''%sh''.format([self.retention]) : self.retention.contains(''d'') ? ''%dh%s''.format([int(self.retention.split(''d'')[0]) * 24, self.retention.split(''d'')[1]]) : self.retention))'
               bootstrap:
                 default:
                   static: {}

@@ -8,7 +8,8 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-pub(crate) const RETENTION_PATTERN: &str = r"^([0-9]+|[0-9]{1,5}d|([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$";
+pub(crate) const RETENTION_PATTERN: &str =
+    r"^([0-9]+|[0-9]{1,5}d|([0-9]{1,5}d)?([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$";
 
 /// Returns a CEL test of whether `field` has no unit.
 fn is_number(field: &str) -> String {
@@ -17,9 +18,9 @@ fn is_number(field: &str) -> String {
 
 /// Returns `field` as a CEL duration. A number counts hours.
 fn as_duration(field: &str) -> String {
-    let days = format!("'%dh'.format([int({field}.replace('d', '')) * 24])");
+    let days = format!("'%dh%s'.format([int({field}.split('d')[0]) * 24, {field}.split('d')[1]])");
     format!(
-        "duration({} ? '%sh'.format([{field}]) : {field}.endsWith('d') ? {days} : {field})",
+        "duration({} ? '%sh'.format([{field}]) : {field}.contains('d') ? {days} : {field})",
         is_number(field)
     )
 }

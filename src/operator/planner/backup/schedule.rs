@@ -14,6 +14,7 @@ use kvorum_api::{
     BackupPhase, BackupStore, ConditionStatus, KvorumBackup, KvorumBackupSchedule,
     KvorumBackupScheduleStatus, KvorumBackupSpec, KvorumBackupStatus,
 };
+use kvorum_core::units::warn_of_minutes;
 
 use super::archive::{self, ObservedArchiver};
 use super::attempt::{PRUNED, delay_cause, is_finished, suspect_failure};
@@ -74,6 +75,7 @@ pub fn plan(observed: &ObservedSchedule) -> SchedulePlan {
     let (schedule, spec, now) = (observed.schedule, &observed.schedule.spec, whole_seconds(observed.now));
     let mut plan = SchedulePlan { status: schedule.status.clone().unwrap_or_default(), ..Default::default() };
     plan.status.observed_generation = schedule.metadata.generation.unwrap_or_default();
+    plan.events.extend(review_retention(schedule));
     let history = History::new(observed.backups);
     history.summarize(&mut plan.status);
     plan.delete_backups = history.expired(schedule);
@@ -119,6 +121,15 @@ pub fn plan(observed: &ObservedSchedule) -> SchedulePlan {
     }
     reader::plan(observed, &mut plan, now);
     plan
+}
+
+/// Warns once for each generation if `maxAge` may have been meant as months.
+fn review_retention(schedule: &KvorumBackupSchedule) -> Option<Event> {
+    let max_age = schedule.spec.retention.as_ref()?.max_age.as_deref()?;
+    let message = warn_of_minutes("spec.retention.maxAge", max_age)?;
+    let generation = schedule.metadata.generation.unwrap_or_default();
+    let is_new = schedule.status.as_ref().is_none_or(|status| status.observed_generation != generation);
+    is_new.then(|| Cause::new("ShortRetention", message).event(true))
 }
 
 impl SchedulePlan {

@@ -80,7 +80,11 @@ fn a_retention_may_be_days_or_an_unquoted_number() {
     assert!(
         crate::arguments::environment(&days).iter().any(|variable| variable.value.as_deref() == Some("48h"))
     );
+    let mixed =
+        crate::arguments::environment(&spec(json!({ "retention": "1d12h", "minRetention": "1d30m" })));
+    assert!(mixed.iter().any(|variable| variable.value.as_deref() == Some("24h30m0s")));
     for (compaction, expected) in [
+        (json!({ "retention": "1d12h", "minRetention": "37h" }), "which is 1d12h"),
         (json!({ "retention": -1 }), "0 or more"),
         (json!({ "retention": 23, "minRetention": "1d" }), "which is 23"),
         (json!({ "mode": "Revision", "retention": "7d" }), "number of revisions"),

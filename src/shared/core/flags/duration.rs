@@ -43,9 +43,12 @@ impl GoDuration {
 
     /// Rewrites whole days as hours for a flag that takes no days. Any other text is returned unchanged.
     pub fn days_to_hours(text: &str) -> String {
-        match text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok()) {
-            Some(days) => format!("{}h", u64::from(days) * 24),
-            None => text.to_owned(),
+        match text.split_once('d').map(|(days, rest)| (days.parse::<u32>(), rest)) {
+            Some((Ok(days), "")) => format!("{}h", u64::from(days) * 24),
+            Some((Ok(_), _)) => {
+                GoDuration::parse_with_days(text).map_or_else(|_| text.to_owned(), |total| total.to_string())
+            }
+            _ => text.to_owned(),
         }
     }
 }

@@ -275,3 +275,14 @@ fn a_failed_backup_is_created_again_after_a_growing_delay_until_one_succeeds() {
     assert!(db.step("10:59:00").ends_with("1033"));
     assert_eq!(db.ready(), "True Scheduled");
 }
+
+#[test]
+fn a_retention_of_a_few_minutes_gets_one_warning() {
+    let message = "spec.retention.maxAge is 6m, which means 6 minutes; for 6 months, use 186d";
+    let warning = crate::backup::Cause::new("ShortRetention", message).event(true);
+    let mut fixture = Fixture::new(json!({ "retention": { "maxAge": "6m" } }));
+    let first = fixture.plan("10:30:00");
+    assert!(first.events.contains(&warning));
+    fixture.schedule.status = Some(first.status);
+    assert!(!fixture.plan("10:30:00").events.contains(&warning));
+}
