@@ -8,7 +8,7 @@ use age::stream::StreamReader;
 use age::{DecryptError, Decryptor, Identity};
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 
-use super::{abbreviate, has_private_key, read_key_file};
+use super::{abbreviate, has_private_key, key_lines, read_key_file};
 use crate::Result;
 use crate::layout::Manifest;
 
@@ -91,8 +91,7 @@ impl Identities {
 
 /// An error gives only the number of a line, because the line may be a damaged key.
 fn parse(text: &str) -> Result<Vec<(String, Shared)>, String> {
-    let lines = (1..).zip(text.lines().map(str::trim));
-    let keys = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).map(|(number, line)| {
+    let keys = key_lines(text).map(|(number, line)| {
         parse_one(line).ok_or_else(|| format!("line {number} is not an age private key"))
     });
     let keys = keys.collect::<Result<Vec<_>, _>>()?;

@@ -101,6 +101,12 @@ fn read_key_file(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
+/// Returns the numbered lines of a key file, without comments, empty lines and a byte order mark.
+fn key_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    (1..).zip(lines).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
+}
+
 /// Returns whether a flag's value holds a private key, which no message may repeat.
 fn has_private_key(text: &str) -> bool {
     text.to_ascii_uppercase().contains("AGE-SECRET-KEY-")
@@ -193,6 +199,15 @@ pub(crate) mod tests {
             assert!(error.message.contains(expected), "{expected}: {error}");
             assert!(!error.message.contains(&private[16..40]), "{error}");
         }
+    }
+
+    #[test]
+    fn a_key_file_may_have_a_byte_order_mark() {
+        let (private, public) = generate();
+        let file = file_with(&format!("\u{feff}{public}\r\n"));
+        let recipients = Keys::read_recipients(&file.path().display().to_string()).unwrap();
+        let identities = read_identities(&format!("\u{feff}{private}")).unwrap();
+        assert_eq!(identities.matching(&recipients), [&public]);
     }
 
     /// Stored digests must stay comparable.

@@ -9,7 +9,7 @@ use age::stream::StreamWriter;
 use age::{EncryptError, Encryptor, Recipient};
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 
-use super::{has_private_key, read_key_file};
+use super::{has_private_key, key_lines, read_key_file};
 use crate::Result;
 
 /// Each recipient adds to the header of every segment: 100 bytes, or 1.6 kB if it is post-quantum.
@@ -79,8 +79,7 @@ pub(super) fn read_file(path: &str) -> Result<Vec<String>> {
     let refuse = |problem| refuse(&format!("={path}"), problem);
     let bytes = read_key_file(path.as_ref(), FILE_BYTES_MAX).map_err(|error| refuse(error.to_string()))?;
     let text = String::from_utf8_lossy(&bytes);
-    let lines = (1..).zip(text.lines().map(str::trim));
-    let keys = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).map(|(number, line)| {
+    let keys = key_lines(&text).map(|(number, line)| {
         let kind = if has_private_key(line) { "a private key" } else { "not an age public key" };
         parse_one(line).map(|(name, _)| name).map_err(|_| refuse(format!("line {number} is {kind}")))
     });
