@@ -116,18 +116,17 @@ impl Session {
     }
 
     /// Sets flags from variables and returns warnings. A flag overrides its variable, except that etcdctl's
-    /// flags conflict with theirs.
+    /// flags conflict with theirs under the name `etcdctl`.
     fn apply_environment(&mut self) -> Result<String, Failure> {
         const CONFLICT: &str = "conflicting environment variable is shadowed by corresponding command-line flag \
                                 (either unset environment variable or disable flag))";
         let mut warnings = String::new();
         for (name, value) in self.environment.iter().filter(|(name, _)| name.starts_with("ETCDCTL_")) {
             let warning = match self.inherited.iter().find(|flag| globals::variable(flag) == *name) {
-                Some(flag) if self.flags.changed(flag) && !cli::is_etcdctl_flag(flag) => continue,
-                Some(flag) if self.flags.changed(flag) && !self.is_etcdctl() => {
-                    return Err(Failure::failed(format!(
-                        "{name} is shadowed by --{flag}; set only one of them"
-                    )));
+                Some(flag)
+                    if self.flags.changed(flag) && !(self.is_etcdctl() && cli::is_etcdctl_flag(flag)) =>
+                {
+                    continue;
                 }
                 Some(flag) if self.flags.changed(flag) => {
                     let text = log_line("fatal", CONFLICT, &[("environment-variable", name)]);
@@ -200,9 +199,12 @@ mod tests {
     }
 
     #[test]
-    fn flag_conflicts_with_its_variable() {
-        let failure =
-            session("get --endpoints=c:3", &[("ETCDCTL_ENDPOINTS", "a:1")]).apply_environment().unwrap_err();
+    fn a_flag_conflicts_with_its_variable_only_under_the_name_etcdctl() {
+        let mut session = session("get --endpoints=c:3", &[("ETCDCTL_ENDPOINTS", "a:1")]);
+        assert_eq!(session.apply_environment().unwrap(), "");
+        assert_eq!(session.flags.list("endpoints"), ["c:3"]);
+        session.program = "etcdctl";
+        let failure = session.apply_environment().unwrap_err();
         assert!(failure.text.contains("shadowed") && failure.text.contains("ETCDCTL_ENDPOINTS"));
     }
 
