@@ -32,6 +32,11 @@ pub(super) fn read_line() -> Result<String, Failure> {
     Ok(line)
 }
 
+/// Returns whether the reply to a question confirms it.
+pub(super) fn is_yes(reply: &str) -> bool {
+    matches!(reply.trim().to_ascii_lowercase().as_str(), "y" | "yes")
+}
+
 /// What a progress bar counts.
 #[derive(Clone, Copy)]
 pub(super) enum Unit {
@@ -62,5 +67,15 @@ pub(super) fn progress_callback(bar: ProgressBar) -> impl Fn(u64, u64) + Send + 
     move |done, total| {
         bar.set_length(total);
         bar.set_position(done);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_y_and_yes_confirm() {
+        assert_eq!(["y\n", "Yes\r\n", "", "n", "yes?"].map(is_yes), [true, true, false, false, false]);
     }
 }

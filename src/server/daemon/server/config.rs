@@ -272,6 +272,9 @@ impl Config {
                 config.advice.insert(0, Advice::FromFile(path));
                 Ok(config)
             }
+            Asked::Help if program_name() == "kvorum" && argv.iter().any(|word| word == "-h") => {
+                Err(NotStarted::Asked(flags::short_help()))
+            }
             Asked::Help => Err(NotStarted::Asked(flags::help_for(program_name()))),
             Asked::Version => Err(NotStarted::Asked(version())),
         }

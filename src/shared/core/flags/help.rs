@@ -5,9 +5,27 @@ use std::fmt::Write;
 use super::{Effect, Flag, Group, Releases, SECTIONS};
 
 const WIDTH: usize = 80;
+/// The flags that most clusters set.
+const COMMON: [&str; 11] = [
+    "name",
+    "data-dir",
+    "listen-client-urls",
+    "advertise-client-urls",
+    "listen-peer-urls",
+    "initial-advertise-peer-urls",
+    "initial-cluster",
+    "initial-cluster-state",
+    "auto-compaction-retention",
+    "quota-backend-bytes",
+    "kvorum-standby",
+];
 
 /// Returns the short text that shows how to run `program`.
 pub fn usage_for(program: &str) -> String {
+    let help = match program {
+        "kvorum" => "Show the common flags (-h) or every flag (--help).",
+        _ => "Show every flag.",
+    };
     format!(
         "Usage:
 
@@ -18,7 +36,7 @@ pub fn usage_for(program: &str) -> String {
     Show the version.
 
   {program} -h | --help
-    Show every flag.
+    {help}
 
   {program} --config-file FILE
     Start a server with the settings of a YAML or JSON file; other flags and
@@ -26,6 +44,15 @@ pub fn usage_for(program: &str) -> String {
     etcd's durations in the file are nanoseconds (600000000000 for 10m).
 "
     )
+}
+
+/// Returns the text of `kvorum -h`. `--help` stays complete, because scripts search it for flags.
+pub fn short_help() -> String {
+    let mut text = usage_for("kvorum") + "\nCommon flags:\n";
+    for flag in COMMON.into_iter().filter_map(super::find) {
+        describe(flag, &mut text);
+    }
+    text + "\nUse kvorumctl to read keys and to inspect, back up or repair a cluster.\n"
 }
 
 /// Returns the long text: every flag with its default, its meaning, and any difference from etcd.

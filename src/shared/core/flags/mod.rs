@@ -13,6 +13,7 @@ mod markdown;
 mod read;
 mod settings;
 mod table;
+mod tips;
 mod url;
 mod value;
 
@@ -22,7 +23,7 @@ mod tests;
 pub use duration::GoDuration;
 pub use file::from_file;
 pub use gates::{GATES, Gate};
-pub use help::{help_for, usage_for};
+pub use help::{help_for, short_help, usage_for};
 pub use markdown::markdown;
 pub use read::{Asked, Error, read, read_beside_file, texts};
 pub use settings::{Note, Settings};

@@ -6,7 +6,7 @@ use std::ffi::OsString;
 use super::leftover::{Leftover, is_leftover};
 use super::settings::{Note, Settings};
 use super::value::Value;
-use super::{Flag, Releases, all, find};
+use super::{Flag, Releases, all, find, tips};
 
 const FILE_VARIABLE: &str = "ETCD_CONFIG_FILE";
 
@@ -136,14 +136,20 @@ fn read_argv(
         let Some((name, value)) = split(&argument)? else {
             let positional = if argument == "--" { argv.next() } else { Some(argument.into()) };
             match positional {
-                Some(word) => return Err(Error::Invalid(format!("{word:?} is not a valid flag"))),
+                Some(word) => {
+                    let tip = tips::for_argument(&word.to_string_lossy());
+                    return Err(Error::Invalid(format!("{word:?} is not a valid flag{tip}")));
+                }
                 None => break,
             }
         };
         let Some(flag) = find(name) else {
             return match name {
                 "help" | "h" => Ok(None),
-                _ => Err(Error::Usage(format!("flag provided but not defined: -{name}"))),
+                _ => Err(Error::Usage(format!(
+                    "flag provided but not defined: -{name}{}",
+                    tips::for_flag(name)
+                ))),
             };
         };
         let value = match value {

@@ -501,3 +501,19 @@ fn only_own_flags_take_days_and_sizes() {
         "parse error; this setting has etcd's syntax, so use 8589934592"
     );
 }
+
+#[test]
+fn a_likely_mistake_gets_a_suggestion() {
+    for (line, end) in [
+        ("--standby", "-standby; did you mean --kvorum-standby?"),
+        ("--datadir=a", "did you mean --data-dir?"),
+        ("--listen-client-url=a", "did you mean --listen-client-urls?"),
+        ("--intiial-cluster=a", "did you mean --initial-cluster?"),
+        ("--é", "not defined: -é"),
+        ("version", "did you mean --version?"),
+        ("status", "run `kvorumctl status`"),
+    ] {
+        let error = problem(line, &[]).to_string();
+        assert!(error.ends_with(end), "{error}");
+    }
+}

@@ -13,6 +13,7 @@ mod flags;
 mod guide;
 mod migrate;
 mod tenant;
+mod tips;
 mod undo;
 mod verbs;
 
@@ -246,7 +247,8 @@ pub(crate) fn parse(
         verbs::check(&resolved, &flags)?;
     }
     match (flags, resolved.command.handler.take()) {
-        (Err(error), _) if error.use_stderr() => {
+        (Err(mut error), _) if error.use_stderr() => {
+            tips::improve(&mut error, &resolved.command);
             Err(Failure::new(Exit::Failed, error.to_string().trim_start_matches("error: ").trim_end()))
         }
         (Ok(flags), Some(handler)) => {

@@ -144,6 +144,10 @@ fn only_arguments_may_be_arbitrary_bytes() {
 fn usage_errors_name_the_mistake() {
     for (line, expected) in [
         ("gett a", "'get'"),
+        ("restore", "'backup restore'"),
+        ("delete a", "exist: 'del', "),
+        ("undo /a --to 10m", "'--to-time'"),
+        ("status -o json", "exists: '-w'\n\nUsage"),
         ("comp 1", "'compaction'"),
         ("get --prefx", "'--prefix'"),
         ("get --limit=x", "'x' for '--limit"),

@@ -101,7 +101,7 @@ impl Console for Terminal<'_> {
         // The follower keeps running meanwhile. A detached thread cannot delay the exit.
         let (sender, line) = oneshot::channel();
         std::thread::spawn(move || sender.send(terminal::read_line().unwrap_or_default()));
-        if line.await.is_ok_and(|line| line.trim() == "yes") {
+        if line.await.is_ok_and(|line| terminal::is_yes(&line)) {
             return Ok(());
         }
         say("\n");

@@ -202,7 +202,7 @@ async fn ask(undo: &mut Undo, plan: &Plan) -> Result<Drift, Failure> {
         count => format!(", deleting {count} of them"),
     };
     print(format!("Write {}{deletions}? [y/N] ", output::keys(plan.writes.len())))?;
-    if !matches!(terminal::read_line()?.trim().to_ascii_lowercase().as_str(), "y" | "yes") {
+    if !terminal::is_yes(&terminal::read_line()?) {
         let has_other_copy = undo.has_values(plan).await;
         safeguards::release_values(undo, has_other_copy);
         return Err(Failure::failed("the plan was not confirmed; nothing was written"));

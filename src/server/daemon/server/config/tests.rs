@@ -268,6 +268,13 @@ fn only_the_minimum_retention_takes_days() {
 }
 
 #[test]
+fn the_short_help_has_only_the_common_flags() {
+    let [short, long] = ["-h", "--help"].map(|line| load(line).expect_err(line).report());
+    assert_eq!(short.matches("\n  --").count(), 11, "{short}");
+    assert!(long.contains("--unsafe-no-fsync"));
+}
+
+#[test]
 fn help_version_and_mistakes_have_their_exit_codes() {
     let code = |line: &str| load(line).expect_err(line).exit_code();
     assert_eq!((code("--help"), code("--version"), code("--bogus"), code("stray")), (0, 0, 2, 1));
