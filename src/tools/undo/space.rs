@@ -21,6 +21,7 @@ use crate::projection::{Readings, UnknownLimit, find_unknown, project_missing};
 
 /// The default of `--max-request-bytes`. A plan up to this size risks no more than one request of any client.
 const UNCHECKED_BYTES_MAX: u64 = 1536 * 1024;
+const NOTABLE_PERCENT: u64 = 10;
 
 /// What a plan needs of one limit.
 #[derive(Clone, Debug, Serialize)]
@@ -31,9 +32,6 @@ pub struct Space {
     pub needed: u64,
     pub free: u64,
     pub fits: bool,
-    /// A compaction can free some of it.
-    #[serde(skip)]
-    pub counts_history: bool,
     /// The endpoint of the member on which this limit is tightest, or of the peer that reported it.
     pub endpoint: String,
     /// The member's ID in hex, if the limit is known from a report.
@@ -95,13 +93,17 @@ struct MemberSpace {
 }
 
 impl Space {
+    /// Returns whether the plan takes enough of the free space to tell the user.
+    pub fn is_notable(&self) -> bool {
+        !self.fits || self.needed > threshold::part(self.free, NOTABLE_PERCENT)
+    }
+
     pub(crate) fn of_cluster(limit: Limit, needed: u64, free: u64) -> Self {
         Self {
             limit: limit.to_string(),
             needed,
             free,
             fits: needed <= threshold::part(free, threshold::UNDO_SHARE),
-            counts_history: true,
             raise: None,
             frees_first: false,
             endpoint: String::new(),
@@ -347,36 +349,37 @@ fn check_quota(status: &StatusResponse, quota: i64, kind: ServerKind, demand: De
 /// Returns `None` unless the plan puts keys of this tenant, and the member has counted them against a quota.
 fn check_tenant(status: &TenantStatus, writes: &[&Write], free: Free) -> Option<Vec<Space>> {
     let tenant = status.tenant.as_ref()?;
-    let spaces = demand::of_tenant(status, writes, free)?.into_iter().map(
-        |Need { limit, needed, free, total, frees_first }| {
-            // The margin is for the tenant's own clients.
-            let total = total + total / 4;
-            let setting = match limit {
-                TenantLimit::Quota => Some(("quota", total)),
-                TenantLimit::History => Some(("history-quota", total.saturating_sub(tenant.quota_bytes()))),
-                _ => None,
-            };
-            let name = match limit {
-                TenantLimit::Quota => "quota",
-                TenantLimit::ClusterMemory => "share of the index memory",
-                TenantLimit::ClusterHistory(resource) => &format!("{resource} for the history"),
-                _ => "quota with history",
-            };
-            Space {
-                limit: format!("{name} of tenant {:?}", tenant.name),
-                needed,
-                free,
-                fits: needed <= free,
-                raise: Some(Raise { tenant: tenant.clone(), setting }),
-                frees_first,
-                counts_history: limit != TenantLimit::Quota,
-                endpoint: String::new(),
-                member: None,
-            }
-        },
-    );
-    // A plan always shows the tenant's own quotas, and its other limits only if they matter.
-    Some(spaces.filter(|space| !space.fits || space.limit.starts_with("quota ")).collect())
+    // A check always lists the tenant's quotas, and its other limits only if the plan exceeds them.
+    let needs = demand::of_tenant(status, writes, free)?.into_iter().filter(|need| {
+        need.needed > need.free
+            || !matches!(need.limit, TenantLimit::ClusterMemory | TenantLimit::ClusterHistory(_))
+    });
+    let spaces = needs.map(|Need { limit, needed, free, total, frees_first }| {
+        // The margin is for the tenant's own clients.
+        let total = total + total / 4;
+        let setting = match limit {
+            TenantLimit::Quota => Some(("quota", total)),
+            TenantLimit::History => Some(("history-quota", total.saturating_sub(tenant.quota_bytes()))),
+            _ => None,
+        };
+        let name = match limit {
+            TenantLimit::Quota => "quota",
+            TenantLimit::ClusterMemory => "share of the index memory",
+            TenantLimit::ClusterHistory(resource) => &format!("{resource} for the history"),
+            _ => "quota with history",
+        };
+        Space {
+            limit: format!("{name} of tenant {:?}", tenant.name),
+            needed,
+            free,
+            fits: needed <= free,
+            raise: Some(Raise { tenant: tenant.clone(), setting }),
+            frees_first,
+            endpoint: String::new(),
+            member: None,
+        }
+    });
+    Some(spaces.collect())
 }
 
 /// Lowers the space that tenants share to what the voters in `state` have free.

@@ -70,13 +70,17 @@ impl<'a> View<'a> {
             .limits
             .iter()
             .flatten()
+            .filter(|space| space.is_notable())
             .try_for_each(|space| out.line(format!("It {}.", safeguards::describe(space))))?;
         if self.space.limits.iter().flatten().any(|space| space.frees_first) && deleted > 0 {
             out.line("It deletes first, to make room in the tenant's quota.")?;
         }
         out.line("")?;
-        out.summary(&self.groups, ["CREATE", "CHANGE", "DELETE"])?;
         let listed = if is_confirmed { &[] } else { self.listed() };
+        // The table would only repeat a short list.
+        if !(1..=LISTED_ON_TERMINAL).contains(&listed.len()) || self.context.flags.changed("depth") {
+            out.summary(&self.groups, ["CREATE", "CHANGE", "DELETE"])?;
+        }
         for kind in [Kind::Deleted, Kind::Changed, Kind::Created] {
             list(&mut out, listed.iter().filter(|write| write.kind() == kind).map(describe_write))?;
         }
@@ -97,10 +101,11 @@ impl<'a> View<'a> {
         } else {
             "with the same connection flags"
         };
-        format!(
-            "The undo is not atomic: clients see its transactions one by one. To reverse it, run this {cluster}:\n  {}\n",
-            self.reverse_command()
-        )
+        let opening = match self.plan.writes.len() {
+            1 => "To reverse the undo",
+            _ => "The undo is not atomic: clients see its transactions one by one. To reverse it",
+        };
+        format!("{opening}, run this {cluster}:\n  {}\n", self.reverse_command())
     }
 
     fn reverse_command(&self) -> String {

@@ -94,6 +94,8 @@ fn an_undo_needs_a_confirmation_and_leaves_leases_and_later_changes_alone() {
         assert!(empty.status.success(), "an empty plan needs no confirmation: {empty:?}");
         let deleted = ctl.json(&format!("{line} --only-deleted --dry-run")).await;
         assert_eq!(columns(&deleted["writes"], &["action", "key"]), "create:a/gone create:a/twice");
+        let small = ctl.text(&format!("undo b --to-revision={good} --dry-run")).await;
+        assert_contains(&small, &["0 skipped.\n\nchange  b (1 byte)\n\nTo reverse the undo, run"]);
         let range = ctl.json(&format!("{line} --until-revision={} --dry-run", good + 2)).await;
         assert_eq!(columns(&range["writes"], &["key"]), "a/busy a/gone a/twice");
         let confirm = ctl.plan(&line).await;
