@@ -87,7 +87,8 @@ pub async fn status(target: &Client, source: Option<&Client>) -> Result<Migratio
             Ok((_, head)) => {
                 status.source_revision = Some(head.revision);
                 let now = target.call(&StatusRequest {}).await.map_err(LoadError::from)?;
-                match now.current_revision() - head.revision {
+                status.revision = now.current_revision();
+                match status.revision - head.revision {
                     lag @ 0.. => switch.mirror_lag_revisions = Some(lag),
                     _ if now.is_mirroring() => {
                         status.error =
@@ -118,7 +119,9 @@ fn describe(standby: &StandbyStatus) -> MigrationStatus {
     let source_cluster_id = standby.source.strip_prefix(SOURCE_PREFIX).map(str::to_owned);
     let switch =
         standby.switch.as_ref().map(|switch| kvorum_client::describe_switch(switch, jiff::Timestamp::now()));
-    MigrationStatus { phase, source_cluster_id, revision: standby.revision, switch, ..Default::default() }
+    // The imported revision ends at the switch, but on the way back the source follows the current one.
+    let revision = if standby.is_mirroring() { standby.current_revision() } else { standby.revision };
+    MigrationStatus { phase, source_cluster_id, revision, switch, ..Default::default() }
 }
 
 /// Returns how far the target has copied its source, or `None` if no migration has begun.

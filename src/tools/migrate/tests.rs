@@ -1,9 +1,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvorum_core::transfer::switch::SwitchMode;
 use kvorum_core::types::Revision;
 use kvorum_proto::etcdserverpb::{AuthStatusResponse, ResponseHeader};
-use kvorum_proto::kvorumpb::ScanResponse;
+use kvorum_proto::kvorumpb::{ScanResponse, SwitchStatus};
 use kvorum_proto::mvccpb::event::EventType::{self, Delete, Put};
 use kvorum_proto::mvccpb::{Event, KeyValue};
 use kvorum_snapshot::{AuthImage, StoredRecord, Summary};
@@ -179,4 +180,18 @@ fn the_pause_between_snapshots_grows_until_one_lasts() {
     assert_eq!(pause_after(0, 1000), 1000, "a slow download");
     assert_eq!(pause_after(0, 1), 300);
     assert_eq!(pause_after(3600, 1), 5);
+}
+
+#[test]
+fn the_status_has_the_current_revision_while_the_source_follows() {
+    let revision = |mode: SwitchMode| {
+        let standby = StandbyStatus {
+            header: Some(ResponseHeader { revision: 5, ..Default::default() }),
+            revision: 2,
+            switch: Some(SwitchStatus { mode: mode as i32, ..Default::default() }),
+            ..Default::default()
+        };
+        describe(&standby).revision
+    };
+    assert_eq!([SwitchMode::Mirroring, SwitchMode::Finished].map(revision), [5, 2]);
 }
