@@ -8,9 +8,11 @@ HOST     = $(eval HOST := $$(or $$(shell tests/tools/rust.sh $(MACHINE_CHECK)),$
 export PATH := $(or $(CARGO_HOME),$(HOME)/.cargo)/bin:$(PATH)
 CARGO_TARGET_DIR ?= target
 
+RELEASE_STEPS := release-check release-build release-part release-status
+
 # Each target has a default Cargo profile. PROFILE=name overrides it.
 profile  = $(or $(PROFILE),dev)
-build clients images dist push release-check bench figures explore simulate: profile = $(or $(PROFILE),release)
+build clients images dist push $(RELEASE_STEPS) bench figures explore simulate: profile = $(or $(PROFILE),release)
 
 BUILD    = --profile $(profile) --target $(HOST)
 BIN      = $(abspath $(CARGO_TARGET_DIR))/$(HOST)/$(patsubst dev,debug,$(profile))
@@ -54,7 +56,7 @@ SHARD ?= 0/200
 # The releases that the upgrade tests start from. `make test-kube SCENARIOS=upgrade` takes the last one.
 FROM  ?= 0.1 0.2 0.3 0.4 0.5
 # These compile the newest Kubernetes. The other targets use a packaged one; see tests/tools/install.sh.
-test-long release-check figures fleet: export KVORUM_KUBE_VERSION ?= 1.37
+test-long release-check release-part figures fleet: export KVORUM_KUBE_VERSION ?= 1.37
 
 # REPOSITORY=owner/name on GitHub sets the three addresses of a release.
 ifdef REPOSITORY
@@ -68,7 +70,7 @@ DIST    := $(CARGO_TARGET_DIR)/dist
 RESULTS := $(CARGO_TARGET_DIR)/release-check
 
 .PHONY: help build demo test test-unit test-slow timings test-long test-differential soak simulate explore mutants lint verify fix generate images bench figures \
-        clients release-check publish advisories long-parts update-counts test-install \
+        clients $(RELEASE_STEPS) release-matrix publish advisories long-parts update-counts test-install \
         dist push fleet bench-tools workloads bulk noisy-neighbour large-store test-kube-external docs \
         conformance fuzz kube-up kube-down kube-programs test-kube tools $(addprefix long-,$(LONG_PARTS))
 .NOTPARALLEL:
@@ -111,9 +113,12 @@ test-long: ## run the long tests, or one part with PART=name (the parts on Kuber
 	$(if $(UNKNOWN_PARTS),$(error unknown PART '$(UNKNOWN_PARTS)': use one of $(LONG_PARTS)))
 	@$(MAKE) --no-print-directory --keep-going $(addprefix long-,$(or $(PART),$(LONG_PARTS)))
 
-# The matrix of the nightly workflow.
+# The matrices of the nightly and release workflows.
+print-matrix = @echo 'parts=["$(subst $() ,"$(comma) ",$(strip $(1)))"]'
 long-parts:
-	@echo 'parts=["$(subst $() ,"$(comma) ",$(strip $(LONG_PARTS)))"]'
+	$(call print-matrix,$(LONG_PARTS))
+release-matrix:
+	$(call print-matrix,$(shell tests/release/check.sh --list))
 
 long-upgrade: tools
 	for release in $(FROM); do tests/tools/install.sh kvorum-$$release || exit; done
@@ -367,6 +372,16 @@ dist: ## write the release files to target/dist; ARCHS, and REPOSITORY or REGIST
 # Each profile has its own results, so a check of dev programs never allows a release.
 release-check: dist ## test the release files, and resume after an interruption (needs root); PART=install
 	tests/release/check.sh $(DIST) $(RESULTS)/$(profile) $(PART)
+
+# The steps of release-check, which the release workflow runs on separate machines.
+release-build: dist
+	tests/release/check.sh --built $(DIST) $(RESULTS)/$(profile)
+
+release-part:
+	$(if $(HOST),tests/release/check.sh --only $(DIST) $(RESULTS)/$(profile) '$(PART)')
+
+release-status:
+	tests/release/check.sh --status $(DIST) $(RESULTS)/$(profile)
 
 publish: export KVORUM_TAG = $(TAG)
 publish: export KVORUM_REPOSITORY = $(REPOSITORY)

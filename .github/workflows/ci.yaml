@@ -21,7 +21,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: ./.github/actions/prepare
       # install.sh rebuilds only the tools that have changed, and Cargo only the dependencies.
       - uses: actions/cache@v4
         with:

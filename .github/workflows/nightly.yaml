@@ -39,10 +39,12 @@ jobs:
           # The upgrade tests build the earlier releases.
           fetch-depth: 0
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: ./.github/actions/prepare
       - run: sudo --preserve-env env "PATH=$PATH" make test-long "PART=$LONG_PART"
         env:
           LONG_PART: ${{ matrix.part }}
+      - run: df -h .
+        if: ${{ !cancelled() }}
 
   advisories:
     runs-on: ubuntu-24.04

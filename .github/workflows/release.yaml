@@ -1,9 +1,13 @@
-# A tag vVERSION builds the release files once, checks them, and publishes those files. See docs/releasing.md.
+# Builds the release files once, and checks each part on its own machine. Only the push of a tag vVERSION publishes
+# the files, so any other run is a rehearsal. See docs/releasing.md.
 name: Release
 
 on:
   push:
     tags: ["v*"]
+  schedule:
+    - cron: "17 9 * * 0"
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -11,32 +15,99 @@ permissions:
 concurrency:
   group: release-${{ github.ref }}
 
+env:
+  CARGO_INCREMENTAL: "0"
+
 jobs:
-  check:
+  advisories:
     runs-on: ubuntu-24.04
-    timeout-minutes: 360
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+      - run: make advisories
+
+  build:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+      - id: list
+        run: make --silent release-matrix >>"$GITHUB_OUTPUT"
+      - run: sudo --preserve-env env "PATH=$PATH" make release-build ARCHS="amd64 arm64" "REPOSITORY=$GITHUB_REPOSITORY"
+      - run: df -h .
+        if: ${{ !cancelled() }}
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release-files
+          overwrite: true
+          path: |
+            target/dist
+            target/release-check
+
+  check:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.build.outputs.parts) }}
     steps:
       - uses: actions/checkout@v5
         with:
           # The upgrade tests build the last release.
           fetch-depth: 0
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
-      - run: sudo --preserve-env env "PATH=$PATH" make advisories
-      - run: sudo --preserve-env env "PATH=$PATH" make release-check ARCHS="amd64 arm64" "REPOSITORY=$GITHUB_REPOSITORY"
+      - uses: ./.github/actions/prepare
+      - uses: actions/download-artifact@v5
+        with:
+          name: release-files
+          path: target
+      - run: sudo --preserve-env env "PATH=$PATH" make release-part "PART=$RELEASE_PART"
         env:
-          CARGO_INCREMENTAL: "0"
+          RELEASE_PART: ${{ matrix.part }}
+      - run: df -h .
+        if: ${{ !cancelled() }}
+      # A repeated job replaces only its own result. As in release-files, the paths are stored relative to target.
       - uses: actions/upload-artifact@v4
         if: ${{ !cancelled() }}
         with:
-          name: release
+          name: release-result-${{ matrix.part }}
+          overwrite: true
           path: |
-            target/dist
-            target/release-check
+            target/release-check/release/*/${{ matrix.part }}
+            target/release-check/release/*/${{ matrix.part }}.log
+            target/conformance/*.log
+
+  # Reads the artifacts as `publish` does, so that a rehearsal covers that too.
+  status:
+    needs: [build, check]
+    if: ${{ !cancelled() && needs.build.result == 'success' }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v5
+        with:
+          pattern: release-*
+          merge-multiple: true
+          path: target
+      - run: make release-status
 
   # Only this job has credentials, and it runs no test.
   publish:
-    needs: check
+    needs: [advisories, status]
+    if: github.event_name == 'push' && github.ref_type == 'tag'
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     permissions:
@@ -51,7 +122,8 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - uses: actions/download-artifact@v5
         with:
-          name: release
+          pattern: release-*
+          merge-multiple: true
           path: target
       # skopeo, Helm and cosign all read Docker's credentials.
       - uses: docker/login-action@v3
@@ -77,6 +149,7 @@ jobs:
       - uses: actions/upload-artifact@v4
         with:
           name: macos-clients-untested
+          overwrite: true
           path: |
             target/*-apple-darwin/release/kvorumctl
             target/*-apple-darwin/release/kubectl-kvorum

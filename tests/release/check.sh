@@ -8,6 +8,12 @@
 # Results are kept under the hash of SHA256SUMS, so a run resumes only on the same files. The exit status is 0 only if
 # every part has passed on them.
 #
+# To spread a check over several machines, copy FILES and RESULTS to each, and merge their RESULTS afterwards:
+#
+#   check.sh --list                     prints the names of the parts
+#   check.sh --built FILES RESULTS      records that the files were built from this checkout
+#   check.sh --only FILES RESULTS PART  runs one part at that commit, and succeeds if that part has passed
+#
 # KVORUM_RELEASE_PARTS   another list of parts, for the tests of this script
 source "$(dirname "$0")/../../manifests/release/lib.sh"
 # shellcheck source=tests/release/parts.sh
@@ -19,7 +25,11 @@ part_timeout=90m
 main() {
   local mode=run
   [[ ${1:-} != --* ]] || { mode=${1#--} && shift; }
-  [[ $# -ge 2 ]] || fail "usage: check.sh [--status | --commit] FILES RESULTS [PART...]"
+  if [[ $mode == list ]]; then
+    printf '%s\n' "${parts[@]}"
+    return
+  fi
+  [[ $# -ge 2 ]] || fail "usage: check.sh [--status | --commit | --built | --only] FILES RESULTS [PART...]"
   if [[ $mode == part ]]; then
     run_part_here "$@"
     return
@@ -31,9 +41,11 @@ main() {
       run "$1" "${@:3}"
       print_table
       ;;
+    built) checkout=$(describe_checkout) && mkdir -p "$results" && echo "$checkout" >"$results/commit" ;;
+    only) run_only "$1" "${*:3}" ;;
     status) print_table ;;
     commit) grep -shom 1 '[0-9a-f]* with uncommitted changes$' "${parts[@]/#/$results/}" || cat "$results/commit" ;;
-    *) fail "unknown option --$mode: use --status or --commit" ;;
+    *) fail "unknown option --$mode: use --status, --commit, --list, --built or --only" ;;
   esac
 }
 
@@ -64,6 +76,18 @@ run() {
   "$0" --part "$work" prepare "${selected[@]}" 7>&- || fail "cannot prepare the release check"
   trap 'stop_part; exit 130' INT TERM
   for part in "${selected[@]}"; do run_part "$part"; done
+}
+
+# The caller has not rebuilt the files, so a run at another commit would let `make publish` attribute them to it.
+run_only() {
+  local built
+  [[ $2 != *" "* && " ${parts[*]} " == *" $2 "* ]] || fail "PART is '$2': use one of ${parts[*]}"
+  built=$(cat "$results/commit" 2>/dev/null) || built="an unknown commit"
+  [[ $built == "$(describe_checkout)" ]] ||
+    fail "the files in $1 are from $built, but this checkout is $(describe_checkout): run 'make release-build'"
+  parts=("$2")
+  run "$1"
+  print_table
 }
 
 # A pass with edited tests does not count for a clean checkout, which `make publish` needs.

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests check.sh with short parts: results, skips, interruption and resumption.
+# Tests check.sh with short parts: results, skips, interruption, resumption and separate machines.
 source "$(dirname "$0")/../dist/lib.sh"
 cd "$work" || exit
 mkdir files
@@ -46,3 +46,23 @@ release b
 refuses "0 passed, 2 failed" "${check[0]}" --status files results
 prints "2 passed, 0 failed" "${check[@]}"
 runs "a b"
+
+# As in the release workflow, each part has its own copy of the results, and a failed part is repeated alone.
+only() { "${check[0]}" --only files "$@"; }
+prints $'install-first\nsecond' "${check[0]}" --list
+refuses "are from an unknown commit" only built second
+"${check[0]}" --built files built
+for part in "" install "install-first second"; do refuses "PART is '$part'" only built "$part"; done
+for job in first failed repeated stale; do cp -R built "$job"; done
+prints "1 passed, 0 failed" only first install-first
+echo false >second.sh
+refuses "0 passed, 1 failed" only failed second
+for job in first failed; do cp -R "$job/." built; done
+refuses "1 passed, 1 failed" "${check[0]}" --status files built
+echo true >second.sh
+prints "1 passed, 0 failed" only repeated second
+cp -R repeated/. built
+prints "2 passed, 0 failed" "${check[0]}" --status files built
+runs "a b b"
+echo 0123abc | tee stale/*/commit >/dev/null
+refuses "are from 0123abc" only stale second

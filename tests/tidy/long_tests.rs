@@ -73,12 +73,27 @@ fn workflows_run_only_make_targets() {
         let workflow: serde_yaml::Value = serde_yaml::from_str(&workflow).expect("the workflow is YAML");
         let jobs = workflow["jobs"].as_mapping().expect("the workflow has jobs").values();
         let steps = jobs.flat_map(|job| job["steps"].as_sequence().expect("a job has steps"));
-        for command in steps.filter_map(|step| step["run"].as_str()) {
+        for command in steps.filter_map(|step| step["run"].as_str()).filter(|command| *command != "df -h .") {
             let rest =
                 command.trim_start_matches(r#"sudo --preserve-env env "PATH=$PATH" "#).strip_prefix("make ");
             let target = rest.and_then(|rest| rest.split(' ').find(|word| !word.starts_with('-')));
             let is_target = target.is_some_and(|target| makefile.contains(&format!("\n{target}:")));
             assert!(is_target && !command.contains(['\n', ';', '&', '|']), "{name}.yaml runs: {command}");
+        }
+    }
+}
+
+#[test]
+fn a_rehearsal_of_the_release_runs_every_job_but_publish() {
+    let workflow: serde_yaml::Value = serde_yaml::from_str(&read(".github/workflows/release.yaml")).unwrap();
+    assert!(workflow["on"].get("workflow_dispatch").is_some());
+    for (name, job) in workflow["jobs"].as_mapping().unwrap() {
+        let condition = job["if"].as_str().unwrap_or_default();
+        if name.as_str() == Some("publish") {
+            assert_eq!(condition, "github.event_name == 'push' && github.ref_type == 'tag'");
+        } else {
+            assert!(!condition.contains("github."), "{name:?} depends on the trigger");
+            assert!(job.get("permissions").is_none(), "{name:?} has its own permissions");
         }
     }
 }
