@@ -47,7 +47,7 @@ KUBE_PARTS    := kube-aging kube-backups kube-basics kube-commands kube-flux kub
 EXPLORE_PARTS := explore-small explore-three explore-five explore-five-full explore-nodes \
                  explore-loss-small explore-loss-automatic explore-loss-confirm explore-loss-five
 LONG_PARTS    := upgrade differential conformance examples docs availability faults memory crash migration tenants backups stores \
-                 fault-table switch convert dist arm64 kubeadm fleet simulation patroni subchart threads timings clients \
+                 fault-table switch convert dist dockerfile arm64 kubeadm fleet simulation patroni subchart threads timings clients \
                  install oldest power-cuts counts soak rustdoc licenses $(KUBE_PARTS) $(EXPLORE_PARTS)
 comma         := ,
 UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
@@ -210,6 +210,11 @@ long-dist: tools
 	KVORUM_BINARIES=$(BIN) manifests/images/build.sh $(TEST_IMAGES)
 	tests/dist/image.sh $(TEST_IMAGES)/etcd.tar
 	tests/dist/cargo-install.sh
+
+long-dockerfile: export KVORUM_PULL = $(PULL)
+long-dockerfile:
+	$(if $(HOST),tests/tools/install.sh dockerfile)
+	tests/dist/dockerfile.sh
 
 long-arm64: ARCHS = amd64 arm64
 long-arm64:

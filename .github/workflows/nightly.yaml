@@ -40,7 +40,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare
-      - run: sudo --preserve-env env "PATH=$PATH" make test-long "PART=$LONG_PART"
+      - run: sudo --preserve-env env "PATH=$PATH" make test-long "PART=$LONG_PART" PULL=1
         env:
           LONG_PART: ${{ matrix.part }}
       - run: df -h .

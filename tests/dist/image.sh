@@ -7,7 +7,8 @@ source "$(dirname "$0")/lib.sh"
 image=$(realpath "${1:?usage: image.sh ETCD_IMAGE.tar}")
 isolate "$image"
 cd "$work" || exit
-tar -xf "$image"
+read_image "$image" .Config >config.json
+read_image "$image" '.Layers[]' >layer.tar
 
 setting() { jq --raw-output ".config | $1" config.json; }
 

@@ -41,6 +41,9 @@ wait_for() {
   done
 }
 
+# read_image ARCHIVE FILTER: prints the file of a Docker archive that a jq filter selects from its manifest.
+read_image() { tar -xOf "$1" "$(tar -xOf "$1" manifest.json | jq --raw-output ".[0] | $2")"; }
+
 # Starts a registry at $host. Call it after `isolate`, in $work.
 start_registry() {
   host=127.0.0.1:5000

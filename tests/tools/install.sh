@@ -18,6 +18,7 @@
 #   install.sh push         helm and skopeo (needs root if skopeo or jq is missing)
 #   install.sh publish      the same, and cosign
 #   install.sh dist         all three of the above, docker-registry, socat, gdb and perf (needs root if a Debian package is missing)
+#   install.sh dockerfile   buildah, debootstrap and etcd 3.7 (needs root if a Debian package is missing)
 #   install.sh qemu         QEMU's user-mode emulator (needs root if it is missing)
 #   install.sh age          age and zstd
 #   install.sh kubeadm      kubeadm
@@ -60,7 +61,7 @@ main() {
     etcd | kube | all | stores | helm | lint | mutants | faults | conformance | examples | clients | patroni) ;;
     benchmark | perf | cert-manager | prometheus | go | kvorum-0.[1-5] | publish) ;;
     test | nextest | mdbook | browser | age | flux | policies | deny | old-helms | power-cuts | counts) ;;
-    availability | kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm) ;;
+    availability | kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm | dockerfile) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
   esac
 
@@ -111,6 +112,7 @@ main() {
       install_parts registry cargo-deb
       install_go_program helm cosign
       ;;
+    dockerfile) need_programs buildah debootstrap jq ip:iproute2; install_parts etcd ;;
     qemu) need_programs qemu-aarch64:qemu-user ip:iproute2 ;;
     perf) need_programs perf:linux-perf ;;
     counts)
