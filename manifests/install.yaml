@@ -3187,7 +3187,7 @@ spec:
                     minLength: 1
                     minimum: 0
                     nullable: true
-                    pattern: ^([0-9]+|[0-9]{1,5}d|([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$
+                    pattern: ^([0-9]+|[0-9]{1,5}d|([0-9]{1,5}d)?([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$
                     x-kubernetes-int-or-string: true
                   mode:
                     default: Periodic
@@ -3207,7 +3207,7 @@ spec:
                     maxLength: 32
                     minLength: 1
                     minimum: 0
-                    pattern: ^([0-9]+|[0-9]{1,5}d|([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$
+                    pattern: ^([0-9]+|[0-9]{1,5}d|([0-9]{1,5}d)?([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$
                     x-kubernetes-int-or-string: true
                 type: object
                 x-kubernetes-validations:
@@ -3227,12 +3227,13 @@ spec:
                     && (self.retention != string(self.retention) || self.retention.matches(''^[0-9]+$''))
                     && double(self.minRetention) <= double(self.retention) : duration((self.minRetention
                     != string(self.minRetention) || self.minRetention.matches(''^[0-9]+$''))
-                    ? ''%sh''.format([self.minRetention]) : self.minRetention.endsWith(''d'')
-                    ? ''%dh''.format([int(self.minRetention.replace(''d'', ''''))
-                    * 24]) : self.minRetention) <= duration((self.retention != string(self.retention)
-                    || self.retention.matches(''^[0-9]+$'')) ? ''%sh''.format([self.retention])
-                    : self.retention.endsWith(''d'') ? ''%dh''.format([int(self.retention.replace(''d'',
-                    '''')) * 24]) : self.retention))'
+                    ? ''%sh''.format([self.minRetention]) : self.minRetention.contains(''d'')
+                    ? ''%dh%s''.format([int(self.minRetention.split(''d'')[0]) * 24,
+                    self.minRetention.split(''d'')[1]]) : self.minRetention) <= duration((self.retention
+                    != string(self.retention) || self.retention.matches(''^[0-9]+$''))
+                    ? ''%sh''.format([self.retention]) : self.retention.contains(''d'')
+                    ? ''%dh%s''.format([int(self.retention.split(''d'')[0]) * 24,
+                    self.retention.split(''d'')[1]]) : self.retention))'
               bootstrap:
                 default:
                   static: {}
