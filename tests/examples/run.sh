@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs each program in docs/examples against a server and checks its output.
+# Runs each program in docs/examples against a server and checks its output. Then uses the server as envtest's etcd.
 #
 #   run.sh SERVER   path of kvorum, or of etcd to check the examples themselves
 #
@@ -30,6 +30,20 @@ main() {
   javac -proc:none -cp "$tools/jetcd-jars/*" -d "$work" "$examples"/java/*.java
   export tools work
   "$root/tests/tools/isolate.sh" "$0" --isolated "$(realpath "$1")"
+  run_envtest "$(realpath "$1")"
+}
+
+# The empty environment keeps a variable such as USE_EXISTING_CLUSTER from selecting another control plane.
+run_envtest() {
+  "$root/tests/tools/install.sh" envtest >/dev/null
+  if ! "$root/tests/tools/isolate.sh" --default-route env --ignore-environment --chdir "$root" HOME="$work" TMPDIR="$work" \
+    TEST_ASSET_ETCD="$1" KUBEBUILDER_ASSETS="$tools" KUBEBUILDER_ATTACH_CONTROL_PLANE_OUTPUT=true \
+    KUBEBUILDER_CONTROLPLANE_{START,STOP}_TIMEOUT=2m "$tools/envtest" -test.timeout 10m &>"$work/envtest.log"; then
+    echo "FAILED  go/envtest"
+    cat "$work/envtest.log"
+    return 1
+  fi
+  echo "passed  go/envtest"
 }
 
 run_examples() {

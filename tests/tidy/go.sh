@@ -16,6 +16,8 @@ fi
   case ${package#tests/tools/} in
     # Vetting these wrappers would compile Kubernetes and cert-manager.
     kube | cert-manager) ;;
+    # This would compile Kubernetes' clients, so its build.sh vets it.
+    envtest) ;;
     # See below.
     etcd-integration | etcd-integration/external | etcd-robustness | go-clients | kubernetes-tests/server/embed) ;;
     # -trimpath shares the build cache with build.sh.

@@ -32,6 +32,7 @@
 #   install.sh switch       etcd 3.5, 3.6 and 3.7, the Kubernetes programs and switch-trial
 #   install.sh conformance  etcd 3.7, its test suites and Kubernetes' storage tests
 #   install.sh examples     clients and linters for docs/examples (needs root if pip, a JDK, Maven or jq is missing)
+#   install.sh envtest      the Kubernetes programs, and a test that uses controller-runtime's envtest
 #   install.sh clients      etcd 3.7, five releases of its Go client, grpcio and jetcd (needs root if pip, a JDK or Maven is missing)
 #   install.sh patroni      Patroni, PostgreSQL and etcdctl (needs root if pip or PostgreSQL is missing)
 #   install.sh benchmark    etcd's benchmark tool
@@ -61,7 +62,7 @@ main() {
     etcd | kube | all | stores | helm | lint | mutants | faults | conformance | examples | clients | patroni) ;;
     benchmark | perf | cert-manager | prometheus | go | kvorum-0.[1-5] | publish) ;;
     test | nextest | mdbook | browser | age | flux | policies | deny | old-helms | power-cuts | counts) ;;
-    availability | kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm | dockerfile) ;;
+    availability | kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm | dockerfile | envtest) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
   esac
 
@@ -137,6 +138,7 @@ main() {
       need_programs curl jq ip:iproute2 pip3:python3-pip javac:default-jdk-headless mvn:maven
       install_parts python java
       ;;
+    envtest) install_kubernetes; install_parts envtest ;;
     clients)
       need_programs curl openssl ip:iproute2 pip3:python3-pip javac:default-jdk-headless mvn:maven
       install_parts etcd python java
