@@ -35,7 +35,7 @@ check_link_checker() {
 check_sidebar() {
   open index.html
   expect "the sidebar groups the pages by reader" \
-    "[...document.querySelectorAll('.sidebar .part-title')].some(title => title.textContent == 'On call')"
+    "[...document.querySelectorAll('.sidebar .part-title')].some(title => title.textContent == 'Fix')"
   click '.sidebar a[href$="operations/README.html"]'
   click '.sidebar a[href$="slow-cluster.html"]'
   expect "the sidebar opens a runbook" "document.querySelector('main h1').textContent == 'The cluster is slow'"
@@ -46,15 +46,17 @@ check_search() {
   open docs/README.html
   click '#mdbook-search-toggle'
   call "element/$(element '#mdbook-searchbar')/value" '{"text": "DiscoveryDenied"}' >/dev/null
-  expect "the search finds a reason code" "document.querySelector('#mdbook-searchresults a[href*=\"member-refuses\"]')"
+  expect "the search finds a reason code" "document.querySelector('#mdbook-searchresults a[href*=\"member-fails\"]')"
   screenshot search
-  click '#mdbook-searchresults a[href*="member-refuses"]'
-  expect "a result opens its page" "location.pathname.endsWith('/member-refuses.html') && document.querySelector('mark')"
+  click '#mdbook-searchresults a[href*="member-fails"]'
+  expect "a result opens its page" "location.pathname.endsWith('/member-fails.html') && document.querySelector('mark')"
 }
 
 check_redirects() {
-  open docs/backup.html#suspect-backups
-  expect "a path of 0.3 redirects with its heading" "location.href.endsWith('/docs/operator/backup.html#suspect-backups')"
+  open docs/backup.html#take-one-backup
+  expect "a path of 0.3 redirects with its heading" "location.href.endsWith('/docs/operator/backup.html#take-one-backup')"
+  open docs/operator/replace-member.html
+  expect "a merged page redirects to its section" "location.href.endsWith('/docs/operator/scale.html#replace-a-member')"
   open docs/monitoring.html#kvorumquorumlost
   expect "an alert's heading exists" "document.querySelector('h3:target')"
 }

@@ -66,7 +66,7 @@ fn every_reader_knows_every_cause() {
             "{cause:?}"
         );
         assert!(
-            include_str!("../../docs/monitoring.md").contains(&format!("`{}`", cause.name())),
+            include_str!("../../docs/reference/metrics.md").contains(&format!("`{}`", cause.name())),
             "{cause:?}"
         );
     }

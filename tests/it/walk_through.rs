@@ -30,7 +30,7 @@ const ON_KUBERNETES: &str = "On Kubernetes";
 fn every_command_of_the_walk_through_does_what_the_page_says() {
     kvorum_test(LIMIT, async |ctx| {
         let mut blocks =
-            page::blocks(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/start/walk-through.md"));
+            page::blocks(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/docs/walk-through.md"));
         blocks.retain(|block| block.chapter != ON_KUBERNETES);
         let net = Subnet::claim();
         for block in &mut blocks {
@@ -45,9 +45,14 @@ fn every_command_of_the_walk_through_does_what_the_page_says() {
         let wrote = read_log(&shell.output);
         let place = wrote.lines().rfind(|line| line.starts_with("@@")).unwrap_or("the first block");
         assert!(ended.is_ok(), "{place}: {ended:?}");
-        page::compare(&blocks, &wrote).unwrap_or_else(|wrong| panic!("docs/start/walk-through.md: {wrong}"));
+        page::compare(&blocks, &wrote).unwrap_or_else(|wrong| panic!("tests/docs/walk-through.md: {wrong}"));
     });
 }
+
+const MEMBERS: &str = "docs/hosts/add-member.md";
+
+/// The chapter of that page that starts with a failed member.
+const REPLACEMENT: &str = "Replace a failed member";
 
 /// The prefix of the hosts' addresses in the runbooks.
 const HOSTS: &str = "10.0.0.";
@@ -69,14 +74,14 @@ kvorumctl --endpoints=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 endpoint health
 #[test]
 fn the_backup_tutorial_restores_the_last_write() {
     kvorum_test(LIMIT, async |ctx| {
-        follow(ctx, "docs/start/backup-tutorial.md", ADDRESSES, "").await;
+        follow(ctx, "docs/start/backup-tutorial.md", |_| true, ADDRESSES, "").await;
     });
 }
 
 #[test]
 fn the_runbook_for_hosts_adds_and_removes_a_member() {
     kvorum_test(LIMIT, async |ctx| {
-        follow(ctx, "docs/hosts/add-member.md", HOSTS, THREE_HOSTS).await;
+        follow(ctx, MEMBERS, |chapter| chapter != REPLACEMENT, HOSTS, THREE_HOSTS).await;
     });
 }
 
@@ -84,13 +89,15 @@ fn the_runbook_for_hosts_adds_and_removes_a_member() {
 fn the_runbook_for_hosts_replaces_a_failed_member() {
     kvorum_test(LIMIT, async |ctx| {
         let setup = format!("{THREE_HOSTS}kill -9 $m3; wait $m3");
-        follow(ctx, "docs/hosts/replace-member.md", HOSTS, &setup).await;
+        follow(ctx, MEMBERS, |chapter| chapter == REPLACEMENT, HOSTS, &setup).await;
     });
 }
 
-/// Runs `setup` and then the page, with a loopback network in place of the prefix `addresses`.
-async fn follow(ctx: &TestContext, path: &str, addresses: &str, setup: &str) {
+/// Runs `setup` and then the page's selected chapters, with a loopback network in place of the prefix `addresses`.
+async fn follow(ctx: &TestContext, path: &str, is_selected: fn(&str) -> bool, addresses: &str, setup: &str) {
     let mut blocks = page::blocks(&Path::new(env!("CARGO_MANIFEST_DIR")).join(path));
+    blocks.retain(|block| is_selected(&block.chapter));
+    assert!(!blocks.is_empty(), "{path} has no commands in the selected chapters");
     for block in blocks.iter_mut().filter(|block| block.language == "text") {
         block.text = block.text.lines().map(mask_numbers).collect::<Vec<_>>().join("\n");
     }

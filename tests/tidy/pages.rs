@@ -112,19 +112,19 @@ fn each_condition_and_server_reason_code_is_explained() {
     let conditions = variants("src/operator/api/condition.rs", "ConditionType");
     assert_mentioned(&conditions, &["docs/start/concepts.md"]);
     let codes = variants("src/shared/core/reason.rs", "ReasonCode");
-    assert_mentioned(&codes, &["docs/operations/member-refuses.md", "docs/reference/reasons.md"]);
+    assert_mentioned(&codes, &["docs/operations/member-fails.md", "docs/reference/reasons.md"]);
 }
 
 #[test]
 fn each_spec_field_says_how_a_change_is_applied() {
     let crd = serde_json::to_value(kvorum::api::crds().remove(0)).expect("the CRD serializes");
     let spec = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
-    let page = read(&root().join("docs/operator/rolling-update.md"));
+    let page = read(&root().join("docs/operator/customize.md"));
     let (_, table) = page.split_once("## How each field is applied").expect("the page has the section");
     let table = table.split("\n## ").next().unwrap_or_default();
     for field in spec["properties"].as_object().expect("the spec has fields").keys() {
         let is_listed = ['`', '.'].iter().any(|end| table.contains(&format!("`{field}{end}")));
-        assert!(is_listed, "docs/operator/rolling-update.md does not list spec.{field}");
+        assert!(is_listed, "docs/operator/customize.md does not list spec.{field}");
     }
 }
 
@@ -156,6 +156,50 @@ fn the_link_check_finds_missing_files_and_headings() {
     fs::write(&page, text).expect("the page is written");
     let broken: Vec<_> = relative_links(text).into_iter().filter(|link| !resolves(&page, link)).collect();
     assert_eq!(broken, ["b.md", "#comment"]);
+}
+
+/// Returns the paths of the manual's pages that a text names, with their anchors.
+fn named_pages(text: &str) -> Vec<&str> {
+    let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"/.#-_".contains(c));
+    let pages = words.filter(|word| word.starts_with("docs/") && word.contains(".md"));
+    pages.map(|page| page.trim_end_matches('.')).collect()
+}
+
+#[test]
+fn pages_are_found_in_messages() {
+    let text = "Add one (docs/a/b-c.md#d-e), or see docs/f.md. https://example.com/docs/g.md docs/examples";
+    assert_eq!(named_pages(text), ["docs/a/b-c.md#d-e", "docs/f.md"]);
+}
+
+#[test]
+fn each_page_that_a_program_or_manifest_names_exists() {
+    let readme = root().join("README.md");
+    let mut pending = ["src", "charts", "crds", "manifests"].map(|directory| root().join(directory)).to_vec();
+    let mut broken = Vec::new();
+    while let Some(path) = pending.pop() {
+        if path.is_dir() {
+            let entries = fs::read_dir(&path).expect("the directory exists");
+            pending.extend(entries.map(|entry| entry.expect("the directory is readable").path()));
+            continue;
+        }
+        let bytes = fs::read(&path).expect("the file is readable");
+        let text = String::from_utf8_lossy(&bytes);
+        let missing = named_pages(&text).into_iter().filter(|page| !resolves(&readme, page));
+        broken.extend(missing.map(|page| format!("{}: {page}", path.display())));
+    }
+    assert!(broken.is_empty(), "missing pages or headings: {broken:#?}");
+}
+
+#[test]
+fn each_moved_page_has_a_redirect() {
+    let index = read(&root().join("docs/README.md"));
+    let site = read(&root().join("docs/site/book.toml"));
+    let moved = named_pages(&index);
+    assert!(moved.contains(&"docs/operator/replace-member.md"), "{moved:?}");
+    for page in moved {
+        let key = format!("\"/{}\" = ", page.replace(".md", ".html"));
+        assert!(site.contains(&key), "docs/site/book.toml does not redirect {page}");
+    }
 }
 
 #[test]
@@ -210,8 +254,8 @@ fn each_guarantee_names_tests_that_exist() {
     let mut paths = Vec::new();
     ["src", "tests"].iter().for_each(|directory| collect(&root().join(directory), &mut paths));
     let sources: String = paths.iter().map(|path| read(path)).collect();
-    let page = read(&root().join("docs/guarantees.md"));
-    for row in page.split("\n## ").flat_map(table_rows) {
+    let pages = ["docs/guarantees.md", "docs/develop/promises.md"].map(|page| read(&root().join(page)));
+    for row in pages.iter().flat_map(|page| page.split("\n## ")).flat_map(table_rows) {
         let (_, comment) = row.split_once("<!-- Tests: ").unwrap_or_default();
         let names: Vec<_> = comment.split('`').skip(1).step_by(2).collect();
         assert!(!names.is_empty(), "end this row with <!-- Tests: `NAME` -->: {row}");
@@ -220,7 +264,7 @@ fn each_guarantee_names_tests_that_exist() {
             let before = sources.split_once(&format!("fn {name}(")).map(|(before, _)| before);
             let mut attributes = before.into_iter().flat_map(|before| before.lines().rev().take(4));
             let is_test = attributes.any(|line| line.contains("#[test]") || line.contains("::test"));
-            assert!(is_test || is_scenario, "docs/guarantees.md names {name}, which is no test or scenario");
+            assert!(is_test || is_scenario, "a promise names {name}, which is no test or scenario");
         }
     }
 }
