@@ -91,7 +91,8 @@ clients: ## build only kvorumctl and the kubectl plugin, which also compile for 
 
 demo: ## run the operator and a three-member cluster on this machine
 	$(subst --bins,$(DEMO_BINS),$(PROGRAMS))
-	$(BIN)/kvorum-operator local -f manifests/samples/three-members.yaml --server-binary $(BIN)/kvorum
+	test -e .kvorum/three-members.yaml || install -D -m 644 -t .kvorum manifests/samples/three-members.yaml
+	$(BIN)/kvorum-operator local -f .kvorum/three-members.yaml --server-binary $(BIN)/kvorum
 
 # Cargo runs these itself, so nothing is installed. It skips the model checks and the one test that needs a tool.
 test-unit: ## run the unit tests, which need no tools

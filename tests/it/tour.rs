@@ -7,7 +7,10 @@ use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::local::LocalCluster;
 use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
-const MANIFEST: &str = "manifests/samples/three-members.yaml";
+const SAMPLE: &str = "manifests/samples/three-members.yaml";
+
+/// The copy of the sample that `make demo` runs and the tour edits.
+const MANIFEST: &str = ".kvorum/three-members.yaml";
 
 #[test]
 fn the_tour_of_the_readme_runs_on_the_demo() {
@@ -15,9 +18,11 @@ fn the_tour_of_the_readme_runs_on_the_demo() {
         let read = |path| fs::read_to_string(format!("{}/{path}", env!("CARGO_MANIFEST_DIR"))).unwrap();
         let (readme, dir) = (read("README.md"), ctx.dir());
         let tour = readme.split("```").find(|block| block.contains("env.sh")).unwrap();
-        fs::create_dir_all(dir.join("manifests/samples")).unwrap();
-        for (path, text) in [(MANIFEST, &*read(MANIFEST)), ("tour.sh", &tour["sh".len()..]), ("typed", "y\n")]
-        {
+        let commands: String =
+            tour.split_inclusive('\n').filter_map(|line| line.strip_prefix("$ ")).collect();
+        assert!(read("Makefile").contains(&format!("local -f {MANIFEST} ")), "make demo runs another file");
+        fs::create_dir_all(dir.join(".kvorum")).unwrap();
+        for (path, text) in [(MANIFEST, &*read(SAMPLE)), ("tour.sh", commands.as_str()), ("typed", "y\n")] {
             fs::write(dir.join(path), text).unwrap();
         }
         let mut demo = LocalCluster::new(ctx);
