@@ -92,20 +92,24 @@ impl NextAction {
     /// Returns the page of the manual that describes the step.
     pub fn runbook(self) -> &'static str {
         match self {
-            Self::Resume => "docs/operator/pause-and-hibernate.md",
+            Self::Resume => "docs/operator/delete-cluster.md#pause-reconciliation",
             Self::FixSpec => "docs/reference/api-reference.md",
             Self::FixUpdate => "docs/operations/rolling-update-halted.md",
-            Self::FixPod => "docs/operations/member-cannot-start.md",
+            Self::FixPod => "docs/operations/member-fails.md#a-member-cannot-start",
             Self::FixCertificate => "docs/operations/certificates.md",
             Self::FixCredentials => "docs/operator/users-and-roles.md",
-            Self::FixBootstrap | Self::RecreateCluster => "docs/operations/discovery-fails.md",
+            Self::FixBootstrap | Self::RecreateCluster => {
+                "docs/operations/rolling-update-halted.md#bootstrap-fails"
+            }
             Self::FixSource => "docs/operator/restore.md",
-            Self::FixVolumes => "docs/operator/scale.md",
+            Self::FixVolumes => "docs/operator/limits.md#expand-volumes",
             Self::FixLimit => "docs/operator/limits.md#lower-a-limit",
-            Self::FixLeaderZone => "docs/operations/placement.md#keep-the-leader-near-its-clients",
-            Self::ChooseCluster | Self::RemoveMembers => "docs/operations/membership-drift.md",
-            Self::RemoveVolume => "docs/operator/delete-cluster.md",
-            Self::ReplaceMember => "docs/operator/replace-member.md",
+            Self::FixLeaderZone => "docs/operations/node-drained.md#keep-the-leader-near-its-clients",
+            Self::ChooseCluster | Self::RemoveMembers => {
+                "docs/operations/rolling-update-halted.md#unmanaged-members"
+            }
+            Self::RemoveVolume => "docs/operator/delete-cluster.md#use-retained-volumes-again",
+            Self::ReplaceMember => "docs/operator/scale.md#replace-a-member",
             Self::UncordonNode => "docs/operations/node-drained.md",
             Self::ChooseData | Self::DisarmAlarm => "docs/operations/data-differ.md",
             Self::FreeSpace => "docs/operations/disk-full.md",

@@ -1,7 +1,7 @@
 //! `kvorum-bench`: starts clusters on this machine, puts load on them and writes the results as Markdown.
 //!
 //! The benchmarks share one cluster launcher, one set of `/proc` readers and one page writer. `versus-etcd`
-//! uses the load generator of `kvorumctl bench`. docs/benchmarks.md describes the methods.
+//! uses the load generator of `kvorumctl bench`. docs/develop/benchmarks.md describes the methods.
 
 mod bulk;
 mod cluster;

@@ -15,7 +15,8 @@ impl Summary {
             );
             self.warnings.insert(0, warning);
             self.action = Some(format!("Start the operator; see `kubectl get pods -n {namespace}`."));
-            (self.operation, self.runbook) = (None, Some("docs/operations/operator-restart.md".to_owned()));
+            (self.operation, self.runbook) =
+                (None, Some("docs/operations/rolling-update-halted.md#the-operator-is-down".to_owned()));
         }
         self.operator = operator;
         let voters: Vec<_> =

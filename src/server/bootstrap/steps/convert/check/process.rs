@@ -93,8 +93,9 @@ impl Process {
                 allowed: AllowedNames::Any,
                 protocols: protocols.clone(),
             };
-            Acceptor::new(options, Workers::new("tls-check", 1))
-                .map_err(|error| failed(format!("Kvorum would not start: {error} (docs/hosts/tls.md)")))?;
+            Acceptor::new(options, Workers::new("tls-check", 1)).map_err(|error| {
+                failed(format!("Kvorum would not start: {error} (docs/reference/tls.md)"))
+            })?;
             loaded.push(format!("--{pair}cert-file"));
         }
         Ok(if loaded.is_empty() {
