@@ -409,10 +409,10 @@ push: ## publish the images and charts to REGISTRY=host/path, and write target/p
 	manifests/release/push.sh "$$REGISTRY" $(RELEASE_BINS) $(CARGO_TARGET_DIR)/push
 
 # EARLIER=0.5 adds that release to a comparison with etcd.
-COMPARED = --kvorum $(BIN)/kvorum --etcd $(TOOLS)/etcd$(if $(EARLIER), --earlier $(TOOLS)/kvorum-$(EARLIER))
+COMPARED = --kvorum $(BIN)/kvorum --etcd $(TOOLS)/etcd$(if $(EARLIER), --earlier $(TOOLS)/kvorum-$(EARLIER)-optimized)
 
 bench-tools: tools
-	$(if $(EARLIER),tests/tools/install.sh kvorum-$(EARLIER))
+	$(if $(EARLIER),tests/tools/install.sh kvorum-$(EARLIER)-optimized)
 
 bench: build bench-tools ## benchmark the server against etcd and update docs/benchmarks.md; EARLIER=0.5
 	tests/tools/install.sh benchmark
@@ -429,7 +429,7 @@ workloads: build bench-tools ## benchmark idle, light and Kubernetes loads again
 
 bulk: build bench-tools ## benchmark moving data and distant members against etcd and update docs/benchmarks.md; MB=n
 	$(BIN)/kvorum-bench bulk $(COMPARED) --rounds 3 --kvorumctl $(BIN)/kvorumctl \
-	  $(if $(EARLIER),--earlier-kvorumctl $(TOOLS)/kvorumctl-$(EARLIER)) \
+	  $(if $(EARLIER),--earlier-kvorumctl $(TOOLS)/kvorumctl-$(EARLIER)-optimized) \
 	  --etcdctl $(TOOLS)/etcdctl --etcdutl $(TOOLS)/etcdutl $(if $(MB),--mb $(MB) )$(or $(BENCH_FLAGS),--out docs/benchmarks.md)
 
 noisy-neighbour: build bench-tools ## benchmark what one user's load does to another, beside etcd, and update docs/benchmarks.md

@@ -43,6 +43,7 @@
 #   install.sh policies     kube-router (needs root if ipset is missing)
 #   install.sh go           Go, if this machine's is missing or too old
 #   install.sh kvorum-0.5   the programs of Kvorum 0.5, for the upgrade tests; likewise kvorum-0.1 to kvorum-0.4
+#   install.sh kvorum-0.5-optimized   the same with the release profile, for benchmarks; likewise kvorum-0.4-optimized
 #
 # KVORUM_KUBE_VERSION selects Kubernetes: 1.31 or 1.34 from conda-forge, or 1.37, which is compiled. The default is
 # 1.34, or 1.37 if this machine cannot get it. The tests use the version that was installed last.
@@ -60,7 +61,7 @@ main() {
   local wanted=${1:-all}
   case $wanted in
     etcd | kube | all | stores | helm | lint | mutants | faults | conformance | examples | clients | patroni) ;;
-    benchmark | perf | cert-manager | prometheus | go | kvorum-0.[1-5] | publish) ;;
+    benchmark | perf | cert-manager | prometheus | go | kvorum-0.[1-5] | kvorum-0.[45]-optimized | publish) ;;
     test | nextest | mdbook | browser | age | flux | policies | deny | old-helms | power-cuts | counts) ;;
     availability | kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm | dockerfile | envtest) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
@@ -151,7 +152,7 @@ main() {
       ;;
     go) need_go; echo "$(go env GOROOT)/bin"; return ;;
     lint) need_programs git; install_parts lint machete; install_go_program actionlint helm ;;
-    deny | old-helms | nextest | mutants | benchmark | cert-manager | prometheus | kvorum-0.[1-5]) install_parts "$wanted" ;;
+    deny | old-helms | nextest | mutants | benchmark | cert-manager | prometheus | kvorum-0.[1-5] | kvorum-0.[45]-optimized) install_parts "$wanted" ;;
   esac
   echo "$cache/bin"
 }
