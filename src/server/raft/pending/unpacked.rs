@@ -66,8 +66,14 @@ mod tests {
     fn an_entry_is_decompressed_again_only_beyond_the_budget() {
         let entries = UnpackedEntries::new(5000);
         let kept = [1, 2, 3].map(|byte| {
-            let command =
-                Command::Put(PutOp { key: "key".into(), value: vec![byte; 2000].into(), ..PutOp::default() });
+            let command = Command::Put(PutOp {
+                key: "key".into(),
+                value: vec![byte; 2000].into(),
+                lease: Default::default(),
+                prev_kv: false,
+                ignore_value: false,
+                ignore_lease: false,
+            });
             let (proposal, unpacked) =
                 codec::pack(&Envelope { id: ProposalId::default(), command }.encode()).unwrap();
             entries.keep(&proposal, unpacked.clone());
