@@ -103,7 +103,7 @@ impl Table {
     fn repeats_miss(&mut self, (segment, offset): Place) -> bool {
         let count = self.capacity.div_ceil(BYTES_PER_MISS);
         self.misses.resize(count, 0);
-        let hash = (segment ^ offset).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let hash = (segment ^ offset).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
         std::mem::replace(&mut self.misses[(hash >> 32) as usize % count], hash) == hash
     }
 
