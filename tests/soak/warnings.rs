@@ -5,6 +5,8 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use jiff::Timestamp;
+
 /// What a step has done to the cluster. Each level allows the warnings of the lower ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Disturbance {
@@ -48,33 +50,50 @@ const EXPECTED: &[(Disturbance, &[&str])] = &[
     (Disturbance::Fault, &["voters remain; the state of"]),
     // A member whose disk hangs says so, and hands over.
     (Disturbance::Fault, &["this member has stalled", "stalled; giving up leadership", "slow fdatasync"]),
+    // The leader repeats a compaction that a fault has interrupted.
+    (Disturbance::Fault, &["auto compaction failed"]),
     // A member says that it has lost its data.
     (Disturbance::Fault, &["this member starts without data", r#""DataLost""#]),
 ];
 
 /// The logs stay open, because the operator deletes the directory of a removed member.
 #[derive(Default)]
-pub(crate) struct Logs(BTreeMap<PathBuf, (File, Vec<u8>)>);
+pub(crate) struct Logs {
+    files: BTreeMap<PathBuf, (File, Vec<u8>)>,
+    /// The end of the last step with a restart or a fault.
+    disturbed_until: Timestamp,
+}
 
 impl Logs {
     pub(crate) fn follow(&mut self, path: &Path) {
         if let Ok(file) = File::open(path) {
-            self.0.entry(path.to_owned()).or_insert((file, Vec::new()));
+            self.files.entry(path.to_owned()).or_insert((file, Vec::new()));
         }
     }
 
     /// Returns the unexpected warnings since the last call.
     pub(crate) fn take_unexpected(&mut self, disturbance: Disturbance) -> Vec<String> {
         let mut found = Vec::new();
-        for (path, (file, unread)) in &mut self.0 {
+        for (path, (file, unread)) in &mut self.files {
             file.read_to_end(unread).unwrap();
             let end = unread.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
             let text = String::from_utf8_lossy(unread.drain(..end).as_slice()).into_owned();
             let lines = text.lines().filter(|line| is_warning(line) && !is_expected(line, disturbance));
+            let lines = lines.filter(|line| end_of_gap(line).is_none_or(|end| end > self.disturbed_until));
             found.extend(lines.map(|line| format!("{disturbance:?}: {}: {line}", path.display())));
+        }
+        if disturbance > Disturbance::None {
+            self.disturbed_until = Timestamp::now();
         }
         found
     }
+}
+
+/// The archiver reports a gap when it stores the segment, which can be a step later.
+fn end_of_gap(line: &str) -> Option<Timestamp> {
+    let record: serde_json::Value =
+        serde_json::from_str(line).ok().filter(|_| line.contains("fell behind"))?;
+    record["to"].as_str()?.parse().ok()
 }
 
 fn is_warning(line: &str) -> bool {
