@@ -184,7 +184,10 @@ impl CapacityCheck {
             let others = self.ask_for_room(index.counted_bytes().max(index.alarm_bytes)).await;
             is_among_largest = others.iter().all(|room| *room == Room::Lacking);
             if self.is_voter(self.me) {
-                decision = small_voter::decide(&others, was_aside || has_started_full);
+                decision = match has_started_full && !was_aside {
+                    true => small_voter::decide_after_restart(&others),
+                    false => small_voter::decide(&others, was_aside),
+                };
             }
         }
         self.capacity.is_among_largest.store(is_among_largest, Ordering::Relaxed);

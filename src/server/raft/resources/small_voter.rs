@@ -6,7 +6,8 @@
 //! | Fall silent later | Stays aside, because they may only be restarting |
 //! | Report that no quorum has room | Raises the alarm |
 //!
-//! A member whose own log outgrows its limit at a restart, with no alarm in that log, is taken to have stood aside before.
+//! A member whose own log outgrows its limit at a restart, with no alarm in that log, may have stood aside before. Once a
+//! peer reports room, it treats silent peers as if they had fallen silent later.
 //!
 //! A peer has *room* if its limit is clearly above this member's index. Equal members therefore never step aside, even
 //! if one of them is full first.
@@ -50,6 +51,15 @@ pub(super) fn decide(others: &[Room], is_aside: bool) -> Decision {
         Decision::AskAgain
     } else {
         Decision::RaiseAlarm
+    }
+}
+
+/// Like [`decide`], for a member that was full when it started.
+pub(super) fn decide_after_restart(others: &[Room]) -> Decision {
+    match (decide(others, false), decide(others, true)) {
+        (Decision::RaiseAlarm, Decision::StepAside) if others.contains(&Room::Enough) => Decision::StepAside,
+        (Decision::RaiseAlarm, Decision::StepAside) => Decision::AskAgain,
+        (decision, _) => decision,
     }
 }
 
@@ -102,6 +112,18 @@ mod tests {
                 ..PeerFitness::UNREPORTED
             };
             assert_eq!(refuses_snapshot(&sender, 100, 150), expected, "{sender:?}");
+        }
+    }
+
+    #[test]
+    fn a_restarted_member_steps_aside_only_beside_a_larger_one() {
+        for (others, expected) in [
+            ([Enough, Silent], StepAside),
+            ([Awaited, Awaited], AskAgain),
+            ([Silent, Silent], AskAgain),
+            ([Lacking, Silent], RaiseAlarm),
+        ] {
+            assert_eq!(decide_after_restart(&others), expected, "{others:?}");
         }
     }
 }
