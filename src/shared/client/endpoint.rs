@@ -1,6 +1,7 @@
 //! One endpoint: the text a user wrote, the address it means, its one HTTP/2 connection.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use http::Uri;
@@ -81,7 +82,7 @@ pub struct Endpoint {
     uri: Uri,
     dialer: Dialer,
     channel: Arc<Mutex<Channel>>,
-    last_words: LastWords,
+    pub(super) last_words: LastWords,
     standing: Arc<Mutex<Standing>>,
 }
 
@@ -162,6 +163,7 @@ impl Endpoint {
     }
 
     pub(super) fn note_answered(&self) {
+        self.last_words.has_closed.store(false, Ordering::Relaxed);
         *self.standing.lock() = Standing::Answered;
     }
 
@@ -174,8 +176,9 @@ impl Endpoint {
         *self.standing.lock() = Standing::FailedAt(Instant::now());
     }
 
+    /// A response counts only for its connection. A member that is stopping can accept the next one and then reset it.
     pub(super) fn has_answered(&self) -> bool {
-        *self.standing.lock() == Standing::Answered
+        *self.standing.lock() == Standing::Answered && !self.last_words.has_closed.load(Ordering::Relaxed)
     }
 
     pub(super) fn failed_lately(&self) -> bool {

@@ -4,6 +4,7 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use hyper_util::client::legacy::connect::{Connected, Connection};
@@ -19,6 +20,8 @@ pub(super) struct LastWords {
     text: Arc<Mutex<Option<String>>>,
     /// Outlives the connection. The gRPC and HTTP connections of an endpoint share it.
     rejection: Arc<Mutex<Option<CertificateRejection>>>,
+    /// A connection has closed since the last response.
+    pub has_closed: Arc<AtomicBool>,
 }
 
 impl LastWords {
@@ -28,7 +31,7 @@ impl LastWords {
 
     /// Returns a recorder for a parallel connection to the same endpoint.
     pub(super) fn fork(&self) -> LastWords {
-        LastWords { text: Arc::default(), rejection: self.rejection.clone() }
+        LastWords { rejection: self.rejection.clone(), ..Self::default() }
     }
 
     /// Records `error` if it is a certificate error. hyper and tonic would keep only its text.
@@ -54,6 +57,12 @@ pub(super) struct Heard {
     words: LastWords,
     /// Whether the other end is an HTTP proxy, which needs absolute URLs.
     pub is_proxied: bool,
+}
+
+impl Drop for Heard {
+    fn drop(&mut self) {
+        self.words.has_closed.store(true, Ordering::Relaxed);
+    }
 }
 
 impl Connection for Heard {

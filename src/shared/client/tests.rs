@@ -173,3 +173,23 @@ fn a_patient_client_dials_about_twenty_times_in_five_seconds() {
     assert_eq!(attempts.take_while(|elapsed| elapsed.as_secs() < 5).count(), 18);
     assert_eq!(delay(Duration::ZERO), Duration::from_millis(25));
 }
+
+/// A member that is stopping accepts a connection and closes it unread.
+#[tokio::test]
+async fn a_write_passes_over_a_known_endpoint_that_closes_its_next_connection() {
+    let stopping = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoints = [stopping.local_addr().unwrap().to_string(), server(true).await];
+    let timeouts = Timeouts { dial: Duration::from_secs(20), call: Duration::from_secs(60) };
+    let client = Client::connect(&endpoints, timeouts).unwrap();
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = stopping.accept().await {
+            stream.readable().await.unwrap();
+        }
+    });
+    client.endpoints[0].note_answered();
+    drop(client.endpoints[0].last_words.of(Box::new(tokio::io::empty())));
+    for _ in 0..2 {
+        let error = client.put(&Default::default()).await.unwrap_err();
+        assert!(matches!(&error, Error::Answered { code: Code::Unimplemented, .. }), "{error:?}");
+    }
+}
