@@ -50,6 +50,8 @@ const EXPECTED: &[(Disturbance, &[&str])] = &[
     (Disturbance::Fault, &["voters remain; the state of"]),
     // A member whose disk hangs says so, and hands over.
     (Disturbance::Fault, &["this member has stalled", "stalled; giving up leadership", "slow fdatasync"]),
+    // A dial times out if either member is paused during it.
+    (Disturbance::Fault, &["cannot open a connection to forward writes"]),
     // The leader repeats a compaction that a fault has interrupted.
     (Disturbance::Fault, &["auto compaction failed"]),
     // A member says that it has lost its data.
