@@ -242,7 +242,7 @@ impl CapacityCheck {
         refuses
     }
 
-    fn is_voter(&self, id: MemberId) -> bool {
+    pub(super) fn is_voter(&self, id: MemberId) -> bool {
         self.state.members().voters().any(|voter| voter.id == id)
     }
 

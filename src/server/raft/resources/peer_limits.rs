@@ -47,9 +47,20 @@ impl CapacityCheck {
         lowest(voters.into_iter().filter_map(|id| reports.get(id)))
     }
 
-    /// Returns the ceilings to report to peers, or `None` before the first measurement.
+    /// Returns whether this voter has started full, and may be about to step aside again.
+    fn is_undecided(&self) -> bool {
+        let fitness = self.fitness.get();
+        let has_just_started = self.log_end_at_start.lock().is_some();
+        has_just_started
+            && !fitness.is_too_small
+            && !fitness.is_stuck
+            && self.is_voter(self.me)
+            && self.index_memory().slack() == 0
+    }
+
+    /// Returns the ceilings to report to peers, or `None` until they are known. The peers then keep the previous ones.
     pub(crate) fn ceilings(&self) -> Option<Ceilings> {
-        let own = self.own_limits()?;
+        let own = self.own_limits().filter(|_| !self.is_undecided())?;
         // Only tenants need the ceilings of a silent voter, and only they keep its report current.
         let voters = if self.state.tenants().is_empty() { Vec::new() } else { self.other_voters() };
         let reports = self.peers.reports.lock();
