@@ -204,6 +204,12 @@ fn scaling_replacement_and_recovery_work_with_tls_and_auth() {
         local.lose_disks(&[0]);
         local.wait_for_voters(&["db-1", "db-2", "db-3"]).await;
         local.apply(&spec(2), 2).await;
+        // Until then, a recovery needs a confirmation, because that volume might be a voter's.
+        until("the volume of db-3 to be released", WAIT_TIMEOUT, async || {
+            let log = std::fs::read_to_string(&local.launch.log).unwrap();
+            holds(log.contains("the volume of db-3"), log)
+        })
+        .await;
 
         until("the membership to be recorded", WAIT_TIMEOUT, async || {
             let membership = local.status()?.recovery.and_then(|recovery| recovery.membership);
