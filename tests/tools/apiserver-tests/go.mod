@@ -1,1 +1,0 @@
-../kube/go.mod
