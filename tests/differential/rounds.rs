@@ -282,7 +282,13 @@ async fn change_watches(
     for _ in 0..3 {
         if watches.live().len() < WATCHERS_MAX {
             let create = generator.watch(sides.known);
+            let may_be_compacted =
+                create.start_revision != 0 && create.start_revision < sides.known.compacted;
             watches.create(sides, create).await?;
+            // The test cancels a compacted watcher when it is told, which frees its ID. etcd tells it later.
+            if may_be_compacted {
+                watches.all_told(sides.known.revision).await?;
+            }
         }
     }
     while watches.live().len() > WATCHERS_MAX / 2 {

@@ -170,6 +170,8 @@ impl Requests {
             Request::RequestRange(range) => self.encode("kv/range", &range),
             Request::RequestDeleteRange(delete) => self.encode("kv/deleterange", &delete),
             Request::RequestTxn(txn) if deletes_openly(&txn) => self.kv(),
+            // Only etcd serves an empty transaction without credentials (docs/reference/access.md).
+            Request::RequestTxn(txn) if names_no_key(&txn) => self.kv(),
             Request::RequestTxn(txn) => self.encode("kv/txn", &txn),
         }
     }
@@ -266,4 +268,10 @@ impl Requests {
             _ => (self.pick(&["auth/status", "auth/user/list", "auth/role/list"]), json!({})),
         }
     }
+}
+
+fn names_no_key(txn: &pb::TxnRequest) -> bool {
+    let is_empty =
+        |op: &pb::RequestOp| matches!(&op.request, Some(Request::RequestTxn(txn)) if names_no_key(txn));
+    txn.compare.is_empty() && txn.success.iter().chain(&txn.failure).all(is_empty)
 }
