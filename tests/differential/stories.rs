@@ -110,6 +110,22 @@ fn deep_txn() -> pb::TxnRequest {
     })
 }
 
+/// An update by kube-apiserver that has lost a conflict.
+fn stale_update(bytes: usize) -> pb::TxnRequest {
+    let op = |request| vec![pb::RequestOp { request: Some(request) }];
+    let stale = pb::Compare {
+        key: "a".into(),
+        target: pb::compare::CompareTarget::Mod.into(),
+        target_union: Some(pb::compare::TargetUnion::ModRevision(2)),
+        ..Default::default()
+    };
+    pb::TxnRequest {
+        compare: vec![stale],
+        success: op(Request::RequestPut(pb::PutRequest { value: vec![b'x'; bytes].into(), ..put("a") })),
+        failure: op(Request::RequestRange(range("a"))),
+    }
+}
+
 fn range(key: &'static str) -> pb::RangeRequest {
     pb::RangeRequest { key: key.into(), ..Default::default() }
 }
@@ -201,6 +217,9 @@ async fn alarms(pair: &mut Pair) {
             let success = vec![pb::RequestOp { request: Some(op) }];
             let txn = pb::TxnRequest { success, ..Default::default() };
             same!(pair, 0, "transaction under an alarm", kv.txn(txn));
+        }
+        for bytes in [14_000, 1_700_000] {
+            same!(pair, 0, "stale update under an alarm", kv.txn(stale_update(bytes)));
         }
         let compact = pb::CompactionRequest { revision: 2, physical: false };
         same!(pair, 0, "compaction under an alarm", kv.compact(compact));

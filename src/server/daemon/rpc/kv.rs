@@ -14,6 +14,7 @@ use kvorum_state::mvcc::{
     self, Entry, KeyRange, Op, OpResult, PlannedRange, RangeOp, SortTarget, Store, TxnOp, TxnResult,
 };
 use kvorum_telemetry::metrics::Metrics;
+use prost::Message;
 use tonic::{Response, Status};
 
 use super::consensus::{Consensus, wrong_outcome};
@@ -150,13 +151,18 @@ impl Kv {
     ) -> Result<Response<pb::TxnResponse>, Status> {
         let cost = quota::cost_of_txn(&call.message);
         let is_read_only = parse::txn_is_read_only(&call.message);
+        // A request near the limit stays whole, because the size of its log entry decides whether it is too large.
+        let may_shrink = call.message.encoded_len() <= self.request_bytes_max / 2;
         let op = parse::txn(call.message, self.txn_ops_max);
         let _reserved = self.quota.admit(op.as_ref().ok().map(Write::Txn), cost).await?;
-        let op = op.map_err(status::of_invalid)?;
+        let mut op = op.map_err(status::of_invalid)?;
         let (result, reservation) = if is_read_only {
             self.read_txn(call.caller.line(), op).await?
         } else {
             let reservation = self.admit_write(call.caller.line(), &op).await?;
+            if may_shrink {
+                self.store.shrink_if_stale(&mut op);
+            }
             match self.consensus.propose(&call.caller, Command::Txn(op)).await? {
                 Outcome::Txn(result) => (result, reservation),
                 Outcome::ResponseUnreadable { revision } => {

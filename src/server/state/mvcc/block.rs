@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use kvorum_storage::segments::{Compressible, Extent, Segments, StoredValues};
+use kvorum_storage::segments::{Compressible, Extent, RecentBases, Segments, StoredValues};
 use parking_lot::{RwLock, RwLockUpgradableReadGuard};
 
 use super::log::{fields, records};
@@ -52,6 +52,12 @@ impl ValueRef {
 
     pub(super) fn range(self) -> Range<usize> {
         self.offset as usize..self.offset as usize + self.len as usize
+    }
+
+    /// Returns the value from a block's values in memory, which begin at offset `start`.
+    fn slice(self, values: &Bytes, start: usize) -> Bytes {
+        let range = self.range();
+        values.slice(range.start - start..range.end - start)
     }
 
     pub(super) fn checksum(self) -> u32 {
@@ -200,21 +206,12 @@ impl Block {
         })
     }
 
-    /// Like [`Self::read`], for a client. It may use the cache of decompressed values.
-    pub(super) fn read_for_client(&self, range: Range<usize>, may_block: bool) -> io::Result<Values> {
-        let mut values = self.read(range, may_block)?;
-        if let Source::Disk(stored) = &mut values.0 {
-            stored.use_cache();
-        }
-        Ok(values)
-    }
-
     /// Returns a value that has not left memory yet, or is in the cache.
     pub(super) fn decoded(&self, reference: ValueRef) -> Option<Bytes> {
         let range = reference.range();
         match &*self.storage.read() {
             _ if range.is_empty() => Some(Bytes::new()),
-            Storage::Memory { data, start, .. } => Some(data.slice(range.start - start..range.end - start)),
+            Storage::Memory { data, start, .. } => Some(reference.slice(data, *start)),
             Storage::Disk(extent) => extent.decoded(range, reference.checksum),
         }
     }
@@ -260,7 +257,7 @@ fn find_frame(frames: Option<&Frames>, offset: usize) -> Option<&[u8]> {
     Some(&frames[frames.binary_search_by_key(&offset, |(offset, _)| *offset).ok()?].1)
 }
 
-/// Values that have been read. [`Values::get`] is the only way to them, so none is used unverified.
+/// Values that have been read. They are private, so that none is used unverified.
 pub(super) struct Values(Source);
 
 enum Source {
@@ -278,13 +275,23 @@ impl Values {
         }
     }
 
+    /// Like [`Self::get`], but may use the cache of decompressed values.
+    pub(super) fn get_for_client(&self, reference: ValueRef, recent: &mut RecentBases) -> io::Result<Bytes> {
+        match &self.0 {
+            Source::Disk(values) if reference.len > 0 => {
+                values.get_for_client(reference.range(), reference.checksum, recent)
+            }
+            _ => self.get(reference),
+        }
+    }
+
     pub(super) fn get(&self, reference: ValueRef) -> io::Result<Bytes> {
         let range = reference.range();
         if range.is_empty() {
             return Ok(Bytes::new());
         }
         match &self.0 {
-            Source::Memory { data, start, .. } => Ok(data.slice(range.start - start..range.end - start)),
+            Source::Memory { data, start, .. } => Ok(reference.slice(data, *start)),
             Source::Disk(values) => values.get(range, reference.checksum),
         }
     }

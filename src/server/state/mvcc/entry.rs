@@ -8,6 +8,8 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use kvorum_storage::segments::RecentBases;
+
 use super::block::{Block, ValueRef};
 use super::log::{fields, parse};
 use super::op::{Event, EventKind, KeyValue};
@@ -90,6 +92,7 @@ impl Entry {
 /// Reads neighbouring values of a block in one call if at least half of the bytes between them are wanted.
 fn read(entries: &[Entry], may_block: bool) -> io::Result<Vec<KeyValue>> {
     let mut kvs = Vec::with_capacity(entries.len());
+    let mut recent = RecentBases::default();
     for run in entries.chunk_by(|a, b| Arc::ptr_eq(&a.block, &b.block)) {
         let block = &run[0].block;
         let mut span = dense_span(run);
@@ -99,12 +102,14 @@ fn read(entries: &[Entry], may_block: bool) -> io::Result<Vec<KeyValue>> {
             let reference = ValueRef::parse(fields.value).expect("the head was validated");
             let decoded = block.decoded(reference);
             if let Some(span) = span.take_if(|_| decoded.is_none()) {
-                shared = Some(block.read_for_client(span, may_block)?);
+                shared = Some(block.read(span, may_block)?);
             }
             let value = match (decoded, &shared) {
                 (Some(value), _) => value,
-                (None, Some(values)) => values.get(reference)?,
-                (None, None) => block.read_for_client(reference.range(), may_block)?.get(reference)?,
+                (None, Some(values)) => values.get_for_client(reference, &mut recent)?,
+                (None, None) => {
+                    block.read(reference.range(), may_block)?.get_for_client(reference, &mut recent)?
+                }
             };
             kvs.push(KeyValue { value, ..fields.cut_head(&block.heads) });
         }

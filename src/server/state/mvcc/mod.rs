@@ -22,6 +22,7 @@ mod compaction;
 mod rewrite;
 mod repair;
 mod precheck;
+mod stale;
 mod frozen;
 pub(crate) mod transfer;
 mod block_list;

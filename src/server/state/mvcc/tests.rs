@@ -199,6 +199,37 @@ fn compaction_keeps_what_a_read_at_it_sees() {
 }
 
 #[test]
+fn only_an_update_that_can_never_succeed_is_shrunk() {
+    let steps = [put("a", "2"), put("b", "3"), put("a", "4"), delete(one("a")), put("a", "6")];
+    let store_at = |revision: usize| {
+        let store = Store::new();
+        for step in &steps[..revision - 1] {
+            write(&store, &all(vec![step.clone()])).unwrap();
+        }
+        store
+    };
+    for (seen, expected) in [(2, &[1][..]), (3, &[1, 3]), (4, &[1, 2, 3]), (5, &[1, 2, 3, 4, 5])] {
+        for revision in 0..8 {
+            let target = CompareTarget::Mod(Revision(revision));
+            let whole = TxnOp {
+                compares: vec![Compare { range: one("a"), result: CompareResult::Equal, target }],
+                success: vec![put("a", &"v".repeat(100))],
+                failure: vec![Op::Range(read(one("a"))), put("conflict", "yes")],
+            };
+            let mut sent = whole.clone();
+            store_at(seen).shrink_if_stale(&mut sent);
+            let is_shrunk = sent.success == [put("a", "")];
+            assert_eq!(is_shrunk, expected.contains(&revision), "{revision} at {seen}");
+            for applied in 1..=6 {
+                let result = write(&store_at(applied), &sent).unwrap();
+                assert!(!(is_shrunk && result.0.succeeded));
+                assert!(applied < seen || result == write(&store_at(applied), &whole).unwrap());
+            }
+        }
+    }
+}
+
+#[test]
 fn a_rejected_transaction_leaves_no_trace() {
     let store = Store::new();
     write(&store, &all(vec![put("a", "1")])).unwrap();

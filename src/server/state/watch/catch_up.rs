@@ -189,11 +189,13 @@ impl PlannedEvent {
         events: &[Self],
         read: impl Fn(&[Entry]) -> Result<Vec<KeyValue>, E>,
     ) -> Result<Vec<Told>, E> {
-        let read_all = |select: fn(&Self) -> Option<&Entry>| {
-            read(&events.iter().filter_map(select).cloned().collect::<Vec<_>>()).map(Vec::into_iter)
-        };
-        let (mut current, mut previous) =
-            (read_all(Self::stored)?, read_all(|event| event.previous.as_ref())?);
+        // One read serves both, because a value and its previous value share their base.
+        let mut entries: Vec<_> = events.iter().filter_map(Self::stored).cloned().collect();
+        let stored_count = entries.len();
+        entries.extend(events.iter().filter_map(|event| event.previous.clone()));
+        let mut values = read(&entries)?;
+        let mut previous = values.split_off(stored_count).into_iter();
+        let mut current = values.into_iter();
         let complete = |planned: &Self| {
             let (mut event, _) = planned.head();
             if let Some(kv) = planned.stored().and_then(|_| current.next()) {

@@ -18,6 +18,29 @@ const OVERHEAD_BYTES: usize = 256;
 /// One miss is remembered for this many bytes of capacity.
 const BYTES_PER_MISS: usize = 8 << 10;
 
+/// One read keeps this many bytes of bases, which suffices for the events in one piece of a response.
+const RECENT_BYTES_MAX: usize = 160 << 10;
+
+/// The bases that one read has decompressed. The previous value of an event usually has the same base, or is that base.
+#[derive(Default)]
+pub struct RecentBases {
+    bytes: usize,
+    values: Vec<(Place, Bytes)>,
+}
+
+impl RecentBases {
+    pub(super) fn get(&self, place: Place) -> Option<Bytes> {
+        self.values.iter().find(|(kept, _)| *kept == place).map(|(_, value)| value.clone())
+    }
+
+    pub(super) fn add(&mut self, place: Place, value: &Bytes) {
+        if self.bytes + value.len() <= RECENT_BYTES_MAX {
+            self.bytes += value.len();
+            self.values.push((place, value.clone()));
+        }
+    }
+}
+
 /// The default has no capacity.
 #[derive(Default)]
 pub(super) struct ValueCache(Mutex<Table>);

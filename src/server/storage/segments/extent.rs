@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::cache::Place;
+use super::cache::{Place, RecentBases};
 use super::frame::{BaseRef, Frame, is_intact};
 use super::offsets::Offsets;
 use super::{Compressible, Directory, HEADER_BYTES, Segment};
@@ -100,7 +100,7 @@ impl Extent {
             0 => Bytes::new(),
             len => self.segment.read(self.values_offset() + stored.start as u64, len, may_block)?,
         };
-        Ok(StoredValues { extent: self, data, stored_start: stored.start, may_block, uses_cache: false })
+        Ok(StoredValues { extent: self, data, stored_start: stored.start, may_block })
     }
 
     /// Returns a compressed value from the cache, if it is there and its CRC-32C is `checksum`.
@@ -147,15 +147,9 @@ pub struct StoredValues {
     data: Bytes,
     stored_start: usize,
     may_block: bool,
-    uses_cache: bool,
 }
 
 impl StoredValues {
-    /// Lets [`Self::get`] take bases from the cache, and offer it what it decompresses.
-    pub fn use_cache(&mut self) {
-        self.uses_cache = true;
-    }
-
     fn stored(&self, range: Range<usize>) -> Option<&[u8]> {
         let stored = self.extent.stored(range);
         let start = stored.start.checked_sub(self.stored_start)?;
@@ -182,14 +176,6 @@ impl StoredValues {
         }
     }
 
-    fn read_base(&self, base: BaseRef) -> io::Result<Bytes> {
-        let segment = &self.extent.segment;
-        if !self.uses_cache {
-            return segment.read_base(base, self.may_block);
-        }
-        segment.cached_base(base).map_or_else(|| segment.read_and_offer_base(base, self.may_block), Ok)
-    }
-
     /// Returns the zstd frame of a value that is intact and compressed without a base.
     pub fn whole_frame(&self, range: Range<usize>) -> Option<&[u8]> {
         let frame = Frame::parse(self.stored(range.clone()).filter(|data| data.len() != range.len())?)?;
@@ -198,23 +184,52 @@ impl StoredValues {
 
     /// Returns one value, if its CRC-32C is `checksum`. A mismatch marks the segment as damaged.
     pub fn get(&self, range: Range<usize>, checksum: u32) -> io::Result<Bytes> {
+        self.decode(range, checksum, |base| self.extent.segment.read_base(base, self.may_block))
+    }
+
+    /// Like [`Self::get`], but takes bases from `recent` or the cache, and offers the cache what it decompresses.
+    pub fn get_for_client(
+        &self,
+        range: Range<usize>,
+        checksum: u32,
+        recent: &mut RecentBases,
+    ) -> io::Result<Bytes> {
+        let Some(place) = self.extent.compressed_at(range.clone()) else { return self.get(range, checksum) };
+        if let Some(value) = recent.get(place).filter(|value| crc32c::crc32c(value) == checksum) {
+            return Ok(value);
+        }
+        let segment = &self.extent.segment;
+        let value = self.decode(range, checksum, |base| {
+            let place = (segment.id, base.offset);
+            match recent.get(place).or_else(|| segment.cached_base(base)) {
+                Some(value) => Ok(value),
+                None => segment
+                    .read_and_offer_base(base, self.may_block)
+                    .inspect(|value| recent.add(place, value)),
+            }
+        })?;
+        segment.directory.cache.offer(place, &value);
+        Ok(value)
+    }
+
+    fn decode(
+        &self,
+        range: Range<usize>,
+        checksum: u32,
+        read_base: impl FnOnce(BaseRef) -> io::Result<Bytes>,
+    ) -> io::Result<Bytes> {
         let mismatch = || self.mismatch(range.clone());
         let data = self.stored(range.clone()).ok_or_else(mismatch)?;
         let value = if data.len() == range.len() {
             self.data.slice_ref(data)
         } else {
             let frame = Frame::parse(data).ok_or_else(mismatch)?;
-            let base = frame.base.map(|base| self.read_base(base)).transpose()?;
+            let base = frame.base.map(read_base).transpose()?;
             let value = compression::decompress(frame.zstd, &base.unwrap_or_default(), range.len());
             value.ok_or_else(mismatch)?.into()
         };
         if crc32c::crc32c(&value) != checksum {
             return Err(mismatch());
-        }
-        if self.uses_cache
-            && let Some(place) = self.extent.compressed_at(range)
-        {
-            self.extent.segment.directory.cache.offer(place, &value);
         }
         Ok(value)
     }

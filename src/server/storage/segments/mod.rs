@@ -39,6 +39,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+pub use self::cache::RecentBases;
 use self::cache::ValueCache;
 pub use self::copy::SegmentCopy;
 pub use self::encoder::Compressible;

@@ -230,3 +230,25 @@ fn the_cache_holds_the_base_and_the_latest_delta_and_hides_no_damage_from_the_en
     let delta = blocks[2].extent.clone().read_values(range.clone(), true).unwrap();
     assert!(delta.verify_with_base(range.clone(), crc32c::crc32c(value)).is_err());
 }
+
+#[test]
+fn one_read_decompresses_a_base_once() {
+    let fs = Forgetful::default();
+    let segments = open(&fs, 1 << 20);
+    segments.tolerate_damage();
+    let blocks = [0, 1, 2].map(|number| append(&segments, &[(1, version(1, number))]).unwrap());
+    let is_readable = |block: &Written, recent: &mut RecentBases| {
+        let (range, value) = &block.values[0];
+        let stored = block.extent.clone().read_values(range.clone(), true).unwrap();
+        stored.get_for_client(range.clone(), crc32c::crc32c(value), recent).is_ok_and(|found| found == *value)
+    };
+    let mut recent = RecentBases::default();
+    assert!(is_readable(&blocks[2], &mut recent));
+
+    let base = &blocks[0].extent;
+    fs.flip(&segments.directory.segment_path(base.segment_id()), base.end() as usize - 1);
+    for block in &blocks {
+        assert!(is_readable(block, &mut recent));
+        assert!(!is_readable(block, &mut RecentBases::default()));
+    }
+}

@@ -1,6 +1,7 @@
 //! Damages each byte of a segment, and repairs it from a peer.
 
 use kvorum_core::types::Revision;
+use kvorum_proto::etcdserverpb::RangeRequest;
 use kvorum_storage::fs_forgetful::Forgetful;
 use kvorum_storage::segments::ScrubCursor;
 
@@ -8,9 +9,9 @@ use super::corruption::{open, save};
 use super::for_each_point;
 use super::member::{Member, files};
 use super::workload::{Step, apply, put, read_all, version};
-use crate::apply::Command;
+use crate::apply::{Command, codec};
 use crate::engine::REPAIR_FEATURE_LEVEL;
-use crate::mvcc::{Compare, CompareResult, CompareTarget, KeyRange, PutOp, Records, TxnOp};
+use crate::mvcc::{Compare, CompareResult, CompareTarget, Entry, KeyRange, PutOp, Rebuilt, Records, TxnOp};
 
 /// Each of four keys has a base and a delta.
 fn disk() -> Forgetful {
@@ -136,6 +137,21 @@ fn cached_values_serve_clients_but_hide_no_damage() {
         assert!(!member.applier.reads_quickly(&command, false));
         assert!(!member.applier.can_read_values(&command, &|| false));
     }
+}
+
+#[test]
+fn replacing_the_key_space_empties_the_cache() {
+    let member = running(&disk());
+    let state = member.applier.state();
+    member.engine.segments().enable_cache(8 << 20);
+    let range =
+        codec::range_from_proto(RangeRequest { key: put(0, "").key, ..RangeRequest::default() }).unwrap();
+    let entries = state.store().plan_range(&range).unwrap().entries;
+    let [value, _] = [(); 2].map(|()| Entry::load(&entries).unwrap());
+    assert_eq!(Entry::load_decoded(&entries), Some(value));
+
+    state.store().install(Rebuilt::new(Revision(1), Revision(-1), Vec::new()).unwrap());
+    assert_eq!(Entry::load_decoded(&entries), None);
 }
 
 #[test]
