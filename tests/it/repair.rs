@@ -161,6 +161,31 @@ fn a_member_that_cannot_load_its_checkpoint_fetches_one_and_keeps_its_id() {
 }
 
 #[test]
+fn a_missing_segment_is_written_again_without_waiting_for_the_scrub() {
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = cluster(ctx, 1, "--kvorum-scrub-bytes-per-second=1").await;
+        let member = &cluster.members[0];
+        fs::remove_file(edit::segment_with(&member.data_dir, VALUES[0]).unwrap()).unwrap();
+        assert!(repaired(member, 1).await.contains("the file is missing"));
+        assert_intact(&mut cluster).await;
+    });
+}
+
+#[test]
+fn a_list_that_has_begun_waits_for_the_repair() {
+    kvorum_test(LIMIT, async |ctx| {
+        let cluster = cluster(ctx, 3, NO_SCRUB).await;
+        cluster.put("0-large", &"v".repeat(300_000)).await;
+        let member = &cluster.members[0];
+        damage_value(member, VALUES[2]);
+        let request = pb::RangeRequest { range_end: "3".into(), ..range_request("0") };
+        let listed = member.client().range(&request).await.unwrap();
+        assert_eq!(listed.kvs[3].value, VALUES[2]);
+        repaired(member, 1).await;
+    });
+}
+
+#[test]
 fn a_sole_member_reports_a_damaged_value_and_serves_the_rest() {
     kvorum_test(LIMIT, async |ctx| {
         let mut cluster = cluster(ctx, 1, SCRUB).await;

@@ -105,7 +105,8 @@ impl Handshakes {
         let free = free_connections.min(self.waiting.available_permits());
         let Some(_place) = self.waiting.try_acquire().ok().filter(|_| self.turns.has_room(line, free)) else {
             let error = io::Error::other(
-                "too many connections wait for a handshake; make this client reuse its connections",
+                "too many connections wait for a handshake; make this client reuse its connections, or raise the \
+                 member's limits on open files and memory",
             );
             self.report(remote, &error);
             return Err(error);

@@ -39,15 +39,17 @@ impl Scrubber {
         tokio::join!(self.read_files(), self.check_names());
     }
 
-    /// A pass can take hours, and a member that stops without its WAL cannot start again.
+    /// A pass can take hours, and a member that stops without one of its files cannot start again.
     async fn check_names(&self) {
         loop {
             sleep_until(self.engine.host.next_tick(NAME_CHECK_INTERVAL)).await;
             let wal = self.wal.clone();
+            let engine = self.engine.clone();
+            let check = move || wal.check_names().and(engine.segments().check_names());
             if self.state.feature_level() >= REPAIR_FEATURE_LEVEL
-                && let Ok(Err(error)) = self.engine.host.spawn_blocking(move || wal.check_names()).await
+                && let Ok(Err(error)) = self.engine.host.spawn_blocking(check).await
             {
-                tracing::warn!(%error, "cannot check the files of the WAL");
+                tracing::warn!(%error, "cannot check for missing files");
             }
         }
     }

@@ -3,6 +3,7 @@
 //! Each file is opened again by its name, so the scrub sees what the next start would see. It includes dead values,
 //! because one may be the base of a live delta.
 
+use std::collections::HashSet;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::sync::Arc;
@@ -23,6 +24,22 @@ pub struct ScrubCursor {
 }
 
 impl Segments {
+    /// Marks the segments whose files are missing. They can be copied only while this process has them open.
+    pub fn check_names(&self) -> io::Result<()> {
+        let Directory { fs, path, .. } = &*self.directory;
+        let found: HashSet<_> = fs.list(path)?.into_iter().map(|name| path.join(name)).collect();
+        let is_unlisted = |segment: &&Arc<Segment>| {
+            segment.used_bytes.load(Ordering::Acquire) > 0
+                && !found.contains(&self.directory.segment_path(segment.id))
+        };
+        let unlisted: Vec<_> = self.files.lock().values().filter(is_unlisted).cloned().collect();
+        for segment in unlisted {
+            // It may be newer than the listing, so opening it decides.
+            segment.verify(0..0, |_| Vec::new());
+        }
+        Ok(())
+    }
+
     /// Verifies about `bytes_max` of one segment, and returns how much it read. Returns `None` at the end of a pass.
     pub fn scrub(&self, cursor: &mut ScrubCursor, bytes_max: u64, list_values: ListValues) -> Option<u64> {
         let segment = {

@@ -36,7 +36,7 @@ pub(in crate::rpc) struct LazyMessage {
     before: Vec<u8>,
     items: Items,
     after: Vec<u8>,
-    /// `None` if a damaged value fails the call.
+    /// `None` if a damaged value can fail the call.
     pub(super) pause: Option<Pause>,
 }
 

@@ -4,6 +4,7 @@
 //! clients hold all of it, frames are small and share no buffer with evictable data.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -22,6 +23,9 @@ pub(in crate::rpc) type Frames = BoxStream<'static, Result<Bytes, Status>>;
 const LARGE_FRAME_BYTES: usize = 256 << 10;
 /// A large frame of this many decompressed values is built sooner than it would reach another thread.
 const INLINE_ITEMS_MAX: usize = 32;
+/// Clients do not retry a message that breaks off, so a range that has begun waits for a repair, up to five seconds.
+const REPAIR_WAITS_MAX: usize = 20;
+const REPAIR_WAIT: Duration = Duration::from_millis(250);
 
 /// Sends a message that is already encoded.
 pub(in crate::rpc) fn send_encoded(data: Bytes, mut reservation: Reservation) -> Frames {
@@ -95,6 +99,7 @@ impl Transfer {
 
     /// Loads a piece with `bytes` of the budget for pieces, which it does not hold while it waits for a repair.
     async fn load_repaired(&self, piece: &Piece, bytes: usize) -> Result<(Bytes, Reservation), Status> {
+        let mut waits_left = if self.item > 0 || self.offset > 0 { REPAIR_WAITS_MAX } else { 0 };
         loop {
             let reservation = self.reads.pieces.reserve_for(self.reads.line, bytes).await;
             let error = match self.load(piece.clone()).await? {
@@ -105,6 +110,10 @@ impl Transfer {
             let pause = self.messages.get().ok_or_else(evicted)?[self.message].pause.clone();
             match pause {
                 Some(pause) if error == mvcc::Error::Storage => pause().await?,
+                None if error == mvcc::Error::Storage && waits_left > 0 => {
+                    waits_left -= 1;
+                    tokio::time::sleep(REPAIR_WAIT).await;
+                }
                 _ => return Err(status::of_store(mvcc::Error::Storage)),
             }
         }
