@@ -48,10 +48,14 @@ impl Default for Pace {
 }
 
 impl Pace {
-    fn adjust(&mut self, sent: usize, written: usize) {
+    /// Takes the results of a chain of `sent` transactions. Only a failed compare shows that they lost their order. A
+    /// refusal, as for a lease that the source lacks so far, says nothing about their distance.
+    fn adjust<E>(&mut self, sent: usize, results: &[Result<pb::TxnResponse, E>]) {
+        let written = successes(results).count();
+        let has_lost_order = results.get(written).is_some_and(Result::is_ok);
         let factor = match written {
             LONG_RUN.. => 0.9,
-            _ if written < sent => 1.1,
+            _ if has_lost_order => 1.1,
             _ => 0.99,
         };
         self.interval = self.interval.mul_f64(factor).clamp(SEND_INTERVALS[0], SEND_INTERVALS[1]);
@@ -59,6 +63,11 @@ impl Pace {
             self.in_flight = (2 * written).clamp(4, IN_FLIGHT_MAX);
         }
     }
+}
+
+/// Returns the responses before the first transaction that had no effect.
+fn successes<E>(results: &[Result<pb::TxnResponse, E>]) -> impl Iterator<Item = &pb::TxnResponse> {
+    results.iter().map_while(|result| result.as_ref().ok().filter(|response| response.succeeded))
 }
 
 #[expect(clippy::disallowed_methods, reason = "it spaces requests, and waits for nothing")]
@@ -115,16 +124,14 @@ impl Mirror<'_> {
             return Err(at_source(error.clone()));
         }
         let mut written = 0;
-        for response in
-            results.iter().map_while(|result| result.as_ref().ok().filter(|response| response.succeeded))
-        {
+        for response in successes(&results) {
             let revision = response.header.map_or(0, |header| header.revision);
             if revision != changes[written].revision {
                 return Err(foreign_write(revision));
             }
             written += 1;
         }
-        self.pace.adjust(txns.len(), written);
+        self.pace.adjust(txns.len(), &results);
         Ok(written)
     }
 
@@ -207,5 +214,15 @@ mod tests {
         let estimates =
             [0, 1, 5, 50].map(|millis| estimate_capacity(Duration::from_millis(millis)).round() as u64);
         assert_eq!(estimates, [300, 300, 200, 20]);
+    }
+
+    #[test]
+    fn only_a_lost_order_slows_the_pace() {
+        let response = |succeeded| Ok(pb::TxnResponse { succeeded, ..Default::default() });
+        for (second, micros) in [(response(false), 550), (Err(ErrorKind::LeaseNotFound), 495)] {
+            let mut pace = Pace::default();
+            pace.adjust(4, &[response(true), second, response(false)]);
+            assert_eq!(pace.interval, Duration::from_micros(micros));
+        }
     }
 }
