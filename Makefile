@@ -12,12 +12,19 @@ RELEASE_STEPS := release-check release-build release-part release-status
 
 # Each target has a default Cargo profile. PROFILE=name overrides it.
 profile  = $(or $(PROFILE),dev)
-build clients images dist push $(RELEASE_STEPS) bench figures explore simulate: profile = $(or $(PROFILE),release)
+build clients images push figures explore simulate: profile = $(or $(PROFILE),release)
+dist $(RELEASE_STEPS) bench workloads bulk noisy-neighbour large-store: profile = $(or $(PROFILE),lto)
+# The profile lto is only for the server, and PROGRAMS then is several commands.
+base-profile = $(patsubst lto,release,$(profile))
 
 BUILD    = --profile $(profile) --target $(HOST)
 BIN      = $(abspath $(CARGO_TARGET_DIR))/$(HOST)/$(patsubst dev,debug,$(profile))
 # There are no examples. The flag makes Cargo resolve features as for `cargo test`, so the two share one build.
-PROGRAMS = cargo build $(BUILD) --bins $(if $(filter dev,$(profile)),--examples)
+PROGRAMS = $(call build-with,cargo build --target,$(HOST),$(if $(filter dev,$(profile)),--examples))
+# $(call build-with,COMMAND,TARGET,FLAGS) leaves all programs in the directory of the profile.
+build-with = $(1) $(2) --profile $(base-profile) --bins $(3)$(if $(filter lto,$(profile)),; $(add-lto-server))
+add-lto-server = $(1) $(2) --profile lto --no-default-features --features server --bin kvorum; \
+  cp -pf $(call bin-of,$(2))/../release/{kvorumctl,kvorum-operator,kubectl-kvorum,kvorum-bench} $(call bin-of,$(2))
 # Only the facade differs from the build of `make test`, because the features of dependencies stay the same.
 DEMO_BINS = --no-default-features --features server,operator,ctl --bin kvorum --bin kvorum-operator --bin kvorumctl
 # $(call run-tests,PROFILE) takes a profile of .config/nextest.toml.
@@ -32,7 +39,7 @@ bin-of       = $(subst /$(HOST)/,/$(1)/,$(BIN))
 RELEASED     = $(or $(foreach arch,$(sort $(ARCHS)),$(call target-of,$(arch))),$(HOST))
 # The directories of their programs, separated by colons.
 RELEASE_BINS = $(subst $() ,:,$(foreach target,$(RELEASED),$(call bin-of,$(target))))
-build-for    = $(if $(filter $(HOST),$(1)),$(PROGRAMS),manifests/release/cross.sh $(1) --profile $(profile) --bins)
+build-for    = $(if $(filter $(HOST),$(1)),$(PROGRAMS),$(call build-with,manifests/release/cross.sh,$(1),))
 RELEASE_PROGRAMS = $(foreach target,$(RELEASED),$(call build-for,$(target));)
 IMAGES  := $(abspath $(CARGO_TARGET_DIR))/images
 # Kept apart from IMAGES, so that a test never replaces the release images.
@@ -77,7 +84,7 @@ RESULTS := $(CARGO_TARGET_DIR)/release-check
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 27
-	@printf '\nPROFILE=dev or PROFILE=release overrides the Cargo profile of a target.\n'
+	@printf '\nPROFILE=dev, release or lto overrides the Cargo profile of a target.\n'
 	@echo 'Parts of test-long: $(LONG_PARTS)' | fold -s -w 110
 
 build: ## build the programs (release profile)
@@ -375,19 +382,19 @@ dist: ## write the release files to target/dist; ARCHS, and REPOSITORY or REGIST
 	$(RELEASE_PROGRAMS)
 	manifests/release/dist.sh $(RELEASE_BINS) $(DIST)
 
-# Each profile has its own results, so a check of dev programs never allows a release.
+# Dev programs have their own results, so that their check never allows a release.
 release-check: dist ## test the release files, and resume after an interruption (needs root); PART=install
-	tests/release/check.sh $(DIST) $(RESULTS)/$(profile) $(PART)
+	tests/release/check.sh $(DIST) $(RESULTS)/$(base-profile) $(PART)
 
 # The steps of release-check, which the release workflow runs on separate machines.
 release-build: dist
-	tests/release/check.sh --built $(DIST) $(RESULTS)/$(profile)
+	tests/release/check.sh --built $(DIST) $(RESULTS)/$(base-profile)
 
 release-part:
-	$(if $(HOST),tests/release/check.sh --only $(DIST) $(RESULTS)/$(profile) '$(PART)')
+	$(if $(HOST),tests/release/check.sh --only $(DIST) $(RESULTS)/$(base-profile) '$(PART)')
 
 release-status:
-	tests/release/check.sh --status $(DIST) $(RESULTS)/$(profile)
+	tests/release/check.sh --status $(DIST) $(RESULTS)/$(base-profile)
 
 publish: export KVORUM_TAG = $(TAG)
 publish: export KVORUM_REPOSITORY = $(REPOSITORY)
@@ -408,30 +415,31 @@ push: ## publish the images and charts to REGISTRY=host/path, and write target/p
 COMPARED = --kvorum $(BIN)/kvorum --etcd $(TOOLS)/etcd$(if $(EARLIER), --earlier $(TOOLS)/kvorum-$(EARLIER)-optimized)
 
 bench-tools: tools
+	$(PROGRAMS)
 	$(if $(EARLIER),tests/tools/install.sh kvorum-$(EARLIER)-optimized)
 
-bench: build bench-tools ## benchmark the server against etcd and update docs/benchmarks.md; EARLIER=0.5
+bench: bench-tools ## benchmark the server against etcd and update docs/benchmarks.md; EARLIER=0.5
 	tests/tools/install.sh benchmark
 	$(BIN)/kvorum-bench versus-etcd $(COMPARED) \
 	  --benchmark-tool $(TOOLS)/etcd-benchmark --rounds 4 --seconds 600 $(or $(BENCH_FLAGS),--out docs/benchmarks.md)
 	$(if $(BENCH_FLAGS),,@$(MAKE) --no-print-directory workloads)
 
-workloads bulk noisy-neighbour large-store: profile = $(or $(PROFILE),release)
-workloads: build bench-tools ## benchmark idle, light and Kubernetes loads against etcd and update docs/benchmarks.md (needs root)
+workloads: bench-tools ## benchmark idle, light and Kubernetes loads against etcd and update docs/benchmarks.md (needs root)
 	tests/tools/install.sh perf
 	tests/tools/install.sh fleet
 	$(BIN)/kvorum-bench workloads $(COMPARED) --rounds 3 --kube-apiserver $(TOOLS)/kube-apiserver \
 	  $(or $(BENCH_FLAGS),--out docs/benchmarks.md)
 
-bulk: build bench-tools ## benchmark moving data and distant members against etcd and update docs/benchmarks.md; MB=n
+bulk: bench-tools ## benchmark moving data and distant members against etcd and update docs/benchmarks.md; MB=n
 	$(BIN)/kvorum-bench bulk $(COMPARED) --rounds 3 --kvorumctl $(BIN)/kvorumctl \
 	  $(if $(EARLIER),--earlier-kvorumctl $(TOOLS)/kvorumctl-$(EARLIER)-optimized) \
 	  --etcdctl $(TOOLS)/etcdctl --etcdutl $(TOOLS)/etcdutl $(if $(MB),--mb $(MB) )$(or $(BENCH_FLAGS),--out docs/benchmarks.md)
 
-noisy-neighbour: build bench-tools ## benchmark what one user's load does to another, beside etcd, and update docs/benchmarks.md
+noisy-neighbour: bench-tools ## benchmark what one user's load does to another, beside etcd, and update docs/benchmarks.md
 	$(BIN)/kvorum-bench noisy-neighbour $(COMPARED) --rounds 3 $(or $(BENCH_FLAGS),--out docs/benchmarks.md)
 
-large-store: build ## measure maintenance with 30 GB and update docs/benchmarks.md (needs root); GB=n
+large-store: ## measure maintenance with 30 GB and update docs/benchmarks.md (needs root); GB=n
+	$(PROGRAMS)
 	$(BIN)/kvorum-bench large-store --kvorum $(BIN)/kvorum --kvorumctl $(BIN)/kvorumctl \
 	  $(if $(GB),--gb $(GB) )--out docs/benchmarks.md
 

@@ -31,7 +31,7 @@ jobs:
 
   build:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 240
     outputs:
       parts: ${{ steps.list.outputs.parts }}
     steps:
