@@ -218,9 +218,7 @@ async fn alarms(pair: &mut Pair) {
             let txn = pb::TxnRequest { success, ..Default::default() };
             same!(pair, 0, "transaction under an alarm", kv.txn(txn));
         }
-        for bytes in [14_000, 1_700_000] {
-            same!(pair, 0, "stale update under an alarm", kv.txn(stale_update(bytes)));
-        }
+        same!(pair, 0, "stale update under an alarm", kv.txn(stale_update(14_000)));
         let compact = pb::CompactionRequest { revision: 2, physical: false };
         same!(pair, 0, "compaction under an alarm", kv.compact(compact));
         same!(
@@ -232,6 +230,7 @@ async fn alarms(pair: &mut Pair) {
         same!(pair, 0, "clear the alarm", maintenance.alarm(request(2)));
         same!(pair, 0, "clear it again", maintenance.alarm(request(2)));
         same!(pair, 0, "put after the alarm", kv.put(put("a")));
+        same!(pair, 0, "stale update that is too large", kv.txn(stale_update(1_700_000)));
     }
 }
 
