@@ -285,7 +285,7 @@ async fn change_watches(
             let may_be_compacted =
                 create.start_revision != 0 && create.start_revision < sides.known.compacted;
             watches.create(sides, create).await?;
-            // The test cancels a compacted watcher when it is told, which frees its ID. etcd tells it later.
+            // The test cancels a compacted watcher, which frees its ID. etcd reports the compaction later than Kvorum.
             if may_be_compacted {
                 watches.all_told(sides.known.revision).await?;
             }
