@@ -21,6 +21,8 @@ use zstd::zstd_safe::{self, CCtx, DCtx};
 pub const PLAIN_BYTES_MAX: usize = 4 << 20;
 /// The fastest level that has entropy coding.
 const LEVEL: i32 = 1;
+/// At that level, zstd indexes only this much of a base. The next level is as fast for a delta, and covers any base.
+const INDEXED_BASE_BYTES: usize = 128 << 10;
 /// Compression must save this much, and an eighth of the value, to pay for its headers and for slower reads.
 const SAVED_BYTES_MIN: usize = 32;
 /// The number of bytes that [`looks_random`] samples.
@@ -67,8 +69,9 @@ pub fn compress(value: &[u8], base: &[u8]) -> Option<Vec<u8>> {
     if value.len() > PLAIN_BYTES_MAX || looks_random(value) {
         return None;
     }
+    let level = if base.len() > INDEXED_BASE_BYTES { LEVEL + 1 } else { LEVEL };
     let mut frame = Vec::with_capacity(zstd_safe::compress_bound(value.len()));
-    with_context(&COMPRESSORS, |context| context.compress_using_dict(&mut frame, value, base, LEVEL).ok())?;
+    with_context(&COMPRESSORS, |context| context.compress_using_dict(&mut frame, value, base, level).ok())?;
     saves_enough(&frame, value).then_some(frame)
 }
 
@@ -233,6 +236,18 @@ pub(crate) mod tests {
         assert_eq!(unpacked.frame_of(&own[100..2100]), compress(&data[100..2100], &[]).as_deref());
         for other in [&own[100..2099], &own[101..2101], &own[..100], &data[100..2100]] {
             assert_eq!(unpacked.frame_of(other), None);
+        }
+    }
+
+    #[test]
+    fn a_small_change_is_a_small_delta_at_any_size() {
+        for len in [10_000, 60_000, INDEXED_BASE_BYTES, INDEXED_BASE_BYTES + 1, 200_000, 256 << 10] {
+            let base = text(1, len);
+            let mut value = base.clone();
+            value[len / 2] = b'!';
+            let delta = compress(&value, &base).unwrap();
+            assert!(delta.len() < len / 50, "{} bytes for {len}", delta.len());
+            assert_eq!(decompress(&delta, &base, len), Some(value));
         }
     }
 
