@@ -30,7 +30,8 @@ use super::dispatch::{Call, Kind, MessageError, RequestStream};
 use super::encoding::Outgoing;
 use super::header::Headers;
 use super::reads::{
-    FRAME_BYTES, Frames, LazyMessage, Pause, Plan, Reads, Reservation, SMALL_BYTES, event_len, in_task,
+    FRAME_BYTES, Frames, LazyMessage, Pause, Plan, REREAD_INTERVAL, Reads, Reservation, SMALL_BYTES,
+    event_len, in_task,
 };
 use super::scheduler::{Lane, poll_slice};
 use super::shares::{Account, Budget, Line, Share};
@@ -38,8 +39,6 @@ use super::{answer, parse, status};
 
 /// The shortest interval between two progress messages of a watcher.
 const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
-/// The time between two reads of a damaged value.
-const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 type Item = Result<Outgoing<pb::WatchResponse>, Status>;
 /// Yields the frames to send, the number of events in them, and how the watcher continues.
@@ -97,7 +96,7 @@ impl Watch {
         let (gate, clock) = (self.gate.clone(), self.clock.clone());
         Arc::new(move || {
             let (interrupt, elapsed) =
-                (gate.interrupt(Kind::Read, requires_leader), clock.sleep(RETRY_INTERVAL));
+                (gate.interrupt(Kind::Read, requires_leader), clock.sleep(REREAD_INTERVAL));
             Box::pin(async move {
                 tokio::select! {
                     status = interrupt => Err(status),

@@ -9,6 +9,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -28,6 +29,9 @@ const KVS_TAG: u32 = 2;
 const RANGE_RESPONSE_TAG: u32 = 1;
 /// `WatchResponse.events`
 const EVENTS_TAG: u32 = 11;
+
+/// The time between two reads of a damaged value.
+pub(in crate::rpc) const REREAD_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Waits before a damaged value is read again, or fails if the call must end.
 pub(in crate::rpc) type Pause = Arc<dyn Fn() -> BoxFuture<'static, Result<(), Status>> + Send + Sync>;

@@ -19,7 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::{Response, Status};
 
 pub(super) use self::budget::{Budget, Reservation};
-pub(super) use self::lazy::{LazyMessage, Pause, event_len, kvs_len};
+pub(super) use self::lazy::{LazyMessage, Pause, REREAD_INTERVAL, event_len, kvs_len};
 pub(super) use self::transfer::{Frames, send_encoded};
 use super::encoding::offload_if_large;
 use super::shares::{Line, Turns};

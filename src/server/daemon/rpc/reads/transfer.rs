@@ -10,10 +10,11 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use kvorum_state::mvcc::{self, Entry};
+use tokio::time::Instant;
 use tonic::Status;
 
 use super::budget::{Evictable, Reservation};
-use super::lazy::{LazyMessage, Piece};
+use super::lazy::{LazyMessage, Pause, Piece, REREAD_INTERVAL};
 use super::{FRAME_BYTES, Reads, SMALL_BYTES, run_blocking};
 use crate::rpc::status;
 
@@ -23,9 +24,8 @@ pub(in crate::rpc) type Frames = BoxStream<'static, Result<Bytes, Status>>;
 const LARGE_FRAME_BYTES: usize = 256 << 10;
 /// A large frame of this many decompressed values is built sooner than it would reach another thread.
 const INLINE_ITEMS_MAX: usize = 32;
-/// Clients do not retry a message that breaks off, so a range that has begun waits for a repair, up to five seconds.
-const REPAIR_WAITS_MAX: usize = 20;
-const REPAIR_WAIT: Duration = Duration::from_millis(250);
+/// Clients do not retry a message that breaks off, so a range that has begun waits this long for a repair.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sends a message that is already encoded.
 pub(in crate::rpc) fn send_encoded(data: Bytes, mut reservation: Reservation) -> Frames {
@@ -99,7 +99,7 @@ impl Transfer {
 
     /// Loads a piece with `bytes` of the budget for pieces, which it does not hold while it waits for a repair.
     async fn load_repaired(&self, piece: &Piece, bytes: usize) -> Result<(Bytes, Reservation), Status> {
-        let mut waits_left = if self.item > 0 || self.offset > 0 { REPAIR_WAITS_MAX } else { 0 };
+        let mut pause = None;
         loop {
             let reservation = self.reads.pieces.reserve_for(self.reads.line, bytes).await;
             let error = match self.load(piece.clone()).await? {
@@ -107,16 +107,18 @@ impl Transfer {
                 Err(error) => error,
             };
             drop(reservation);
-            let pause = self.messages.get().ok_or_else(evicted)?[self.message].pause.clone();
-            match pause {
-                Some(pause) if error == mvcc::Error::Storage => pause().await?,
-                None if error == mvcc::Error::Storage && waits_left > 0 => {
-                    waits_left -= 1;
-                    tokio::time::sleep(REPAIR_WAIT).await;
-                }
-                _ => return Err(status::of_store(mvcc::Error::Storage)),
+            if error != mvcc::Error::Storage {
+                return Err(status::of_store(mvcc::Error::Storage));
             }
+            pause.get_or_insert(self.pause()?)().await?;
         }
+    }
+
+    fn pause(&self) -> Result<Pause, Status> {
+        let has_begun = self.item > 0 || self.offset > 0;
+        let limit = if has_begun { REPAIR_TIMEOUT } else { Duration::ZERO };
+        let own = self.messages.get().ok_or_else(evicted)?[self.message].pause.clone();
+        Ok(own.unwrap_or_else(|| pause_until(Instant::now() + limit)))
     }
 
     async fn load_frame(&mut self, piece: &Piece) -> Result<Bytes, Status> {
@@ -150,6 +152,18 @@ impl Transfer {
     }
 }
 
+fn pause_until(deadline: Instant) -> Pause {
+    Arc::new(move || {
+        Box::pin(async move {
+            if Instant::now() >= deadline {
+                return Err(status::of_store(mvcc::Error::Storage));
+            }
+            tokio::time::sleep(REREAD_INTERVAL).await;
+            Ok(())
+        })
+    })
+}
+
 fn copy_frame(data: &[u8], offset: usize) -> Bytes {
     Bytes::copy_from_slice(&data[offset..data.len().min(offset + FRAME_BYTES)])
 }
@@ -159,4 +173,16 @@ fn evicted() -> Status {
         "kvorum: a large response was aborted because it stalled while other requests waited for memory";
     tracing::warn!("{text}");
     Status::unavailable(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_range_waits_for_a_repair_only_until_its_deadline() {
+        pause_until(Instant::now() + Duration::from_hours(1))().await.unwrap();
+        let error = pause_until(Instant::now())().await.unwrap_err();
+        assert_eq!(error.message(), status::of_store(mvcc::Error::Storage).message());
+    }
 }
