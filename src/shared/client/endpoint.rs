@@ -147,10 +147,15 @@ impl Endpoint {
     /// streams keep the old connection. Does nothing if there is no client certificate.
     pub(super) fn reload_identity(&self) {
         if self.address.is_tls() && self.dialer.tls.has_identity_files() {
-            let mut connector = Connector::new(self.address.clone(), self.dialer.clone(), Protocol::Http2);
-            connector.last_words = self.last_words.clone();
-            *self.channel.lock() = lazy_channel(&self.uri, connector);
+            self.replace_connection();
         }
+    }
+
+    /// Makes later calls use a new connection. Calls in flight keep the old one.
+    pub(super) fn replace_connection(&self) {
+        let mut connector = Connector::new(self.address.clone(), self.dialer.clone(), Protocol::Http2);
+        connector.last_words = self.last_words.clone();
+        *self.channel.lock() = lazy_channel(&self.uri, connector);
     }
 
     /// What ended its last connection.

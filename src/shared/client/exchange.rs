@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use kvorum_core::reason::{REASON_HEADER, ReasonCode};
+use kvorum_core::reason::{REASON_HEADER, ReasonCode, WILL_RETRY_HEADER};
 use kvorum_core::types::{IF_MEMBERSHIP_HEADER, LogIndex, MANAGER_HEADER};
 use kvorum_tls::explain;
 use prost::Message;
@@ -60,6 +60,14 @@ impl Call {
         repeat: Repeat,
     ) -> Self {
         Self { path, request: Arc::new(request), codec: ErasedCodec::of::<A>(), repeat, seen: None }
+    }
+
+    /// Any member can serve such a write, whereas a drain or a removal may be meant for one member.
+    fn writes_data(&self) -> bool {
+        self.repeat == Repeat::Never
+            && ["/etcdserverpb.KV/", "/etcdserverpb.Lease/"]
+                .iter()
+                .any(|service| self.path.starts_with(service))
     }
 }
 
@@ -123,7 +131,9 @@ impl Client {
         let mut last = None;
         loop {
             let (endpoint, is_sent) = (self.next_endpoint(), AtomicBool::new(false));
-            let error = match within(deadline, self.attempt(endpoint, call, deadline, &is_sent)).await {
+            attempts += 1;
+            let attempt = self.attempt(endpoint, call, deadline, self.may_redial(attempts), &is_sent);
+            let error = match within(deadline, attempt).await {
                 None => {
                     endpoint.note_silent();
                     return Err(self.too_late(last, is_sent.into_inner()));
@@ -131,7 +141,6 @@ impl Client {
                 Some(Ok(answer)) => return Ok(answer),
                 Some(Err(error)) => error,
             };
-            attempts += 1;
             if !self.may_try_again(&error, call.repeat, attempts) {
                 return Err(error);
             }
@@ -198,15 +207,18 @@ impl Client {
         Ok(())
     }
 
+    fn may_redial(&self, attempts: usize) -> bool {
+        self.patient || attempts < self.endpoints.len()
+    }
+
     fn may_try_again(&self, error: &Error, repeat: Repeat, attempts: usize) -> bool {
-        let others_left = attempts < self.endpoints.len();
         match error {
-            Error::Unreachable { .. } => self.patient || others_left,
+            Error::Unreachable { .. } => self.may_redial(attempts),
             Error::Answered { code: Code::Unavailable, .. } => {
-                repeat == Repeat::Safe && attempts < ATTEMPTS_MAX && (self.patient || others_left)
+                repeat == Repeat::Safe && attempts < ATTEMPTS_MAX && self.may_redial(attempts)
             }
             // A learner refuses what a voter behind the next endpoint may do.
-            _ => error.kind() == ErrorKind::Learner && others_left,
+            _ => error.kind() == ErrorKind::Learner && attempts < self.endpoints.len(),
         }
     }
 
@@ -215,6 +227,7 @@ impl Client {
         endpoint: &Endpoint,
         call: &Call,
         deadline: Option<Instant>,
+        will_retry: bool,
         is_sent: &AtomicBool,
     ) -> CallResult {
         let mut grpc = self.open(endpoint).await?;
@@ -225,6 +238,9 @@ impl Client {
         }
         if let Some(LogIndex(index)) = call.seen {
             request.metadata_mut().insert(IF_MEMBERSHIP_HEADER, MetadataValue::from(index));
+        }
+        if will_retry && call.writes_data() {
+            request.metadata_mut().insert(WILL_RETRY_HEADER, MetadataValue::from_static("true"));
         }
         if self.manages {
             request.metadata_mut().insert(MANAGER_HEADER, MetadataValue::from_static("kvorum-operator"));
@@ -333,8 +349,15 @@ pub(super) fn answered(endpoint: &Endpoint, status: &tonic::Status) -> Error {
     };
     let reason =
         status.metadata().get(REASON_HEADER).and_then(|name| name.to_str().ok()).map(ReasonCode::from_name);
+    // Behind a load balancer, only a new connection reaches another member.
+    if reason == Some(ReasonCode::Drained) {
+        endpoint.replace_connection();
+    }
     // The request had no effect, so even a write may go to another endpoint.
-    if matches!(reason, Some(ReasonCode::CatchingUp | ReasonCode::Stalled | ReasonCode::SteppedAside)) {
+    if matches!(
+        reason,
+        Some(ReasonCode::CatchingUp | ReasonCode::Stalled | ReasonCode::SteppedAside | ReasonCode::Drained)
+    ) {
         endpoint.note_failed();
         return Error::Unreachable { endpoint: endpoint.text().to_owned(), reason: text };
     }

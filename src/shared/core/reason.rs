@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 /// The gRPC metadata key under which an error carries its [`ReasonCode`].
 pub const REASON_HEADER: &str = "kvorum-reason";
+/// The gRPC metadata key by which a client says that it sends a request again after [`ReasonCode::Drained`].
+pub const WILL_RETRY_HEADER: &str = "kvorum-will-retry";
 
 /// Why a member does not serve (`reasonCode` in `/kvorum/state`), or why it refused a request
 /// ([`REASON_HEADER`]). The names are stable. Kvorum 0.1 sends no codes.
@@ -64,6 +66,8 @@ pub enum ReasonCode {
     SteppedAside,
     /// The member stands still while a quorum continues. The request had no effect.
     Stalled,
+    /// The member is about to be removed. The request had no effect.
+    Drained,
     /// The member is repairing the data that the request needs. The request had no effect.
     Repairing,
     /// The member requires authentication, which is not enabled yet. The request had no effect.

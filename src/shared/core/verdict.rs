@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Clients {
     Served,
-    /// The member serves each call that arrives, but closes its connections.
+    /// The member closes its connections, and serves only the calls that their clients would not retry.
     Drained,
     /// The member is not ready. A call waits for the cause to end.
     Waiting,

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use kvorum::client::{Client, Error};
+use kvorum::client::{Client, Error, Timeouts};
 use kvorum::proto::kvorumpb::DrainClientsRequest;
+use kvorum_testkit::balancer::Balancer;
 use kvorum_testkit::call::members;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::go_clients::GoClients;
-use kvorum_testkit::load::{put, watch_request};
+use kvorum_testkit::load::{put, put_request, watch_request};
 use kvorum_testkit::local::{LocalCluster, spec};
 use kvorum_testkit::member::Member;
 use kvorum_testkit::process::{read_log, signal};
@@ -73,6 +74,33 @@ fn a_drained_member_keeps_voting_and_serves_again_if_no_removal_follows() {
         assert!(watch.next().await.unwrap().unwrap().created);
         put(&client, "key", "value").await;
         assert_eq!(watch.next().await.unwrap().unwrap().events.len(), 1);
+    });
+}
+
+#[test]
+fn a_write_avoids_a_drained_member_unless_its_client_has_no_other() {
+    kvorum_test(LIMIT, async |ctx| {
+        let cluster = Cluster::start_new(ctx, ClusterConfig { members: 2, ..ClusterConfig::steady() }).await;
+        let [drained, other] = &cluster.members[..] else { unreachable!() };
+        let timeouts = Timeouts { dial: WAIT_TIMEOUT, call: WAIT_TIMEOUT };
+        let served_by = async |client: &Client| {
+            client.put(&put_request("key", "value")).await.unwrap().header.unwrap().member_id
+        };
+        let drained_id = drained.id().await.0;
+        drain(drained, 60_000).await.unwrap();
+
+        let direct = Client::connect([&drained.client_url, &other.client_url], timeouts).unwrap();
+        let balancer = Balancer::start([drained]).await;
+        let balanced = Client::connect([balancer.url()], timeouts).unwrap().patient(true);
+        balanced.status().await.unwrap();
+        balancer.set_backends([&drained.client_url, &other.client_url]);
+        for client in [&direct, &direct, &balanced] {
+            assert_ne!(served_by(client).await, drained_id);
+        }
+        assert_eq!(served_by(&new_client(drained).patient(false)).await, drained_id);
+
+        drain(drained, 0).await.unwrap();
+        assert_eq!(served_by(&new_client(drained).patient(true)).await, drained_id);
     });
 }
 

@@ -23,6 +23,10 @@ pub(super) fn stopped() -> Status {
     etcdserver(Code::Unavailable, "server stopped")
 }
 
+pub(super) fn drained() -> Status {
+    with_reason(Code::Unavailable, ReasonCode::Drained, "member is about to be removed; use another member")
+}
+
 pub(super) fn deadline_exceeded() -> Status {
     Status::deadline_exceeded("context deadline exceeded")
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use http::HeaderMap;
 use kvorum_core::clock::Clock;
+use kvorum_core::reason::WILL_RETRY_HEADER;
 use kvorum_core::types::MemberId;
 use kvorum_core::verdict::{Cause, Verdict};
 use kvorum_raft::{Handle, VerdictCell};
@@ -154,6 +155,10 @@ impl Gate {
         let kind = if is_stream { "stream" } else { "unary" };
         if !allow_learner {
             self.check_voter()?;
+        }
+        // After its removal, this member could not report the outcome.
+        if self.verdict().get().has(Cause::Drained) && headers.contains_key(WILL_RETRY_HEADER) {
+            return Err(status::drained());
         }
         let version =
             match headers.get(CLIENT_API_VERSION).map(|version| std::str::from_utf8(version.as_bytes())) {

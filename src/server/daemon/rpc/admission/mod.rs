@@ -3,7 +3,7 @@
 //! | Check | Refuses | Source |
 //! |---|---|---|
 //! | Caught up | Nearly all calls, until the member has caught up after its start | `gate` |
-//! | Role and headers | Most calls to a learner, a bad API version, and `hasleader` without a leader | `gate` |
+//! | Role and headers | Most calls to a learner, a retriable write during a drain, a bad API version, and `hasleader` without a leader | `gate` |
 //! | Standby | Calls that the state of an import does not allow | `standby` |
 //! | Credentials | Callers that the auth store, the service credentials or a seal do not admit | `access` |
 //!
