@@ -24,6 +24,7 @@ use crate::codec::invalid_data;
 use crate::log::checkpoint::{Snapshot, SnapshotData};
 use crate::node::election_timer::ElectionTimer;
 use crate::node::leader_commit::LeaderCommit;
+use crate::node::vote_floor::VoteFloor;
 use crate::transport::message::{Reply, Request};
 use crate::transport::peer::Peer;
 use crate::transport::peers::Peers;
@@ -42,6 +43,7 @@ pub(crate) struct Network {
     pub snapshots: SnapshotSender,
     pub leader_commit: LeaderCommit,
     pub election_timer: ElectionTimer,
+    pub vote_floor: VoteFloor,
     pub metrics: Metrics,
 }
 
@@ -173,6 +175,10 @@ impl RaftNetworkV2<TypeConfig> for Client {
         let own_last = request.last_log_id;
         let option = RPCOption::new(self.network.appends.timing.vote_timeout());
         match self.request(Request::Vote(request), &option).await? {
+            // Every campaign passes here, and openraft has already counted this member's own vote.
+            Reply::Vote(response) if response.vote_granted && !self.network.vote_floor.admits(own_last) => {
+                Ok(VoteResponse { vote_granted: false, ..response })
+            }
             Reply::Vote(response) => {
                 // Let the member with the longer log campaign first.
                 if response.last_log_id > own_last {

@@ -208,12 +208,20 @@ async fn roll_back_a_voter(mut cluster: TestCluster, restarts: bool) {
     cluster.timing = SLOW;
     cluster.start(rolled_back);
     cluster.put(leader, "acknowledged").await.unwrap();
+    let acknowledged = cluster.handle(leader).parts.raft.last_log_id();
 
     cluster.crash(rolled_back).await;
     cluster.members.get_mut(&rolled_back).unwrap().disk = copy;
     cluster.inject(rolled_back, APPEND, Fault::Refuse);
     cluster.timing = TIMING;
     cluster.start(rolled_back);
+    // A heartbeat waits for its link, so the first one can be older than the write.
+    let informed = async {
+        while cluster.failover(rolled_back).vote_floor.get() < acknowledged {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    timeout(PATIENCE, informed).await.expect("the leader reports the lost entry");
     cluster.wait(rolled_back, |status| status.leader.is_some()).await;
     if restarts {
         let wal = cluster.members[&rolled_back].disk.path().join("wal");
@@ -242,7 +250,10 @@ async fn roll_back_a_voter(mut cluster: TestCluster, restarts: bool) {
     }
     cluster.members[&rolled_back].link_faults.0.lock().clear();
     cluster.start(behind);
-    tokio::time::sleep(10 * TIMING.election).await;
+    tokio::time::sleep(7 * TIMING.election).await;
+    // The other member would grant its vote, whatever has started the campaign.
+    cluster.handle(rolled_back).parts.raft.trigger().elect(false).await.unwrap();
+    tokio::time::sleep(3 * TIMING.election).await;
     assert_eq!([behind, rolled_back].map(|id| cluster.handle(id).status().leader), [None; 2]);
 
     cluster.start(leader);

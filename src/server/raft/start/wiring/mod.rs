@@ -350,6 +350,7 @@ impl Builder {
             },
             leader_commit: self.leader_commit.clone(),
             election_timer: self.election_timer.clone(),
+            vote_floor: self.votes.floor.clone(),
             metrics: self.metrics.clone(),
         }
     }
