@@ -129,7 +129,7 @@ main() {
     faults) command -v strace >/dev/null || apt_install strace; install_parts clientv3-writer ;;
     availability)
       need_programs curl jq socat strace ip:iproute2 mkfs.ext4:e2fsprogs
-      install_parts clientv3-writer etcd kube kvorum-0.5
+      install_parts clientv3-writer etcd coredns kvorum-0.5
       ;;
     conformance)
       need_programs curl ip:iproute2
