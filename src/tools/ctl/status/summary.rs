@@ -101,6 +101,14 @@ pub(super) struct Member {
     pub endpoint: Option<String>,
 }
 
+impl Member {
+    fn is_at(&self, probe: &Probe) -> bool {
+        let scheme = if probe.uses_tls { "https://" } else { "http://" };
+        let matches = |url: &str| url == probe.url || url.strip_prefix(scheme) == Some(&probe.url);
+        self.endpoint.as_deref().is_some_and(matches)
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(super) enum Role {
     Leader,
@@ -238,11 +246,16 @@ impl Summary {
         let mut warnings = Vec::from_iter(
             members.filter_map(|member| Some(format!("{}: {}", member.name, member.message.as_ref()?))),
         );
+        let states = || probes.iter().filter_map(|probe| probe.state.as_ref());
+        let is_recovered = states().any(|state| !state.position.epoch.is_first());
         for probe in survey.probes.iter().filter(|probe| probe.is_given) {
-            let is_listed = self.members.iter().any(|member| member.endpoint.as_ref() == Some(&probe.url));
+            let is_listed = self.members.iter().any(|member| member.is_at(probe));
             let problem = match (&probe.problem, &probe.state) {
                 _ if is_foreign(survey, probe) => "belongs to another cluster".to_owned(),
                 _ if is_listed => continue,
+                (Some(problem), _) if is_recovered && survey.list.is_some() => format!(
+                    "{problem}. But if a recovery has excluded its member, keep that stopped and remove the endpoint"
+                ),
                 (Some(problem), _) => problem.clone(),
                 (None, Some(state)) if !is_running(state) => format!("is not serving: {}", state.summary()),
                 (None, _) => continue,
@@ -277,15 +290,18 @@ impl Summary {
                 "Writes stop at the quota. Compact, delete keys or raise --quota-backend-bytes.".to_owned(),
             );
         }
-        let limits =
-            probes.iter().filter_map(|probe| probe.state.as_ref()).flat_map(|state| state.limits.clone());
+        // The warning of a member that has stepped aside already names the cause.
+        let limits = states().filter(|state| !state.stepped_aside).flat_map(|state| state.limits.clone());
         let tightest = Usage::tightest(limits.filter(|usage| usage.limit != Limit::Quota));
         if let Some(usage) = tightest.filter(|usage| usage.percent().cast_signed() >= QUOTA_WARNING_PERCENT) {
             let (limit, percent, history) = (usage.limit, usage.percent(), usage.history_percent());
+            let advice = match limit {
+                Limit::Disk => "Check what fills its volume (docs/operations/disk-full.md).",
+                Limit::Quota | Limit::Memory => "Compact, delete keys or raise that limit.",
+            };
             warnings.push(format!(
-                "A member has filled {percent}% of its {limit}, {history}% with history. Compact, delete keys or raise \
-                 that limit."
-));
+                "A member has filled {percent}% of its {limit}, {history}% with history. {advice}"
+            ));
         }
         let named = self.name_probes(survey);
         warnings.extend(find_unequal(&named));
@@ -376,6 +392,8 @@ impl Summary {
         };
         let diverged = reporting(|state| state.reason_code == Some(ReasonCode::DataDiverged));
         let blocked = reporting(|state| state.blocked.is_some());
+        let starting =
+            self.names(|member| survey.probes.iter().any(|probe| member.is_at(probe) && is_starting(probe)));
         let unfenced = of_earlier_epochs(survey.probes.iter().filter(|probe| !is_foreign(survey, probe)));
         let pending = self.action_for_pending_votes().filter(|_| self.leader.is_none());
         let moved = self.action_for_moved(survey);
@@ -421,6 +439,9 @@ impl Summary {
             }
             _ if !blocked.is_empty() => format!("Follow the warning above for {blocked}."),
             _ if pending.is_some() => return pending,
+            _ if !starting.is_empty() => {
+                format!("Keep {starting} running. The warning above says what the start waits for.")
+            }
             _ if self.leader.is_none() && up < quorum && up > 0 => format!(
                 "A leader needs {quorum} voters. Start {} of: {down}. If they are lost for good, stop the others and \
                  run `kvorumctl recover plan` (docs/recovery.md).",
@@ -437,7 +458,7 @@ impl Summary {
             _ if self.has_alarm("NOSPACE") => {
                 "Free space, then run `kvorumctl alarm disarm` (docs/operations/disk-full.md).".to_owned()
             }
-Phase::Unavailable if migration.is_some() => return migration,
+            Phase::Unavailable if migration.is_some() => return migration,
             Phase::Unavailable if self.operation.is_some() => {
                 "Finish the restore, or see `kvorumctl migrate status`.".to_owned()
             }
@@ -476,6 +497,12 @@ fn of_earlier_epochs<'a>(probes: impl Iterator<Item = &'a Probe>) -> String {
 
 fn is_running(state: &MemberState) -> bool {
     matches!(state.state, ServerState::Voter | ServerState::Learner)
+}
+
+/// Returns whether the process has yet to learn its ID, as during a conversion from etcd.
+fn is_starting(probe: &Probe) -> bool {
+    probe.member_id().is_none()
+        && probe.state.as_ref().is_some_and(|state| state.state == ServerState::Starting)
 }
 
 /// Without a member list, falls back to the Raft configuration and to the peers that a member waits for.
@@ -591,15 +618,15 @@ fn judge_silence(
     listed: &Listed,
 ) -> (State, Option<String>) {
     let states = || probes.iter().filter_map(|probe| probe.state.as_ref());
-    let problem = survey.probes.iter().find(|probe| listed.client_urls.contains(&probe.url)).map(|probe| {
-        match (&probe.problem, &probe.state) {
-            (Some(problem), _) => format!("{} {problem}", probe.url),
-            // A process that cannot open its data directory does not know its ID.
-            (None, Some(state)) if !is_running(state) && probe.member_id().is_none() => {
-                format!("{} is not serving: {}", probe.url, state.summary())
-            }
-            (None, _) => format!("{} leads to another member", probe.url),
-        }
+    let probe = survey.probes.iter().find(|probe| listed.client_urls.contains(&probe.url));
+    // A process that has not opened its data directory does not know its ID.
+    if let Some(probe) = probe.filter(|probe| probe.member_id().is_none())
+        && let Some(state) = probe.state.as_ref().filter(|state| !is_running(state))
+    {
+        return (State::Unhealthy, Some(format!("{} is not serving: {}", probe.url, state.summary())));
+    }
+    let problem = probe.map(|probe| {
+        format!("{} {}", probe.url, probe.problem.as_deref().unwrap_or("leads to another member"))
     });
     if let Some(peer) = states().flat_map(|state| &state.waiting_for).find(|peer| peer.member == *id) {
         return (State::Unreachable, problem.or_else(|| Some(peer.because.clone())));

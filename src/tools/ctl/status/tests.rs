@@ -1,6 +1,7 @@
 //! Summaries of surveys that are hard to cause on real members. `tests/ctl/status.rs` covers the rest.
 
 use kvorum_client::{Link, MemberState, RepairState, ServerState};
+use kvorum_core::space::{Forecast, Limit, Usage};
 use kvorum_proto::etcdserverpb as pb;
 
 use super::summary::{Phase, State, Summary};
@@ -109,6 +110,60 @@ fn a_process_without_an_id_is_not_called_another_member() {
         survey.probes[2].state.as_mut().unwrap().state = ServerState::Safe;
     });
     assert!(summary.warnings[0].starts_with("m3: http://m3:2379 is not serving"), "{summary:?}");
+    assert_eq!(summary.members[2].state, State::Unhealthy);
+}
+
+#[test]
+fn a_member_that_waits_to_convert_is_not_to_be_replaced() {
+    let summary = summarize(|survey| {
+        (survey.probes[2].status, survey.probes[2].read) = (None, None);
+        survey.probes[2].state.as_mut().unwrap().state = ServerState::Starting;
+    });
+    assert!(summary.action.unwrap().starts_with("Keep m3 running."));
+}
+
+fn refusing(url: &str, is_given: bool) -> Probe {
+    Probe { url: url.into(), is_given, problem: Some("refuses connections".into()), ..Probe::default() }
+}
+
+#[test]
+fn an_endpoint_without_a_scheme_gets_one_warning() {
+    let summary = summarize(|survey| {
+        survey.probes[2] = refusing("m3:2379", true);
+        survey.probes.push(refusing("http://m3:2379", false));
+    });
+    assert_eq!(summary.warnings, ["m3: http://m3:2379 refuses connections"]);
+}
+
+#[test]
+fn only_a_recovered_cluster_warns_against_starting_an_unknown_endpoint() {
+    for is_recovered in [false, true] {
+        let summary = summarize(|survey| {
+            for probe in survey.probes.iter_mut().filter(|_| is_recovered) {
+                probe.state.as_mut().unwrap().position.epoch = "1-7f3c".parse().unwrap();
+            }
+            survey.probes.push(refusing("m4:2379", true));
+        });
+        assert_eq!(summary.warnings[0].contains("keep that stopped"), is_recovered);
+    }
+}
+
+#[test]
+fn a_full_volume_is_no_reason_to_delete_keys() {
+    for stepped_aside in [false, true] {
+        let summary = summarize(|survey| {
+            let state = survey.probes[2].state.as_mut().unwrap();
+            state.stepped_aside = stepped_aside;
+            state.limits = vec![Usage {
+                limit: Limit::Disk,
+                limit_bytes: 100,
+                used_bytes: 99,
+                history_bytes: 0,
+                forecast: Forecast::Unknown,
+            }];
+        });
+        assert!(matches!(&summary.warnings[..], [warning] if !warning.contains("delete")), "{summary:?}");
+    }
 }
 
 #[test]
