@@ -431,6 +431,8 @@ fn by_hand_the_directories_that_are_left_come_to_a_plan_and_the_source_begins_an
         assert!(enough.contains("2 of 3 voters have intact volumes"), "{enough}");
         let unknown = recover(&["plan", &dirs[2]]).expect_err("the others may come back");
         assert!(unknown.contains("--lost="), "{unknown}");
+        let named = recover(&["plan", "--lost=m0,m1", &dirs[2]]).expect_err("names are not IDs");
+        assert!(named.contains(r#""m0" is not the ID of an absent voter"#), "{named}");
         let others =
             [held(&mut cluster.members[0]).await.member_id, held(&mut cluster.members[1]).await.member_id];
         let lost = format!("--lost={}", others.join(","));

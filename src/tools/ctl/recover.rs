@@ -196,8 +196,11 @@ fn advice(refusal: &PlanError, known: &Evidence) -> String {
     if known.unknown.is_subset(&known.treated_as_lost) {
         return String::new();
     }
+    let ignored = known.treated_as_lost.difference(&known.unknown);
+    let ignored =
+        String::from_iter(ignored.map(|value| format!("{value:?} is not the ID of an absent voter; ")));
     format!(
-        " (pass --lost={} to declare members lost)",
+        " ({ignored}pass --lost={} to declare members lost)",
         Vec::from_iter(known.unknown.iter().cloned()).join(",")
     )
 }
