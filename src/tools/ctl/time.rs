@@ -68,11 +68,16 @@ fn parse_in(text: &str, now: Timestamp, local: &TimeZone) -> Result<Timestamp, S
     instants.retain(|time| zone.is_some() || name == Some(local.to_offset_info(*time).abbreviation()));
     let problem = match (&instants[..], name) {
         ([instant], _) => return Ok(*instant),
-        (_, None) => "it has no time zone; add UTC or local, or".to_owned(),
-        _ if zone.is_some() => "a change of the clocks skips or repeats it;".to_owned(),
-        (_, Some(name)) => format!("the zone {name} is unknown or ambiguous;"),
+        (_, None) => {
+            return Err(format!(
+                "it has no time zone; add UTC or local, or use an RFC 3339 time with an offset, such as {civil}Z for UTC"
+            ));
+        }
+        _ if zone.is_some() => "a change of the clocks skips or repeats it".to_owned(),
+        (_, Some(name)) => format!("the zone {name} is unknown or ambiguous"),
     };
-    Err(format!("{problem} use an RFC 3339 time with an offset, such as {civil}Z for UTC"))
+    // The user has named a zone, so an example in UTC would be another instant.
+    Err(format!("{problem}; use an RFC 3339 time with that zone's offset: {civil}+HH:MM or {civil}-HH:MM"))
 }
 
 /// Parses a time without its zone. A time of day alone is on `today`.
@@ -174,6 +179,12 @@ mod tests {
         assert_eq!(read("a day ago").unwrap(), "2026-02-28T14:40:00Z");
         assert_eq!(read("2026-10-25 02:30 CEST").unwrap(), "2026-10-25T00:30:00Z");
         assert_eq!(["10m", "14:30Z", "@1772375400"].map(is_relative), [true, true, false]);
+    }
+
+    #[test]
+    fn an_unknown_zone_gets_no_example_that_means_another_instant() {
+        let error = read("2026-03-01 09:30 EST").unwrap_err();
+        assert!(error.split(' ').all(|word| read(word).is_err()), "{error}");
     }
 
     #[test]

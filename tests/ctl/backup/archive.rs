@@ -67,6 +67,14 @@ fn two_archivers_give_one_recoverable_history() {
         let lease = target.client().call(&pb::LeaseTimeToLiveRequest { id: 7, keys: true }).await.unwrap();
         assert_eq!((lease.granted_ttl, lease.keys.len()), (900, 1));
 
+        let printed = [store.text("list").await, store.at(&standby(ctx).await).text("restore").await];
+        for text in printed {
+            let time =
+                text.split_whitespace().filter_map(|word| word.parse::<Timestamp>().ok()).max().unwrap();
+            let verified = store.ok(&format!("verify --to-time={time}")).await;
+            assert_eq!(verified["revision"], last, "{text}");
+        }
+
         let (target, _) = store.restore(&format!("restore --to-revision={}", good - 3)).await;
         assert_eq!(keys(&target, 0).await, keys(&source, good - 3).await);
         let (target, _) = store.restore("restore --bump-revision=0").await;

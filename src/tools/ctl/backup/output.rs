@@ -160,7 +160,7 @@ pub(super) fn restored(result: &RestoreResult) -> String {
     if result.already_restored {
         return format!("The cluster was already restored from {source}, and is at revision {revision}\n");
     }
-    let time = result.time.map(|time| format!(" of {time:.0}")).unwrap_or_default();
+    let time = result.time.map(|time| format!(" of {time}")).unwrap_or_default();
     format!(
         "Restored revision {restored_revision}{time} from {source}; the cluster is at revision {revision}\n"
     )
@@ -173,7 +173,7 @@ pub(super) fn drilled(Drilled { result, decrypted, .. }: &Drilled) -> String {
         if result.recorded_reference { "recorded with the backup" } else { "read from the cluster" };
     let kind = if *decrypted { "encrypted backup" } else { "backup" };
     format!(
-        "Drill passed: restored revision {revision} of {time:.0} from {kind} {backup} in {seconds:.1}s\n\
+        "Drill passed: restored revision {revision} of {time} from {kind} {backup} in {seconds:.1}s\n\
          Its {} keys match the digest {:.16}, {reference}\n\
          The cluster is at revision {cluster_revision}. Archive segments read: {segments}\n",
         digest.keys, digest.sha256
@@ -275,16 +275,12 @@ fn gap_row(gap: &Gap) -> Vec<String> {
     ]
 }
 
-/// Rounds the times inward, so that both are valid targets.
+/// Both times are valid targets. The end is exact, because an earlier time can restore an earlier revision.
 fn window_row(ListedWindow { schedule, window, history, .. }: &ListedWindow) -> Vec<String> {
     let start = Timestamp::from_second(window.start_time.as_second() + 1).ok();
-    let (start, end) = match start.filter(|start| *start <= window.end_time) {
-        Some(start) => (start.to_string(), format!("{:.0}", window.end_time)),
-        None => (window.start_time.to_string(), window.end_time.to_string()),
-    };
     vec![
-        start,
-        end,
+        start.filter(|start| *start <= window.end_time).unwrap_or(window.start_time).to_string(),
+        window.end_time.to_string(),
         format!("{}-{}", window.start_revision, window.end_revision),
         schedule.clone(),
         history.clone(),
