@@ -221,19 +221,11 @@ pub(crate) fn put_get(stage: &Stage) -> Result<()> {
     // The same from inside a member's image, by the member's own name.
     let pod = stage.leader()?;
     let own = format!("http://{pod}.{}-members.{}.svc:2379", stage.name, crate::bench::NAMESPACE);
-    let inside = stage.bench.kubectl(&[
-        "exec",
-        &pod,
-        "--",
-        "etcdctl",
-        "--endpoints",
-        &own,
-        "get",
-        "greeting",
-        "--print-value-only",
-    ])?;
-    ensure!(inside.trim() == "hello", "get from inside a Pod answers {inside:?}");
-    Ok(())
+    let get = ["exec", &pod, "--", "etcdctl", "--endpoints", &own, "get", "greeting", "--print-value-only"];
+    // Members use address hints, so the cluster can be ready while DNS still caches that the name does not exist.
+    stage.bench.wait("a client reaches a member by its name", STEP, || {
+        Ok(stage.bench.kubectl(&get)?.trim() == "hello")
+    })
 }
 
 /// Under load of clients, a cluster with nothing to do makes no object change.
