@@ -79,7 +79,7 @@ RESULTS := $(CARGO_TARGET_DIR)/release-check
 .PHONY: help build demo test test-unit test-slow timings test-long test-differential soak simulate explore mutants lint verify fix generate images bench figures \
         clients $(RELEASE_STEPS) release-matrix publish advisories long-parts update-counts test-install \
         dist push fleet bench-tools workloads bulk noisy-neighbour large-store test-kube-external docs \
-        conformance fuzz kube-up kube-down kube-programs test-kube tools $(addprefix long-,$(LONG_PARTS))
+        conformance update-conformance fuzz kube-up kube-down kube-programs test-kube tools $(addprefix long-,$(LONG_PARTS))
 .NOTPARALLEL:
 
 help: ## list the targets
@@ -311,6 +311,10 @@ conformance: ## run etcd's and Kubernetes' test suites, or some with TESTS="name
 	$(if $(SERVER),,$(PROGRAMS))
 	tests/conformance/run.sh $(if $(JOBS),-j $(JOBS)) -o $(CARGO_TARGET_DIR)/conformance \
 	  $(or $(SERVER),$(BIN)/kvorum) $(foreach test,$(TESTS),'$(test)')
+
+update-conformance: ## list the tests of the suite `apiserver` that pass on etcd, on an idle machine
+	tests/tools/install.sh conformance
+	tests/conformance/record.sh $(CARGO_TARGET_DIR)/conformance-etcd
 
 fuzz: ## fuzz each parser for five minutes, or some with TARGETS="name ..."; FUZZ_SECONDS=n
 	$(if $(HOST),tests/fuzz/run.sh $(TARGETS))

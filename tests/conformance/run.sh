@@ -1,15 +1,16 @@
 #!/usr/bin/env bash
 # Runs etcd's and Kubernetes' test suites against a server, with etcd's own etcdctl and etcdutl.
 #
-#   run.sh [-j JOBS] [-t SECONDS] [-o DIRECTORY] SERVER [TEST...]
+#   run.sh [-j JOBS] [-t SECONDS] [-o DIRECTORY] [-l FILE] SERVER [TEST...]
 #
 #   SERVER  path of kvorum, or of etcd to check the harness
-#   TEST    a suite (common, e2e, integration, kubernetes, robustness), a test (TestKVPut, etcd3.TestCreate,
+#   TEST    a suite (apiserver, common, e2e, integration, kubernetes, robustness), a test (TestKVPut, etcd3.TestCreate,
 #           EtcdPut-Kill-3), a pattern ('TestCurlV3Lease*') or a subtest (TestKVPut/NoTLS). A prefix such as e2e/
 #           limits it to one suite. The default is all of tests.txt, which lists the tests that etcd 3.7.3 passes.
 #   -j      number of tests to run at a time (default: twice the number of CPUs)
 #   -t      timeout of each test (default: 600, or 30 for a known failure)
 #   -o      directory for the logs, one per test (default: target/conformance)
+#   -l      another list than tests.txt, for record.sh
 #
 # The suites have tight deadlines, so lower -j on a busy machine.
 # The exit status is 1 if a test fails that is not in known-failures.txt (FAILED), or if the harness could not
@@ -19,22 +20,25 @@ set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
 tools=${KVORUM_TOOLS_BIN:-${KVORUM_TOOLS:-$HOME/.cache/kvorum-tools}/bin}
-suites=(common e2e integration kubernetes robustness)
-usage="usage: run.sh [-j JOBS] [-t SECONDS] [-o DIRECTORY] SERVER [TEST...]"
+suites=(apiserver common e2e integration kubernetes robustness)
+usage="usage: run.sh [-j JOBS] [-t SECONDS] [-o DIRECTORY] [-l FILE] SERVER [TEST...]"
 
 main() {
   local option jobs=$((2 * $(nproc))) timeout="" logs=$here/../../target/conformance selected test
-  while getopts j:t:o: option; do
+  local list=$here/tests.txt
+  while getopts j:t:o:l: option; do
     [[ $option != [jt] || $OPTARG =~ ^[1-9][0-9]*$ ]] || fail "-$option must be a positive integer, not '$OPTARG'"
     case $option in
       j) jobs=$OPTARG ;;
       t) timeout=$OPTARG ;;
       o) logs=$OPTARG ;;
+      l) list=$OPTARG ;;
       *) fail "$usage" ;;
     esac
   done
   shift $((OPTIND - 1))
   [[ $# -gt 0 ]] || fail "$usage"
+  [[ -f $list ]] || fail "the list '$list' is missing: run tests/tools/install.sh conformance"
   [[ -f $1 && -x $1 ]] || fail "server '$1' is not an executable file"
   "$here/../tools/isolate.sh" true || fail "cannot create namespaces: run as root or enable user namespaces"
   selected=$(select_tests "${@:2}" | sort -u)
@@ -71,8 +75,8 @@ select_tests() {
       [[ ${test%/*} == $suite && ($name == $pattern || ${name#*.} == $pattern) ]] || continue
       echo "$test${argument#"$pattern"}"
       matched=yes
-    done <"$here/tests.txt"
-    [[ -n $matched ]] || fail "no test matches '$argument': see $here/tests.txt"
+    done <"$list"
+    [[ -n $matched ]] || fail "no test matches '$argument': see $list"
   done
 }
 
@@ -96,14 +100,18 @@ run_test() {
   if is_known_failure "$suite/${name%%/*}"; then failure=known seconds=${timeout:-30}; fi
   log=$(log_of "$test") program=$(program_of "$test") directory=$(mktemp -d "$work/XXX")
   # A tmpfs keeps a busy disk from causing elections and timeouts.
-  local start_in=$directory isolation=(--tmpfs "$directory") flags=(-bin-dir "$work/bin")
+  local start_in=$directory isolation=(--tmpfs "$directory") flags=(-bin-dir "$work/bin") variables=()
   case $suite in
     common | e2e) isolation=() ;;
+    apiserver)
+      isolation=(--default-route "${isolation[@]}")
+      variables=(PATH="$work/bin:$PATH" TEST_SRCDIR="$tools" TEST_WORKSPACE=apiserver-tests)
+      ;& # The rest is as for the next suites.
     integration | kubernetes) name=${name#*.} start_in=$(realpath "${program%/*}") flags=() ;;
     robustness) name=TestRound/$name ;;
   esac
   env -C "$start_in" TMPDIR="$directory" EXPECT_DEBUG=1 KVORUM_TEST_SERVER="$work/bin/etcd" RESULTS_DIR="$logs" \
-    "$here/../tools/isolate.sh" "${isolation[@]}" "$program" "${flags[@]}" \
+    "${variables[@]}" "$here/../tools/isolate.sh" "${isolation[@]}" "$program" "${flags[@]}" \
     -test.v -test.timeout "${seconds}s" -test.run "^${name//\//\$/^}\$" &>"$log" &
   # The exit status is ignored: a test that does not wait for its server can trip the suite's goroutine leak check.
   wait $! || true
@@ -132,7 +140,7 @@ program_of() {
   case $suite in
     common | e2e) echo "$tools/etcd-tests/$suite/test" ;;
     integration) echo "$tools/etcd-integration/${name%%.*}/test" ;;
-    kubernetes) echo "$tools/kubernetes-tests/${name%%.*}/test" ;;
+    apiserver | kubernetes) echo "$tools/$suite-tests/${name%%.*}/test" ;;
     robustness) echo "$tools/etcd-robustness/test" ;;
   esac
 }
@@ -162,7 +170,7 @@ summarize() {
 
 # These tests measure latency or keep the CPUs busy, so they run alone.
 needs_idle_machine() {
-  [[ $1 =~ ^robustness/|TestWatchDelay|TestGracefulShutdown|TestCtlV3Auth|BelowLimit_Large|TinySnapshotCatchup ]]
+  [[ $1 =~ ^(apiserver|robustness)/|TestWatchDelay|TestGracefulShutdown|TestCtlV3Auth|BelowLimit_Large|TinySnapshotCatchup ]]
 }
 
 is_known_failure() { grep -qxF "$1" "$here/known-failures.txt"; }

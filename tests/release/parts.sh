@@ -13,7 +13,8 @@ parts=(
   upgrade-hosts upgrade-kubernetes upgrade-client-side upgrade-helm-rollback
   guarantee-data guarantee-backups guarantee-availability guarantee-access guarantee-moving guarantee-operators
   guarantee-tenants
-  conformance-common conformance-e2e conformance-integration conformance-kubernetes conformance-robustness
+  conformance-apiserver conformance-common conformance-e2e conformance-integration conformance-kubernetes
+  conformance-robustness
 )
 last_release=0.5
 
@@ -116,6 +117,7 @@ part_guarantee_moving() {
 
 part_guarantee_operators() { released tests/subchart/run.sh "$programs" "$images" operators aliases; }
 
+part_conformance_apiserver() { run_conformance apiserver; }
 part_conformance_common() { run_conformance common; }
 part_conformance_e2e() { run_conformance e2e; }
 part_conformance_integration() { run_conformance integration; }

@@ -30,7 +30,7 @@
 #   install.sh faults       clientv3-writer and strace (needs root if strace is missing)
 #   install.sh availability both servers, Kvorum 0.5, CoreDNS and the network tools (needs root if one is missing)
 #   install.sh switch       etcd 3.5, 3.6 and 3.7, the Kubernetes programs and switch-trial
-#   install.sh conformance  etcd 3.7, its test suites and Kubernetes' storage tests
+#   install.sh conformance  etcd 3.7, its test suites and Kubernetes' storage and API server tests
 #   install.sh examples     clients and linters for docs/examples (needs root if pip, a JDK, Maven or jq is missing)
 #   install.sh envtest      the Kubernetes programs, and a test that uses controller-runtime's envtest
 #   install.sh clients      etcd 3.7, five releases of its Go client, grpcio and jetcd (needs root if pip, a JDK or Maven is missing)
@@ -133,7 +133,7 @@ main() {
       ;;
     conformance)
       need_programs curl ip:iproute2
-      install_parts etcd etcd-tests etcd-integration etcd-robustness kubernetes-tests
+      install_parts etcd etcd-tests etcd-integration etcd-robustness kubernetes-tests apiserver-tests
       ;;
     examples)
       need_programs curl jq ip:iproute2 pip3:python3-pip javac:default-jdk-headless mvn:maven
