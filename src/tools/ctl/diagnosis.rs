@@ -13,6 +13,8 @@ use crate::fail::Failure;
 use crate::globals::Globals;
 use crate::screen::printable;
 
+pub(crate) const REFUSED: &str = "refuses connections; start the member, or check the address and the port";
+
 /// A member without a leader waits up to a second for its peers before it responds.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -115,9 +117,7 @@ async fn examine(globals: &Globals, endpoint: &str) -> Option<Cause> {
             Err(_) => NOT_A_MEMBER.to_owned(),
         },
         Ok(_) => return examine_other_server(&client).await,
-        Err(Error::Unreachable { reason, .. }) if reason.contains("Connection refused") => {
-            "refuses connections; start the member, or check the address and the port".to_owned()
-        }
+        Err(Error::Unreachable { reason, .. }) if reason.contains("Connection refused") => REFUSED.to_owned(),
         Err(Error::Unreachable { reason, .. }) => format!("cannot be reached: {reason}"),
         Err(Error::Deadline { .. }) => "accepts connections but does not respond".to_owned(),
         Err(_) if expects_tls(globals, endpoint).await => "uses TLS; use https:// and --cacert".to_owned(),

@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use super::limits::{find_resized, find_unequal};
 use super::survey::{Probe, Survey};
+use crate::diagnosis::REFUSED;
 use crate::screen;
 
 /// The members are asked at slightly different times, so a busy one always seems a little behind.
@@ -103,9 +104,7 @@ pub(super) struct Member {
 
 impl Member {
     fn is_at(&self, probe: &Probe) -> bool {
-        let scheme = if probe.uses_tls { "https://" } else { "http://" };
-        let matches = |url: &str| url == probe.url || url.strip_prefix(scheme) == Some(&probe.url);
-        self.endpoint.as_deref().is_some_and(matches)
+        self.endpoint.as_deref().is_some_and(|url| probe.is_at(url))
     }
 }
 
@@ -253,9 +252,11 @@ impl Summary {
             let problem = match (&probe.problem, &probe.state) {
                 _ if is_foreign(survey, probe) => "belongs to another cluster".to_owned(),
                 _ if is_listed => continue,
-                (Some(problem), _) if is_recovered && survey.list.is_some() => format!(
-                    "{problem}. But if a recovery has excluded its member, keep that stopped and remove the endpoint"
-                ),
+                (Some(problem), _) if problem == REFUSED && is_recovered && survey.list.is_some() => {
+                    "refuses connections, and no member advertises it; correct or remove the endpoint. A member that a \
+                     recovery has excluded must stay stopped"
+                        .to_owned()
+                }
                 (Some(problem), _) => problem.clone(),
                 (None, Some(state)) if !is_running(state) => format!("is not serving: {}", state.summary()),
                 (None, _) => continue,
@@ -264,7 +265,7 @@ impl Summary {
         }
         for probe in probes {
             let repair = probe.state.as_ref().and_then(|state| state.repair.as_ref());
-            let member = self.members.iter().find(|member| member.endpoint.as_ref() == Some(&probe.url));
+            let member = self.members.iter().find(|member| member.is_at(probe));
             if let Some((member, repair)) = member.zip(repair.filter(|repair| repair.repairs > 0)) {
                 warnings.push(format!(
                     "{}: check its disk. Repairs since its start: {}, the last of: {}",
@@ -322,8 +323,7 @@ impl Summary {
     }
 
     fn name_probes<'a>(&'a self, survey: &'a Survey) -> Vec<(&'a str, &'a Probe)> {
-        let find =
-            |member: &Member| survey.probes.iter().find(|probe| member.endpoint.as_ref() == Some(&probe.url));
+        let find = |member: &Member| survey.probes.iter().find(|probe| member.is_at(probe));
         self.members.iter().filter_map(|member| Some((&*member.name, find(member)?))).collect()
     }
 
@@ -618,7 +618,7 @@ fn judge_silence(
     listed: &Listed,
 ) -> (State, Option<String>) {
     let states = || probes.iter().filter_map(|probe| probe.state.as_ref());
-    let probe = survey.probes.iter().find(|probe| listed.client_urls.contains(&probe.url));
+    let probe = survey.probes.iter().find(|probe| listed.client_urls.iter().any(|url| probe.is_at(url)));
     // A process that has not opened its data directory does not know its ID.
     if let Some(probe) = probe.filter(|probe| probe.member_id().is_none())
         && let Some(state) = probe.state.as_ref().filter(|state| !is_running(state))

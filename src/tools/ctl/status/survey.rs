@@ -49,6 +49,12 @@ pub(super) struct Probe {
 }
 
 impl Probe {
+    /// Returns whether it asked `url`. An endpoint may omit the scheme.
+    pub(super) fn is_at(&self, url: &str) -> bool {
+        let scheme = if self.uses_tls { "https://" } else { "http://" };
+        url == self.url || url.strip_prefix(scheme) == Some(&self.url)
+    }
+
     fn header(&self) -> Option<pb::ResponseHeader> {
         self.status.as_ref()?.header
     }
@@ -109,7 +115,7 @@ pub(super) async fn run(globals: &Globals) -> Result<Survey, Failure> {
     };
     let urls =
         list.iter().flatten().filter(|member| !is_probed(member)).flat_map(|member| &member.client_ur_ls);
-    let urls = urls.filter(|url| !probes.iter().any(|probe| probe.url == **url));
+    let urls = urls.filter(|url| !probes.iter().any(|probe| probe.is_at(url)));
     let clients = Vec::from_iter(urls.filter_map(|url| cluster.only(url).ok()));
     probes.extend(join_all(clients.iter().map(|client| probe(globals, client))).await);
     Ok(Survey { probes, list, cluster_id, login_error })

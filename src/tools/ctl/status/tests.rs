@@ -7,6 +7,7 @@ use kvorum_proto::etcdserverpb as pb;
 use super::summary::{Phase, State, Summary};
 use super::survey::{Probe, Survey};
 use super::view;
+use crate::diagnosis::REFUSED;
 
 const NOW: &str = "2026-03-01T12:00:00Z";
 
@@ -122,17 +123,14 @@ fn a_member_that_waits_to_convert_is_not_to_be_replaced() {
     assert!(summary.action.unwrap().starts_with("Keep m3 running."));
 }
 
-fn refusing(url: &str, is_given: bool) -> Probe {
-    Probe { url: url.into(), is_given, problem: Some("refuses connections".into()), ..Probe::default() }
+fn refusing(url: &str) -> Probe {
+    Probe { url: url.into(), is_given: true, problem: Some(REFUSED.into()), ..Probe::default() }
 }
 
 #[test]
 fn an_endpoint_without_a_scheme_gets_one_warning() {
-    let summary = summarize(|survey| {
-        survey.probes[2] = refusing("m3:2379", true);
-        survey.probes.push(refusing("http://m3:2379", false));
-    });
-    assert_eq!(summary.warnings, ["m3: http://m3:2379 refuses connections"]);
+    let summary = summarize(|survey| survey.probes[2] = refusing("m3:2379"));
+    assert_eq!(summary.warnings, [format!("m3: m3:2379 {REFUSED}")]);
 }
 
 #[test]
@@ -142,9 +140,10 @@ fn only_a_recovered_cluster_warns_against_starting_an_unknown_endpoint() {
             for probe in survey.probes.iter_mut().filter(|_| is_recovered) {
                 probe.state.as_mut().unwrap().position.epoch = "1-7f3c".parse().unwrap();
             }
-            survey.probes.push(refusing("m4:2379", true));
+            survey.probes.push(refusing("m4:2379"));
         });
-        assert_eq!(summary.warnings[0].contains("keep that stopped"), is_recovered);
+        assert_eq!(summary.warnings[0].contains("must stay stopped"), is_recovered);
+        assert_eq!(summary.warnings[0].contains("start the member"), !is_recovered);
     }
 }
 
