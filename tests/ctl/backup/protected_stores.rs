@@ -46,6 +46,50 @@ fn assert_write_once_bucket_restores(refusal: Fault) {
 }
 
 #[test]
+fn an_archiver_accepts_the_intact_segment_of_another_with_the_same_name() {
+    const PROTECTED: Fault = Fault::Error(403, "RetentionPolicyNotMet", "");
+    const SKIPPABLE_ZSTD_FRAME: [u8; 8] = [0x50, 0x2a, 0x4d, 0x18, 0, 0, 0, 0];
+    let has_revision_2 = |key: &str| key.contains(&format!("/{:019}-{:019}-", 1, 2)) && key.ends_with(".zst");
+    kvorum_test(LIMIT, async |ctx| {
+        let s3 = ScriptedS3::start().await;
+        let source = source(ctx).await;
+        let store = s3.store(ctx).at(&source);
+        let archiver = store.archive("100ms");
+        let (chain, _) = archiver.reach(1).await;
+
+        // The segment is stored, but the archiver cannot learn that.
+        let mut first = Some(Fault::LoseResponse);
+        s3.script(move |request| has_revision_2(&request.key).then(|| first.take().unwrap_or(PROTECTED)));
+        put(&source, "a", 8).await;
+        let (key, bytes) = until("the segment", WAIT_TIMEOUT, async || {
+            let found = s3.state().objects.clone().into_iter().find(|(key, _)| has_revision_2(key));
+            found.ok_or_else(|| "it is not stored".to_owned())
+        })
+        .await;
+
+        s3.state().objects.insert(key.clone(), bytes.slice(1..));
+        s3.script(move |request| {
+            (request.operation == Put && has_revision_2(&request.key)).then_some(PROTECTED)
+        });
+        s3.state().requests.clear();
+        until("a retry after a read of the damaged segment", WAIT_TIMEOUT, async || {
+            let puts = s3
+                .state()
+                .requests
+                .iter()
+                .filter(|request| request.operation == Put && request.key == key)
+                .count();
+            holds(puts >= 2, puts)
+        })
+        .await;
+
+        s3.state().objects.insert(key, [&bytes[..], &SKIPPABLE_ZSTD_FRAME].concat().into());
+        assert_eq!(archiver.reach(put(&source, "b", 8).await).await.0, chain);
+        assert_eq!(keys(&store.restore("restore").await.0, 0).await, keys(&source, 0).await);
+    });
+}
+
+#[test]
 fn an_archive_restores_under_a_retention_policy() {
     assert_write_once_bucket_restores(Fault::Error(403, "RetentionPolicyNotMet", ""));
 }

@@ -214,6 +214,11 @@ pub(crate) async fn check_stored(
     Ok(())
 }
 
+/// Two archivers can seal the same revisions in the same microsecond. Their bytes differ, but either segment will do.
+pub(super) async fn write(store: &Store, chain: &str, name: SegmentName, bytes: Bytes) -> Result<()> {
+    store.put_or_keep(&name.path(chain), bytes, |stored| Stored::decode(chain, name, stored).is_ok()).await
+}
+
 pub(crate) async fn read(store: &Store, chain: &str, name: SegmentName) -> Result<Segment> {
     read_stored(store, chain, name).await?.open(chain, name, &store.keys.identities)
 }

@@ -13,7 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 
 use super::status::Activity;
-use super::{Archiver, RETRY_DELAY};
+use super::{Archiver, RETRY_DELAY, segment};
 use crate::encryption::plaintext;
 use crate::layout::{self, AuthVersion, SegmentName};
 
@@ -60,8 +60,8 @@ impl Queue {
 pub(super) async fn run(archiver: &Archiver, chain: &str, mut entries: mpsc::UnboundedReceiver<Entry>) {
     let Archiver { store, monitor, .. } = archiver;
     let mut heartbeats = VecDeque::new();
-    let put = async |path: &str, bytes: Bytes| {
-        while monitor.record(Activity::Upload, store.put(path, bytes.clone()).await).is_none() {
+    let put_marker = async |path: &str| {
+        while monitor.record(Activity::Upload, store.put(path, Bytes::new()).await).is_none() {
             sleep(RETRY_DELAY).await;
         }
     };
@@ -69,7 +69,7 @@ pub(super) async fn run(archiver: &Archiver, chain: &str, mut entries: mpsc::Unb
         let (name, bytes, gaps) = match &entry {
             Entry::Segment { name, bytes, gaps, .. } => (*name, bytes.clone(), gaps),
             Entry::Auth(version) => {
-                put(&version.path(chain), Bytes::new()).await;
+                put_marker(&version.path(chain)).await;
                 continue;
             }
         };
@@ -85,12 +85,16 @@ pub(super) async fn run(archiver: &Archiver, chain: &str, mut entries: mpsc::Unb
         }
         // The gaps come first, so that a listing never shows a window without them.
         for gap in gaps {
-            put(&layout::gap_path(chain, gap), Bytes::new()).await;
+            put_marker(&layout::gap_path(chain, gap)).await;
         }
-        let path = name.path(chain);
-        put(&path, bytes).await;
+        while monitor
+            .record(Activity::Upload, segment::write(store, chain, name, bytes.clone()).await)
+            .is_none()
+        {
+            sleep(RETRY_DELAY).await;
+        }
         monitor.set_uploaded(name, gaps);
-        heartbeats.extend(name.is_heartbeat().then_some(path));
+        heartbeats.extend(name.is_heartbeat().then(|| name.path(chain)));
         if heartbeats.len() > HEARTBEATS_KEPT {
             // If this fails, retention deletes the heartbeat later.
             let _ = timeout(DELETE_TIMEOUT, store.delete(heartbeats.pop_front())).await;

@@ -96,9 +96,22 @@ impl Store {
 
     /// Writes an object atomically and durably.
     pub(crate) async fn put(&self, path: &str, bytes: Bytes) -> Result<()> {
-        let Err(error) = self.write(path, bytes.clone(), PutMode::Overwrite).await else { return Ok(()) };
         // If a response was lost, a write-once bucket refuses the repeated request.
-        if error::may_be_write_once(&error) && self.get(path).await == Ok(Some(bytes)) {
+        self.put_or_keep(path, bytes.clone(), |stored| *stored == bytes).await
+    }
+
+    /// Like [`Store::put`], but also succeeds if a write-once bucket already holds an equivalent object.
+    pub(crate) async fn put_or_keep(
+        &self,
+        path: &str,
+        bytes: Bytes,
+        is_equivalent: impl FnOnce(&Bytes) -> bool,
+    ) -> Result<()> {
+        let Err(error) = self.write(path, bytes, PutMode::Overwrite).await else { return Ok(()) };
+        if error::may_be_write_once(&error)
+            && let Ok(Some(stored)) = self.get(path).await
+            && is_equivalent(&stored)
+        {
             return Ok(());
         }
         Err(self.error("write", path, &error))
