@@ -50,6 +50,8 @@ const EXPECTED: &[(Disturbance, &[&str])] = &[
     (Disturbance::Fault, &["voters remain; the state of"]),
     // A member whose disk hangs says so, and hands over.
     (Disturbance::Fault, &["this member has stalled", "stalled; giving up leadership", "slow fdatasync"]),
+    // It learns of its successor only when its disk returns, which can be after the transfer's timeout.
+    (Disturbance::Fault, &["leadership transfer was not confirmed"]),
     // A dial times out if either member is paused during it.
     (Disturbance::Fault, &["cannot open a connection to forward writes"]),
     // The leader repeats a compaction that a fault has interrupted.
