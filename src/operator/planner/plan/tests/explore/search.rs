@@ -157,7 +157,10 @@ impl Exploration {
 
     fn go_on(&mut self, batch: &[Waiting], ways: Ways) {
         let expanded = self.expanded(batch, ways);
-        batch.iter().zip(expanded).for_each(|((at, ..), expansion)| self.take_in(*at, expansion));
+        batch
+            .iter()
+            .zip(expanded)
+            .for_each(|((at, world, _), expansion)| self.take_in(*at, world, expansion));
     }
 
     /// All processors share the work, and its order is the same however many there are.
@@ -185,7 +188,7 @@ impl Exploration {
         expanded.into_iter().map(|(_, expansion)| expansion).collect()
     }
 
-    fn take_in(&mut self, at: u32, expansion: Expansion) {
+    fn take_in(&mut self, at: u32, world: &World, expansion: Expansion) {
         self.transitions += expansion.next.len() as u64;
         let next: Vec<_> = expansion.next.into_iter().map(|next| self.meet(next, at)).collect();
         for wrong in expansion.wrong {
@@ -205,7 +208,7 @@ impl Exploration {
         let is_same = before == UNKNOWN || before == onward || self.first[0].has_no_order;
         if !is_same && !self.wrong.contains(NOT_THE_SAME) {
             let ways = [at, before, onward].map(|at| self.told(at, None)).join("\n--- goes on as ---\n");
-            self.go_wrong(NOT_THE_SAME.to_owned(), &ways);
+            self.go_wrong(NOT_THE_SAME.to_owned(), &format!("{ways}\n{}", describe_pass(world)));
         }
     }
 
@@ -303,4 +306,12 @@ impl Exploration {
         }
         around.join("\n\n")
     }
+}
+
+/// Shows the status before and after a reconcile. A path leads only to the first state with a key, and not to this one.
+fn describe_pass(world: &World) -> String {
+    let mut next = world.clone();
+    let _plan = next.pass(1.0, true);
+    let [before, after] = [world, &next].map(|world| serde_json::to_string(&*world.status).unwrap());
+    format!("--- the other state at {} has the status ---\n{before}\n--- and then ---\n{after}", world.now)
 }

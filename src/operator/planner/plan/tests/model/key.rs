@@ -183,7 +183,7 @@ impl World {
             self.leave.contains(&disk.life),
         ));
         if self.is_reserved(name) {
-            key.put((name.ordinal() >= next, self.is_rolling()));
+            key.put(name.ordinal() >= next);
         }
         key.put((disk.epoch == self.epoch, mark.epoch == disk.epoch, mark.epoch == self.epoch));
         key.put(mark.epoch.counter().cmp(&self.epoch.counter()));
@@ -230,7 +230,7 @@ impl World {
         let fell_ill =
             unhealthy_since.filter(|since| since.0 > requested).map(|since| self.over(since.0, LONG));
         let has_restarted = self.processes.get(&name).is_some_and(|pod| pod.created > Some(requested));
-        Some((self.now > requested, fell_ill, has_restarted, self.is_rolling()))
+        Some((self.now > requested, fell_ill, has_restarted))
     }
 
     fn is_rolling(&self) -> bool {
@@ -266,6 +266,8 @@ impl World {
         let counts = |kind| matches!(kind, OperationKind::Form | OperationKind::Replace);
         let kind = status.operation.as_ref().map(|operation| operation.kind).filter(|kind| counts(*kind));
         key.put((status.cluster_id.is_some(), kind.map(|kind| discriminant(&kind))));
+        // A member that does not return halts an update even if no other member is outdated.
+        key.put(self.is_rolling());
         let told = status.epoch.as_ref().and_then(|told| told.parse::<Epoch>().ok());
         let told = told.map(|told| (told == self.epoch, told.counter().cmp(&self.epoch.counter())));
         // The user can fix a Pod only by reverting a broken spec.
