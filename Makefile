@@ -60,8 +60,12 @@ comma         := ,
 UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
 
 SHARD ?= 0/200
+RELEASES := 0.1 0.2 0.3 0.4 0.5
 # The releases that the upgrade tests start from. `make test-kube SCENARIOS=upgrade` takes the last one.
-FROM  ?= 0.1 0.2 0.3 0.4 0.5
+FROM  ?= $(RELEASES)
+# $(call install-since,RELEASE...) also installs the later releases, because the operator does not skip one.
+install-since = for release in $(1) $$(printf '%s\n' $(RELEASES) | sed '0,/^$(firstword $(sort $(1)))$$/d'); do \
+  tests/tools/install.sh kvorum-$$release || exit; done
 # These compile the newest Kubernetes. The other targets use a packaged one; see tests/tools/install.sh.
 test-long release-check release-part figures fleet: export KVORUM_KUBE_VERSION ?= 1.37
 
@@ -129,7 +133,7 @@ release-matrix:
 	$(call print-matrix,$(shell tests/release/check.sh --list))
 
 long-upgrade: tools
-	for release in $(FROM); do tests/tools/install.sh kvorum-$$release || exit; done
+	$(call install-since,$(FROM))
 	$(LONG_TESTS) --test upgrade -- $(addprefix from_,$(subst .,_,$(FROM)))
 
 long-differential: test-differential
@@ -481,7 +485,7 @@ test-install: ## run README's commands on an empty Kubernetes, or other CASES of
 test-kube: export KVORUM_KUBE_NETWORK = $(filter ipv6 policies,$(SCENARIOS))
 test-kube: ## run the Kubernetes scenarios, or some with SCENARIOS="name ..." (needs root)
 	$(prepare-kube)
-	$(if $(filter upgrade,$(SCENARIOS)),tests/tools/install.sh kvorum-$(lastword $(FROM)))
+	$(if $(filter upgrade,$(SCENARIOS)),$(call install-since,$(lastword $(FROM))))
 	$(foreach tool,$(filter flux policies,$(SCENARIOS)),tests/tools/install.sh $(tool);)
 	KVORUM_UPGRADE_FROM=$(lastword $(FROM)) KVORUM_IMAGES=$(TEST_IMAGES) cargo test $(BUILD) --test kube -- $(SCENARIOS)
 

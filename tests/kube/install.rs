@@ -6,6 +6,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use serde_yaml::Value;
+use tempfile::TempDir;
 
 use crate::bench::{Bench, NAMESPACE, SYSTEM};
 use crate::upgrade::Old;
@@ -59,8 +60,17 @@ fn check_unusual_values(bench: &Bench, chart: &str, labels: &str) -> Result<()> 
     Ok(())
 }
 
-/// Installs an earlier operator with the chart, the CRD and the image script of that release.
+/// Installs an earlier operator with the chart and the CRD of that release. Also loads the images of the later ones.
 pub(crate) fn install_old(bench: &Bench, old: Old) -> Result<()> {
+    for later in old.later() {
+        load_old_images(bench, later)?;
+    }
+    let source = load_old_images(bench, old)?;
+    install_chart(bench, &source.path().join("charts/kvorum-operator"))
+}
+
+/// Builds the images with the script of that release, and returns its source tree.
+fn load_old_images(bench: &Bench, old: Old) -> Result<TempDir> {
     let directory = tempfile::tempdir()?;
     let source = directory.path();
     let archive = source.join("source.tar");
@@ -75,5 +85,5 @@ pub(crate) fn install_old(bench: &Bench, old: Old) -> Result<()> {
         Command::new(source.join("manifests/images/build.sh")).arg(&images).env("KVORUM_BINARIES", source),
     )?;
     load_images(bench, &images)?;
-    install_chart(bench, &source.join("charts/kvorum-operator"))
+    Ok(directory)
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use kvorum::client::{Client, Timeouts};
 use kvorum::feature::FeatureLevel;
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ const NEW: &str = env!("CARGO_PKG_VERSION");
 /// How long to wait for a restart or a level change that must not happen.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
 
-/// The release that the scenario starts from.
+/// An earlier release.
 #[derive(Clone, Copy)]
 pub(crate) struct Old {
     pub(crate) name: &'static str,
@@ -27,16 +27,27 @@ pub(crate) struct Old {
     level: i64,
 }
 
+const RELEASES: [Old; 5] = [
+    Old { name: "0.1", commit: "6b891b0", version: "0.1.0", level: 0 },
+    Old { name: "0.2", commit: "337d04c", version: "0.2.0", level: 1 },
+    Old { name: "0.3", commit: "630559b", version: "0.3.0", level: 2 },
+    Old { name: "0.4", commit: "be2e07f", version: "0.4.0", level: 3 },
+    Old { name: "0.5", commit: "ebed94c", version: "0.5.0", level: 4 },
+];
+
 impl Old {
+    /// Returns the release that the scenario starts from.
     pub(crate) fn from_environment() -> Result<Self> {
-        match std::env::var("KVORUM_UPGRADE_FROM").as_deref().unwrap_or("0.5") {
-            "0.1" => Ok(Self { name: "0.1", commit: "6b891b0", version: "0.1.0", level: 0 }),
-            "0.2" => Ok(Self { name: "0.2", commit: "337d04c", version: "0.2.0", level: 1 }),
-            "0.3" => Ok(Self { name: "0.3", commit: "630559b", version: "0.3.0", level: 2 }),
-            "0.4" => Ok(Self { name: "0.4", commit: "be2e07f", version: "0.4.0", level: 3 }),
-            "0.5" => Ok(Self { name: "0.5", commit: "ebed94c", version: "0.5.0", level: 4 }),
-            other => bail!("KVORUM_UPGRADE_FROM is {other:?}: use 0.1, 0.2, 0.3, 0.4 or 0.5"),
-        }
+        let name = std::env::var("KVORUM_UPGRADE_FROM").unwrap_or_else(|_| "0.5".to_owned());
+        RELEASES.into_iter().find(|release| release.name == name).with_context(|| {
+            let names = RELEASES.map(|release| release.name).join(", ");
+            format!("KVORUM_UPGRADE_FROM is {name:?}: use one of {names}")
+        })
+    }
+
+    /// Returns the releases between this one and the current one, oldest first.
+    pub(crate) fn later(self) -> impl Iterator<Item = Self> {
+        RELEASES.into_iter().skip_while(move |release| release.name != self.name).skip(1)
     }
 }
 
@@ -50,20 +61,34 @@ pub(crate) fn from_old_release(stage: &Stage) -> Result<()> {
     stage.wait_ready(3)?;
     upgrade_operator(stage, old)?;
 
-    stage.bench.say("upgrading the members at the old feature level");
-    roll_out(stage, NEW, old.level)?;
+    let upgrades: Vec<_> = old
+        .later()
+        .map(|later| (later.version, later.level))
+        .chain([(NEW, FeatureLevel::LATEST.0.into())])
+        .collect();
+    let (next, _) = upgrades[0];
+    if next != NEW {
+        skip_a_release(stage)?;
+    }
+
+    stage.bench.say(format!("upgrading the members to {next} at the old feature level"));
+    roll_out(stage, next, old.level)?;
     std::thread::sleep(SETTLE_TIME);
     let reason = if is_latest(old.level) { "FeatureLevelCurrent" } else { "FeatureLevelDeferred" };
-    wait_for_level(stage, old.level, reason)?;
+    wait_for_level(stage, next, old.level, reason)?;
 
     stage.bench.say(format!("rolling back to {}", old.name));
     roll_out(stage, old.version, old.level)?;
 
-    stage.bench.say("upgrading again and requesting the latest feature level");
-    roll_out(stage, NEW, old.level)?;
-    stage.patch(&json!({"spec": {"featureLevel": FeatureLevel::LATEST}}).to_string())?;
-    wait_for_level(stage, FeatureLevel::LATEST.0.into(), "FeatureLevelCurrent")?;
-    stage.wait_ready(3)?;
+    let mut reached = old.level;
+    for (version, level) in upgrades {
+        stage.bench.say(format!("upgrading to {version} and requesting feature level {level}"));
+        roll_out(stage, version, reached)?;
+        stage.patch(&json!({"spec": {"featureLevel": level}}).to_string())?;
+        wait_for_level(stage, version, level, "FeatureLevelCurrent")?;
+        stage.wait_ready(3)?;
+        reached = level;
+    }
 
     // Replacing a member would hide that a release could not read the other's data.
     let after = identities(stage)?;
@@ -96,6 +121,15 @@ fn upgrade_operator(stage: &Stage, old: Old) -> Result<()> {
     stage.check_progress()
 }
 
+/// The update halts at the first member. The status then advises the next release, which the caller rolls out.
+fn skip_a_release(stage: &Stage) -> Result<()> {
+    stage.patch(&json!({"spec": {"image": format!("kvorum:{NEW}")}}).to_string())?;
+    stage.bench.wait("the update that skips a release halts", STEP * 3, || {
+        Ok(condition(&stage.cluster()?, "Degraded")["reason"] == "VersionSkew")
+    })?;
+    stage.check_progress()
+}
+
 fn is_latest(level: i64) -> bool {
     level == i64::from(FeatureLevel::LATEST.0)
 }
@@ -110,12 +144,12 @@ fn roll_out(stage: &Stage, version: &str, level: i64) -> Result<()> {
     stage.check_progress()
 }
 
-fn wait_for_level(stage: &Stage, level: i64, reason: &str) -> Result<()> {
+fn wait_for_level(stage: &Stage, version: &str, level: i64, reason: &str) -> Result<()> {
     stage.bench.wait(&format!("the feature level is {level} ({reason})"), STEP * 3, || {
         let cluster = stage.cluster()?;
         let (actual, ready) = (&cluster["status"]["featureLevel"], condition(&cluster, "FeatureLevelReady"));
         ensure!(*actual == level && ready["reason"] == reason, "status.featureLevel is {actual}: {ready}");
-        check_members(stage, NEW, level).map(|()| true)
+        check_members(stage, version, level).map(|()| true)
     })
 }
 

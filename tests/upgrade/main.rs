@@ -17,7 +17,14 @@ struct Old {
     level: FeatureLevel,
 }
 
+const RELEASES: [Old; 5] = [from_0_1::OLD, from_0_2::OLD, from_0_3::OLD, from_0_4::OLD, from_0_5::OLD];
+
 impl Old {
+    /// Returns the releases between this one and the current one, oldest first.
+    fn later(self) -> impl Iterator<Item = Self> {
+        RELEASES.into_iter().skip_while(move |release| release.name != self.name).skip(1)
+    }
+
     fn program(self, program: &str) -> PathBuf {
         kvorum_testkit::tools::tool(&format!("{program}-{}", self.name))
     }
@@ -52,9 +59,11 @@ macro_rules! release {
     };
     ($module:ident, $old:expr, [$($file:ident::$test:ident),*]) => {
         mod $module {
+            pub(super) const OLD: super::Old = $old;
+
             $(#[test]
             fn $test() {
-                super::$file::$test($old);
+                super::$file::$test(OLD);
             })*
         }
     };

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kvorum::api::{ConditionReason, ConditionStatus, ConditionType};
 use kvorum::feature::FeatureLevel;
 use kvorum::types::Release;
 use kvorum_testkit::context::kvorum_test;
@@ -20,7 +21,7 @@ async fn wait_for_version(local: &LocalCluster, release: &str, level: FeatureLev
 }
 
 pub(crate) fn the_new_operator_takes_over_upgrades_and_rolls_back(old: Old) {
-    kvorum_test(Duration::from_secs(180), async |ctx| {
+    kvorum_test(Duration::from_secs(360), async |ctx| {
         let mut local = LocalCluster::new(ctx);
         let (operator, old_server) = (local.launch.program.clone(), old.program("kvorum"));
         let spec = |fields: &str| format!("{{{STEADY}, {fields}}}");
@@ -34,15 +35,36 @@ pub(crate) fn the_new_operator_takes_over_upgrades_and_rolls_back(old: Old) {
         wait_for_version(&local, old.name, old.level).await;
         assert!(processes.iter().all(|(name, pid)| local.processes()[name] == *pid), "a member restarted");
 
-        // A local cluster has no image, so another field starts each rolling update.
-        let (new, deferred) = (Release::own().to_string(), format!("featureLevel: {}", old.level));
-        for (server, fields, release, level) in [
-            (&ctx.server.path, deferred.as_str(), new.as_str(), old.level),
-            (&old_server, &format!("{deferred}, snapshotCount: 500"), old.name, old.level),
-            (&ctx.server.path, "snapshotCount: 500", &new, FeatureLevel::LATEST),
-        ] {
+        let new = Release::own().to_string();
+        let upgrades: Vec<_> = old
+            .later()
+            .map(|later| (later.program("kvorum"), later.name, later.level))
+            .chain([(ctx.server.path.clone(), new.as_str(), FeatureLevel::LATEST)])
+            .collect();
+
+        // A local cluster has no image, so a new snapshot count starts each rolling update.
+        if upgrades.len() > 1 {
+            // Skipping a release halts the update. The next step follows the advice in the status.
+            local.restart_operator(&operator, &ctx.server.path);
+            local.write(&spec("snapshotCount: 500"));
+            local
+                .wait_for_condition(
+                    ConditionType::Degraded,
+                    ConditionStatus::True,
+                    ConditionReason::VersionSkew,
+                )
+                .await;
+        }
+        let deferred = format!("featureLevel: {}", old.level);
+        let (next_server, next, _) = &upgrades[0];
+        let steps = [(next_server, *next), (&old_server, old.name)]
+            .map(|(server, release)| (server, deferred.as_str(), release, old.level))
+            .into_iter()
+            .chain(upgrades.iter().map(|(server, release, level)| (server, "", *release, *level)));
+        for (snapshot_count, (server, fields, release, level)) in (501..).zip(steps) {
             local.restart_operator(&operator, server);
-            assert_eq!(local.apply(&spec(fields), 3).await.cluster_id, cluster_id);
+            let changed = spec(&format!("snapshotCount: {snapshot_count}, {fields}"));
+            assert_eq!(local.apply(&changed, 3).await.cluster_id, cluster_id);
             wait_for_version(&local, release, level).await;
         }
         local.verify_and_stop(ctx, load).await;
