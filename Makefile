@@ -326,9 +326,10 @@ fuzz: ## fuzz each parser for five minutes, or some with TARGETS="name ..."; FUZ
 simulate: ## simulate Raft on new seeds for five minutes; DURATION=seconds, SEED=n to replay one, MODEL=switch
 	cargo test $(BUILD) -p kvorum-simulator --test $(or $(MODEL),simulation) -- $(if $(SEED),--seed $(SEED),--search $(or $(DURATION),300))
 
-# One test at a time, because each one uses all cores.
+# One test at a time, because each one uses all cores. A release optimizes the planner for size, which is slower.
 explore: ## model-check the planner with large bounds (all explore-* parts; over an hour)
-	cargo test $(BUILD) -p kvorum-planner --lib explore::long::$(FILTER) -- --ignored --nocapture --test-threads 1
+	cargo test $(BUILD) --config profile.release.package.kvorum-planner.opt-level=3 -p kvorum-planner \
+	  --lib explore::long::$(FILTER) -- --ignored --nocapture --test-threads 1
 
 mutants: ## run cargo-mutants on the planner for up to 15 minutes; SHARD=k/n selects the mutants
 	$(if $(HOST),tests/tools/install.sh mutants)
