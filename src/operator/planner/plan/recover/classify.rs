@@ -300,15 +300,22 @@ fn recorded_members(recorded: &RecordedMembership, observed: &Observed) -> Vec<R
         (name, display_name, member.id.clone(), votes)
     });
     let mut members: Vec<_> = named.collect();
-    // The outcome of the last addition is unknown, so its volume may hold a learner's data.
-    for name in
-        observed.disks.keys().filter(|name| observed.awaits_member_id(name) && !observed.is_reservation(name))
-    {
-        if members.iter().all(|(known, ..)| known.as_ref() != Some(name)) {
-            members.push((Some(name.clone()), name.to_string(), String::new(), false));
+    // A learner receives data, and its PVC gets the member ID, before the record lists it.
+    for (name, mark) in member_volumes(observed) {
+        let is_learner = mark.cluster_id.is_some() && !mark.voters.contains(&name.ordinal());
+        let is_listed = members.iter().any(|(known, ..)| known.as_ref() == Some(name));
+        if is_learner && !is_listed && observed.is_in_use(mark) {
+            let id = mark.member_id.map(|id| id.to_string()).unwrap_or_default();
+            members.push((Some(name.clone()), name.to_string(), id, false));
         }
     }
     members
+}
+
+/// Returns the annotations of all PVCs except those of reservations.
+fn member_volumes(observed: &Observed) -> impl Iterator<Item = (&MemberName, &DiskMark)> {
+    let disks = observed.disks.iter().filter(|(name, _)| !observed.is_reservation(name));
+    disks.filter_map(|(name, disk)| Some((name, disk.mark.as_ref()?)))
 }
 
 fn last_voters(observed: &Observed) -> BTreeSet<MemberName> {
@@ -322,15 +329,12 @@ fn marked_members(
     mut voters: BTreeSet<MemberName>,
     belong: impl Fn(&DiskMark) -> bool,
 ) -> Vec<Remembered> {
-    let marks: BTreeMap<_, _> = observed
-        .disks
-        .iter()
-        .filter_map(|(name, disk)| Some((name, disk.mark.as_ref()?)))
-        .filter(|(name, mark)| belong(mark) && !observed.is_reservation(name))
-        .collect();
+    let marks: BTreeMap<_, _> = member_volumes(observed).filter(|(_, mark)| belong(mark)).collect();
     voters.extend(marks.values().flat_map(|mark| &mark.voters).map(|ordinal| observed.member(*ordinal)));
-    // A learner's volume may be the only one that is left of a previous resource.
-    let learners = marks.keys().filter(|name| !voters.contains(name) && observed.is_fenced());
+    // A learner's volume may be the only one that is left.
+    let learners = marks
+        .keys()
+        .filter(|name| !voters.contains(name) && (marks[*name].member_id.is_some() || observed.is_fenced()));
     let members = voters.iter().chain(learners.copied()).map(|name| {
         let id = marks.get(&name).and_then(|mark| mark.member_id).map(|id| id.to_string());
         (Some(name.clone()), name.to_string(), id.unwrap_or_default(), voters.contains(name))

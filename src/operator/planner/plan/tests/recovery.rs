@@ -673,6 +673,27 @@ fn a_learner_that_has_yet_to_start_is_nothing_to_wait_for() {
 }
 
 #[test]
+fn a_learner_that_the_status_does_not_list_can_be_the_source() {
+    for loses_status in [false, true] {
+        let mut world = with_a_learner_about_to_start(1);
+        let learner = world.name(1);
+        while world.advance(&learner) {}
+        let recorded = world.status.recovery.as_ref().unwrap().membership.as_ref().unwrap();
+        assert!(recorded.learners.is_empty());
+        lose_disks(&mut world, &[0]);
+        world.lose_process(&learner);
+        if loses_status {
+            world.status = Default::default();
+        }
+        settle(&mut world);
+        assert_eq!(plan_of(&world).source, "db-1");
+        confirm(&mut world);
+        world.settle();
+        world.assert_at_rest();
+    }
+}
+
+#[test]
 fn disks_that_cannot_be_read_are_lost_and_kept() {
     let mut world = World::settled(3);
     world.spec.storage.retention.on_scale_in = RetentionPolicy::Delete;
