@@ -61,6 +61,10 @@ pub enum Advice {
         member: MemberName,
         node: String,
     },
+    /// The source's Pod runs, but does not respond.
+    ReachSource {
+        member: MemberName,
+    },
     RemovePlan {
         token: String,
     },
@@ -101,7 +105,7 @@ impl Advice {
             Self::ConfirmRecovery { .. } => NextAction::ConfirmRecovery,
             Self::RecoverManually | Self::FixOrRecoverManually => NextAction::RecoverManually,
             Self::ChooseManagedSource | Self::SaveSource { .. } => NextAction::ChooseSource,
-            Self::ReturnSource { .. } => NextAction::ReturnSource,
+            Self::ReturnSource { .. } | Self::ReachSource { .. } => NextAction::ReturnSource,
             Self::RemovePlan { .. } => NextAction::RemovePlan,
             Self::RestoreOrDiscard { .. } => NextAction::RestoreOrDiscard,
             Self::Reported { action, .. } => *action,
@@ -150,6 +154,7 @@ impl fmt::Display for Advice {
                 "back up the data of {member}, or set spec.recovery.source to another member; its PVC is \
                  Terminating and will be deleted when it stops"),
             Self::ReturnSource { member, node } => write!(f, "bring node {node} back, or delete the volume of {member} if the node is permanently lost"),
+            Self::ReachSource { member } => write!(f, "check the logs, the node and the network of {member}; the recovery continues when it responds"),
             Self::RemovePlan { token } => write!(f, "remove status.recovery.plan, because its token {token} is invalid"),
             Self::RestoreOrDiscard { cluster, restore } => write!(f,
                 "restore a volume, {restore}, or discard all data and start an empty cluster by annotating the \

@@ -2,31 +2,47 @@
 
 use super::classify::{Members, Window, response_timeout};
 use crate::advice::Advice;
-use crate::observed::Observed;
+use crate::observed::{Answer, Observed};
 use crate::reason::{Reason, RecoveryStage, WaitingOn};
 use crate::step::{Plan, Step};
 use crate::validate::Validated;
 
 /// Replaces an overdue wait for members with the manual action that ends it.
 pub(crate) fn explain(validated: &Validated, observed: &Observed, plan: Plan) -> Plan {
-    let waits_for_members = matches!(
-        plan.reason,
-        Reason::QuorumLost { .. } | Reason::Recover { stage: RecoveryStage::Holding, .. }
-    );
     let is_overdue =
         observed.now.duration_since(Window::of(validated, observed).end) >= response_timeout(observed);
-    if plan.step != Step::Nothing || !waits_for_members || !is_overdue {
+    if plan.step != Step::Nothing || !is_overdue {
         return plan;
     }
+    let advice = match plan.reason {
+        Reason::QuorumLost { .. } | Reason::Recover { stage: RecoveryStage::Holding, .. } => {
+            for_members(validated, observed, &plan)
+        }
+        Reason::Recover { stage: RecoveryStage::Rebuilding { .. }, .. } => for_source(observed, &plan),
+        _ => None,
+    };
+    Plan { waiting_on: advice.map(WaitingOn::from).or(plan.waiting_on), ..plan }
+}
+
+/// The plan may have waited long for its confirmation, so the source's new Pod gets its own time to respond.
+fn for_source(observed: &Observed, plan: &Plan) -> Option<Advice> {
+    let member =
+        plan.member.as_ref().filter(|_| matches!(plan.waiting_on, Some(WaitingOn::Starting { .. })))?;
+    let created = observed.processes.get(member)?.created;
+    let is_new = created.is_some_and(|time| observed.now.duration_since(time) < response_timeout(observed));
+    let is_silent = matches!(observed.answers.get(member), None | Some(Answer::Silent { .. }));
+    (is_silent && !is_new).then(|| Advice::ReachSource { member: member.clone() })
+}
+
+fn for_members(validated: &Validated, observed: &Observed, plan: &Plan) -> Option<Advice> {
     let cause = match &plan.waiting_on {
         Some(WaitingOn::Process { member, detail }) => format!(" ({member}: {detail})"),
         Some(WaitingOn::Starting { .. } | WaitingOn::Quorum) => String::new(),
-        _ => return plan,
+        _ => return None,
     };
     let members = Members::of(validated, observed).unknown();
-    let advice = match members.is_empty() {
+    Some(match members.is_empty() {
         true => Advice::RestoreElection { cause },
         false => Advice::ReturnMembers { members, cause },
-    };
-    Plan { waiting_on: Some(advice.into()), ..plan }
+    })
 }

@@ -1,6 +1,6 @@
 //! A recovery that was begun, and what may befall the disk that begins the cluster anew, told as stories.
 
-use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, RecoveryVerdict};
+use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, NextAction, RecoveryVerdict};
 
 use super::model::World;
 use super::recovery::{confirm, holds, lose_disks, plan_of, settle, voters};
@@ -52,6 +52,26 @@ pub(super) fn begun_while_the_others_are_away(replicas: i32) -> (World, MemberNa
     until_begun_anew(&mut world);
     let source = world.name(1);
     (world, source)
+}
+
+#[test]
+fn a_silent_source_is_reported_once_its_pod_has_had_time_to_start() {
+    let (mut world, source) = about_to_begin();
+    world.wait(3_600);
+    until_begun_anew(&mut world);
+    world.cut_off(&source);
+    let created = Some(world.observe().now);
+    world.processes.get_mut(&source).unwrap().created = created;
+    let _starting = world.pass(1.0, true);
+    assert_eq!(world.asked(), None);
+
+    world.wait(60);
+    let _overdue = world.pass(1.0, true);
+    assert_eq!(world.asked(), Some(NextAction::ReturnSource));
+
+    assert!(world.help());
+    world.settle();
+    world.assert_at_rest();
 }
 
 /// Until then one more disk that is lost may leave nothing else.

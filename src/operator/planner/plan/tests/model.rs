@@ -184,7 +184,7 @@ pub(super) struct WorldProcess {
     made: u32,
     pub(super) state: ProcessState,
     tried_again: bool,
-    created: Option<jiff::Timestamp>,
+    pub(super) created: Option<jiff::Timestamp>,
     pub(super) settings: Settings,
     pub(super) holds: bool,
     token: Option<String>,

@@ -275,6 +275,12 @@ impl World {
             told,
             self.asked().filter(|action| *action != kvorum_api::NextAction::FixPod || self.broken.is_some()),
         ));
+        // An outdated message may not name the member that is unreachable now.
+        if !self.cut_off.is_empty() && self.asked() == Some(kvorum_api::NextAction::ReturnMembers) {
+            let named = self.named_in_advice();
+            let away = named.iter().filter(|name| self.cut_off.contains(name)).map(|name| ranks.name(name));
+            key.put(ranks.in_order(away, |rank| *rank));
+        }
         let leave = status.founding.iter().flat_map(|founding| &founding.leave).map(|leave| {
             let disk = MemberName::parse("db", &leave.member).and_then(|name| self.disks.get(&name));
             (ranks.named(&leave.member), disk.map(|disk| disk.life == leave.disk))

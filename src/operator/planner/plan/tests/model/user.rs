@@ -36,12 +36,17 @@ impl World {
         *self != before
     }
 
+    /// The user acts only on the members that the message names.
+    pub(super) fn named_in_advice(&self) -> Vec<MemberName> {
+        let message = self.status.next_step.as_ref().map_or("", |step| &step.message);
+        let words = message.split(|letter: char| !letter.is_alphanumeric() && letter != '-');
+        words.filter_map(|word| MemberName::parse("db", word)).collect()
+    }
+
     fn follow_advice(&mut self) {
         let Some(step) = self.status.next_step.clone() else { return };
         let plan = self.status.recovery.as_ref().and_then(|recovery| recovery.plan.clone());
-        // The user acts only on the members that the message names.
-        let words = step.message.split(|letter: char| !letter.is_alphanumeric() && letter != '-');
-        let named: Vec<_> = words.filter_map(|word| MemberName::parse("db", word)).collect();
+        let named = self.named_in_advice();
         match step.action {
             NextAction::RestoreOrDiscard => self.confirmed.empty = self.status.cluster_id.clone(),
             NextAction::ConfirmRecovery => self.confirmed.plan = plan.map(|plan| plan.id),
@@ -53,9 +58,12 @@ impl World {
             NextAction::RecoverManually => _ = self.recover_by_hand(),
             NextAction::ReturnSource => {
                 let source = plan.and_then(|plan| MemberName::parse("db", &plan.source));
-                if let Some(source) = source.filter(|source| self.node(source) == Node::Gone) {
-                    self.disks.remove(&source);
+                match source {
+                    Some(source) if self.node(&source) == Node::Gone => _ = self.disks.remove(&source),
+                    Some(source) => _ = self.come_back(&source),
+                    None => {}
                 }
+                self.revert_broken_spec();
             }
             NextAction::RemoveVolume => {
                 self.disks.retain(|name, _| !named.contains(name));
