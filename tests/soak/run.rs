@@ -292,8 +292,12 @@ impl<'a> Soak<'a> {
         let errors = self.load.as_ref().unwrap().take_errors();
         self.record(Check::Requests, holds(errors.is_empty() || disturbance == Disturbance::Fault, &errors));
         self.follow_logs();
+        let earlier_failures = self.failures.len();
         for warning in self.logs.take_unexpected(disturbance) {
             self.record(Check::Warnings, Err(warning));
+        }
+        if self.failures.len() > earlier_failures {
+            self.ctx.note(&format!("the logs of this step:\n{}", self.logs.last_step));
         }
     }
 

@@ -66,6 +66,8 @@ pub(crate) struct Logs {
     files: BTreeMap<PathBuf, (File, Vec<u8>)>,
     /// The end of the last step with a restart or a fault.
     disturbed_until: Timestamp,
+    /// What each program logged during the last step. The cause of a warning is often in another log.
+    pub last_step: String,
 }
 
 impl Logs {
@@ -78,10 +80,14 @@ impl Logs {
     /// Returns the unexpected warnings since the last call.
     pub(crate) fn take_unexpected(&mut self, disturbance: Disturbance) -> Vec<String> {
         let mut found = Vec::new();
+        self.last_step.clear();
         for (path, (file, unread)) in &mut self.files {
             file.read_to_end(unread).unwrap();
             let end = unread.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
             let text = String::from_utf8_lossy(unread.drain(..end).as_slice()).into_owned();
+            if !text.is_empty() {
+                self.last_step += &format!("--- {}\n{text}", path.display());
+            }
             let lines = text.lines().filter(|line| is_warning(line) && !is_expected(line, disturbance));
             let lines = lines.filter(|line| end_of_gap(line).is_none_or(|end| end > self.disturbed_until));
             found.extend(lines.map(|line| format!("{disturbance:?}: {}: {line}", path.display())));
