@@ -39,11 +39,15 @@ impl ConnectivityCheck {
         let mut backoff = Backoff::default();
         while status.wait_for(|status| status.is_leader()).await.is_ok() {
             sleep(2 * election).await;
-            let Some(target) = self.find_target().await else { continue };
+            let Some(first) = self.find_target().await else { continue };
             // A member that has just started connects to the others one after another.
             sleep(election).await;
-            if self.find_target().await == Some(target) && backoff.try_attempt(Instant::now(), election) {
-                tracing::warn!(to = %target, "another member can reach more members than this leader; giving up leadership");
+            let Some(second) = self.find_target().await else { continue };
+            let target = second.id;
+            if let Some(unserved) = second.still_unserved(&first)
+                && backoff.try_attempt(Instant::now(), election)
+            {
+                tracing::warn!(to = %target, %unserved, "another member can reach more members than this leader; giving up leadership");
                 if let Err(error) = self.transfer.move_to(target, Instant::now() + 2 * election).await {
                     tracing::warn!(%error, "leadership transfer was not confirmed");
                 }
@@ -51,7 +55,7 @@ impl ConnectivityCheck {
         }
     }
 
-    async fn find_target(&self) -> Option<MemberId> {
+    async fn find_target(&self) -> Option<Target> {
         let LeaderTransfer { me, timing, raft, status, peers, .. } = &*self.transfer;
         let voters = raft.voters();
         if !status.get().is_leader() || voters.len() < 3 || self.state.feature_level() < LEVEL {
@@ -68,6 +72,21 @@ impl ConnectivityCheck {
             join_all(voters.iter().copied().map(ask)).await.into_iter().flatten().collect();
         reports.insert(*me, peers.reachable(timing.link_timeout()));
         choose_target(*me, &voters.into_iter().collect(), &reports)
+    }
+}
+
+/// A voter that could serve more members than the leader.
+struct Target {
+    id: MemberId,
+    /// The voters that it could serve and the leader cannot.
+    unserved: BTreeSet<MemberId>,
+}
+
+impl Target {
+    /// Returns a voter that both checks found unserved. The reports are not taken at one instant, so they can disagree
+    /// on a member that stops or starts. In a rolling update, that is another member each time.
+    fn still_unserved(&self, earlier: &Self) -> Option<MemberId> {
+        self.unserved.intersection(&earlier.unserved).next().copied().filter(|_| self.id == earlier.id)
     }
 }
 
@@ -101,11 +120,11 @@ fn served_by(leader: MemberId, voters: &BTreeSet<MemberId>, reports: &Reports) -
         .collect()
 }
 
-fn choose_target(me: MemberId, voters: &BTreeSet<MemberId>, reports: &Reports) -> Option<MemberId> {
+fn choose_target(me: MemberId, voters: &BTreeSet<MemberId>, reports: &Reports) -> Option<Target> {
     let served = served_by(me, voters, reports);
     let candidates = reports.keys().map(|&voter| (voter, served_by(voter, voters, reports)));
     let better = candidates.filter(|(_, own)| own.len() > served.len() && own.is_superset(&served));
-    better.max_by_key(|(_, own)| own.len()).map(|(voter, _)| voter)
+    better.max_by_key(|(_, own)| own.len()).map(|(id, own)| Target { id, unserved: &own - &served })
 }
 
 #[cfg(test)]
@@ -113,11 +132,31 @@ mod tests {
     use super::*;
 
     /// Member 1 leads.
-    fn target(voters: u64, reports: &[(u64, &[u64])]) -> Option<u64> {
+    fn check(voters: u64, reports: &[(u64, &[u64])]) -> Option<Target> {
         let reports = reports
             .iter()
             .map(|(id, members)| (MemberId(*id), members.iter().copied().map(MemberId).collect()));
-        choose_target(MemberId(1), &(1..=voters).map(MemberId).collect(), &reports.collect()).map(|id| id.0)
+        choose_target(MemberId(1), &(1..=voters).map(MemberId).collect(), &reports.collect())
+    }
+
+    fn target(voters: u64, reports: &[(u64, &[u64])]) -> Option<u64> {
+        check(voters, reports).map(|target| target.id.0)
+    }
+
+    #[test]
+    fn members_that_stop_one_after_another_do_not_move_the_leadership() {
+        // Member 4 reports just before a member stops, and the leader just after.
+        let without_2 = check(4, &[(1, &[3, 4]), (4, &[1, 2, 3])]).unwrap();
+        let without_3 = check(4, &[(1, &[2, 4]), (4, &[1, 2, 3])]).unwrap();
+        let without_both = check(4, &[(1, &[4]), (4, &[1, 2, 3])]).unwrap();
+        assert_eq!(without_3.id, without_2.id);
+        assert_eq!(without_3.still_unserved(&without_2), None);
+        assert_eq!(without_2.still_unserved(&without_2), Some(MemberId(2)));
+        assert_eq!(
+            without_both.still_unserved(&without_3),
+            Some(MemberId(3)),
+            "a restart hides no broken link"
+        );
     }
 
     #[test]
