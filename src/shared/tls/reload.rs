@@ -132,8 +132,8 @@ struct State<T> {
 
 impl<T: FromFiles<N>, const N: usize> Reloading<T, N> {
     pub(crate) fn load(paths: [PathBuf; N]) -> Result<Self, Error> {
-        let last_read = Self::read(&paths);
-        let value = Self::parse(&last_read)?;
+        let mut last_read = Self::read(&paths);
+        let value = Self::parse_or_reread(&paths, &mut last_read)?;
         Ok(Self {
             paths,
             is_fixed: false,
@@ -176,11 +176,13 @@ impl<T: FromFiles<N>, const N: usize> Reloading<T, N> {
         if self.is_fixed {
             return Arc::clone(&state.value);
         }
-        let read = Self::read(&self.paths);
+        let mut read = Self::read(&self.paths);
         let has_changed = read != state.last_read;
         if has_changed || (retry && state.error.is_some()) {
             let file = self.paths[0].display();
-            let checked = Self::parse(&read).and_then(|value| {
+            let parsed =
+                if has_changed { Self::parse_or_reread(&self.paths, &mut read) } else { Self::parse(&read) };
+            let checked = parsed.and_then(|value| {
                 self.check.iter().try_for_each(|check| check(&value))?;
                 Ok(value)
             });
@@ -209,6 +211,21 @@ impl<T: FromFiles<N>, const N: usize> Reloading<T, N> {
         paths.iter().map(|path| Contents::read(path)).collect()
     }
 
+    /// The files are read in turn, so an update of their Secret can pair the old certificate with the new key. A second
+    /// read finds both new files. A pipe can be read only once.
+    fn parse_or_reread(
+        paths: &[PathBuf; N],
+        read: &mut Result<Vec<Contents>, Error>,
+    ) -> Result<Arc<T>, Error> {
+        match Self::parse(read) {
+            Err(_) if paths.iter().all(|path| path.is_file()) => {
+                *read = Self::read(paths);
+                Self::parse(read)
+            }
+            parsed => parsed,
+        }
+    }
+
     fn parse(read: &Result<Vec<Contents>, Error>) -> Result<Arc<T>, Error> {
         let files = read.as_ref().map_err(Error::clone)?;
         T::parse(std::array::from_fn(|index| &files[index])).map(Arc::new)
@@ -218,5 +235,44 @@ impl<T: FromFiles<N>, const N: usize> Reloading<T, N> {
 impl<T, const N: usize> std::fmt::Debug for Reloading<T, N> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.paths.fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    /// Two files that must be equal. Finding that they differ completes their update.
+    struct Pair(Vec<u8>);
+
+    impl FromFiles<2> for Pair {
+        fn parse([first, second]: [&Contents; 2]) -> Result<Self, Error> {
+            if first.bytes == second.bytes {
+                return Ok(Pair(first.bytes.clone()));
+            }
+            fs::write(&first.path, &second.bytes).unwrap();
+            Err(second.error("does not match"))
+        }
+
+        fn not_after(&self) -> Option<i64> {
+            None
+        }
+    }
+
+    #[test]
+    fn an_update_between_the_reads_of_two_files_is_not_an_error() {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = ["tls.crt", "tls.key"].map(|name| dir.path().join(name));
+        fs::write(&paths[0], "1").unwrap();
+        fs::write(&paths[1], "2").unwrap();
+        let pair = Reloading::<Pair, 2>::load(paths.clone()).unwrap();
+        assert_eq!(pair.get().0, b"2");
+
+        fs::write(&paths[1], "3").unwrap();
+        let status = pair.status();
+        assert_eq!((status.error, status.digest), (None, Some(digest(b"3"))));
+        assert_eq!(pair.get().0, b"3");
     }
 }
