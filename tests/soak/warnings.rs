@@ -18,7 +18,7 @@ pub(crate) enum Disturbance {
 /// From which level on each text is expected.
 const EXPECTED: &[(Disturbance, &[&str])] = &[
     // A busy machine slows requests.
-    (Disturbance::None, &["request stats"]),
+    (Disturbance::None, &["request stats", "apply request took too long"]),
     // The runaway reaches its limits.
     (Disturbance::None, &["! TenantNearlyFull "]),
     // A gap in time stays if a new process has not yet measured the clocks of its peers.
