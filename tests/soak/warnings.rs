@@ -44,6 +44,8 @@ const EXPECTED: &[(Disturbance, &[&str])] = &[
     (Disturbance::Fault, &["! MemberUnhealthy ", "! Start ", "! Remove "]),
     // A fault interrupts a step, which the operator then repeats.
     (Disturbance::Fault, &["! Failed ", "! AuthFailed "]),
+    // Members that die during a reconcile leave some of its questions unanswered, so Ready is Unknown.
+    (Disturbance::Fault, &["! StaleView "]),
     // A restarted operator first says why the cluster is not ready.
     (Disturbance::Fault, &["! AuthPending "]),
     // A volume that is lost while another member restarts costs the quorum until that member is back.
