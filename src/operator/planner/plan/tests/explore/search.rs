@@ -208,7 +208,11 @@ impl Exploration {
         let is_same = before == UNKNOWN || before == onward || self.first[0].has_no_order;
         if !is_same && !self.wrong.contains(NOT_THE_SAME) {
             let ways = [at, before, onward].map(|at| self.told(at, None)).join("\n--- goes on as ---\n");
-            self.go_wrong(NOT_THE_SAME.to_owned(), &format!("{ways}\n{}", describe_pass(world)));
+            let first = describe_pass("first", &self.replay(at, None));
+            self.go_wrong(
+                NOT_THE_SAME.to_owned(),
+                &format!("{ways}\n{first}\n{}", describe_pass("other", world)),
+            );
         }
     }
 
@@ -249,8 +253,13 @@ impl Exploration {
         at
     }
 
-    /// What happened until then, and then: played again, with somebody who listens.
-    fn told(&self, mut at: u32, then: Option<&Move>) -> String {
+    /// Describes the path to a state, and the move `then`.
+    fn told(&self, at: u32, then: Option<&Move>) -> String {
+        self.replay(at, then).history.join("\n")
+    }
+
+    /// Repeats the path to a state and the move `then`, and records the history.
+    fn replay(&self, mut at: u32, then: Option<&Move>) -> World {
         let mut moves: Vec<_> = then.into_iter().collect();
         let mut met = &self.met[at as usize];
         while met.from != at {
@@ -268,7 +277,7 @@ impl Exploration {
                 take(&mut world, what, &decision)
             }));
         }
-        world.history.join("\n")
+        world
     }
 
     /// Without disturbance every world leads to one that rests.
@@ -308,10 +317,10 @@ impl Exploration {
     }
 }
 
-/// Shows the status before and after a reconcile. A path leads only to the first state with a key, and not to this one.
-fn describe_pass(world: &World) -> String {
+/// Shows the status before and after a reconcile. A path leads only to the first state with a key.
+fn describe_pass(which: &str, world: &World) -> String {
     let mut next = world.clone();
     let _plan = next.pass(1.0, true);
     let [before, after] = [world, &next].map(|world| serde_json::to_string(&*world.status).unwrap());
-    format!("--- the other state at {} has the status ---\n{before}\n--- and then ---\n{after}", world.now)
+    format!("--- the {which} state at {} has the status ---\n{before}\n--- and then ---\n{after}", world.now)
 }

@@ -276,11 +276,12 @@ impl World {
             self.asked().filter(|action| *action != kvorum_api::NextAction::FixPod || self.broken.is_some()),
         ));
         // An outdated message may not name the member that is unreachable now.
-        if !self.cut_off.is_empty() && self.asked() == Some(kvorum_api::NextAction::ReturnMembers) {
-            let named = self.named_in_advice();
-            let away = named.iter().filter(|name| self.cut_off.contains(name)).map(|name| ranks.name(name));
-            key.put(ranks.in_order(away, |rank| *rank));
-        }
+        let asks_for_members =
+            !self.cut_off.is_empty() && self.asked() == Some(kvorum_api::NextAction::ReturnMembers);
+        let named = asks_for_members.then(|| self.named_in_advice());
+        // A removed member stays cut off, and must not change the key.
+        let away = named.iter().flatten().filter(|name| self.cut_off.contains(*name));
+        key.put(ranks.in_order(away.filter_map(|name| ranks.name(name)), |rank| Some(*rank)));
         let leave = status.founding.iter().flat_map(|founding| &founding.leave).map(|leave| {
             let disk = MemberName::parse("db", &leave.member).and_then(|name| self.disks.get(&name));
             (ranks.named(&leave.member), disk.map(|disk| disk.life == leave.disk))
