@@ -138,7 +138,8 @@ impl Bench {
     }
 
     fn apply_output(&self, document: &str, more: &[&str]) -> Result<Output> {
-        self.told(&[&["apply", "--filename", "-"], more].concat(), document)
+        // kubectl 1.31 reads input that starts with a brace as JSON, so it rejects YAML in flow style.
+        self.told(&[&["apply", "--filename", "-"], more].concat(), &format!("---\n{document}"))
     }
 
     /// Runs kubectl with that on its standard input.

@@ -5,6 +5,7 @@ test_aliases() {
   install_operator kvorum-operator kvorum-system
   # Server-side apply would see no conflict with the first Service. The second has the cluster's label.
   k apply --filename - <<END
+---
 {apiVersion: v1, kind: Service, metadata: {name: manual}, spec: {ports: [{name: web, port: 80}]}}
 ---
 {apiVersion: v1, kind: Service, metadata: {name: labeled, labels: {kvorum.dev/cluster: db}}, spec: {ports: [{port: 80}]}}
@@ -45,6 +46,7 @@ END
 # apply_aliases CLUSTER ALIASES FIELDS
 apply_aliases() {
   k apply --filename - <<END
+---
 {apiVersion: kvorum.dev/v1alpha1, kind: KvorumCluster, metadata: {name: $1}, spec: {replicas: 1, $3 service: {aliases: $2}}}
 END
 }

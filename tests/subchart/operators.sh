@@ -7,7 +7,10 @@ test_operators() {
   release one "$values"
   await_ready one-etcd-kv
   install_operator kvorum-operator kvorum-system --take-ownership
-  k apply --filename - <<<'{apiVersion: kvorum.dev/v1alpha1, kind: KvorumCluster, metadata: {name: plain}, spec: {replicas: 1}}'
+  k apply --filename - <<END
+---
+{apiVersion: kvorum.dev/v1alpha1, kind: KvorumCluster, metadata: {name: plain}, spec: {replicas: 1}}
+END
   await_ready plain
   expect "the operator of the plain cluster" $global "$(manager plain)"
   install_operator spare-kvorum-operator kvorum-system --set crds.enabled=false
@@ -62,6 +65,7 @@ writes_by() {
 
 create_backup() {
   k apply --filename - <<END
+---
 {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: backups},
   spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
 ---
