@@ -327,7 +327,7 @@ simulate: ## simulate Raft on new seeds for five minutes; DURATION=seconds, SEED
 	cargo test $(BUILD) -p kvorum-simulator --test $(or $(MODEL),simulation) -- $(if $(SEED),--seed $(SEED),--search $(or $(DURATION),300))
 
 # One test at a time, because each one uses all cores. A release optimizes the planner for size, which is slower.
-explore: ## model-check the planner with large bounds (all explore-* parts; over an hour)
+explore: ## model-check the planner with large bounds (all explore-* parts; several hours on two cores)
 	cargo test $(BUILD) --config profile.release.package.kvorum-planner.opt-level=3 -p kvorum-planner \
 	  --lib explore::long::$(FILTER) -- --ignored --nocapture --test-threads 1
 
