@@ -15,7 +15,7 @@ use std::time::Instant;
 
 use kvorum_api::{OnDrain, RecoveryPolicy};
 
-use self::moves::Span;
+use self::moves::{Edit, Fault, Move, Span, take};
 use self::search::{Exploration, Ways};
 use super::model::World;
 use crate::reason::WaitingOn;
@@ -116,6 +116,19 @@ fn settled(replicas: i32) -> World {
     world
 }
 
+/// Makes the operator reconcile before any time passes.
+fn watched(mut world: World) -> World {
+    world.is_watched = true;
+    world
+}
+
+/// Reduces the state space further than [`watched`]: the order of members is ignored, and clients stop writing after
+/// the last fault.
+fn coarse(mut world: World) -> World {
+    (world.has_no_order, world.falls_silent) = (true, true);
+    watched(world)
+}
+
 fn explore_from(world: World, scope: Scope, budget: Budget) {
     explore_by(Ways::First, [world], Bounds { scope, most: budget });
 }
@@ -204,6 +217,30 @@ fn three_members_with_a_race() {
 #[test]
 fn five_members() {
     explore(5, Scope::Spared, FAULT_RACE);
+}
+
+#[test]
+fn a_scale_in_that_switches_to_another_unreachable_member_completes() {
+    let mut world = coarse(World::new(5));
+    world.stand_still();
+    let [first, last] = [0, 4].map(|ordinal| world.name(ordinal));
+    let mut moves = vec![Move::Pass];
+    moves.extend((0..5).map(|ordinal| Move::Advance(world.name(ordinal))));
+    moves.extend([Move::Pass, Move::Time(Span::Minute), Move::Advance(first.clone()), Move::Pass]);
+    moves.extend([Move::Edit(Edit::Replicas(4)), Move::Fault(Fault::CutOff(first)), Move::Pass]);
+    moves.push(Move::Fault(Fault::CutOff(last)));
+    for what in &moves {
+        let decision = world.decide();
+        assert!(take(&mut world, what, &decision), "{what:?} is not possible");
+    }
+
+    let mut next = world.clone();
+    let decision = next.decide();
+    take(&mut next, &Move::Pass, &decision);
+    assert_eq!(decision.plan.step.to_string(), "update db-0 as voter, db-4 as leaving");
+    assert_eq!(next.key(), world.key());
+
+    explore_from(world, Scope::Spared, Budget::NONE);
 }
 
 #[test]

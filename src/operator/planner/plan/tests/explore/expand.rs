@@ -68,11 +68,17 @@ pub(super) fn expand(
     for what in times(bounds.scope, is_idle, members_go_on).chain([Move::Help]) {
         all.go(&here, what, budget);
     }
+    let key = world.key();
+    // The planner breaks ties by ordinal, so a step can merely swap the roles of two members. A key that ignores their
+    // order does not change then, although the next reconcile makes progress.
+    if world.has_no_order && !is_idle && all.next.iter().all(|next| next.key == key) {
+        all.go(&here, Move::PassTwice, budget);
+    }
     // Where it went wrong, nobody knows how it would have gone on.
     if !all.wrong.is_empty() {
         return all;
     }
-    all.onward = all.undisturbed(world, bounds.scope, &here.decision);
+    all.onward = all.undisturbed(world, key, bounds.scope, &here.decision);
     for (what, left) in disturbances(world, bounds, budget) {
         all.go(&here, what, left);
     }
@@ -94,9 +100,8 @@ impl Expansion {
 
     /// Until here nothing disturbed it. If nothing goes on by itself, it is as the spec says, or a person is told what
     /// to do.
-    fn undisturbed(&mut self, world: &World, scope: Scope, decision: &Decision) -> Onward {
-        let here = world.key();
-        match self.next.iter().position(|next| next.key != here) {
+    fn undisturbed(&mut self, world: &World, key: u128, scope: Scope, decision: &Decision) -> Onward {
+        match self.next.iter().position(|next| next.key != key) {
             Some(next) => Onward::To(next),
             None => {
                 self.guarded(None, || {

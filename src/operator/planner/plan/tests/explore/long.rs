@@ -22,19 +22,6 @@ macro_rules! part {
     };
 }
 
-/// Makes the operator reconcile before any time passes.
-fn watched(mut world: World) -> World {
-    world.is_watched = true;
-    world
-}
-
-/// Reduces the state space further than [`watched`]: the order of members is ignored, and clients stop writing after
-/// the last fault.
-fn coarse(mut world: World) -> World {
-    (world.has_no_order, world.falls_silent) = (true, true);
-    watched(world)
-}
-
 fn explore_coarse_quorum_loss(replicas: i32, policy: RecoveryPolicy, budget: Budget) {
     explore_from(coarse(under_writes(replicas, policy)), Scope::Lost, budget);
 }

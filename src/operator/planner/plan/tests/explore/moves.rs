@@ -12,6 +12,8 @@ use crate::observed::{Node, ProcessState};
 pub(super) enum Move {
     /// The operator passes, whole.
     Pass,
+    /// Two reconciles in a row.
+    PassTwice,
     /// A member goes on by one step: it runs, serves, catches up, or is gone.
     Advance(MemberName),
     Time(Span),
@@ -98,6 +100,11 @@ fn perform(world: &mut World, what: &Move, decision: &Decision) -> bool {
         Move::Pass => {
             world.act(decision, 1.0, true);
             true
+        }
+        Move::PassTwice => {
+            take(world, &Move::Pass, decision);
+            let next = world.decide();
+            perform(world, &Move::Pass, &next)
         }
         Move::Advance(member) => world.advance(member),
         Move::Time(span) => {
