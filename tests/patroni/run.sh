@@ -39,7 +39,7 @@ run_test() {
   start_store
 
   start_patroni 1
-  wait_for "pg1 is the primary" has_role 1 primary
+  wait_for "pg1 is the primary" is_primary 1
   start_patroni 2
   wait_for "pg2 is a synchronous replica" has_role 2 synchronous
   sql 1 "create table orders (id int); insert into orders values (1)"
@@ -61,7 +61,7 @@ run_test() {
   # Patroni cannot release the leader key, so the failover depends on the expiry of its lease.
   kill -KILL "${patronis[1]}"
   "$postgres/pg_ctl" stop --silent --mode immediate --pgdata pg1
-  wait_for "pg2 is the primary" has_role 2 primary
+  wait_for "pg2 is the primary" is_primary 2
   expect "the leader key" pg2 "$(ctl get /service/orders/leader --print-value-only)"
   sql 2 "insert into orders values (3)"
 
@@ -153,6 +153,9 @@ sql() {
 }
 
 has_role() { curl --silent --fail --max-time 10 "http://127.0.0.1:800$1/$2"; }
+
+# Patroni reports the role as soon as it holds the leader key, which is before PostgreSQL accepts writes.
+is_primary() { has_role "$1" primary && [[ $(sql "$1" "select pg_is_in_recovery()") == f ]]; }
 
 has_rows() { [[ $(sql "$1" "select string_agg(id::text, ',' order by id) from orders") == "$2" ]]; }
 
