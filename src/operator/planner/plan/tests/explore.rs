@@ -9,13 +9,14 @@ mod long;
 mod moves;
 mod search;
 mod site;
+mod swaps;
 
 use std::io::Write;
 use std::time::Instant;
 
 use kvorum_api::{OnDrain, RecoveryPolicy};
 
-use self::moves::{Edit, Fault, Move, Span, take};
+use self::moves::Span;
 use self::search::{Exploration, Ways};
 use super::model::World;
 use crate::reason::WaitingOn;
@@ -217,30 +218,6 @@ fn three_members_with_a_race() {
 #[test]
 fn five_members() {
     explore(5, Scope::Spared, FAULT_RACE);
-}
-
-#[test]
-fn a_scale_in_that_switches_to_another_unreachable_member_completes() {
-    let mut world = coarse(World::new(5));
-    world.stand_still();
-    let [first, last] = [0, 4].map(|ordinal| world.name(ordinal));
-    let mut moves = vec![Move::Pass];
-    moves.extend((0..5).map(|ordinal| Move::Advance(world.name(ordinal))));
-    moves.extend([Move::Pass, Move::Time(Span::Minute), Move::Advance(first.clone()), Move::Pass]);
-    moves.extend([Move::Edit(Edit::Replicas(4)), Move::Fault(Fault::CutOff(first)), Move::Pass]);
-    moves.push(Move::Fault(Fault::CutOff(last)));
-    for what in &moves {
-        let decision = world.decide();
-        assert!(take(&mut world, what, &decision), "{what:?} is not possible");
-    }
-
-    let mut next = world.clone();
-    let decision = next.decide();
-    take(&mut next, &Move::Pass, &decision);
-    assert_eq!(decision.plan.step.to_string(), "update db-0 as voter, db-4 as leaving");
-    assert_eq!(next.key(), world.key());
-
-    explore_from(world, Scope::Spared, Budget::NONE);
 }
 
 #[test]

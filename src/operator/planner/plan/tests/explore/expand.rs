@@ -3,9 +3,8 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::super::model::{Decision, World};
-use super::moves::{Move, advances, disturbances, take, times};
-use super::{Bounds, Budget, Scope};
-use crate::step::Step;
+use super::moves::{Move, disturbances, take, try_undisturbed};
+use super::{Bounds, Budget, Scope, swaps};
 
 /// What comes of a world.
 pub(super) struct Expansion {
@@ -59,20 +58,14 @@ pub(super) fn expand(
     let decided = all.guarded(Some(&Move::Pass), || world.clone().decide());
     let Some(decision) = decided else { return all };
     let here = Here { world, decision, is_met };
-    all.go(&here, Move::Pass, budget);
-    let mut members_go_on = false;
-    for what in advances(world) {
-        members_go_on |= all.go(&here, what, budget);
-    }
-    let is_idle = here.decision.plan.step == Step::Nothing;
-    for what in times(bounds.scope, is_idle, members_go_on).chain([Move::Help]) {
-        all.go(&here, what, budget);
-    }
+    try_undisturbed(world, &here.decision, bounds.scope, |what| all.go(&here, what, budget));
     let key = world.key();
-    // The planner breaks ties by ordinal, so a step can merely swap the roles of two members. A key that ignores their
-    // order does not change then, although the next reconcile makes progress.
-    if world.has_no_order && !is_idle && all.next.iter().all(|next| next.key == key) {
-        all.go(&here, Move::PassTwice, budget);
+    if world.has_no_order
+        && all.wrong.is_empty()
+        && all.next.iter().all(|next| next.key == key)
+        && let Some(moves) = all.guarded(None, || swaps::path_to_progress(world, bounds.scope)).flatten()
+    {
+        all.go(&here, Move::Sequence(moves), budget);
     }
     // Where it went wrong, nobody knows how it would have gone on.
     if !all.wrong.is_empty() {

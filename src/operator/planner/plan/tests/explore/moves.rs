@@ -6,14 +6,15 @@ use super::super::model::{Decision, World};
 use super::{Bounds, Budget, Scope};
 use crate::names::MemberName;
 use crate::observed::{Node, ProcessState};
+use crate::step::Step;
 
 /// One thing that happens.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Move {
     /// The operator passes, whole.
     Pass,
-    /// Two reconciles in a row.
-    PassTwice,
+    /// These moves in a row, each on a new observation.
+    Sequence(Vec<Move>),
     /// A member goes on by one step: it runs, serves, catches up, or is gone.
     Advance(MemberName),
     Time(Span),
@@ -101,11 +102,10 @@ fn perform(world: &mut World, what: &Move, decision: &Decision) -> bool {
             world.act(decision, 1.0, true);
             true
         }
-        Move::PassTwice => {
-            take(world, &Move::Pass, decision);
-            let next = world.decide();
-            perform(world, &Move::Pass, &next)
-        }
+        Move::Sequence(moves) => moves.iter().all(|what| {
+            let decision = world.decide();
+            take(world, what, &decision)
+        }),
         Move::Advance(member) => world.advance(member),
         Move::Time(span) => {
             if world.is_watched {
@@ -139,9 +139,27 @@ fn perform(world: &mut World, what: &Move, decision: &Decision) -> bool {
     }
 }
 
+/// Offers `try_move` each move that needs no fault, edit or race. It returns whether the move was possible.
+pub(super) fn try_undisturbed(
+    world: &World,
+    decision: &Decision,
+    scope: Scope,
+    mut try_move: impl FnMut(Move) -> bool,
+) {
+    try_move(Move::Pass);
+    let mut members_go_on = false;
+    for what in advances(world) {
+        members_go_on |= try_move(what);
+    }
+    let is_idle = decision.plan.step == Step::Nothing;
+    for what in times(scope, is_idle, members_go_on).chain([Move::Help]) {
+        try_move(what);
+    }
+}
+
 /// How much time may go by: little while the operator has nothing to do, hours when nobody has. Only of a majority that
 /// is lost anything is asked after seconds and again after a minute.
-pub(super) fn times(scope: Scope, is_idle: bool, members_go_on: bool) -> impl Iterator<Item = Move> {
+fn times(scope: Scope, is_idle: bool, members_go_on: bool) -> impl Iterator<Item = Move> {
     let little = if scope == Scope::Lost { Span::Seconds } else { Span::Minute };
     let spans = [(little, is_idle), (Span::Hours, is_idle && !members_go_on)];
     spans.into_iter().filter(|(_, may)| *may).map(|(span, _)| Move::Time(span))
@@ -171,7 +189,7 @@ fn fail(world: &mut World, fault: &Fault, decision: &Decision) {
 
 /// What members do by themselves: in this order when nothing disturbs, after the operator's pass. Time and
 /// people come after it.
-pub(super) fn advances(world: &World) -> impl Iterator<Item = Move> {
+fn advances(world: &World) -> impl Iterator<Item = Move> {
     world.processes.keys().cloned().map(Move::Advance)
 }
 
