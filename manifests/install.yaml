@@ -12018,8 +12018,8 @@ metadata:
     app.kubernetes.io/part-of: kvorum
     app.kubernetes.io/version: 0.6.0
 spec:
-  # PVCs outlive the CRD, and must stay deletable without it.
-  failurePolicy: Ignore
+  # A restarted API server can take 30 seconds to find the CRD, and the namespace controller keeps trying meanwhile.
+  failurePolicy: Fail
   paramKind:
     apiVersion: kvorum.dev/v1alpha1
     kind: KvorumCluster

@@ -106,6 +106,9 @@ test_manifest() {
     fail "the admission policy does not protect the cluster"
   as_user "$(commands docs/start/install.md Uninstall | grep '^kubectl')"
   check_cluster three-members 5
+  as_user "$(commands docs/start/install.md Uninstall 2)"
+  [[ $(kubectl get validatingadmissionpolicies,validatingadmissionpolicybindings --output name) != *-protection* ]] ||
+    fail "a policy that protects against deletion is still installed"
 }
 
 test_chart() {

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use crate::bench::Bench;
 use crate::cluster::Cluster;
+use crate::mishaps::control_plane;
 use crate::plugin::Plugin;
 use crate::scenes::{STEP, text};
 
@@ -53,7 +54,7 @@ fn bind_by_hand(bench: &Bench, name: &str) -> Result<()> {
     patch("{persistentVolumeReclaimPolicy: Delete}").map(drop)
 }
 
-/// `spec.deletionProtection` keeps the PVCs of a namespace that is being deleted.
+/// `spec.deletionProtection` keeps the PVCs of a namespace that is being deleted, also if the API server restarts.
 pub(crate) fn protected_namespace(bench: &'static Bench) -> Result<()> {
     let kubectl = |line: &str| bench.run(bench.tool("kubectl").args(["-n", "doomed"]).args(line.split(' ')));
     let protect = |is_on: bool| {
@@ -72,6 +73,16 @@ pub(crate) fn protected_namespace(bench: &'static Bench) -> Result<()> {
     bench.wait("the namespace reports the protection", STEP * 2, || {
         Ok(kubectl("get namespace doomed -o json")?.contains("to delete the data"))
     })?;
+    control_plane(bench, "stop", "api")?;
+    control_plane(bench, "start", "api")?;
+    // Until the API server has found the CRD again, it refuses with another message.
+    let mut was_allowed = false;
+    bench.wait("the restarted API server names the protection", STEP * 2, || {
+        let refusal = kubectl("delete pvc heir-0 --dry-run=server").err();
+        was_allowed |= refusal.is_none();
+        Ok(refusal.is_some_and(|error| error.to_string().contains("to delete the data")))
+    })?;
+    ensure!(!was_allowed, "the restarted API server allowed the deletion of a PVC");
     ensure!(
         !kubectl("get pvc heir-0 heir-1 heir-2 -o json")?.contains("deletionTimestamp"),
         "a PVC is being deleted"

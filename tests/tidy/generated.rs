@@ -42,13 +42,29 @@ fn install_yaml_matches_the_chart() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// The chart parses each CRD to remove Helm's annotation, which must change nothing else.
-#[test]
-fn install_yaml_holds_the_crds() {
+/// Returns the objects of one kind in install.yaml.
+fn installed(kind: &str) -> Vec<Value> {
     let text = fs::read_to_string(root().join("manifests/install.yaml")).expect("the file exists");
     let documents = serde_yaml::Deserializer::from_str(&text);
     let objects = documents.map(|document| Value::deserialize(document).expect("the document is YAML"));
-    let crds = objects.filter(|object| object["kind"] == "CustomResourceDefinition");
+    objects.filter(|object| object["kind"] == kind).collect()
+}
+
+/// A restarted API server may not know the kind of a policy's parameters yet, and `Ignore` then skips the policy.
+#[test]
+fn install_yaml_has_no_policy_that_lapses_without_its_parameters() {
+    let mut policies = installed("ValidatingAdmissionPolicy");
+    policies.retain(|policy| policy["spec"]["paramKind"].is_object());
+    assert!(!policies.is_empty());
+    for policy in policies {
+        assert_eq!(policy["spec"]["failurePolicy"], "Fail", "{}", policy["metadata"]["name"]);
+    }
+}
+
+/// The chart parses each CRD to remove Helm's annotation, which must change nothing else.
+#[test]
+fn install_yaml_holds_the_crds() {
+    let crds = installed("CustomResourceDefinition").into_iter();
     let installed: Vec<CustomResourceDefinition> =
         crds.map(|crd| serde_json::from_value(crd).expect("the CRD is valid")).collect();
     assert_eq!(installed.len(), kvorum::api::crds().len());
