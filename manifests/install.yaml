@@ -19,7 +19,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 automountServiceAccountToken: true
 
 ---
@@ -28,7 +28,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   labels:
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
   name: kvorumbackups.kvorum.dev
 spec:
   group: kvorum.dev
@@ -1250,7 +1250,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   labels:
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
   name: kvorumbackupschedules.kvorum.dev
 spec:
   group: kvorum.dev
@@ -2904,7 +2904,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   labels:
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
   name: kvorumclusters.kvorum.dev
 spec:
   group: kvorum.dev
@@ -11615,7 +11615,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 rules:
   - apiGroups: [kvorum.dev]
     resources: [kvorumclusters]
@@ -11679,7 +11679,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -11704,7 +11704,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -11730,7 +11730,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -11749,7 +11749,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -11769,7 +11769,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -11791,7 +11791,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -11808,7 +11808,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -11829,7 +11829,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   selector:
     app.kubernetes.io/name: kvorum-operator
@@ -11851,7 +11851,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   replicas: 1
   selector:
@@ -11865,7 +11865,7 @@ spec:
         app.kubernetes.io/instance: kvorum-operator
         app.kubernetes.io/name: kvorum-operator
         app.kubernetes.io/part-of: kvorum
-        app.kubernetes.io/version: 0.6.0
+        app.kubernetes.io/version: 0.7.0
         # The NetworkPolicies of clusters admit this label.
         kvorum.dev/operator: "true"
     spec:
@@ -11880,13 +11880,13 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: kvorum-operator:0.6.0
+          image: kvorum-operator:0.7.0
           imagePullPolicy: IfNotPresent
           args:
             - run
           env:
             - name: KVORUM_SERVER_IMAGE
-              value: kvorum:0.6.0
+              value: kvorum:0.7.0
             - name: KVORUM_IMAGE_PULL_POLICY
               value: IfNotPresent
             - name: KVORUM_WATCH_NAMESPACES
@@ -11956,7 +11956,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -11983,7 +11983,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   failurePolicy: Fail
   paramKind:
@@ -12016,7 +12016,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   # A restarted API server can take 30 seconds to find the CRD, and the namespace controller keeps trying meanwhile.
   failurePolicy: Fail
@@ -12051,7 +12051,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -12095,7 +12095,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -12149,7 +12149,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   policyName: kvorum-operator-deletion-protection
   validationActions: [Deny]
@@ -12164,7 +12164,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   policyName: kvorum-operator-schedule-protection
   validationActions: [Deny]
@@ -12183,7 +12183,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   policyName: kvorum-operator-volume-protection
   validationActions: [Deny]
@@ -12201,7 +12201,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   policyName: kvorum-operator-null-sections
   validationActions: [Deny]
@@ -12216,7 +12216,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   policyName: kvorum-operator-even-size
   validationActions: [Warn]

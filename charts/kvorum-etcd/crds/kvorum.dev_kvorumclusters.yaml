@@ -6,7 +6,7 @@ metadata:
   annotations:
     helm.sh/resource-policy: keep
   labels:
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
   name: kvorumclusters.kvorum.dev
 spec:
   group: kvorum.dev
