@@ -1,6 +1,6 @@
 //! `kvorumctl status` on healthy and failing clusters.
 
-use kvorum::feature::FeatureLevel;
+use kvorum_core::feature::FeatureLevel;
 use kvorum_testkit::address::Address;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::kvorum_test;

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::future::join_all;
-use kvorum::feature::FeatureLevel;
-use kvorum::proto::kvorumpb::{Tenant, TenantGetRequest, TenantSetRequest};
+use kvorum_core::feature::FeatureLevel;
+use kvorum_proto::kvorumpb::{Tenant, TenantGetRequest, TenantSetRequest};
 use kvorum_testkit::call::{range, retry};
 use kvorum_testkit::cluster::Cluster;
 use kvorum_testkit::context::{TestContext, kvorum_test};

@@ -218,7 +218,7 @@ impl Writes {
             if !member.is_running() {
                 return Ok(false);
             }
-            if member.state().await?.state == kvorum::client::ServerState::Safe {
+            if member.state().await?.state == kvorum_client::ServerState::Safe {
                 return Ok(false);
             }
             let health = member.client().health().await.map_err(|error| error.to_string())?;

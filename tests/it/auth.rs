@@ -37,7 +37,7 @@ const DENIED: &str = "etcdserver: permission denied";
 const INVALID_TOKEN: &str = "etcdserver: invalid auth token";
 
 static METHODS: LazyLock<Vec<MethodDescriptor>> = LazyLock::new(|| {
-    let pool = DescriptorPool::decode(kvorum::proto::DESCRIPTORS).unwrap();
+    let pool = DescriptorPool::decode(kvorum_proto::DESCRIPTORS).unwrap();
     pool.services().flat_map(|service| service.methods().collect::<Vec<_>>()).collect()
 });
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum::client::ServerState;
+use kvorum_client::ServerState;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test, server_test};
 use kvorum_testkit::load::put_request;

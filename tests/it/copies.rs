@@ -3,9 +3,9 @@
 use std::process::Command;
 use std::time::Duration;
 
-use kvorum::client::ServerState;
-use kvorum::feature::FeatureLevel;
 use kvorum::reason::ReasonCode;
+use kvorum_client::ServerState;
+use kvorum_core::feature::FeatureLevel;
 use kvorum_testkit::call::{range, retry};
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use kvorum::client::{Agreement, MemberState, ServerState};
 use kvorum::reason::ReasonCode;
+use kvorum_client::{Agreement, MemberState, ServerState};
 use kvorum_testkit::call::retry;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum::client::{Client, ServerState};
+use kvorum_client::{Client, ServerState};
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::load::text;

@@ -4,9 +4,9 @@ use std::fs;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use kvorum::client::ServerState;
 use kvorum::proto::etcdserverpb as pb;
 use kvorum::reason::ReasonCode;
+use kvorum_client::ServerState;
 use kvorum_testkit::call::range;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test};

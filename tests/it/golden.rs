@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use kvorum::client::{Client, ServerState};
-use kvorum::feature::FeatureLevel;
 use kvorum::reason::ReasonCode;
-use kvorum::storage::wal::{Entry, Options, Record, Wal};
+use kvorum_client::{Client, ServerState};
+use kvorum_core::feature::FeatureLevel;
+use kvorum_storage::wal::{Entry, Options, Record, Wal};
 use kvorum_testkit::address::Address;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test};

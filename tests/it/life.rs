@@ -82,7 +82,7 @@ fn a_roll_that_breaks_its_first_member_halts_and_is_taken_back() {
         load.wait_for_writes(20, WAIT_TIMEOUT).await;
 
         let mended = local.apply(&good, 3).await;
-        assert_eq!(mended.kvorum_version, Some(kvorum::types::Release::own().to_string()));
+        assert_eq!(mended.kvorum_version, Some(kvorum_core::types::Release::own().to_string()));
         // A member that was away for a moment is an operation, too, and of no matter here.
         let asked_for = mended.history.iter().filter(|told| told.kind != OperationKind::Restore);
         let operations: Vec<_> = asked_for.map(|told| (told.kind, told.seconds)).collect();

@@ -5,8 +5,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use kvorum::client::ServerState;
 use kvorum::reason::ReasonCode;
+use kvorum_client::ServerState;
 use kvorum_simulator::file_kinds::FileKind;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test};

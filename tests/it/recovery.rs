@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use kvorum::client::{MemberState, Role};
 use kvorum::proto::etcdserverpb as pb;
 use kvorum::reason::ReasonCode;
-use kvorum::recovery::{Epoch, Position, Token};
+use kvorum_client::{MemberState, Role};
+use kvorum_core::recovery::{Epoch, Position, Token};
 use kvorum_testkit::call::{add_member, range};
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test};
@@ -391,7 +391,7 @@ pub(crate) fn recover(words: &[&str]) -> Result<String, String> {
 /// Makes a stopped member a cluster of its own, as the manual describes, and returns the plan.
 pub(crate) fn by_hand(member: &Member) -> String {
     let dir = member.data_dir.to_str().unwrap();
-    let position = kvorum::raft::RaftFiles::read_only(
+    let position = kvorum_raft::RaftFiles::read_only(
         &member.data_dir.join("member/wal"),
         &member.data_dir.join("member/snap"),
     )

@@ -9,7 +9,7 @@ use kvorum::api::{
     RecoveryVerdict,
 };
 use kvorum::client::{Client, Code, Role};
-use kvorum::recovery::Token;
+use kvorum_core::recovery::Token;
 use kvorum_testkit::call::{add_member, range, remove_member, retry};
 use kvorum_testkit::context::{TestContext, kvorum_test};
 use kvorum_testkit::edit;

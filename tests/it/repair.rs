@@ -5,9 +5,9 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use kvorum::client::{RepairState, Role, ServerState};
-use kvorum::feature::FeatureLevel;
 use kvorum::proto::etcdserverpb as pb;
+use kvorum_client::{RepairState, Role, ServerState};
+use kvorum_core::feature::FeatureLevel;
 use kvorum_testkit::call::{add_member, range, remove_member};
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test};

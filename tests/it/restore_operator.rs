@@ -278,7 +278,7 @@ fn a_restore_killed_while_loading_starts_again() {
         until("a status", WAIT_TIMEOUT, async || local.status()).await;
         let client = local.client(&[0]);
         until("the first records", WAIT_TIMEOUT, async || {
-            let status = client.call(&kvorum::proto::kvorumpb::StatusRequest {}).await;
+            let status = client.call(&kvorum_proto::kvorumpb::StatusRequest {}).await;
             holds(
                 status.as_ref().is_ok_and(|status| status.build.is_some_and(|build| build.records > 0)),
                 &status,

@@ -4,11 +4,11 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use futures::future::join_all;
-use kvorum::client::{Client, Code, Error, Role, StandbyPhase, UnaryRequest, WatchStream};
-use kvorum::proto::kvorumpb::{self as pb, step};
 use kvorum::proto::{etcdserverpb as etcd, mvccpb};
 use kvorum::reason::ReasonCode;
 use kvorum::types::Revision;
+use kvorum_client::{Client, Code, Error, Role, StandbyPhase, UnaryRequest, WatchStream};
+use kvorum_proto::kvorumpb::{self as pb, step};
 use kvorum_testkit::address::Address;
 use kvorum_testkit::call::{add_member, promote_member, range, remove_member, retry};
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};

@@ -10,8 +10,8 @@ mod runaways;
 use std::time::Duration;
 
 use kvorum::client::{Client, Code, Error, User};
-use kvorum::proto::{etcdserverpb as pb, kvorumpb};
 use kvorum::reason::ReasonCode;
+use kvorum_proto::{etcdserverpb as pb, kvorumpb};
 use kvorum_testkit::call::retry;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::TestContext;

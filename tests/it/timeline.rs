@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use kvorum::proto::etcdserverpb::RangeRequest;
-use kvorum::proto::kvorumpb::{HoldRequest, RevisionRange, TimelineRequest};
 use kvorum::reason::ReasonCode;
+use kvorum_proto::kvorumpb::{HoldRequest, RevisionRange, TimelineRequest};
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::member::Member;

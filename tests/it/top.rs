@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use kvorum::client::{Client, Code, User};
 use kvorum::proto::etcdserverpb as pb;
-use kvorum::proto::kvorumpb::{ActivityRequest, PrefixesRequest};
+use kvorum_proto::kvorumpb::{ActivityRequest, PrefixesRequest};
 use kvorum_testkit::call::retry;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::kvorum_test;

@@ -1,12 +1,12 @@
 //! Crosses every cause of a verdict with every reader. A new cause without a row does not compile.
 
-use kvorum::client::{MemberState, Observation};
-use kvorum::ctl::StatusState;
-use kvorum::operator::observed::{Told, VolumeHealth};
-use kvorum::rpc::{readiness_failure, serving_status};
-use kvorum::telemetry::metrics::Metrics;
+use kvorum_client::{MemberState, Observation};
 use kvorum_core::verdict::{Cause, Verdict};
+use kvorum_ctl::StatusState;
+use kvorum_daemon::rpc::{readiness_failure, serving_status};
 use kvorum_plugin::StatusProbe;
+use kvorum_reconciler::observed::{Told, VolumeHealth};
+use kvorum_telemetry::metrics::Metrics;
 use serde_json::{Value, json};
 
 /// The columns are leadership, admission, connections, readiness, gRPC health, the operator, kvorumctl and the plugin.
@@ -44,7 +44,7 @@ fn read(verdict: Verdict) -> String {
     metrics.set_verdict(verdict);
     let reported = classify(json!(MemberState { verdict: Some(verdict), ..MemberState::default() }));
     let leadership = if verdict.may_lead() { "leads" } else { "yields" };
-    let admission = kvorum::raft::Error::check_progress(verdict).map_or("refuses", |()| "admits");
+    let admission = kvorum_raft::Error::check_progress(verdict).map_or("refuses", |()| "admits");
     let connections = if verdict.sends_clients_away() { "holds" } else { "keeps" };
     let readiness =
         readiness_failure(verdict).map_or(if verdict.may_serve() { "passes" } else { "waits" }, |_| "fails");

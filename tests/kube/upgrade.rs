@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use kvorum::client::{Client, Timeouts};
-use kvorum::feature::FeatureLevel;
+use kvorum_core::feature::FeatureLevel;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 

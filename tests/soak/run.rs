@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kvorum::api::{ConditionReason, ConditionType};
 use kvorum::client::{Client, KeepAlive};
-use kvorum::types::{LeaseId, Release, Revision};
+use kvorum_core::types::{LeaseId, Release, Revision};
 use kvorum_testkit::call::retry;
 use kvorum_testkit::context::{TestContext, seed_or};
 use kvorum_testkit::load::{Load, put};

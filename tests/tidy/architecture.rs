@@ -106,8 +106,7 @@ const RULES: &[Rule] = &[
         message: "a stage must return a value instead of changing the observation",
         patterns: &["&mut Observed"],
         within: &["operator/"],
-        // The released `Members::survey`.
-        except: &["operator/reconciler/compat.rs"],
+        except: &[],
     },
     Rule {
         message: "a program must call a plain entry function, because an async fn is compiled in the crate that polls it",

@@ -107,7 +107,7 @@ fn the_table_of_flags_in_the_documents_is_the_codes() {
     let text = fs::read_to_string(&path).expect("docs/reference/configuration.md is there");
     let (before, rest) = text.split_once(BEGIN).expect("the table's first mark is there");
     let (_, after) = rest.split_once(END).expect("the table's last mark is there");
-    compare(&path, &format!("{before}{BEGIN}{}{END}{after}", kvorum::flags::markdown()));
+    compare(&path, &format!("{before}{BEGIN}{}{END}{after}", kvorum_core::flags::markdown()));
 }
 
 #[test]

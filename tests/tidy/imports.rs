@@ -38,7 +38,6 @@ const RAFT_LAYERS: &[&str] = &[
     "import_queue",
     "import_build",
     "start",
-    "compat",
 ];
 
 /// The same for the bootstrap crate.
@@ -56,7 +55,6 @@ const BOOTSTRAP_LAYERS: &[&str] = &[
     "offline",
     "bootstrapper",
     "lifecycle",
-    "compat",
 ];
 
 /// A module path below the crate root, such as `["log", "store"]`.

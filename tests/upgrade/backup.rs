@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use kvorum::feature::FeatureLevel;
+use kvorum_core::feature::FeatureLevel;
 use kvorum_testkit::call::retry;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test};

@@ -7,7 +7,7 @@ mod tenants;
 
 use std::path::PathBuf;
 
-use kvorum::feature::FeatureLevel;
+use kvorum_core::feature::FeatureLevel;
 
 /// An earlier release, which `tests/tools/install.sh kvorum-NAME` builds.
 #[derive(Clone, Copy)]

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use kvorum::api::{ConditionReason, ConditionStatus, ConditionType};
-use kvorum::feature::FeatureLevel;
-use kvorum::types::Release;
+use kvorum_core::feature::FeatureLevel;
+use kvorum_core::types::Release;
 use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::local::{LocalCluster, STEADY};
 use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use kvorum::client::{Role, ServerState};
-use kvorum::feature::FeatureLevel;
+use kvorum_client::{Role, ServerState};
+use kvorum_core::feature::FeatureLevel;
 use kvorum_testkit::call::{add_member, promote_member};
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test};

@@ -1,9 +1,9 @@
 //! Tenants in a cluster that still has members of an earlier release.
 
 use kvorum::client::Code;
-use kvorum::feature::FeatureLevel;
-use kvorum::proto::kvorumpb::{Tenant, TenantGetRequest, TenantListRequest, TenantSetRequest};
 use kvorum::reason::ReasonCode;
+use kvorum_core::feature::FeatureLevel;
+use kvorum_proto::kvorumpb::{Tenant, TenantGetRequest, TenantListRequest, TenantSetRequest};
 use kvorum_testkit::call::retry;
 use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::load::put_request;

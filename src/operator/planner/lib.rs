@@ -3,7 +3,6 @@
 //! [`validate()`] checks the spec, [`plan()`] picks at most one [`Step`] from the [`Observed`] state, and
 //! [`report`] derives the status and events.
 
-mod compat;
 pub mod names;
 mod condition;
 pub mod pod_status;

@@ -4,7 +4,6 @@
 //! timed-out call or a spec edit needs no saved state. The decisions come from the planner crate, which is
 //! re-exported here. [`members`] and [`platform`] do the I/O.
 
-mod compat;
 pub mod build;
 pub mod platform;
 pub mod members;

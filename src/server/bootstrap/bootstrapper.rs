@@ -12,7 +12,6 @@ use kvorum_core::reason::ReasonCode;
 use kvorum_raft::{FeatureLevels, Lineage};
 use kvorum_storage::{DataDir, Layout, OpenError};
 use kvorum_telemetry::health::Facts;
-use parking_lot::Mutex;
 
 use crate::decide::recovery::explain_ignored;
 use crate::decide::start_action::{StartAction, choose_action};
@@ -71,8 +70,6 @@ pub struct Bootstrapper {
     pub(crate) local: Arc<LocalMember>,
     conversion: Arc<Conversion>,
     flags: BootstrapFlags,
-    /// The code of the last [`Error::Refused`] from [`Bootstrapper::identity`].
-    pub(crate) refusal_code: Mutex<Option<ReasonCode>>,
 }
 
 impl Bootstrapper {
@@ -95,7 +92,7 @@ impl Bootstrapper {
     pub fn on(host: Host, flags: BootstrapFlags, data: &Layout) -> Result<Bootstrapper, Error> {
         let local = Arc::new(LocalMember::open(host, data, &flags)?);
         let conversion = Arc::new(Conversion::new(local.clone()));
-        Ok(Bootstrapper { local, conversion, flags, refusal_code: Mutex::default() })
+        Ok(Bootstrapper { local, conversion, flags })
     }
 
     /// Returns the data directory. If it holds etcd's files, first converts them together with the other members,
@@ -115,10 +112,6 @@ impl Bootstrapper {
         if self.is_held() {
             return Err(Refusal::Held.into());
         }
-        self.establish_identity().await
-    }
-
-    pub(crate) async fn establish_identity(&self) -> Result<Identity, Unidentified> {
         if self.local.directory.check_release().is_err() {
             self.check_formats().await?;
         }

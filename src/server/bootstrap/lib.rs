@@ -20,7 +20,6 @@
     allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "tests are not simulated")
 )]
 
-mod compat;
 pub mod image_paths;
 mod error;
 mod host;
@@ -38,7 +37,6 @@ pub mod lifecycle;
 mod tests;
 
 pub use self::bootstrapper::{Bootstrapper, Unidentified};
-pub use self::compat::{FirstStart, Founding, Offline, Running, Standing};
 pub use self::directory::identity::Identity;
 pub use self::directory::ids;
 pub use self::error::{DiskError, Error};

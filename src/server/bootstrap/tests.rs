@@ -1,5 +1,4 @@
 //! Members meet over real HTTP on loopback.
-#![expect(deprecated, reason = "these tests also cover the released wrappers")]
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +16,7 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
-use crate::bootstrapper::Bootstrapper;
+use crate::bootstrapper::{Bootstrapper, Unidentified};
 use crate::decide::handshake::{Handshake, HandshakeResponse, Purpose};
 use crate::directory::identity::{Identity, IdentityFile, PendingRecovery};
 use crate::error::Error;
@@ -26,6 +25,7 @@ use crate::offline::directory::{OfflineDirectory, OfflineError};
 use crate::peers::client::ask_members;
 use crate::peers::client::full_report;
 use crate::status::local_member::ServerHooks;
+use crate::status::refusal::Refusal;
 use crate::status::report::MemberStatus;
 
 const LONG: Duration = Duration::from_secs(20);
@@ -68,10 +68,18 @@ impl Machine {
 
 impl Program {
     async fn identity(&self) -> Identity {
-        tokio::time::timeout(LONG, self.founding.identity())
+        tokio::time::timeout(LONG, self.founding.identify())
             .await
             .expect("it forms in time")
             .expect("it forms")
+    }
+
+    /// Expects the member to be refused, and reports the refusal as the lifecycle does.
+    async fn report_refusal(&self) {
+        match tokio::time::timeout(LONG, self.founding.identify()).await {
+            Ok(Err(Unidentified::Refused(refusal))) => self.founding.report_refusal(&refusal).await,
+            other => panic!("the member is not refused: {other:?}"),
+        }
     }
 
     /// Pretends that the member runs, without a leader.
@@ -163,7 +171,7 @@ async fn three_form_two_are_wiped_and_nothing_is_founded_anew() {
         .iter()
         .map(|program| {
             let founding = program.founding.clone();
-            tokio::spawn(async move { founding.identity().await })
+            tokio::spawn(async move { founding.identify().await })
         })
         .collect();
     for program in &wiped {
@@ -220,7 +228,7 @@ async fn an_added_member_finds_its_place_by_its_urls() {
     machines[1].wipe();
     let again = machines[1].start().await;
     let founding = again.founding.clone();
-    let wait = tokio::spawn(async move { founding.identity().await });
+    let wait = tokio::spawn(async move { founding.identify().await });
     let report = until(&again, |report| report.state == ServerState::Safe).await;
     assert!(report.summary().contains("knows this member by another data directory"), "{report:?}");
     assert_eq!(report.reason_code, Some(ReasonCode::DataLost));
@@ -250,12 +258,13 @@ async fn flags_that_do_not_fit_the_cluster_are_refused_in_etcds_words() {
     machines[1].first.state = ClusterState::Existing;
     machines[1].first.source = Source::Listed(both);
     let second = machines[1].start().await;
-    let error = second.founding.identity().await.expect_err("it was not added").to_string();
+    let error = second.founding.identify().await.expect_err("it was not added");
+    let Unidentified::Rejected(_, error) = error else { panic!("{error:?}") };
     assert!(error.contains("member count is unequal"), "{error}");
 }
 
 /// Founders on these machines that have all met, each of which waits for leave.
-async fn met(machines: &mut [Machine]) -> (Vec<Program>, Vec<JoinHandle<Result<Identity, Error>>>) {
+async fn met(machines: &mut [Machine]) -> (Vec<Program>, Vec<JoinHandle<Result<Identity, Unidentified>>>) {
     let mut programs = Vec::new();
     for machine in machines {
         machine.first.await_grant = true;
@@ -264,7 +273,7 @@ async fn met(machines: &mut [Machine]) -> (Vec<Program>, Vec<JoinHandle<Result<I
     }
     let founding = programs.iter().map(|program| program.founding.clone());
     let waits =
-        founding.map(|founding| tokio::spawn(async move { founding.identity().await })).collect::<Vec<_>>();
+        founding.map(|founding| tokio::spawn(async move { founding.identify().await })).collect::<Vec<_>>();
     for program in &programs {
         until(program, |report| report.state == ServerState::Hold).await;
     }
@@ -328,7 +337,7 @@ async fn a_founding_that_was_a_mistake_is_given_up_for_the_cluster_that_the_flag
     let identity = first.identity().await;
     let mistaken = machines[1].start().await;
     let founding = mistaken.founding.clone();
-    let wait = tokio::spawn(async move { founding.identity().await });
+    let wait = tokio::spawn(async move { founding.identify().await });
     until(&mistaken, |report| report.waiting_for.len() == 1).await;
     wait.abort();
     mistaken.port.abort();
@@ -355,7 +364,7 @@ async fn existing_founds_no_cluster_without_leave() {
     machines[0].first.state = ClusterState::Existing;
     let again = machines[0].start().await;
     let founding = again.founding.clone();
-    let wait = tokio::spawn(async move { founding.identity().await });
+    let wait = tokio::spawn(async move { founding.identify().await });
     let report = until(&again, |report| report.state == ServerState::Hold).await;
     assert!(report.reason.contains("=new if the cluster never existed"), "{report:?}");
     assert!(!wait.is_finished());
@@ -394,8 +403,9 @@ async fn a_disk_that_fails_while_it_begins_anew_ends_the_member_and_a_damaged_on
     // Nobody reads or writes this, whoever is asked.
     std::fs::create_dir_all(&segment).expect("there is room");
     let program = machine.start().await;
-    let failed = tokio::time::timeout(LONG, program.founding.identity()).await.expect("it does not stay");
-    let error = failed.expect_err("there is no log").to_string();
+    let failed = tokio::time::timeout(LONG, program.founding.identify()).await.expect("it does not stay");
+    let Err(Unidentified::Failed(error)) = failed else { panic!("{failed:?}") };
+    let error = error.to_string();
     assert!(error.starts_with("quorum-loss recovery failed: log in "), "{error}");
     program.port.abort();
     drop(program);
@@ -404,12 +414,10 @@ async fn a_disk_that_fails_while_it_begins_anew_ends_the_member_and_a_damaged_on
     std::fs::remove_dir(&segment).expect("it is empty");
     std::fs::write(&segment, [7; 100]).expect("there is room");
     let program = machine.start().await;
-    let founding = program.founding.clone();
-    let stays = tokio::spawn(async move { founding.identity().await });
+    program.report_refusal().await;
     let report = until(&program, |report| report.state == ServerState::Safe).await;
     assert!(report.reason.contains("corrupt at offset"), "{report:?}");
     assert_eq!(report.reason_code, Some(ReasonCode::DataCorrupt));
-    assert!(!stays.is_finished());
 }
 
 /// It has nothing to begin anew from yet; and what it was told once is not done to a cluster that has grown since.
@@ -431,11 +439,10 @@ async fn a_held_disk_whose_log_is_gone_is_told_as_damaged() {
     std::fs::remove_dir_all(machine.folder.path().join("member/wal")).expect("it is there");
     machine.first.hold = true;
     let program = machine.start().await;
-    let founding = program.founding.clone();
-    let stays = tokio::spawn(async move { founding.stay_held().await });
+    program.report_refusal().await;
     let report = until(&program, |report| report.state == ServerState::Hold).await;
     assert!(report.position.checksum.contains("its WAL is missing"), "{report:?}");
-    assert!(!report.position.can_be_source() && !stays.is_finished());
+    assert!(!report.position.can_be_source());
 }
 
 /// A later release may have written anything there.
@@ -450,18 +457,10 @@ async fn of_a_disk_that_needs_a_later_release_nothing_else_is_read_and_nothing_i
         let program = machine.start().await;
         // Whoever asks early must not take it for an empty disk.
         assert_eq!(program.founding.report().needs_release, "99.1");
-        let founding = program.founding.clone();
-        let stays = tokio::spawn(async move {
-            match hold {
-                true => founding.stay_held().await,
-                false => drop(founding.identity().await),
-            }
-        });
+        program.report_refusal().await;
         let report = until(&program, |report| report.state == ServerState::Refused).await;
         assert!(report.reason.starts_with("the data directory needs kvorum 99.1 or later"), "{report:?}");
         assert_eq!(report.reason_code, Some(ReasonCode::DataTooNew));
-        assert!(!stays.is_finished());
-        stays.abort();
         program.port.abort();
     }
     match OfflineDirectory::open(machine.folder.path(), None) {
@@ -541,15 +540,16 @@ async fn a_newer_wal_is_refused_and_left_unchanged() {
         assert!(matches!(offline, Some(OfflineError::Read(Error::Refused(_)))), "{case}: {offline:?}");
 
         let program = machine.start().await;
-        let founding = program.founding.clone();
-        let task = tokio::spawn(async move {
-            match case {
-                "hold" => founding.stay_held().await,
-                "failed start" => founding.stay_out("cannot open the WAL").await,
-                "refused" => founding.stay_refused("wrong flags").await,
-                _ => drop(founding.identity().await),
-            }
-        });
+        let refusal = match case {
+            "hold" => Some(Refusal::Held),
+            "failed start" => Some(Refusal::Corrupt("cannot open the WAL".to_owned())),
+            "refused" => Some(Refusal::Rejected(ReasonCode::InvalidConfiguration, "wrong flags".to_owned())),
+            _ => None,
+        };
+        match refusal {
+            Some(refusal) => program.founding.report_refusal(&refusal).await,
+            None => program.report_refusal().await,
+        }
         let report = until(&program, |report| report.state != ServerState::Starting).await;
         assert_eq!(
             (report.state, report.reason_code),
@@ -558,7 +558,6 @@ async fn a_newer_wal_is_refused_and_left_unchanged() {
         );
         assert_eq!(report.needs_release, next_release.to_string(), "{case}");
         assert_eq!(report.position, MemberState::default().position, "{case}");
-        assert!(!task.is_finished(), "{case}");
         assert_eq!(files_in(directory), before, "{case}");
     }
 }
@@ -570,7 +569,7 @@ async fn a_copy_stays_out_with_intact_data_and_serves_no_peer() {
     program.run(program.identity().await.founders.unwrap());
     let (local, url) = (program.founding.local.clone(), &machine.first.advertise_peer[0]);
     assert!(ask_members(&local, url).await.is_ok());
-    program.founding.mark(&crate::Refusal::Copied("its twin runs".into())).await.unwrap();
+    program.founding.mark(&Refusal::Copied("its twin runs".into())).await.unwrap();
     assert_eq!(ask_members(&local, url).await.err().unwrap(), "its data directory is a copy");
     let hello = Handshake::new(&local.directory.document().unwrap(), MemberId(1), Purpose::Join);
     assert!(matches!(local.respond(&hello).unwrap(), HandshakeResponse::NotReady { .. }));
@@ -578,14 +577,13 @@ async fn a_copy_stays_out_with_intact_data_and_serves_no_peer() {
     drop(program);
 
     let program = machine.start().await;
-    let founding = program.founding.clone();
-    let stays = tokio::spawn(async move { founding.identity().await });
+    program.report_refusal().await;
     let report = until(&program, |report| report.state == ServerState::Safe).await;
     assert_eq!((report.reason_code, report.reason.as_str()), (Some(ReasonCode::DataCopied), "its twin runs"));
-    assert!(report.position.is_whole() && report.position.copied && !stays.is_finished());
+    assert!(report.position.is_whole() && report.position.copied);
 
     // Corruption outranks the mark, because no recovery may clear it.
-    program.founding.withdraw("its hash differs").await.unwrap();
-    program.founding.mark(&crate::Refusal::Copied("its twin runs".into())).await.unwrap();
+    program.founding.mark(&Refusal::Corrupt("its hash differs".into())).await.unwrap();
+    program.founding.mark(&Refusal::Copied("its twin runs".into())).await.unwrap();
     assert_eq!(program.founding.local.directory.inspect_data().checksum, "its hash differs");
 }

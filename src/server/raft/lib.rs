@@ -14,7 +14,6 @@
     allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "tests are not simulated")
 )]
 
-mod compat;
 mod codec;
 mod election;
 mod error;
@@ -42,8 +41,6 @@ mod transfer;
 mod transport;
 mod types;
 
-#[expect(deprecated, reason = "released paths")]
-pub use self::compat::{begin_anew, inspect};
 pub use self::error::{Error, Fault, StartError};
 pub use self::handle::Handle;
 pub use self::host::{Duplex, PeerStream, Simulator};

@@ -3,7 +3,6 @@
 //!
 //! The modules share a crate because their unit tests rely on the small `cfg!(test)` sizes in `mvcc`.
 
-mod compat;
 pub mod mvcc;
 pub mod lease;
 pub mod auth;

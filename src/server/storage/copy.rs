@@ -164,11 +164,11 @@ impl Backups<'_> {
 }
 
 #[cfg(test)]
-#[expect(deprecated, reason = "the tests also cover the released wrappers")]
 mod tests {
     use std::fs;
 
     use super::*;
+    use crate::fs::Disk;
 
     fn write(path: &Path, text: &str) {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -185,11 +185,14 @@ mod tests {
         write(&data.path().join("before-upgrade/identity.json"), "me, copied by a person");
         write(&data.path().join("before-upgrade/copied-as"), "before-7f3c");
         let original = Original { data: data.path(), wal: wal.path(), keeps_older: false };
-        assert!(original.copy_if_there_is_room("aa").unwrap().is_some());
+        assert!(original.on(&Disk::default()).create_if_space_allows("aa").unwrap().is_some());
         write(&wal.path().join("1.log"), "longer log");
         let cautious = Original { keeps_older: true, ..original };
-        assert!(cautious.copy("bb").unwrap().exists() && data.path().join("before-aa").exists());
-        let place = original.copy("bb").unwrap();
+        assert!(
+            cautious.on(&Disk::default()).create("bb").unwrap().exists()
+                && data.path().join("before-aa").exists()
+        );
+        let place = original.on(&Disk::default()).create("bb").unwrap();
         assert_eq!(place, data.path().join("before-bb"));
         let read = |name: &str| fs::read_to_string(place.join("member").join(name)).unwrap();
         assert_eq!([read("identity.json"), read("snap/1"), read("wal/1.log")], ["me", "state", "longer log"]);
@@ -197,9 +200,9 @@ mod tests {
             fs::read_dir(data.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         left.sort();
         assert_eq!(left, ["before-bb", "before-upgrade", "member"]);
-        original.drop_copy_after(Duration::from_secs(3600)).unwrap();
+        original.on(&Disk::default()).remove_older_than(Duration::from_secs(3600)).unwrap();
         assert!(place.exists());
-        original.drop_copy_after(Duration::ZERO).unwrap();
+        original.on(&Disk::default()).remove_older_than(Duration::ZERO).unwrap();
         assert!(!place.exists());
     }
 
@@ -209,7 +212,10 @@ mod tests {
         write(&data.path().join("member/identity.json"), "me");
         write(&data.path().join("wal/1.log"), "log");
         let wal = data.path().join("wal");
-        let place = Original { data: data.path(), wal: &wal, keeps_older: false }.copy("aa").unwrap();
+        let place = Original { data: data.path(), wal: &wal, keeps_older: false }
+            .on(&Disk::default())
+            .create("aa")
+            .unwrap();
         assert_eq!(fs::read_to_string(place.join("member/wal/1.log")).unwrap(), "log");
     }
 
@@ -219,7 +225,7 @@ mod tests {
         write(&data.path().join("member/identity.json"), "me");
         write(&data.path().join("before-aa/member/identity.json"), "me, once");
         let original = Original { data: data.path(), wal: Path::new("/nowhere"), keeps_older: false };
-        assert_eq!(original.copy("bb").unwrap_err().kind(), io::ErrorKind::NotFound);
+        assert_eq!(original.on(&Disk::default()).create("bb").unwrap_err().kind(), io::ErrorKind::NotFound);
         assert!(data.path().join("before-aa").exists() && !data.path().join("copying").exists());
     }
 }

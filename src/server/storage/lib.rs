@@ -17,7 +17,6 @@
 //! that names it. An fsync error is never retried, for the kernel may have dropped the pages
 //! (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020); it poisons the log and stops the member.
 
-mod compat;
 mod ballast;
 pub mod checkpoint;
 pub mod checkpoint_stream;

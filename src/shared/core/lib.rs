@@ -1,6 +1,5 @@
 //! Types and rules that the server, the operator and the tools share.
 
-mod compat;
 pub mod types;
 pub mod feature;
 pub mod reason;

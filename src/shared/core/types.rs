@@ -128,9 +128,6 @@ impl FromStr for Release {
     }
 }
 
-#[expect(deprecated, reason = "released paths")]
-pub use crate::compat::{TLS_LATER, why_not_served};
-
 /// Our own version, shown beside [`ETCD_VERSION`].
 pub const KVORUM_VERSION: &str = env!("CARGO_PKG_VERSION");
 

@@ -137,7 +137,7 @@ fn the_cluster_s_times_fill_an_outage_of_the_archiver_and_a_member() {
         cluster.move_leader_to(0).await;
         let source = cluster.members.remove(0);
         until("the clocks to be measured", WAIT_TIMEOUT, async || {
-            let table = source.client().call(&kvorum::proto::kvorumpb::TimelineRequest {}).await;
+            let table = source.client().call(&kvorum_proto::kvorumpb::TimelineRequest {}).await;
             holds(table.as_ref().is_ok_and(|table| table.clock_skew_millis >= 0), &table)
         })
         .await;

@@ -1,7 +1,7 @@
 //! The commands behind a load balancer that also leads to a member that does not serve.
 
-use kvorum::client::ServerState;
-use kvorum::feature::FeatureLevel;
+use kvorum_client::ServerState;
+use kvorum_core::feature::FeatureLevel;
 use kvorum_testkit::balancer::Balancer;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::kvorum_test;

@@ -141,7 +141,7 @@ fn a_drill_that_cannot_compare_with_this_cluster_fails() {
 
         // The new cluster has the same ID, and has also compacted the backup's revision.
         let source = recreate(source).await;
-        source.wait_for_level(kvorum::feature::FeatureLevel::LATEST).await;
+        source.wait_for_level(kvorum_core::feature::FeatureLevel::LATEST).await;
         put(&source, "a", 10).await;
         compact(&source, put(&source, "later", 1).await).await;
         store.fails("drill --max-age=1h", Reason::BackupNotFound).await;

@@ -313,7 +313,7 @@ fn a_recreated_etcd_is_detected_without_a_private_key() {
 fn another_digest_key_deletes_nothing_and_the_latest_point_still_restores() {
     kvorum_test(LIMIT, async |ctx| {
         let source = super::fixture::start_with(ctx, &["--kvorum-max-feature-level=3"]).await;
-        source.wait_for_level(kvorum::feature::FeatureLevel(3)).await;
+        source.wait_for_level(kvorum_core::feature::FeatureLevel(3)).await;
         let store = Store::directory(ctx).at(&source);
         let save = format!("save --schedule=s --keep-last=1{}", encrypt_to(&[&generate(ctx, "key").await]));
         put(&source, "a", 8).await;

@@ -205,7 +205,7 @@ pub(super) async fn start(mut member: Member) -> Member {
 
 pub(super) async fn source(ctx: &TestContext) -> Member {
     let member = start(prepare(ctx, &ctx.server)).await;
-    member.wait_for_level(kvorum::feature::FeatureLevel::LATEST).await;
+    member.wait_for_level(kvorum_core::feature::FeatureLevel::LATEST).await;
     member
 }
 

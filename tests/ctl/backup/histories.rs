@@ -198,7 +198,7 @@ fn an_upgrade_keeps_the_history_and_a_recovery_continues_it() {
         source.stop().await;
         source.flags.pop();
         source = start(source).await;
-        source.wait_for_level(kvorum::feature::FeatureLevel::LATEST).await;
+        source.wait_for_level(kvorum_core::feature::FeatureLevel::LATEST).await;
         assert_eq!(save(&store, "level-2").await, (history.clone(), 0));
 
         source.stop().await;

@@ -4,7 +4,7 @@ use std::fs;
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use kvorum::client::ServiceRole;
+use kvorum_client::ServiceRole;
 use kvorum_core::transfer::FailureReason as Reason;
 use kvorum_testkit::context::{TestContext, kvorum_test};
 use kvorum_testkit::member::Member;
@@ -38,7 +38,7 @@ fn the_archiver_follows_its_service_credential() {
         let mut member = prepare(ctx, &ctx.server);
         member.flags.push(format!("--kvorum-service-credentials-file={}/hashes", ctx.dir().display()));
         let member = start(member).await;
-        member.wait_for_level(kvorum::feature::FeatureLevel::LATEST).await;
+        member.wait_for_level(kvorum_core::feature::FeatureLevel::LATEST).await;
         enable_auth(ctx, &member, &[]).await;
         let archiver =
             Store::directory(ctx).at(&member).with_flag("--credential-file=token").archive("200ms");
@@ -98,7 +98,7 @@ fn the_archiver_follows_its_client_certificate_and_the_cluster_ca() {
         member.flags.push("--client-cert-auth".into());
         member.flags.push(format!("--listen-client-urls={},{secure}", member.client_url));
         let mut member = start(member).await;
-        member.wait_for_level(kvorum::feature::FeatureLevel::LATEST).await;
+        member.wait_for_level(kvorum_core::feature::FeatureLevel::LATEST).await;
         enable_auth(ctx, &member, &["old", "new"]).await;
         let mut store = Store::directory(ctx).with_variable("ETCDCTL_ENDPOINTS", &secure);
         store.flags.extend(["--cacert=ca.crt", "--cert=client.crt", "--key=client.key"].map(str::to_owned));

@@ -123,7 +123,7 @@ async fn serve(socket: TcpStream, state: Arc<Mutex<State>>) -> io::Result<()> {
     let tls = state.lock().unwrap().tls.clone();
     let mut server = hyper::server::conn::http1::Builder::new();
     server.keep_alive(tls.is_none());
-    let stream: Box<dyn kvorum::client::Stream> = match tls {
+    let stream: Box<dyn kvorum_client::Stream> = match tls {
         Some(config) => Box::new(TlsAcceptor::from(config).accept(socket).await?),
         None => Box::new(socket),
     };

@@ -1,7 +1,7 @@
 //! A backup of Kvorum is checked and restored as a stream, and one of etcd in a scratch file.
 
-use kvorum::proto::{etcdserverpb as pb, kvorumpb};
 use kvorum_core::transfer::FailureReason as Reason;
+use kvorum_proto::{etcdserverpb as pb, kvorumpb};
 use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::proxy::{Direction, Filter, Proxy};
 use kvorum_testkit::tools::etcd;

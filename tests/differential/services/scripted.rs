@@ -2,7 +2,7 @@
 
 use futures::StreamExt;
 use http::Method;
-use kvorum::rpc::gateway::ROUTES;
+use kvorum_daemon::rpc::gateway::ROUTES;
 use kvorum_testkit::gateway::base64;
 use serde_json::{Value, json};
 

@@ -7,7 +7,7 @@ use futures::stream::{self, BoxStream};
 use futures::{SinkExt, StreamExt};
 use http::{Method, Response};
 use hyper::body::Incoming;
-use kvorum::rpc::gateway::ROUTES;
+use kvorum_daemon::rpc::gateway::ROUTES;
 use kvorum_testkit::gateway::{Gateway, lines};
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions};

@@ -2,11 +2,11 @@
 
 use std::fs;
 
-use kvorum::client::{CredentialHashes, ServiceRole};
-use kvorum::feature::FeatureLevel;
 use kvorum::proto::etcdserverpb::{self as pb, watch_client::WatchClient};
 use kvorum::proto::v3electionpb::{LeaderRequest, election_client::ElectionClient};
-use kvorum::rpc::gateway::ROUTES;
+use kvorum_client::{CredentialHashes, ServiceRole};
+use kvorum_core::feature::FeatureLevel;
+use kvorum_daemon::rpc::gateway::ROUTES;
 use kvorum_testkit::cluster::Cluster;
 use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::load::watch_request;

@@ -1,6 +1,6 @@
 //! Calls every RPC, gateway route and HTTP route with each kind of credentials (CVE-2026-33413).
 
-use kvorum::rpc::gateway::ROUTES;
+use kvorum_daemon::rpc::gateway::ROUTES;
 use kvorum_testkit::context::kvorum_test;
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! What an anonymous client gets from a standby that holds a copy of a source with auth.
 
-use kvorum::rpc::gateway::ROUTES;
+use kvorum_daemon::rpc::gateway::ROUTES;
 use kvorum_testkit::cluster::Cluster;
 use kvorum_testkit::context::kvorum_test;
 

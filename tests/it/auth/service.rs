@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use kvorum::client::{Credential, ServerState, ServiceRole};
-use kvorum::feature::FeatureLevel;
-use kvorum::rpc::gateway::ROUTES;
+use kvorum_client::{Credential, ServerState, ServiceRole};
+use kvorum_core::feature::FeatureLevel;
+use kvorum_daemon::rpc::gateway::ROUTES;
 use kvorum_testkit::cluster::Cluster;
 use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::programs::program;

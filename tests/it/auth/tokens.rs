@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::channel::mpsc;
 use kvorum::proto::etcdserverpb::{self as pb, lease_client::LeaseClient, watch_client::WatchClient};
-use kvorum::rpc::AuthOptions;
+use kvorum_daemon::rpc::AuthOptions;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::load::watch_request;

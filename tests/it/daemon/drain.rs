@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvorum::client::{Client, Error, Timeouts};
-use kvorum::proto::kvorumpb::DrainClientsRequest;
+use kvorum_proto::kvorumpb::DrainClientsRequest;
 use kvorum_testkit::balancer::Balancer;
 use kvorum_testkit::call::members;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use hickory_server::proto::rr::RecordType;
-use kvorum::client::{Role, ServerState};
-use kvorum::feature::FeatureLevel;
+use kvorum_client::{Role, ServerState};
+use kvorum_core::feature::FeatureLevel;
 use kvorum_testkit::address::{Address, PEER_PORT};
 use kvorum_testkit::call::{add_member, promote_member, range, remove_member};
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};

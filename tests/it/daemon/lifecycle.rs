@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use kvorum::proto::health::HealthCheckRequest;
-use kvorum::proto::health::health_client::HealthClient;
+use kvorum_proto::health::HealthCheckRequest;
+use kvorum_proto::health::health_client::HealthClient;
 use kvorum_testkit::call::remove_member;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::kvorum_test;

@@ -1,9 +1,9 @@
 //! Following through restarts, outages, compaction and a replaced source.
 
 use kvorum::client::Client;
-use kvorum::proto::{etcdserverpb as pb, kvorumpb};
 use kvorum::types::Revision;
 use kvorum_core::transfer::FailureReason::*;
+use kvorum_proto::{etcdserverpb as pb, kvorumpb};
 use kvorum_testkit::address::Address;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};

@@ -61,7 +61,7 @@ fn etcd_sends_a_large_revision_without_fragments() {
 fn a_large_revision_arrives_from_kvorum() {
     test(async |ctx| {
         let source = Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).await;
-        source.members[0].wait_for_level(kvorum::feature::FeatureLevel::LATEST).await;
+        source.members[0].wait_for_level(kvorum_core::feature::FeatureLevel::LATEST).await;
         follow_large_delete(ctx, &source.members[0]).await;
     });
 }

@@ -1,12 +1,12 @@
 //! The fence, forwarding, the switch, the way back and failover. `make test-long PART=switch` runs them under load.
 
 use kvorum::client::{Client, User, WatchStream};
-use kvorum::proto::{etcdserverpb as pb, kvorumpb, v3lockpb};
 use kvorum_core::transfer::FailureReason::{
     ClusterAccessDenied, ConfirmationRequired, ImportRefused, OutcomeUnknown, PromotionRefused, SwitchRefused,
 };
 use kvorum_core::transfer::switch::{SwitchMode, SwitchStatus};
 use kvorum_core::types::{LeaseId, Revision};
+use kvorum_proto::{etcdserverpb as pb, kvorumpb, v3lockpb};
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::TestContext;
 use kvorum_testkit::member::Member;

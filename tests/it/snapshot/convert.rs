@@ -4,9 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kvorum::client::{HttpClient, Role};
-use kvorum::flags::HostUrl;
 use kvorum::proto::etcdserverpb as pb;
+use kvorum_client::{HttpClient, Role};
+use kvorum_core::flags::HostUrl;
 use kvorum_testkit::call::{add_member, members, promote_member, remove_member};
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::TestContext;

@@ -2,10 +2,10 @@
 
 use std::fs;
 
-use kvorum::client::{MemberState, Role};
-use kvorum::feature::FeatureLevel;
 use kvorum::proto::etcdserverpb as pb;
 use kvorum::reason::ReasonCode;
+use kvorum_client::{MemberState, Role};
+use kvorum_core::feature::FeatureLevel;
 use kvorum_testkit::call::add_member;
 use kvorum_testkit::member::Member;
 use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};

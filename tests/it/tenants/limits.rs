@@ -1,7 +1,7 @@
 //! Each limit, the commands and the access rules.
 
 use futures::future::join_all;
-use kvorum::feature::FeatureLevel;
+use kvorum_core::feature::FeatureLevel;
 use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::member::TIMEOUTS;
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! A runaway reaches its own limits first, and can be repaired. A small voter stops no one.
 
 use futures::future::join_all;
-use kvorum::feature::FeatureLevel;
+use kvorum_core::feature::FeatureLevel;
 use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::wait::holds;
 use serde_json::Value;

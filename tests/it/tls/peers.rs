@@ -22,7 +22,7 @@ fn set_peer_url(member: &mut Member, url: String) {
 
 /// Gives the member a certificate for its own address and for 127.0.0.1, from which it dials.
 fn add_certificate(member: &mut Member, ca: &Authority) {
-    let url = kvorum::flags::HostUrl::parse(&member.peer_url).unwrap();
+    let url = kvorum_core::flags::HostUrl::parse(&member.peer_url).unwrap();
     member.flags.extend(tls_flags("peer-", ca, &ca.issue(&member.name, &[url.host(), "127.0.0.1"])));
 }
 

@@ -1,4 +1,4 @@
-//! The `kvorum::` paths: the released ones still compile, and so do the manual's examples.
+//! The examples of docs/reference/rust-api.md compile.
 
 #[expect(dead_code, reason = "only compiled")]
 mod errors;
@@ -6,7 +6,6 @@ mod errors;
 mod example;
 #[expect(dead_code, reason = "only compiled")]
 mod list_and_watch;
-mod released;
 
 #[test]
 fn the_manual_shows_the_example_that_compiles() {

@@ -57,7 +57,6 @@ use axum::routing::{any, post};
 use http::{Request, Response};
 use kvorum_core::clock::Clock;
 use kvorum_core::types::{ClusterId, MemberId};
-use kvorum_core::verdict::Cause;
 use kvorum_proto::kvorumpb::MemberFacts;
 use kvorum_raft::{Handle, ImportQueue};
 use kvorum_state::apply::State;
@@ -122,9 +121,6 @@ pub struct Services {
     pub hub: Hub,
     pub metrics: Metrics,
     pub clock: Arc<dyn Clock>,
-    /// Cancelled when the cluster knows this member's name and client URLs, and the member has caught up. Until
-    /// then, nearly all calls are refused.
-    pub published: CancellationToken,
     /// Cancelled when the member stops serving clients.
     pub draining: CancellationToken,
     pub limits: Limits,
@@ -185,27 +181,8 @@ impl Limits {
 }
 
 impl Services {
-    /// Returns the routes of all services. Must be called within the runtime that will serve them.
-    pub fn routes(self) -> Router {
-        let Routers { grpc, gateway, .. } = self.routers();
-        grpc.merge(gateway)
-    }
-
-    /// Like [`Services::routes`], but keeps gRPC and the gateway apart.
-    pub fn routers(self) -> Routers {
-        // The caller runs no lifecycle, so its token decides when the member has caught up.
-        let verdict = self.handle.verdict().clone();
-        let published = self.published.clone();
-        verdict.set(Cause::CatchingUp, !published.is_cancelled());
-        tokio::spawn(async move {
-            published.cancelled().await;
-            verdict.set(Cause::CatchingUp, false);
-        });
-        self.routers_with(MigrationSettings::default(), None)
-    }
-
-    /// Like [`Services::routers`], with the settings of a migration and an audit log.
-    pub(crate) fn routers_with(self, migration: MigrationSettings, audit: Option<AuditLog>) -> Routers {
+    /// Returns the routes of gRPC and of the gateway. Must be called within the runtime that will serve them.
+    pub(crate) fn routers(self, migration: MigrationSettings, audit: Option<AuditLog>) -> Routers {
         let message_bytes_max = self.limits.message_bytes_max();
         let memory = RequestMemory::new(&self.limits);
         let (metrics, observers) = (self.metrics.clone(), Observers { activity: Arc::default(), audit });

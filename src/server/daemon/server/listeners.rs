@@ -191,7 +191,7 @@ impl Ports {
     ) -> rpc::DrainControl {
         let rpc::Routers { grpc, methods, gateway, forwarder, drain } =
             services(config, identity, member, metrics)
-                .routers_with(migration_settings(config), self.audit.clone());
+                .routers(migration_settings(config), self.audit.clone());
         self.facts.replace(Arc::new(Running {
             raft: member.raft.clone(),
             state: member.state.clone(),
@@ -340,7 +340,6 @@ fn services(config: &Config, identity: &Identity, member: &Member, metrics: &Met
         state: member.state.clone(),
         hub: member.hub.clone(),
         clock: Arc::clone(&member.clock),
-        published: member.ready.clone(),
         metrics: metrics.clone(),
         draining: member.draining.clone(),
         auth: config.auth.clone(),

@@ -86,14 +86,11 @@ impl ActiveUsers {
         runs.several_until > runs.now
     }
 
-    pub(crate) fn latest_call(&self) -> Option<Instant> {
-        self.0.lock().now
-    }
-
     /// Forgets the users that have been silent for a minute.
     pub fn tick(&self) {
-        let now = self.latest_call();
-        self.0.lock().by_user.retain(|_, run| Some(run.last + Duration::from_secs(60)) > now);
+        let mut runs = self.0.lock();
+        let now = runs.now;
+        runs.by_user.retain(|_, run| Some(run.last + Duration::from_secs(60)) > now);
     }
 }
 

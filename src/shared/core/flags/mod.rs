@@ -31,9 +31,6 @@ pub use table::{SECTIONS, all, find};
 pub use url::{HostUrl, Scheme};
 pub use value::{Kind, Value};
 
-#[expect(deprecated, reason = "released paths")]
-pub use crate::compat::{TLS_LATER, help, usage};
-
 /// One flag: what it is called, what it takes, and what it does here.
 #[derive(Clone, Copy, Debug)]
 pub struct Flag {

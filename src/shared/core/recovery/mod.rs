@@ -37,5 +37,3 @@ pub use plan::{BUMP, DivergingTail, Evidence, Plan, PlanError, RecordedMembershi
 pub use position::{CHECKSUM_OK, CHECKSUM_UNCHECKED, Config, Position};
 pub use token::{BUMP_MAX, LogId, Token, TokenError};
 pub use verdict::{LossRisk, Verdict};
-
-pub use crate::compat::{Diverging, Doubt, Known, Recorded, Refusal};

@@ -106,7 +106,7 @@ pub(super) fn on_both(flags: &[&str], test: impl AsyncFn(&TestContext, Member)) 
             let member = start(member).await;
             ctx.note(if is_etcd { "the server is etcd" } else { "the server is Kvorum" });
             if !is_etcd {
-                member.wait_for_level(kvorum::feature::FeatureLevel::LATEST).await;
+                member.wait_for_level(kvorum_core::feature::FeatureLevel::LATEST).await;
             }
             test(ctx, member).await;
         });

@@ -3,7 +3,7 @@
 use std::os::unix::fs::MetadataExt;
 
 use kvorum::proto::etcdserverpb::PutRequest;
-use kvorum::proto::kvorumpb::{Tenant, TenantSetRequest};
+use kvorum_proto::kvorumpb::{Tenant, TenantSetRequest};
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::programs::program;
@@ -233,7 +233,7 @@ fn the_memory_limit_counts_too() {
         let mut member = prepare(ctx, &ctx.server);
         member.flags.push("--kvorum-memory-limit-bytes=67108864".into());
         let member = start(member).await;
-        member.wait_for_level(kvorum::feature::FeatureLevel::LATEST).await;
+        member.wait_for_level(kvorum_core::feature::FeatureLevel::LATEST).await;
         let (ctl, mut good) = (Ctl::without_store(ctx, &member), 0);
         // The index may take 16 MiB. The keys, their tombstones and the undo need 6 MB each.
         for index in 0..60 {

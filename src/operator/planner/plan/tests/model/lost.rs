@@ -3,7 +3,7 @@
 //! acknowledged write that is given up unsaid.
 
 use kvorum_api::RecoveryVerdict;
-use kvorum_core::recovery::{self, CHECKSUM_OK, Epoch, Known, Survivor, Token};
+use kvorum_core::recovery::{self, CHECKSUM_OK, Epoch, Evidence, Survivor, Token};
 
 use super::{World, WorldDisk};
 use crate::names::MemberName;
@@ -79,7 +79,9 @@ impl World {
             survivors.iter().map(|survivor| survivor.position.epoch.clone()).max_by_key(Epoch::counter);
         let Some(epoch) = last else { return false };
         survivors.retain(|survivor| survivor.position.epoch == epoch);
-        let Ok(plan) = recovery::plan(&survivors, &Known { epoch, ..Known::default() }) else { return false };
+        let Ok(plan) = recovery::plan(&survivors, &Evidence { epoch, ..Evidence::default() }) else {
+            return false;
+        };
         let source = MemberName::parse("db", &plan.source.name).expect("it is one of ours");
         self.spec.paused = true;
         let _paused = self.pass(1.0, true);
