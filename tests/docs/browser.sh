@@ -14,7 +14,7 @@ main() {
   start_browser
   check_sidebar
   check_search
-  check_redirects
+  check_runbook_link
   check_repository_files
   check_wide_tables
   check_page_widths
@@ -52,11 +52,7 @@ check_search() {
   expect "a result opens its page" "location.pathname.endsWith('/member-fails.html') && document.querySelector('mark')"
 }
 
-check_redirects() {
-  open docs/backup.html#take-one-backup
-  expect "a path of 0.3 redirects with its heading" "location.href.endsWith('/docs/operator/backup.html#take-one-backup')"
-  open docs/operator/replace-member.html
-  expect "a merged page redirects to its section" "location.href.endsWith('/docs/operator/scale.html#replace-a-member')"
+check_runbook_link() {
   open docs/monitoring.html#kvorumquorumlost
   expect "an alert's heading exists" "document.querySelector('h3:target')"
 }

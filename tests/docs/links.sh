@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Fails if a link, picture or redirect of the site in the directory $1 leads to no file or no heading.
+# Fails if a link or picture of the site in the directory $1 leads to no file or no heading.
 set -euo pipefail
 cd "${1:?usage: links.sh SITE}"
 

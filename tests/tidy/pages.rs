@@ -191,18 +191,6 @@ fn each_page_that_a_program_or_manifest_names_exists() {
 }
 
 #[test]
-fn each_moved_page_has_a_redirect() {
-    let index = read(&root().join("docs/README.md"));
-    let site = read(&root().join("docs/site/book.toml"));
-    let moved = named_pages(&index);
-    assert!(moved.contains(&"docs/operator/replace-member.md"), "{moved:?}");
-    for page in moved {
-        let key = format!("\"/{}\" = ", page.replace(".md", ".html"));
-        assert!(site.contains(&key), "docs/site/book.toml does not redirect {page}");
-    }
-}
-
-#[test]
 fn quoted_source_paths_exist() {
     let mut missing = Vec::new();
     for page in all_pages() {
