@@ -3,18 +3,10 @@
 # Run it once per release. tests/ctl/backup/golden.rs checks that later releases read the archive.
 #
 # Revision N of each cluster puts the key kN, and the value names the cluster.
-set -euo pipefail
-
-release=$1
-archive=$(cd "$(dirname "$0")" && pwd)/store-$release.tar.gz
-PATH=${KVORUM_TOOLS_BIN:-$HOME/.cache/kvorum-tools/bin}:$PATH
-work=$(mktemp -d)
-trap 'jobs -p | xargs -r kill 2>/dev/null || true; wait; rm -rf "$work"' EXIT
-cd "$work"
+source "$(dirname "$0")/lib.sh"
 
 client=http://127.0.0.1:19379 peer=http://127.0.0.1:19380
 export ETCDCTL_ENDPOINTS=$client
-ctl() { "kvorumctl-$release" "$@"; }
 
 # Replaces the cluster with an empty one that has the same ID.
 recreate() {
@@ -24,7 +16,7 @@ recreate() {
   "kvorum-$release" --name m0 --data-dir data --log-level error \
     --listen-client-urls $client --advertise-client-urls $client \
     --listen-peer-urls $peer --initial-advertise-peer-urls $peer --initial-cluster m0=$peer &
-  curl -fsS --retry 30 --retry-delay 1 --retry-all-errors $client/readyz
+  get $client/readyz
   cluster=$1 revision=1
 }
 
@@ -100,4 +92,22 @@ if [[ $release != 0.[23] ]]; then
   contents+=(encrypted golden.key digest.key)
 fi
 
-tar --sort=name --owner=0 --group=0 --numeric-owner -czf "$archive" "${contents[@]}"
+# From 0.6 on: an archive whose header could not be replaced, as in a write-once bucket, and a tenant's limits.
+if [[ $release != 0.[2-5] ]]; then
+  export ETCDCTL_STORE=file://$work/write-once
+  recreate locked
+  ctl tenant set golden --prefix k --quota 1Mi
+  mkdir -p write-once/backups
+  # The archiver writes the header at once, and would replace it after its first backup.
+  chattr +i write-once/backups
+  start_archiver
+  chattr +i write-once/archive/*/chain.json
+  chattr -i write-once/backups
+  timeout 90 bash -c 'until compgen -G "write-once/archive/*/*.history"; do sleep 1; done'
+  write_until 4
+  stop_archiver
+  chattr -i write-once/archive/*/chain.json
+  contents+=(write-once)
+fi
+
+pack "store-$release" "${contents[@]}"

@@ -1,14 +1,7 @@
 #!/usr/bin/env bash
 # Records the data that a release writes: create.sh RELEASE, for example 0.1.
 # Run it once per release. tests/it/golden.rs checks that later releases read the archive.
-set -euo pipefail
-
-release=$1
-archive=$(cd "$(dirname "$0")" && pwd)/$release.tar.gz
-PATH=${KVORUM_TOOLS_BIN:-$HOME/.cache/kvorum-tools/bin}:$PATH
-work=$(mktemp -d)
-trap 'jobs -p | xargs -r kill 2>/dev/null || true; wait; rm -rf "$work"' EXIT
-cd "$work"
+source "$(dirname "$0")/lib.sh"
 
 client=http://127.0.0.1:19379 peer=http://127.0.0.1:19380 registry=127.0.0.1:19381
 export ETCDCTL_ENDPOINTS=$client
@@ -16,8 +9,6 @@ export ETCDCTL_ENDPOINTS=$client
   --listen-client-urls $client --advertise-client-urls $client \
   --listen-peer-urls $peer --initial-advertise-peer-urls $peer --initial-cluster m0=$peer &
 "kvorumctl-$release" discovery serve --listen $registry --data-dir registry --token golden=3 &
-ctl() { "kvorumctl-$release" "$@"; }
-get() { curl -fsS --retry 30 --retry-delay 1 --retry-all-errors "$@"; }
 get $client/readyz
 
 write_commands() {
@@ -106,4 +97,4 @@ get "http://$registry/golden" >token.json
 
 jobs -p | xargs kill
 wait
-tar --create --gzip --file "$archive" --sort name --owner 0 --group 0 --numeric-owner --exclude ballast -- *
+pack "$release" ./*

@@ -1,5 +1,9 @@
 //! Data directories that each release wrote (`tests/golden`), and copies edited to look like a later release's.
 
+mod clusters;
+mod imports;
+mod objects;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -23,9 +27,9 @@ use serde_json::Value;
 const LIMIT: Duration = Duration::from_secs(60);
 const SEGMENT: &str = "member/wal/0000000000000001.log";
 
-fn unpack(ctx: &TestContext, release: &str) -> PathBuf {
+fn unpack(ctx: &TestContext, name: &str) -> PathBuf {
     let directory = ctx.cluster_dir().path;
-    let archive = format!("{}/tests/golden/{release}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    let archive = format!("{}/tests/golden/{name}.tar.gz", env!("CARGO_MANIFEST_DIR"));
     assert!(Command::new("tar").args(["-xzf", &archive]).current_dir(&directory).status().unwrap().success());
     directory
 }
@@ -117,9 +121,23 @@ fn data_of_0_5_opens_with_its_leases_and_users() {
 }
 
 #[test]
+fn data_of_0_6_opens_with_its_leases_and_users() {
+    assert_opens_with_leases_and_users("0.6");
+}
+
+#[test]
 fn data_of_0_5_keeps_its_tenants_and_times_and_stays_readable_for_0_5() {
+    assert_keeps_tenants_and_times("0.5");
+}
+
+#[test]
+fn data_of_0_6_keeps_its_tenants_and_times_and_stays_readable_for_0_5() {
+    assert_keeps_tenants_and_times("0.6");
+}
+
+fn assert_keeps_tenants_and_times(release: &str) {
     kvorum_test(LIMIT, async |ctx| {
-        let (mut member, golden) = golden_member(ctx, "0.5");
+        let (mut member, golden) = golden_member(ctx, release);
         member.start();
         member.ready().await;
         let tenants = read_json(&golden.join("tenants.json"));
@@ -137,8 +155,17 @@ fn data_of_0_5_keeps_its_tenants_and_times_and_stays_readable_for_0_5() {
 
 #[test]
 fn an_undo_of_0_5_completes_from_its_rescue_file() {
+    assert_undo_completes("0.5");
+}
+
+#[test]
+fn an_undo_of_0_6_completes_from_its_rescue_file() {
+    assert_undo_completes("0.6");
+}
+
+fn assert_undo_completes(release: &str) {
     kvorum_test(LIMIT, async |ctx| {
-        let (mut member, golden) = golden_member(ctx, "0.5");
+        let (mut member, golden) = golden_member(ctx, release);
         member.start();
         member.ready().await;
         let rescue_dir = format!("--rescue-dir={}", golden.join("rescue").display());

@@ -4,6 +4,7 @@
 //! reused at once, a client of a stopped member would reach the member of another test. A claim is an abstract Unix
 //! socket, which the kernel releases however the process ends.
 
+use std::fmt::Display;
 use std::fs::File;
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
@@ -37,11 +38,10 @@ impl Pool {
     fn claim(&self, is_usable: impl Fn(u16) -> bool) -> (u16, Claim) {
         for _ in self.values.clone() {
             let value = self.advance().expect("update the address counter in the temporary directory");
-            let name = SocketAddr::from_abstract_name(format!("kvorum-test-{}-{value}", self.name));
-            if let Ok(claim) = name.and_then(|name| UnixDatagram::bind_addr(&name))
+            if let Some(claim) = try_claim(self.name, value)
                 && is_usable(value)
             {
-                return (value, Arc::new(claim));
+                return (value, claim);
             }
         }
         panic!(
@@ -64,6 +64,11 @@ impl Pool {
     }
 }
 
+fn try_claim(kind: &str, value: impl Display) -> Option<Claim> {
+    let name = SocketAddr::from_abstract_name(format!("kvorum-test-{kind}-{value}")).ok()?;
+    UnixDatagram::bind_addr(&name).ok().map(Arc::new)
+}
+
 fn is_free(ip: Ipv4Addr, port: u16) -> bool {
     TcpListener::bind((ip, port)).is_ok()
 }
@@ -82,6 +87,11 @@ impl Address {
             value % 256 != 255 && is_free(ip(value), CLIENT_PORT) && is_free(ip(value), PEER_PORT)
         });
         Address { ip: ip(value), _claim: claim }
+    }
+
+    /// Claims an address that recorded data names, unless another test holds it. It must lie outside the pools.
+    pub fn try_claim_recorded(ip: Ipv4Addr) -> Option<Address> {
+        Some(Address { ip, _claim: try_claim("recorded", ip)? })
     }
 
     pub fn ip(&self) -> Ipv4Addr {

@@ -76,6 +76,12 @@ impl Resource {
 
 /// Writes a key as root over TLS, and returns the revision.
 pub(crate) fn put(db: &Cluster) -> Result<i64> {
+    let response: Value = serde_json::from_str(&as_root(db, &["put", "key", "value", "-w=json"])?)?;
+    response["header"]["revision"].as_i64().context("the response has no revision")
+}
+
+/// Runs etcdctl with the cluster's client certificate and root's password.
+pub(crate) fn as_root(db: &Cluster, arguments: &[&str]) -> Result<String> {
     let secret = |suffix: &str, key: &str| -> Result<String> {
         let secret = db.bench.api.get("secrets", &format!("{}-{suffix}", db.name))?;
         Ok(String::from_utf8(BASE64_STANDARD.decode(text(&secret["data"][key]))?)?)
@@ -87,9 +93,8 @@ pub(crate) fn put(db: &Cluster) -> Result<i64> {
     etcdctl.env("ETCDCTL_USER", format!("root:{}", secret("root", "password")?));
     etcdctl.env("ETCDCTL_CERT", pem.path()).env("ETCDCTL_KEY", pem.path());
     // The host dials the Service's IP, which is not in the certificate.
-    etcdctl.args(["--insecure-skip-tls-verify", "--dial-timeout=20s", "put", "key", "value", "-w=json"]);
-    let response: Value = serde_json::from_str(&db.bench.run(&mut etcdctl)?)?;
-    response["header"]["revision"].as_i64().context("the response has no revision")
+    etcdctl.args(["--insecure-skip-tls-verify", "--dial-timeout=20s"]);
+    db.bench.run(etcdctl.args(arguments))
 }
 
 /// Waits until the operator exports a value of at least `minimum` for the cluster.

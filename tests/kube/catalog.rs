@@ -101,6 +101,7 @@ const STANDALONE: &[(&str, &str, Standalone)] = &[
     ("recovery", "restore-in-place", crate::in_place::mistaken_delete),
     ("recovery", "restore-checks", crate::in_place::checks_and_access),
     ("aging", "aging", crate::aging::overwrites),
+    ("recovery", "stored-objects", crate::stored::objects),
     ("recovery", "adopt-volumes", crate::adoption::retained_volumes),
     ("mistakes", "protected-namespace", crate::adoption::protected_namespace),
     ("platform", "storage-resizes", crate::growth::restart_and_shrink),

@@ -1,6 +1,6 @@
 //! A namespace that is copied with its volumes, as Velero's namespace mapping does.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -91,22 +91,31 @@ fn create(bench: &Bench, version: &str, kind: &str, object: Value) -> Result<()>
 fn copy_claim(bench: &Bench, mut claim: Value) -> Result<()> {
     let original = text(&claim["spec"]["volumeName"]);
     let (node, _) = original.split_once("-volume-").context("not a test volume")?;
+    let target = copy_to_free_volume(bench, &directory(bench, &original), node, &mut claim)?;
+    create(bench, "v1", "PersistentVolumeClaim", claim)?;
+    bench.wait(&format!("{target} is bound"), STEP, || {
+        Ok(bench.api.get("persistentvolumes", &target)?["status"]["phase"] == "Bound")
+    })
+}
+
+/// Copies `files` to a free volume on `node`, points the PVC at that volume, and returns its name.
+pub(crate) fn copy_to_free_volume(
+    bench: &Bench,
+    files: &Path,
+    node: &str,
+    claim: &mut Value,
+) -> Result<String> {
     let volumes = bench.api.list("persistentvolumes", "")?;
     let mut free = volumes.iter().filter(|volume| volume["status"]["phase"] == "Available");
     let target =
         free.find(|volume| text(&volume["metadata"]["name"]).starts_with(node)).context("no free volume")?;
     let target = text(&target["metadata"]["name"]);
-    bench.run(
-        Command::new("cp").args(["-a", "-T"]).args([&original, &target].map(|name| directory(bench, name))),
-    )?;
+    bench.run(Command::new("cp").args(["-a", "-T"]).arg(files).arg(directory(bench, &target)))?;
     claim["spec"]["volumeName"] = json!(target);
     if let Some(annotations) = claim["metadata"]["annotations"].as_object_mut() {
         annotations.retain(|key, _| !key.contains("kubernetes.io/"));
     }
-    create(bench, "v1", "PersistentVolumeClaim", claim)?;
-    bench.wait(&format!("{target} is bound"), STEP, || {
-        Ok(bench.api.get("persistentvolumes", &target)?["status"]["phase"] == "Bound")
-    })
+    Ok(target)
 }
 
 fn directory(bench: &Bench, volume: &str) -> PathBuf {

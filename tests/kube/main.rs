@@ -47,6 +47,7 @@ mod room;
 mod scenes;
 mod sections;
 mod sources;
+mod stored;
 mod tls;
 mod upgrade;
 mod walk_through;

@@ -3,6 +3,7 @@
 use std::fs;
 
 use kvorum_core::transfer::FailureReason as Reason;
+use kvorum_proto::kvorumpb::TenantListRequest;
 use kvorum_testkit::context::{TestContext, kvorum_test};
 use serde_json::Value;
 
@@ -50,6 +51,23 @@ fn a_store_of_0_5_lists_verifies_prunes_and_restores() {
 }
 
 #[test]
+fn a_store_of_0_6_lists_verifies_prunes_and_restores() {
+    assert_store_works("0.6");
+}
+
+#[test]
+fn a_write_once_archive_of_0_6_restores_with_its_tenant() {
+    kvorum_test(LIMIT, async |ctx| {
+        let store = unpack(ctx, "0.6", "write-once").await;
+        assert_restores(&store, "restore", "locked", 4).await;
+        let (restored, _) = store.restore("restore").await;
+        let listed = restored.client().call(&TenantListRequest::default()).await.unwrap().tenants;
+        let tenant = listed[0].tenant.as_ref().unwrap();
+        assert_eq!((listed.len(), tenant.name.as_str(), tenant.quota_bytes), (1, "golden", Some(1 << 20)));
+    });
+}
+
+#[test]
 fn an_encrypted_store_of_0_4_restores_its_backup_and_its_archive() {
     assert_encrypted_store_works("0.4");
 }
@@ -57,6 +75,11 @@ fn an_encrypted_store_of_0_4_restores_its_backup_and_its_archive() {
 #[test]
 fn an_encrypted_store_of_0_5_restores_its_backup_and_its_archive() {
     assert_encrypted_store_works("0.5");
+}
+
+#[test]
+fn an_encrypted_store_of_0_6_restores_its_backup_and_its_archive() {
+    assert_encrypted_store_works("0.6");
 }
 
 fn assert_encrypted_store_works(release: &str) {
@@ -108,7 +131,13 @@ fn assert_store_works(release: &str) {
         assert_restores(&store, "restore --backup=manual", "only", 3).await;
         assert_restores(&store, &format!("restore --to-time={}", time("time-of-6")), "only", 6).await;
         assert_restores(&store, "restore --to-revision=11", "only", 11).await;
-        store.fails(&format!("verify --to-time={}", time("time-in-outage")), Reason::TargetInGap).await;
+        let in_outage = format!("verify --to-time={}", time("time-in-outage"));
+        if release < "0.6" {
+            store.fails(&in_outage, Reason::TargetInGap).await;
+        } else {
+            // The archiver has filled the gap from the cluster's times.
+            assert_eq!(store.ok(&in_outage).await["revision"], 11);
+        }
 
         assert_eq!(store.ok("prune --schedule=nightly --keep-last=1").await["deletedBackups"], 2);
         assert_eq!(store.names().await, ["manual", "third"]);
