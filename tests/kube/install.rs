@@ -1,4 +1,4 @@
-//! Installs the operator with its Helm chart: this checkout's, or an earlier release from the Git history.
+//! Installs the operator with its Helm chart: this checkout's, or the last release's from the Git history.
 
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -6,10 +6,9 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use serde_yaml::Value;
-use tempfile::TempDir;
 
 use crate::bench::{Bench, NAMESPACE, SYSTEM};
-use crate::upgrade::Old;
+use crate::upgrade::{OLD_COMMIT, OLD_RELEASE};
 
 /// Creates the namespace of the test clusters. It admits only restricted Pods.
 pub(crate) fn create_namespace(bench: &Bench) -> Result<()> {
@@ -60,30 +59,21 @@ fn check_unusual_values(bench: &Bench, chart: &str, labels: &str) -> Result<()> 
     Ok(())
 }
 
-/// Installs an earlier operator with the chart and the CRD of that release. Also loads the images of the later ones.
-pub(crate) fn install_old(bench: &Bench, old: Old) -> Result<()> {
-    for later in old.later() {
-        load_old_images(bench, later)?;
-    }
-    let source = load_old_images(bench, old)?;
-    install_chart(bench, &source.path().join("charts/kvorum-operator"))
-}
-
-/// Builds the images with the script of that release, and returns its source tree.
-fn load_old_images(bench: &Bench, old: Old) -> Result<TempDir> {
+/// Installs the last release's operator, with its chart and with images that its own script builds.
+pub(crate) fn install_old(bench: &Bench) -> Result<()> {
     let directory = tempfile::tempdir()?;
     let source = directory.path();
     let archive = source.join("source.tar");
-    let export = ["archive", old.commit, "--output"];
+    let export = ["archive", OLD_COMMIT, "--output"];
     bench.run(Command::new("git").current_dir(bench.path(".")).args(export).arg(&archive))?;
     bench.run(Command::new("tar").current_dir(source).arg("-xf").arg(&archive))?;
     for program in ["kvorum", "kvorumctl", "kvorum-operator"] {
-        symlink(bench.tool(&format!("{program}-{}", old.name)).get_program(), source.join(program))?;
+        symlink(bench.tool(&format!("{program}-{OLD_RELEASE}")).get_program(), source.join(program))?;
     }
     let images = source.join("images");
     bench.run(
         Command::new(source.join("manifests/images/build.sh")).arg(&images).env("KVORUM_BINARIES", source),
     )?;
     load_images(bench, &images)?;
-    Ok(directory)
+    install_chart(bench, &source.join("charts/kvorum-operator"))
 }

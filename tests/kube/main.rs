@@ -107,7 +107,7 @@ async fn run(bench: &'static Bench, scenarios: Selection) -> Result<()> {
         let images = std::env::var("KVORUM_IMAGES").unwrap_or("target/images".into());
         install::load_images(bench, &bench.path(&images))?;
         match scenarios.shared[..] {
-            [(catalog::UPGRADE, _)] => install::install_old(bench, upgrade::Old::from_environment()?)?,
+            [(catalog::UPGRADE, _)] => install::install_old(bench)?,
             _ => install::install_current(bench)?,
         }
     }

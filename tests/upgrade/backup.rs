@@ -1,6 +1,5 @@
 //! An old `kvorumctl` on a store that the current one has written.
 
-use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
@@ -8,10 +7,8 @@ use kvorum_core::feature::FeatureLevel;
 use kvorum_testkit::call::retry;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test};
-use kvorum_testkit::edit::checksums;
 use kvorum_testkit::process::{Launch, Process, run};
 use kvorum_testkit::programs::program;
-use kvorum_testkit::tools::tool;
 use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -34,59 +31,9 @@ async fn succeed(ctx: &TestContext, program: &Path, line: &str) -> String {
 }
 
 #[test]
-fn kvorumctl_from_0_3_leaves_encrypted_backups_and_archives_alone() {
-    kvorum_test(Duration::from_secs(90), async |ctx| {
-        let (old, new) = (tool("kvorumctl-0.3"), std::path::PathBuf::from(program("kvorumctl")));
-        let cluster = Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).await;
-        cluster.members[0].wait_for_level(FeatureLevel::LATEST).await;
-        fs::write(ctx.dir().join("digest-key"), "0123456789abcdef".repeat(4)).unwrap();
-        let plain = format!("--endpoints={} --schedule=s", cluster.members[0].client_url);
-        let recipient = age::pq::Identity::generate().to_public();
-        let encrypted = format!("{plain} --encrypt-to={recipient} --digest-key-file=digest-key");
-
-        succeed(ctx, &new, &format!("save --name=sealed {encrypted}")).await;
-        let mut archiver =
-            Process::start(&launch(ctx, &new, &format!("archive --flush-interval=100ms {encrypted}")));
-        until("a window", WAIT_TIMEOUT, async || {
-            cluster.put("key", "value").await;
-            let listing = succeed(ctx, &new, "list").await;
-            holds(listing.contains("RECOVERABLE"), listing)
-        })
-        .await;
-        archiver.signal(Signal::TERM);
-        assert!(archiver.wait_for_exit(WAIT_TIMEOUT).await.success());
-        let store = ctx.dir().join("store");
-        let before = checksums(&store);
-        make_old(&store);
-
-        // Its own backups of the same cluster and schedule give it something to delete.
-        for name in ["first", "second"] {
-            cluster.put("key", name).await;
-            succeed(ctx, &old, &format!("save --name={name} {plain}")).await;
-        }
-        let manifest = |name: &str| store.join(format!("backups/{name}/manifest.json"));
-        let histories = ["second", "sealed"].map(|name| {
-            let manifest: Value = serde_json::from_slice(&fs::read(manifest(name)).unwrap()).unwrap();
-            manifest["history"].as_str().unwrap().to_owned()
-        });
-        succeed(ctx, &old, "list").await;
-        succeed(ctx, &old, "prune --schedule=s --keep-last=1").await;
-        assert!(!manifest("first").exists());
-        for history in histories {
-            // It may refuse, or not find the history.
-            ctx.note(&run(&launch(ctx, &old, &format!("delete-history {history}")), WAIT_TIMEOUT).await.1);
-        }
-        let mut after = checksums(&store);
-        after.retain(|path, _| before.contains_key(path));
-        assert_eq!(after, before);
-        succeed(ctx, &new, "verify sealed").await;
-    });
-}
-
-#[test]
-fn kvorumctl_from_0_5_restores_and_prunes_a_current_store() {
+fn the_old_kvorumctl_restores_and_prunes_a_current_store() {
     kvorum_test(Duration::from_secs(120), async |ctx| {
-        let old = tool("kvorumctl-0.5");
+        let old = crate::old_program("kvorumctl");
         let new = std::path::PathBuf::from(program("kvorumctl"));
         let config = || ClusterConfig { members: 1, ..ClusterConfig::default() };
         let cluster = Cluster::start_new(ctx, config()).await;

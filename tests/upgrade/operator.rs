@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use kvorum::api::{ConditionReason, ConditionStatus, ConditionType};
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::Release;
 use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::local::{LocalCluster, STEADY};
 use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
-use crate::Old;
+use crate::{OLD_RELEASE, old_program};
 
-async fn wait_for_version(local: &LocalCluster, release: &str, level: FeatureLevel) {
+async fn wait_for_version(local: &LocalCluster, release: &str) {
+    let level = FeatureLevel::LATEST;
     until(&format!("release {release} at level {level}"), WAIT_TIMEOUT, async || {
         let status = local.status()?;
         let runs = status.kvorum_version.as_ref().is_some_and(|version| version.starts_with(release));
@@ -20,66 +20,44 @@ async fn wait_for_version(local: &LocalCluster, release: &str, level: FeatureLev
     .await;
 }
 
-pub(crate) fn the_new_operator_takes_over_upgrades_and_rolls_back(old: Old) {
+#[test]
+fn the_new_operator_takes_over_upgrades_and_rolls_back() {
     kvorum_test(Duration::from_secs(360), async |ctx| {
         let mut local = LocalCluster::new(ctx);
-        let (operator, old_server) = (local.launch.program.clone(), old.program("kvorum"));
+        let (operator, old_server) = (local.launch.program.clone(), old_program("kvorum"));
         let spec = |fields: &str| format!("{{{STEADY}, {fields}}}");
         local.write(&spec("replicas: 2"));
-        local.restart_operator(&old.program("kvorum-operator"), &old_server);
+        local.restart_operator(&old_program("kvorum-operator"), &old_server);
         let cluster_id = local.ready().await.cluster_id;
         let (load, processes) = (local.load(), local.processes());
 
         local.restart_operator(&operator, &old_server);
         local.apply(&spec("replicas: 3"), 3).await;
-        wait_for_version(&local, old.name, old.level).await;
+        wait_for_version(&local, OLD_RELEASE).await;
         assert!(processes.iter().all(|(name, pid)| local.processes()[name] == *pid), "a member restarted");
 
-        let new = Release::own().to_string();
-        let upgrades: Vec<_> = old
-            .later()
-            .map(|later| (later.program("kvorum"), later.name, later.level))
-            .chain([(ctx.server.path.clone(), new.as_str(), FeatureLevel::LATEST)])
-            .collect();
-
         // A local cluster has no image, so a new snapshot count starts each rolling update.
-        if upgrades.len() > 1 {
-            // Skipping a release halts the update. The next step follows the advice in the status.
-            local.restart_operator(&operator, &ctx.server.path);
-            local.write(&spec("snapshotCount: 500"));
-            local
-                .wait_for_condition(
-                    ConditionType::Degraded,
-                    ConditionStatus::True,
-                    ConditionReason::VersionSkew,
-                )
-                .await;
-        }
-        let deferred = format!("featureLevel: {}", old.level);
-        let (next_server, next, _) = &upgrades[0];
-        let steps = [(next_server, *next), (&old_server, old.name)]
-            .map(|(server, release)| (server, deferred.as_str(), release, old.level))
-            .into_iter()
-            .chain(upgrades.iter().map(|(server, release, level)| (server, "", *release, *level)));
-        for (snapshot_count, (server, fields, release, level)) in (501..).zip(steps) {
+        let new = Release::own().to_string();
+        let steps = [(&ctx.server.path, new.as_str()), (&old_server, OLD_RELEASE), (&ctx.server.path, &new)];
+        for (snapshot_count, (server, release)) in (501..).zip(steps) {
             local.restart_operator(&operator, server);
-            let changed = spec(&format!("snapshotCount: {snapshot_count}, {fields}"));
+            let changed = spec(&format!("snapshotCount: {snapshot_count}"));
             assert_eq!(local.apply(&changed, 3).await.cluster_id, cluster_id);
-            wait_for_version(&local, release, level).await;
+            wait_for_version(&local, release).await;
         }
         local.verify_and_stop(ctx, load).await;
     });
 }
 
-/// With an open membership, an old server exits if it starts before it is added. The third member does, because the
-/// second must first stay connected for five seconds.
-pub(crate) fn old_members_join_and_leave_an_open_cluster(old: Old) {
+/// The third member starts before it is added, because the second must first stay connected for five seconds.
+#[test]
+fn old_members_join_and_leave_an_open_cluster() {
     kvorum_test(Duration::from_secs(240), async |ctx| {
         let mut local = LocalCluster::new(ctx);
         let operator = local.launch.program.clone();
         let spec = |replicas| format!("{{{STEADY}, membership: Open, replicas: {replicas}}}");
         local.write(&spec(1));
-        local.restart_operator(&operator, &old.program("kvorum"));
+        local.restart_operator(&operator, &old_program("kvorum"));
         local.ready().await;
         let load = local.load();
         local.write(&spec(3));

@@ -1,39 +1,30 @@
 //! Clusters of old and current members.
 
+use std::process::Command;
 use std::time::Duration;
 
-use kvorum_client::{Role, ServerState};
+use kvorum_client::Role;
 use kvorum_core::feature::FeatureLevel;
-use kvorum_testkit::call::{add_member, promote_member};
+use kvorum_testkit::call::{add_member, promote_member, retry};
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test};
-use kvorum_testkit::edit::{checksums, snap_files};
 use kvorum_testkit::load::Load;
 use kvorum_testkit::member::Member;
 use kvorum_testkit::tools::{Server, server};
-use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
+use kvorum_testkit::wait::WAIT_TIMEOUT;
 
-use crate::Old;
+use crate::{OLD_RELEASE, old_program, old_server};
 
 pub(crate) const LIMIT: Duration = Duration::from_secs(90);
 
-/// The level from which a cluster has a history ID.
-const HISTORY_LEVEL: FeatureLevel = FeatureLevel(2);
-
-impl Old {
-    pub(crate) fn server(self) -> Server {
-        Server { path: self.program("kvorum"), is_kvorum: true }
-    }
-}
-
 /// A cluster that writes checkpoints often and keeps little of its log.
-pub(crate) async fn cluster_of(ctx: &TestContext, server: Server) -> Cluster {
+fn config_of(server: Server) -> ClusterConfig {
     let flags = vec!["--snapshot-count=50".to_owned(), "--snapshot-catchup-entries=10".to_owned()];
-    Cluster::start_new(ctx, ClusterConfig { server, flags, ..ClusterConfig::default() }).await
+    ClusterConfig { server, flags, ..ClusterConfig::default() }
 }
 
-fn has_segments(member: &Member) -> bool {
-    !snap_files(&member.data_dir, "segment").is_empty()
+pub(crate) async fn cluster_of(ctx: &TestContext, server: Server) -> Cluster {
+    Cluster::start_new(ctx, config_of(server)).await
 }
 
 pub(crate) async fn restart_with(member: &mut Member, server: Server) {
@@ -53,53 +44,22 @@ async fn update(cluster: &mut Cluster, load: &Load, members: &[usize], server: S
     }
 }
 
-pub(crate) fn a_rolling_update_loses_no_write_and_ends_rollback(old: Old) {
+#[test]
+fn a_rolling_update_loses_no_write_and_can_be_rolled_back_after_a_crash() {
     kvorum_test(LIMIT, async |ctx| {
-        let mut cluster = cluster_of(ctx, old.server()).await;
-        let load = Load::start(&cluster, 4);
-        update(&mut cluster, &load, &[0, 1, 2], server()).await;
-        for member in &cluster.members {
-            member.wait_for_level(FeatureLevel::LATEST).await;
-            until("the migration", WAIT_TIMEOUT, async || holds(has_segments(member), &member.name)).await;
-        }
-        let history = cluster.members[0].history().await;
-        assert_eq!(history.since_revision > 1, old.level < HISTORY_LEVEL, "{history:?}");
-        cluster.members.iter_mut().for_each(Member::kill);
-        cluster.start().await;
-
-        let member = &mut cluster.members[0];
-        member.stop().await;
-        let before = checksums(&member.data_dir.join("member"));
-        member.program = old.server().path;
-        member.start();
-        let needed = FeatureLevel::LATEST.first_release().unwrap().to_string();
-        until("the old release to refuse the data", WAIT_TIMEOUT, async || {
-            let state = member.state().await?;
-            holds(state.state == ServerState::Refused && state.needs_release == needed, state)
-        })
-        .await;
-        assert_eq!(checksums(&member.data_dir.join("member")), before);
-        restart_with(member, server()).await;
-        assert_eq!(member.history().await, history);
-        ctx.note(&format!("{:?}", load.verify(&mut cluster).await));
-    });
-}
-
-pub(crate) fn a_rolling_update_loses_no_write_and_can_be_rolled_back_after_a_crash(old: Old) {
-    kvorum_test(LIMIT, async |ctx| {
-        let mut cluster = cluster_of(ctx, old.server()).await;
+        let mut cluster = cluster_of(ctx, old_server()).await;
         let history = cluster.members[0].history().await;
         let load = Load::start(&cluster, 4);
         update(&mut cluster, &load, &[0, 1, 2], server()).await;
         for member in &mut cluster.members {
             member.kill();
-            member.program = old.server().path;
+            member.program = old_server().path;
         }
         cluster.start().await;
         load.wait_for_writes(100, WAIT_TIMEOUT).await;
         for member in &cluster.members {
             let state = member.state().await.unwrap();
-            assert!(state.version.starts_with(old.name), "{state:?}");
+            assert!(state.version.starts_with(OLD_RELEASE), "{state:?}");
             assert_eq!(state.feature_level, Some(FeatureLevel::LATEST));
             assert_eq!(member.history().await, history);
         }
@@ -107,94 +67,128 @@ pub(crate) fn a_rolling_update_loses_no_write_and_can_be_rolled_back_after_a_cra
     });
 }
 
-pub(crate) fn a_partial_update_can_be_rolled_back(old: Old) {
+#[test]
+fn a_partial_update_can_be_rolled_back() {
     kvorum_test(LIMIT, async |ctx| {
-        let mut cluster = cluster_of(ctx, old.server()).await;
+        let mut cluster = cluster_of(ctx, old_server()).await;
         let load = Load::start(&cluster, 4);
         update(&mut cluster, &load, &[0, 1], server()).await;
-        // A member that is down holds the level back too.
         cluster.members[2].kill();
         load.wait_for_writes(300, WAIT_TIMEOUT).await;
         cluster.start().await;
-        update(&mut cluster, &load, &[1, 0], old.server()).await;
+        update(&mut cluster, &load, &[1, 0], old_server()).await;
         assert!(cluster.members[0].data_dir.join("proxy").exists(), "the guard against etcd stays");
         load.verify(&mut cluster).await;
     });
 }
 
-pub(crate) fn a_complete_update_with_a_deferred_level_can_be_rolled_back(old: Old) {
-    kvorum_test(LIMIT, async |ctx| {
-        let mut cluster = cluster_of(ctx, old.server()).await;
-        let load = Load::start(&cluster, 4);
-        cluster.members[0].environment = vec![("KVORUM_MAX_FEATURE_LEVEL".into(), old.level.to_string())];
-        update(&mut cluster, &load, &[0, 1, 2], server()).await;
-        for member in &cluster.members {
-            let state = member.state().await.unwrap();
-            assert_eq!(state.feature_level, Some(old.level));
-            assert_eq!(state.history.is_some(), old.level >= HISTORY_LEVEL);
-            assert_eq!(has_segments(member), !old.level.is_base());
-        }
-        update(&mut cluster, &load, &[0, 1, 2], old.server()).await;
-        load.verify(&mut cluster).await;
-    });
-}
-
-pub(crate) fn snapshots_are_installed_in_both_directions(old: Old) {
-    kvorum_test(LIMIT, async |ctx| {
-        for upgraded in [&[0][..], &[1, 2]] {
-            let mut cluster = cluster_of(ctx, old.server()).await;
-            let load = Load::start(&cluster, 4);
-            update(&mut cluster, &load, upgraded, server()).await;
-            // Member 0 runs one release, and both members that can send it a snapshot run the other.
-            let received = |member: &Member| member.log_text().matches("receiving snapshot").count();
-            let before = received(&cluster.members[0]);
-            while received(&cluster.members[0]) == before {
-                cluster.members[0].kill();
-                load.wait_for_writes(500, WAIT_TIMEOUT).await;
-                cluster.start().await;
-            }
-            cluster.members[0].kill();
+#[test]
+fn a_cluster_that_is_held_at_any_level_is_updated_and_rolled_back() {
+    kvorum_test(LIMIT * 4, async |ctx| {
+        for level in 0..FeatureLevel::LATEST.0 {
+            let mut cluster = Cluster::prepare(ctx, config_of(old_server()));
+            cluster.members[0].environment = vec![("KVORUM_MAX_FEATURE_LEVEL".into(), level.to_string())];
             cluster.start().await;
+            let load = Load::start(&cluster, 4);
+            update(&mut cluster, &load, &[0, 1], server()).await;
+            send_snapshot(&mut cluster, &load, 2).await;
+            update(&mut cluster, &load, &[2], server()).await;
+            update(&mut cluster, &load, &[0, 1], old_server()).await;
+            send_snapshot(&mut cluster, &load, 2).await;
+            assert_eq!(cluster.members[2].state().await.unwrap().feature_level, Some(FeatureLevel(level)));
             load.verify(&mut cluster).await;
         }
     });
 }
 
-pub(crate) fn an_old_member_gets_no_data_from_a_raised_cluster_until_it_is_upgraded(old: Old) {
-    kvorum_test(LIMIT, async |ctx| {
-        let mut cluster = cluster_of(ctx, server()).await;
-        cluster.put("key", "value").await;
-        let client = cluster.client();
-        let joiner = cluster.prepare_joining();
-        joiner.program = old.server().path;
-        let id = add_member(&client, &joiner.peer_url, Role::Learner).await;
-        joiner.start();
-        let (needed, supported) = (FeatureLevel::LATEST, old.level);
-        let refusal = format!("needs feature level {needed}, but the peer supports only level {supported}");
-        until("the refusal to be logged", WAIT_TIMEOUT, async || {
-            let log = cluster.members[0].log_text();
-            holds(log.contains(&refusal), "not yet")
-        })
-        .await;
-        let joiner = &mut cluster.members[3];
-        assert_eq!(joiner.state().await.unwrap().position.last_index, 0);
+/// Keeps a member down until it needs a snapshot, and then restarts it on that snapshot.
+async fn send_snapshot(cluster: &mut Cluster, load: &Load, to: usize) {
+    let received = |member: &Member| member.log_text().matches("receiving snapshot").count();
+    let before = received(&cluster.members[to]);
+    while received(&cluster.members[to]) == before {
+        cluster.members[to].kill();
+        load.wait_for_writes(500, WAIT_TIMEOUT).await;
+        cluster.start().await;
+    }
+    cluster.members[to].kill();
+    cluster.start().await;
+}
 
-        joiner.stop().await;
-        joiner.program = server().path;
-        joiner.start();
-        promote_member(&client, id).await;
-        joiner.wait_for_level(FeatureLevel::LATEST).await;
-        cluster.assert_equal_stores().await;
+#[test]
+fn snapshots_are_installed_in_both_directions() {
+    kvorum_test(LIMIT, async |ctx| {
+        for upgraded in [&[0][..], &[1, 2]] {
+            let mut cluster = cluster_of(ctx, old_server()).await;
+            let load = Load::start(&cluster, 4);
+            update(&mut cluster, &load, upgraded, server()).await;
+            // Member 0 runs one release, and both members that can send it a snapshot run the other.
+            send_snapshot(&mut cluster, &load, 0).await;
+            load.verify(&mut cluster).await;
+        }
     });
 }
 
-pub(crate) fn an_old_member_joins_and_leads_a_new_cluster(old: Old) {
+/// Returns a stopped cluster that the old release has restored from a snapshot with one key.
+async fn restored_cluster(ctx: &TestContext) -> Cluster {
+    let source = Cluster::start_new(ctx, ClusterConfig { members: 1, ..config_of(old_server()) }).await;
+    source.put("restored", "value").await;
+    let snapshot = ctx.cluster_dir().path.join("snapshot.db");
+    let succeed = |command: &mut Command| {
+        let output = command.output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    };
+    let snapshot_command = |verb: &str| {
+        let mut command = Command::new(old_program("kvorumctl"));
+        command.args(["snapshot", verb]).arg(&snapshot);
+        command
+    };
+    succeed(snapshot_command("save").args(["--endpoints", &source.members[0].client_url]));
+    let cluster = Cluster::prepare(ctx, config_of(old_server()));
+    for member in &cluster.members {
+        let is_identity = |flag: &&String| {
+            ["--name=", "--initial-cluster=", "--initial-advertise"]
+                .iter()
+                .any(|start| flag.starts_with(start))
+        };
+        let flags = member.flags.iter().filter(is_identity);
+        succeed(snapshot_command("restore").args(flags).arg("--data-dir").arg(&member.data_dir));
+    }
+    cluster
+}
+
+/// A restored cluster stays at level 1 while one of its members has never started.
+#[test]
+fn a_restored_cluster_is_updated_before_its_last_member_starts() {
+    kvorum_test(LIMIT * 2, async |ctx| {
+        for (running, last) in [(server(), old_server()), (old_server(), server())] {
+            let mut cluster = restored_cluster(ctx).await;
+            cluster.members[..2].iter_mut().for_each(Member::start);
+            cluster.members[0].ready().await;
+            let load = Load::start(&cluster, 4);
+            for member in &mut cluster.members[..2] {
+                restart_with(member, running.clone()).await;
+                load.wait_for_writes(250, WAIT_TIMEOUT).await;
+                assert_eq!(member.state().await.unwrap().feature_level, Some(FeatureLevel(1)));
+            }
+            cluster.members[2].program = last.path;
+            cluster.start().await;
+            assert!(cluster.members[2].log_text().contains("receiving snapshot"));
+            cluster.members[2].wait_for_level(FeatureLevel::LATEST).await;
+            let value = retry(async || cluster.members[2].client().value("restored".into()).await).await;
+            assert_eq!(value.unwrap().unwrap(), "value");
+            load.verify(&mut cluster).await;
+        }
+    });
+}
+
+#[test]
+fn an_old_member_joins_and_leads_a_new_cluster() {
     kvorum_test(LIMIT, async |ctx| {
         let mut cluster = cluster_of(ctx, server()).await;
         cluster.put("before", "value").await;
         let client = cluster.client();
         let joiner = cluster.prepare_joining();
-        joiner.program = old.server().path;
+        joiner.program = old_server().path;
         let id = add_member(&client, &joiner.peer_url, Role::Learner).await;
         joiner.start();
         promote_member(&client, id).await;
@@ -205,13 +199,14 @@ pub(crate) fn an_old_member_joins_and_leads_a_new_cluster(old: Old) {
     });
 }
 
-pub(crate) fn old_and_new_members_bootstrap_a_cluster_together(old: Old) {
+#[test]
+fn old_and_new_members_bootstrap_a_cluster_together() {
     kvorum_test(LIMIT, async |ctx| {
         let mut cluster = Cluster::prepare(ctx, ClusterConfig::default());
-        cluster.members[0].program = old.server().path;
+        cluster.members[0].program = old_server().path;
         cluster.start().await;
         cluster.put("key", "value").await;
         cluster.assert_equal_stores().await;
-        assert_eq!(cluster.members[1].state().await.unwrap().feature_level, Some(old.level));
+        assert_eq!(cluster.members[1].state().await.unwrap().feature_level, Some(FeatureLevel::LATEST));
     });
 }
