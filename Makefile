@@ -130,7 +130,7 @@ print-matrix = @echo 'parts=["$(subst $() ,"$(comma) ",$(strip $(1)))"]'
 long-parts:
 	$(call print-matrix,$(LONG_PARTS))
 release-matrix:
-	$(call print-matrix,$(shell tests/release/check.sh --list))
+	$(call print-matrix,$(shell tests/long/check.sh --list))
 
 long-upgrade: tools
 	$(call install-since,$(FROM))
@@ -144,20 +144,20 @@ long-timings: timings
 
 long-examples:
 	$(if $(SERVER),,$(PROGRAMS))
-	tests/examples/run.sh $(or $(SERVER),$(BIN)/kvorum)
+	tests/interop/examples/run.sh $(or $(SERVER),$(BIN)/kvorum)
 
 long-clients:
 	$(if $(SERVER),,$(PROGRAMS))
-	tests/clients/run.sh $(or $(SERVER),$(BIN)/kvorum)
+	tests/interop/clients/run.sh $(or $(SERVER),$(BIN)/kvorum)
 
 long-docs: docs
 	tests/tools/install.sh browser
-	tests/docs/browser.sh $(CARGO_TARGET_DIR)/docs $(CARGO_TARGET_DIR)/docs-screenshots
+	tests/packaging/docs/browser.sh $(CARGO_TARGET_DIR)/docs $(CARGO_TARGET_DIR)/docs-screenshots
 
 long-availability:
 	tests/tools/install.sh availability
 	$(LONG_TESTS) --test faults -- availability::
-	tests/availability/run.sh $(BIN) $(TOOLS) $(CASES)
+	tests/long/availability/run.sh $(BIN) $(TOOLS) $(CASES)
 
 long-faults:
 	tests/tools/install.sh faults
@@ -185,13 +185,13 @@ long-counts update-counts: profile = release
 long-counts:
 	tests/tools/install.sh counts
 	$(PROGRAMS)
-	KVORUM_UPDATE= tests/counts/count.py $(BIN)/kvorum
-	tests/counts/mutations.sh $(abspath $(CARGO_TARGET_DIR))/count-mutations $(HOST)
+	KVORUM_UPDATE= tests/long/counts/count.py $(BIN)/kvorum
+	tests/long/counts/mutations.sh $(abspath $(CARGO_TARGET_DIR))/count-mutations $(HOST)
 
 update-counts: ## update the instruction and allocation counts that `make test-long PART=counts` checks
 	tests/tools/install.sh counts
 	$(PROGRAMS)
-	KVORUM_UPDATE=1 tests/counts/count.py $(BIN)/kvorum
+	KVORUM_UPDATE=1 tests/long/counts/count.py $(BIN)/kvorum
 
 long-migration: tools
 	tests/tools/install.sh kube
@@ -199,7 +199,7 @@ long-migration: tools
 
 long-switch: build
 	tests/tools/install.sh switch
-	tests/switch/run.sh $(BIN) $(TOOLS)
+	tests/long/switch/run.sh $(BIN) $(TOOLS)
 
 long-tenants: tools
 	tests/tools/install.sh kube
@@ -212,35 +212,35 @@ long-backups: tools
 long-stores:
 	tests/tools/install.sh stores
 	$(LONG_TESTS) --test ctl --test-threads 1 -- --ignored backup::
-	tests/identity/run.sh $(BIN) $(TOOLS)
+	tests/interop/identity/run.sh $(BIN) $(TOOLS)
 
 long-dist: tools
 	tests/tools/install.sh dist
 	$(PROGRAMS)
-	tests/dist/files.sh $(BIN)
-	tests/dist/registry.sh $(BIN)
+	tests/packaging/dist/files.sh $(BIN)
+	tests/packaging/dist/registry.sh $(BIN)
 	KVORUM_BINARIES=$(BIN) manifests/images/build.sh $(TEST_IMAGES)
-	tests/dist/image.sh $(TEST_IMAGES)/etcd.tar
-	tests/dist/cargo-install.sh
+	tests/packaging/dist/image.sh $(TEST_IMAGES)/etcd.tar
+	tests/packaging/dist/cargo-install.sh
 
 long-dockerfile: export KVORUM_PULL = $(PULL)
 long-dockerfile:
 	$(if $(HOST),tests/tools/install.sh dockerfile)
-	tests/dist/dockerfile.sh
+	tests/packaging/dist/dockerfile.sh
 
 long-arm64: ARCHS = amd64 arm64
 long-arm64:
 	tests/tools/install.sh dist
 	tests/tools/install.sh qemu
 	$(RELEASE_PROGRAMS)
-	tests/dist/server.sh $(call bin-of,$(target-arm64))/{kvorum,kvorumctl,kvorumctl} qemu-aarch64
-	tests/dist/files.sh $(RELEASE_BINS)
-	tests/dist/registry.sh $(RELEASE_BINS)
+	tests/packaging/dist/server.sh $(call bin-of,$(target-arm64))/{kvorum,kvorumctl,kvorumctl} qemu-aarch64
+	tests/packaging/dist/files.sh $(RELEASE_BINS)
+	tests/packaging/dist/registry.sh $(RELEASE_BINS)
 
 long-kubeadm:
 	tests/tools/install.sh kubeadm
 	$(prepare-kube)
-	KVORUM_KUBE_SERVER=$(BIN)/kvorum tests/dist/kubeadm.sh $(TEST_IMAGES)/etcd.tar
+	KVORUM_KUBE_SERVER=$(BIN)/kvorum tests/packaging/dist/kubeadm.sh $(TEST_IMAGES)/etcd.tar
 
 long-convert:
 	tests/tools/install.sh convert
@@ -253,11 +253,11 @@ long-fleet:
 long-patroni:
 	tests/tools/install.sh patroni
 	$(if $(SERVER),,$(PROGRAMS))
-	tests/patroni/run.sh $(or $(SERVER),$(BIN)/kvorum)
+	tests/interop/patroni/run.sh $(or $(SERVER),$(BIN)/kvorum)
 
 long-subchart:
 	$(prepare-kube)
-	tests/subchart/run.sh $(BIN) $(TEST_IMAGES) $(SCENARIOS)
+	tests/packaging/subchart/run.sh $(BIN) $(TEST_IMAGES) $(SCENARIOS)
 
 long-install:
 	@$(MAKE) test-install CASES="manifest chart local-volumes client-side helm-rollback"
@@ -313,12 +313,12 @@ soak: ## run all features together under random faults for 15 minutes; DURATION=
 conformance: ## run etcd's and Kubernetes' test suites, or some with TESTS="name ..."; SERVER=path, JOBS=n
 	tests/tools/install.sh conformance
 	$(if $(SERVER),,$(PROGRAMS))
-	tests/conformance/run.sh $(if $(JOBS),-j $(JOBS)) -o $(CARGO_TARGET_DIR)/conformance \
+	tests/interop/conformance/run.sh $(if $(JOBS),-j $(JOBS)) -o $(CARGO_TARGET_DIR)/conformance \
 	  $(or $(SERVER),$(BIN)/kvorum) $(foreach test,$(TESTS),'$(test)')
 
 update-conformance: ## list the tests of the suite `apiserver` that pass on etcd, on an idle machine
 	tests/tools/install.sh conformance
-	tests/conformance/record.sh $(CARGO_TARGET_DIR)/conformance-etcd
+	tests/interop/conformance/record.sh $(CARGO_TARGET_DIR)/conformance-etcd
 
 fuzz: ## fuzz each parser for five minutes, or some with TARGETS="name ..."; FUZZ_SECONDS=n
 	$(if $(HOST),tests/fuzz/run.sh $(TARGETS))
@@ -393,17 +393,17 @@ dist: ## write the release files to target/dist; ARCHS, and REPOSITORY or REGIST
 
 # Dev programs have their own results, so that their check never allows a release.
 release-check: dist ## test the release files, and resume after an interruption (needs root); PART=install
-	tests/release/check.sh $(DIST) $(RESULTS)/$(base-profile) $(PART)
+	tests/long/check.sh $(DIST) $(RESULTS)/$(base-profile) $(PART)
 
 # The steps of release-check, which the release workflow runs on separate machines.
 release-build: dist
-	tests/release/check.sh --built $(DIST) $(RESULTS)/$(base-profile)
+	tests/long/check.sh --built $(DIST) $(RESULTS)/$(base-profile)
 
 release-part:
-	$(if $(HOST),tests/release/check.sh --only $(DIST) $(RESULTS)/$(base-profile) '$(PART)')
+	$(if $(HOST),tests/long/check.sh --only $(DIST) $(RESULTS)/$(base-profile) '$(PART)')
 
 release-status:
-	tests/release/check.sh --status $(DIST) $(RESULTS)/$(base-profile)
+	tests/long/check.sh --status $(DIST) $(RESULTS)/$(base-profile)
 
 publish: export KVORUM_TAG = $(TAG)
 publish: export KVORUM_REPOSITORY = $(REPOSITORY)
@@ -476,11 +476,11 @@ endef
 kube-programs:
 	$(prepare-kube)
 
-test-install: ## run README's commands on an empty Kubernetes, or other CASES of tests/dist/kubernetes.sh (needs root)
+test-install: ## run README's commands on an empty Kubernetes, or other CASES of tests/packaging/dist/kubernetes.sh (needs root)
 	$(prepare-kube)
 	$(if $(filter client-side helm-rollback,$(CASES)),tests/tools/install.sh kvorum-$(lastword $(FROM)))
 	for case in $(or $(CASES),manifest); do \
-	  KVORUM_UPGRADE_FROM=$(lastword $(FROM)) KVORUM_KUBE_SERVER=$(BIN)/kvorum tests/dist/kubernetes.sh $(TEST_IMAGES) $$case; \
+	  KVORUM_UPGRADE_FROM=$(lastword $(FROM)) KVORUM_KUBE_SERVER=$(BIN)/kvorum tests/packaging/dist/kubernetes.sh $(TEST_IMAGES) $$case; \
 	done
 
 test-kube: export KVORUM_KUBE_NETWORK = $(filter ipv6 policies,$(SCENARIOS))

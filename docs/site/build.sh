@@ -36,7 +36,7 @@ main() {
   while read -r page; do copy_page "$page"; done <"$book/pages"
 
   MDBOOK_LOG=warn "$mdbook" build "$book" --dest-dir "$site"
-  tests/docs/links.sh "$site"
+  tests/packaging/docs/links.sh "$site"
   echo "The manual is at file://$site/index.html"
 }
 

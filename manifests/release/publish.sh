@@ -54,11 +54,11 @@ check_files() {
   verify_files "$files"
   grep -qF ": $registry/kvorum-operator:$version" "$files/install.yaml" ||
     fail "$files/install.yaml does not name $registry: run 'make release-check REGISTRY=$registry'"
-  "$root/tests/release/check.sh" --status "$files" "$1" ||
+  "$root/tests/long/check.sh" --status "$files" "$1" ||
     fail "these files have not passed the release check: run 'make release-check'"
   commit=$(git -C "$root" rev-parse --quiet --verify "refs/tags/$tag^{commit}") ||
     fail "the tag $tag does not exist: run 'git tag $tag'"
-  checked=$("$root/tests/release/check.sh" --commit "$files" "$1")
+  checked=$("$root/tests/long/check.sh" --commit "$files" "$1")
   [[ $checked == "$commit" ]] ||
     fail "the checked files are from '$checked', but $tag is $commit: run 'make release-check' on a clean checkout of $tag"
 }

@@ -30,7 +30,7 @@ const ON_KUBERNETES: &str = "On Kubernetes";
 fn every_command_of_the_walk_through_does_what_the_page_says() {
     kvorum_test(LIMIT, async |ctx| {
         let mut blocks =
-            page::blocks(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/docs/walk-through.md"));
+            page::blocks(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/packaging/docs/walk-through.md"));
         blocks.retain(|block| block.chapter != ON_KUBERNETES);
         let net = Subnet::claim();
         for block in &mut blocks {
@@ -45,7 +45,8 @@ fn every_command_of_the_walk_through_does_what_the_page_says() {
         let wrote = read_log(&shell.output);
         let place = wrote.lines().rfind(|line| line.starts_with("@@")).unwrap_or("the first block");
         assert!(ended.is_ok(), "{place}: {ended:?}");
-        page::compare(&blocks, &wrote).unwrap_or_else(|wrong| panic!("tests/docs/walk-through.md: {wrong}"));
+        page::compare(&blocks, &wrote)
+            .unwrap_or_else(|wrong| panic!("tests/packaging/docs/walk-through.md: {wrong}"));
     });
 }
 

@@ -17,7 +17,7 @@ const NAME: &str = "monitored";
 
 /// Runs the promtool tests and checks the chart's monitoring values.
 pub(crate) fn rules(bench: &'static Bench) -> Result<()> {
-    let mut script = Command::new(bench.path("tests/monitoring/check.sh"));
+    let mut script = Command::new(bench.path("tests/packaging/monitoring/check.sh"));
     bench.run(script.env("PATH", bench.path_with_tools())).map(drop)
 }
 
@@ -26,7 +26,7 @@ pub(crate) fn scrape(bench: &'static Bench) -> Result<()> {
     let db = Cluster::create(bench, NAME, "{tls: {}, snapshotCount: 2}")?;
     let resources = render(bench)?;
     db.wait_ready(3)?;
-    let backups = bench.path("tests/monitoring/backups.yaml").display().to_string();
+    let backups = bench.path("tests/packaging/monitoring/backups.yaml").display().to_string();
     bench.kubectl(&["apply", "--filename", &backups])?;
 
     let prometheus = Prometheus::start(bench, &resources)?;
@@ -74,7 +74,7 @@ fn render(bench: &Bench) -> Result<Vec<Value>> {
     let mut helm = bench.tool("helm");
     helm.args(["template", "kvorum-operator", "--namespace", SYSTEM]);
     helm.arg(bench.chart("kvorum-operator"));
-    let yaml = bench.run(helm.arg("--values").arg(bench.path("tests/monitoring/values.yaml")))?;
+    let yaml = bench.run(helm.arg("--values").arg(bench.path("tests/packaging/monitoring/values.yaml")))?;
     serde_yaml::Deserializer::from_str(&yaml).map(|document| Ok(Value::deserialize(document)?)).collect()
 }
 

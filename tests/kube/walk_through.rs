@@ -13,7 +13,7 @@ use crate::scenes::Stage;
 const LIMIT: &str = "300";
 
 pub(crate) fn walk_through(stage: &Stage) -> Result<()> {
-    typed(stage.bench, "tests/docs/walk-through.md", "On Kubernetes")
+    typed(stage.bench, "tests/packaging/docs/walk-through.md", "On Kubernetes")
 }
 
 /// Runs a chapter's commands, one after the other, and compares what they write with what it shows.

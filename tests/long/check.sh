@@ -16,8 +16,8 @@
 #
 # KVORUM_RELEASE_PARTS   another list of parts, for the tests of this script
 source "$(dirname "$0")/../../manifests/release/lib.sh"
-# shellcheck source=tests/release/parts.sh
-source "${KVORUM_RELEASE_PARTS:-$root/tests/release/parts.sh}"
+# shellcheck source=tests/long/parts.sh
+source "${KVORUM_RELEASE_PARTS:-$root/tests/long/parts.sh}"
 
 # A part that takes longer is stuck.
 part_timeout=90m

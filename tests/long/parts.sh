@@ -68,21 +68,21 @@ run_tests() {
 
 run_scenarios() { released cargo test --test kube -- "$@"; }
 
-run_conformance() { tests/conformance/run.sh -o "${CARGO_TARGET_DIR:-target}/conformance" "$programs/kvorum" "$1"; }
+run_conformance() { tests/interop/conformance/run.sh -o "${CARGO_TARGET_DIR:-target}/conformance" "$programs/kvorum" "$1"; }
 
-part_install_manifest() { released tests/dist/kubernetes.sh "$images" manifest; }
-part_install_chart() { released tests/dist/kubernetes.sh "$images" chart; }
-part_install_subchart() { released tests/subchart/run.sh "$programs" "$images" releases names permissions; }
-part_install_kubeadm() { released tests/dist/kubeadm.sh "$images/etcd.tar"; }
-part_install_image() { tests/dist/image.sh "$images/etcd.tar"; }
-part_install_archive() { tests/dist/archive.sh "$files"; }
-part_install_packages() { tests/dist/packages.sh "$files"; }
-part_install_registry() { tests/dist/pull.sh "$files"; }
+part_install_manifest() { released tests/packaging/dist/kubernetes.sh "$images" manifest; }
+part_install_chart() { released tests/packaging/dist/kubernetes.sh "$images" chart; }
+part_install_subchart() { released tests/packaging/subchart/run.sh "$programs" "$images" releases names permissions; }
+part_install_kubeadm() { released tests/packaging/dist/kubeadm.sh "$images/etcd.tar"; }
+part_install_image() { tests/packaging/dist/image.sh "$images/etcd.tar"; }
+part_install_archive() { tests/packaging/dist/archive.sh "$files"; }
+part_install_packages() { tests/packaging/dist/packages.sh "$files"; }
+part_install_registry() { tests/packaging/dist/pull.sh "$files"; }
 
 part_upgrade_hosts() { run_tests upgrade "from_${last_release//./_}::"; }
 part_upgrade_kubernetes() { run_scenarios upgrade; }
-part_upgrade_client_side() { released tests/dist/kubernetes.sh "$images" client-side; }
-part_upgrade_helm_rollback() { released tests/dist/kubernetes.sh "$images" helm-rollback; }
+part_upgrade_client_side() { released tests/packaging/dist/kubernetes.sh "$images" client-side; }
+part_upgrade_helm_rollback() { released tests/packaging/dist/kubernetes.sh "$images" helm-rollback; }
 
 part_guarantee_data() {
   run_tests it killing_each_member_and_then_all_loses_nothing golden:: \
@@ -112,10 +112,10 @@ part_guarantee_tenants() {
 
 part_guarantee_moving() {
   run_tests it a_cluster_under_load_keeps_every_write_and_cannot_return_to_its_original_files
-  SOURCES=etcd VICTIMS="none follower" tests/switch/run.sh "$programs" "${KVORUM_TOOLS_BIN:-$HOME/.cache/kvorum-tools/bin}"
+  SOURCES=etcd VICTIMS="none follower" tests/long/switch/run.sh "$programs" "${KVORUM_TOOLS_BIN:-$HOME/.cache/kvorum-tools/bin}"
 }
 
-part_guarantee_operators() { released tests/subchart/run.sh "$programs" "$images" operators aliases; }
+part_guarantee_operators() { released tests/packaging/subchart/run.sh "$programs" "$images" operators aliases; }
 
 part_conformance_apiserver() { run_conformance apiserver; }
 part_conformance_common() { run_conformance common; }

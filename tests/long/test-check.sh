@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Tests check.sh with short parts: results, skips, interruption, resumption and separate machines.
-source "$(dirname "$0")/../dist/lib.sh"
+source "$(dirname "$0")/../packaging/dist/lib.sh"
 cd "$work" || exit
 mkdir files
 release() { echo "$1" >files/program && (cd files && sha256sum program >SHA256SUMS); }
-check=("$root/tests/release/check.sh" files results)
+check=("$root/tests/long/check.sh" files results)
 export KVORUM_RELEASE_PARTS=$work/parts.sh STATE=$work
 cat >parts.sh <<'END'
 parts=(install-first second)

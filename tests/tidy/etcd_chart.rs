@@ -16,7 +16,7 @@ fn parent_chart(directory: &Path, defaults: &str) -> PathBuf {
     let parent = directory.join("parent");
     let copy =
         |from: &str, to| Command::new("cp").arg("-RL").arg(root().join(from)).arg(to).status().unwrap();
-    assert!(copy("tests/charts/parent", parent.clone()).success());
+    assert!(copy("tests/packaging/charts/parent", parent.clone()).success());
     fs::create_dir(parent.join("charts")).unwrap();
     assert!(copy("charts/kvorum-etcd", parent.join("charts")).success());
     fs::copy(root().join(defaults), parent.join("values.yaml")).unwrap();
@@ -52,7 +52,7 @@ fn template(chart: &Path, overrides: &str, kubernetes: &str) -> Result<Vec<Value
 }
 
 fn render(etcd: &str) -> Result<Vec<Value>, String> {
-    render_with("tests/charts/parent/values.yaml", &format!("etcd: {etcd}"))
+    render_with("tests/packaging/charts/parent/values.yaml", &format!("etcd: {etcd}"))
 }
 
 fn find<'a>(objects: &'a [Value], kind: &str) -> &'a Value {
@@ -92,7 +92,8 @@ fn the_documented_overrides_fit_the_known_parents() {
         ("banyandb", "{}", "/auth/rootPasswordSecretRef/name", json!("app-etcd")),
         ("bitnami-etcd", "{}", "/pod/containerSecurityContext/runAsUser", json!(1001)),
     ] {
-        let objects = render_with(&format!("tests/charts/values/{parent}.yaml"), overrides).unwrap();
+        let objects =
+            render_with(&format!("tests/packaging/charts/values/{parent}.yaml"), overrides).unwrap();
         let spec = &find(&objects, "KvorumCluster")["spec"];
         assert_eq!(spec.pointer(field), Some(&expected), "{parent}");
         assert_eq!(spec["service"]["aliases"], names, "{parent}");
@@ -108,7 +109,7 @@ fn a_wrapper_chart_works_with_and_without_null_overrides() {
     let directory = tempfile::tempdir().unwrap();
     let wrapper = directory.path().join("wrapper");
     fs::create_dir_all(wrapper.join("charts")).unwrap();
-    parent_chart(&wrapper.join("charts"), "tests/charts/values/milvus.yaml");
+    parent_chart(&wrapper.join("charts"), "tests/packaging/charts/values/milvus.yaml");
     fs::write(
         wrapper.join("Chart.yaml"),
         "{apiVersion: v2, name: wrapper, version: 1.0.0, dependencies: [{name: parent, version: '*'}]}",
@@ -125,7 +126,7 @@ fn a_wrapper_chart_works_with_and_without_null_overrides() {
 #[test]
 fn the_notes_list_the_values_without_an_effect() {
     let directory = tempfile::tempdir().unwrap();
-    let parent = parent_chart(directory.path(), "tests/charts/values/milvus.yaml");
+    let parent = parent_chart(directory.path(), "tests/packaging/charts/values/milvus.yaml");
     // `helm template` omits the notes, so they become a template of their own.
     let templates = parent.join("charts/kvorum-etcd/templates");
     let notes = fs::read_to_string(templates.join("NOTES.txt")).unwrap();
@@ -160,7 +161,7 @@ fn parent_values_add_to_the_defaults() {
 #[test]
 fn a_dependency_refuses_an_old_kubernetes() {
     let directory = tempfile::tempdir().unwrap();
-    let parent = parent_chart(directory.path(), "tests/charts/parent/values.yaml");
+    let parent = parent_chart(directory.path(), "tests/packaging/charts/parent/values.yaml");
     assert!(template(&parent, "{}", "1.30.9").unwrap_err().contains("Kubernetes is v1.30.9"));
     template(&parent, "{}", "1.31.1-gke.100").unwrap();
 }

@@ -37,7 +37,7 @@ fn the_release_check_has_a_part_for_each_area_of_the_guarantees() {
     let sections = page.split("\n## ").skip(1).filter(|section| section.contains("\n|---"));
     let areas = sections.filter_map(|section| section.lines().next());
     let expected: BTreeSet<_> = areas.map(|area| format!("guarantee-{}", area.to_lowercase())).collect();
-    let script = read("tests/release/parts.sh");
+    let script = read("tests/long/parts.sh");
     let (_, list) = script.split_once("\nparts=(").expect("the script lists the parts");
     let parts = list.split_whitespace().take_while(|word| *word != ")");
     assert_eq!(expected, parts.filter(|part| part.starts_with("guarantee-")).map(str::to_owned).collect());
@@ -46,7 +46,7 @@ fn the_release_check_has_a_part_for_each_area_of_the_guarantees() {
 #[test]
 fn the_release_check_resumes_and_fails_on_a_skipped_part() {
     let output =
-        std::process::Command::new(root().join("tests/release/test.sh")).output().expect("it starts");
+        std::process::Command::new(root().join("tests/long/test-check.sh")).output().expect("it starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 

@@ -209,7 +209,7 @@ fn quoted_source_paths_exist() {
 fn each_alert_has_a_runbook_and_a_promtool_test() {
     let rules = read(&root().join("charts/kvorum-operator/files/alerts.yaml"));
     let rules: serde_yaml::Value = serde_yaml::from_str(&rules).expect("the rules are YAML");
-    let tests = read(&root().join("tests/monitoring/alerts.test.yaml"));
+    let tests = read(&root().join("tests/packaging/monitoring/alerts.test.yaml"));
     let page = root().join("docs/monitoring.md");
     let groups = rules["groups"].as_sequence().expect("the file has groups");
     let mut names = Vec::new();

@@ -10,7 +10,7 @@
 # The clusters use fixed ports in network namespaces. Needs root or unprivileged user namespaces.
 set -euo pipefail
 
-root=$(cd "$(dirname "$0")/../.." && pwd)
+root=$(cd "$(dirname "$0")/../../.." && pwd)
 # Also set in each client. It must outlast the restart of etcd, which waits for the streams of each listener in turn.
 lease_seconds=90
 declare -A clients members
@@ -25,7 +25,7 @@ main() {
   work=$(mktemp -d)
   trap 'rm -rf "$work"' EXIT
   export tools work PYTHONPATH=$tools/python-packages:$work
-  javac -proc:none -cp "$tools/jetcd-jars/*" -d "$work" "$root/tests/clients/Trial.java"
+  javac -proc:none -cp "$tools/jetcd-jars/*" -d "$work" "$root/tests/interop/clients/Trial.java"
   python3 -m grpc_tools.protoc -I "$root/src/shared/proto" --{,grpc_}python_out="$work" {kv,rpc,auth,auth_service}.proto
   echo "etcd:"
   # A stopping etcd ends some streams with errors that clients take for permanent. Kvorum gets no such allowance.
@@ -109,7 +109,7 @@ start_clients() {
     start_client "go-$release-socket" "$socket"
   done
 
-  program=(python3 "$root/tests/clients/trial.py")
+  program=(python3 "$root/tests/interop/clients/trial.py")
   start_client grpcio-one 127.0.0.1:2379
   start_client grpcio-several "ipv4:$several"
   start_client grpcio-tls 127.0.0.1:2479 member.crt

@@ -24,7 +24,7 @@ suites=(apiserver common e2e integration kubernetes robustness)
 usage="usage: run.sh [-j JOBS] [-t SECONDS] [-o DIRECTORY] [-l FILE] SERVER [TEST...]"
 
 main() {
-  local option jobs=$((2 * $(nproc))) timeout="" logs=$here/../../target/conformance selected test
+  local option jobs=$((2 * $(nproc))) timeout="" logs=$here/../../../target/conformance selected test
   local list=$here/tests.txt
   while getopts j:t:o:l: option; do
     [[ $option != [jt] || $OPTARG =~ ^[1-9][0-9]*$ ]] || fail "-$option must be a positive integer, not '$OPTARG'"
@@ -40,7 +40,7 @@ main() {
   [[ $# -gt 0 ]] || fail "$usage"
   [[ -f $list ]] || fail "the list '$list' is missing: run tests/tools/install.sh conformance"
   [[ -f $1 && -x $1 ]] || fail "server '$1' is not an executable file"
-  "$here/../tools/isolate.sh" true || fail "cannot create namespaces: run as root or enable user namespaces"
+  "$here/../../tools/isolate.sh" true || fail "cannot create namespaces: run as root or enable user namespaces"
   selected=$(select_tests "${@:2}" | sort -u)
   for test in $selected; do
     [[ -x $(program_of "$test") ]] || fail "$test is not built: run tests/tools/install.sh conformance"
@@ -111,7 +111,7 @@ run_test() {
     robustness) name=TestRound/$name ;;
   esac
   env -C "$start_in" TMPDIR="$directory" EXPECT_DEBUG=1 KVORUM_TEST_SERVER="$work/bin/etcd" RESULTS_DIR="$logs" \
-    "${variables[@]}" "$here/../tools/isolate.sh" "${isolation[@]}" "$program" "${flags[@]}" \
+    "${variables[@]}" "$here/../../tools/isolate.sh" "${isolation[@]}" "$program" "${flags[@]}" \
     -test.v -test.timeout "${seconds}s" -test.run "^${name//\//\$/^}\$" &>"$log" &
   # The exit status is ignored: a test that does not wait for its server can trip the suite's goroutine leak check.
   wait $! || true

@@ -6,7 +6,7 @@
 # The examples use the default port, so they run in a network namespace. Needs root or unprivileged user namespaces.
 set -euo pipefail
 
-root=$(cd "$(dirname "$0")/../.." && pwd)
+root=$(cd "$(dirname "$0")/../../.." && pwd)
 examples=$root/docs/examples
 declare -A expected=(
   [config]=$'log level: info\nlog level: debug'

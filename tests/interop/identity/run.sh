@@ -15,7 +15,7 @@ azurite=https://127.0.0.1:9200/devstoreaccount1
 main() {
   work=$(mktemp -d)
   trap 'rm -rf "$work"' EXIT
-  "$here/../tools/isolate.sh" env -i -C "$work" HOME="$work" PATH="$(realpath "$1"):$(realpath "$2"):$PATH" \
+  "$here/../../tools/isolate.sh" env -i -C "$work" HOME="$work" PATH="$(realpath "$1"):$(realpath "$2"):$PATH" \
     timeout 900 "$here/run.sh" --isolated
 }
 

@@ -7,7 +7,7 @@
 # Run `tests/tools/install.sh patroni` first. Needs root or unprivileged user namespaces.
 set -euo pipefail
 
-root=$(cd "$(dirname "$0")/../.." && pwd)
+root=$(cd "$(dirname "$0")/../../.." && pwd)
 tools=${KVORUM_TOOLS_BIN:-$HOME/.cache/kvorum-tools/bin}
 postgres=$(printf '%s\n' /usr/lib/postgresql/*/bin | sort -V | tail -n 1)
 # Seconds for which Patroni's leader key outlives its last renewal.

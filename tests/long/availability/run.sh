@@ -7,11 +7,11 @@
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
-# shellcheck source=tests/availability/site.sh
+# shellcheck source=tests/long/availability/site.sh
 source "$here/site.sh"
-# shellcheck source=tests/availability/events.sh
+# shellcheck source=tests/long/availability/events.sh
 source "$here/events.sh"
-# shellcheck source=tests/availability/refusals.sh
+# shellcheck source=tests/long/availability/refusals.sh
 source "$here/refusals.sh"
 
 main() {
@@ -31,7 +31,7 @@ has_function() { declare -F "$1" >/dev/null; }
 report() {
   work=$(mktemp -d)
   trap 'rm -rf "$work"' EXIT
-  if "$here/../tools/isolate.sh" env -i -C "$work" HOME="$work" PATH="$PATH:/usr/sbin" \
+  if "$here/../../tools/isolate.sh" env -i -C "$work" HOME="$work" PATH="$PATH:/usr/sbin" \
     timeout 300 "$here/run.sh" --isolated "$@" >"$work/case.log" 2>&1; then
     printf '%-44s %-7s %s\n' "$1" "$2" "$(<"$work/result")"
   else
@@ -48,7 +48,7 @@ run_case() {
   if ! wait_until 45 serves; then
     result="does not serve"
     if [[ $2 == kvorum ]]; then
-      grep -qF "\`$name\`" "$here/../../docs/compatibility.md" || fail "Kvorum does not serve"
+      grep -qF "\`$name\`" "$here/../../../docs/compatibility.md" || fail "Kvorum does not serve"
       "way_out_$name"
       wait_until 45 serves || fail "Kvorum does not serve after its way out"
       result="serves after its way out"

@@ -3,11 +3,11 @@
 # Applies each patch in mutations/ to a copy of the tree in DIRECTORY, and builds its server for the target triple.
 # The figure that the patch names must then rise.
 set -euo pipefail
-cd "$(dirname "$0")/../.."
+cd "$(dirname "$0")/../../.."
 
 work=$(realpath -m "${1:?usage: mutations.sh DIRECTORY TARGET}")
 target=${2:?usage: mutations.sh DIRECTORY TARGET}
-counts=$PWD/tests/counts
+counts=$PWD/tests/long/counts
 
 rm -rf "$work/tree"
 mkdir -p "$work/tree"

@@ -37,8 +37,8 @@ done
 
 installed=$PWD/kvorum-$version-linux-$host_architecture
 prints status "$installed/bin/kubectl_complete-kvorum" sta
-"$root/tests/dist/cluster.sh" "$installed/bin" "$installed/three-members.yaml"
-"$root/tests/dist/examine.sh" "$installed/bin"
+"$root/tests/packaging/dist/cluster.sh" "$installed/bin" "$installed/three-members.yaml"
+"$root/tests/packaging/dist/examine.sh" "$installed/bin"
 
 PATH=$PWD/kvorum-bench-$version-linux-$host_architecture/bin:$PATH prints "put, 100 clients" \
   "$installed/bin/kvorumctl" bench versus-etcd --kvorum "$installed/bin/kvorum" --kvorum-only --rows put-100 \
@@ -48,4 +48,4 @@ etcd=$PWD/etcd-v$etcd_tag-linux-$host_architecture
 prints "etcd Version: $etcd_version" "$etcd/etcd" --version
 prints "etcdctl version: $etcd_version" "$etcd/etcdctl" version
 prints "etcdutl version: $etcd_version" "$etcd/etcdutl" version
-"$root/tests/dist/server.sh" "$etcd"/etcd{,ctl,utl}
+"$root/tests/packaging/dist/server.sh" "$etcd"/etcd{,ctl,utl}

@@ -8,4 +8,4 @@ toolchain=$(sed -n 's/^channel = "\(.*\)"/\1/p' "$root/rust-toolchain.toml")
 RUSTUP_TOOLCHAIN=$toolchain CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 \
   cargo install --locked --git "file://$root" kvorum --debug --root "$work" --target-dir "$work/build"
 rm -rf "$work/build"
-"$root/tests/dist/cluster.sh" "$work/bin" "$root/manifests/samples/three-members.yaml"
+"$root/tests/packaging/dist/cluster.sh" "$work/bin" "$root/manifests/samples/three-members.yaml"

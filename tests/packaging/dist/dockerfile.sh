@@ -15,7 +15,7 @@ main() {
   compare_images
   run_isolated kvorum /var/lib/kvorum "$image_user"
   run_isolated etcd /var/lib/etcd 0
-  "$root/tests/dist/image.sh" etcd.tar
+  "$root/tests/packaging/dist/image.sh" etcd.tar
   prints "$version" buildah run "$(buildah from --pull-never kvorum-operator)" -- kvorum-operator --version
   echo "ok: the Dockerfile builds the same images as 'make images', and their programs run"
 }
@@ -79,7 +79,7 @@ describe_image() {
 }
 
 # run_isolated TARGET DIRECTORY USER: the member can use the default ports, and ends with its namespace.
-run_isolated() { TMPDIR=$work "$root/tests/tools/isolate.sh" "$root/tests/dist/dockerfile.sh" --member "$work/$1.tar" "${@:2}"; }
+run_isolated() { TMPDIR=$work "$root/tests/tools/isolate.sh" "$root/tests/packaging/dist/dockerfile.sh" --member "$work/$1.tar" "${@:2}"; }
 
 # run_member ARCHIVE DIRECTORY USER: runs the image's own command, which must store its data there as that user.
 run_member() {

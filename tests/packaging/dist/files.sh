@@ -20,11 +20,11 @@ done
 prints "runbook_url: $KVORUM_SOURCE_URL/docs/monitoring.md#" \
   helm template "$files/kvorum-operator-$version.tgz" --set monitoring.alerts.enabled=true
 
-"$root/tests/dist/archive.sh" "$files"
-"$root/tests/dist/pull.sh" "$files"
-"$root/tests/dist/publish.sh" "$files"
+"$root/tests/packaging/dist/archive.sh" "$files"
+"$root/tests/packaging/dist/pull.sh" "$files"
+"$root/tests/packaging/dist/publish.sh" "$files"
 if [[ $(id -u) == 0 || ${CI:-} == true ]]; then
-  "$root/tests/dist/packages.sh" "$files"
+  "$root/tests/packaging/dist/packages.sh" "$files"
 else
   echo "skipped: installing the deb and the rpm needs root"
 fi

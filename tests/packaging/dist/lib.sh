@@ -1,6 +1,6 @@
 # Helpers for the installation tests, which run in a temporary directory outside the checkout.
 # shellcheck shell=bash disable=SC2034  # The tests use the variables.
-source "$(dirname "${BASH_SOURCE[0]}")/../../manifests/release/lib.sh"
+source "$(dirname "${BASH_SOURCE[0]}")/../../../manifests/release/lib.sh"
 
 export KVORUM_GZIP_LEVEL=1
 

@@ -12,7 +12,7 @@ cp -R "$original" files
 # A repository of its own can have the tag. One short part stands in for the release check.
 mkdir checkout
 cp -R "$root"/{Cargo.toml,CHANGELOG.md,charts,manifests} checkout
-(cd "$root" && cp --parents -R src/shared/core/types.rs tests/release "$work/checkout")
+(cd "$root" && cp --parents -R src/shared/core/types.rs tests/long "$work/checkout")
 git_() { git -C checkout -c user.name=test -c user.email=test@example.com "$@"; }
 git_ init --quiet && git_ add --all && git_ commit --quiet --message release
 echo 'parts=(one); prepare() { :; }; part_one() { :; }' >parts.sh
@@ -20,7 +20,7 @@ export KVORUM_RELEASE_PARTS=$work/parts.sh KVORUM_PLAIN_HTTP=1 KVORUM_TAG=v$vers
 export COSIGN_PASSWORD=secret KVORUM_SIGNING_KEY=$work/cosign.key
 unset KVORUM_REPOSITORY ACTIONS_ID_TOKEN_REQUEST_URL GITHUB_WORKFLOW_REF
 cosign generate-key-pair
-check() { checkout/tests/release/check.sh files results >/dev/null; }
+check() { checkout/tests/long/check.sh files results >/dev/null; }
 publish() { checkout/manifests/release/publish.sh "${1:-$registry}" files results; }
 
 refuses "have not passed the release check" publish
@@ -36,7 +36,7 @@ refuses "with uncommitted changes" publish
 rm -r results && check
 rm checkout/edited
 echo 'parts=(one); prepare() { :; }; part_one() { false; }' >failing.sh
-KVORUM_RELEASE_PARTS=$work/failing.sh refuses FAILED checkout/tests/release/check.sh files results
+KVORUM_RELEASE_PARTS=$work/failing.sh refuses FAILED checkout/tests/long/check.sh files results
 check
 [[ ! -e storage ]] || fail "a refused run uploaded something"
 

@@ -116,7 +116,7 @@ check_labels() {
 check_pictures() {
   local theme=$1 picture name page scheme=light
   [[ $theme == light ]] || scheme=dark
-  for picture in "$(dirname "$0")"/../../docs/pictures/*.svg; do
+  for picture in "$(dirname "$0")"/../../../docs/pictures/*.svg; do
     name=$(basename "$picture" .svg)
     page=$(cd "$site" && grep -rl --include='*.html' "pictures/$name.svg" . | sed -n 1p) || fail "no page shows $picture"
     open "$page"
@@ -180,7 +180,7 @@ expect() {
 }
 
 fail() {
-  echo "tests/docs/browser.sh: $*" >&2
+  echo "tests/packaging/docs/browser.sh: $*" >&2
   exit 1
 }
 

@@ -12,7 +12,7 @@ fail() {
   exit 1
 }
 
-render() { helm template kvorum-operator ../../charts/kvorum-operator --namespace kvorum-system "$@"; }
+render() { helm template kvorum-operator ../../../charts/kvorum-operator --namespace kvorum-system "$@"; }
 
 # test_rules TEST_FILE [HELM_FLAG...]
 test_rules() {
@@ -29,7 +29,7 @@ rejects() {
 
 test_rules alerts.test.yaml
 diff <(sed -n 's|.*runbook_url: https://example.com/docs/monitoring.md#||p' "$work/rules.yaml") \
-  <(sed -n 's/^### \(.*\)/\L\1/p' ../../docs/monitoring.md) >&2 || fail "the runbook links and headings differ"
+  <(sed -n 's/^### \(.*\)/\L\1/p' ../../../docs/monitoring.md) >&2 || fail "the runbook links and headings differ"
 test_rules overrides.test.yaml --values overrides.yaml
 
 rejects alerts.overrides.KvorumTypo.enabled=false 'KvorumTypo is not an alert'

@@ -7,18 +7,18 @@
 # KVORUM_HELM          path of another helm, such as Helm 3
 # KVORUM_RELEASE_FILES directory with CHART-VERSION.tgz, to test those instead of the charts in the checkout
 # KVORUM_TEST_TIMEOUT  seconds to wait for each step (default: 240)
-source "$(dirname "$0")/../kube/lib.sh"
+source "$(dirname "$0")/../../kube/lib.sh"
 
 root=$(cd "$here/../.." && pwd)
 namespace=apps
 timeout=${KVORUM_TEST_TIMEOUT:-240}
-source "$root/tests/subchart/releases.sh"
-source "$root/tests/subchart/operators.sh"
-source "$root/tests/subchart/migration.sh"
-source "$root/tests/subchart/aliases.sh"
-source "$root/tests/subchart/names.sh"
-source "$root/tests/subchart/permissions.sh"
-source "$root/tests/subchart/template.sh"
+source "$root/tests/packaging/subchart/releases.sh"
+source "$root/tests/packaging/subchart/operators.sh"
+source "$root/tests/packaging/subchart/migration.sh"
+source "$root/tests/packaging/subchart/aliases.sh"
+source "$root/tests/packaging/subchart/names.sh"
+source "$root/tests/packaging/subchart/permissions.sh"
+source "$root/tests/packaging/subchart/template.sh"
 
 main() {
   [[ $# -ge 2 ]] || fail "usage: run.sh PROGRAMS IMAGES [SCENARIO...]"
@@ -75,11 +75,11 @@ chart() {
 
 # $work/parent depends on kvorum-etcd, and $work/old is the same chart with etcd in a StatefulSet.
 build_charts() {
-  cp -R "$root/tests/charts/parent" "$work/parent"
-  cp -R "$root/tests/charts/parent" "$work/old"
+  cp -R "$root/tests/packaging/charts/parent" "$work/parent"
+  cp -R "$root/tests/packaging/charts/parent" "$work/old"
   mkdir "$work"/{parent,old}/charts
   cp -RL "$(chart kvorum-etcd)" "$work/parent/charts/"
-  cp -R "$root/tests/charts/statefulset" "$work/old/charts/"
+  cp -R "$root/tests/packaging/charts/statefulset" "$work/old/charts/"
   sed -i 's/name: kvorum-etcd/name: statefulset/' "$work/old/Chart.yaml"
 }
 

@@ -133,7 +133,7 @@ func startProxy(t *testing.T, member e2e.EtcdProcess) proxiedMember {
 	return proxiedMember{member, server}
 }
 
-// checkHarness ends a round that has no verdict on the server. tests/conformance/run.sh looks for the prefix,
+// checkHarness ends a round that has no verdict on the server. tests/interop/conformance/run.sh looks for the prefix,
 // so a round in which the server has already failed must not print it.
 func checkHarness(t *testing.T, err error) {
 	t.Helper()

@@ -1,4 +1,4 @@
-// The Go client of tests/clients/run.sh, which describes the arguments and the steps.
+// The Go client of tests/interop/clients/run.sh, which describes the arguments and the steps.
 package main
 
 import (

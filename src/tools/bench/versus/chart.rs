@@ -237,7 +237,7 @@ mod tests {
         assert!(chart.contains(">put, 100 clients<") && chart.contains(">p99.9 ms (8 B keys"), "{chart}");
     }
 
-    /// The widths are for DejaVu Sans, the usual fallback on Linux. `tests/docs/browser.sh` measures the real chart.
+    /// The widths are for DejaVu Sans, the usual fallback on Linux. `tests/packaging/docs/browser.sh` measures the real chart.
     #[test]
     fn every_label_ends_before_its_number() {
         let (indent, letter, number) = (28.0, 7.2, 56.0);
