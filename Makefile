@@ -59,7 +59,6 @@ LONG_PARTS    := upgrade differential conformance examples docs availability fau
 comma         := ,
 UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
 
-SHARD ?= 0/200
 RELEASES := 0.1 0.2 0.3 0.4 0.5
 # The releases that the upgrade tests start from. `make test-kube SCENARIOS=upgrade` takes the last one.
 FROM  ?= $(RELEASES)
@@ -80,7 +79,7 @@ endif
 DIST    := $(CARGO_TARGET_DIR)/dist
 RESULTS := $(CARGO_TARGET_DIR)/release-check
 
-.PHONY: help build demo test test-unit test-slow timings test-long test-differential soak simulate explore mutants lint verify fix generate images bench figures \
+.PHONY: help build demo test test-unit test-slow timings test-long test-differential soak simulate explore lint verify fix generate images bench figures \
         clients $(RELEASE_STEPS) release-matrix publish advisories long-parts update-counts test-install \
         dist push fleet bench-tools workloads bulk noisy-neighbour large-store test-kube-external docs \
         conformance update-conformance fuzz kube-up kube-down kube-programs test-kube tools $(addprefix long-,$(LONG_PARTS))
@@ -330,10 +329,6 @@ simulate: ## simulate Raft on new seeds for five minutes; DURATION=seconds, SEED
 explore: ## model-check the planner with large bounds (all explore-* parts; several hours on two cores)
 	cargo test $(BUILD) --config profile.release.package.kvorum-planner.opt-level=3 -p kvorum-planner \
 	  --lib explore::long::$(FILTER) -- --ignored --nocapture --test-threads 1
-
-mutants: ## run cargo-mutants on the planner for up to 15 minutes; SHARD=k/n selects the mutants
-	$(if $(HOST),tests/tools/install.sh mutants)
-	PATH="$(TOOLS):$$PATH" tests/mutants/planner.sh $(SHARD) $(abspath $(CARGO_TARGET_DIR))
 
 verify: lint long-rustdoc long-licenses ## run the linters, and check doc comments and licenses
 

@@ -26,7 +26,6 @@
 #   install.sh deny         cargo-deny
 #   install.sh mdbook       mdbook
 #   install.sh browser      Chromium and its WebDriver (needs root if they, curl or jq are missing)
-#   install.sh mutants      cargo-mutants
 #   install.sh faults       clientv3-writer and strace (needs root if strace is missing)
 #   install.sh availability both servers, Kvorum 0.5, CoreDNS and the network tools (needs root if one is missing)
 #   install.sh switch       etcd 3.5, 3.6 and 3.7, the Kubernetes programs and switch-trial
@@ -60,7 +59,7 @@ cache=${KVORUM_TOOLS:-$HOME/.cache/kvorum-tools}
 main() {
   local wanted=${1:-all}
   case $wanted in
-    etcd | kube | all | stores | helm | lint | mutants | faults | conformance | examples | clients | patroni) ;;
+    etcd | kube | all | stores | helm | lint | faults | conformance | examples | clients | patroni) ;;
     benchmark | perf | cert-manager | prometheus | go | kvorum-0.[1-5] | kvorum-0.[45]-optimized | publish) ;;
     test | nextest | mdbook | browser | age | flux | policies | deny | old-helms | power-cuts | counts) ;;
     availability | kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm | dockerfile | envtest) ;;
@@ -152,7 +151,7 @@ main() {
       ;;
     go) need_go; echo "$(go env GOROOT)/bin"; return ;;
     lint) need_programs git; install_parts lint machete; install_go_program actionlint helm ;;
-    deny | old-helms | nextest | mutants | benchmark | cert-manager | prometheus | kvorum-0.[1-5] | kvorum-0.[45]-optimized) install_parts "$wanted" ;;
+    deny | old-helms | nextest | benchmark | cert-manager | prometheus | kvorum-0.[1-5] | kvorum-0.[45]-optimized) install_parts "$wanted" ;;
   esac
   echo "$cache/bin"
 }

@@ -11,7 +11,7 @@ use kvorum_proto::etcdserverpb as pb;
 use tokio::time::sleep;
 
 use super::{Contender, MEMBERS, Results, Server, cost};
-use crate::cluster::{Cluster, Member, replace, temporary_directory};
+use crate::cluster::{Cluster, Member, Spec, replace, temporary_directory};
 use crate::figures::Figures;
 use crate::traffic::{end_of, put};
 use crate::usage::disk_megabytes;
@@ -39,10 +39,12 @@ pub(super) async fn measure(contender: &Contender<'_>) -> Result<Results> {
     let mut results = cluster.finish(outcome, contender.flags.keep)?;
 
     let standby = (contender.server != Server::Etcd).then_some("--kvorum-standby");
-    let mut cluster = Cluster::prepare(contender.spec(Duration::ZERO, standby.as_slice()))?;
-    let outcome = restore(contender, &mut cluster, &backup).await;
-    results
-        .push(contender.report("restore to three members", cluster.finish(outcome, contender.flags.keep))?);
+    for (row, members) in [("restore to three members", MEMBERS), ("restore to one member", 1)] {
+        let spec = contender.spec(Duration::ZERO, standby.as_slice());
+        let mut cluster = Cluster::prepare(Spec { members, ..spec })?;
+        let outcome = restore(contender, &mut cluster, &backup).await;
+        results.push(contender.report(row, cluster.finish(outcome, contender.flags.keep))?);
+    }
     Ok(results)
 }
 
