@@ -22,7 +22,7 @@ BIN      = $(abspath $(CARGO_TARGET_DIR))/$(HOST)/$(patsubst dev,debug,$(profile
 # There are no examples. The flag makes Cargo resolve features as for `cargo test`, so the two share one build.
 PROGRAMS = $(call build-with,cargo build --target,$(HOST),$(if $(filter dev,$(profile)),--examples))
 # $(call build-with,COMMAND,TARGET,FLAGS) leaves all programs in the directory of the profile.
-build-with = $(1) $(2) --profile $(base-profile) --bins $(3)$(if $(filter lto,$(profile)),; $(add-lto-server))
+build-with = $(1) $(2) --profile $(base-profile) --workspace --bins $(3)$(if $(filter lto,$(profile)),; $(add-lto-server))
 add-lto-server = $(1) $(2) --profile lto --no-default-features --features server --bin kvorum; \
   cp -pf $(call bin-of,$(2))/../release/{kvorumctl,kvorum-operator,kubectl-kvorum,kvorum-bench} $(call bin-of,$(2))
 # Only the facade differs from the build of `make test`, because the features of dependencies stay the same.
@@ -343,7 +343,7 @@ lint: ## check the formatting and lints of every language, the charts and the de
 	tests/tidy/examples.sh
 	tests/tidy/dependencies.sh
 	$(TOOLS)/cargo-machete --with-metadata --skip-target-dir
-	cargo clippy --all-targets --locked -- -D warnings
+	cargo clippy --workspace --all-targets --locked -- -D warnings
 # --all-targets omits the tests with `test = false`. Only those are compiled here.
 	cargo clippy --test '*' --locked -- -D warnings
 # CUSTOM_LIBFUZZER_PATH skips the C++ build of libFuzzer, which clippy does not link.

@@ -10,8 +10,7 @@
 //! This crate only re-exports. The `kvorum-*` crates in the directories beside this file are internal, and
 //! docs/reference/rust-api.md has examples.
 //!
-//! The features `server`, `operator`, `ctl`, `plugin` and `bench` select the programs to build. All but `bench` are on
-//! by default.
+//! The features `server`, `operator`, `ctl` and `plugin` select the programs to build. All are on by default.
 
 /// A client for Kvorum and etcd.
 ///

@@ -9,7 +9,6 @@
 
 mod auth;
 mod backup;
-mod bench;
 mod errors;
 mod leases;
 mod maintenance;

@@ -64,7 +64,7 @@ fn main() -> Result<()> {
     for column in &columns {
         ensure!(column.steady.unexpected.is_empty(), "requests while steady: {:?}", column.steady.unexpected);
     }
-    kvorum_testkit::report::publish("fleet", &text, kvorum_bench::replace_section)
+    kvorum_testkit::report::publish("fleet", &text)
 }
 
 /// Runs this program again beside a new API server.

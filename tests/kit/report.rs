@@ -1,20 +1,22 @@
 //! Helpers for the benchmarks that write a section of docs/benchmarks.md.
 
+// A dependency on kvorum-bench would make every test compile that crate.
+#[path = "../../src/tools/bench/markers.rs"]
+mod markers;
+
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 
 /// Replaces the generated `section` of the page that `KVORUM_FIGURES` names. Does nothing without that variable.
-///
-/// `replace` is `kvorum_bench::replace_section`. A dependency on that crate would make the kit depend on the server.
-pub fn publish(section: &str, text: &str, replace: fn(&str, &str, &str) -> Option<String>) -> Result<()> {
+pub fn publish(section: &str, text: &str) -> Result<()> {
     let Ok(name) = std::env::var("KVORUM_FIGURES") else { return Ok(()) };
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(&name);
     let page = std::fs::read_to_string(&path).with_context(|| format!("read {name}"))?;
-    let page = replace(&page, section, text).with_context(|| {
-        let markers = format!("<!-- generated: {section} -->\n<!-- end of generated: {section} -->");
-        format!("{name} has no generated section: add the lines\n{markers}")
+    let page = markers::replace_section(&page, section, text).with_context(|| {
+        let lines = markers::markers(section).join("\n");
+        format!("{name} has no generated section: add the lines\n{lines}")
     })?;
     Ok(std::fs::write(path, page)?)
 }

@@ -119,7 +119,7 @@ pub(crate) fn figures(stage: &Stage) -> Result<()> {
     add("Create three members without Kubernetes", rounds(|| form_local(stage))?);
     let _ = writeln!(table, "\nOperator memory with one three-member cluster: {memory:.0} MiB.");
     stage.bench.say(&table);
-    publish("operator", &table, kvorum_bench::replace_section)
+    publish("operator", &table)
 }
 
 fn rounds(mut one: impl FnMut() -> Result<Round>) -> Result<Vec<Round>> {

@@ -32,3 +32,13 @@ for sides in server:operator operator:server; do
     fail "src/${sides%:*} must not depend on the crates above"
   fi
 done
+
+# If kvorum-bench enabled a feature of another crate, `make test-slow` would compile that crate and its dependents again.
+features() {
+  cargo tree --locked "$@" --edges normal,build,dev --prefix none --format '{p} {f}' |
+    sed '/^kvorum-bench /d; /^$/d; s/ (\*)$//' | sort -u
+}
+default=$(features)
+workspace=$(features --workspace)
+diff <(echo "$default") <(echo "$workspace") ||
+  fail "--workspace builds other crates or features than the default members: check default-members and kvorum-bench's dependencies"

@@ -10,6 +10,7 @@ mod figures;
 mod flags;
 mod large_store;
 mod machine;
+mod markers;
 mod neighbour;
 mod output;
 mod page;
@@ -28,9 +29,8 @@ use clap::Parser;
 
 use flags::BadFlag;
 use output::{print, say};
-pub use page::replace_section;
 
-/// The exit codes are those of kvorumctl, which passes them on.
+/// The exit codes are those of kvorumctl.
 const EXIT_FAILED: u8 = 1;
 const EXIT_BAD_FLAG: u8 = 128;
 

@@ -1,15 +1,11 @@
-//! Writes results into a Markdown page, between the markers of a generated section:
-//!
-//! ```text
-//! <!-- generated: workloads -->
-//! <!-- end of generated: workloads -->
-//! ```
+//! Writes results into a Markdown page, or prints them.
 
 use std::path::Path;
 use std::{fs, io};
 
 use anyhow::{Context, Result};
 
+use crate::markers::{markers, replace_section};
 use crate::output::print;
 
 /// The part of a page that one benchmark generates.
@@ -63,18 +59,6 @@ impl Section {
     fn titled(&self, text: &str) -> String {
         format!("{}\n\n{text}", self.heading)
     }
-}
-
-/// Returns `page` with `text` in its generated section `name`, or `None` if it has no such section.
-pub fn replace_section(page: &str, name: &str, text: &str) -> Option<String> {
-    let [begin, end] = markers(name);
-    let (before, rest) = page.split_once(&begin)?;
-    let (_, after) = rest.split_once(&end)?;
-    Some(format!("{before}{begin}\n{text}{end}{after}"))
-}
-
-fn markers(name: &str) -> [String; 2] {
-    [format!("<!-- generated: {name} -->"), format!("<!-- end of generated: {name} -->")]
 }
 
 #[cfg(test)]

@@ -37,7 +37,7 @@ impl Session {
         match self.command {
             _ if self.is_etcdctl() => Notice::Never,
             // These are services, or leave the terminal to the user or to another program.
-            "archive" | "serve" | "relay" | "txn" | "versus-etcd" => Notice::Never,
+            "archive" | "serve" | "relay" | "txn" => Notice::Never,
             "watch" if self.flags.bool("interactive") => Notice::Never,
             "watch" => Notice::UntilOutput("No events yet"),
             "lock" => Notice::UntilOutput("Waiting for the lock"),

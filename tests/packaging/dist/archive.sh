@@ -40,9 +40,8 @@ prints status "$installed/bin/kubectl_complete-kvorum" sta
 "$root/tests/packaging/dist/cluster.sh" "$installed/bin" "$installed/three-members.yaml"
 "$root/tests/packaging/dist/examine.sh" "$installed/bin"
 
-PATH=$PWD/kvorum-bench-$version-linux-$host_architecture/bin:$PATH prints "put, 100 clients" \
-  "$installed/bin/kvorumctl" bench versus-etcd --kvorum "$installed/bin/kvorum" --kvorum-only --rows put-100 \
-  --rounds 1 --seconds 30 --scale 0.01
+prints "put, 100 clients" "kvorum-bench-$version-linux-$host_architecture/bin/kvorum-bench" versus-etcd \
+  --kvorum "$installed/bin/kvorum" --kvorum-only --rows put-100 --rounds 1 --seconds 30 --scale 0.01
 
 etcd=$PWD/etcd-v$etcd_tag-linux-$host_architecture
 prints "etcd Version: $etcd_version" "$etcd/etcd" --version

@@ -34,7 +34,6 @@ const SECTION: Section = Section { name: "server", heading: "# Kvorum against et
 /// The kernel reports CPU time in ticks of 10 ms, so a shorter turn would be too imprecise.
 const TURN_MIN: Duration = Duration::from_millis(250);
 
-// `kvorumctl bench versus-etcd` declares the same flags except --earlier, and passes on those that are set.
 #[derive(clap::Args)]
 pub(crate) struct Flags {
     /// The etcd binary

@@ -10,7 +10,6 @@ pub mod grpc;
 pub mod load;
 pub mod operation;
 pub mod report;
-mod versus;
 
 use std::time::Duration;
 
@@ -23,8 +22,6 @@ use report::Report;
 
 use super::fail::Failure;
 use super::{Session, block_on, kv, print};
-
-pub(crate) use versus::versus_etcd;
 
 pub(crate) fn put(session: Session) -> Result<(), Failure> {
     let flags = &session.flags;

@@ -110,32 +110,6 @@ fn bench() -> Command {
     let range = command("range <KEY> [RANGE_END]", "Benchmarks reads of a key or range", |session| {
         bench::range(session.discover_endpoints()?)
     });
-    // The flags of `kvorum-bench versus-etcd`. Help and completion work without that program.
-    let versus_flags = [
-        path("etcd", "etcd", "The etcd binary"),
-        path("kvorum", "kvorum", "The kvorum binary"),
-        path("benchmark-tool", "", "The binary of etcd's benchmark tool (default: skip its row)"),
-        path(
-            "out",
-            "",
-            "Markdown file to write; only its 'generated: server' section if it has one. \
-             The chart for NAME.md is NAME.svg (default: standard output)",
-        ),
-        int("rounds", 6, "Number of rounds for timed rows"),
-        int("seconds", 300, "Measuring time of all timed rows; a partial run takes its share"),
-        text("scale", "1", "Factor for the numbers of keys, leases and counted requests, at most 100"),
-        text(
-            "rows",
-            "",
-            "Comma-separated rows to run: put, get, serializable, secure, keepalive, list, update, watch, \
-             baseline, tool, failover, keys, values, or one such as put-100 (default: all)",
-        ),
-        switch("kvorum-only", "Measure Kvorum without etcd"),
-    ];
-    let names = versus_flags.each_ref().map(|flag| flag.get_id().to_string());
-    let about = "Compares three-member Kvorum and etcd clusters; needs the program kvorum-bench";
-    let versus =
-        command("versus-etcd", about, move |session| crate::block_on(bench::versus_etcd(&session, &names)));
     let subcommands = [
         put.flags([
             int("total", 10000, "Total number of requests"),
@@ -151,7 +125,6 @@ fn bench() -> Command {
             switch("keys-only", "Keys without values"),
             switch("count-only", "Return only the key count"),
         ]),
-        versus.flags(versus_flags),
     ];
     group("bench", "Benchmarks a cluster", subcommands).flags([
         int("conns", 1, "Connections"),

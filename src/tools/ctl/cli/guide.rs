@@ -134,6 +134,4 @@ discovery serve --listen 10.0.0.9:8087 --token db=3
 bench put --clients 100 --conns 10 --total 100000 --val-size 1Ki
 # Read one key from 100 clients
 bench range /app/config --clients 100 --conns 10
-# Compare writes and reads on this machine
-bench versus-etcd --etcd /usr/local/bin/etcd --rows put,get
 ";

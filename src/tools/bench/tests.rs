@@ -1,4 +1,4 @@
-//! `kvorum-bench`, and `kvorumctl bench versus-etcd`, which runs it.
+//! Runs `kvorum-bench` on real servers. `cargo test --workspace` also builds the server that these tests start.
 
 use std::fs;
 use std::path::Path;
@@ -35,13 +35,13 @@ fn files_in(directory: &Path) -> Vec<String> {
 }
 
 #[test]
-fn the_wrapper_runs_the_comparison_and_updates_a_page() {
+fn the_comparison_updates_a_page() {
     server_test(LIMIT, async |ctx| {
         let page = ctx.dir().join("page.txt");
         fs::write(&page, "intro\n<!-- generated: server -->\nold\n<!-- end of generated: server -->\nrest\n")
             .unwrap();
-        let line = "bench versus-etcd --rows put-1 --rounds 1 --seconds 8 --scale 0.001 --out page.txt";
-        let mut command = command(program("kvorumctl"), line, ctx.dir());
+        let line = "versus-etcd --rows put-1 --rounds 1 --seconds 8 --scale 0.001 --out page.txt";
+        let mut command = command(program("kvorum-bench"), line, ctx.dir());
         let (code, _, log) =
             outcome(command.args(["--kvorum", program("kvorum"), "--etcd"]).arg(etcd().path)).await;
         assert_eq!(code, Some(0), "{log}");
@@ -75,10 +75,10 @@ fn the_bulk_benchmark_counts_the_bytes_between_members() {
 }
 
 #[test]
-fn a_signal_to_the_wrapper_ends_the_benchmark_and_deletes_its_data() {
+fn a_signal_ends_the_benchmark_and_deletes_its_data() {
     server_test(LIMIT, async |ctx| {
-        let line = "bench versus-etcd --kvorum-only --rows keys-get --seconds 3600 --scale 0.01 --kvorum";
-        let mut command = command(program("kvorumctl"), line, ctx.dir());
+        let line = "versus-etcd --kvorum-only --rows keys-get --seconds 3600 --scale 0.01 --kvorum";
+        let mut command = command(program("kvorum-bench"), line, ctx.dir());
         let mut child =
             command.arg(program("kvorum")).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let mut log = BufReader::new(child.stderr.take().unwrap()).lines();
@@ -89,61 +89,6 @@ fn a_signal_to_the_wrapper_ends_the_benchmark_and_deletes_its_data() {
         assert_eq!(output.status.code(), Some(1), "{page}");
         assert!(page.contains("| initial load, 1000 clients | kvorum |"), "{page}");
         assert_eq!(files_in(ctx.dir()), [""; 0]);
-    });
-}
-
-#[test]
-fn the_wrapper_looks_beside_itself_and_then_on_the_path() {
-    server_test(LIMIT, async |ctx| {
-        let directory = ctx.dir();
-        // A child writes the programs. If this process did, a concurrent fork could keep them open for writing.
-        let install = async |from: &Path, to: &str| {
-            let status = Command::new("install").arg("-D").arg(from).arg(directory.join(to)).status().await;
-            assert!(status.unwrap().success());
-        };
-        let install_script = async |to: &str, code: u8| {
-            let script = directory.join("script");
-            fs::write(&script, format!("#!/bin/sh\necho \"$@\"\nexit {code}\n")).unwrap();
-            install(&script, to).await;
-        };
-        install(program("kvorumctl").as_ref(), "kvorumctl").await;
-        let line = "bench --conns 2 versus-etcd --rounds 0x2 --kvorum-only --rows put";
-        let run = async || outcome(&mut command(directory.join("kvorumctl"), line, directory)).await;
-
-        let (code, _, error) = run().await;
-        let file = format!("kvorum-bench-{}-linux-", env!("CARGO_PKG_VERSION"));
-        assert!(code == Some(1) && error.contains(&file) && error.contains("cargo install"), "{error}");
-
-        let arguments = "versus-etcd --rounds=2 --rows=put --kvorum-only=true\n".to_owned();
-        install_script("bin/kvorum-bench", 7).await;
-        assert_eq!(run().await, (Some(7), arguments.clone(), String::new()));
-        install_script("kvorum-bench", 0).await;
-        assert_eq!(run().await, (Some(0), arguments, String::new()));
-    });
-}
-
-#[test]
-fn the_wrapper_and_the_benchmark_have_the_same_flags() {
-    server_test(LIMIT, async |ctx| {
-        let flags = async |program: &str, line: &str| {
-            let (_, help, _) = outcome(&mut command(program, line, ctx.dir())).await;
-            let names = help.split([' ', '[', '\n']).filter(|word| word.starts_with("--"));
-            let mut names: Vec<_> = names.map(str::to_owned).collect();
-            names.sort();
-            names.dedup();
-            names
-        };
-        let mut own = flags(program("kvorum-bench"), "versus-etcd --help").await;
-        // Only kvorum-bench compares releases.
-        own.retain(|name| name != "--earlier");
-        assert!(own.contains(&"--kvorum-only".to_owned()), "{own:?}");
-        let (wrapper, group) = (
-            flags(program("kvorumctl"), "bench versus-etcd --help").await,
-            flags(program("kvorumctl"), "help bench").await,
-        );
-        let specific =
-            |names: Vec<String>| names.into_iter().filter(|name| !group.contains(name)).collect::<Vec<_>>();
-        assert_eq!(specific(wrapper), specific(own));
     });
 }
 
