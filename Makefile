@@ -59,7 +59,7 @@ LONG_PARTS    := upgrade differential conformance examples docs availability fau
 comma         := ,
 UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
 
-RELEASES := 0.1 0.2 0.3 0.4 0.5
+RELEASES := 0.6
 # The releases that the upgrade tests start from. `make test-kube SCENARIOS=upgrade` takes the last one.
 FROM  ?= $(RELEASES)
 # $(call install-since,RELEASE...) also installs the later releases, because the operator does not skip one.
@@ -303,7 +303,7 @@ $(addprefix long-,$(EXPLORE_PARTS)): long-explore-%:
 test-differential: tools ## compare Kvorum with etcd 3.7.3 on random requests from a new seed
 	KVORUM_SEED=new KVORUM_DIFFERENTIAL_SECONDS=300 $(LONG_TESTS) --test differential
 
-soak: ## run all features together under random faults for 15 minutes; DURATION=seconds, SEED=n, UPGRADE=0.5
+soak: ## run all features together under random faults for 15 minutes; DURATION=seconds, SEED=n, UPGRADE=0.6
 	tests/tools/install.sh faults
 	$(if $(UPGRADE),tests/tools/install.sh kvorum-$(UPGRADE))
 	KVORUM_SEED=$(or $(SEED),new) KVORUM_SOAK_SECONDS=$(or $(DURATION),900) $(if $(UPGRADE),KVORUM_UPGRADE_FROM=$(UPGRADE)) \
@@ -415,14 +415,14 @@ push: ## publish the images and charts to REGISTRY=host/path, and write target/p
 	$(RELEASE_PROGRAMS)
 	manifests/release/push.sh "$$REGISTRY" $(RELEASE_BINS) $(CARGO_TARGET_DIR)/push
 
-# EARLIER=0.5 adds that release to a comparison with etcd.
+# EARLIER=0.6 adds that release to a comparison with etcd.
 COMPARED = --kvorum $(BIN)/kvorum --etcd $(TOOLS)/etcd$(if $(EARLIER), --earlier $(TOOLS)/kvorum-$(EARLIER)-optimized)
 
 bench-tools: tools
 	$(PROGRAMS)
 	$(if $(EARLIER),tests/tools/install.sh kvorum-$(EARLIER)-optimized)
 
-bench: bench-tools ## benchmark the server against etcd and update docs/benchmarks.md; EARLIER=0.5
+bench: bench-tools ## benchmark the server against etcd and update docs/benchmarks.md; EARLIER=0.6
 	tests/tools/install.sh benchmark
 	$(BIN)/kvorum-bench versus-etcd $(COMPARED) \
 	  --benchmark-tool $(TOOLS)/etcd-benchmark --rounds 4 --seconds 600 $(or $(BENCH_FLAGS),--out docs/benchmarks.md)

@@ -157,9 +157,9 @@ refusal_removed() {
 refusal_too_new() {
   create_cluster
   stop 3
-  jq '.readableSince = "0.6"' m3/member/identity.json >identity.json
+  jq '.readableSince = "0.7"' m3/member/identity.json >identity.json
   cp identity.json m3/member/identity.json
-  use_server kvorum-0.5
+  use_server kvorum-0.6
   start 3
   wait_until 30 grep -q DataTooNew m3.log
   use_server kvorum
@@ -169,7 +169,7 @@ refusal_too_new() {
 refusal_standby_without_its_flag() {
   local release
   use_members 1
-  for release in kvorum-0.5 kvorum; do
+  for release in kvorum-0.6 kvorum; do
     use_server "$release"
     start 1 --kvorum-standby
     ready 1
@@ -183,9 +183,9 @@ refusal_standby_without_its_flag() {
   create_cluster
 }
 
-# Kvorum 0.5 accepts an admission that 0.6 has kept, and asks for a new one after a rollback.
+# A moved member keeps its admission through an upgrade and a rollback, so it serves while another voter is down.
 refusal_admission_after_a_rollback() {
-  use_server kvorum-0.5
+  use_server kvorum-0.6
   create_cluster
   use_server kvorum
   restart_on 3 13
@@ -193,9 +193,8 @@ refusal_admission_after_a_rollback() {
   crash 1
   restart_on 3 13
   write 3
-  use_server kvorum-0.5
+  use_server kvorum-0.6
   restart_on 3 13
-  sleep 5
-  state_of 3 | grep -q 'other voters run'
+  write 3
   start 1
 }

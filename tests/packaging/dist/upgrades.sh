@@ -3,7 +3,7 @@
 
 # Unpacks the last release into OLD, as the page calls it, and loads its images.
 prepare_old_release() {
-  local release=${KVORUM_UPGRADE_FROM:?name the last release, such as 0.5} commit program
+  local release=${KVORUM_UPGRADE_FROM:?name the last release, such as 0.6} commit program
   commit=$(awk '/release.sh/ { print $(NF - 1) }' "$root/tests/tools/kvorum-$release/build.sh")
   old_version=$release.0
   mkdir "$work/OLD"
