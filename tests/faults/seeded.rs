@@ -61,6 +61,10 @@ fn run(seed: u64, mut workload: Workload) {
         if schedule.frequent_snapshots {
             plan.flags.extend(["--snapshot-count=40".into(), "--snapshot-catchup-entries=5".into()]);
         }
+        // A member has this many API threads by default from 15 cores.
+        if ctx.server.is_kvorum && seed.is_multiple_of(2) {
+            plan.flags.push("--kvorum-api-threads=8".into());
+        }
         let mut testbed = Testbed::new(ctx, plan).await;
         for index in testbed.all() {
             workload.start_clients(&mut testbed, index, seed);
