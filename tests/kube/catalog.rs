@@ -8,8 +8,8 @@ use crate::bench::Bench;
 use crate::scenes::{self, Scene};
 use crate::{births, failures, figures, mishaps, mistakes, operators, recovery, upgrade, walk_through};
 
-/// The part, name and function of each scenario, in running order. `.ci/run` runs the part `ci`, and
-/// `make test-long PART=kube-NAME` runs each of the others.
+/// The part, name and function of each scenario, in running order. `.ci/run` runs the part `ci`,
+/// `make test-long PART=kube-NAME` runs one of the others, and `PART=kube` runs all that are not [`EXCLUSIVE`].
 const SCENARIOS: &[(&str, &str, Scene)] = &[
     ("basics", "put-get", scenes::put_get),
     ("basics", "steady", scenes::steady),
@@ -161,7 +161,7 @@ pub(crate) fn select(arguments: &[String]) -> Result<Selection> {
         ensure!(!is_named(name) || arguments.len() == 1, "{name:?} needs its own cluster: run it alone");
     }
     let is_selected = |part: &str, name: &str| {
-        is_named(part) || is_named(name) || (arguments.is_empty() && !EXCLUSIVE.contains(&name))
+        is_named(part) || is_named(name) || (arguments.is_empty() && !EXCLUSIVE.contains(&part))
     };
     let mut shared = filter(SCENARIOS, is_selected);
     shared.extend(BENCHMARKS.iter().copied().filter(|(name, _)| is_named(name)));

@@ -40,6 +40,7 @@ mod placement;
 mod platform;
 mod plugin;
 mod production;
+mod progress;
 mod prometheus;
 mod recovery;
 mod restores;
@@ -61,10 +62,13 @@ use anyhow::{Context as _, Result};
 
 use bench::Bench;
 use catalog::Selection;
+use progress::Progress;
 use scenes::Stage;
 
-/// A run that takes longer is considered stuck. Enough for all scenarios on unoptimized images.
+/// A run that takes longer is considered stuck. Enough for any one part on unoptimized images.
 const TIMEOUT: Duration = Duration::from_secs(75 * 60);
+/// The same for a run of all parts.
+const TIMEOUT_OF_ALL: Duration = Duration::from_secs(4 * 60 * 60);
 
 fn main() -> Result<ExitCode> {
     let arguments: Vec<_> = std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
@@ -82,9 +86,10 @@ fn main() -> Result<ExitCode> {
         bench.say(format!("skipped on an external cluster: {}", skipped.join(", ")));
     }
     let task = runtime.spawn(run(bench, scenarios));
+    let timeout = if arguments.is_empty() { TIMEOUT_OF_ALL } else { TIMEOUT };
     // The timer is outside the task, because scenarios block it.
     let outcome =
-        runtime.block_on(async { tokio::time::timeout(TIMEOUT, task).await.context("the run timed out")?? });
+        runtime.block_on(async { tokio::time::timeout(timeout, task).await.context("the run timed out")?? });
     // After a failure, the writers may still be running.
     runtime.shutdown_background();
     match outcome {
@@ -99,7 +104,9 @@ fn main() -> Result<ExitCode> {
     }
 }
 
-async fn run(bench: &'static Bench, scenarios: Selection) -> Result<()> {
+async fn run(bench: &'static Bench, mut scenarios: Selection) -> Result<()> {
+    let progress = Progress::from_environment();
+    progress.remove_passed(&mut scenarios)?;
     install::create_namespace(bench)?;
     if bench.is_external {
         external::install(bench)?;
@@ -114,6 +121,7 @@ async fn run(bench: &'static Bench, scenarios: Selection) -> Result<()> {
     for (name, scenario) in scenarios.standalone {
         bench.say(format!("--- {name}"));
         tokio::task::block_in_place(|| scenario(bench)).with_context(|| format!("scenario {name}"))?;
+        progress.record(name)?;
     }
     if scenarios.shared.is_empty() {
         bench.say("all scenarios passed");
@@ -123,6 +131,7 @@ async fn run(bench: &'static Bench, scenarios: Selection) -> Result<()> {
     for (name, scenario) in scenarios.shared {
         bench.say(format!("--- {name}"));
         stage.play(scenario).await.with_context(|| format!("scenario {name}"))?;
+        progress.record(name)?;
     }
     stage.end().await
 }
