@@ -55,7 +55,7 @@ jobs:
   check:
     needs: build
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 330
     strategy:
       fail-fast: false
       matrix:
@@ -71,7 +71,7 @@ jobs:
         with:
           name: release-files
           path: target
-      - run: sudo --preserve-env env "PATH=$PATH" make release-part "PART=$RELEASE_PART"
+      - run: sudo --preserve-env env "PATH=$PATH" make release-part "PART=$RELEASE_PART" PULL=1
         env:
           RELEASE_PART: ${{ matrix.part }}
       - run: df -h .
@@ -83,8 +83,7 @@ jobs:
           name: release-result-${{ matrix.part }}
           overwrite: true
           path: |
-            target/release-check/release/*/${{ matrix.part }}
-            target/release-check/release/*/${{ matrix.part }}.log
+            target/release-check/lto/${{ matrix.part }}
             target/conformance/*.log
 
   # Reads the artifacts as `publish` does, so that a rehearsal covers that too.

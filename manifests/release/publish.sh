@@ -54,13 +54,13 @@ check_files() {
   verify_files "$files"
   grep -qF ": $registry/kvorum-operator:$version" "$files/install.yaml" ||
     fail "$files/install.yaml does not name $registry: run 'make release-check REGISTRY=$registry'"
-  "$root/tests/long/check.sh" --status "$files" "$1" ||
+  "$root/tests/long/check.sh" status "$files" "$1" ||
     fail "these files have not passed the release check: run 'make release-check'"
   commit=$(git -C "$root" rev-parse --quiet --verify "refs/tags/$tag^{commit}") ||
     fail "the tag $tag does not exist: run 'git tag $tag'"
-  checked=$("$root/tests/long/check.sh" --commit "$files" "$1")
-  [[ $checked == "$commit" ]] ||
-    fail "the checked files are from '$checked', but $tag is $commit: run 'make release-check' on a clean checkout of $tag"
+  checked=$("$root/tests/long/check.sh" tree)
+  [[ $checked == "$(git -C "$root" rev-parse "$commit^{tree}")" ]] ||
+    fail "the checked sources differ from $tag: run 'make release-check' on a clean checkout of $tag"
 }
 
 configure_signing() {

@@ -1,68 +1,120 @@
 #!/usr/bin/env bash
-# Tests check.sh with short parts: results, skips, interruption, resumption and separate machines.
+# Tests check.sh with short parts in a small repository: what is due, skips, interruption and separate machines.
 source "$(dirname "$0")/../packaging/dist/lib.sh"
 cd "$work" || exit
-mkdir files
-release() { echo "$1" >files/program && (cd files && sha256sum program >SHA256SUMS); }
-check=("$root/tests/long/check.sh" files results)
-export KVORUM_RELEASE_PARTS=$work/parts.sh STATE=$work
-cat >parts.sh <<'END'
-parts=(install-first second)
-prepare() { :; }
-part_install_first() { cat "$files/program" >>"$STATE/runs"; }
-part_second() { source "$STATE/second.sh"; }
+create_checkout LICENSE <<'END'
+part-table: ; @printf '%s\n' 'install @files manifests' 'server @programs src' 'model tests/model'
+unpack-release: ; @cp $(RELEASE_DIR)/files/program $(RELEASE_DIR)/unpacked
+long-install: ; @echo install-$$(cat $(RELEASE_DIR)/unpacked) >>../runs
+long-server: ; @echo server-$$(cat $(RELEASE_DIR)/unpacked)$$KVORUM_TEST_SERVER >>../runs
+long-model: ; @echo model$(RELEASE_DIR) >>../runs; PROGRESS=$(PROGRESS) bash -e ../model.sh
 END
-runs() { [[ $(xargs <runs) == "$1" ]] || fail "the first part ran on '$(xargs <runs)', and not on '$1'"; }
+mkdir files
+touch runs
+script=checkout/tests/long/check.sh
+check() { "$script" run files results "$@"; }
+status() { "$script" status files results; }
+# release CONTENT [RESULTS]
+release() { "$script" build files "${2:-results}" sh -c "cd files && echo $1 >program && sha256sum program >SHA256SUMS"; }
+# ran RUNS: compares the runs since the last call.
+ran() {
+  [[ $(xargs <runs) == "$1" ]] || fail "the parts '$(xargs <runs)' ran, but '$1' should have"
+  : >runs
+}
+row() { printf '| %-23s | %-7s |' "$@"; }
 
-refuses "has no release files" "${check[@]}"
+refuses "an input of the part model does not exist" status
+mkdir checkout/tests/model
+echo 1 >checkout/tests/model/bounds
+refuses "0 passed, 3 due (3 without a duration)" status
+refuses "has no release files" check
 release a
-refuses "PART is 'third'" "${check[@]}" third
-refuses "| second                  | NOT RUN |" "${check[@]}" install
-echo 'false; echo continued' >second.sh
-refuses "| second                  | FAILED  |" "${check[@]}"
-echo 'echo "skipped: needs root"' >second.sh
-refuses "| second                  | SKIPPED |" "${check[@]}"
+refuses "PART is 'third'" check third
+prints "1 passed, 0 due" check install
+ran install-a
 
+# A failed or skipped part stays due, and the environment cannot select another server.
+echo 'false; echo continued' >model.sh
+KVORUM_TEST_SERVER=etcd refuses "$(row model FAILED)" check
+ran "server-a model"
+echo 'echo "skipped: needs root"' >model.sh
+refuses "$(row model SKIPPED)" check
+ran model
+
+# An interrupted part stays due, and finds its progress again.
 # shellcheck disable=SC2016  # the part expands the variables
-echo 'sleep 600 & echo $! >"$STATE/sleeper"; wait' >second.sh
-"${check[@]}" >interrupted.log 2>&1 &
+echo 'echo half >"$PROGRESS"; sleep 600 & echo $! >../sleeper; wait' >model.sh
+"$script" run files results >interrupted.log 2>&1 &
 running=$!
 wait_for interrupted.log test -s sleeper
-refuses "another release check is running" "${check[@]}"
+refuses "another release check is running" check
 kill "$running"
 ! wait "$running" || fail "an interrupted check succeeded"
 has_ended() { ! grep -qs '^State:.[RSD]' "/proc/$1/status"; }
 wait_for interrupted.log has_ended "$(cat sleeper)"
-refuses "| second                  | NOT RUN |" "${check[0]}" --status files results
+refuses "$(row model due)" status
+# shellcheck disable=SC2016
+echo 'grep half "$PROGRESS"' >model.sh
+prints "3 passed, 0 due" check
+prints "3 passed, 0 due" check
+ran "model model"
 
-echo true >second.sh
-prints "2 passed, 0 failed" "${check[@]}"
-prints "2 passed, 0 failed" "${check[@]}"
-runs a
+# A commit of the same content, and a change outside all inputs, repeat nothing.
+git_ add --all && git_ commit --quiet --message model
+prints "3 passed, 0 due" status
+echo text >checkout/CHANGELOG.md
+refuses "not from this checkout" status
+refuses "not from this checkout" check
+release a
+prints "3 passed, 0 due" check
+ran ""
 
+# Other files repeat only the install check.
 echo b >files/program
-refuses "differ from their SHA256SUMS" "${check[@]}"
+refuses "differ from their SHA256SUMS" check
 release b
-refuses "0 passed, 2 failed" "${check[0]}" --status files results
-prints "2 passed, 0 failed" "${check[@]}"
-runs "a b"
+echo 120 >results/install/seconds
+refuses "2 passed, 1 due, which last took 2 minutes" status
+prints "3 passed, 0 due" check
+ran install-b
+
+# An uncommitted edit, a new file and another recipe each make their part due. The earlier pass counts again afterwards.
+echo 2 >checkout/tests/model/bounds
+refuses "$(row model due)" status
+git_ checkout --quiet tests/model
+touch checkout/src/new.rs
+refuses "$(row server due)" status
+rm checkout/src/new.rs
+sed -i 's/bash -e/bash -eu/' checkout/Makefile
+refuses "$(row model due)" status
+prints "$(row server passed)" cat <(status)
+git_ checkout --quiet Makefile
+prints "3 passed, 0 due" status
+[[ $(git_ status --porcelain) == "?? CHANGELOG.md" ]] || fail "the check changed the repository's index"
+
+# An edit during the build or during a part records nothing.
+refuses "changed during the build" "$script" build files results touch checkout/src/late.rs
+refuses "not from this checkout" check
+rm checkout/src/late.rs
+echo 2 >checkout/tests/model/bounds
+release b
+echo 'echo 3 >tests/model/bounds' >model.sh
+refuses "not recorded" check
+refuses "$(row model due)" status
+echo 2 >checkout/tests/model/bounds
+refuses "$(row model due)" status
+ran model
 
 # As in the release workflow, each part has its own copy of the results, and a failed part is repeated alone.
-only() { "${check[0]}" --only files "$@"; }
-prints $'install-first\nsecond' "${check[0]}" --list
-refuses "are from an unknown commit" only built second
-"${check[0]}" --built files built
-for part in "" install "install-first second"; do refuses "PART is '$part'" only built "$part"; done
-for job in first failed repeated stale; do cp -R built "$job"; done
-prints "1 passed, 0 failed" only first install-first
-echo false >second.sh
-refuses "0 passed, 1 failed" only failed second
+release c built
+for job in first failed repeated; do cp -R built "$job"; done
+prints "2 passed, 0 due" "$script" run files first install server
+echo false >model.sh
+refuses "0 passed, 1 due" "$script" run files failed model
 for job in first failed; do cp -R "$job/." built; done
-refuses "1 passed, 1 failed" "${check[0]}" --status files built
-echo true >second.sh
-prints "1 passed, 0 failed" only repeated second
+refuses "2 passed, 1 due" "$script" status files built
+echo true >model.sh
+prints "1 passed, 0 due" "$script" run files repeated model
 cp -R repeated/. built
-prints "2 passed, 0 failed" "${check[0]}" --status files built
-runs "a b b"
-echo 0123abc | tee stale/*/commit >/dev/null
-refuses "are from 0123abc" only stale second
+prints "3 passed, 0 due" "$script" status files built
+ran "install-c server-c model model"

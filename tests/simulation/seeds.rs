@@ -1,4 +1,4 @@
-//! The seeds that `make test` runs, and what must happen in them.
+//! The seeds that `make test-slow` runs, and what must happen in them.
 
 /// Seeds that have found a bug, or that find a patch in `mutations/`. The first runs twice.
 pub(crate) const REGRESSIONS: &[u64] =

@@ -1,6 +1,7 @@
 //! Checks that `make test-long`, the release check and the workflows run what CI skips.
 
 use std::collections::BTreeSet;
+use std::process::Command;
 
 use crate::source::root;
 
@@ -8,11 +9,11 @@ fn read(path: &str) -> String {
     std::fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
-/// Returns the words of a variable in the Makefile.
+/// Returns the words of a variable in the table of parts.
 fn make_variable(name: &str) -> BTreeSet<String> {
-    let makefile = read("Makefile").replace("\\\n", "");
-    let value = makefile.lines().find_map(|line| line.strip_prefix(name)?.trim_start().strip_prefix(":="));
-    value.expect("the Makefile sets the variable").split_whitespace().map(str::to_owned).collect()
+    let table = read("make/parts.mk").replace("\\\n", "");
+    let value = table.lines().find_map(|line| line.strip_prefix(name)?.split_once('='));
+    value.expect("make/parts.mk sets the variable").1.split_whitespace().map(str::to_owned).collect()
 }
 
 #[test]
@@ -20,7 +21,9 @@ fn every_kubernetes_part_is_run() {
     let catalog = read("tests/kube/catalog.rs");
     let parts = catalog.lines().filter_map(|line| line.trim().strip_prefix("(\"")?.split('"').next());
     let long = parts.filter(|part| *part != "ci").map(|part| format!("kube-{part}"));
-    assert_eq!(long.collect::<BTreeSet<_>>(), make_variable("KUBE_PARTS"));
+    let mut listed = make_variable("KUBE_GROUPS");
+    listed.extend(make_variable("PARTS").into_iter().filter(|part| part.starts_with("kube-")));
+    assert_eq!(long.collect::<BTreeSet<_>>(), listed);
 }
 
 #[test]
@@ -31,22 +34,20 @@ fn every_exploration_part_is_run() {
     assert_eq!(parts.collect::<BTreeSet<_>>(), make_variable("EXPLORE_PARTS"));
 }
 
+/// The status expands the recipe of every part, and hashes its inputs.
 #[test]
-fn the_release_check_has_a_part_for_each_area_of_the_guarantees() {
-    let page = read("docs/guarantees.md");
-    let sections = page.split("\n## ").skip(1).filter(|section| section.contains("\n|---"));
-    let areas = sections.filter_map(|section| section.lines().next());
-    let expected: BTreeSet<_> = areas.map(|area| format!("guarantee-{}", area.to_lowercase())).collect();
-    let script = read("tests/long/parts.sh");
-    let (_, list) = script.split_once("\nparts=(").expect("the script lists the parts");
-    let parts = list.split_whitespace().take_while(|word| *word != ")");
-    assert_eq!(expected, parts.filter(|part| part.starts_with("guarantee-")).map(str::to_owned).collect());
+fn without_results_every_part_is_due() {
+    let empty = tempfile::tempdir().unwrap();
+    let mut check = Command::new(root().join("tests/long/check.sh"));
+    let output = check.args(["status", "files", "results"]).current_dir(&empty).output().expect("it starts");
+    assert_eq!(String::from_utf8_lossy(&output.stderr), "");
+    let table = String::from_utf8_lossy(&output.stdout);
+    assert!(!output.status.success() && table.contains("\n0 passed, "), "{table}");
 }
 
 #[test]
-fn the_release_check_resumes_and_fails_on_a_skipped_part() {
-    let output =
-        std::process::Command::new(root().join("tests/long/test-check.sh")).output().expect("it starts");
+fn the_release_check_repeats_only_what_has_changed_or_failed() {
+    let output = Command::new(root().join("tests/long/test-check.sh")).output().expect("it starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
@@ -67,7 +68,7 @@ fn the_ci_workflow_runs_the_ci_script_with_its_caches() {
 
 #[test]
 fn workflows_run_only_make_targets() {
-    let makefile = read("Makefile");
+    let makefile = ["Makefile", "make/lint.mk", "make/release.mk"].map(read).concat();
     for name in ["nightly", "release"] {
         let workflow = read(&format!(".github/workflows/{name}.yaml"));
         let workflow: serde_yaml::Value = serde_yaml::from_str(&workflow).expect("the workflow is YAML");
@@ -114,7 +115,7 @@ fn every_simulation_mutation_applies_and_is_documented() {
     let page = read("docs/develop/simulation.md");
     for entry in std::fs::read_dir(root().join("tests/simulation/mutations")).expect("the directory exists") {
         let path = entry.expect("the directory is readable").path();
-        let mut git = std::process::Command::new("git");
+        let mut git = Command::new("git");
         let status =
             git.args(["apply", "--check"]).arg(&path).current_dir(root()).status().expect("git runs");
         assert!(status.success(), "{} no longer applies; update it to the current code", path.display());

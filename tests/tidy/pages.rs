@@ -22,7 +22,7 @@ fn all_pages() -> Vec<PathBuf> {
     let sections = sections.flat_map(|entry| pages_in(&format!("docs/{}", entry.file_name().display())));
     let charts =
         ["operator", "cluster", "etcd"].map(|chart| root().join(format!("charts/kvorum-{chart}/README.md")));
-    ["", "docs", "tests/kube"].into_iter().flat_map(pages_in).chain(sections).chain(charts).collect()
+    ["", "docs", "tests", "tests/kube"].into_iter().flat_map(pages_in).chain(sections).chain(charts).collect()
 }
 
 /// Returns the text outside fenced code blocks.
@@ -228,7 +228,7 @@ fn table_rows(section: &str) -> impl Iterator<Item = &str> {
     section.lines().filter(|line| line.starts_with("| ")).skip(1)
 }
 
-/// The release check runs one trial for each of these sections.
+/// `make test` and the release check run a process test for each of these sections.
 #[test]
 fn the_guarantees_have_one_table_for_each_area() {
     let page = read(&root().join("docs/guarantees.md"));

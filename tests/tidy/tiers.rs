@@ -33,15 +33,28 @@ fn every_listed_test_exists() {
     }
 }
 
-#[test]
-fn make_test_has_a_process_test_for_each_area_of_the_guarantees() {
-    let (code, slow) = (sources(&["tests/it", "tests/ctl"]).concat(), listed("profile.quick]"));
-    let is_run =
-        |name: &str| !slow.iter().any(|slow| slow == name) && code.contains(&format!("#[test]\nfn {name}()"));
+/// Fails unless the profile selects, for each area of the guarantees, a process test that the area names.
+fn assert_covers_the_guarantees(profile: &str, suites: &[&str]) {
+    let code = sources(suites).concat();
+    let selected = listed(&format!("profile.{profile}]"));
+    let is_run = |name: &str| {
+        selected.iter().any(|test| test == name) && code.contains(&format!("#[test]\nfn {name}()"))
+    };
     let page = fs::read_to_string(root().join("docs/guarantees.md")).unwrap();
     for area in page.split("\n## ").skip(1).filter(|section| section.contains("\n|---")) {
-        assert!(area.split('`').skip(1).step_by(2).any(is_run), "{}", area.lines().next().unwrap());
+        let heading = area.lines().next().unwrap();
+        assert!(area.split('`').skip(1).step_by(2).any(is_run), "profile {profile} has no test of {heading}");
     }
+}
+
+#[test]
+fn make_test_has_a_process_test_for_each_area_of_the_guarantees() {
+    assert_covers_the_guarantees("quick", &["tests/it"]);
+}
+
+#[test]
+fn the_release_check_has_a_process_test_for_each_area_of_the_guarantees() {
+    assert_covers_the_guarantees("guarantees", &["tests/it", "tests/ctl"]);
 }
 
 #[test]

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Installs the tools that the tests need, into $KVORUM_TOOLS (default ~/.cache/kvorum-tools).
 #
-#   install.sh test         what `make test` runs: the sets etcd, helm and nextest (needs root if git, openssl, zip or Lua is missing)
+#   install.sh test         what `make test` runs: etcd 3.7 and cargo-nextest (needs root if git is missing)
+#   install.sh test-slow    what `make test-slow` runs: the sets etcd, helm and nextest (needs root if git, openssl, zip or Lua is missing)
 #   install.sh nextest      cargo-nextest
 #   install.sh etcd         etcd 3.7 and 3.5, x509-chains, go-lookup, age, zstd, and discovery.etcd.io if apt has it
 #   install.sh kube         Kubernetes, CoreDNS, Helm 3 and 4, etcd 3.7 and Debian's container packages (needs root)
@@ -61,7 +62,7 @@ main() {
   case $wanted in
     etcd | kube | all | stores | helm | lint | faults | conformance | examples | clients | patroni) ;;
     benchmark | perf | cert-manager | prometheus | go | kvorum-0.6 | kvorum-0.6-optimized | publish) ;;
-    test | nextest | mdbook | browser | age | flux | policies | deny | old-helms | power-cuts | counts) ;;
+    test | test-slow | nextest | mdbook | browser | age | flux | policies | deny | old-helms | power-cuts | counts) ;;
     availability | kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm | dockerfile | envtest) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
   esac
@@ -73,11 +74,11 @@ main() {
   # Removes the leftovers of an interrupted build.
   rm -rf "$cache"/.[a-z]*
 
-  case $wanted in test | etcd | all) command -v curl >/dev/null || apt_install curl ;; esac
-  case $wanted in test | etcd | all) install_parts etcd etcd-3.5 x509-chains go-lookup; install_optional discovery ;; esac
-  case $wanted in test | etcd | all | age) install_parts zstd; install_go_program age ;; esac
+  case $wanted in test-slow | etcd | all) command -v curl >/dev/null || apt_install curl ;; esac
+  case $wanted in test-slow | etcd | all) install_parts etcd etcd-3.5 x509-chains go-lookup; install_optional discovery ;; esac
+  case $wanted in test-slow | etcd | all | age) install_parts zstd; install_go_program age ;; esac
   case $wanted in
-    test | etcd | all)
+    test-slow | etcd | all)
       need_programs zip
       lua5.1 -e 'require "cjson"' 2>/dev/null || apt_install lua5.1 lua-cjson
       ;;
@@ -99,7 +100,8 @@ main() {
       install_parts azurite minio
       ;;
     power-cuts) need_programs mkfs.ext4:e2fsprogs xfs_io:xfsprogs ;;
-    test) need_programs git openssl; install_parts nextest; install_go_program helm ;;
+    test) need_programs git; install_parts etcd nextest ;;
+    test-slow) need_programs git openssl; install_parts nextest; install_go_program helm ;;
     helm) install_go_program helm ;;
     kube-clients) need_programs curl; install_parts etcd; install_kubernetes; install_go_program helm helm3 ;;
     switch) need_programs curl; install_parts etcd etcd-3.5 etcd-3.6 switch-trial; install_kubernetes ;;

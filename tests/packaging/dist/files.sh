@@ -1,5 +1,7 @@
 #!/usr/bin/env bash
 # Tests `make dist` itself, and then the files that it writes: files.sh PROGRAMS[:PROGRAMS...]
+#
+# KVORUM_RELEASE_FILES   the tests of the files install these instead
 source "$(dirname "$0")/lib.sh"
 programs=$(absolute "${1:?usage: files.sh PROGRAMS[:PROGRAMS...]}")
 cd "$work" || exit
@@ -20,9 +22,11 @@ done
 prints "runbook_url: $KVORUM_SOURCE_URL/docs/monitoring.md#" \
   helm template "$files/kvorum-operator-$version.tgz" --set monitoring.alerts.enabled=true
 
+"$root/tests/packaging/dist/publish.sh" "$files"
+
+files=${KVORUM_RELEASE_FILES:-$files}
 "$root/tests/packaging/dist/archive.sh" "$files"
 "$root/tests/packaging/dist/pull.sh" "$files"
-"$root/tests/packaging/dist/publish.sh" "$files"
 if [[ $(id -u) == 0 || ${CI:-} == true ]]; then
   "$root/tests/packaging/dist/packages.sh" "$files"
 else

@@ -4,7 +4,7 @@
 # 1. One new member on Kvorum's image, as after `kubeadm init`.
 # 2. Three members on real etcd, which are then converted by changing only the image.
 source "$(dirname "$0")/../../kube/lib.sh"
-source "$here/../../manifests/release/programs.sh"
+source "$(dirname "$0")/../../../manifests/release/programs.sh"
 image=$(realpath "${1:?usage: kubeadm.sh ETCD_IMAGE.tar}")
 # A node shares /etc with this machine.
 pki=/var/etc/pki

@@ -11,7 +11,7 @@
 # KVORUM_HELM            path of another helm, such as Helm 3
 # KVORUM_RELEASE_FILES   the commands find these release files in place of the checkout's manifest and charts
 source "$(dirname "$0")/../../kube/lib.sh"
-source "$here/../../manifests/release/programs.sh"
+source "$(dirname "$0")/../../../manifests/release/programs.sh"
 source "$(dirname "$0")/upgrades.sh"
 cases='manifest|chart|local-volumes|client-side|helm-rollback'
 [[ $# == 2 && $2 =~ ^($cases)$ ]] || fail "usage: kubernetes.sh IMAGES $cases"

@@ -41,6 +41,23 @@ wait_for() {
   done
 }
 
+# create_checkout PATH...: makes ./checkout a Git repository with the release check and these paths of the real one.
+# Its Makefile comes from standard input, and stands in for the table of parts.
+create_checkout() {
+  mkdir checkout
+  cat >checkout/Makefile
+  (cd "$root" && cp --parents -R Cargo.toml manifests/release src/shared/core/types.rs tests/long/check.sh "$@" "$work/checkout")
+  commit_checkout
+}
+
+commit_checkout() {
+  git_ init --quiet
+  git_ add --all
+  git_ commit --quiet --message release
+}
+
+git_() { git -C checkout -c user.name=test -c user.email=test@example.com -c commit.gpgSign=false "$@"; }
+
 # read_image ARCHIVE FILTER: prints the file of a Docker archive that a jq filter selects from its manifest.
 read_image() { tar -xOf "$1" "$(tar -xOf "$1" manifest.json | jq --raw-output ".[0] | $2")"; }
 

@@ -10,17 +10,16 @@ registry=$host/team
 cp -R "$original" files
 
 # A repository of its own can have the tag. One short part stands in for the release check.
-mkdir checkout
-cp -R "$root"/{Cargo.toml,CHANGELOG.md,charts,manifests} checkout
-(cd "$root" && cp --parents -R src/shared/core/types.rs tests/long "$work/checkout")
-git_() { git -C checkout -c user.name=test -c user.email=test@example.com "$@"; }
-git_ init --quiet && git_ add --all && git_ commit --quiet --message release
-echo 'parts=(one); prepare() { :; }; part_one() { :; }' >parts.sh
-export KVORUM_RELEASE_PARTS=$work/parts.sh KVORUM_PLAIN_HTTP=1 KVORUM_TAG=v$version
+create_checkout CHANGELOG.md charts <<'END'
+part-table: ; @echo one @files Cargo.toml
+unpack-release: ; @:
+long-one: ; test ! -e ../failing
+END
+export KVORUM_PLAIN_HTTP=1 KVORUM_TAG=v$version
 export COSIGN_PASSWORD=secret KVORUM_SIGNING_KEY=$work/cosign.key
 unset KVORUM_REPOSITORY ACTIONS_ID_TOKEN_REQUEST_URL GITHUB_WORKFLOW_REF
 cosign generate-key-pair
-check() { checkout/tests/long/check.sh files results >/dev/null; }
+check() { checkout/tests/long/check.sh build files results true && checkout/tests/long/check.sh run files results; }
 publish() { checkout/manifests/release/publish.sh "${1:-$registry}" files results; }
 
 refuses "have not passed the release check" publish
@@ -32,12 +31,13 @@ KVORUM_SIGNING_KEY="" refuses "no signing identity" publish
 COSIGN_PASSWORD=wrong refuses "cosign cannot open" publish
 refuses "does not name $host/other" publish "$host/other"
 touch checkout/edited && check
-refuses "with uncommitted changes" publish
-rm -r results && check
+refuses "differ from v$version" publish
 rm checkout/edited
-echo 'parts=(one); prepare() { :; }; part_one() { false; }' >failing.sh
-KVORUM_RELEASE_PARTS=$work/failing.sh refuses FAILED checkout/tests/long/check.sh files results
-check
+refuses "have not passed the release check" publish
+rm -r results && touch failing
+refuses FAILED check
+refuses "have not passed the release check" publish
+rm failing && check
 [[ ! -e storage ]] || fail "a refused run uploaded something"
 
 publish

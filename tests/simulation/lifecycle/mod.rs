@@ -21,7 +21,7 @@ use crate::trace::{self, log};
 /// This seed and all above it run this scenario.
 pub(crate) const FIRST_SEED: u64 = 10_000_000_000;
 
-/// The seeds that `make test` runs, as offsets from [`FIRST_SEED`]. The first runs twice.
+/// The seeds that `make test-slow` runs, as offsets from [`FIRST_SEED`]. The first runs twice.
 pub(crate) const SEEDS: &[u64] =
     &[15, 10, 11, 12, 3, 4, 6, 7, 8, 104, 114, 105, 115, 125, 106, 107, 108, 118];
 
@@ -78,7 +78,7 @@ pub(crate) fn run(seed: u64) {
         (_, digit) => CASES[digit as usize],
     };
     log(format_args!("lifecycle: {name}"));
-    // The tens digit decides, so that `make test` can choose the quicker runs.
+    // The tens digit decides, so that `make test-slow` can choose the quicker runs.
     let mut site = Site::new(config, plan, if (seed / 10).is_multiple_of(2) { 1 } else { 8 });
     case(&mut site);
     trace::finish(None)

@@ -3,7 +3,7 @@
 set -euo pipefail
 cd "$(dirname "$0")"
 
-# `make verify` skips this program, because vetting it compiles cert-manager.
+# `make lint` skips this program, because vetting it compiles cert-manager.
 go vet -trimpath .
 go build -trimpath -ldflags='-s -w' -o "$1/cert-manager" .
 module=$(go list -m -f '{{.Dir}}' github.com/cert-manager/cert-manager)
