@@ -2,7 +2,7 @@
 //! state. The model asserts its invariants at each step, and the cluster must converge from every state.
 //!
 //! A budget bounds the number of faults, spec edits and races (reconciles that act on a stale observation).
-//! The small budgets here run in `make test`. The larger ones are in `long.rs`.
+//! The small budgets here run in `make test-slow`. The larger ones are in `long.rs`.
 
 mod expand;
 mod long;

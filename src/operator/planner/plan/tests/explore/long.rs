@@ -1,4 +1,4 @@
-//! Explorations that are too large for `make test`. `make test-long PART=explore-NAME` runs one part.
+//! Explorations that are too large for CI. `make test-long PART=explore-NAME` runs one part.
 
 use kvorum_api::RecoveryPolicy::{Automatic, Confirm, Manual};
 
@@ -6,7 +6,7 @@ use super::*;
 
 const FULL: Budget = Budget { faults: 2, edits: 1, races: 1 };
 
-/// Declares a module with one ignored test per case. Add a new part to `EXPLORE_PARTS` in the Makefile.
+/// Declares a module with one ignored test per case. Add a new part to `EXPLORE_PARTS` in make/parts.mk.
 macro_rules! part {
     ($part:ident { $($name:ident: $case:expr;)+ }) => {
         mod $part {
