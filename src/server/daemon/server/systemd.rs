@@ -1,4 +1,7 @@
 //! Readiness notification for systemd's `Type=notify`. See sd_notify(3).
+//!
+//! The `sd-notify` crate cannot reach an abstract socket, which etcd can. The `libsystemd` crate can, but it would
+//! add a second crypto library to the server (docs/decisions/0021).
 
 use std::ffi::OsStr;
 use std::io;
