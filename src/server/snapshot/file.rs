@@ -161,8 +161,7 @@ fn verify_checksum(file: &FileSource, progress: Progress<'_>) -> Result<(), Erro
     let (mut expected, found) = ([0; SHA256_OUTPUT_LEN], digest.finish());
     database.into_inner().read_exact(&mut expected)?;
     if found.as_ref() != expected {
-        let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        return Err(Error::ChecksumMismatch { expected: hex(&expected), found: hex(found.as_ref()) });
+        return Err(Error::ChecksumMismatch { expected: hex::encode(expected), found: hex::encode(found) });
     }
     Ok(())
 }

@@ -183,7 +183,7 @@ impl PartialEq for CredentialHashes {
 impl Eq for CredentialHashes {}
 
 fn hash(token: &[u8]) -> String {
-    digest(&SHA256, token).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(digest(&SHA256, token))
 }
 
 fn parse_token(text: &str) -> Result<HeaderValue, String> {
@@ -264,9 +264,8 @@ fn substring_distance(pattern: &[u8], text: &[u8]) -> usize {
 fn parse_hash_line(line: &str) -> Option<(ServiceRole, String)> {
     let (name, rest) = line.split_once(char::is_whitespace)?;
     let role = [ServiceRole::Operator, ServiceRole::Backup].into_iter().find(|role| role.name() == name)?;
-    let hex = rest.trim_start().strip_prefix("sha256:")?;
-    let is_hash = hex.len() == 2 * SHA256_OUTPUT_LEN && hex.bytes().all(|byte| byte.is_ascii_hexdigit());
-    is_hash.then(|| (role, hex.to_ascii_lowercase()))
+    let hash = hex::decode(rest.trim_start().strip_prefix("sha256:")?).ok()?;
+    (hash.len() == SHA256_OUTPUT_LEN).then(|| (role, hex::encode(hash)))
 }
 
 /// The last valid contents of a small file.

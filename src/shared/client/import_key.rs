@@ -24,7 +24,7 @@ impl ImportKey {
     pub fn derive(user: &str, secret: &[u8]) -> ImportKey {
         let (mut key, salt) = ([0; SHA256_OUTPUT_LEN], format!("{HEADER} {user}"));
         pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ITERATIONS, salt.as_bytes(), secret, &mut key);
-        let text = key.map(|byte| format!("{byte:02x}")).concat();
+        let text = hex::encode(key);
         let mut value = HeaderValue::from_str(&text).expect("hexadecimal digits are valid in a header");
         value.set_sensitive(true);
         ImportKey(value)

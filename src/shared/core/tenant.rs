@@ -1,5 +1,7 @@
 //! The rules for tenants that the server, the operator and the tools share.
 
+use unit_prefix::NumberPrefix;
+
 use crate::feature::FeatureLevel;
 use crate::space::threshold;
 
@@ -20,9 +22,10 @@ pub fn with_grace(limit_bytes: u64) -> u64 {
 
 /// Formats a size in the binary units in which quotas are usually set.
 pub fn format_size(bytes: u64) -> String {
-    let power = bytes.max(1).ilog(1024);
-    let unit = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"][power as usize];
-    format!("{:.*} {unit}", usize::from(power > 0), bytes as f64 / 1024_u64.pow(power) as f64)
+    match NumberPrefix::binary(bytes as f64) {
+        NumberPrefix::Standalone(_) => format!("{bytes} B"),
+        NumberPrefix::Prefixed(prefix, count) => format!("{count:.1} {prefix}B"),
+    }
 }
 
 /// Parses a quota such as `400Mi`, `1.5GiB`, `2G` or `1048576`.

@@ -16,23 +16,17 @@ const MISTAKEN_MONTHS_MAX: i32 = 24;
 /// Parses a size such as `1048576`, `400Mi`, `8.0 MiB` or `2gb`. A unit with `i` is binary, and any other is decimal.
 pub fn parse_bytes(text: &str) -> Option<u64> {
     let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
-    // Kubernetes reads `400m` as 0.4 bytes.
-    if unit == "m" {
-        return None;
-    }
-    let unit = unit.to_ascii_uppercase();
-    let unit = ["B", "BYTE", "BYTES"].into_iter().find_map(|end| unit.strip_suffix(end)).unwrap_or(&unit);
-    let (base, letter) = match unit.strip_suffix('I') {
-        Some(letter) if !letter.is_empty() => (1024_u128, letter),
-        _ => (1000, unit),
-    };
-    let power = ["", "K", "M", "G", "T", "P", "E"].iter().position(|known| *known == letter)?;
     let number = number.trim();
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let digits = parse_uint(&format!("{whole}{fraction}"), 10).ok()?;
-    let bytes = u128::from(digits) * base.pow(power as u32) / 10_u128.checked_pow(fraction.len() as u32)?;
-    // A fraction of a byte means that the unit was forgotten.
-    u64::try_from(bytes).ok().filter(|_| power > 0 || fraction.is_empty())
+    let unit = if ["byte", "bytes"].contains(&&*unit.to_ascii_lowercase()) { "B" } else { unit };
+    // The library also takes `1 000`, `1e3` and `5i`, and rounds `1.5` to 2 bytes although the unit was forgotten.
+    let is_number = parse_uint(&number.replacen('.', "", 1), 10).is_ok();
+    let is_unit = match unit {
+        "" | "b" | "B" => !number.trim_end_matches('.').contains('.'),
+        // Kubernetes reads `400m` as 0.4 bytes.
+        "m" => false,
+        _ => unit.chars().all(char::is_alphabetic) && !unit.starts_with(['i', 'I']),
+    };
+    if is_number && is_unit { parse_size::parse_size(format!("0{number}{unit}")).ok() } else { None }
 }
 
 /// Parses a duration such as `1h30m`, `1.5d`, `7 days`, `6mo` or `PT10M`. Months and years stay calendar units.
@@ -93,6 +87,7 @@ mod tests {
     fn a_size_may_have_a_space_and_any_case() {
         assert_eq!(["2G", "2g", "2gb", "2 GB"].map(parse_bytes), [Some(2_000_000_000); 4]);
         assert_eq!(["8Mi", "8mib", "8.0 MiB"].map(parse_bytes), [Some(8 << 20); 3]);
+        assert_eq!([".5k", "500 bytes", "500B"].map(parse_bytes), [Some(500); 3]);
         assert_eq!(["400m", "1 000", "1,5G", "1.5 B", "2 G B", "16Ei"].map(parse_bytes), [None; 6]);
     }
 

@@ -30,11 +30,7 @@ pub struct FileStatus {
 
 /// Returns the SHA-256 hash of a file's contents in hexadecimal.
 pub fn digest(contents: &[u8]) -> String {
-    aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, contents)
-        .as_ref()
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    hex::encode(aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, contents))
 }
 
 /// The contents of a file. It is not `Debug` because it may hold a private key.

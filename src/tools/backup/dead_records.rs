@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::hash::BuildHasher;
 
-use crate::layout::{Manifest, hex, parse_hex};
+use crate::layout::Manifest;
 use crate::upload::COMPRESSION_LEVEL;
 use crate::{Identities, Keys};
 
@@ -33,14 +33,14 @@ impl DeadRecords {
     pub(crate) fn encode(&self, keys: &Keys) -> Option<String> {
         let packed = zstd::bulk::compress(&self.0, COMPRESSION_LEVEL).ok()?;
         (packed.len() <= PACKED_BYTES_MAX).then(|| match keys.encryptor() {
-            Some(encryptor) => hex(&encryptor.recipients.encrypt(&packed)),
-            None => hex(&packed),
+            Some(encryptor) => hex::encode(encryptor.recipients.encrypt(&packed)),
+            None => hex::encode(packed),
         })
     }
 
     /// Returns `None` if the manifest has no list that these keys can read.
     pub(crate) fn of(manifest: &Manifest, identities: &Identities) -> Option<Self> {
-        let mut packed = parse_hex(manifest.dead_records.as_ref()?)?;
+        let mut packed = hex::decode(manifest.dead_records.as_ref()?).ok()?;
         if manifest.is_encrypted() {
             packed = identities.decrypt_all(&manifest.info.name, &packed).ok()?.ok()?;
         }

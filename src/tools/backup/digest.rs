@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::feed::ZERO;
-use crate::layout::{Manifest, hex, parse_hex};
+use crate::layout::Manifest;
 use crate::member::{Member, cluster_error};
 use crate::{Identities, Keys, Result};
 
@@ -76,14 +76,14 @@ pub(crate) fn record(manifest: &mut Manifest, digest: KeyDigest, keys: &Keys) {
         return;
     };
     let plaintext = serde_json::to_vec(&digest).expect("the digest is a struct");
-    manifest.encrypted_key_digest = Some(hex(&encryptor.recipients.encrypt(&plaintext)));
+    manifest.encrypted_key_digest = Some(hex::encode(encryptor.recipients.encrypt(&plaintext)));
 }
 
 /// Returns the digest in a manifest, if it has one.
 pub(crate) fn recorded(manifest: &Manifest, identities: &Identities) -> Result<Option<KeyDigest>> {
     let Some(text) = &manifest.encrypted_key_digest else { return Ok(manifest.key_digest.clone()) };
     let path = Manifest::path(&manifest.info.name);
-    let plaintext = identities.decrypt_all(&path, &parse_hex(text).unwrap_or_default())?;
+    let plaintext = identities.decrypt_all(&path, &hex::decode(text).unwrap_or_default())?;
     let digest = plaintext.ok().and_then(|plaintext| serde_json::from_slice(&plaintext).ok());
     digest.map(Some).ok_or_else(|| {
         Reason::BackupCorrupt.error(format!("{path} is not valid: its encryptedKeyDigest is damaged"))
@@ -113,7 +113,7 @@ impl Hasher {
     }
 
     fn finish(self) -> KeyDigest {
-        KeyDigest { keys: self.keys, sha256: hex(self.context.finish().as_ref()) }
+        KeyDigest { keys: self.keys, sha256: hex::encode(self.context.finish()) }
     }
 }
 

@@ -9,7 +9,7 @@ use flate2::Crc;
 use futures::{Stream, TryStreamExt};
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 
-use crate::layout::{Manifest, hex};
+use crate::layout::Manifest;
 use crate::pipe::{CHUNK_BYTES, pipe};
 use crate::store::Object;
 use crate::{Identities, Progress, Result, Store};
@@ -40,7 +40,7 @@ pub(crate) async fn read_backup<W: Write + Send + 'static>(
         output => output?,
     };
     let (output, _, checksum) = output.finish(&path)?;
-    let sha256 = ciphertext.map_or(checksum, |digest| hex(digest.finish().as_ref()));
+    let sha256 = ciphertext.map_or(checksum, |digest| hex::encode(digest.finish()));
     check_sha256(manifest, &sha256).map(|()| output)
 }
 
@@ -67,7 +67,7 @@ pub(crate) async fn hash_stored(
             done += chunk.len() as u64;
             progress("Verifying", done, size);
         }
-        Ok((digest.map(|digest| hex(digest.finish().as_ref())), crc.sum()))
+        Ok((digest.map(|digest| hex::encode(digest.finish())), crc.sum()))
     })
     .await
 }
@@ -163,7 +163,7 @@ impl<W> ChecksumWriter<W> {
         if self.digest.finish().as_ref() != self.tail {
             return Err(damaged(name, "its SHA-256 does not match its contents"));
         }
-        Ok((self.output, self.size, hex(&self.tail)))
+        Ok((self.output, self.size, hex::encode(self.tail)))
     }
 }
 

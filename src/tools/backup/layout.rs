@@ -420,15 +420,7 @@ pub(crate) fn derive_id(parts: &[&str]) -> String {
 
 /// Returns the first 16 hexadecimal digits of the SHA-256.
 pub(crate) fn short_digest(bytes: &[u8]) -> String {
-    hex(&digest(&SHA256, bytes).as_ref()[..8])
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-pub(crate) fn parse_hex(text: &str) -> Option<Vec<u8>> {
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok()).collect()
+    hex::encode(&digest(&SHA256, bytes).as_ref()[..8])
 }
 
 #[derive(Serialize, Deserialize)]

@@ -12,7 +12,7 @@ use kvorum_client::{Client, Error};
 use kvorum_proto::kvorumpb::{Tenant, TenantListRequest, TenantStatus};
 use prost::Message;
 
-use crate::layout::{self, DOCUMENT_BYTES_MAX, Manifest, hex, parse_hex, short_digest};
+use crate::layout::{self, DOCUMENT_BYTES_MAX, Manifest, short_digest};
 use crate::upload::COMPRESSION_LEVEL;
 use crate::{Identities, Keys};
 
@@ -64,8 +64,8 @@ impl Table {
         }
         let packed = zstd::bulk::compress(&self.encode_to_vec(), COMPRESSION_LEVEL).ok()?;
         Some(match keys.encryptor() {
-            Some(encryptor) => hex(&encryptor.recipients.encrypt(&packed)),
-            None => hex(&packed),
+            Some(encryptor) => hex::encode(encryptor.recipients.encrypt(&packed)),
+            None => hex::encode(packed),
         })
     }
 
@@ -74,7 +74,7 @@ impl Table {
         if !are_held(manifest) {
             return Some(Self::default());
         }
-        let mut packed = parse_hex(manifest.tenant_limits.as_ref()?)?;
+        let mut packed = hex::decode(manifest.tenant_limits.as_ref()?).ok()?;
         if manifest.is_encrypted() {
             packed = identities.decrypt_all(&manifest.info.name, &packed).ok()?.ok()?;
         }
@@ -92,7 +92,7 @@ impl Table {
     fn digest(&self, manifest: &Manifest, keys: &Keys) -> String {
         match keys.digest_key().filter(|_| manifest.is_encrypted()) {
             _ if self.tenants.is_empty() => String::new(),
-            Some(key) => hex(&key.of_record(&self.encode_to_vec()).as_ref()[..8]),
+            Some(key) => hex::encode(&key.of_record(&self.encode_to_vec()).as_ref()[..8]),
             None => short_digest(&self.encode_to_vec()),
         }
     }

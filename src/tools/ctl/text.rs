@@ -145,6 +145,8 @@ pub(super) fn lease_id(id: i64) -> String {
 }
 
 /// Bytes with decimal units and at most two digits: `20 kB`, `2.1 GB`.
+///
+/// The rounding is that of Go's humanize, because the output must equal etcdctl's.
 pub(super) fn bytes(size: u64) -> String {
     const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
     if size < 10 {

@@ -81,7 +81,7 @@ fn recipients(store: &BackupStore) -> &[String] {
 
 /// Returns the ID by which a drill reports a recipient. A whole key may not fit in a termination message.
 pub(super) fn key_id(recipient: &str) -> String {
-    digest(&SHA256, recipient.as_bytes()).as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&digest(&SHA256, recipient.as_bytes()).as_ref()[..8])
 }
 
 /// Returns the record of a drill that passed, if it had the key of a current recipient.

@@ -2,6 +2,7 @@
 
 use kvorum_api::{AutoCompactionMode, KvorumClusterSpec, PodSettings};
 use kvorum_core::flags::GoDuration;
+use kvorum_core::units::parse_bytes;
 
 /// Checks the formats that every stored spec must satisfy.
 pub(super) fn check(spec: &KvorumClusterSpec) -> Vec<String> {
@@ -53,22 +54,19 @@ fn is_quantity(text: &str) -> bool {
     text[..text.len() - suffix.len()].parse::<f64>().is_ok() && (is_exponent || is_unit)
 }
 
+/// Kubernetes takes only these spellings.
+const SIZE_SUFFIXES: [&str; 13] = ["", "k", "Ki", "M", "Mi", "G", "Gi", "T", "Ti", "P", "Pi", "E", "Ei"];
+
 /// Returns the approximate number of bytes in a storage size.
 pub fn quantity(text: &str) -> Option<f64> {
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let power: u32 = match &text[digits.len()..] {
-        "" => 0,
-        "k" | "Ki" => 1,
-        "M" | "Mi" => 2,
-        "G" | "Gi" => 3,
-        "T" | "Ti" => 4,
-        "P" | "Pi" => 5,
-        "E" | "Ei" => 6,
-        _ => return None,
-    };
-    let base: f64 = if text.ends_with('i') { 1024.0 } else { 1000.0 };
+    let suffix = &text[digits.len()..];
+    if !SIZE_SUFFIXES.contains(&suffix) {
+        return None;
+    }
     let plain = digits.chars().all(|c| c.is_ascii_digit() || c == '.')
         && digits.starts_with(|c: char| c.is_ascii_digit());
     let number: f64 = plain.then(|| digits.parse().ok())??;
-    Some(number * base.powi(power.try_into().ok()?))
+    // Rounding to whole bytes would change the flags that are derived from `0.7Gi`, and restart the members.
+    Some(number * parse_bytes(&format!("1{suffix}"))? as f64)
 }

@@ -28,7 +28,7 @@ pub(super) fn digest(version: &Version, token: &str) -> Option<String> {
     let cluster = cluster.filter(|_| !token.is_empty())?.to_string();
     let text = json!([cluster, epoch.to_string(), revision, enabled, spec, passwords]).to_string();
     let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, token.as_bytes()), text.as_bytes());
-    Some(tag.as_ref()[..16].iter().map(|byte| format!("{byte:02x}")).collect())
+    Some(hex::encode(&tag.as_ref()[..16]))
 }
 
 #[cfg(test)]

@@ -47,5 +47,5 @@ pub(crate) fn secrets_hash(secrets: &[(SecretUse<'_>, Secret)]) -> String {
             }
         }
     }
-    all.finish().as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&all.finish().as_ref()[..8])
 }

@@ -52,44 +52,19 @@ pub(super) struct DnsConfig {
 impl DnsConfig {
     /// Without a search list, the domain of `hostname` is searched. Without a server, this machine is asked.
     pub(super) fn parse(text: &str, hostname: &str) -> DnsConfig {
-        let mut config = DnsConfig {
-            servers: Vec::new(),
-            search: Vec::new(),
-            ndots: 1,
-            timeout: Duration::from_secs(5),
-            attempts: 2,
-            rotates: false,
-            uses_tcp: false,
-        };
-        for line in text.lines() {
-            match Vec::from_iter(line.split_whitespace()).as_slice() {
-                ["nameserver", address, ..] => config.servers.extend(server_address(address)),
-                ["domain", domain, ..] => config.search = domains(&[domain]),
-                ["search", list @ ..] => config.search = domains(list),
-                ["options", options @ ..] => options.iter().for_each(|option| config.set(option)),
-                _ => {}
-            }
+        let (file, _skipped) = resolv_conf::Config::parse_with_errors(text.as_bytes());
+        let mut search = domains(file.get_last_search_or_domain().map(String::as_str));
+        if search.is_empty() {
+            search = domains(hostname.split_once('.').map(|(_, domain)| domain));
         }
-        config.servers.truncate(SERVERS_MAX);
-        if config.servers.is_empty() {
-            config.servers.extend(["127.0.0.1", "::1"].into_iter().filter_map(server_address));
-        }
-        if let (Some((_, domain)), []) = (hostname.split_once('.'), config.search.as_slice()) {
-            config.search = domains(&[domain]);
-        }
-        config
-    }
-
-    fn set(&mut self, option: &str) {
-        let (name, value) = option.split_once(':').unwrap_or((option, ""));
-        let number: u32 = value.parse().unwrap_or(0);
-        match name {
-            "ndots" => self.ndots = number.min(15) as usize,
-            "timeout" => self.timeout = Duration::from_secs(number.max(1).into()),
-            "attempts" => self.attempts = number.max(1),
-            "rotate" => self.rotates = true,
-            "use-vc" | "usevc" | "tcp" => self.uses_tcp = true,
-            _ => {}
+        DnsConfig {
+            servers: servers(text),
+            search,
+            ndots: file.ndots.min(15) as usize,
+            timeout: Duration::from_secs(file.timeout.max(1).into()),
+            attempts: file.attempts.max(1),
+            rotates: file.rotate,
+            uses_tcp: file.use_vc,
         }
     }
 
@@ -105,8 +80,22 @@ impl DnsConfig {
     }
 }
 
-fn domains(words: &[&str]) -> Vec<String> {
-    words.iter().map(|word| word.trim_end_matches('.').to_owned()).filter(|word| !word.is_empty()).collect()
+fn domains<'a>(words: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+    let words = words.into_iter().map(|word| word.trim_end_matches('.').to_owned());
+    words.filter(|word| !word.is_empty()).collect()
+}
+
+/// Reads the `nameserver` lines. The library drops a server on an interface such as `br-lan` or `eth0.7`, which Go uses.
+fn servers(text: &str) -> Vec<SocketAddr> {
+    let listed = text.lines().filter_map(|line| match Vec::from_iter(line.split_whitespace())[..] {
+        ["nameserver", address, ..] => server_address(address),
+        _ => None,
+    });
+    let mut servers = Vec::from_iter(listed.take(SERVERS_MAX));
+    if servers.is_empty() {
+        servers.extend(["127.0.0.1", "::1"].into_iter().filter_map(server_address));
+    }
+    servers
 }
 
 /// A link-local server names its interface, as in `fe80::1%eth0`.

@@ -1,6 +1,6 @@
 //! Resolves host names and SRV records without the C library, which a static binary cannot rely on.
 //!
-//! It follows Go's resolver, so that a name means what it means to etcd.
+//! It follows Go's resolver, so that a name means what it means to etcd. Decision 24 says why no library does.
 //!
 //! Responses are not cached by default, because a Pod keeps its name when its address changes. `/etc/hosts` takes
 //! precedence over DNS, and both it and `/etc/resolv.conf` are reloaded when they change.

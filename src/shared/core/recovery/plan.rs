@@ -353,7 +353,7 @@ fn name(survivors: &[Survivor], source: &Survivor, membership: &Membership, verd
     }
     add(format!("{} of {:?} at {}", source.name, membership.voters, membership.index));
     add(verdict.to_string());
-    let text: String = hash.finish().as_ref().iter().take(6).map(|byte| format!("{byte:02x}")).collect();
+    let text = hex::encode(&hash.finish().as_ref()[..6]);
     text.parse().unwrap_or_else(|_| unreachable!("hex digits are letters and digits"))
 }
 

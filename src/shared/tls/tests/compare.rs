@@ -56,8 +56,7 @@ fn generate() -> String {
 }
 
 fn decode(field: &str) -> Vec<CertificateDer<'static>> {
-    let byte = |pair: &[u8]| u8::from_str_radix(str::from_utf8(pair).unwrap(), 16).unwrap();
-    field.split(',').map(|hex| hex.as_bytes().chunks(2).map(byte).collect::<Vec<_>>().into()).collect()
+    field.split(',').map(|text| hex::decode(text).unwrap().into()).collect()
 }
 
 /// Returns the verdicts on a client and on a server.

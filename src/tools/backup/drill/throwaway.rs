@@ -16,7 +16,6 @@ use tempfile::TempDir;
 use tokio::time::sleep;
 
 use super::limits::{Limits, read_memory_limit};
-use crate::layout::hex;
 use crate::{Result, load};
 
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -64,7 +63,7 @@ impl Throwaway {
                 "a drill starts the kvorum server, which runs only on Linux; run the drill on a Linux host",
             ));
         }
-        let token = hex(&rand::random::<[u8; 32]>());
+        let token = hex::encode(rand::random::<[u8; 32]>());
         let prepare = || {
             let mut builder = tempfile::Builder::new();
             let directory = builder

@@ -14,7 +14,6 @@ use kvorum_core::transfer::FailureReason as Reason;
 
 use super::read_key_file;
 use crate::Result;
-use crate::layout::hex;
 
 const SECRET_BYTES_MIN: usize = 32;
 const SECRET_BYTES_MAX: u64 = 4096;
@@ -33,7 +32,7 @@ impl DigestKey {
     fn new(secret: &[u8]) -> Self {
         let secret = Key::new(HMAC_SHA256, secret);
         let derive = |name: &[u8]| Key::new(HMAC_SHA256, sign(&secret, name).as_ref());
-        let id = hex(&sign(&secret, b"id").as_ref()[..8]);
+        let id = hex::encode(&sign(&secret, b"id").as_ref()[..8]);
         Self(Arc::new(Derived {
             id,
             key: derive(b"key"),
@@ -101,7 +100,7 @@ impl DigestKey {
 }
 
 fn generate_secret() -> String {
-    hex(&rand::random::<[u8; 32]>())
+    hex::encode(rand::random::<[u8; 32]>())
 }
 
 fn default_path() -> io::Result<PathBuf> {

@@ -215,7 +215,7 @@ pub(crate) mod tests {
     fn the_keyed_digests_are_stable_and_ignore_a_final_newline() {
         for end in ["", "\n"] {
             let key = DigestKey::read(file_with(&format!("{}{end}", "k".repeat(32))).path()).unwrap();
-            let digests = [key.id().to_owned(), crate::layout::hex(&key.of_key(b"a").as_ref()[..8])];
+            let digests = [key.id().to_owned(), hex::encode(&key.of_key(b"a").as_ref()[..8])];
             assert_eq!(digests, ["eea7016e2ed8ebe4", "e5739a809e8dfe90"]);
         }
     }

@@ -24,7 +24,7 @@ use prost::Message;
 use crate::Keys;
 use crate::archive::segment::Segment;
 use crate::encryption::DigestKey;
-use crate::layout::{AuthVersion, Sample, Samples, hex, short_digest};
+use crate::layout::{AuthVersion, Sample, Samples, short_digest};
 
 const OLDEST: usize = 16;
 const NEWEST: usize = 4;
@@ -112,7 +112,7 @@ fn hash_key(key: &[u8], digest_key: Option<&DigestKey>) -> u64 {
 }
 
 fn hash_record(body: &[u8], digest_key: Option<&DigestKey>) -> String {
-    digest_key.map_or_else(|| short_digest(body), |key| hex(&key.of_record(body).as_ref()[..8]))
+    digest_key.map_or_else(|| short_digest(body), |key| hex::encode(&key.of_record(body).as_ref()[..8]))
 }
 
 fn sample(position: Position, body: &[u8], pair: &KeyValue, digest_key: Option<&DigestKey>) -> Sample {

@@ -3,15 +3,13 @@
 use std::sync::LazyLock;
 
 /// The DNS domain of the Kubernetes cluster that the operator runs in.
-pub(crate) static CLUSTER_DOMAIN: LazyLock<String> = LazyLock::new(|| {
-    cluster_domain(&std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default()).to_owned()
-});
+pub(crate) static CLUSTER_DOMAIN: LazyLock<String> =
+    LazyLock::new(|| cluster_domain(&std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default()));
 
-fn cluster_domain(resolv_conf: &str) -> &str {
-    let search =
-        resolv_conf.lines().filter_map(|line| line.strip_prefix("search")).flat_map(str::split_whitespace);
-    let mut domains = search.filter_map(|domain| domain.split_once(".svc."));
-    domains.next().map_or("cluster.local", |(_, domain)| domain.trim_end_matches('.'))
+fn cluster_domain(text: &str) -> String {
+    let (file, _skipped) = resolv_conf::Config::parse_with_errors(text.as_bytes());
+    let found = file.get_last_search_or_domain().find_map(|domain| domain.split_once(".svc."));
+    found.map_or("cluster.local", |(_, domain)| domain.trim_end_matches('.')).to_owned()
 }
 
 #[cfg(test)]

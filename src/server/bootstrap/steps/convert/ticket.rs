@@ -44,7 +44,7 @@ impl Tickets {
 }
 
 fn hash(ticket: &[u8]) -> String {
-    digest(&SHA256, ticket).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(digest(&SHA256, ticket))
 }
 
 #[cfg(test)]
