@@ -3,6 +3,10 @@
 //! `granit_parser` handles the syntax. This module builds a tree from its events: the last duplicate
 //! key wins, `<<` merges maps, and scalars have YAML 1.1 types. Aliases share their anchor's node, but
 //! count against the limits at full size, so callers can walk and copy the tree freely.
+//!
+//! No library builds this tree as Go does. `serde_yaml` rejects duplicate keys and reads `yes` as text.
+//! `serde_saphyr` loses a scalar's text, so `data-dir: 010` would name another directory. It also orders
+//! `<<` differently, refuses `0X3E8`, and reads past the first document. Correcting that takes more code than this.
 
 mod scalar;
 #[cfg(test)]
