@@ -157,8 +157,8 @@ refusal_removed() {
 refusal_too_new() {
   create_cluster
   stop 3
-  jq '.readableSince = "0.7"' m3/member/identity.json >identity.json
-  cp identity.json m3/member/identity.json
+  # jq 1.6 would round the members' IDs.
+  sed -i 's/"readableSince": "[^"]*"/"readableSince": "0.7"/' m3/member/identity.json
   use_server kvorum-0.6
   start 3
   wait_until 30 grep -q DataTooNew m3.log

@@ -33,6 +33,7 @@ pub(crate) async fn bootstrap(
     tasks: &Tasks,
     members: Vec<Member>,
 ) -> Result<(), Error> {
+    // Just after a restart the metrics may still be empty. The append below then changes nothing.
     if raft.metrics().borrow_watched().last_log_index.is_some() {
         return Ok(());
     }
