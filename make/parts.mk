@@ -118,7 +118,7 @@ long-dockerfile:
 
 # --- Compatibility ---
 
-inputs-upgrade := $(ON_HOSTS) tests/upgrade tests/golden manifests/samples
+inputs-upgrade := $(ON_HOSTS) tests/upgrade manifests/samples
 long-upgrade: tools
 	tests/tools/install.sh kvorum-$(LAST_RELEASE)
 	$(LONG_TESTS) --test upgrade
@@ -259,14 +259,14 @@ long-fleet:
 # --- Kubernetes ---
 
 # check.sh names a file PROGRESS for each set of inputs, so that a repeated run skips the scenarios that have passed.
-inputs-kube := $(ON_KUBERNETES) tests/packaging/docs/walk-through.md tests/packaging/monitoring \
+inputs-kube := $(ON_KUBERNETES) tests/golden tests/packaging/docs/walk-through.md tests/packaging/monitoring \
                README.md docs/start/install.md docs/operations/majority-lost.md docs/monitoring.md
 PROGRESS :=
 long-kube:
 	@$(if $(PROGRESS),KVORUM_KUBE_PASSED=$(PROGRESS) )$(MAKE) test-kube SCENARIOS=
 
 # These need their own Kubernetes or programs.
-inputs-kube-upgrade  := $(ON_KUBERNETES) tests/golden
+inputs-kube-upgrade  := $(ON_KUBERNETES)
 inputs-kube-flux     := $(ON_KUBERNETES)
 inputs-kube-ipv6     := $(ON_KUBERNETES)
 inputs-kube-policies := $(ON_KUBERNETES)
