@@ -213,7 +213,8 @@ pub enum ConditionReason {
     FeatureLevelDeferred,
     /// The leader has not raised the feature level yet.
     FeatureLevelPending,
-    /// Some members run a release that does not support the desired feature level.
+    /// Members run Kvorum 0.4 or older, or a release that does not support the cluster's feature level. The message has
+    /// the steps.
     MembersTooOld,
     /// `spec.featureLevel` is below the cluster's level, which cannot be lowered.
     FeatureLevelAlreadyRaised,

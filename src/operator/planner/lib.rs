@@ -11,6 +11,7 @@ mod job;
 pub mod settings;
 pub mod observed;
 mod feature;
+mod old_members;
 pub mod timing;
 
 mod overrides;

@@ -544,6 +544,9 @@ impl Halt {
             Self::NotBack { .. } => None,
             Self::Rejected { .. } => Some("fix the cause of the rejection, or revert the change".to_owned()),
             Self::Older { cluster, .. } => Some(format!("set spec.image to Kvorum {cluster} or later")),
+            Self::Ahead { others, .. } if crate::old_members::is_old_release(*others) => Some(
+                "stop all members at once to upgrade them; see the condition FeatureLevelReady".to_owned(),
+            ),
             Self::Ahead { others, .. } => {
                 let next = others.minor + 1;
                 Some(format!(

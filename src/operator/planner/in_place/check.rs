@@ -28,6 +28,10 @@ pub(super) fn blocker(observed: &Observed) -> Option<String> {
         ),
         (observed.job(JobKind::Promote).is_some(), "a step of the migration in spec.bootstrap is running"),
         (observed.has_way_back(), "the migration in spec.bootstrap still has a way back; finish it first"),
+        (
+            crate::old_members::guard(observed).is_some(),
+            "members run Kvorum 0.4 or older; upgrade them first, as the condition FeatureLevelReady says",
+        ),
         (level.contains(&Some(FeatureLevel::BASE)), "a restore needs feature level 1; upgrade the cluster"),
         (
             lowers && cluster_level(observed) < Some(LOWERING_FEATURE_LEVEL),

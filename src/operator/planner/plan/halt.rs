@@ -14,6 +14,7 @@ use crate::feature::{members_below, minimum_release, required_level};
 use crate::names::MemberName;
 use crate::observed::roster::{Roster, outdated};
 use crate::observed::{Observed, Process};
+use crate::old_members;
 use crate::reason::{Halt, Reason};
 use crate::step::{Plan, Step};
 use crate::validate::Validated;
@@ -64,7 +65,7 @@ fn too_old(validated: &Validated, observed: &Observed) -> Option<(MemberName, Ha
     Some((name.clone(), Halt::Older { runs, cluster: minimum_release(level) }))
 }
 
-/// Restarts a member whose release is too old once the spec has changed. The member is not serving, so this
+/// Restarts a member whose release keeps it out, if it has outdated settings. The member is not serving, so this
 /// is safe unless its volume is being deleted. A recovery in progress restarts its source itself.
 pub(super) fn restart_too_old(validated: &Validated, observed: &Observed) -> Option<Plan> {
     if recover::is_under_way(observed) {
@@ -76,7 +77,9 @@ pub(super) fn restart_too_old(validated: &Validated, observed: &Observed) -> Opt
     let by_level = members_below(observed, level)
         .filter(|(name, _)| observed.told_by(name).is_none_or(|member| !member.healthy))
         .map(|(name, runs)| (name, format!("Kvorum {runs} does not support feature level {level}")));
-    by_data.chain(by_level).find_map(|(name, detail)| {
+    let by_peers = old_members::cut_off(observed)
+        .map(|name| (name, "its release cannot run beside that of the other members".to_owned()));
+    by_data.chain(by_level).chain(by_peers).find_map(|(name, detail)| {
         let is_outdated = observed.processes.get(name)?.settings != validated.settings;
         let keeps_volume = observed.disks.get(name).is_some_and(|disk| !disk.is_leaving());
         let reason = Reason::ProcessOutdated { member: name.clone(), detail };

@@ -8,6 +8,7 @@ use kvorum_api::OperationKind;
 use super::action::{act, wait};
 use super::{health, membership, safety};
 use crate::observed::roster::{Roster, Seat};
+use crate::old_members;
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
 use crate::validate::Validated;
@@ -23,7 +24,8 @@ pub(super) fn plan(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
     let operation = Some(OperationKind::Roll);
     // No Pod becomes ready while the CORRUPT alarm is active.
     let alarm = safety::corrupt_alarm(roster).filter(|_| next.healthy());
-    if let Some(waiting_on) = alarm.or_else(|| last_one_back(validated, roster)) {
+    let blocker = alarm.or_else(|| unknown_release(validated, roster, next));
+    if let Some(waiting_on) = blocker.or_else(|| last_one_back(validated, roster)) {
         return Some(wait(reason, Some(waiting_on), operation, Some(&next.name)));
     }
     if let Some(waiting_on) = safety::against_stopping(roster, next) {
@@ -34,6 +36,13 @@ pub(super) fn plan(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
         return Some(membership::transfer_leadership(roster, next, &leaving, OperationKind::Roll));
     }
     Some(act(Step::Stop { member: next.name.clone() }, reason, OperationKind::Roll, Some(&next.name)))
+}
+
+/// Another image may not be able to run beside the members, so one of them must first report what it supports.
+fn unknown_release(validated: &Validated, roster: &Roster<'_>, next: &Seat<'_>) -> Option<WaitingOn> {
+    let changes_image = next.process?.settings.image() != validated.settings.image();
+    (changes_image && old_members::is_unknown(roster.observed))
+        .then(|| WaitingOn::Starting { members: vec![next.name.clone()] })
 }
 
 /// Only members are left that could not come back if they were started again: their nodes take nobody.

@@ -9,14 +9,17 @@ use kvorum_core::feature::FeatureLevel;
 
 use crate::condition::Verdict;
 use crate::feature::{
-    cluster_level, incompatible_members, members_below, minimum_release, requested_level, required_level,
-    waiting_fields,
+    cluster_level, incompatible_members, minimum_release, requested_level, required_level, waiting_fields,
 };
 use crate::names::MemberName;
 use crate::observed::Observed;
+use crate::old_members;
 
-/// Returns `None` if the cluster uses nothing newer than 0.1, so that its status stays valid under the 0.1 CRD.
+/// Returns `None` if the cluster is at level 0 and nothing asks for a level.
 pub(super) fn condition(observed: &Observed) -> Option<Verdict> {
+    if old_members::guard(observed).is_some() {
+        return Some(Verdict::new(False, MembersTooOld, old_members::describe(observed)));
+    }
     let requested = requested_level(&observed.spec);
     let level = cluster_level(observed);
     let waiting = waiting_fields(&observed.spec, level.unwrap_or_default());
@@ -53,11 +56,6 @@ fn conflict(observed: &Observed) -> Option<Verdict> {
 /// Explains why the cluster has not reached the level that `field` needs.
 fn pending(observed: &Observed, field: &str, needs: FeatureLevel) -> Verdict {
     let waiting = format!("{field} is waiting for feature level {needs}");
-    if let Some(members) = list(members_below(observed, needs).map(|(name, _)| name)) {
-        let release = minimum_release(needs);
-        let message = format!("{waiting}: {members} must run Kvorum {release} or later; update spec.image");
-        return Verdict::new(False, MembersTooOld, message);
-    }
     let limited =
         observed.told().filter(|(_, member)| member.levels.is_some_and(|levels| levels.allowed < needs));
     let cause = match list(limited.map(|(name, _)| name)) {

@@ -304,7 +304,7 @@ pub(super) fn pending_changes(validated: &Validated, observed: &Observed) -> Vec
         members,
         because: because.map(|why| why.chars().take(WANTED_CHARACTERS_MAX).collect()),
     });
-    changes.collect()
+    changes.chain(crate::old_members::guard(observed).map(|old| old.pending_change(observed))).collect()
 }
 
 /// Whom a person asks to be moved who never was there, and why nobody moves. Of one that has moved there is nothing to say.

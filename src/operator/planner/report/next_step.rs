@@ -27,6 +27,7 @@ pub(super) fn advice(status: &KvorumClusterStatus, plan: Option<&Plan>, now: Tim
         .or_else(|| blocked(NextAction::FixLimit, &crate::limits::FIELDS))
         .or_else(|| of_overdue_bootstrap(status, plan?, now))
         .or_else(|| blocked(NextAction::FixLeaderZone, &["spec.leader.preferredZones"]))
+        .or_else(|| blocked(NextAction::FixUpdate, &[crate::old_members::FIELD]))
 }
 
 fn of_overdue_bootstrap(status: &KvorumClusterStatus, plan: &Plan, now: Timestamp) -> Option<Advice> {

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::tls::{TlsMode, TlsSettings};
 
+const IMAGE: &str = "spec.image";
 const TLS: &str = "spec.tls";
 
 const HEARTBEAT: &str = "spec.timing.heartbeatIntervalMs";
@@ -36,7 +37,7 @@ const APPLIED_IN_PLACE: &[&str] = &["spec.pod.labels", "spec.pod.annotations"];
 
 /// The fields that also apply to the discovery service.
 const OF_DISCOVERY: &[&str] = &[
-    "spec.image",
+    IMAGE,
     "spec.pod.resources",
     "spec.pod.nodeSelector",
     "spec.pod.tolerations",
@@ -68,7 +69,7 @@ impl Settings {
         let plain = KvorumClusterSpec::default();
         let mut settings = Self::default();
         let timing = &spec.timing;
-        settings.put("spec.image", &spec.image, &plain.image);
+        settings.put(IMAGE, &spec.image, &plain.image);
         settings.put("spec.featureLevel", &spec.feature_level, &plain.feature_level);
         settings.put(HEARTBEAT, &timing.heartbeat_interval_ms, &plain.timing.heartbeat_interval_ms);
         settings.put(ELECTION, &timing.election_timeout_ms, &plain.timing.election_timeout_ms);
@@ -90,6 +91,11 @@ impl Settings {
         settings.put(FORWARD, &source, &None);
         settings.put_pod(&spec.pod, &plain.pod);
         settings
+    }
+
+    /// Returns `spec.image`.
+    pub fn image(&self) -> Option<String> {
+        self.get(IMAGE)
     }
 
     /// Returns whether the member can forward requests to the source of a migration.

@@ -19,7 +19,7 @@ pub use self::manifest::empty_protections;
 use super::observed::{Identity, Observed};
 use super::settings::Settings;
 use super::timing;
-use crate::resize;
+use crate::{old_members, resize};
 
 /// Resources that are known to be valid, as JSON. Every reconcile validates its resource, and CEL compiles its
 /// regular expressions on each evaluation.
@@ -38,7 +38,7 @@ pub struct Validated {
     pub retention: Retention,
     /// What processes are to be started with.
     pub settings: Settings,
-    /// The spec itself, with the timing and the limits that hold now, for what only a platform needs.
+    /// The spec itself, with the image, timing and limits that hold now, for what only a platform needs.
     pub spec: KvorumClusterSpec,
     /// The size of a new PVC while a resize is not known to work.
     pub proven_size: Option<String>,
@@ -103,6 +103,7 @@ pub(super) fn as_valid(observed: &Observed) -> Validated {
     let Identity { name, namespace, uid } = &observed.cluster;
     let limits = resize::staged(observed);
     let spec = &KvorumClusterSpec {
+        image: old_members::guard(observed).map_or_else(|| observed.spec.image.clone(), |old| old.image),
         timing: timing::staged(observed),
         audit_log: crate::feature::is_audit_log_active(observed),
         ..limits.spec

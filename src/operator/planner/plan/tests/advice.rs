@@ -111,7 +111,6 @@ fn a_quorum_of_an_older_membership_is_not_adopted() {
 fn a_restore_does_not_stop_a_serving_cluster_for_a_spec_that_cannot_run() {
     for seed in 0..3 * SEEDS {
         let mut world = cluster(3);
-        world.default_release = env!("CARGO_PKG_VERSION").parse().unwrap();
         world.feature_level = kvorum_core::feature::FeatureLevel::LATEST;
         (world.is_unschedulable, world.hangs) = (seed % 3 == 0, seed % 3 == 1);
         world.spec.recovery.restore = serde_yaml::from_str("schedule: {name: daily}").unwrap();

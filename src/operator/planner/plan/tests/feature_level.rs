@@ -1,4 +1,4 @@
-//! Upgrade, deferral and rollback. The model's default image runs 0.1.
+//! Upgrade, deferral and rollback. The model's default image runs this release, and its level starts at 0.
 
 use kvorum_api::ConditionReason::{
     DowngradeRefused, FeatureLevelAlreadyRaised, FeatureLevelCurrent, FeatureLevelDeferred,
@@ -30,8 +30,8 @@ fn apply(world: &mut World, minor: u32, level: Option<i32>) {
 
 fn raised(replicas: i32) -> World {
     let mut world = World::settled(replicas);
-    apply(&mut world, 2, None);
-    world.feature_level = FeatureLevel(1);
+    apply(&mut world, 7, None);
+    world.feature_level = FeatureLevel(4);
     world.settle();
     world
 }
@@ -59,7 +59,7 @@ fn taking_over_a_cluster_restarts_nothing_and_adds_no_condition() {
     assert_eq!(Settings::of(&world.spec).to_text(), "{}");
     world.status.feature_level = None;
     for condition in &mut world.status.conditions {
-        condition.message = "written by 0.1".to_owned();
+        condition.message = "written by 0.6".to_owned();
     }
     assert_eq!(world.pass(1.0, true).step, Step::Nothing);
     assert_eq!((world.status.feature_level, &world.event), (Some(0), &None));
@@ -68,54 +68,44 @@ fn taking_over_a_cluster_restarts_nothing_and_adds_no_condition() {
 }
 
 #[test]
-fn a_deferred_upgrade_can_be_rolled_back() {
+fn a_cluster_that_is_held_at_a_low_level_is_updated_and_rolled_back() {
     for replicas in [1, 2, 3, 5] {
         let mut world = World::settled(replicas);
-        apply(&mut world, 2, Some(0));
-        assert_eq!(world.status.kvorum_version.as_deref(), Some("0.2"));
-        assert_condition(&world, FeatureLevelReady, True, FeatureLevelDeferred, "rollback to Kvorum 0.1");
-        apply(&mut world, 1, None);
-        world.assert_at_rest();
-        assert_eq!(world.status.kvorum_version.as_deref(), Some("0.1"));
-        assert_eq!(condition(&world, FeatureLevelReady), None);
+        for minor in [7, 6, 5, 6, 7] {
+            apply(&mut world, minor, Some(0));
+            world.assert_at_rest();
+            assert_eq!(world.status.kvorum_version, Some(format!("0.{minor}")));
+            assert_condition(&world, FeatureLevelReady, True, FeatureLevelDeferred, "keeps the level at 0");
+            assert_eq!((world.status.pending_changes.len(), &world.status.next_step), (0, &None));
+        }
     }
 }
 
 #[test]
-fn a_requested_level_waits_for_the_members_and_then_for_the_leader() {
+fn a_requested_level_waits_for_the_leader() {
     let mut world = World::settled(3);
-    apply(&mut world, 1, Some(1));
+    apply(&mut world, 7, Some(1));
     assert_eq!(world.status.phase, Some(Phase::Running));
-    assert_condition(&world, FeatureLevelReady, False, MembersTooOld, "db-0, db-1, db-2 must run Kvorum 0.2");
-    apply(&mut world, 2, Some(1));
     assert_condition(&world, FeatureLevelReady, False, FeatureLevelPending, "all members are connected");
-    world.feature_level = FeatureLevel(1);
-    world.settle();
-    assert_condition(&world, FeatureLevelReady, True, FeatureLevelCurrent, "level 1");
-    assert_eq!(world.status.feature_level, Some(1));
+    world.feature_level = FeatureLevel(4);
+    apply(&mut world, 7, Some(4));
+    assert_condition(&world, FeatureLevelReady, True, FeatureLevelCurrent, "level 4");
+    assert_eq!(world.status.feature_level, Some(4));
 }
 
 #[test]
-fn an_upgrade_to_0_3_can_be_rolled_back_until_level_2() {
+fn a_rollback_below_the_raised_level_halts() {
     let mut world = raised(3);
-    apply(&mut world, 3, Some(1));
-    assert_condition(&world, FeatureLevelReady, True, FeatureLevelDeferred, "rollback to Kvorum 0.2");
-    apply(&mut world, 2, Some(2));
-    assert_condition(&world, FeatureLevelReady, False, MembersTooOld, "must run Kvorum 0.3");
-    apply(&mut world, 3, Some(2));
-    world.feature_level = FeatureLevel(2);
-    world.settle();
-    assert_condition(&world, FeatureLevelReady, True, FeatureLevelCurrent, "level 2");
-    apply(&mut world, 2, None);
-    assert_condition(&world, Degraded, True, DowngradeRefused, "0.3");
+    apply(&mut world, 4, None);
+    assert_condition(&world, Degraded, True, DowngradeRefused, "0.5");
     assert_eq!(world.serving_voters(), 2);
 }
 
 #[test]
 fn ending_a_deferral_is_a_rolling_update() {
     let mut world = World::settled(3);
-    apply(&mut world, 2, Some(0));
-    edit(&mut world, 2, Some(1));
+    apply(&mut world, 7, Some(0));
+    edit(&mut world, 7, Some(1));
     let mut look = world.look();
     let Some(Answer::Told(member)) = look.seen.answers.get_mut(&world.name(2)) else {
         panic!("db-2 is down")
@@ -132,7 +122,7 @@ fn ending_a_deferral_is_a_rolling_update() {
 #[test]
 fn a_raised_level_is_not_lowered() {
     let mut world = raised(3);
-    apply(&mut world, 2, Some(0));
+    apply(&mut world, 7, Some(0));
     world.assert_at_rest();
     assert_condition(&world, FeatureLevelReady, False, FeatureLevelAlreadyRaised, "cannot be lowered");
 }
@@ -140,14 +130,14 @@ fn a_raised_level_is_not_lowered() {
 #[test]
 fn a_stored_level_halts_a_rollback_before_the_cluster_level_rises() {
     let mut world = World::settled(3);
-    apply(&mut world, 2, Some(0));
-    edit(&mut world, 1, Some(0));
+    apply(&mut world, 7, Some(0));
+    edit(&mut world, 4, Some(0));
     world.settle_until(|plan| matches!(plan.step, Step::Start(_)));
     while world.advance_all() > 0 {}
     let mut look = world.look();
-    let newer = look.seen.releases.iter().find(|(_, release)| release.minor == 2).unwrap().0;
+    let newer = look.seen.releases.iter().find(|(_, release)| release.minor == 7).unwrap().0;
     let Some(Answer::Told(member)) = look.seen.answers.get_mut(newer) else { panic!("{newer} is down") };
-    member.levels.as_mut().unwrap().stored = FeatureLevel(1);
+    member.levels.as_mut().unwrap().stored = FeatureLevel(4);
     let plan = world.pass_seeing(&look);
     assert!(matches!(plan.reason, Reason::Halted { why: Halt::Older { .. }, .. }), "{}", plan.reason);
     assert_eq!((plan.step, world.status.feature_level), (Step::Nothing, Some(0)));
@@ -157,13 +147,13 @@ fn a_stored_level_halts_a_rollback_before_the_cluster_level_rises() {
 fn an_old_learner_is_reported_and_not_replaced() {
     let mut world = raised(3);
     world.spec.replicas = 4;
-    apply(&mut world, 1, None);
+    apply(&mut world, 4, None);
     world.wait(3_600);
     world.settle();
     assert_condition(&world, Degraded, True, DowngradeRefused, "its peers refuse it");
     assert_condition(&world, FeatureLevelReady, False, MembersTooOld, "db-3 cannot join");
     assert_eq!((world.serving_voters(), world.status.replaced.len()), (3, 0));
-    apply(&mut world, 2, None);
+    apply(&mut world, 7, None);
     world.assert_at_rest();
     assert!(world.votes(&world.name(3)));
 }
@@ -171,10 +161,10 @@ fn an_old_learner_is_reported_and_not_replaced() {
 #[test]
 fn a_refused_voter_is_restarted_with_a_corrected_image_even_without_quorum() {
     let mut world = raised(2);
-    apply(&mut world, 1, None);
+    apply(&mut world, 4, None);
     assert!(!world.quorate());
     assert_condition(&world, Degraded, True, DowngradeRefused, "its peers refuse it");
-    apply(&mut world, 2, None);
+    apply(&mut world, 7, None);
     world.assert_at_rest();
 }
 
@@ -183,7 +173,7 @@ fn the_reported_level_changes_only_when_a_healthy_voter_reports_another() {
     let mut world = raised(3);
     world.spec.hibernate = true;
     world.settle();
-    assert_eq!(world.status.feature_level, Some(1));
+    assert_eq!(world.status.feature_level, Some(4));
     // The volumes are restored from copies that predate the raise.
     world.feature_level = FeatureLevel::BASE;
     world.spec.hibernate = false;
@@ -194,7 +184,7 @@ fn the_reported_level_changes_only_when_a_healthy_voter_reports_another() {
 #[test]
 fn the_level_is_unknown_before_bootstrap() {
     let mut world = World::new(3);
-    edit(&mut world, 2, Some(1));
+    edit(&mut world, 7, Some(1));
     let _plan = world.pass(1.0, true);
     assert_eq!(world.status.feature_level, None);
     assert_condition(&world, FeatureLevelReady, Unknown, StaleView, "no member");

@@ -182,27 +182,27 @@ fn a_pause_ends_no_roll() {
     }
 }
 
-/// A settled cluster of 0.2 that is told to take an image of this release.
+/// A settled cluster of 0.6 that is told to take an image of this release.
 fn told_to_run(minor: u32) -> World {
     let mut world = World::settled(3);
-    for (image, minor) in [("kvorum:first", 2), ("kvorum:next", minor)] {
+    for (image, minor) in [("kvorum:first", 6), ("kvorum:next", minor)] {
         world.spec.image = Some(image.to_owned());
         world.releases.push((Settings::of(&world.spec), Release { major: 0, minor }));
         world.settle();
-        world.feature_level = FeatureLevel(1);
+        world.feature_level = FeatureLevel(4);
     }
     world
 }
 
 #[test]
 fn a_roll_to_an_older_release_halts_at_the_first_member() {
-    let mut world = told_to_run(1);
-    assert_eq!(world.status.kvorum_version.as_deref(), Some("0.2"));
+    let mut world = told_to_run(4);
+    assert_eq!(world.status.kvorum_version.as_deref(), Some("0.5"));
     assert_eq!(world.status.phase, Some(Phase::Halted));
     let degraded = held(&world, ConditionType::Degraded);
     assert_eq!(degraded.reason, ConditionReason::DowngradeRefused);
     assert!(
-        degraded.message.contains("runs Kvorum 0.1, but the cluster's feature level requires 0.2"),
+        degraded.message.contains("runs Kvorum 0.4, but the cluster's feature level requires 0.5"),
         "{}",
         degraded.message
     );
@@ -217,11 +217,11 @@ fn a_roll_to_an_older_release_halts_at_the_first_member() {
 
 #[test]
 fn a_roll_over_two_releases_halts_at_the_first_member() {
-    let mut world = told_to_run(4);
+    let mut world = told_to_run(8);
     let degraded = held(&world, ConditionType::Degraded);
     assert_eq!(degraded.reason, ConditionReason::VersionSkew);
     assert!(
-        degraded.message.ends_with("upgrade to Kvorum 0.3 first, or revert spec.image to 0.2"),
+        degraded.message.ends_with("upgrade to Kvorum 0.7 first, or revert spec.image to 0.6"),
         "{}",
         degraded.message
     );
@@ -233,9 +233,9 @@ fn a_roll_over_two_releases_halts_at_the_first_member() {
 
 #[test]
 fn a_roll_to_the_next_release_goes_on() {
-    let mut world = told_to_run(3);
+    let mut world = told_to_run(7);
     world.assert_at_rest();
-    assert_eq!(world.status.kvorum_version.as_deref(), Some("0.3"));
+    assert_eq!(world.status.kvorum_version.as_deref(), Some("0.7"));
 }
 
 /// What a member runs is told by another call than how it is, and that one may fail.
@@ -257,15 +257,15 @@ fn no_other_member_is_rolled_until_the_first_has_said_what_it_runs() {
     world.assert_at_rest();
 }
 
-/// A settled cluster of 0.2, whose disks nothing older understands; there is an image of 0.1.
+/// A settled cluster of 0.7, whose disks nothing older understands; there is an image of 0.6.
 fn upgraded(replicas: i32) -> World {
     let mut world = World::settled(replicas);
-    for (image, minor) in [("kvorum:older", 1), ("kvorum:later", 2)] {
+    for (image, minor) in [("kvorum:older", 6), ("kvorum:later", 7)] {
         world.spec.image = Some(image.to_owned());
         world.releases.push((Settings::of(&world.spec), Release { major: 0, minor }));
     }
     world.settle();
-    world.needs = Release { major: 0, minor: 2 };
+    world.needs = Release { major: 0, minor: 7 };
     world
 }
 
@@ -283,8 +283,8 @@ fn assert_refused(world: &World) {
     let degraded = held(world, ConditionType::Degraded);
     assert_eq!(degraded.reason, ConditionReason::DowngradeRefused);
     assert!(
-        degraded.message.contains("requires Kvorum 0.2 or later, but its image is older")
-            && degraded.message.contains("manual action: set spec.image to Kvorum 0.2 or later"),
+        degraded.message.contains("requires Kvorum 0.7 or later, but its image is older")
+            && degraded.message.contains("manual action: set spec.image to Kvorum 0.7 or later"),
         "{}",
         degraded.message
     );
@@ -343,7 +343,7 @@ fn a_source_that_gets_an_older_image_begins_anew_by_the_same_plan_once_that_is_c
     world.spec.image = Some("kvorum:older".to_owned());
     confirm(&mut world);
     let story = world.settle();
-    let last = "waits for manual action: set spec.image to Kvorum 0.2 or later";
+    let last = "waits for manual action: set spec.image to Kvorum 0.7 or later";
     assert_eq!(story.last().map(String::as_str), Some(last), "{story:#?}");
     world.spec.image = Some("kvorum:later".to_owned());
     world.settle();
@@ -358,8 +358,8 @@ fn a_founder_that_is_too_old_for_its_disk_is_told_of_as_such() {
     let _form = world.pass(1.0, true);
     world.advance_all();
     let mut look = world.look();
-    look.seen.answers.insert(world.name(0), Answer::TooOld { needs: "0.2".to_owned() });
+    look.seen.answers.insert(world.name(0), Answer::TooOld { needs: "0.7".to_owned() });
     let plan = world.pass_seeing(&look);
-    assert_eq!(plan.reason.to_string(), "db-0 cannot bootstrap: its data requires Kvorum 0.2 or later");
+    assert_eq!(plan.reason.to_string(), "db-0 cannot bootstrap: its data requires Kvorum 0.7 or later");
     assert_eq!(held(&world, ConditionType::Degraded).reason, ConditionReason::DowngradeRefused);
 }

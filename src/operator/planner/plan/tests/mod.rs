@@ -15,6 +15,7 @@ mod large;
 mod meddled;
 mod model;
 mod nodes;
+mod old_members;
 mod quarantine;
 mod recovery;
 mod rollout_events;

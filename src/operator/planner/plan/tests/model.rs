@@ -117,7 +117,7 @@ pub(super) struct World {
     /// If set, members have PVCs, and no volume is or can become larger than this.
     pub(super) volume_bytes_max: Option<u64>,
     pub(super) used_bytes: i64,
-    /// What a process made with these settings is; of 0.1 any other.
+    /// The release of the processes that are started with these settings.
     pub(super) releases: Vec<(Settings, Release)>,
     /// The oldest that understands what is on the disks.
     pub(super) needs: Release,
@@ -245,7 +245,7 @@ impl World {
             releases: Vec::new(),
             needs: Release::default(),
             feature_level: FeatureLevel::BASE,
-            default_release: Release { major: 0, minor: 1 },
+            default_release: Release::own(),
             made: 0,
             leave: Shared::default(),
             registered: BTreeMap::new(),
@@ -314,7 +314,24 @@ impl World {
     }
 
     fn is_refused_by_peers(&self, process: &WorldProcess) -> bool {
-        FeatureLevel::supported_by(self.release_of(process)) < self.feature_level
+        let release = self.release_of(process);
+        FeatureLevel::supported_by(release) < self.feature_level || self.is_on_smaller_side(release)
+    }
+
+    /// Members of 0.7 or later and members before 0.5 do not connect. The former serve only if they have a quorum.
+    fn is_on_smaller_side(&self, release: Release) -> bool {
+        if self.releases.is_empty() {
+            return false;
+        }
+        let running = || self.processes.iter().filter(|(_, process)| process.state == ProcessState::Running);
+        let new_voters =
+            running().filter(|(name, process)| self.votes(name) && self.release_of(process).minor >= 7);
+        let has_new_quorum = new_voters.count() >= quorum(self.voters());
+        match release.minor {
+            ..5 => has_new_quorum,
+            5 | 6 => false,
+            7.. => !has_new_quorum && running().any(|(_, process)| self.release_of(process).minor < 5),
+        }
     }
 
     /// Its process runs on its data.

@@ -14,7 +14,7 @@ use crate::validate::as_valid;
 
 fn cluster(replicas: i32, tls: bool) -> World {
     let mut world = World::new(replicas);
-    (world.default_release.minor, world.feature_level) = (2, FeatureLevel(1));
+    world.feature_level = FeatureLevel(1);
     set_tls(&mut world, tls);
     world.settle();
     world

@@ -359,3 +359,17 @@ async fn rejected_hints_hold_up_no_other_pod_and_are_not_repeated_at_once() {
     assert_eq!(patch["metadata"]["uid"], "uid-of-db-2");
     place.sync_hints(&api.found).await.unwrap();
 }
+
+#[test]
+fn an_old_member_without_spec_image_returns_with_the_image_of_its_peers() {
+    let mut api = formed(Api::with(|pod| pod.status = Some(status("Failed", None))));
+    let peer = api.found.pods.get_mut(&member(0)).and_then(|pod| pod.spec.as_mut()).expect("it is there");
+    peer.containers[0].image = Some("kvorum:0.4.0".to_owned());
+    api.found.cluster.spec.image = Some("kvorum:0.7.0".to_owned());
+    let held = json!({ "field": "spec.image", "wanted": "", "members": ["db-0"], "because": "too old" });
+    let status = json!({ "clusterId": "c1", "featureLevel": 3, "pendingChanges": [held] });
+    api.found.cluster.status = Some(serde_json::from_value(status).expect("a status"));
+    let (step, writes) = api.pass();
+    assert_eq!(step.to_string(), "start db-1");
+    assert_eq!(writes[1].2["spec"]["containers"][0]["image"], "kvorum:0.4.0");
+}

@@ -68,7 +68,7 @@ impl Kubernetes {
         {
             source.args.push("--replace".to_owned());
         }
-        Ok(import_pod(observed, request, source, settings, &self.image_of(&found.cluster)))
+        Ok(import_pod(observed, request, source, settings, &self.image_of(found)))
     }
 
     pub(super) async fn delete_import_pod(

@@ -159,10 +159,12 @@ impl Kubernetes {
         }
     }
 
-    /// Returns the default image. A bootstrapped cluster keeps the one in its status through operator upgrades.
-    fn image_of(&self, cluster: &KvorumCluster) -> Image {
-        let formed = cluster.status.as_ref().filter(|status| status.cluster_id.is_some());
-        let held = formed.and_then(|status| status.image.clone());
+    /// Returns the default image. A bootstrapped cluster keeps the one in its status through operator upgrades. The status
+    /// loses that image when `spec.image` is set, but members that are too old for the new image still need it.
+    fn image_of(&self, found: &Found) -> Image {
+        let formed = found.cluster.status.as_ref().filter(|status| status.cluster_id.is_some());
+        let held =
+            formed.and_then(|status| status.image.clone().or_else(|| running_default_image(&found.pods)));
         Image { name: held.unwrap_or_else(|| self.image.name.clone()), ..self.image.clone() }
     }
 
@@ -175,6 +177,18 @@ impl Kubernetes {
     }
 }
 
+/// Returns the image of a member that was started without `spec.image`.
+fn running_default_image(pods: &BTreeMap<MemberName, Pod>) -> Option<String> {
+    let pod = pods.values().find(|pod| observe::settings_of(pod).image().is_none())?;
+    pod.spec
+        .as_ref()?
+        .containers
+        .iter()
+        .find(|container| container.name == crate::build::MEMBER)?
+        .image
+        .clone()
+}
+
 impl Platform for Kubernetes {
     type Found = Found;
 
@@ -183,7 +197,7 @@ impl Platform for Kubernetes {
         let mut observed = observe::observed(&found)?;
         // The status records the default image before any Pod uses it.
         let is_default = observed.spec.image.is_none();
-        observed.status.image = is_default.then(|| self.image_of(&found.cluster).name);
+        observed.status.image = is_default.then(|| self.image_of(&found).name);
         observed.client_endpoint_ready = Some(endpoints::is_client_service_ready(&found).await);
         observed.topology = self.server.nodes.topology(self.server.client(), &observed);
         (observed.backups, observed.schedules) = self.read_backups(&found.cluster, &observed).await;

@@ -232,7 +232,7 @@ impl Kubernetes {
         let disk = capacity.map(|capacity| build::usable_bytes(capacity, requested.unwrap_or(capacity)));
         let values = build::Values::of(&found.cluster);
         let quota = validated.default_quota(disk.and_then(|disk| build::quota_bytes(disk, values)));
-        build::pod_with_quota(validated, launch, &self.image_of(&found.cluster), quota)
+        build::pod_with_quota(validated, launch, &self.image_of(found), quota)
     }
 
     /// Its name first: members look it up as soon as they run.
@@ -247,7 +247,7 @@ impl Kubernetes {
         let doing = "create the discovery Service".to_owned();
         let is_there = found.services.contains_key(&service.name_any());
         self.surround(&service, is_there, doing).await?;
-        let pod = build::discovery_pod(validated, token, size, &self.image_of(&found.cluster));
+        let pod = build::discovery_pod(validated, token, size, &self.image_of(found));
         let ours =
             |held: &Pod| held.owner_references().iter().any(|reference| reference.uid == validated.uid);
         self.create(&pod, format!("Pod {}", pod.name_any()), ours).await

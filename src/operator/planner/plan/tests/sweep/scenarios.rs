@@ -227,44 +227,44 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         &[(When::Soon, |world| world.spec.image = Some("kvorum:good".to_owned()))],
     ),
     story(
-        "a rollback at feature level 0 is reverted",
+        "a rollback to the previous release is reverted",
         3,
-        |world| image(world, "kvorum:second", 2),
+        |world| image(world, "kvorum:second", 7),
         &[
-            (When::Soon, |world| image(world, "kvorum:first", 1)),
-            (When::Soon, |world| image(world, "kvorum:second", 2)),
+            (When::Soon, |world| image(world, "kvorum:first", 6)),
+            (When::Soon, |world| image(world, "kvorum:second", 7)),
         ],
     ),
     story(
-        "a rollback at feature level 1 halts and is reverted",
+        "a rollback at feature level 4 halts and is reverted",
         3,
-        |world| image(world, "kvorum:second", 2),
+        |world| image(world, "kvorum:second", 7),
         &[
-            (When::Soon, |world| world.feature_level = FeatureLevel(1)),
-            (When::Soon, |world| image(world, "kvorum:first", 1)),
+            (When::Soon, |world| world.feature_level = FeatureLevel(4)),
+            (When::Soon, |world| image(world, "kvorum:first", 4)),
             (When::Soon, |world| {
                 assert_eq!((world.status.phase, world.serving_voters()), (Some(Phase::Halted), 2));
-                image(world, "kvorum:second", 2);
+                image(world, "kvorum:second", 7);
             }),
         ],
     ),
     story(
         "a release too far ahead halts a roll and is taken back",
         3,
-        |world| image(world, "kvorum:far", 3),
+        |world| image(world, "kvorum:far", 9),
         &[(When::Soon, |world| world.spec.image = None)],
     ),
     story(
         "an image too old for the disks is taken back",
         3,
-        |world| image(world, "kvorum:later", 2),
-        &[(When::Soon, too_old_an_image), (When::Soon, |world| image(world, "kvorum:later", 2))],
+        |world| image(world, "kvorum:later", 7),
+        &[(When::Soon, too_old_an_image), (When::Soon, |world| image(world, "kvorum:later", 7))],
     ),
     story(
         "an image too old for the only disk is taken back",
         1,
-        |world| image(world, "kvorum:later", 2),
-        &[(When::Soon, too_old_an_image), (When::Soon, |world| image(world, "kvorum:later", 2))],
+        |world| image(world, "kvorum:later", 7),
+        &[(When::Soon, too_old_an_image), (When::Soon, |world| image(world, "kvorum:later", 7))],
     ),
     story(
         "paused in the middle of a roll",
@@ -552,10 +552,10 @@ fn image(world: &mut World, image: &str, minor: u32) {
     world.releases.push((Settings::of(&world.spec), Release { major: 0, minor }));
 }
 
-/// Nothing older than 0.2 understands the disks any more.
+/// Nothing older than 0.7 understands the disks any more.
 fn too_old_an_image(world: &mut World) {
-    world.needs = Release { major: 0, minor: 2 };
-    image(world, "kvorum:older", 1);
+    world.needs = Release { major: 0, minor: 7 };
+    image(world, "kvorum:older", 6);
 }
 
 /// Whoever is added never catches up.
