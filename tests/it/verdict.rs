@@ -81,7 +81,6 @@ fn a_stall_that_ends_by_itself_replaces_no_member() {
 
 #[test]
 fn other_releases_get_a_verdict_too() {
-    let blocked = |text: &str| json!({ "state": "voter", "blocked": text });
     let later = |may_serve: bool| json!({ "verdict": { "mayServe": may_serve, "mayLead": true, "causes": ["Later"] } });
     for (state, cause) in [
         (json!({ "state": "voter" }), None),
@@ -89,11 +88,6 @@ fn other_releases_get_a_verdict_too() {
         (json!({ "state": "safe", "waitingFor": [{}] }), Some(Cause::DataLost)),
         (json!({ "state": "safe", "reasonCode": "DataCopied" }), Some(Cause::DataCopied)),
         (json!({ "state": "starting", "needsRelease": "0.2" }), Some(Cause::DataTooNew)),
-        (json!({ "state": "voter", "steppedAside": true }), Some(Cause::VolumeFull)),
-        (json!({ "state": "learner", "repair": { "damage": "segment 7" } }), Some(Cause::Repairing)),
-        (blocked("the member has stalled: its WAL is not being synced"), Some(Cause::WalStalled)),
-        (blocked("the member has stalled: it cannot apply entries"), Some(Cause::ApplyStalled)),
-        (blocked("this member is not at its registered peer URL"), Some(Cause::NotAdmitted)),
         (later(true), None),
         (later(false), Some(Cause::Unknown)),
     ] {

@@ -174,21 +174,6 @@ the Service {{ .name }} exists, but the per-member names need its name: delete i
 {{- end -}}
 {{- end -}}
 
-{{/* Operators before 0.3 manage every cluster that they watch, whichever operator it names. */}}
-{{- define "kvorum-etcd.check.operators" -}}
-{{- range $deployment := (lookup "apps/v1" "Deployment" "" "").items -}}
-  {{- $labels := .metadata.labels | default dict -}}
-  {{- $version := get $labels "app.kubernetes.io/version" -}}
-  {{- if and (get $labels "app.kubernetes.io/part-of" | eq "kvorum") (regexMatch "^0[.][12][.]" $version) -}}
-    {{- range (first .spec.template.spec.containers).env -}}
-      {{- if and (eq .name "KVORUM_WATCH_NAMESPACES") (or (not .value) (toString .value | splitList "," | has $.Release.Namespace)) }}
-operator.enabled is true, but the operator {{ $deployment.metadata.namespace }}/{{ $deployment.metadata.name }} of Kvorum {{ $version }} would also manage this cluster: upgrade it first
-      {{- end -}}
-    {{- end -}}
-  {{- end -}}
-{{- end -}}
-{{- end -}}
-
 {{/* Prints the fields that a schema lacks. Helm 3 would drop them with a warning. Called with (list value schema path). */}}
 {{- define "kvorum-etcd.check.fields" -}}
 {{- $value := index . 0 -}}

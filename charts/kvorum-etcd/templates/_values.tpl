@@ -108,8 +108,7 @@ Later checks read only Values, so an invalid value does not stop them and all pr
   {{- $section := dict -}}
   {{- if eq $type "invalid" -}}
   {{- else if has $path $context.Unchecked -}}
-    {{- /* Releases of 0.3 listed these two features here to have them ignored. */ -}}
-    {{- if not (regexMatch "^(networkPolicy|volumePermissions)" $path) }}{{ $_ := set $target $key $value }}{{ end -}}
+    {{- $_ := set $target $key $value -}}
   {{- else if and (hasKey $context.Inactive $path) (or (eq $type "map") (not (kindIs "map" $rule))) -}}
     {{- if and (eq $type "map") (eq (toJson $value.enabled) "false") }}{{ $_ := set $target $key (dict "enabled" false) }}{{ end -}}
     {{- if eq $path "containerSecurityContext" -}}

@@ -17,10 +17,6 @@
 {{- range list "source" "names" }}
 {{- $problems = print $problems (include (print "kvorum-etcd.check." .) (list $context $cluster)) }}
 {{- end }}
-{{- $operator := $context.Values.operator }}
-{{- if and $operator.enabled $operator.clusterRole (not (dig "metadata" "annotations" "kvorum.dev/operator-name" "" $cluster)) }}
-{{- $problems = print $problems (include "kvorum-etcd.check.operators" $context) }}
-{{- end }}
 {{- with $problems }}
 {{- fail (printf "cannot install the chart %s:%s" $.Chart.Name (replace "\n" "\n- " .)) }}
 {{- end }}

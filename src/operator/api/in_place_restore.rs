@@ -129,7 +129,7 @@ pub struct CurrentRestore {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verified_revision: Option<i64>,
 
-    /// Size of the verified data, as it counts against the space quota. Absent if the image is older than 0.4.
+    /// Size of the verified data, as it counts against the space quota.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verified_bytes: Option<i64>,
 

@@ -10,12 +10,11 @@ use kvorum_core::types::Release;
 use crate::names::MemberName;
 use crate::observed::Observed;
 
-/// The level that a running cluster needs to turn TLS on. It rules out Kvorum 0.1, which has no TLS.
+/// The level that a running cluster needs to turn TLS on.
 pub(crate) const TLS_LEVEL: FeatureLevel = FeatureLevel(1);
 
 pub(crate) const AUTH_LEVEL: FeatureLevel = FeatureLevel(1);
 
-/// It rules out Kvorum 0.2, which has no audit log.
 const AUDIT_LOG_LEVEL: FeatureLevel = FeatureLevel(2);
 
 /// A spec field that takes effect only at a certain feature level.
@@ -26,7 +25,7 @@ struct GatedField {
 }
 
 /// A field listed here is reported by the FeatureLevelReady condition until the cluster reaches its level.
-/// Its flags must not be passed while it is in [`waiting_fields`], because 0.1 exits on an unknown flag.
+/// Its flags must not be passed while it is in [`waiting_fields`], because an older release exits on an unknown flag.
 const GATED_FIELDS: &[GatedField] = &[
     GatedField { path: "spec.featureLevel", needs: requested_level },
     GatedField { path: "spec.tls", needs: |spec| spec.tls.as_ref().map(|_| TLS_LEVEL) },
@@ -47,15 +46,14 @@ pub(crate) fn waiting_fields(
     set.filter(|(_, needs)| *needs > level).collect()
 }
 
-/// Returns whether members start with the audit log now. The first members get it before their release is known, and
-/// keep it unless they turn out to be too old.
+/// Returns whether members start with the audit log now. The first members get it before their level is known, and
+/// keep it unless `spec.featureLevel` is too low.
 pub(crate) fn is_audit_log_active(observed: &Observed) -> bool {
     if !observed.spec.audit_log {
         return false;
     }
     let level = cluster_level(observed);
-    let can_reach_level = requested_level(&observed.spec).is_none_or(|limit| limit >= AUDIT_LOG_LEVEL)
-        && members_below(observed, AUDIT_LOG_LEVEL).next().is_none();
+    let can_reach_level = requested_level(&observed.spec).is_none_or(|limit| limit >= AUDIT_LOG_LEVEL);
     let is_on = observed.processes.values().any(|process| process.settings.has_audit_log());
     level >= Some(AUDIT_LOG_LEVEL) || can_reach_level && (level.is_none() || is_on)
 }

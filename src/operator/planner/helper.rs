@@ -171,16 +171,11 @@ pub fn result_state(text: &str) -> Option<JobState> {
     Some(match serde_json::from_str::<Outcome<IgnoredAny>>(text).ok()? {
         Outcome::Succeeded(_) => JobState::Succeeded(text.to_owned()),
         Outcome::Failed(error) => {
-            let quota = error.quota_bytes.or_else(|| quota_in_legacy_message(&error.message));
-            let reason = quota.map_or(HelperReason::Transfer(error.reason), HelperReason::QuotaTooSmall);
+            let reason =
+                error.quota_bytes.map_or(HelperReason::Transfer(error.reason), HelperReason::QuotaTooSmall);
             JobState::Failed(Failure { reason, message: error.message })
         }
     })
-}
-
-/// `kvorumctl` 0.4 has no field for the quota, and clusters keep their image when the operator is upgraded.
-fn quota_in_legacy_message(message: &str) -> Option<u64> {
-    message.split_once("but the space quota is ")?.1.split(';').next()?.parse().ok()
 }
 
 /// An object that must exist before a helper Pod can start.

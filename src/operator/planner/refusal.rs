@@ -1,4 +1,4 @@
-//! Classifies why a member refuses to bootstrap: by its reason code, or by message text for 0.1 members.
+//! Classifies why a member refuses to bootstrap, by its reason code.
 
 use kvorum_api::ConditionReason;
 use kvorum_core::reason::ReasonCode;
@@ -28,27 +28,9 @@ pub enum Refusal {
     Other,
 }
 
-/// Substrings of the messages of Kvorum 0.1, which sends no reason codes.
-const LEGACY_MESSAGES: &[(&str, Refusal)] = &[
-    ("discovery: size key not found", Refusal::TokenUnknown),
-    ("discovery: cluster is full", Refusal::TokenUsed),
-    ("discovery: size key is bad", Refusal::SizeWrong),
-    ("discovery: too many retries", Refusal::Away),
-    ("etcdserver: user name is empty", Refusal::NotLetIn),
-    ("etcdserver: authentication failed", Refusal::NotLetIn),
-    ("etcdserver: permission denied", Refusal::NotLetIn),
-    ("discovery: found duplicate id", Refusal::DiskLost),
-    ("discovery: found duplicate name", Refusal::DuplicateName),
-    ("are both named", Refusal::DuplicateName),
-    ("error querying DNS SRV records", Refusal::RecordsIncomplete),
-    ("SRV records of", Refusal::RecordsIncomplete),
-];
-
 impl Refusal {
-    /// Classifies a refusal. The message is used only if there is no code.
-    pub(crate) fn classify(code: Option<ReasonCode>, message: &str) -> Self {
+    pub(crate) fn classify(code: Option<ReasonCode>) -> Self {
         match code {
-            None => Self::of(message),
             Some(ReasonCode::DiscoveryTokenUnknown) => Self::TokenUnknown,
             Some(ReasonCode::DiscoveryTokenUsed) => Self::TokenUsed,
             Some(ReasonCode::DiscoverySizeWrong) => Self::SizeWrong,
@@ -58,14 +40,8 @@ impl Refusal {
             Some(ReasonCode::RecordsIncomplete) => Self::RecordsIncomplete,
             Some(ReasonCode::DuplicateName) => Self::DuplicateName,
             Some(ReasonCode::DataTooNew) => Self::TooOld,
-            Some(_) => Self::Other,
+            Some(_) | None => Self::Other,
         }
-    }
-
-    /// Classifies the message of a 0.1 member.
-    pub fn of(reason: &str) -> Self {
-        let known = LEGACY_MESSAGES.iter().find(|(words, _)| reason.contains(words));
-        known.map_or(Self::Other, |(_, refusal)| *refusal)
     }
 
     /// As a condition names it.
@@ -119,37 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_without_a_code_are_classified_by_text() {
-        let full = "failed to join discovery cluster (discovery: cluster is full): http://h:1/t: 3 other members \
-                    have used this token up";
-        let partial = "SRV records of example.com list 2 members (a:1,b:1), 3 would be right, and that did not \
-                       change within 5m";
-        let lost = "cannot find local etcd member \"db-0\" in SRV records of example.com (a:1)";
-        let away = "error querying DNS SRV records for _etcd-server._tcp.example.com: timed out";
-        let story = [
-            ("failed to join discovery cluster (discovery: size key not found): u", Refusal::TokenUnknown),
-            (full, Refusal::TokenUsed),
-            ("failed to join discovery cluster (discovery: size key is bad): u", Refusal::SizeWrong),
-            ("failed to join discovery cluster (discovery: too many retries): u", Refusal::Away),
-            ("failed to join discovery cluster (discovery: found duplicate id): u", Refusal::DiskLost),
-            ("failed to join discovery cluster (etcdserver: permission denied): u", Refusal::NotLetIn),
-            ("failed to join discovery cluster (discovery: found duplicate name): u", Refusal::DuplicateName),
-            (
-                "the members at http://a:1 and http://b:1 are both named \"db-0\"; give each its own --name",
-                Refusal::DuplicateName,
-            ),
-            (partial, Refusal::RecordsIncomplete),
-            (lost, Refusal::RecordsIncomplete),
-            (away, Refusal::RecordsIncomplete),
-            ("bootstrap at https://a:1 from DNS for etcd-server-ssl has scheme mismatch", Refusal::Other),
-        ];
-        for (reason, refusal) in story {
-            assert_eq!(Refusal::classify(None, reason), refusal, "{reason}");
-        }
-    }
-
-    #[test]
-    fn a_code_overrides_the_message() {
+    fn each_code_has_its_refusal() {
         for (code, refusal) in [
             (ReasonCode::DiscoveryTokenUnknown, Refusal::TokenUnknown),
             (ReasonCode::DiscoveryTokenUsed, Refusal::TokenUsed),
@@ -163,9 +109,7 @@ mod tests {
             (ReasonCode::InvalidConfiguration, Refusal::Other),
             (ReasonCode::Unknown, Refusal::Other),
         ] {
-            for message in ["", "discovery: cluster is full"] {
-                assert_eq!(Refusal::classify(Some(code), message), refusal, "{code:?}");
-            }
+            assert_eq!(Refusal::classify(Some(code)), refusal, "{code:?}");
         }
     }
 }

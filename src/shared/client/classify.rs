@@ -1,6 +1,6 @@
 //! Derives the [`Verdict`] on a member from the outside. The operator, kvorumctl and the plugin all use it.
 //!
-//! A member reports its own verdict from Kvorum 0.6. For etcd and earlier releases, it follows from their other fields.
+//! A member reports its own verdict. If it does not run, the verdict follows from its state, and for etcd from its metrics.
 //! What the observer has seen counts too, because a hung member may not notice its fault.
 
 use kvorum_core::reason::ReasonCode;
@@ -34,15 +34,7 @@ impl Observation<'_> {
 }
 
 fn of_state(state: &MemberState) -> Verdict {
-    state.verdict.or_else(|| why_not_running(state).map(Verdict::from)).unwrap_or_else(|| {
-        let mentions = |text| state.blocked.as_ref().is_some_and(|blocked| blocked.contains(text));
-        Verdict::default()
-            .with(Cause::VolumeFull, state.stepped_aside)
-            .with(Cause::Repairing, state.repair.as_ref().is_some_and(|repair| !repair.damage.is_empty()))
-            .with(Cause::WalStalled, mentions("has stalled: its WAL"))
-            .with(Cause::ApplyStalled, mentions("has stalled: it cannot apply"))
-            .with(Cause::NotAdmitted, state.blocked.is_some() && !mentions("has stalled"))
-    })
+    state.verdict.or_else(|| why_not_running(state).map(Verdict::from)).unwrap_or_default()
 }
 
 fn why_not_running(state: &MemberState) -> Option<Cause> {

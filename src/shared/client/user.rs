@@ -101,7 +101,7 @@ impl Client {
                 code: Code::Internal,
                 text: "the server returned an auth token that is not a valid header value".to_owned(),
             })?,
-            Err(error) if knows_no_users(&error) => Entry::Free,
+            Err(error) if error.kind() == ErrorKind::AuthDisabled => Entry::Free,
             Err(error) => return Err(error),
         };
         *sign_in.entry.lock() = entry;
@@ -124,11 +124,6 @@ impl Client {
     pub(super) fn has_password(&self) -> bool {
         self.sign_in.as_ref().is_some_and(|sign_in| sign_in.user.is_some())
     }
-}
-
-/// Returns whether authentication is disabled, or unsupported as in Kvorum 0.1.
-fn knows_no_users(error: &Error) -> bool {
-    matches!(error.kind(), ErrorKind::AuthDisabled | ErrorKind::Unimplemented)
 }
 
 impl fmt::Debug for User {

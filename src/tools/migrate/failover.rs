@@ -57,7 +57,7 @@ pub async fn fail_over(
     if standby.seal() == SealKind::Certificate
         && !options.accepts_open_access
         && let Some(finding) =
-            check::Target::inspect(target).await.open_access().into_finding(Hazard::OpenAccess)
+            check::Target::inspect(target).await?.open_access().into_finding(Hazard::OpenAccess)
     {
         return Err(check::refusal(&finding));
     }

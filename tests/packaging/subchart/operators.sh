@@ -48,9 +48,6 @@ END
   await_ready two-etcd-kv
   expect "the CRD's resource policy" keep "$(field crd/kvorumclusters.kvorum.dev '.metadata.annotations.helm\.sh/resource-policy')"
   install_operator kvorum-operator kvorum-system
-
-  kubectl --namespace kvorum-system label deployment/kvorum-operator --overwrite app.kubernetes.io/version=0.2.0
-  refuses "would also manage this cluster" release three "$values"
 }
 
 manager() { field "kvc/$1" '.metadata.annotations.kvorum\.dev/managed-by'; }

@@ -5,16 +5,12 @@
 //! only verifies the stored backup: it takes no snapshot, prunes nothing and does not need the cluster.
 
 use kube::ResourceExt;
-use kvorum_api::{KvorumBackup, KvorumBackupStatus, KvorumCluster};
-use kvorum_core::types::Release;
+use kvorum_api::{KvorumBackup, KvorumBackupStatus};
 
 use super::attempt::is_finished;
 
 /// The annotation with a successful backup's name in the store.
 pub const BACKUP_ID: &str = "kvorum.dev/backup-id";
-
-/// The first release whose `kvorumctl` has `--adopt`.
-const FIRST_RELEASE: Release = Release { major: 0, minor: 3 };
 
 /// Returns the ID of the stored backup that the resource has yet to adopt.
 pub fn pending_id(backup: &KvorumBackup) -> Option<&str> {
@@ -27,11 +23,6 @@ pub fn is_adoption(backup: &KvorumBackup) -> bool {
         Some(succeeded) => succeeded.adopted,
         None => recorded_id(backup).is_some(),
     }
-}
-
-/// Returns whether the members' image is known to support adoption.
-pub fn is_supported_by(cluster: &KvorumCluster) -> bool {
-    super::release(cluster).is_some_and(|release| release >= FIRST_RELEASE)
 }
 
 /// Returns the value that the annotation must be changed to.

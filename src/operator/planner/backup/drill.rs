@@ -20,14 +20,13 @@ use kvorum_api::{
     KvorumBackupScheduleSpec, KvorumBackupStatus, KvorumCluster,
 };
 use kvorum_core::transfer::DrillResult;
-use kvorum_core::types::Release;
 use serde::Deserialize;
 
 use super::cron::ZonedCron;
 use super::schedule::{ObservedSchedule, SUSPENDED, SchedulePlan};
 use super::{
     CLUSTER_HIBERNATED, CLUSTER_IMPORTING, Cause, ClusterState, archive, check_store, encryption, pod,
-    release, store_url, timestamped, whole_seconds,
+    store_url, timestamped, whole_seconds,
 };
 use crate::helper::{HelperReason, short_hash};
 use crate::job::policy::DRILL;
@@ -42,7 +41,6 @@ pub const DRILL_REQUEST: &str = "kvorum.dev/drill-request";
 /// The value of the label `app.kubernetes.io/component` on a drill's Pod.
 pub const COMPONENT: &str = "drill";
 
-const FIRST_RELEASE: Release = Release { major: 0, minor: 3 };
 const REQUEST_CHARACTERS_MAX: usize = 253;
 
 const FIXED_BY_A_BACKUP: &[&str] =
@@ -260,7 +258,7 @@ impl Drill<'_> {
         if let Some(blocker) = self.observed.cluster.blocker() {
             return Some(Obstacle::Wait(blocker.message.clone()));
         }
-        if let Some(cause) = self.unsupported().or_else(|| drill.rejection.clone()) {
+        if let Some(cause) = drill.rejection.clone() {
             return Some(Obstacle::Problem(cause));
         }
         if min_revision.is_none() && plan.status.recoverable_window.is_none() {
@@ -307,16 +305,6 @@ impl Drill<'_> {
 
     fn request(&self) -> Option<String> {
         Some(self.schedule.annotations().get(DRILL_REQUEST)?.chars().take(REQUEST_CHARACTERS_MAX).collect())
-    }
-
-    fn unsupported(&self) -> Option<Cause> {
-        let release = release(self.observed.drill.cluster?)?;
-        (release < FIRST_RELEASE && self.schedule.spec.pod.image.is_none()).then(|| {
-            let message = format!(
-                "The members run Kvorum {release}, which has no drills; upgrade them to {FIRST_RELEASE}"
-            );
-            Cause::new("ClusterTooOld", message)
-        })
     }
 
     /// `cron` is `None` while no drill is expected.

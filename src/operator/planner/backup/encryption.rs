@@ -2,7 +2,8 @@
 //!
 //! | If | Then |
 //! |---|---|
-//! | The helper's image cannot encrypt, or the CRD dropped the recipients | No backup or archiver starts |
+//! | The helper's image cannot encrypt | It exits on the unknown flag before it writes |
+//! | The CRD dropped the recipients | No backup or archiver starts |
 //! | An archiver started before encryption was turned on | It is deleted at once, without a handover |
 //! | No drill has decrypted a backup with the key of a current recipient | `DecryptionVerified` is false |
 
@@ -14,7 +15,7 @@ use kvorum_api::ConditionStatus::{self, False, True, Unknown};
 use kvorum_api::{BackupStore, Decryption, HelperPodSettings, KvorumBackupScheduleStatus, KvorumCluster};
 use kvorum_core::types::Release;
 
-use super::{Cause, ClusterState, condition, release};
+use super::{Cause, condition, release};
 use crate::condition::Event;
 
 pub const DECRYPTION_VERIFIED: &str = "DecryptionVerified";
@@ -45,27 +46,6 @@ pub fn accepts_digest_key(cluster: &KvorumCluster, pod: &HelperPodSettings) -> b
 /// Returns whether the members' image is known to encrypt and decrypt.
 pub fn is_supported_by(cluster: &KvorumCluster) -> bool {
     release(cluster).is_some_and(|release| release >= FIRST_RELEASE)
-}
-
-/// Returns the state of a cluster for the Pods that write to `store`.
-pub fn cluster_state(
-    name: &str,
-    cluster: Option<&KvorumCluster>,
-    store: &BackupStore,
-    pod: &HelperPodSettings,
-) -> ClusterState {
-    let is_needed = store.age().is_some() && pod.image.is_none();
-    let too_old = cluster.and_then(release).filter(|release| is_needed && *release < FIRST_RELEASE);
-    match (ClusterState::of(name, cluster), too_old) {
-        (state @ ClusterState::Stopped(_), _) | (state, None) => state,
-        (_, Some(release)) => {
-            let message = format!(
-                "KvorumCluster {name} runs Kvorum {release}, which cannot encrypt backups; upgrade its spec.image to \
-                 {FIRST_RELEASE} or later, or name such an image in spec.pod.image"
-            );
-            ClusterState::Stopped(Cause::new("ClusterTooOld", message))
-        }
-    }
 }
 
 /// Returns whether the archiver writes plaintext although the schedule's store is encrypted.

@@ -97,7 +97,7 @@ impl ClusterState {
         let status = cluster.status.as_ref();
         if let Some(release) = release(cluster).filter(|release| *release < FIRST_RELEASE) {
             let text = format!(
-                "runs Kvorum {release}, which has no snapshots; upgrade its spec.image to {FIRST_RELEASE} or later"
+                "runs Kvorum {release}, which has no snapshots; upgrade it as its condition FeatureLevelReady says"
             );
             return Self::Stopped(cause("ClusterTooOld", &text));
         }

@@ -28,7 +28,7 @@ pub(crate) struct Verification {
     pub(crate) time: Option<Timestamp>,
     #[serde(default)]
     pub(crate) backup: VerifiedBackup,
-    /// What the restored data counts against the space quota. Kvorum 0.3 does not report it.
+    /// What the restored data counts against the space quota. Unknown without decrypting.
     pub(crate) store_bytes: Option<i64>,
     /// The data is encrypted and the job had no private key, so a restore would fail.
     #[serde(default)]
@@ -121,13 +121,12 @@ pub(crate) fn verify(restore: &RestoreBootstrap, key: &str) -> JobRequest {
 }
 
 fn restore_args(observed: &Observed, restore: &RestoreBootstrap) -> Vec<String> {
-    // Without the flag, kvorumctl also skips beyond the clock. Only one that reports a size knows --above-revision.
+    // Without the flag, kvorumctl also skips beyond the clock.
     let is_default = restore.bump_revision == RestoreBootstrap::default().bump_revision;
-    let knows_floor = observed.current_restore().is_some_and(|current| current.verified_bytes.is_some());
     let lowers = observed.may_lower_revisions()
         && observed.restore_request().is_some_and(|request| request.lower_revisions);
     // With --lower-revisions, kvorumctl ignores a floor of more than 14 digits.
-    let floor = observed.status.revision_floor.filter(|_| knows_floor && is_default);
+    let floor = observed.status.revision_floor.filter(|_| observed.current_restore().is_some() && is_default);
     let flags = [
         restore.backup_id.as_ref().map(|id| format!("--backup={id}")),
         restore.snapshot.as_ref().map(|path| format!("--snapshot={path}")),

@@ -10,7 +10,6 @@ use crate::observed::Observed;
 use crate::observed::roster::Roster;
 use crate::validate::bytes;
 
-/// An older `kvorumctl` does not know `--lower-revisions`.
 const LOWERING_FEATURE_LEVEL: FeatureLevel = FeatureLevel(4);
 
 /// Returns why the old members must not be stopped.
@@ -64,19 +63,22 @@ pub(super) fn lacks_key(verified: &Verification) -> Option<String> {
     verified.ciphertext_only.then(|| message.to_owned())
 }
 
-/// Returns a message if the verified data does not fit the new members' space quota.
+/// Returns a message unless the verified data is known to fit the new members' space quota.
 pub(super) fn exceeds_quota(
     observed: &Observed,
     verified: &Verification,
     admission: &Admission,
 ) -> Option<String> {
+    let Some(needed) = verified.store_bytes else {
+        return Some("the verification reported no size, because its image is older than Kvorum 0.4; update spec.image".to_owned());
+    };
     let reported = observed.status.storage.map(|storage| storage.quota_bytes);
     let declared = observed.spec.storage.quota.as_deref().and_then(bytes).map(|quota| quota as i64);
     let quota = match names(&observed.spec, &["quota-backend-bytes"]) {
         true => reported,
         false => declared.or(admission.quota_bytes.and_then(|quota| quota.try_into().ok())).or(reported),
     };
-    let (needed, quota) = verified.store_bytes.zip(quota).filter(|(needed, quota)| needed > quota)?;
+    let quota = quota.filter(|quota| needed > *quota)?;
     Some(format!(
         "the data needs {} MiB, but the space quota is {} MiB; raise spec.storage.size and spec.storage.quota",
         (needed >> 20) + 1,

@@ -43,7 +43,9 @@ impl Cluster {
         let mut cluster = Self::verifying();
         cluster.finish(
             JobKind::Verify,
-            JobState::Succeeded(json!(Outcome::Succeeded(json!({ "revision": 40 }))).to_string()),
+            JobState::Succeeded(
+                json!(Outcome::Succeeded(json!({ "revision": 40, "storeBytes": 1 }))).to_string(),
+            ),
         );
         assert_eq!(cluster.reconcile(), Step::Nothing, "the phase is published first");
         assert!(matches!(cluster.reconcile(), Step::Hibernate { members } if members.len() == 3));
@@ -252,11 +254,20 @@ fn a_cancellation_never_discards_members_that_may_have_served() {
 
 #[test]
 fn the_new_revision_exceeds_the_old_one_even_if_the_store_is_far_behind() {
-    let mut cluster = Cluster::stopping();
+    let mut cluster = Cluster::restoring();
     cluster.0.status.revision_floor = Some(3_000_000_000);
-    let bump =
-        job_source(&cluster.0, &import::verify(&Default::default(), "")).0.restore.unwrap().bump_revision;
-    assert_eq!(40 + bump, 4_000_000_000);
+    cluster.jobs().clear();
+    let args = (0..5).find_map(|_| {
+        cluster.0.now += SignedDuration::from_secs(60);
+        let observed = view(cluster.0.clone());
+        let actions = Transfers::decide(&observed).actions(&observed);
+        cluster.reconcile();
+        actions.into_iter().find_map(|action| match action {
+            Action::Start(request) => Some(request.args),
+            Action::Remove(_) => None,
+        })
+    });
+    assert!(args.unwrap().contains(&"--above-revision=3000000000".to_owned()));
 }
 
 #[test]
@@ -296,10 +307,14 @@ fn a_lost_status_during_the_restore_starts_neither_cluster() {
 
 #[test]
 fn no_member_stops_if_the_new_ones_could_not_start_or_hold_the_data() {
-    let verified = |bytes: u64| {
+    let verified = |bytes: Option<u64>| {
         JobState::Succeeded(json!({ "succeeded": { "revision": 40, "storeBytes": bytes } }).to_string())
     };
-    for (rejection, bytes, expected) in [(Some("no quota"), 1, "no quota"), (None, 3 << 20, "needs 4 MiB")] {
+    for (rejection, bytes, expected) in [
+        (Some("no quota"), Some(1), "no quota"),
+        (None, Some(3 << 20), "needs 4 MiB"),
+        (None, None, "update spec.image"),
+    ] {
         let mut cluster = Cluster::verifying();
         let rejection = rejection.map(str::to_owned);
         cluster.0.import.admission = Some(Admission { rejection, quota_bytes: Some(2 << 20) });

@@ -5,9 +5,6 @@ use kvorum_api::{Bootstrap, InPlaceRestore, RestoreBootstrap};
 use crate::import::{JobKind, JobRequest};
 use crate::observed::{Disk, Observed};
 
-/// The limit of `bumpRevision`.
-const BUMP_MAX: i64 = 1_000_000_000_000;
-
 /// Moves the replaced volumes out of `disks`. Until the restore ends, it also replaces `spec.bootstrap`.
 pub fn view(mut observed: Observed) -> Observed {
     let Some(status) = observed.status.in_place_restore.as_ref().filter(|_| !observed.deleting) else {
@@ -49,7 +46,7 @@ pub(crate) fn is_retired(disk: &Disk) -> bool {
 /// The new members get a static member list, because a discovery token can be used only once.
 fn bootstrap(observed: &Observed) -> Bootstrap {
     let restore = match observed.restore_request() {
-        Some(request) => RestoreBootstrap { bump_revision: bump(observed, request), ..source(request) },
+        Some(request) => source(request),
         // No job starts after a cancellation, but the members must stay in standby.
         None => RestoreBootstrap { directory: Some("/".to_owned()), ..RestoreBootstrap::default() },
     };
@@ -85,16 +82,4 @@ pub(super) fn source(request: &InPlaceRestore) -> RestoreBootstrap {
         to_time,
         ..Default::default()
     }
-}
-
-/// The bump is added to the highest revision in the store, which may be far below the one that clients have seen.
-/// From 0.4, `kvorumctl` is given that revision instead.
-fn bump(observed: &Observed, request: &InPlaceRestore) -> i64 {
-    if observed.current_restore().is_some_and(|current| current.verified_bytes.is_some()) {
-        return RestoreBootstrap::default().bump_revision;
-    }
-    let current = observed.current_restore().filter(|current| super::is_for(&current.confirmation, request));
-    let stored = current.and_then(|current| current.verified_revision).unwrap_or_default();
-    let shortfall = (observed.status.revision_floor.unwrap_or_default() - stored).max(0);
-    RestoreBootstrap::default().bump_revision.saturating_add(shortfall).min(BUMP_MAX)
 }

@@ -81,7 +81,7 @@ pub struct Unborn {
     pub stand: Stand,
     /// Its message about what it waits for, or why it cannot continue.
     pub reason: String,
-    /// The machine-readable form of `reason`. Kvorum 0.1 sends none.
+    /// The machine-readable form of `reason`.
     pub reason_code: Option<ReasonCode>,
 }
 

@@ -172,15 +172,8 @@ fn a_restore_that_exceeds_the_current_quota_grows_the_cluster() {
         let observed = &mut growing();
         observed.spec.bootstrap =
             serde_json::from_value(json!({ "restore": { "directory": "/b" } })).unwrap();
-        let message = format!("it needs {} bytes, but the space quota is {refused_at}; raise it", 3 * GIB);
-        let [state, of_0_4] = [
-            json!({ "reason": "ImportRefused", "message": "", "quotaBytes": refused_at }),
-            json!({ "reason": "ImportRefused", "message": message }),
-        ]
-        .map(|error| crate::helper::result_state(&json!({ "failed": error }).to_string()).unwrap());
-        assert!(
-            matches!((&state, of_0_4), (JobState::Failed(new), JobState::Failed(old)) if new.reason == old.reason)
-        );
+        let error = json!({ "reason": "ImportRefused", "message": "", "quotaBytes": refused_at });
+        let state = crate::helper::result_state(&json!({ "failed": error }).to_string()).unwrap();
         let job = crate::helper::Job { key: String::new(), state, since: observed.now, address: None };
         observed.import.jobs = Some([(JobKind::Restore, job)].into());
         observed.status.restore = Some(Default::default());

@@ -24,9 +24,7 @@ pub(crate) fn backup_pod(
     let mut settings = spec.pod.clone();
     let access = if adoption::pending_id(backup).is_some() {
         args.push("--adopt".to_owned());
-        let is_supported_by =
-            if spec.store.age().is_some() { encryption::is_supported_by } else { adoption::is_supported_by };
-        if !cluster.is_some_and(is_supported_by) {
+        if !cluster.is_some_and(encryption::is_supported_by) {
             settings.image.get_or_insert_with(|| image.name.clone());
         }
         store_access(&spec.store, false)

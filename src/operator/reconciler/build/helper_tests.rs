@@ -109,7 +109,7 @@ fn an_adoption_needs_no_cluster_never_prunes_and_runs_an_image_that_supports_it(
     (spec["clusterName"], spec["scheduleName"], spec["retention"]) =
         (json!("db"), json!("s"), json!({ "keepLast": 1 }));
     let backup = from_value(json!({ "metadata": metadata, "spec": spec })).unwrap();
-    for (release, image) in [(None, "default:1"), (Some("0.2"), "default:1"), (Some("0.3"), "members:1")] {
+    for (release, image) in [(None, "default:1"), (Some("0.3"), "default:1"), (Some("0.6"), "members:1")] {
         let cluster = release.map(|release| {
             let status = json!({ "kvorumVersion": release });
             from_value(json!({ "metadata": metadata, "spec": { "image": "members:1" }, "status": status }))

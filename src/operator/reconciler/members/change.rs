@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use kvorum_client::{Error, ErrorKind, Role};
+use kvorum_client::{Error, Role};
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::types::MemberId;
 
@@ -14,22 +14,6 @@ use crate::step::{Grant, Step};
 
 /// A membership change waits for a quorum.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Prefixes of the membership errors of Kvorum 0.1, which sends no reason codes. The first match wins.
-const LEGACY_ERRORS: &[(&str, ReasonCode)] = &[
-    ("etcdserver: member not found", ReasonCode::MemberNotFound),
-    ("etcdserver: Peer URLs already exists", ReasonCode::PeerUrlsExist),
-    (
-        "etcdserver: can only promote a learner member which is in sync with leader",
-        ReasonCode::LearnerNotReady,
-    ),
-    ("etcdserver: can only promote a learner member", ReasonCode::NotLearner),
-    ("etcdserver: re-configuration failed due to not enough started members", ReasonCode::NotEnoughStarted),
-    ("etcdserver: unhealthy cluster", ReasonCode::UnhealthyCluster),
-    ("etcdserver: too many learner members in cluster", ReasonCode::TooManyLearners),
-    ("etcdserver: membership has changed since revision", ReasonCode::MembershipChanged),
-    ("etcdserver: the membership is managed by an operator", ReasonCode::MembershipManaged),
-];
 
 /// A removal was not requested, because the planner no longer chose it after the drain.
 #[derive(Debug, thiserror::Error)]
@@ -48,17 +32,10 @@ fn url_to_drain(id: MemberId, observed: &Observed) -> Option<&str> {
     observed.processes.get(&name).filter(|_| may_serve)?.ask_at.as_deref()
 }
 
-fn reason_code(error: &Error) -> Option<ReasonCode> {
-    error.reason().or_else(|| {
-        let text = error.text()?;
-        LEGACY_ERRORS.iter().find(|(prefix, _)| text.starts_with(prefix)).map(|(_, code)| *code)
-    })
-}
-
 /// Returns whether the membership change failed because it had already been made.
 fn is_already_applied(error: &Error) -> bool {
     matches!(
-        reason_code(error),
+        error.reason(),
         Some(ReasonCode::MemberNotFound | ReasonCode::PeerUrlsExist | ReasonCode::NotLearner)
     )
 }
@@ -75,7 +52,7 @@ pub fn is_refusal(error: &PlatformError) -> bool {
         ReasonCode::MembershipManaged,
         ReasonCode::CredentialRejected,
     ];
-    error.is_unsent() || reason_code(error).is_some_and(|code| rejections.contains(&code))
+    error.is_unsent() || error.reason().is_some_and(|code| rejections.contains(&code))
 }
 
 impl Members {
@@ -125,13 +102,8 @@ impl Members {
     /// Returns the member's URL if a drain may have begun.
     async fn drain<'a>(&self, id: MemberId, observed: &'a Observed) -> Option<&'a str> {
         let url = url_to_drain(id, observed)?;
-        match self.client(url).ok()?.as_manager().drain_member(id).await {
-            Ok(()) => {}
-            // The image is older than 0.6.
-            Err(error) if error.kind() == ErrorKind::Unimplemented => return None,
-            Err(error) => {
-                tracing::warn!(url, %error, "failed to drain a member's clients before its removal")
-            }
+        if let Err(error) = self.client(url).ok()?.as_manager().drain_member(id).await {
+            tracing::warn!(url, %error, "failed to drain a member's clients before its removal");
         }
         // The member closes this connection too. A probe that met the close would report the member as unhealthy.
         self.disconnect(url);
@@ -208,15 +180,11 @@ mod tests {
     }
 
     #[test]
-    fn membership_errors_are_matched_by_text_only_without_a_code() {
-        let not_ready = "etcdserver: can only promote a learner member which is in sync with leader";
+    fn membership_errors_are_classified_by_their_code() {
         for (reason, text, applied, refused) in [
             (Some(ReasonCode::MembershipChanged), "reworded", false, true),
             (Some(ReasonCode::MemberNotFound), "reworded", true, false),
             (Some(ReasonCode::Unknown), "etcdserver: unhealthy cluster", false, false),
-            (None, not_ready, false, true),
-            (None, "etcdserver: can only promote a learner member", true, false),
-            (None, "etcdserver: membership has changed since revision 7", false, true),
             (None, "etcdserver: request timed out", false, false),
         ] {
             let error = Error::Answered {

@@ -2,6 +2,7 @@
 
 use kvorum_client::{Link, MemberState, RepairState, ServerState};
 use kvorum_core::space::{Forecast, Limit, Usage};
+use kvorum_core::verdict::Cause;
 use kvorum_proto::etcdserverpb as pb;
 
 use super::summary::{Phase, State, Summary};
@@ -153,6 +154,7 @@ fn a_full_volume_is_no_reason_to_delete_keys() {
         let summary = summarize(|survey| {
             let state = survey.probes[2].state.as_mut().unwrap();
             state.stepped_aside = stepped_aside;
+            state.verdict = stepped_aside.then(|| Cause::VolumeFull.into());
             state.limits = vec![Usage {
                 limit: Limit::Disk,
                 limit_bytes: 100,
@@ -252,7 +254,8 @@ fn a_damaged_member_and_past_repairs_are_shown() {
 
 #[test]
 fn a_member_that_has_stepped_aside_needs_free_space() {
-    let summary = summarize(|survey| survey.probes[2].state.as_mut().unwrap().stepped_aside = true);
+    let summary =
+        summarize(|survey| survey.probes[2].state.as_mut().unwrap().verdict = Some(Cause::VolumeFull.into()));
     assert!(screen(&summary).contains("Degraded, 2/3 members ready"));
     assert_eq!(summary.members[2].state, State::SteppedAside);
     assert!(summary.action.unwrap().starts_with("Free space on the volume of m3"));

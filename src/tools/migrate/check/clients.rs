@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::findings::MISSING_VOTER;
 use super::holders::{self, Forwarded, Holder, Sample};
+use super::survey::OLD_TARGET;
 use super::{members, metrics};
 use crate::direct::{self, Write};
 use crate::forward::{inspect_members, no_lists};
@@ -38,7 +39,6 @@ const WINDOW_AFTER_WRITE: Duration = Duration::from_secs(5);
 const EXPIRY_MILLIS: i64 = 3000;
 /// A running follower renews its claim within this time.
 const BEAT_TIMEOUT: Duration = Duration::from_secs(4);
-const OLD_TARGET: &str = "the target runs Kvorum 0.3, which does not report what it forwards; upgrade it";
 const NAMED_KEYS: usize = 5;
 const NAMED_LEASES: usize = 3;
 

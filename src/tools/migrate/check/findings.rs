@@ -27,7 +27,7 @@ impl Target {
     /// Compares the target with a source that relies on client certificates.
     pub(crate) fn open_access(&self) -> Verdict {
         let open = self.first(|facts| !facts.requires_certificate && !facts.requires_auth);
-        let problem = open.or(self.open_old_members.first().map(String::as_str)).map(|endpoint| {
+        let problem = open.map(|endpoint| {
             format!(
                 "the source admits only clients with a certificate, but {endpoint} would admit everyone; give every \
                  member only https client URLs, --client-cert-auth and --trusted-ca-file"
@@ -99,8 +99,7 @@ impl Survey {
     }
 
     fn limits_gap(&self) -> Option<String> {
-        let is_read =
-            self.limits.txn_ops.and(self.limits.message_bytes).is_some() && !self.target.has_old_members;
+        let is_read = self.limits.txn_ops.and(self.limits.message_bytes).is_some();
         let gap = "cannot read --max-txn-ops and --max-request-bytes of both clusters; compare them yourself";
         self.target.gap("each member's request limits").or((!is_read).then(|| gap.to_owned()))
     }
@@ -144,7 +143,7 @@ impl Survey {
 
     fn old_target(&self) -> Option<String> {
         let problem = "the target is below feature level 3, so a compaction or a second follower can end the way back, \
-                       and an emergency return cannot stop it; upgrade it to Kvorum 0.4";
+                       and an emergency return cannot stop it; raise its level";
         (!self.has_guards).then(|| problem.to_owned())
     }
 

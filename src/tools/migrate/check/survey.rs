@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use kvorum_client::Client;
+use kvorum_client::{Client, ErrorKind};
 use kvorum_core::transfer::TransferError;
 use kvorum_core::transfer::check::Verdict;
-use kvorum_proto::kvorumpb::{MemberFacts, StandbyStatus, StatusRequest};
+use kvorum_proto::kvorumpb::{MemberFacts, StandbyStatus};
 use kvorum_transfer::load::has_guards;
 use tokio::time::{Instant, sleep};
 
@@ -16,9 +16,11 @@ use super::metrics;
 use crate::access::Protection;
 use crate::forward::{check_members, inspect_members, no_lists};
 use crate::source::failure;
-use crate::state::SwitchState;
+use crate::state::{SwitchState, refused};
 use crate::{Migration, direct};
 
+pub(super) const OLD_TARGET: &str =
+    "the target runs Kvorum 0.3 or older, which does not report its settings; upgrade it";
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Members serve before DNS has their addresses, and Kubernetes caches a missing or old record for 30 s.
 const DNS_TIMEOUT: Duration = Duration::from_secs(35);
@@ -44,51 +46,45 @@ pub(crate) struct Survey {
 
 #[derive(Default)]
 pub(crate) struct Target {
-    /// The endpoints that have responded, with the facts of each that runs 0.4 or later.
+    /// The endpoints that have responded, with their facts.
     pub(super) members: Vec<(String, MemberFacts)>,
-    /// The endpoints of older members that serve a client without a certificate.
-    pub(super) open_old_members: Vec<String>,
     pub(super) has_all_voters: bool,
-    /// A member runs Kvorum 0.3, which reports no facts.
-    pub(super) has_old_members: bool,
 }
 
 impl Target {
     /// Asks again while a missing voter may only be missing from a DNS cache.
-    async fn inspect_after_dns(target: &Client) -> Target {
+    async fn inspect_after_dns(target: &Client) -> Result<Target, TransferError> {
         let deadline = Instant::now() + DNS_TIMEOUT;
         loop {
-            let found = Self::inspect(target).await;
+            let found = Self::inspect(target).await?;
             let is_silent =
                 |endpoint: &&str| found.members.iter().all(|(responded, _)| responded != endpoint);
             let has_silent_pod =
                 target.endpoints().filter(is_silent).any(|endpoint| endpoint.contains(".svc"));
             if found.has_all_voters || !has_silent_pod || Instant::now() >= deadline {
-                return found;
+                return Ok(found);
             }
             sleep(Duration::from_secs(1)).await;
         }
     }
 
-    pub(crate) async fn inspect(target: &Client) -> Target {
+    pub(crate) async fn inspect(target: &Client) -> Result<Target, TransferError> {
         let target = target.clone().patient(false).with_call_timeout(MEMBER_TIMEOUT);
         let responses = inspect_members(&target, no_lists()).await;
         let responded: Vec<_> = responses.iter().flatten().cloned().collect();
-        let mut found = Target {
-            has_all_voters: direct::generations(&responded).is_some(),
-            has_old_members: responded.iter().any(|member| member.facts.is_none()),
-            ..Target::default()
-        };
-        for ((member, endpoint), response) in target.each().zip(target.endpoints()).zip(responses) {
-            match response.ok().and_then(|response| response.facts) {
-                Some(facts) => found.members.push((endpoint.to_owned(), facts)),
-                None if member.as_stranger().call(&StatusRequest {}).await.is_ok() => {
-                    found.open_old_members.push(endpoint.to_owned());
-                }
-                None => {}
-            }
+        let mut members = Vec::new();
+        for (endpoint, response) in target.endpoints().zip(responses) {
+            let facts = match response {
+                Ok(response) => response.facts,
+                Err(error) if error.kind() == ErrorKind::Unimplemented => None,
+                Err(_) => continue,
+            };
+            members.push((
+                endpoint.to_owned(),
+                facts.ok_or_else(|| refused(format!("{endpoint}: {OLD_TARGET}")))?,
+            ));
         }
-        found
+        Ok(Target { members, has_all_voters: direct::generations(&responded).is_some() })
     }
 
     /// Returns the lowest and the highest value among the members.
@@ -109,7 +105,7 @@ impl Migration {
         let status = member.status().await.map_err(failure)?;
         crate::source::check_version(&status.version)?;
         let protection = Protection::of(member).await?;
-        let target = Target::inspect_after_dns(&self.target).await;
+        let target = Target::inspect_after_dns(&self.target).await?;
         let endpoints = self.source.clone().patient(false).with_call_timeout(MEMBER_TIMEOUT);
         let source = SourceMembers::read(&endpoints, member).await;
         let compactor = match left_behind::find_compactor(member).await? {

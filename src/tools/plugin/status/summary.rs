@@ -378,7 +378,7 @@ fn action(cluster: &KvorumCluster) -> Option<String> {
                 "Review the recovery plan: kubectl kvorum recover {target}. Without the plugin: {message}"
             ));
         }
-        // The plugin has commands for these, and an operator before 0.5 reports no step.
+        // The plugin has commands for these.
         Some((NextAction::ConfirmRecovery | NextAction::Confirm, _)) | None => {}
         Some((_, message)) => return Some(message.clone()),
     }

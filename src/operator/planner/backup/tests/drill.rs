@@ -205,8 +205,6 @@ fn an_obstacle_that_needs_the_user_is_reported_at_once() {
     let mut db = Fixture::passed();
     db.rejection = Some(Cause::new("PodRejected", "quota"));
     assert_eq!(db.step("11:00:00"), "False PodRejected");
-    db.cluster.status.as_mut().unwrap().kvorum_version = Some("0.2".into());
-    assert_eq!(db.step("11:00:10"), "False ClusterTooOld");
     db.schedule.spec.drill.as_mut().unwrap().schedule = "61 * * * *".into();
     assert_eq!(db.step("11:00:20"), "False InvalidSpec");
     let conditions = db.schedule.status.unwrap().conditions;

@@ -175,19 +175,9 @@ fn only_a_serving_cluster_with_its_data_is_backed_up() {
 }
 
 #[test]
-fn encryption_is_refused_with_an_old_image_or_without_recipients() {
+fn encryption_is_refused_without_recipients() {
     let mut spec = resource::<kvorum_api::KvorumBackup>(json!({})).spec;
-    let is_refused = |spec: &kvorum_api::KvorumBackupSpec, release: &str| {
-        let cluster = parse(json!({ "metadata": {}, "spec": {}, "status": { "kvorumVersion": release } }));
-        let state = super::encryption::cluster_state("db", Some(&cluster), &spec.store, &spec.pod);
-        matches!(state, ClusterState::Stopped(cause) if cause.reason == "ClusterTooOld")
-    };
-    assert!(!is_refused(&spec, "0.3"));
     encrypt(&mut spec.store, &["a"]);
-    assert!(is_refused(&spec, "0.3") && !is_refused(&spec, "0.4"));
-    spec.pod.image = Some("kvorum:0.4.0".to_owned());
-    assert!(!is_refused(&spec, "0.3"));
-
     assert_eq!(super::check_store("spec.store", &spec.store), Ok(()));
     encrypt(&mut spec.store, &[]);
     assert!(super::check_store("spec.store", &spec.store).unwrap_err().contains("install the current CRDs"));

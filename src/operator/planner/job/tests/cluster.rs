@@ -293,7 +293,7 @@ impl World {
             JobState::Running if !has_acted => self.act(kind),
             JobState::Running if kind != JobKind::Follow => {
                 let revision = if request.schedule.is_some() { 90 } else { 40 };
-                let result = json!({ "succeeded": { "revision": revision, "backup": { "history": "h" } } });
+                let result = json!({ "succeeded": { "revision": revision, "storeBytes": 1, "backup": { "history": "h" } } });
                 self.set_state(kind, JobState::Succeeded(result.to_string()));
             }
             JobState::Stopping => {

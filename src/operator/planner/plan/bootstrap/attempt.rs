@@ -80,8 +80,7 @@ fn latched(observed: &Observed) -> u32 {
 fn to_begin_again(observed: &Observed, names: &[MemberName], attempt: u32) -> Option<MemberName> {
     let lost = |name: &&MemberName| {
         let refused = observed.unborn(name).filter(|unborn| unborn.stand == Stand::Refused);
-        refused
-            .is_some_and(|unborn| Refusal::classify(unborn.reason_code, &unborn.reason) == Refusal::DiskLost)
+        refused.is_some_and(|unborn| Refusal::classify(unborn.reason_code) == Refusal::DiskLost)
             && !is_of_earlier_attempt(observed, name, attempt)
     };
     let lost = names.iter().find(lost)?;

@@ -22,7 +22,7 @@ const RETRY_AFTER: SignedDuration = SignedDuration::from_secs(60);
 pub(super) fn why(observed: &Observed, name: &MemberName) -> Option<(Refusal, String)> {
     match observed.answers.get(name)? {
         Answer::Unborn(Unborn { stand: Stand::Refused, reason, reason_code, .. }) => {
-            Some((Refusal::classify(*reason_code, reason), reason.clone()))
+            Some((Refusal::classify(*reason_code), reason.clone()))
         }
         Answer::Unfit { detail, .. } => Some((Refusal::DiskLost, detail.clone())),
         Answer::TooOld { needs } => {

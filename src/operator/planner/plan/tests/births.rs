@@ -1,6 +1,7 @@
 //! How clusters are born in every way, and how they are not, told as stories.
 
 use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, Phase};
+use kvorum_core::reason::ReasonCode;
 use serde_json::{Value, json};
 
 use super::model::World;
@@ -373,18 +374,26 @@ fn a_token_that_goes_when_all_have_met_holds_nobody_up() {
 #[test]
 fn what_members_say_of_a_failure_becomes_one_reason() {
     let story = [
-        ("discovery: cluster is full", ConditionReason::DiscoveryTokenUsed),
-        ("discovery: found duplicate id", ConditionReason::FoundingDiskLost),
-        ("discovery: found duplicate name", ConditionReason::DuplicateName),
-        ("discovery: size key is bad", ConditionReason::DiscoverySizeWrong),
-        ("discovery: bad discovery endpoint", ConditionReason::FoundingRefused),
+        ("discovery: cluster is full", ReasonCode::DiscoveryTokenUsed, ConditionReason::DiscoveryTokenUsed),
+        (
+            "discovery: found duplicate id",
+            ReasonCode::DiscoveryDuplicateId,
+            ConditionReason::FoundingDiskLost,
+        ),
+        ("discovery: found duplicate name", ReasonCode::DuplicateName, ConditionReason::DuplicateName),
+        ("discovery: size key is bad", ReasonCode::DiscoverySizeWrong, ConditionReason::DiscoverySizeWrong),
+        (
+            "discovery: bad discovery endpoint",
+            ReasonCode::InvalidConfiguration,
+            ConditionReason::FoundingRefused,
+        ),
     ];
-    for (words, reason) in story {
+    for (words, code, reason) in story {
         let mut world = world(3, json!({ "discovery": { "url": "http://10.0.0.9:8087/abc" } }));
         let _started = world.pass(1.0, true);
         let said = format!("failed to join discovery cluster ({words}): http://10.0.0.9:8087/abc");
         let name = world.name(1);
-        world.refused.insert(name, said.clone());
+        world.refused.insert(name, (code, said.clone()));
         let story = world.settle();
         assert!(story.iter().all(|line| !line.contains("grant")), "{words}: {story:?}");
         refused(&world, reason, &format!("db-1 cannot bootstrap: {said}"));
@@ -397,21 +406,23 @@ fn what_may_pass_is_tried_again_by_and_by() {
     let records = (
         json!({ "srv": { "own": {} } }),
         "SRV records of db-members.prod.svc list 2 members (a,b), 3 would be right, and that did not change",
+        ReasonCode::RecordsIncomplete,
         "publish SRV records for 3 members",
         ConditionReason::RecordsIncomplete,
     );
     let user = (
         json!({ "discovery": { "etcd": { "endpoints": ["h:1"], "token": "t" } } }),
         "failed to join discovery cluster (etcdserver: permission denied): t at h:1",
+        ReasonCode::DiscoveryDenied,
         "give the discovery user read and write access to the token's keys, or set another user in \
          spec.pod.extraArgs",
         ConditionReason::FoundingRefused,
     );
-    for (way, said, way_out, reason) in [records, user] {
+    for (way, said, code, way_out, reason) in [records, user] {
         let mut world = world(3, way);
         let _started = world.pass(1.0, true);
         let name = world.name(2);
-        world.refused.insert(name.clone(), said.to_owned());
+        world.refused.insert(name.clone(), (code, said.to_owned()));
         let story = world.settle();
         let last = story.last().expect("a story");
         assert!(last.starts_with(&format!("waits for manual action: {way_out}; next retry at")), "{last}");

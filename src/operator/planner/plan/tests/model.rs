@@ -35,6 +35,7 @@ use crate::settings::Settings;
 use crate::step::{Birth, Way};
 use kvorum_api::{KvorumClusterSpec, KvorumClusterStatus};
 use kvorum_core::feature::FeatureLevel;
+use kvorum_core::reason::ReasonCode;
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, MemberId, Release, Term};
 
@@ -140,7 +141,7 @@ pub(super) struct World {
     /// What a discovery service of others says of the token.
     pub(super) token: Option<TokenState>,
     /// What members say that no waiting helps.
-    pub(super) refused: BTreeMap<MemberName, String>,
+    pub(super) refused: BTreeMap<MemberName, (ReasonCode, String)>,
     /// Something has happened since the operator looked, so that servers may refuse what it asks.
     overtaken: bool,
     pub(super) now: jiff::Timestamp,

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::{Resource, ResourceExt};
 use kvorum_api::{KvorumBackup, KvorumCluster};
 use kvorum_planner::backup::attempt::{self, BackupPlan, ObservedBackup};
-use kvorum_planner::backup::{Cause, adoption, encryption};
+use kvorum_planner::backup::{Cause, ClusterState, adoption};
 
 use super::objects::{cached_children, spec_hash};
 use super::{BackupContext, RETRY_INTERVAL, Reconcile};
@@ -85,7 +85,7 @@ impl Inputs {
         pods: Vec<Pod>,
     ) -> Self {
         let spec = &backup.spec;
-        let state = encryption::cluster_state(&spec.cluster_name, cluster.as_ref(), &spec.store, &spec.pod);
+        let state = ClusterState::of(&spec.cluster_name, cluster.as_ref());
         Self {
             pods,
             blocker: attempt::blocker(backup, &state).cloned(),

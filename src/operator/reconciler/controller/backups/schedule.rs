@@ -7,12 +7,12 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::{Resource, ResourceExt};
 use kvorum_api::{KvorumBackup, KvorumBackupSchedule, KvorumCluster};
 use kvorum_core::transfer::ArchiveStatus;
+use kvorum_planner::backup::ClusterState;
 use kvorum_planner::backup::archive::{ObservedArchiver, current_pod};
 use kvorum_planner::backup::drill::{ObservedDrill, is_drill_pod};
 use kvorum_planner::backup::pod::{SECRETS_HASH, pod_state};
 use kvorum_planner::backup::reader::{ObservedReaders, is_reader_pod};
 use kvorum_planner::backup::schedule::{self, ObservedSchedule, SCHEDULE_LABEL};
-use kvorum_planner::backup::{ClusterState, encryption};
 
 use super::objects::{cached_children, spec_hash};
 use super::{BackupContext, RETRY_INTERVAL, Reconcile};
@@ -145,7 +145,7 @@ impl Inputs {
             .as_ref()
             .and_then(|cluster| archiver_pod(schedule, cluster, &context.operator.image, now));
         Self {
-            state: encryption::cluster_state(&spec.cluster_name, cluster.as_ref(), &spec.store, &spec.pod),
+            state: ClusterState::of(&spec.cluster_name, cluster.as_ref()),
             desired_drill: cluster
                 .as_ref()
                 .and_then(|cluster| drill_pod(schedule, cluster, &context.operator.image)),

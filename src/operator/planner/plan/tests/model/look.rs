@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kvorum_api::MembershipMode;
 use kvorum_core::feature::{FeatureLevel, MemberLevels};
+use kvorum_core::reason::ReasonCode;
 use kvorum_core::recovery::{CHECKSUM_OK, Position};
 use kvorum_core::types::{LogIndex, MemberId, Release};
 
@@ -296,8 +297,8 @@ impl World {
         let life = self.disks.get(name).map(|disk| disk.life.clone());
         let says =
             |stand, disk, reason: &str| Unborn { disk, stand, reason: reason.to_owned(), reason_code: None };
-        if let Some(reason) = self.refused.get(name) {
-            return says(Stand::Refused, life, reason);
+        if let Some((code, reason)) = self.refused.get(name) {
+            return Unborn { reason_code: Some(*code), ..says(Stand::Refused, life, reason) };
         }
         if process.birth == Birth::Join {
             return says(Stand::Searching, None, "waits for the member list");
@@ -307,7 +308,8 @@ impl World {
             match entries.and_then(|entries| entries.get(name)) {
                 None => return says(Stand::Searching, None, "it has yet to register"),
                 Some(held) if Some(held) != life.as_ref() => {
-                    return says(Stand::Refused, None, "(discovery: found duplicate id)");
+                    let refused = says(Stand::Refused, None, "(discovery: found duplicate id)");
+                    return Unborn { reason_code: Some(ReasonCode::DiscoveryDuplicateId), ..refused };
                 }
                 Some(_) if entries.map_or(0, BTreeMap::len) < process.founders => {
                     return says(Stand::Searching, life, "waits until all are registered");

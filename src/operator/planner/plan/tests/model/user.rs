@@ -145,7 +145,7 @@ impl World {
     pub(super) fn observe_verification(&self, observed: &mut Observed) {
         let current = observed.current_restore().filter(|current| current.phase == InPlacePhase::Verifying);
         let Some(key) = current.map(|current| current.confirmation.clone()) else { return };
-        let state = JobState::Succeeded(r#"{"succeeded": {"revision": 1}}"#.to_owned());
+        let state = JobState::Succeeded(r#"{"succeeded": {"revision": 1, "storeBytes": 1}}"#.to_owned());
         observed.import.jobs =
             Some([(JobKind::Verify, Job { key, state, since: self.now, address: None })].into());
         observed.import.admission = Some(Default::default());

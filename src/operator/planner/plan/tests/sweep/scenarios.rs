@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kvorum_api::{OnDrain, Phase, RecoveryPolicy, RetentionPolicy, TimingMode};
 use kvorum_core::feature::FeatureLevel;
+use kvorum_core::reason::ReasonCode;
 use kvorum_core::types::Release;
 use serde_json::{Value, json};
 
@@ -87,7 +88,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         |world| {
             born_by(world, 3, json!({ "srv": { "own": {} } }));
             let said = "SRV records of db-members.prod.svc list 2 members (a,b), 3 would be right, and that did not change";
-            world.refused.insert(world.name(2), said.to_owned());
+            world.refused.insert(world.name(2), (ReasonCode::RecordsIncomplete, said.to_owned()));
         },
         &[(When::Once(|world| world.status.phase == Some(Phase::Refused)), |world| world.refused.clear())],
     ),
