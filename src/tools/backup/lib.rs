@@ -15,6 +15,7 @@ mod encryption;
 mod history;
 mod inspect;
 mod layout;
+mod legacy;
 mod member;
 pub mod past;
 mod pipe;

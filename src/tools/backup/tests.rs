@@ -7,8 +7,9 @@ use kvorum_core::transfer::{BackupInfo, FailureReason as Reason};
 use proptest::prelude::*;
 
 use crate::catalog::{Backup, Catalog, Chain, Unreadable};
-use crate::history::{Histories, infer};
+use crate::history::Histories;
 use crate::layout::{AuthVersion, ChainHeader, Manifest, SegmentName, Timeline, generate_snapshot_file};
+use crate::legacy::infer;
 use crate::restore::plan::{Choice, Plan};
 use crate::retention::Scope;
 use crate::retention::plan::plan;

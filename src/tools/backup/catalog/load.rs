@@ -9,9 +9,9 @@ use kvorum_core::transfer::{FailureReason as Reason, check_name};
 
 use super::{Backup, Catalog, Chain, Orphan, Unreadable, is_withheld};
 use crate::archive::segment;
-use crate::history::infer;
 use crate::history::role::Declaration;
 use crate::layout::{self, AuthVersion, ChainHeader, DOCUMENT_BYTES_MAX, Manifest, SegmentName};
+use crate::legacy::infer;
 use crate::store::Object;
 use crate::{Result, Store};
 

@@ -15,7 +15,7 @@ use crate::history::ancestry::{Ancestry, End, Leaderships};
 use crate::layout::{Assignments, AuthVersion, ChainHeader, Manifest, SegmentName};
 use crate::{Result, Role};
 
-/// Every backup and every chain in `chains` has a history, either its own or one from `history::infer`.
+/// Every backup and every chain in `chains` has a history, either its own or one from `legacy::infer`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Catalog {
     /// Oldest first.

@@ -26,7 +26,7 @@ use throwaway::Throwaway;
 
 use crate::catalog::Catalog;
 use crate::encryption::drills;
-use crate::history::audit;
+use crate::legacy::audit;
 use crate::member::Member;
 use crate::restore::{Bump, Planned, is_tenant_warning, restore_plan};
 use crate::{Identities, Progress, RestoreOptions, RestoreSource, Result, Store, StoreConfig, digest};

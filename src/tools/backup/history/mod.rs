@@ -3,7 +3,7 @@
 //!
 //! `identify` finds the history of a new backup by its `ancestry`. If that is unknown, it compares `samples` of its
 //! records with the store's `evidence`.
-//! `infer` and `audit` do that for the objects of Kvorum 0.2, which name none.
+//! `legacy` does that for the objects of Kvorum 0.2, which name none.
 //!
 //! A restored, migrated or recovered cluster starts a new history that *continues* the old one. A restore
 //! also continues the histories that had succeeded its source. If an old one stores anything afterwards, even
@@ -11,10 +11,8 @@
 
 pub(crate) mod ancestry;
 pub(crate) mod role;
-pub(crate) mod audit;
 pub(crate) mod evidence;
 pub(crate) mod identify;
-pub(crate) mod infer;
 pub(crate) mod label;
 pub(crate) mod samples;
 

@@ -9,8 +9,9 @@ use jiff::Timestamp;
 use kvorum_core::transfer::FailureReason as Reason;
 use serde::{Deserialize, Serialize};
 
-use super::{Histories, History, audit, infer};
+use super::{Histories, History};
 use crate::layout::{self, Ancestor, HISTORIES};
+use crate::legacy::{audit, infer};
 use crate::{Result, Store};
 
 const SUFFIX: &str = ".role.json";

@@ -28,8 +28,9 @@ pub use outline::{ClusterIdentity, Inventory, Outline};
 
 use crate::archive::segment::{self, TIME_RESOLUTION, from_micros};
 use crate::catalog::Catalog;
-use crate::history::{History, audit};
+use crate::history::History;
 use crate::layout::{Manifest, SegmentName};
+use crate::legacy::audit;
 use crate::restore::input::Input;
 use crate::restore::{plan, select};
 use crate::snapshot_file::SnapshotFile;

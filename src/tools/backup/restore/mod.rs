@@ -33,9 +33,9 @@ use stream::Streamed;
 pub(crate) use tenants::is_tenant_warning;
 
 use crate::catalog::Catalog;
-use crate::history::audit;
 use crate::history::label::Label;
 use crate::layout::{AuthVersion, short_digest};
+use crate::legacy::audit;
 use crate::load::{self, LoadError, Promotion};
 use crate::snapshot_file::SnapshotFile;
 use crate::tenants::{Table, are_unknown, list as list_tenants};

@@ -16,8 +16,9 @@ use jiff::Timestamp;
 use kvorum_core::transfer::{FailureReason as Reason, PruneResult, UnrelatedHistories};
 
 use crate::catalog::Catalog;
-use crate::history::{Histories, audit, infer};
+use crate::history::Histories;
 use crate::layout::{self, ChainHeader, Manifest};
+use crate::legacy::{audit, infer};
 use crate::scanner::check_backup;
 use crate::{Result, Store};
 use plan::Deletions;

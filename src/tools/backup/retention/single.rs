@@ -11,8 +11,9 @@ use kvorum_core::transfer::{FailureReason as Reason, PruneResult, Window};
 use super::plan::Deletions;
 use super::{Pruned, delete, mark_if_damaged};
 use crate::catalog::{Backup, Catalog, Unreadable};
-use crate::history::{Histories, History, audit};
+use crate::history::{Histories, History};
 use crate::layout::{BACKUPS, Manifest};
+use crate::legacy::audit;
 use crate::{Result, Store};
 
 pub struct DeleteOptions<'a> {

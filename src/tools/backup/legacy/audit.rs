@@ -10,8 +10,8 @@ use std::path::Path;
 use jiff::Timestamp;
 use kvorum_core::transfer::FailureReason as Reason;
 
-use super::samples::Match;
 use crate::catalog::{Backup, Catalog};
+use crate::history::samples::Match;
 use crate::layout::{ChainHeader, Manifest, Samples, derive_id};
 use crate::scanner::scan_backup;
 use crate::{Result, Store};
