@@ -2,7 +2,7 @@
 
 use kvorum_client::{Link, MemberState, RepairState, ServerState};
 use kvorum_core::space::{Forecast, Limit, Usage};
-use kvorum_core::verdict::Cause;
+use kvorum_core::verdict::{Cause, Verdict};
 use kvorum_proto::etcdserverpb as pb;
 
 use super::summary::{Phase, State, Summary};
@@ -25,7 +25,12 @@ fn survey() -> Survey {
     let probe = |id| Probe {
         url: url(id),
         is_given: id == 1,
-        state: Some(MemberState { version: "1.2.3".into(), state: ServerState::Voter, ..Default::default() }),
+        state: Some(MemberState {
+            version: "1.2.3".into(),
+            state: ServerState::Voter,
+            verdict: Some(Verdict::default()),
+            ..Default::default()
+        }),
         status: Some(pb::StatusResponse {
             header: Some(pb::ResponseHeader { cluster_id: 0xc, member_id: id, ..Default::default() }),
             leader: 1,
@@ -109,7 +114,9 @@ fn a_member_that_only_this_client_cannot_reach_is_not_down() {
 fn a_process_without_an_id_is_not_called_another_member() {
     let summary = summarize(|survey| {
         (survey.probes[2].status, survey.probes[2].read) = (None, None);
-        survey.probes[2].state.as_mut().unwrap().state = ServerState::Safe;
+        let state = survey.probes[2].state.as_mut().unwrap();
+        state.state = ServerState::Safe;
+        state.verdict = Some(Cause::DataCorrupt.into());
     });
     assert!(summary.warnings[0].starts_with("m3: http://m3:2379 is not serving"), "{summary:?}");
     assert_eq!(summary.members[2].state, State::Unhealthy);
@@ -119,7 +126,9 @@ fn a_process_without_an_id_is_not_called_another_member() {
 fn a_member_that_waits_to_convert_is_not_to_be_replaced() {
     let summary = summarize(|survey| {
         (survey.probes[2].status, survey.probes[2].read) = (None, None);
-        survey.probes[2].state.as_mut().unwrap().state = ServerState::Starting;
+        let state = survey.probes[2].state.as_mut().unwrap();
+        state.state = ServerState::Starting;
+        state.verdict = Some(Cause::Starting.into());
     });
     assert!(summary.action.unwrap().starts_with("Keep m3 running."));
 }
@@ -154,7 +163,7 @@ fn a_full_volume_is_no_reason_to_delete_keys() {
         let summary = summarize(|survey| {
             let state = survey.probes[2].state.as_mut().unwrap();
             state.stepped_aside = stepped_aside;
-            state.verdict = stepped_aside.then(|| Cause::VolumeFull.into());
+            state.verdict = Some(Verdict::default().with(Cause::VolumeFull, stepped_aside));
             state.limits = vec![Usage {
                 limit: Limit::Disk,
                 limit_bytes: 100,
@@ -240,9 +249,14 @@ fn a_member_that_the_leader_does_not_reach_needs_action() {
 #[test]
 fn a_damaged_member_and_past_repairs_are_shown() {
     let with_repair = |damage: &str| {
+        let verdict = Verdict::default().with(Cause::Repairing, !damage.is_empty());
         let (damage, last_repaired) = (damage.to_owned(), "segment 6".to_owned());
         let repair = RepairState { damage, stalled_seconds: 4, repairs: 1, last_repaired };
-        summarize(|survey| survey.probes[1].state.as_mut().unwrap().repair = Some(repair))
+        summarize(|survey| {
+            let state = survey.probes[1].state.as_mut().unwrap();
+            state.repair = Some(repair);
+            state.verdict = Some(verdict);
+        })
     };
     let (damaged, repaired) = (with_repair("segment 7"), with_repair(""));
     assert_eq!((damaged.phase, damaged.members[1].state), (Phase::Degraded, State::Repairing));
@@ -250,6 +264,12 @@ fn a_damaged_member_and_past_repairs_are_shown() {
     assert!(damaged.action.unwrap().starts_with("Wait for the repair of m2."));
     assert_eq!((repaired.phase, repaired.action), (Phase::Running, None));
     assert_eq!(repaired.warnings, ["m2: check its disk. Repairs since its start: 1, the last of: segment 6"]);
+}
+
+#[test]
+fn a_member_without_a_verdict_causes_a_warning() {
+    let summary = summarize(|survey| survey.probes[2].state.as_mut().unwrap().verdict = None);
+    assert!(summary.warnings[0].starts_with("Members before Kvorum 0.6"), "{:?}", summary.warnings);
 }
 
 #[test]
@@ -270,10 +290,15 @@ fn the_action_never_discards_an_only_copy_or_overlooks_a_second_cluster() {
     };
     let diverged = action(|state| {
         (state.state, state.reason_code) =
-            (ServerState::Safe, Some(kvorum_core::reason::ReasonCode::DataDiverged))
+            (ServerState::Safe, Some(kvorum_core::reason::ReasonCode::DataDiverged));
+        state.verdict = Some(Cause::DataDiverged.into());
     });
     assert!(diverged.starts_with("Keep the data directory of m3"), "{diverged}");
-    assert_eq!(action(|state| state.blocked = Some("why".into())), "Follow the warning above for m3.");
+    let blocked = action(|state| {
+        state.blocked = Some("why".into());
+        state.verdict = Some(Cause::NotAdmitted.into());
+    });
+    assert_eq!(blocked, "Follow the warning above for m3.");
     assert!(
         action(|state| state.position.epoch = "1-7f3c".parse().unwrap()).contains("A recovery has excluded")
     );
