@@ -10092,7 +10092,7 @@ spec:
                         type: string
                       verifiedBytes:
                         description: Size of the verified data, as it counts against
-                          the space quota. Absent if the image is older than 0.4.
+                          the space quota.
                         format: int64
                         nullable: true
                         type: integer

@@ -6321,7 +6321,7 @@ spec:
                         format: date-time
                         type: string
                       verifiedBytes:
-                        description: Size of the verified data, as it counts against the space quota. Absent if the image is older than 0.4.
+                        description: Size of the verified data, as it counts against the space quota.
                         format: int64
                         nullable: true
                         type: integer
