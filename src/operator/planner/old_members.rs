@@ -10,7 +10,7 @@
 //! | A member reports a supported level below 4 | It is old |
 //! | A member reports no level | It stays old if the last status lists it and its Pod still exists |
 //! | No member reports a level, and none is listed | Unknown. No rolling update to another image starts |
-//! | A member of 0.7 or later has a quorum | The guard ends, because that quorum may have writes that the old members lack |
+//! | A member of 0.7 or later is healthy, and no old one | The guard ends, because its quorum may have writes that the old members lack |
 //!
 //! Both kinds can still meet, for example if a Pod is recreated before any old member has responded. The members
 //! that are [`cut_off`] then restart with the image of the others. The level cannot have risen while an old member was
@@ -45,7 +45,9 @@ pub(crate) fn guard(observed: &Observed) -> Option<OldMembers<'_>> {
     let old = pods().filter(|(name, _)| is_old(observed, name).unwrap_or_else(|| is_listed(observed, name)));
     // An update between two old releases may finish.
     let image = old.map(|(_, pod)| pod.settings.image()).min_by_key(|image| *image != observed.spec.image)?;
-    let has_new_quorum = observed.told().any(|(name, member)| member.healthy && refuses_old(observed, name));
+    let healthy = || observed.told().filter(|(_, member)| member.healthy).map(|(name, _)| name);
+    let has_new_quorum = healthy().any(|name| refuses_old(observed, name))
+        && !healthy().any(|name| is_old(observed, name) == Some(true));
     if has_new_quorum || required_level(observed) >= SUPPORTED_LEVEL_MIN {
         return None;
     }

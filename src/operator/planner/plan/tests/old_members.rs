@@ -222,6 +222,16 @@ fn members_that_got_the_new_image_too_early_follow_the_side_with_the_quorum() {
     }
 }
 
+/// A leader of 0.5 connects to both kinds.
+#[test]
+fn the_guard_holds_while_an_old_member_is_healthy_beside_a_new_one() {
+    let mut world = held(3);
+    let mut look = world.look();
+    look.seen.releases.insert(world.name(1), Release::own());
+    assert_eq!(world.pass_seeing(&look).step, Step::Nothing);
+    assert!(is_reported(&world));
+}
+
 #[test]
 fn an_old_image_does_not_take_over_a_new_cluster_at_a_low_level() {
     let mut world = World::settled(3);
