@@ -10,7 +10,6 @@ commit=${2:?name the commit of the release}
 state=${KVORUM_KUBE_DIR:-/var/lib/kvorum-kube}
 export KUBECONFIG=$state/kubeconfig
 kube() { kubectl --namespace kvorum-demo "$@"; }
-since() { ((${release#0.} >= ${1#0.})); }
 
 mkdir source
 git -C "$golden/../.." archive "$commit" | tar -x -C source
@@ -21,32 +20,35 @@ helm install kvorum-operator source/charts/kvorum-operator --namespace kvorum-sy
   --set image.pullPolicy=Never,serverImage.pullPolicy=Never
 kubectl create namespace kvorum-demo
 
-# The recorded certificates must outlast the project.
-spec='{"replicas": 3, "snapshotCount": 5000, "timing": {"heartbeatIntervalMs": 200, "electionTimeoutMs": 2000},
-  "autoCompaction": {"mode": "Periodic", "retention": "1h"}, "storage": {"size": "1Gi"}, "pod": {"labels": {"team": "a"}}}'
-! since 0.2 || spec+='{"tls": {"caValidityDays": 36500}, "networkPolicy": {}, "auth": {
-  "roles": [{"name": "app", "permissions": [{"prefix": "app/", "access": "ReadWrite"}]}],
-  "users": [{"name": "app", "roles": ["app"]}]}}'
-! since 0.3 || spec+='{"connectionSecrets": [{"name": "app-connection", "user": "app"}]}'
-! since 0.5 || spec+='{"tenants": {"roles": [{"name": "app", "quota": "1Mi"}]}}'
-jq -s '{apiVersion: "kvorum.dev/v1alpha1", kind: "KvorumCluster", metadata: {name: "db"}, spec: add}' <<<"$spec" | kube apply -f -
+# The recorded CAs must not expire.
+kube apply -f - <<END
+apiVersion: kvorum.dev/v1alpha1
+kind: KvorumCluster
+metadata: {name: db}
+spec:
+  replicas: 3
+  snapshotCount: 5000
+  timing: {heartbeatIntervalMs: 200, electionTimeoutMs: 2000}
+  autoCompaction: {mode: Periodic, retention: 1h}
+  storage: {size: 1Gi}
+  pod: {labels: {team: a}}
+  tls: {caValidityDays: 36500}
+  networkPolicy: {}
+  auth:
+    roles: [{name: app, permissions: [{prefix: app/, access: ReadWrite}]}]
+    users: [{name: app, roles: [app]}]
+  connectionSecrets: [{name: app-connection, user: app}]
+  tenants: {roles: [{name: app, quota: 1Mi}]}
+END
 kube wait kvc/db --for=condition=Ready --timeout=3m
 
 secret() { kube get secret "$1" -o json | jq -r ".data[\"$2\"] | @base64d"; }
 address=$(kube get service db-client -o jsonpath='{.spec.clusterIP}'):2379
-client=(--endpoints "http://$address")
-if since 0.2; then
-  { secret db-client-tls tls.crt; secret db-client-tls tls.key; } >client.pem
-  client=(--endpoints "https://$address" --cert client.pem --key client.pem --insecure-skip-tls-verify
-    --user "root:$(secret db-root password)")
-fi
-etcdctl "${client[@]}" --dial-timeout 20s put release "$release"
+{ secret db-client-tls tls.crt; secret db-client-tls tls.key; } >client.pem
+etcdctl --endpoints "https://$address" --cert client.pem --key client.pem --insecure-skip-tls-verify \
+  --user "root:$(secret db-root password)" --dial-timeout 20s put release "$release"
 
-# Owners come first.
-kinds=kvorumclusters
-if since 0.2; then
-  kinds+=,kvorumbackupschedules,kvorumbackups
-  kube apply -f - <<END
+kube apply -f - <<END
 ---
 {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: backups},
  spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
@@ -55,19 +57,19 @@ if since 0.2; then
  spec: {clusterName: db, schedule: "@yearly", archive: {}, retention: {keepLast: 3},
         store: {persistentVolumeClaim: {claimName: backups}}}}
 END
-  kube wait kvorumbackupschedule/yearly --for=condition=Archiving --timeout=3m
-  kube apply -f - <<END
+kube wait kvorumbackupschedule/yearly --for=condition=Archiving --timeout=3m
+kube apply -f - <<END
 ---
 {apiVersion: kvorum.dev/v1alpha1, kind: KvorumBackup, metadata: {name: manual},
  spec: {clusterName: db, store: {persistentVolumeClaim: {claimName: backups}}}}
 END
-  kube wait kvorumbackup/manual --for=jsonpath='{.status.phase}'=Succeeded --timeout=1m
-fi
+kube wait kvorumbackup/manual --for=jsonpath='{.status.phase}'=Succeeded --timeout=1m
 
 kube patch kvc db --type=merge -p '{"spec": {"hibernate": true}}'
 kube wait kvc/db --for=jsonpath='{.status.phase}'=Hibernated --timeout=3m
 kube wait pods --all --for=delete --timeout=3m
-kube get "$kinds,secrets,persistentvolumeclaims" -o json | jq .items >objects.json
+# Owners come first.
+kube get "kvorumclusters,kvorumbackupschedules,kvorumbackups,secrets,persistentvolumeclaims" -o json | jq .items >objects.json
 mkdir volumes
 kube get pvc --no-headers -o custom-columns=:.metadata.name,:.spec.volumeName | while read -r claim volume; do
   cp -a "$state/${volume/-volume-//volumes/}" "volumes/$claim"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Records the backup stores that a release writes: create-store.sh RELEASE, for example 0.2.
+# Records the backup stores that a release writes: create-store.sh RELEASE, for example 0.6.
 # Run it once per release. tests/ctl/backup/golden.rs checks that later releases read the archive.
 #
 # Revision N of each cluster puts the key kN, and the value names the cluster.
@@ -75,39 +75,31 @@ for life in lost:20 small:4 large:8; do
   sleep 3
 done
 
-contents=(single recreated time-*)
+# An encrypted backup and archive, with a private key that protects nothing else.
+export ETCDCTL_STORE=file://$work/encrypted
+age-keygen -o golden.key
+openssl rand -hex 32 >digest.key
+encrypt=(--encrypt-to "$(age-keygen -y golden.key)" --digest-key-file digest.key)
+recreate sealed
+write_until 3
+ctl backup save --name manual "${encrypt[@]}"
+start_archiver "${encrypt[@]}"
+write_until 6
+stop_archiver
 
-# From 0.4 on: an encrypted backup and archive, with a private key that protects nothing else.
-if [[ $release != 0.[23] ]]; then
-  export ETCDCTL_STORE=file://$work/encrypted
-  age-keygen -o golden.key
-  openssl rand -hex 32 >digest.key
-  encrypt=(--encrypt-to "$(age-keygen -y golden.key)" --digest-key-file digest.key)
-  recreate sealed
-  write_until 3
-  ctl backup save --name manual "${encrypt[@]}"
-  start_archiver "${encrypt[@]}"
-  write_until 6
-  stop_archiver
-  contents+=(encrypted golden.key digest.key)
-fi
+# An archive whose header could not be replaced, as in a write-once bucket, and a tenant's limits.
+export ETCDCTL_STORE=file://$work/write-once
+recreate locked
+ctl tenant set golden --prefix k --quota 1Mi
+mkdir -p write-once/backups
+# The archiver writes the header at once, and would replace it after its first backup.
+chattr +i write-once/backups
+start_archiver
+chattr +i write-once/archive/*/chain.json
+chattr -i write-once/backups
+timeout 90 bash -c 'until compgen -G "write-once/archive/*/*.history"; do sleep 1; done'
+write_until 4
+stop_archiver
+chattr -i write-once/archive/*/chain.json
 
-# From 0.6 on: an archive whose header could not be replaced, as in a write-once bucket, and a tenant's limits.
-if [[ $release != 0.[2-5] ]]; then
-  export ETCDCTL_STORE=file://$work/write-once
-  recreate locked
-  ctl tenant set golden --prefix k --quota 1Mi
-  mkdir -p write-once/backups
-  # The archiver writes the header at once, and would replace it after its first backup.
-  chattr +i write-once/backups
-  start_archiver
-  chattr +i write-once/archive/*/chain.json
-  chattr -i write-once/backups
-  timeout 90 bash -c 'until compgen -G "write-once/archive/*/*.history"; do sleep 1; done'
-  write_until 4
-  stop_archiver
-  chattr -i write-once/archive/*/chain.json
-  contents+=(write-once)
-fi
-
-pack "store-$release" "${contents[@]}"
+pack "store-$release" single recreated time-* encrypted golden.key digest.key write-once

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Records the data that a release writes: create.sh RELEASE, for example 0.1.
+# Records the data that a release writes: create.sh RELEASE, for example 0.6.
 # Run it once per release. tests/it/golden.rs checks that later releases read the archive.
 source "$(dirname "$0")/lib.sh"
 
@@ -14,7 +14,7 @@ get $client/readyz
 write_commands() {
   etcdctl put "$1/text" "grüße"
   printf '\0\377' | etcdctl put "$1/binary"
-  # From 0.3 on, the first version is stored compressed and the second as a delta.
+  # The first version is stored compressed and the second as a delta.
   for version in 1 2; do etcdctl put "$1/compressed" "$(seq 400) $version"; done
   etcdctl put "$1/deleted" value
   etcdctl del "$1/deleted"
@@ -27,7 +27,6 @@ write_commands() {
 }
 
 write_leases_and_auth() {
-  [[ $release != 0.1 ]] || return 0
   local lease
   lease=$(etcdctl lease grant 86400 | awk '{ print $2 }')
   etcdctl put "$1/leased" value --lease "$lease"
@@ -47,18 +46,15 @@ write_leases_and_auth() {
   etcdctl role get "$1" --write-out json >"$1-role.json"
 }
 
-# From 0.5 on.
 write_tenants() {
-  [[ $release != 0.[1-4] ]] || return 0
   etcdctl put "tenant-$1/key" value
   ctl tenant set "$1" --prefix "tenant-$1/" --quota 4Ki --history-quota 64Ki
   ctl tenant set removed --prefix removed/
   ctl tenant remove removed
 }
 
-# From 0.5 on. An undo that exceeds a tenant's quota leaves its rescue file, which is the only copy after a compaction.
+# An undo that exceeds a tenant's quota leaves its rescue file, which is the only copy after a compaction.
 write_rescue_file() {
-  [[ $release != 0.[1-4] ]] || return 0
   local revision undo
   revision=$(etcdctl put rescued/key "$(seq 1000)" --write-out json | jq .header.revision)
   etcdctl get rescued/key --write-out json >rescued.json
@@ -87,10 +83,8 @@ write_tenants wal
 etcdctl put last last-value
 etcdctl get '' --prefix --write-out json >keys.json
 etcdctl endpoint hashkv --write-out json >hash.json
-if [[ $release != 0.[1-4] ]]; then
-  ctl tenant list --write-out json >tenants.json
-  ctl history counter/0 --write-out json >history.json
-fi
+ctl tenant list --write-out json >tenants.json
+ctl history counter/0 --write-out json >history.json
 
 get -X PUT -d value=m0=$peer "http://$registry/golden/1?prevExist=false"
 get "http://$registry/golden" >token.json
