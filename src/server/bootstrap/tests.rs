@@ -28,6 +28,8 @@ use crate::status::local_member::ServerHooks;
 use crate::status::refusal::Refusal;
 use crate::status::report::MemberStatus;
 
+mod old_peer;
+
 const LONG: Duration = Duration::from_secs(20);
 
 /// A member's program on its disk and port; the port stays its own while it is stopped.

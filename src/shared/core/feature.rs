@@ -1,8 +1,11 @@
 //! Cluster feature levels, which make rolling updates between releases safe.
 //!
 //! The level is replicated state. It limits the commands, peer messages and file formats that members may use.
-//! A 0.2 member in a level 0 cluster writes only what 0.1 reads, so it can be rolled back. The leader raises
-//! the level once every member allows it. The level never goes down.
+//! The leader raises the level once every member allows it, and the level never goes down. Every log begins at
+//! level 0 or 1, so members of any release can run at a low level.
+//!
+//! What a peer's *binary* supports is a separate question. [`MemberLevels::check_release`] is the only test for an old
+//! release: the code behind it assumes that a peer knows every message of level 4, whatever the cluster's level.
 
 use std::fmt;
 
@@ -24,8 +27,11 @@ const FIRST_RELEASES: [Release; 5] = [
     Release { major: 0, minor: 5 },
 ];
 
+/// The level that a peer's binary must support.
+const PEER_SUPPORTED_MIN: FeatureLevel = FeatureLevel(4);
+
 impl FeatureLevel {
-    /// The level of Kvorum 0.1, which does not report one.
+    /// The level at which every log begins.
     pub const BASE: Self = Self(0);
     /// The highest level that this release supports.
     pub const LATEST: Self = Self(FIRST_RELEASES.len() as u32 - 1);
@@ -65,10 +71,35 @@ pub struct MemberLevels {
 }
 
 impl MemberLevels {
+    /// Checks that this release runs beside a peer with these levels. A peer may be held at any lower level.
+    ///
+    /// # Errors
+    /// Fails for Kvorum 0.1 to 0.4.
+    pub fn check_release(self) -> Result<(), PeerTooOld> {
+        match self.supported.first_release() {
+            Some(release) if self.supported < PEER_SUPPORTED_MIN => Err(PeerTooOld { release }),
+            _ => Ok(()),
+        }
+    }
+
     /// Returns whether each of the two members can read everything that the other may send.
     pub fn is_compatible_with(self, peer: Self) -> bool {
         self.stored <= peer.supported && peer.stored <= self.supported
     }
+}
+
+/// Why a peer is refused. The text follows the peer's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("runs Kvorum {release}")]
+pub struct PeerTooOld {
+    pub release: Release,
+}
+
+impl PeerTooOld {
+    /// The refusal and the way out, for the log and for `/kvorum/state`. The list of such peers follows it.
+    pub const ADVICE: &str = "refusing peers whose release is too old. Either roll the cluster through each release \
+        up to 0.6, or stop all members and start them all on this release \
+        (docs/upgrade.md#upgrade-from-a-release-before-06)";
 }
 
 #[cfg(test)]
@@ -84,10 +115,20 @@ mod tests {
     }
 
     #[test]
+    fn only_the_supported_level_makes_a_peer_too_old() {
+        let check = |supported| {
+            let held_at_0 = MemberLevels { supported: FeatureLevel(supported), ..MemberLevels::default() };
+            held_at_0.check_release().map_err(|old| old.release.to_string())
+        };
+        assert_eq!([0, 1, 2, 3].map(check), ["0.1", "0.2", "0.3", "0.4"].map(|old| Err(old.to_owned())));
+        assert_eq!([4, 5].map(check), [Ok(()), Ok(())]);
+    }
+
+    #[test]
     fn an_old_member_is_compatible_until_the_level_is_raised() {
-        let old = MemberLevels::default();
-        let new = MemberLevels { allowed: FeatureLevel(1), supported: FeatureLevel(1), ..old };
-        let raised = MemberLevels { stored: FeatureLevel(1), ..new };
+        let old = MemberLevels { supported: FeatureLevel(4), ..MemberLevels::default() };
+        let new = MemberLevels { allowed: FeatureLevel(5), supported: FeatureLevel(5), ..old };
+        let raised = MemberLevels { stored: FeatureLevel(5), ..new };
         assert!(old.is_compatible_with(new) && new.is_compatible_with(raised));
         assert!(!old.is_compatible_with(raised) && !raised.is_compatible_with(old));
     }

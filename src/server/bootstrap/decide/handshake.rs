@@ -23,6 +23,7 @@
 
 use std::collections::BTreeMap;
 
+use kvorum_core::feature::PeerTooOld;
 use kvorum_core::flags::HostUrl;
 use kvorum_core::membership::Member;
 use kvorum_core::recovery::Epoch;
@@ -156,6 +157,14 @@ pub(crate) enum Reply {
     Received(HandshakeResponse),
     /// The connection error or timeout.
     Unreachable(String),
+    /// The handshake was not sent, so the peer has not recorded this member.
+    TooOld(PeerTooOld),
+}
+
+/// Returns the reason to report for a wait: how to upgrade if a peer is too old, and otherwise `usual`.
+pub(crate) fn explain_wait<'a>(replies: impl IntoIterator<Item = &'a Reply>, usual: &str) -> &str {
+    let has_old_peer = replies.into_iter().any(|reply| matches!(reply, Reply::TooOld(_)));
+    if has_old_peer { PeerTooOld::ADVICE } else { usual }
 }
 
 /// What a bootstrapping or joining member does next.
@@ -473,6 +482,7 @@ pub(crate) fn find_objection(
     let reply = match replies {
         None => return Some(("not contacted yet".to_owned(), false)),
         Some(Reply::Unreachable(why)) => return Some((format!("no response: {why}"), false)),
+        Some(Reply::TooOld(old)) => return Some((old.to_string(), false)),
         Some(Reply::Received(reply)) => reply,
     };
     Some(match reply {

@@ -7,15 +7,17 @@ use bytes::Bytes;
 use futures::future::join_all;
 use http::Method;
 use kvorum_client::MemberState;
+use kvorum_core::feature::{MemberLevels, PeerTooOld};
 use kvorum_core::flags::HostUrl;
 use kvorum_core::membership::Member;
 use kvorum_core::recovery::Epoch;
 use kvorum_core::space::PeerFree;
 use kvorum_core::types::{ClusterId, MemberId};
+use serde::Deserialize;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::decide::handshake::{Handshake, HandshakeResponse, Reply};
+use crate::decide::handshake::{Handshake, Reply};
 use crate::directory::identity::InitialMember;
 use crate::host::http::PeerHttp;
 use crate::peers::wire::{
@@ -50,15 +52,43 @@ impl MemberList {
 pub(crate) async fn send_handshake(local: &LocalMember, peer: &InitialMember, hello: &Handshake) -> Reply {
     let mut failure = "no peer URL".to_owned();
     for url in &peer.peer_urls {
-        let send =
-            |http: PeerHttp| async move { http.json(url, HELLO_PATH, Some(hello), HANDSHAKE_TIMEOUT).await };
-        let is_peer = |response: &HandshakeResponse| response.is_from_peer_of(hello);
+        let send = |http: PeerHttp| async move {
+            // The handshake has no levels, and a peer records the sender before it responds.
+            if let Err(old) = get_levels(&http, url, HANDSHAKE_TIMEOUT).await?.check_release() {
+                return Ok(Reply::TooOld(old));
+            }
+            http.json(url, HELLO_PATH, Some(hello), HANDSHAKE_TIMEOUT).await.map(Reply::Received)
+        };
+        let is_peer =
+            |reply: &Reply| matches!(reply, Reply::Received(response) if response.is_from_peer_of(hello));
         match local.host.http.reach(url, send, is_peer).await {
-            Ok(answer) => return Reply::Received(answer),
+            Ok(reply) => return reply,
             Err(error) => failure = error,
         }
     }
     Reply::Unreachable(failure)
+}
+
+/// Returns the release of the process at `urls` if that is too old. A process that does not respond in time meets
+/// the same check in [`send_handshake`] and in the handshake of Raft.
+pub(crate) async fn find_too_old(local: &LocalMember, urls: &[HostUrl]) -> Option<PeerTooOld> {
+    // The timeout covers DNS too, because the peer may be waiting for a response.
+    let ask = |url| tokio::time::timeout(STATE_TIMEOUT, get_levels(&local.host.http, url, STATE_TIMEOUT));
+    let responses = join_all(urls.iter().map(ask)).await;
+    responses.into_iter().flatten().flatten().find_map(|levels| levels.check_release().err())
+}
+
+async fn get_levels(http: &PeerHttp, url: &HostUrl, timeout: Duration) -> Result<MemberLevels, String> {
+    /// The only part of [`MemberState`] that is read before the peer's release is known.
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Reported {
+        /// Absent in Kvorum 0.1.
+        #[serde(default)]
+        member_levels: MemberLevels,
+    }
+    let reported: Reported = http.json(url, OWN_STATE_PATH, None::<&()>, timeout).await?;
+    Ok(reported.member_levels)
 }
 
 pub(crate) async fn ask_members(local: &LocalMember, url: &HostUrl) -> Result<MemberList, String> {

@@ -8,10 +8,12 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post};
 use axum::{Extension, Json, Router};
 use kvorum_client::{CredentialCheck, MemberState, ServiceRole};
+use kvorum_core::feature::PeerTooOld;
 use kvorum_telemetry::http_guard::plain;
 
-use crate::decide::handshake::Handshake;
-use crate::peers::client::{PeerLimits, full_report};
+use crate::decide::handshake::{Handshake, HandshakeResponse};
+use crate::directory::identity::Stage;
+use crate::peers::client::{PeerLimits, find_too_old, full_report};
 use crate::peers::wire::{
     CLUSTER_ID_HEADER, EPOCH_HEADER, HELLO_PATH, MEMBERS_PATH, OWN_STATE_PATH, as_etcd,
 };
@@ -34,6 +36,10 @@ pub(crate) fn client(local: Arc<LocalMember>) -> Router {
 
 /// The record must be durable before the response is sent, and the sync must not block other requests.
 async fn hello(State(local): State<Arc<LocalMember>>, Json(hello): Json<Handshake>) -> Response {
+    if let Some(old) = find_old_initial_member(&local, &hello).await {
+        let because = format!("{}: {} {old}", PeerTooOld::ADVICE, hello.name);
+        return Json(HandshakeResponse::NotReady { because }).into_response();
+    }
     let answered = local.host.clone().run_blocking(move || local.respond(&hello)).await;
     match answered {
         Ok(Ok(answer)) => Json(answer).into_response(),
@@ -43,6 +49,18 @@ async fn hello(State(local): State<Arc<LocalMember>>, Json(hello): Json<Handshak
         }
         Err(error) => plain(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")),
     }
+}
+
+/// Checks an initial member before it is recorded, because old members would create the cluster with that record. The
+/// record of a joining or restored member lets it start Raft, whose handshake has the same check.
+async fn find_old_initial_member(local: &LocalMember, hello: &Handshake) -> Option<PeerTooOld> {
+    let mine = local.directory.document()?;
+    let Stage::Bootstrapping { plan } = &mine.stage else { return None };
+    if hello.cluster != mine.cluster || mine.seen(hello.from).is_some_and(|seen| seen.nonce == hello.nonce) {
+        return None;
+    }
+    let sender = plan.others(mine.me).find(|member| member.id == hello.from)?;
+    find_too_old(local, &sender.peer_urls).await
 }
 
 async fn own_state(State(local): State<Arc<LocalMember>>) -> Json<MemberState> {

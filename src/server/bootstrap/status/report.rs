@@ -30,6 +30,8 @@ pub struct MemberStatus {
     pub repair: Option<RepairState>,
     pub verdict: Verdict,
     pub blocked: Option<String>,
+    /// The peers that the member refuses for their release, and how to upgrade.
+    pub old_peers: Option<String>,
     pub limits: Vec<kvorum_core::space::Usage>,
     pub quota_alarms: Vec<MemberId>,
     pub away_at: Option<String>,
@@ -80,13 +82,15 @@ pub(crate) fn running(
         return MemberState { reason, ..report };
     }
     if standing.has_leader() {
-        return report;
+        return MemberState { reason: standing.old_peers.clone().unwrap_or_default(), ..report };
     }
     let voters = members.iter().filter(|member| !member.is_learner).count();
     let reason = format!("no leader: {} of {voters} voters are needed", voters / 2 + 1);
-    let reason = standing.blocked.clone().unwrap_or(reason);
+    // Any other advice needs a quorum, which the refused peers would be part of.
+    let blocked = standing.old_peers.clone().or_else(|| standing.blocked.clone());
+    let reason = blocked.clone().unwrap_or(reason);
     let waiting_for = members.iter().filter_map(|member| absent(member, peers.get(&member.id)?)).collect();
-    MemberState { reason, waiting_for, ..report }
+    MemberState { reason, blocked, waiting_for, ..report }
 }
 
 /// Returns why a peer is not taking part in elections, or `None` if it is.
@@ -131,6 +135,17 @@ mod tests {
             "no leader: 2 of 3 voters are needed: b at http://h2:2380: in state safe: the disk was lost; \
              c at http://h3:2380: no response: connection refused"
         );
+    }
+
+    #[test]
+    fn old_peers_block_only_a_member_without_a_leader() {
+        let advice = "upgrade b".to_owned();
+        let mut standing = MemberStatus { old_peers: Some(advice.clone()), ..MemberStatus::default() };
+        let report = running(&standing, &[], &BTreeMap::new());
+        assert_eq!((&report.reason, report.blocked.as_ref()), (&advice, Some(&advice)));
+        standing.position.leader = MemberId(1).to_string();
+        let report = running(&standing, &[], &BTreeMap::new());
+        assert_eq!((report.reason, report.blocked), (advice, None));
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use kvorum_client::{HistoryState, Link, Measured, RepairState, StandbyPhase, StandbyState};
+use kvorum_core::feature::PeerTooOld;
 use kvorum_core::verdict::Cause;
 use kvorum_raft::{self as raft, Handle};
 use kvorum_state::apply::State;
@@ -30,12 +31,14 @@ impl ServerHooks {
 
 fn status(raft: &Handle, state: &State) -> MemberStatus {
     let verdict = raft.verdict().get();
+    let peers = raft.peers();
     MemberStatus {
         is_learner: raft.status().role == raft::Role::Learner,
         // A member may learn of its removal from a peer, and never apply the entry.
         is_removed: state.members().is_removed(raft.status().me) || raft.removed().now_or_never().is_some(),
         position: raft.position(),
-        links: raft.peers().iter().map(link).collect(),
+        links: peers.iter().map(link).collect(),
+        old_peers: describe_old_peers(&peers, state),
         auth_required: state.auth_enforcement().is_required(),
         feature_level: state.feature_level(),
         standby: standby_state(state),
@@ -60,6 +63,19 @@ fn status(raft: &Handle, state: &State) -> MemberStatus {
         }),
         ..MemberStatus::default()
     }
+}
+
+fn describe_old_peers(peers: &[raft::PeerState], state: &State) -> Option<String> {
+    let members = state.members();
+    let describe = |peer: &raft::PeerState| {
+        let old = peer.too_old?;
+        Some(match members.get(peer.id).filter(|member| member.has_started()) {
+            Some(member) => format!("{} {old}", member.name),
+            None => format!("member {} {old}", peer.id),
+        })
+    };
+    let old: Vec<String> = peers.iter().filter_map(describe).collect();
+    (!old.is_empty()).then(|| format!("{}: {}", PeerTooOld::ADVICE, old.join(", ")))
 }
 
 fn repair_state(status: raft::RepairStatus) -> Option<RepairState> {

@@ -86,7 +86,8 @@ pub(crate) async fn bootstrap(
                 pause = PAUSE_MAX;
             }
             (Decision::Wait(missing), _) => {
-                let reason = "waiting for all initial members to respond";
+                let reason =
+                    handshake::explain_wait(replies.values(), "waiting for all initial members to respond");
                 log.report(local, ServerState::Starting, reason, waiting(&missing, &plan, &initial.cluster));
             }
         }

@@ -326,7 +326,8 @@ async fn try_register(
             log.report_rejected(local, reason, waiting(&missing, &running.members));
         }
         Decision::Wait(missing) => {
-            let reason = "waiting for a majority of the voters to accept this member";
+            let usual = "waiting for a majority of the voters to accept this member";
+            let reason = handshake::explain_wait(replies.values(), usual);
             log.report(local, ServerState::Starting, reason, waiting(&missing, &running.members));
         }
     }

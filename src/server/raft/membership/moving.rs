@@ -317,11 +317,11 @@ impl Moves {
         if let reply @ Some(_) = settled() {
             return reply;
         }
-        let process = hello.process.map(|process| process.id);
+        let process = hello.process.id;
         let peer = peers.get(hello.from)?;
-        let is_away = hello.process?.is_away || address::is_dialer_away(&state.members(), hello);
+        let is_away = hello.process.is_away || address::is_dialer_away(&state.members(), hello);
         let name = address::named_url(&state.members().get(peer.id)?.peer_urls).filter(|_| !is_away);
-        let location = name.as_ref().and(process.zip(source)).map(|(process, ip)| Location { process, ip });
+        let location = name.as_ref().and(source).map(|ip| Location { process, ip });
         if let Some((url, location)) = name.zip(location) {
             if let reply @ Some(_) = self.check_location(&peer, &url, location, request).await {
                 return reply;

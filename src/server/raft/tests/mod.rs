@@ -19,6 +19,7 @@ mod far;
 mod fault;
 mod feature_level;
 mod links;
+mod old_peer;
 mod outage;
 mod storage_suite;
 

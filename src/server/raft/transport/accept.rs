@@ -1,5 +1,5 @@
 //! The accepting side of the handshake. No request is read from a peer of another cluster, epoch or restore, a
-//! removed member, a known copy of a member, or a release with an incompatible feature level.
+//! removed member, a known copy of a member, or a release that is too old or lacks the feature level.
 
 use std::io;
 use std::sync::Arc;
@@ -10,12 +10,12 @@ use kvorum_core::types::MemberId;
 use kvorum_state::apply::{INCARNATION_FEATURE_LEVEL, State};
 use kvorum_telemetry::metrics::{Metrics, PeerMetrics};
 use parking_lot::Mutex;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, WriteHalf};
 use tokio::time::{sleep, timeout};
 
 use super::dial::{Dialer, Identity};
 use super::frame::{FrameReader, FrameWriter};
-use super::message::{ANY_MEMBER, Greeting, Hello, Link, PREFACE, Welcome};
+use super::message::{ANY_MEMBER, Greeting, Hello, Link, PREFACE, Welcome, find_too_old};
 use super::peers::Peers;
 use super::placement::{Event, Sighting};
 use super::welcome::{self, Findings, find_refusal};
@@ -59,24 +59,23 @@ impl Acceptor {
         }
         let (reader, mut writer) = tokio::io::split(stream);
         let mut reader = FrameReader::new(reader);
-        let hello = Hello::get(timeout(self.timing.dial_timeout(), reader.next()).await??)?;
+        let hello = match Hello::get(timeout(self.timing.dial_timeout(), reader.next()).await??) {
+            Ok(hello) => hello,
+            Err(error) => {
+                // This member dials that peer too, and reports it then.
+                if find_too_old(&error).is_some() {
+                    self.greet(Welcome::Incompatible, &mut writer).await?;
+                }
+                return Err(error);
+            }
+        };
         let found = self.examine(&hello).await?;
         let welcome = welcome::decide(&hello, &found);
         if welcome == Welcome::OtherEpoch {
             self.metrics.own.other_epoch.inc();
             self.log_other_epoch(&hello);
         }
-        let mut out = BytesMut::new();
-        let greeting = Greeting {
-            welcome,
-            levels: self.identity.levels.get(),
-            directories: self.identity.lineage.get(),
-            process_id: Some(self.identity.process_id),
-            incarnation: self.dialer.incarnations.own().number,
-        };
-        greeting.put(&mut out);
-        writer.write_all_buf(&mut out).await?;
-        writer.flush().await?;
+        self.greet(welcome, &mut writer).await?;
         if welcome != Welcome::Accepted {
             return Err(invalid_data(format!("refused the handshake {hello:?}: {welcome:?}")));
         }
@@ -93,12 +92,26 @@ impl Acceptor {
             None => self.metrics.network.peer(self.identity.me, hello.from),
         };
         if hello.counts() {
-            let dialer_id = hello.process.map(|process| process.id);
-            reader = self.dialer.while_current(reader, hello.from, dialer_id, hello.claims.incarnation);
+            reader =
+                self.dialer.while_current(reader, hello.from, hello.process.id, hello.claims.incarnation);
         }
         let reader = reader.counted_by(metrics.received_bytes.clone());
         let writer = FrameWriter::new(writer).counted_by(metrics.sent_bytes.clone());
         Ok(Some(Accepted { hello, is_away: found.sighting.is_away, reader, writer, metrics }))
+    }
+
+    async fn greet(&self, welcome: Welcome, writer: &mut WriteHalf<PeerStream>) -> io::Result<()> {
+        let mut out = BytesMut::new();
+        let greeting = Greeting {
+            welcome,
+            levels: self.identity.levels.get(),
+            directories: self.identity.lineage.get(),
+            process_id: self.identity.process_id,
+            incarnation: self.dialer.incarnations.own().number,
+        };
+        greeting.put(&mut out);
+        writer.write_all_buf(&mut out).await?;
+        writer.flush().await
     }
 
     /// Gathers the findings in three steps. The later steps have effects, so a refusal skips them.
@@ -144,9 +157,9 @@ impl Acceptor {
             return Ok(());
         }
         timeout(self.timing.dial_timeout(), self.dialer.until_cleared()).await?;
-        let id = hello.process.map(|process| process.id);
-        found.is_superseded = !self.dialer.is_current(hello.from, id, hello.claims.incarnation);
-        found.is_strict = self.identity.is_strict || hello.process.is_some_and(|process| process.is_strict);
+        let id = hello.process.id;
+        found.is_superseded = !self.dialer.is_current(hello.from, Some(id), hello.claims.incarnation);
+        found.is_strict = self.identity.is_strict || hello.process.is_strict;
         found.has_incarnations = self.state.feature_level() >= INCARNATION_FEATURE_LEVEL;
         let Some(peer) = self.peers.get(hello.from) else {
             // A member that is joining cannot probe yet, and has no vote.
@@ -155,11 +168,12 @@ impl Acceptor {
         };
         let is_suspect = found.is_away && (peer.is_linked_to_other_than(id) || peer.is_copy(id));
         if is_suspect || found.needs_probe(hello) {
-            let is_there = match id {
-                // Processes without an ID cannot be told apart, so a verdict on one holds only for now.
-                Some(_) if peer.is_copy(id) => Some(false),
-                Some(_) if peer.linked_process() == id => Some(true),
-                _ => twin::check_peer(&self.dialer, &peer, id).await,
+            let is_there = if peer.is_copy(id) {
+                Some(false)
+            } else if peer.linked_process() == Some(id) {
+                Some(true)
+            } else {
+                twin::check_peer(&self.dialer, &peer, id).await
             };
             found.is_away = is_there != Some(true);
             found.has_twin = is_there == Some(false);
@@ -179,7 +193,7 @@ impl Acceptor {
 
     /// Resolves when a dialer that was admitted from another address turns out to be a copy.
     pub(crate) async fn until_copy(&self, hello: &Hello) {
-        let id = hello.process.map(|process| process.id);
+        let id = hello.process.id;
         // A member that is joining has no peers yet.
         let peer = loop {
             match self.peers.get(hello.from) {
@@ -187,8 +201,8 @@ impl Acceptor {
                 None => sleep(self.timing.ping_interval()).await,
             }
         };
-        // The control link probes for all links of a process, if they can be told from those of another.
-        if hello.link == Link::Control || id.is_none() {
+        // The control link probes for all links of a process.
+        if hello.link == Link::Control {
             twin::watch_peer(&self.dialer, &peer, id, &hello.peer_urls).await;
         } else {
             peer.until_copy(id).await;

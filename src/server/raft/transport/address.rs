@@ -86,18 +86,17 @@ pub(crate) fn shares_address(listed: &[String], advertised: &[String]) -> bool {
     parse(listed).iter().any(|listed| advertised.iter().any(|url| is_same(listed, url)))
 }
 
-/// Returns whether the list has `member` at other addresses only. Kvorum 0.1 advertises none.
+/// Returns whether the list has `member` at other addresses only.
 pub(crate) fn is_away(members: &Members, member: MemberId, advertised: &[String]) -> bool {
-    !advertised.is_empty()
-        && members.get(member).is_some_and(|member| !shares_address(&member.peer_urls, advertised))
+    members.get(member).is_some_and(|member| !shares_address(&member.peer_urls, advertised))
 }
 
 /// Returns whether the dialer is away by the newer of its member list and `members`. A member that has missed an update
 /// of the leader's URLs would otherwise never admit the leader, and so never learn of the update.
 pub(crate) fn is_dialer_away(members: &Members, hello: &Hello) -> bool {
-    match hello.process {
-        Some(process) if process.list_index > members.changed_at().0 => process.is_away,
-        _ => is_away(members, hello.from, &hello.peer_urls),
+    match hello.process.list_index > members.changed_at().0 {
+        true => hello.process.is_away,
+        false => is_away(members, hello.from, &hello.peer_urls),
     }
 }
 
@@ -134,14 +133,8 @@ mod tests {
         let mut members = Members::default();
         let member = Member { id: MemberId(1), peer_urls: vec!["http://a:1".into()], ..Member::default() };
         members.replace(LogIndex(5), vec![member]);
-        let is_away = |urls: &[&str], own_view: Option<(u64, bool)>| {
-            let process = own_view.map(|(list_index, is_away)| Process {
-                id: 1,
-                list_index,
-                is_away,
-                is_strict: false,
-                is_probe: false,
-            });
+        let is_away = |urls: &[&str], (list_index, is_away): (u64, bool)| {
+            let process = Process { id: 1, list_index, is_away, is_strict: false, is_probe: false };
             let hello = Hello {
                 claims: Default::default(),
                 cluster: 1,
@@ -156,11 +149,11 @@ mod tests {
             };
             is_dialer_away(&members, &hello)
         };
-        assert!(!is_away(&["http://a:1"], None) && !is_away(&[], None));
-        assert!(is_away(&["http://b:1"], None));
-        assert!(is_away(&["http://b:1"], Some((9, true))), "a copy of a member that is ahead");
-        assert!(is_away(&["http://b:1"], Some((4, false))), "it has stayed at an old address");
-        assert!(!is_away(&["http://b:1"], Some((9, false))), "this member has missed the update");
-        assert!(!is_away(&["http://a:1"], Some((4, true))), "the dialer has missed the update");
+        assert!(!is_away(&["http://a:1"], (5, false)));
+        assert!(is_away(&["http://b:1"], (5, true)));
+        assert!(is_away(&["http://b:1"], (9, true)), "a copy of a member that is ahead");
+        assert!(is_away(&["http://b:1"], (4, false)), "it has stayed at an old address");
+        assert!(!is_away(&["http://b:1"], (9, false)), "this member has missed the update");
+        assert!(!is_away(&["http://a:1"], (4, true)), "the dialer has missed the update");
     }
 }

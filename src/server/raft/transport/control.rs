@@ -113,7 +113,7 @@ impl ControlTask {
                     peer.on_connected(
                         &context.dialer.name_of(&peer),
                         connection.peer_levels,
-                        connection.process_id.filter(|_| connection.is_registered),
+                        connection.is_registered.then_some(connection.process_id),
                     );
                     self.up.send_replace(true);
                     let error = self.exchange_messages(connection, &context, &peer).await;

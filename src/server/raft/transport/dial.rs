@@ -1,5 +1,5 @@
 //! The dialing side of the handshake. A connection is returned only after the peer has confirmed its cluster, member ID,
-//! epoch and restore, and has a compatible feature level.
+//! epoch and restore, and has a compatible release and feature level.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use super::address::{self, Location, Process};
 use super::frame::{FrameReader, FrameWriter, superseded};
 use super::leaderships::Leaderships;
-use super::message::{Claims, Greeting, Hello, Link, PREFACE, Welcome};
+use super::message::{Claims, Greeting, Hello, Link, PREFACE, Welcome, find_too_old};
 use super::peer::Peer;
 use super::placement::{Event, Placement};
 use super::resolver::Names;
@@ -42,7 +42,7 @@ pub(crate) struct Connection {
     pub reader: FrameReader,
     pub writer: FrameWriter,
     pub peer_levels: MemberLevels,
-    pub process_id: Option<u64>,
+    pub process_id: u64,
     /// It was dialed at a URL in the member list.
     pub is_registered: bool,
 }
@@ -82,7 +82,7 @@ pub(crate) struct Dialer {
 /// The response to a probe.
 pub(super) struct Probed {
     pub url: HostUrl,
-    pub process_id: Option<u64>,
+    pub process_id: u64,
     /// The dialer is at its registered address, by the newer of the two member lists.
     pub lists_dialer: bool,
 }
@@ -124,14 +124,15 @@ impl Dialer {
         &self,
         reader: FrameReader,
         member: MemberId,
-        process: Option<u64>,
+        process: u64,
         number: u64,
     ) -> FrameReader {
         let incarnations = self.incarnations.clone();
         let state = self.state.clone();
         let placement = self.placement.subscribe();
         reader.only_while(move || {
-            placement.borrow().wait.is_none() && number >= incarnations.required(&state, member, process)
+            placement.borrow().wait.is_none()
+                && number >= incarnations.required(&state, member, Some(process))
         })
     }
 
@@ -149,10 +150,9 @@ impl Dialer {
     /// Returns the first response from a process that runs as `member` at one of `urls`.
     pub(super) async fn probe(&self, member: MemberId, urls: &[String]) -> Option<Probed> {
         let probe = |url: HostUrl| async move {
-            // Kvorum 0.3 knows no probes, but a forward link that is closed at once has no effect on it.
             let (greeting, ..) = self.greet_url(&url, self.hello(member, Link::Forward, true)).await.ok()?;
             let Greeting { welcome, process_id, incarnation, .. } = greeting;
-            let lists_dialer = welcome == Welcome::Accepted && process_id.is_some();
+            let lists_dialer = welcome == Welcome::Accepted;
             let is_member = matches!(welcome, Welcome::Accepted | Welcome::Unregistered)
                 && self.is_current(member, None, incarnation);
             is_member.then_some(Probed { url, process_id, lists_dialer })
@@ -249,7 +249,7 @@ impl Dialer {
     pub(crate) async fn is_at(&self, member: MemberId, url: &HostUrl, location: Location) -> bool {
         let greeted = self.greet_at(url, location.ip, self.hello(member, Link::Move, true)).await;
         greeted.is_ok_and(|(greeting, ..)| {
-            greeting.welcome == Welcome::Accepted && greeting.process_id == Some(location.process)
+            greeting.welcome == Welcome::Accepted && greeting.process_id == location.process
         })
     }
 
@@ -340,10 +340,13 @@ impl Dialer {
     }
 
     async fn handshake(&self, peer: &Peer, link: Link, stream: PeerStream) -> io::Result<Connection> {
-        let (greeting, reader, writer) =
-            greet(stream, self.hello(peer.id, link, false), Some(&peer.metrics)).await?;
+        let greeted = greet(stream, self.hello(peer.id, link, false), Some(&peer.metrics)).await;
+        if let Some(old) = greeted.as_ref().err().and_then(find_too_old) {
+            peer.on_too_old(&self.name_of(peer), old);
+        }
+        let (greeting, reader, writer) = greeted?;
         if greeting.welcome == Welcome::Accepted
-            && !self.is_current(peer.id, greeting.process_id, greeting.incarnation)
+            && !self.is_current(peer.id, Some(greeting.process_id), greeting.incarnation)
         {
             return Err(superseded());
         }
@@ -358,8 +361,7 @@ impl Dialer {
         let Identity { me, cluster, epoch, lineage, levels, peer_urls, process_id, is_strict } =
             self.identity.clone();
         let list_index = self.state.members().changed_at().0;
-        let process =
-            Some(Process { id: process_id, list_index, is_away: self.is_away(), is_strict, is_probe });
+        let process = Process { id: process_id, list_index, is_away: self.is_away(), is_strict, is_probe };
         let (levels, directories) = (levels.get(), lineage.get());
         let claims = Claims {
             incarnation: self.incarnations.own().number,
@@ -383,21 +385,13 @@ impl Dialer {
     async fn admit(&self, (greeting, reader, writer): Greeted) -> io::Result<Connection> {
         let refused = |why: &str| Err(io::Error::new(io::ErrorKind::ConnectionRefused, why.to_owned()));
         let Greeting { welcome, levels: peer_levels, directories, process_id, .. } = greeting;
-        let levels = self.identity.levels.get();
         match welcome {
-            // Kvorum 0.1 accepts every level, so the dialer checks too.
-            Welcome::Accepted if levels.is_compatible_with(peer_levels) => {
-                // Kvorum 0.3 admits every address.
-                if self.identity.is_strict && process_id.is_none() && self.is_away() {
-                    return Err(self.unregistered());
-                }
-                match self.identity.lineage.admit(&self.host, directories).await? {
-                    true => Ok(Connection { reader, writer, peer_levels, process_id, is_registered: false }),
-                    false => Err(other_restore()),
-                }
-            }
+            Welcome::Accepted => match self.identity.lineage.admit(&self.host, directories).await? {
+                true => Ok(Connection { reader, writer, peer_levels, process_id, is_registered: false }),
+                false => Err(other_restore()),
+            },
             Welcome::OtherRestore => Err(other_restore()),
-            Welcome::Accepted | Welcome::Incompatible => Err(incompatible(levels, peer_levels)),
+            Welcome::Incompatible => Err(incompatible(self.identity.levels.get(), peer_levels)),
             Welcome::OtherCluster => refused("cluster ID mismatch"),
             Welcome::OtherMember => refused("member ID mismatch"),
             Welcome::OtherEpoch => {

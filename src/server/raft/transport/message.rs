@@ -1,4 +1,4 @@
-//! The messages of the peer protocol and their encoding. Released members must still understand them.
+//! The messages of the peer protocol and their encoding. Members of the previous release must still understand them.
 //!
 //! On the control link, the frame ID matches a response to its request. On the append link, responses keep the order of
 //! the requests, and a request with the ID [`NO_RESPONSE`] gets none.
@@ -6,7 +6,7 @@
 use std::io;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use kvorum_core::feature::{FeatureLevel, MemberLevels};
+use kvorum_core::feature::{FeatureLevel, MemberLevels, PeerTooOld};
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::MemberId;
 use kvorum_state::timeline;
@@ -65,12 +65,10 @@ pub(crate) struct Hello {
     /// The sender's epoch, which each quorum-loss recovery changes.
     pub epoch: Epoch,
     pub levels: MemberLevels,
-    /// The URLs that the sender advertises. Kvorum 0.1 sends none.
+    /// The URLs that the sender advertises.
     pub peer_urls: Vec<String>,
-    /// Kvorum 0.2 sends none, and ignores ours as trailing bytes.
     pub directories: Directories,
-    /// Kvorum 0.3 sends none, and ignores ours as trailing bytes.
-    pub process: Option<Process>,
+    pub process: Process,
     /// Empty below feature level 4. It then takes no bytes.
     pub claims: Claims,
 }
@@ -101,7 +99,7 @@ pub(crate) struct Greeting {
     pub levels: MemberLevels,
     pub directories: Directories,
     /// As [`Process::id`].
-    pub process_id: Option<u64>,
+    pub process_id: u64,
     /// 0 takes no bytes.
     pub incarnation: u64,
 }
@@ -115,11 +113,11 @@ pub(crate) enum Welcome {
     Removed = 3,
     /// A quorum-loss recovery has put the two members in different epochs.
     OtherEpoch = 4,
-    /// One member does not support the feature level of the other's data.
+    /// One member does not support the feature level of the other's data, or the dialer's release is too old.
     Incompatible = 5,
-    /// The two members come from different restores of one snapshot. Kvorum 0.2 never gets this response.
+    /// The two members come from different restores of one snapshot.
     OtherRestore = 6,
-    /// The dialer is not at its registered address. Kvorum 0.3 gets neither this response nor the next.
+    /// The dialer is not at its registered address.
     Unregistered = 7,
     /// Another process runs as the dialer, at its registered address.
     Copy = 8,
@@ -184,8 +182,7 @@ pub(crate) enum Reply {
     Snapshot(Vote),
     /// The responder is stopping.
     Stopped,
-    /// The peer does not know the request. Kvorum 0.1 closes the connection instead, so a new request must
-    /// wait for its feature level.
+    /// The peer does not know the request.
     Unsupported,
 }
 
@@ -230,7 +227,7 @@ pub(super) fn unexpected<T>(frame: &Frame, wanted: &str) -> io::Result<T> {
 
 impl Hello {
     pub(super) fn is_probe(&self) -> bool {
-        self.process.is_some_and(|process| process.is_probe)
+        self.process.is_probe
     }
 
     /// Returns whether the link can affect a quorum.
@@ -247,8 +244,8 @@ impl Hello {
             codec::put_bytes(body, self.epoch.to_string().as_bytes());
             put_levels(body, self.levels);
             codec::put_bytes(body, self.peer_urls.join(",").as_bytes());
-            put_directories(body, &self.directories, self.process.is_some());
-            self.process.inspect(|process| put_process(body, process));
+            put_directories(body, &self.directories);
+            put_process(body, &self.process);
             if self.claims != Claims::default() {
                 put_claims(body, &self.claims);
             }
@@ -271,18 +268,17 @@ impl Hello {
             other => return Err(invalid_data(format!("link {other} is unknown; links 1 to 6 are known"))),
         };
         let epoch = get_epoch(body)?;
-        let (levels, peer_urls, directories) = (get_levels(body)?, get_urls(body)?, get_directories(body)?);
-        let process = body.has_remaining().then(|| get_process(body)).transpose()?;
+        let levels = get_levels(body)?;
+        check_release(levels)?;
+        let peer_urls = get_urls(body)?;
+        let directories = get_directories(body)?;
+        let process = get_process(body)?;
         let claims = if body.is_empty() { Claims::default() } else { get_claims(body)? };
         Ok(Self { cluster, from, to, link, epoch, levels, peer_urls, directories, process, claims })
     }
 }
 
-/// A peer that sends no epoch predates quorum-loss recovery.
 fn get_epoch(body: &mut Bytes) -> io::Result<Epoch> {
-    if body.is_empty() {
-        return Ok(Epoch::default());
-    }
     let text = codec::get_bytes(body)?;
     String::from_utf8_lossy(&text).parse().map_err(io::Error::other)
 }
@@ -293,7 +289,7 @@ fn put_levels(body: &mut BytesMut, levels: MemberLevels) {
     }
 }
 
-/// Kvorum 0.1 sends no levels, and ignores ours as trailing bytes.
+/// The handshake of Kvorum 0.1 ends before the levels, which [`check_release`] then refuses.
 fn get_levels(body: &mut Bytes) -> io::Result<MemberLevels> {
     if body.is_empty() {
         return Ok(MemberLevels::default());
@@ -302,9 +298,19 @@ fn get_levels(body: &mut Bytes) -> io::Result<MemberLevels> {
     Ok(MemberLevels { stored: level()?, allowed: level()?, supported: level()? })
 }
 
+/// Ends the handshake of an old release, whose remaining fields differ. [`find_too_old`] recognizes the error.
+fn check_release(levels: MemberLevels) -> io::Result<()> {
+    levels.check_release().map_err(|old| io::Error::new(io::ErrorKind::Unsupported, old))
+}
+
+/// Returns the peer's release if that is why a handshake has failed.
+pub(crate) fn find_too_old(error: &io::Error) -> Option<PeerTooOld> {
+    error.get_ref()?.downcast_ref().copied()
+}
+
 fn get_urls(body: &mut Bytes) -> io::Result<Vec<String>> {
     const URLS_MAX: usize = 8;
-    let urls = if body.is_empty() { Bytes::new() } else { codec::get_bytes(body)? };
+    let urls = codec::get_bytes(body)?;
     Ok(String::from_utf8_lossy(&urls).split_terminator(',').take(URLS_MAX).map(str::to_owned).collect())
 }
 
@@ -356,11 +362,8 @@ fn get_claims(body: &mut Bytes) -> io::Result<Claims> {
     Ok(Claims { incarnation, basis, leaderships: (0..count).map(row).collect::<io::Result<_>>()? })
 }
 
-/// An empty list is left out if nothing follows it.
-fn put_directories(body: &mut BytesMut, directories: &Directories, is_followed: bool) {
-    if !directories.is_empty() || is_followed {
-        body.put_u32_le(directories.len() as u32);
-    }
+fn put_directories(body: &mut BytesMut, directories: &Directories) {
+    body.put_u32_le(directories.len() as u32);
     for (member, id) in directories {
         body.put_u64_le(member.0);
         body.put_u64_le(*id);
@@ -369,7 +372,7 @@ fn put_directories(body: &mut BytesMut, directories: &Directories, is_followed: 
 
 fn get_directories(body: &mut Bytes) -> io::Result<Directories> {
     const DIRECTORIES_MAX: u32 = 256;
-    match if body.is_empty() { 0 } else { get_u32(body)? } {
+    match get_u32(body)? {
         count @ 0..=DIRECTORIES_MAX => {
             (0..count).map(|_| Ok((MemberId(get_u64(body)?), get_u64(body)?))).collect()
         }
@@ -384,8 +387,8 @@ impl Greeting {
         put_frame(to, kind::WELCOME, 0, |body| {
             body.put_u8(self.welcome as u8);
             put_levels(body, self.levels);
-            put_directories(body, &self.directories, self.process_id.is_some());
-            self.process_id.inspect(|id| body.put_u64_le(*id));
+            put_directories(body, &self.directories);
+            body.put_u64_le(self.process_id);
             if self.incarnation > 0 {
                 body.put_u64_le(self.incarnation);
             }
@@ -411,8 +414,13 @@ impl Greeting {
             10 => Welcome::Diverged,
             other => return Err(invalid_data(format!("unknown handshake response {other}"))),
         };
-        let (levels, directories) = (get_levels(body)?, get_directories(body)?);
-        let process_id = body.has_remaining().then(|| get_u64(body)).transpose()?;
+        let levels = get_levels(body)?;
+        // A stale address can lead to a stranger, whose release says nothing about the peer.
+        if !matches!(welcome, Welcome::OtherCluster | Welcome::OtherMember) {
+            check_release(levels)?;
+        }
+        let directories = get_directories(body)?;
+        let process_id = get_u64(body)?;
         let incarnation = if body.is_empty() { 0 } else { get_u64(body)? };
         Ok(Self { welcome, levels, directories, process_id, incarnation })
     }

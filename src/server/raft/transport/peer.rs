@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
 
-use kvorum_core::feature::MemberLevels;
+use kvorum_core::feature::{MemberLevels, PeerTooOld};
 use kvorum_core::membership::Member;
 use kvorum_core::membership::rules::HEALTH_INTERVAL;
 use kvorum_core::types::MemberId;
@@ -22,6 +22,9 @@ const CLOCK_DRIFT_MAX: Duration = Duration::from_secs(1);
 
 /// etcd repeats its warning at this interval.
 const DRIFT_WARNING_INTERVAL: Duration = Duration::from_secs(30);
+
+/// A running peer is dialed far more often than this, so one that has not been refused for this long has stopped.
+const TOO_OLD_LIFETIME: Duration = Duration::from_secs(10);
 
 /// A copy that is forgotten is found again by its next probe.
 const COPIES_MAX: usize = 16;
@@ -42,6 +45,8 @@ pub struct PeerState {
     pub clock: Option<ClockDifference>,
     /// The same, but kept while the link is down.
     pub last_clock: Option<ClockDifference>,
+    /// Set while handshakes refuse the peer for its release.
+    pub too_old: Option<PeerTooOld>,
 }
 
 impl PeerState {
@@ -65,8 +70,8 @@ pub(crate) struct Peer {
     last_clock: Mutex<Option<ClockDifference>>,
     last_address: Mutex<Option<(String, SocketAddr)>>,
     advertised_urls: Mutex<Vec<String>>,
-    /// The latest processes that were found to be copies of this peer. `None` is one of Kvorum 0.3 or earlier.
-    copies: watch::Sender<Vec<Option<u64>>>,
+    /// The latest processes that were found to be copies of this peer.
+    copies: watch::Sender<Vec<u64>>,
 }
 
 #[derive(Default)]
@@ -80,6 +85,8 @@ struct Health {
     failed_replication_dials: Option<Range<Instant>>,
     /// The same for snapshots that damage in this member's files has ended.
     failed_snapshots: Option<Range<Instant>>,
+    /// The latest handshake that has refused the peer for its release.
+    too_old: Option<(PeerTooOld, Instant)>,
     has_logged_outage: bool,
     has_logged_incompatible: bool,
     /// The time of the last clock drift warning.
@@ -131,7 +138,7 @@ impl Peer {
     }
 
     /// Records that the process `id` is a copy, and stops dialing it. Returns whether that is new.
-    pub(super) fn record_copy(&self, id: Option<u64>) -> bool {
+    pub(super) fn record_copy(&self, id: u64) -> bool {
         self.advertised_urls.lock().clear();
         self.copies.send_if_modified(|copies| {
             let is_new = !copies.contains(&id);
@@ -143,18 +150,18 @@ impl Peer {
         })
     }
 
-    pub(super) fn is_copy(&self, id: Option<u64>) -> bool {
+    pub(super) fn is_copy(&self, id: u64) -> bool {
         self.copies.borrow().contains(&id)
     }
 
-    pub(super) async fn until_copy(&self, id: Option<u64>) {
+    pub(super) async fn until_copy(&self, id: u64) {
         // This cannot fail, because `self` holds the sender.
         let _ = self.copies.subscribe().wait_for(|copies| copies.contains(&id)).await;
     }
 
     /// Returns whether the control link leads to the registered address, and not to the process `id`.
-    pub(super) fn is_linked_to_other_than(&self, id: Option<u64>) -> bool {
-        self.health.lock().registered_process.is_some_and(|linked| Some(linked) != id)
+    pub(super) fn is_linked_to_other_than(&self, id: u64) -> bool {
+        self.health.lock().registered_process.is_some_and(|linked| linked != id)
     }
 
     /// Returns the process at the other end of the control link, if that was dialed at a registered URL.
@@ -207,6 +214,14 @@ impl Peer {
             tracing::debug!(peer = %self.id, %error, "peer still cannot be reached");
         } else {
             tracing::warn!(peer = %self.id, peer_name, %error, "peer cannot be reached");
+        }
+    }
+
+    /// Records a refused handshake. Logs once per release, however often the peer is dialed.
+    pub(super) fn on_too_old(&self, peer_name: &str, old: PeerTooOld) {
+        let earlier = self.health.lock().too_old.replace((old, Instant::now()));
+        if earlier.is_none_or(|(logged, _)| logged != old) {
+            tracing::error!(peer = %self.id, peer_name, peer_release = %old.release, "{}", PeerTooOld::ADVICE);
         }
     }
 
@@ -273,6 +288,7 @@ impl Peer {
             measured_for: health.probes.measured_for(),
             clock: health.probes.clock(),
             last_clock: *self.last_clock.lock(),
+            too_old: health.too_old.filter(|(_, at)| at.elapsed() < TOO_OLD_LIFETIME).map(|(old, _)| old),
         }
     }
 }

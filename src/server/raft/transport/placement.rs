@@ -169,15 +169,10 @@ impl Sighting {
             Basis::Admitted => true,
             Basis::Found => false,
             // A process that starts away waits, so this one has seen its URLs or the feature level change while it ran.
-            Basis::Listed => {
-                hello.levels.stored >= INCARNATION_FEATURE_LEVEL
-                    && hello.process.is_some_and(|process| process.is_away)
-            }
+            Basis::Listed => hello.levels.stored >= INCARNATION_FEATURE_LEVEL && hello.process.is_away,
         };
         let needs_incarnation = self.is_superseded || (self.is_away && self.has_incarnations && !may_be_away);
         match self.is_away && is_barred {
-            // Kvorum 0.3 knows neither of the next two responses.
-            true if hello.process.is_none() => Some(Welcome::OtherMember),
             true if self.has_twin => Some(Welcome::Copy),
             true => Some(Welcome::Unregistered),
             false => (hello.counts() && needs_incarnation).then_some(Welcome::NeedsIncarnation),

@@ -61,7 +61,7 @@ pub(crate) async fn watch_own_address(dialer: Arc<Dialer>) {
         // Only the peers can tell whether a pending request has been committed.
         let may_have_superseded =
             || dialer.incarnations.own().pending.is_some() || dialer.incarnations.own() != incarnation;
-        let is_itself = found.as_ref().is_some_and(|found| found.process_id == Some(identity.process_id));
+        let is_itself = found.as_ref().is_some_and(|found| found.process_id == identity.process_id);
         dialer.observe(Event::ProbedItself(is_itself));
         match found {
             _ if is_itself => (confirmed, failures) = (urls.clone(), 0),
@@ -97,7 +97,7 @@ async fn find_by_name(dialer: &Dialer, members: &Members) {
                 None => sleep(timing.heartbeat / 4).await,
             }
         };
-        dialer.observe(Event::ProbedItself(found.process_id == Some(identity.process_id)));
+        dialer.observe(Event::ProbedItself(found.process_id == identity.process_id));
     }
 }
 
@@ -124,7 +124,7 @@ pub(crate) async fn is_listed_by_others(dialer: &Dialer, members: &Members) -> b
 }
 
 /// Probes the registered address of `peer` once. Returns whether the process `id` is there, if any responds.
-pub(crate) async fn check_peer(dialer: &Dialer, peer: &Peer, id: Option<u64>) -> Option<bool> {
+pub(crate) async fn check_peer(dialer: &Dialer, peer: &Peer, id: u64) -> Option<bool> {
     let urls = dialer.registered_urls(peer);
     let Probed { url, process_id: found, .. } =
         timeout(dialer.timing.dial_timeout(), dialer.probe(peer.id, &urls)).await.ok()??;
@@ -135,7 +135,7 @@ pub(crate) async fn check_peer(dialer: &Dialer, peer: &Peer, id: Option<u64>) ->
 }
 
 /// Resolves when the process `id`, which dialed from another address, turns out to be a copy of `peer`.
-pub(super) async fn watch_peer(dialer: &Dialer, peer: &Peer, id: Option<u64>, advertised: &[String]) {
+pub(super) async fn watch_peer(dialer: &Dialer, peer: &Peer, id: u64, advertised: &[String]) {
     while !address::shares_address(&dialer.registered_urls(peer), advertised) {
         match check_peer(dialer, peer, id).await {
             Some(false) => return,

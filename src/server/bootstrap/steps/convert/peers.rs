@@ -11,6 +11,7 @@ use axum::{Json, Router};
 use bytes::Bytes;
 use futures::future::join_all;
 use http::{HeaderMap, Request, StatusCode};
+use kvorum_core::feature::PeerTooOld;
 use kvorum_core::flags::HostUrl;
 use kvorum_core::membership::Member;
 use kvorum_core::types::{ClusterId, MemberId};
@@ -25,6 +26,7 @@ use super::safety::{Content, Report};
 use super::{Conversion, Converting, Failure};
 use crate::directory::identity::Stage;
 use crate::flags::BootstrapFlags;
+use crate::peers::client::find_too_old;
 use crate::status::local_member::LocalMember;
 
 const STATUS_PATH: &str = "/kvorum/convert/status";
@@ -40,8 +42,8 @@ struct StatusResponse {
     cluster: ClusterId,
     member: MemberId,
     status: Status,
-    /// Empty from a converted member, and from Kvorum 0.3.
-    #[serde(default, rename = "ticketDigest")]
+    /// Empty from a converted member.
+    #[serde(rename = "ticketDigest")]
     ticket_digest: String,
 }
 
@@ -150,6 +152,10 @@ async fn ask_status(
     peer: &Member,
 ) -> Result<StatusResponse, String> {
     let body = request(local, peer, STATUS_PATH, None, STATUS_TIMEOUT).await?;
+    let urls: Vec<HostUrl> = peer.peer_urls.iter().flat_map(|url| HostUrl::parse(url)).collect();
+    if let Some(old) = find_too_old(local, &urls).await {
+        return Err(format!("{old}; {}", PeerTooOld::ADVICE));
+    }
     let response: StatusResponse =
         serde_json::from_slice(&body).map_err(|error| format!("sent an invalid status: {error}"))?;
     if response.cluster != cluster {

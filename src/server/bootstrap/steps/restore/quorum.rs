@@ -9,7 +9,7 @@ use kvorum_core::membership::Member;
 use kvorum_core::reason::ReasonCode;
 use tokio::time::timeout;
 
-use crate::decide::handshake::{Handshake, Purpose, Reply};
+use crate::decide::handshake::{Handshake, Purpose, Reply, explain_wait};
 use crate::decide::restore;
 use crate::decide::restore::RestoreDecision;
 use crate::directory::identity::{IdentityFile, InitialMember, snapshot_of};
@@ -41,11 +41,11 @@ pub(crate) async fn wait_for_majority(local: &LocalMember, mine: &IdentityFile, 
             RestoreDecision::Start => return,
             RestoreDecision::Wait | RestoreDecision::Mismatch if is_converted => {
                 let reason = "converted from etcd; waiting for a majority of the members to do the same";
-                log.report(local, ServerState::Starting, reason, waiting);
+                log.report(local, ServerState::Starting, explain_wait(&responses, reason), waiting);
             }
             RestoreDecision::Wait => {
                 let reason = format!("waiting for a majority of members restored from snapshot {snapshot}");
-                log.report(local, ServerState::Starting, &reason, waiting);
+                log.report(local, ServerState::Starting, explain_wait(&responses, &reason), waiting);
             }
             RestoreDecision::Mismatch => {
                 let reason = format!(

@@ -123,7 +123,7 @@ impl Rules {
             levels: MemberLevels { stored: INCARNATION_FEATURE_LEVEL, ..Default::default() },
             peer_urls: Vec::new(),
             directories: Default::default(),
-            process: Some(Process { id: 1, list_index: 0, is_away, is_strict: false, is_probe: false }),
+            process: Process { id: 1, list_index: 0, is_away, is_strict: false, is_probe: false },
             claims: Claims { incarnation: dialer.number, basis, leaderships: Vec::new() },
         };
         let is_excused = self.flaw == Some(Flaw::OutdatedCounts) && dialer.place == Place::Registered;
