@@ -348,7 +348,7 @@ impl Handle {
         self.parts.admission.capacity.learn_free_space().await;
     }
 
-    /// Returns the free space of a peer, unless it is silent or runs Kvorum 0.5 or older.
+    /// Returns the free space of a peer, unless it is silent or runs Kvorum 0.5.
     pub async fn peer_free_space(&self, peer: MemberId) -> Option<PeerFree> {
         self.parts.admission.capacity.peer_free_space(peer).await
     }

@@ -209,7 +209,7 @@ impl ControlService {
                 Reply::Fitness(PeerFitness {
                     is_fit: self.fitness.verdict.get().may_lead(),
                     lacks_space: own.lacks_space || own.is_too_small,
-                    progress: Some(self.stall.progress()),
+                    progress: self.stall.progress(),
                     // A stuck member raises no alarm, but its quota and memory limit apply again once it recovers.
                     ceilings: match self.capacity.ceilings() {
                         ceilings if own.is_stuck => {

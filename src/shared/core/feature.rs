@@ -31,7 +31,7 @@ const FIRST_RELEASES: [Release; 5] = [
 const PEER_SUPPORTED_MIN: FeatureLevel = FeatureLevel(4);
 
 impl FeatureLevel {
-    /// The level at which every log begins.
+    /// The level at which a new cluster begins.
     pub const BASE: Self = Self(0);
     /// The highest level that this release supports.
     pub const LATEST: Self = Self(FIRST_RELEASES.len() as u32 - 1);

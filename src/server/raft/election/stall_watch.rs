@@ -5,7 +5,6 @@
 use std::sync::Arc;
 
 use futures::future::join_all;
-use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::MemberId;
 use kvorum_core::verdict::Cause;
 use openraft::async_runtime::WatchReceiver;
@@ -25,9 +24,6 @@ use crate::transport::direct::DirectLinks;
 use crate::transport::fitness_message::Progress;
 use crate::transport::message::{Reply, Request};
 use crate::types::client_index;
-
-/// A peer that supports this level reports its [`Progress`].
-const LEVEL: FeatureLevel = FeatureLevel(4);
 
 pub(crate) struct StallWatch {
     pub transfer: Arc<LeaderTransfer>,
@@ -90,11 +86,11 @@ impl StallWatch {
 
     async fn ask(&self, voter: MemberId, links: &DirectLinks) -> Option<u64> {
         let peer = self.transfer.peers.get(voter)?;
-        if !links.is_open(voter) && peer.levels()?.supported < LEVEL {
+        if !links.is_open(voter) && !peer.control.is_up() {
             return None;
         }
         let Reply::Fitness(fitness) = links.request(&peer, Request::Fitness).await? else { return None };
-        Some(fitness.progress?.position)
+        Some(fitness.progress.position)
     }
 
     /// Returns the end of a leader's log while it waits for its WAL. Its followers may need entries from that disk, and

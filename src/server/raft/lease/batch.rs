@@ -9,7 +9,6 @@ use std::sync::Arc;
 use futures::StreamExt;
 use futures::future::{Either, ready, select};
 use futures::stream::FuturesUnordered;
-use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::{LeaseId, MemberId};
 use kvorum_state::apply::State;
 use parking_lot::Mutex;
@@ -22,7 +21,6 @@ use crate::error::Error;
 use crate::host::Host;
 use crate::node::status::StatusCell;
 use crate::node::verdict::VerdictCell;
-use crate::pending::reads::Reads;
 use crate::timing::Timing;
 use crate::transport::direct::DirectLinks;
 use crate::transport::lease_message::{LeaseRequest, LeaseStatus, Query};
@@ -74,7 +72,6 @@ pub(crate) struct LeaseClient {
     pub leader: Arc<LeaseLeader>,
     pub status: StatusCell,
     pub state: State,
-    pub reads: Arc<Reads>,
     pub peers: Arc<Peers>,
     pub direct: DirectLinks,
     pub verdict: VerdictCell,
@@ -185,13 +182,6 @@ impl LeaseClient {
 
     async fn send(&self, leader: Option<MemberId>, request: LeaseRequest) -> Option<Vec<LeaseStatus>> {
         let leader = leader?;
-        // A 0.1 leader would close the connection. No lease exists at its level.
-        if self.state.feature_level() == FeatureLevel::BASE {
-            self.reads.wait().await.ok()?;
-            if self.state.feature_level() == FeatureLevel::BASE {
-                return Some(vec![LeaseStatus::default(); request.queries.len()]);
-            }
-        }
         if leader == self.me {
             return Some(self.leader.serve(request).await.leases);
         }

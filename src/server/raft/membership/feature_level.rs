@@ -5,7 +5,7 @@
 //! 3. Each member marks its data directory with the new level before it stores that entry or a snapshot that
 //!    includes it. An older binary then refuses the directory, and the member refuses older peers.
 //! 4. A command is proposed only if the applied level covers `Command::feature_level`. The proposer checks this,
-//!    because a 0.1 leader cannot. The leader checks it again for forwarded proposals.
+//!    and the leader checks it again for forwarded proposals.
 //! 5. From level 2 on, the leader assigns a [`History`] ID if the cluster has none.
 //!
 //! A member that is rolled back between steps 2 and 3 keeps its data and rejoins when it is upgraded again.

@@ -172,7 +172,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> 
         request: AppendEntriesRequest<TypeConfig>,
     ) -> io::Result<()> {
         self.link.context.leader_commit.record_sent(&request.vote, request.leader_commit);
-        let is_awaited = needs_response(&request, self.last_entry, connection.peer_levels.supported);
+        let is_awaited = needs_response(&request, self.last_entry);
         self.last_entry = request.entries.last().map(|entry| entry.log_id).or(self.last_entry);
         Request::Append(request).put(if is_awaited { 0 } else { NO_RESPONSE }, &mut self.out);
         if is_awaited {

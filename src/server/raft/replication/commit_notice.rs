@@ -8,11 +8,9 @@
 
 use std::time::Duration;
 
-use kvorum_core::feature::FeatureLevel;
 use openraft::raft::AppendEntriesRequest;
 use tokio::time::Instant;
 
-use crate::transport::message::NO_RESPONSE_LEVEL;
 use crate::types::{LogId, TypeConfig};
 
 /// The longest delay of a notice, which a follower's watchers and serializable reads can see. A follower whose own
@@ -27,13 +25,9 @@ const SOON: Duration = Duration::from_millis(1);
 /// The response to that entry already tells whether the follower has it, so a notice that refers to it needs none. If
 /// such a notice is lost, the next append or heartbeat carries the commit index. Any other append without entries may
 /// be a probe for the end of the follower's log.
-pub(crate) fn needs_response(
-    request: &AppendEntriesRequest<TypeConfig>,
-    last_entry: Option<LogId>,
-    peer_supports: FeatureLevel,
-) -> bool {
+pub(crate) fn needs_response(request: &AppendEntriesRequest<TypeConfig>, last_entry: Option<LogId>) -> bool {
     let is_notice = request.entries.is_empty() && last_entry.is_some() && request.prev_log_id == last_entry;
-    !is_notice || peer_supports < NO_RESPONSE_LEVEL
+    !is_notice
 }
 
 /// Tracks whether entries have recently followed notices quickly.
@@ -75,22 +69,21 @@ mod tests {
     #[test]
     fn only_a_notice_behind_sent_entries_goes_without_a_response() {
         let cases = [
-            ("a notice", Some(7), 0, Some(7), 2, false),
-            ("entries", Some(7), 1, Some(7), 2, true),
-            ("a probe that opens a session", Some(7), 0, None, 2, true),
-            ("a probe of an empty log", None, 0, None, 2, true),
-            ("a probe before the sent entries", Some(5), 0, Some(7), 2, true),
-            ("a notice to Kvorum 0.2", Some(7), 0, Some(7), 1, true),
+            ("a notice", Some(7), 0, Some(7), false),
+            ("entries", Some(7), 1, Some(7), true),
+            ("a probe that opens a session", Some(7), 0, None, true),
+            ("a probe of an empty log", None, 0, None, true),
+            ("a probe before the sent entries", Some(5), 0, Some(7), true),
         ];
         let at = |index| position(1, index);
-        for (case, prev, entries, last_entry, level, expected) in cases {
+        for (case, prev, entries, last_entry, expected) in cases {
             let request = AppendEntriesRequest {
                 vote: Vote::new_committed(RaftTerm(1), MemberId(1)),
                 prev_log_id: prev.map(at),
                 entries: (8..8 + entries).map(|index| Entry::new_blank(at(index))).collect(),
                 leader_commit: prev.map(at),
             };
-            assert_eq!(needs_response(&request, last_entry.map(at), FeatureLevel(level)), expected, "{case}");
+            assert_eq!(needs_response(&request, last_entry.map(at)), expected, "{case}");
         }
     }
 

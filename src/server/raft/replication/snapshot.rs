@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use kvorum_core::clock::WallClock;
-use kvorum_core::feature::MemberLevels;
+use kvorum_core::feature::{FeatureLevel, MemberLevels};
 use kvorum_state::engine::{Offer, Part, Received, Saved, Sender, is_disk_full};
 use kvorum_telemetry::metrics::SnapshotMetrics;
 use tokio::time::{sleep, timeout};
@@ -28,11 +28,13 @@ use crate::timing::Timing;
 use crate::transfer::{Transfers, report};
 use crate::transport::dial::{Connection, Dialer};
 use crate::transport::frame::{Frame, FrameReader, FrameWriter};
-use crate::transport::message::{Link, PING_LEVEL, Reply};
+use crate::transport::message::{Link, Reply};
 use crate::transport::part_link::{PartLink, get_part};
 use crate::transport::peer::Peer;
 use crate::transport::pieces::{PieceSender, get_head, receive_pieces};
 use crate::types::{SnapshotMeta, Vote};
+
+const PING_LEVEL: FeatureLevel = FeatureLevel(2);
 
 pub(crate) struct SnapshotSender {
     pub timing: Timing,

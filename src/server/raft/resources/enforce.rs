@@ -221,7 +221,7 @@ impl CapacityCheck {
             None if self.peers.reports.lock().is_awaited(id, self.timing.stall_timeout(), Instant::now()) => {
                 Room::Awaited
             }
-            // Kvorum 0.4 reports no limits.
+            // A peer that has started full withholds its limits until it has decided.
             None if responses.contains_key(&id) => Room::Lacking,
             None => Room::Silent,
         };
@@ -264,10 +264,7 @@ impl CapacityCheck {
             .collect();
         let reports = self.peers.ask_fitness(members.clone()).await;
         members.retain(|id| match reports.get(id) {
-            // Kvorum 0.4 reports no progress, and would raise its alarm again.
-            Some(report) => {
-                report.progress.is_some_and(|progress| progress.has_stalled || !self.is_voter(*id))
-            }
+            Some(report) => report.progress.has_stalled || !self.is_voter(*id),
             None => self.peers.reports.lock().silence(*id) >= self.timing.store_timeout(),
         });
         members
@@ -315,7 +312,7 @@ impl CapacityCheck {
             }
             return self.measure_volumes();
         }
-        // Kvorum 0.1 would never release a ballast file after a rollback.
+        // A directory at level 0 can return to Kvorum 0.1, which would never release a ballast file.
         if self.engine.uses_segments()
             && !self.flusher.is_disk_full()
             && let Err(error) =

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::Refusal;
 use kvorum_core::space::PeerFree;
 use kvorum_core::types::MemberId;
@@ -19,8 +18,6 @@ use crate::transport::fitness_message::{Ceilings, PeerSpace};
 
 /// A learner that has just started may be connected only to the leader. This covers several attempts to dial it.
 const LEARNER_WAIT: Duration = Duration::from_millis(500);
-/// From this cluster level on, every member reports its ceilings once it has measured them.
-const CEILINGS_FEATURE_LEVEL: FeatureLevel = FeatureLevel(4);
 
 impl CapacityCheck {
     pub(crate) fn free_space(&self) -> Free {
@@ -121,17 +118,10 @@ impl CapacityCheck {
         }
         let deadline = Instant::now() + LEARNER_WAIT;
         let learner = loop {
-            match self.peers.ask_fitness([id]).await.remove(&id).map(|report| report.ceilings) {
-                Some(Some(ceilings)) => break ceilings,
-                Some(None) if self.state.feature_level() < CEILINGS_FEATURE_LEVEL => {
-                    tracing::warn!(
-                        learner = %id,
-                        "cannot check the learner's limits; give it the quota and the memory limit of the voters"
-                    );
-                    return Ok(());
-                }
-                _ if Instant::now() >= deadline => return Err(Refusal::LearnerNotReady.into()),
-                _ => sleep(LEARNER_WAIT / 10).await,
+            match self.peers.ask_fitness([id]).await.remove(&id).and_then(|report| report.ceilings) {
+                Some(ceilings) => break ceilings,
+                None if Instant::now() >= deadline => return Err(Refusal::LearnerNotReady.into()),
+                None => sleep(LEARNER_WAIT / 10).await,
             }
         };
         let own = self.ceilings().unwrap_or_default();

@@ -138,7 +138,7 @@ mod tests {
         let start = Instant::now();
         let small = Some(ceilings(Some(1), Some(2), Some(3)));
         let mut record = |ceilings, after: Duration| {
-            let response = PeerFitness { ceilings, ..PeerFitness::UNREPORTED };
+            let response = PeerFitness { ceilings, ..PeerFitness::STARTING };
             reports.record(MemberId(1), Some(response), start + after, start + after);
             let known = || reports.get(MemberId(1)).into_iter();
             assert_eq!(lowest(known()).quota, Some(2));

@@ -96,7 +96,7 @@ mod tests {
     fn a_peer_with_nearly_the_same_limit_has_no_room() {
         let room = |memory| {
             let ceilings = Some(Ceilings { memory, ..Ceilings::default() });
-            Room::of(&PeerFitness { ceilings, ..PeerFitness::UNREPORTED }, 100).unwrap()
+            Room::of(&PeerFitness { ceilings, ..PeerFitness::STARTING }, 100).unwrap()
         };
         assert_eq!([Some(100), Some(105), Some(110), None].map(room), [Lacking, Lacking, Enough, Enough]);
     }
@@ -109,7 +109,7 @@ mod tests {
             let sender = PeerFitness {
                 ceilings: Some(Ceilings { memory: Some(limit), ..Ceilings::default() }),
                 space: index_bytes.map(|index_bytes| PeerSpace { index_bytes, ..PeerSpace::default() }),
-                ..PeerFitness::UNREPORTED
+                ..PeerFitness::STARTING
             };
             assert_eq!(refuses_snapshot(&sender, 100, 150), expected, "{sender:?}");
         }

@@ -14,22 +14,21 @@ use crate::node::holds::Needed;
 pub(crate) struct PeerFitness {
     pub is_fit: bool,
     pub lacks_space: bool,
-    /// Kvorum 0.4 sends none, and ignores ours as trailing bytes.
-    pub progress: Option<Progress>,
-    /// It is sent only after `progress`.
+    pub progress: Progress,
     pub needed: Needed,
-    /// It is sent only after `needed`, and `None` takes no bytes.
+    /// `None` until the member knows them. It then takes no bytes.
     pub ceilings: Option<Ceilings>,
     /// It is sent only after `ceilings`, from Kvorum 0.6 on.
     pub space: Option<PeerSpace>,
 }
 
 impl PeerFitness {
-    /// Stands for a release that does not know the request, and exits if its storage is unfit.
-    pub(crate) const UNREPORTED: Self = Self {
+    /// The report of a healthy member that has just started.
+    #[cfg(test)]
+    pub(crate) const STARTING: Self = Self {
         is_fit: true,
         lacks_space: false,
-        progress: None,
+        progress: Progress { position: 0, has_stalled: false },
         needed: Needed::UNKNOWN,
         ceilings: None,
         space: None,
@@ -37,32 +36,24 @@ impl PeerFitness {
 
     pub(super) fn put(&self, body: &mut BytesMut) {
         body.put_slice(&[self.is_fit, self.lacks_space].map(u8::from));
-        if let Some(progress) = self.progress {
-            body.put_u64_le(progress.position);
-            body.put_u8(progress.has_stalled.into());
-            body.put_i64_le(self.needed.oldest.map_or(0, |revision| revision.0));
-            body.put_u8(self.needed.is_incomplete.into());
-            if let Some(Ceilings { disk, quota, memory }) = self.ceilings {
-                for ceiling in [disk, quota, memory] {
-                    body.put_u64_le(ceiling.unwrap_or(u64::MAX));
-                }
-                self.space.inspect(|space| space.encode_raw(body));
+        body.put_u64_le(self.progress.position);
+        body.put_u8(self.progress.has_stalled.into());
+        body.put_i64_le(self.needed.oldest.map_or(0, |revision| revision.0));
+        body.put_u8(self.needed.is_incomplete.into());
+        if let Some(Ceilings { disk, quota, memory }) = self.ceilings {
+            for ceiling in [disk, quota, memory] {
+                body.put_u64_le(ceiling.unwrap_or(u64::MAX));
             }
+            self.space.inspect(|space| space.encode_raw(body));
         }
     }
 
     pub(super) fn get(body: &mut Bytes) -> io::Result<Self> {
         let (is_fit, lacks_space) = (get_u8(body)? != 0, get_u8(body)? != 0);
-        let progress = match body.is_empty() {
-            true => None,
-            false => Some(Progress { position: get_u64(body)?, has_stalled: get_u8(body)? != 0 }),
-        };
-        let needed = match body.is_empty() {
-            true => Needed::UNKNOWN,
-            false => Needed {
-                oldest: Some(Revision(get_u64(body)?.cast_signed())).filter(|revision| revision.0 != 0),
-                is_incomplete: get_u8(body)? != 0,
-            },
+        let progress = Progress { position: get_u64(body)?, has_stalled: get_u8(body)? != 0 };
+        let needed = Needed {
+            oldest: Some(Revision(get_u64(body)?.cast_signed())).filter(|revision| revision.0 != 0),
+            is_incomplete: get_u8(body)? != 0,
         };
         let ceilings = match body.is_empty() {
             true => None,

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use futures::future::join_all;
 use kvorum_core::membership::Member;
 use kvorum_core::types::MemberId;
-use kvorum_state::engine::REPAIR_FEATURE_LEVEL;
 use kvorum_telemetry::metrics::Metrics;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -145,9 +144,6 @@ impl Peers {
 
     async fn request_fitness(&self, id: MemberId) -> Option<PeerFitness> {
         let peer = self.get(id).filter(|peer| peer.control.is_up())?;
-        if peer.levels()?.supported < REPAIR_FEATURE_LEVEL {
-            return Some(PeerFitness::UNREPORTED);
-        }
         match peer.control.request(Request::Fitness, self.control.timing.election).await {
             Ok(Reply::Fitness(fitness)) => Some(fitness),
             _ => None,

@@ -90,7 +90,7 @@ mod tests {
         let id = MemberId(1);
         let mut ask = |second: u64, responds: bool| {
             let now = start + Duration::from_secs(second);
-            let response = PeerFitness { ceilings: Some(Ceilings::default()), ..PeerFitness::UNREPORTED };
+            let response = PeerFitness { ceilings: Some(Ceilings::default()), ..PeerFitness::STARTING };
             reports.record(id, responds.then_some(response), now, now);
             (reports.silence(id).as_secs(), reports.is_awaited(id, Duration::from_secs(1), now))
         };

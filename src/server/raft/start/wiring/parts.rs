@@ -174,7 +174,6 @@ impl Builder {
             leader,
             status: self.status.clone(),
             state: self.state.clone(),
-            reads: self.reads.clone(),
             peers: self.peers.clone(),
             stop: self.tasks.stop.clone(),
         }
