@@ -22,6 +22,7 @@ const RAFT_LAYERS: &[&str] = &[
     "node",
     "pending",
     "transport",
+    "legacy",
     "lease",
     "resources",
     "transfer",
@@ -42,7 +43,7 @@ const RAFT_LAYERS: &[&str] = &[
 
 /// The same for the bootstrap crate.
 const BOOTSTRAP_LAYERS: &[&str] = &[
-    "image_paths",
+    "legacy",
     "error",
     "host",
     "flags",

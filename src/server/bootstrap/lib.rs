@@ -20,7 +20,7 @@
     allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "tests are not simulated")
 )]
 
-pub mod image_paths;
+pub mod legacy;
 mod error;
 mod host;
 mod flags;

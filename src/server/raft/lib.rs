@@ -22,6 +22,7 @@ mod host;
 mod import_build;
 mod import_queue;
 mod lease;
+mod legacy;
 mod log;
 mod membership;
 mod monitor;

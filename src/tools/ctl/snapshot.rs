@@ -216,7 +216,7 @@ fn warn_of_fence(snapshot: &Path, advise: impl Fn(&str) -> String) {
 
 /// A restore into the container's own layer would vanish, and the member would start empty on its volume.
 fn refuse_ambiguous_paths(options: &RestoreOptions) -> Result<(), Failure> {
-    use kvorum_bootstrap::image_paths::{CURRENT, PREVIOUS, inspect, is_in_image};
+    use kvorum_bootstrap::legacy::{CURRENT, PREVIOUS, inspect, is_in_image};
     let storage = |base| inspect(base, &options.data_dir, options.wal_dir.as_deref());
     if is_in_image() && storage(PREVIOUS) > storage(CURRENT) {
         return Err(Failure::bad_args(format!(

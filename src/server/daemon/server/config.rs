@@ -6,11 +6,11 @@
 
 mod bootstrap;
 mod compaction;
+mod legacy;
 mod logging;
 mod notes;
 pub(super) mod tls;
 mod urls;
-mod working_directory;
 
 use std::ffi::OsString;
 use std::net::SocketAddr;

@@ -1,9 +1,7 @@
 //! The snapshot link, which sends one checkpoint and its values to a member that is too far behind. Each snapshot has
 //! its own connection, so nothing waits behind it.
 //!
-//! From feature level 3, a snapshot is a [transfer](crate::transfer). Below it, it is one stream of all values. From
-//! [`PING_LEVEL`] on, that stream's sender sends empty pieces and its receiver sends pongs while they wait for their
-//! disks, so that both can distinguish a slow peer from a dead link.
+//! From feature level 3, a snapshot is a [transfer](crate::transfer). Below it, it is the [`legacy`] stream.
 
 use std::io;
 use std::pin::pin;
@@ -12,13 +10,14 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use kvorum_core::clock::WallClock;
-use kvorum_core::feature::{FeatureLevel, MemberLevels};
+use kvorum_core::feature::MemberLevels;
 use kvorum_state::engine::{Offer, Part, Received, Saved, Sender, is_disk_full};
 use kvorum_telemetry::metrics::SnapshotMetrics;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::codec::{self, invalid_data};
 use crate::host::Host;
+use crate::legacy::{self, PING_LEVEL, PieceSender, get_head, receive_pieces};
 use crate::log::Raft;
 use crate::log::checkpoint::{Snapshot, SnapshotData};
 use crate::node::levels::LevelStore;
@@ -31,10 +30,7 @@ use crate::transport::frame::{Frame, FrameReader, FrameWriter};
 use crate::transport::message::{Link, Reply};
 use crate::transport::part_link::{PartLink, get_part};
 use crate::transport::peer::Peer;
-use crate::transport::pieces::{PieceSender, get_head, receive_pieces};
 use crate::types::{SnapshotMeta, Vote};
-
-const PING_LEVEL: FeatureLevel = FeatureLevel(2);
 
 pub(crate) struct SnapshotSender {
     pub timing: Timing,
@@ -68,30 +64,12 @@ impl SnapshotSender {
             transfer.done();
             return Ok(vote);
         }
-        let silence = if has_pings { self.timing.bulk_link_timeout() } else { Duration::MAX };
-        let mut response = pin!(read_response(&mut reader, silence));
         let sender = PieceSender { host: &self.host, timing: &self.timing, writer: &mut writer, has_pings };
-        let (engine, meta) = (self.engine.clone(), saved.file.meta.clone());
-        let vote = tokio::select! {
-            biased;
-            sent = sender.send(vote, meta, move |out| engine.send(&saved, out)) => {
-                sent?;
-                timeout(self.timing.install_timeout(), response).await??
-            }
-            response = &mut response => response?,
-        };
+        let engine = self.engine.clone();
+        let meta = saved.file.meta.clone();
+        let vote = sender.send(&mut reader, vote, meta, move |out| engine.send(&saved, out)).await?;
         transfer.done();
         Ok(vote)
-    }
-}
-
-async fn read_response(reader: &mut FrameReader, silence: Duration) -> io::Result<Vote> {
-    loop {
-        match Reply::get(reader.next_unless_silent(silence).await?)? {
-            Reply::Pong(_) => {}
-            Reply::Snapshot(vote) => return Ok(vote),
-            other => return Err(invalid_data(format!("expected a snapshot response, received {other:?}"))),
-        }
     }
 }
 
@@ -135,19 +113,11 @@ impl SnapshotReceiver {
         let vote = tokio::select! {
             vote = &mut install => vote?,
             // The install may still succeed after the sender has gone.
-            () = self.send_pongs(&mut writer, &mut out), if has_pings => install.await?,
+            () = legacy::send_pongs(&self.timing, &self.wall_clock, &mut writer, &mut out), if has_pings => install.await?,
         };
         transfer.done();
         Reply::Snapshot(vote).put(0, &mut out);
         writer.send(&mut out).await
-    }
-
-    /// Returns when the connection breaks.
-    async fn send_pongs(&self, writer: &mut FrameWriter, out: &mut BytesMut) {
-        while writer.send(out).await.is_ok() {
-            sleep(self.timing.ping_interval()).await;
-            Reply::Pong(self.wall_clock.micros()).put(0, out);
-        }
     }
 
     async fn install_transfer(&self, link: &mut PartLink, offer: Offer) -> io::Result<Vote> {

@@ -33,7 +33,6 @@ pub(crate) mod message;
 pub(crate) mod part_link;
 pub(crate) mod peer;
 pub(crate) mod peers;
-pub(crate) mod pieces;
 pub(crate) mod placement;
 pub(crate) mod probes;
 pub(crate) mod repair_message;

@@ -7,10 +7,9 @@
 //!
 //! The engine holds the state of the newest checkpoint, and thereby its segments, until a newer one is durable.
 //!
-//! At feature level 0 there are no segments: values stay in memory and each checkpoint contains all of them, as
-//! Kvorum 0.1 expects. Migration is the first flush and save after the level is raised. The old checkpoint and the
-//! WAL stay authoritative until that save renames its file.
+//! `legacy` has what only the low feature levels need.
 
+mod legacy;
 mod pins;
 mod reclaim;
 mod repair;
@@ -19,13 +18,13 @@ mod tests;
 mod transfer;
 mod verify;
 
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
 use kvorum_core::feature::FeatureLevel;
 use kvorum_storage::checkpoint::{CheckpointFile, Position};
 use kvorum_storage::segments::Segments;
-use kvorum_storage::{Checkpoints, UnsupportedVersion, checkpoint_stream};
+use kvorum_storage::{Checkpoints, UnsupportedVersion};
 use parking_lot::Mutex;
 pub use reclaim::Reclaim;
 pub use repair::{DamagedSegment, REPAIR_FEATURE_LEVEL, Replacement, salvage_members};
@@ -121,26 +120,6 @@ impl Engine {
         self.state.store().uses_segments()
     }
 
-    /// Starts to use segments if the feature level allows it.
-    ///
-    /// # Errors
-    /// `StorageFull` if the data does not fit beside the newest checkpoint. It then stays in memory.
-    fn migrate(&self) -> io::Result<()> {
-        if self.uses_segments() || self.state.feature_level() == FeatureLevel::BASE {
-            return Ok(());
-        }
-        let _saving = self.saving.lock();
-        // An interrupted migration may have left segments.
-        self.segments.remove_unused()?;
-        let bytes = self.state.store().unwritten_bytes();
-        if self.segments.check_space(bytes).is_err() {
-            self.checkpoints.drop_older()?;
-            self.segments.check_space(bytes)?;
-        }
-        self.state.store().start_using_segments();
-        Ok(())
-    }
-
     /// Moves about `bytes_max` of values from memory to the active segment. May be retried if the disk is full.
     pub fn flush(&self, bytes_max: u64) -> io::Result<()> {
         self.migrate()?;
@@ -176,33 +155,7 @@ impl Engine {
             }
             return Ok(Saved { file: file?, state: Some(state) });
         }
-        self.checkpoints.make_room(state.space.bytes())?;
-        let mut writer = self.checkpoints.create(position, meta)?;
-        state.write_to(&mut writer)?;
-        Ok(Saved { file: writer.finish()?, state: None })
-    }
-
-    /// Streams a checkpoint with its values, for [`Engine::receive`] on another member. From feature level 3, members use
-    /// a [`Sender`] instead.
-    pub fn send(&self, saved: &Saved, out: &mut dyn Write) -> io::Result<()> {
-        match &saved.state {
-            Some(state) => checkpoint_stream::write(out, &saved.file.meta, |out| state.write_to(out)),
-            None => io::copy(&mut self.checkpoints.read_raw(&saved.file)?, out).map(drop),
-        }
-    }
-
-    /// Reads and validates a snapshot. The current state is not changed.
-    pub fn receive(&self, from: &mut dyn Read) -> io::Result<Received> {
-        self.free_space()?;
-        let (meta, mut restored) =
-            checkpoint_stream::read(from, |body| Ok(Restored::read(body, Some(&self.segments))?))?;
-        if restored.has_manifest {
-            return Err(io::Error::new(ErrorKind::InvalidData, "the received snapshot has no values"));
-        }
-        if restored.feature_level() == FeatureLevel::BASE {
-            self.checkpoints.make_room(restored.checkpoint().space.bytes())?;
-        }
-        Ok(Received { meta, restored })
+        self.write_with_values(position, meta, &state)
     }
 
     fn free_space(&self) -> io::Result<()> {

@@ -1,17 +1,30 @@
-//! Streams a checkpoint below feature level 3 over a link, between blocking work on the two members.
+//! The snapshot stream, which sends a checkpoint below feature level 3 as one sequence of all its values.
+//!
+//! The sender goes by the level of its newest checkpoint, and a raise forces no checkpoint. So a cluster at any level
+//! uses the stream after a restore, and while it rises from old data. `kvorum_state`'s `engine/legacy.rs` writes and
+//! reads the content, on the blocking pool.
+//!
+//! From [`PING_LEVEL`] on, the sender sends empty pieces and the receiver sends pongs while they wait for their disks,
+//! so that both can distinguish a slow peer from a dead link.
 
 use std::io::{self, Read, Write};
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use tokio::time::timeout;
+use kvorum_core::clock::WallClock;
+use kvorum_core::feature::FeatureLevel;
+use tokio::time::{sleep, timeout};
 
-use super::frame::{Frame, FrameReader, FrameWriter};
-use super::message::SnapshotPart;
 use crate::codec::invalid_data;
 use crate::host::Host;
 use crate::timing::Timing;
+use crate::transport::frame::{Frame, FrameReader, FrameWriter};
+use crate::transport::message::{Reply, SnapshotPart};
 use crate::types::Vote;
+
+/// Both sides compare this with the sender's stored level, so they agree on whether the stream has pings.
+pub(crate) const PING_LEVEL: FeatureLevel = FeatureLevel(2);
 
 /// The sending side of one stream.
 pub(crate) struct PieceSender<'a> {
@@ -23,8 +36,29 @@ pub(crate) struct PieceSender<'a> {
 }
 
 impl PieceSender<'_> {
-    /// Sends the header, what `write` writes, and the end.
+    /// Sends what `write` writes, and returns the receiver's vote once it has installed the snapshot.
     pub(crate) async fn send(
+        self,
+        reader: &mut FrameReader,
+        vote: Vote,
+        meta: Bytes,
+        write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<Vote> {
+        let timing = self.timing;
+        let silence = if self.has_pings { timing.bulk_link_timeout() } else { Duration::MAX };
+        let mut response = pin!(read_response(reader, silence));
+        tokio::select! {
+            biased;
+            sent = self.send_parts(vote, meta, write) => {
+                sent?;
+                timeout(timing.install_timeout(), response).await?
+            }
+            response = &mut response => response,
+        }
+    }
+
+    /// Sends the header, what `write` writes, and the end.
+    async fn send_parts(
         mut self,
         vote: Vote,
         meta: Bytes,
@@ -44,6 +78,29 @@ impl PieceSender<'_> {
         let mut out = BytesMut::new();
         part.put(&mut out);
         timeout(self.timing.store_timeout(), self.writer.send(&mut out)).await?
+    }
+}
+
+async fn read_response(reader: &mut FrameReader, silence: Duration) -> io::Result<Vote> {
+    loop {
+        match Reply::get(reader.next_unless_silent(silence).await?)? {
+            Reply::Pong(_) => {}
+            Reply::Snapshot(vote) => return Ok(vote),
+            other => return Err(invalid_data(format!("expected a snapshot response, received {other:?}"))),
+        }
+    }
+}
+
+/// Tells the sender that the receiver is still installing. Returns when the connection breaks.
+pub(crate) async fn send_pongs(
+    timing: &Timing,
+    clock: &WallClock,
+    writer: &mut FrameWriter,
+    out: &mut BytesMut,
+) {
+    while writer.send(out).await.is_ok() {
+        sleep(timing.ping_interval()).await;
+        Reply::Pong(clock.micros()).put(0, out);
     }
 }
 

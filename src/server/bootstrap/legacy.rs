@@ -1,4 +1,4 @@
-//! What a relative data directory means in Kvorum's `etcd` image.
+//! Locates the data that Kvorum's `etcd` image of 0.3 wrote to a relative data directory.
 //!
 //! The image of 0.3 started in `/`, and later ones start in `/var/lib/etcd`, as etcd's does. A relative path therefore
 //! names another directory after an upgrade. The server and the restore both look at the two places.

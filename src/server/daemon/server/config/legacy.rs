@@ -1,11 +1,11 @@
-//! Finds the data that the `etcd` image of Kvorum 0.3 wrote ([`image_paths`]).
+//! Finds the data that the `etcd` image of Kvorum 0.3 wrote ([`legacy`]).
 //!
 //! If the data or its volume is only under `/`, the process continues there, so every relative path keeps its meaning.
 
 use std::env;
 use std::ffi::OsString;
 
-use kvorum_bootstrap::image_paths::{self, CURRENT, PREVIOUS, Storage};
+use kvorum_bootstrap::legacy::{self, CURRENT, PREVIOUS, Storage};
 
 use super::notes::Advice;
 use super::{Config, NotStarted};
@@ -18,11 +18,11 @@ impl Config {
     ) -> Result<Config, NotStarted> {
         let load = || Config::load(argv.iter().cloned(), environment.iter().cloned());
         let mut current = load();
-        if !image_paths::is_in_image() {
+        if !legacy::is_in_image() {
             return current;
         }
         let inspect = |base, config: &Result<Config, NotStarted>| match config {
-            Ok(config) => image_paths::inspect(base, &config.data_dir, config.wal_dir.as_deref()),
+            Ok(config) => legacy::inspect(base, &config.data_dir, config.wal_dir.as_deref()),
             Err(_) => Storage::Nothing,
         };
         // The configuration file may have a relative path too, and exist in only one of the directories.
