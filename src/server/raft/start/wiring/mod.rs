@@ -244,6 +244,7 @@ impl Builder {
             timing,
             dialer: dialer.clone(),
             status: status.clone(),
+            state: state.clone(),
             proposals: proposals.clone(),
         };
         let peers = Arc::new(Peers::new(me, control, forward, tasks.clone(), metrics.clone()));
