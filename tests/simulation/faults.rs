@@ -128,7 +128,7 @@ impl Fault {
         let repairs_itself = is_at(SELF_REPAIR_LEVEL) && has_applied(SELF_REPAIR_LEVEL);
         let substitute = if is_upgraded { Self::Reset } else { Self::Upgrade };
         match self {
-            // Below level 2, forward and snapshot connections have no pings.
+            // Below level 2, snapshot connections have no pings.
             Self::ByteLoss | Self::Blackhole if !is_at(FeatureLevel(2)) => substitute,
             // Below that level, an alarm waits for a person.
             Self::FullDisk if world.config.disk_bytes.is_some() && !repairs_itself => substitute,

@@ -231,8 +231,7 @@ pub(crate) fn check_liveness(cluster: &mut Cluster, minority: &[Id]) {
             !minority.contains(id)
                 && members.iter().all(|other| !world.network.has_fault_between(*id, *other))
         };
-        let is_at_level_2 = |id: &Id| world.machines[id].stored_level >= FeatureLevel(2);
-        let may_hand_over = members.iter().all(is_at_level_2) && members.iter().any(reaches_all);
+        let may_hand_over = members.iter().any(reaches_all);
         !may_hand_over && stuck.len() <= members.len() / 2 && world.leader().is_some_and(is_cut_from)
     });
     if !is_excused

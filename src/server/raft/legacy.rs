@@ -4,7 +4,7 @@
 //! uses the stream after a restore, and while it rises from old data. `kvorum_state`'s `engine/legacy.rs` writes and
 //! reads the content, on the blocking pool.
 //!
-//! From feature level 2 on, the sender sends empty pieces and the receiver sends pongs while they wait for their disks,
+//! From [`PING_LEVEL`] on, the sender sends empty pieces and the receiver sends pongs while they wait for their disks,
 //! so that both can distinguish a slow peer from a dead link.
 
 use std::io::{self, Read, Write};
@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use kvorum_core::clock::WallClock;
+use kvorum_core::feature::FeatureLevel;
 use tokio::time::{sleep, timeout};
 
 use crate::codec::invalid_data;
@@ -21,6 +22,9 @@ use crate::timing::Timing;
 use crate::transport::frame::{Frame, FrameReader, FrameWriter};
 use crate::transport::message::{Reply, SnapshotPart};
 use crate::types::Vote;
+
+/// Both sides compare this with the sender's stored level, so they agree on whether the stream has pings.
+pub(crate) const PING_LEVEL: FeatureLevel = FeatureLevel(2);
 
 /// The sending side of one stream.
 pub(crate) struct PieceSender<'a> {

@@ -12,23 +12,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::MemberId;
-use kvorum_state::apply::State;
 use tokio::time::{Instant, sleep};
 
 use super::transfer::LeaderTransfer;
 use crate::log::RaftExt;
 use crate::transport::message::{Reply, Request};
 
-/// The level from which members respond to [`Request::Reachable`].
-const LEVEL: FeatureLevel = FeatureLevel(2);
-
 /// The members that each voter can reach. A voter that did not respond is missing.
 type Reports = BTreeMap<MemberId, Vec<MemberId>>;
 
 pub(crate) struct ConnectivityCheck {
-    pub state: State,
     pub transfer: Arc<LeaderTransfer>,
 }
 
@@ -58,7 +52,7 @@ impl ConnectivityCheck {
     async fn find_target(&self) -> Option<Target> {
         let LeaderTransfer { me, timing, raft, status, peers, .. } = &*self.transfer;
         let voters = raft.voters();
-        if !status.get().is_leader() || voters.len() < 3 || self.state.feature_level() < LEVEL {
+        if !status.get().is_leader() || voters.len() < 3 {
             return None;
         }
         let ask = |voter: MemberId| async move {

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::transfer::LeaderTransfer;
 use crate::error::Error;
 use crate::log::RaftExt;
+use crate::log::disk_reads::DiskReads;
 use crate::log::sync_gate::SyncGate;
 use crate::node::fitness::FitnessCell;
 use crate::node::stall::{Standstill, reached_by};
@@ -29,6 +30,7 @@ pub(crate) struct StallWatch {
     pub transfer: Arc<LeaderTransfer>,
     pub dialer: Arc<Dialer>,
     pub sync_gate: SyncGate,
+    pub disk_reads: DiskReads,
     pub vote_floor: VoteFloor,
     pub applied: Arc<AppliedIndex>,
     pub proposals: Arc<Proposals>,
@@ -60,7 +62,7 @@ impl StallWatch {
                 // A slower machine finishes a long entry later than its peers.
                 let is_busy = fitness.is_applying_long_entry && fitness.apply_wait.is_none();
                 let limit = if is_busy { timing.store_timeout() } else { timing.stall_timeout() };
-                let best = reports.iter().copied().max().max(self.unsynced_end());
+                let best = reports.iter().copied().max().max(self.blocked_end());
                 let has_stalled =
                     stalled.observe(now, own, reached_by(raft.voters().len() / 2 + 1, reports), limit);
                 let is_stuck = stuck.observe(now, own, best, limit) || has_stalled;
@@ -95,10 +97,12 @@ impl StallWatch {
 
     /// Returns the end of a leader's log while it waits for its WAL. Its followers may need entries from that disk, and
     /// then never get ahead.
-    fn unsynced_end(&self) -> Option<u64> {
-        let LeaderTransfer { raft, status, .. } = &*self.transfer;
-        self.sync_gate.first_unsynced().filter(|_| status.get().is_leader())?;
-        Some(client_index(raft.last_log_id()))
+    fn blocked_end(&self) -> Option<u64> {
+        let LeaderTransfer { timing, raft, status, .. } = &*self.transfer;
+        // Many short reads are a follower that is catching up.
+        let is_blocked =
+            self.sync_gate.first_unsynced().is_some() || self.disk_reads.longest_wait() >= timing.election;
+        (is_blocked && status.get().is_leader()).then(|| client_index(raft.last_log_id()))
     }
 
     fn cause(&self, own: u64) -> Cause {

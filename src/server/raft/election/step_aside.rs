@@ -1,6 +1,8 @@
 //! Moves the leadership away from a member whose storage is unfit (see [`crate::node::fitness`]).
 //!
-//! It moves only to a fit voter that has caught up, so it never goes back and forth between unfit members.
+//! It moves only to a fit voter, so it never goes back and forth between unfit members. That voter must have caught up,
+//! unless this member is stuck and none has. The entries that the voters lack may be on a hung disk, and the transfer
+//! then lets them elect a leader without those entries.
 
 use std::sync::Arc;
 
@@ -36,12 +38,16 @@ impl StepAside {
         }
         let mut voters = raft.voters();
         let reports = peers.ask_fitness(voters.clone()).await;
-        voters.retain(|id| {
-            !reports.get(id).is_some_and(|fitness| fitness.is_fit) || !self.transfer.is_caught_up(*id)
-        });
-        if reports.keys().all(|id| voters.contains(id)) || !status.get().is_leader() {
+        let mut targets: Vec<_> =
+            reports.iter().filter(|(_, report)| report.is_fit).map(|(id, _)| *id).collect();
+        let is_caught_up = |id: &_| self.transfer.is_caught_up(*id);
+        if !self.fitness.get().is_stuck || targets.iter().any(is_caught_up) {
+            targets.retain(is_caught_up);
+        }
+        if targets.is_empty() || !status.get().is_leader() {
             return;
         }
+        voters.retain(|id| !targets.contains(id));
         tracing::warn!("this member's storage is damaged, full or stalled; giving up leadership");
         let deadline = Instant::now() + timing.transfer_timeout();
         if let Err(error) = self.transfer.move_to_best_except(voters, deadline).await {

@@ -6,6 +6,7 @@
 
 pub(crate) mod builds;
 pub(crate) mod checkpoint;
+pub(crate) mod disk_reads;
 pub(crate) mod reclaim;
 pub(crate) mod replay;
 pub(crate) mod retention;

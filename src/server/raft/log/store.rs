@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
+use super::disk_reads::DiskReads;
 use super::sync_gate::SyncGate;
 use crate::codec;
 use crate::host::Host;
@@ -57,6 +58,7 @@ pub(crate) struct LogStore {
     committed: Option<LogId>,
     pub commit_hint: CommitHint,
     pub sync_gate: SyncGate,
+    pub disk_reads: DiskReads,
     purged: Option<LogId>,
     /// The stored level for which the WAL's compression was last chosen.
     compression_level: FeatureLevel,
@@ -167,6 +169,7 @@ impl LogStore {
             host,
             commit_hint: CommitHint::new(wal.clone()),
             sync_gate: SyncGate::default(),
+            disk_reads: DiskReads::default(),
             votes: VoteStore::open(wal.clone(), recovered, levels.clone())?,
             wal,
             levels,
@@ -204,6 +207,7 @@ impl LogStore {
         let loaded = if located.is_cached() {
             located.load()
         } else {
+            let _read = self.disk_reads.begin();
             self.host.spawn_blocking(|| located.load()).await?
         };
         match loaded {

@@ -17,7 +17,7 @@ use tokio::time::sleep;
 
 use crate::codec::{self, invalid_data};
 use crate::host::Host;
-use crate::legacy::{self, PieceSender, get_head, receive_pieces};
+use crate::legacy::{self, PING_LEVEL, PieceSender, get_head, receive_pieces};
 use crate::log::Raft;
 use crate::log::checkpoint::{Snapshot, SnapshotData};
 use crate::node::levels::LevelStore;
@@ -27,7 +27,7 @@ use crate::timing::Timing;
 use crate::transfer::{Transfers, report};
 use crate::transport::dial::{Connection, Dialer};
 use crate::transport::frame::{Frame, FrameReader, FrameWriter};
-use crate::transport::message::{Link, PING_LEVEL, Reply};
+use crate::transport::message::{Link, Reply};
 use crate::transport::part_link::{PartLink, get_part};
 use crate::transport::peer::Peer;
 use crate::types::{SnapshotMeta, Vote};

@@ -7,12 +7,11 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use kvorum_state::apply::State;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, sleep};
 
 use super::dial::{Connection, Dialer};
-use super::message::{Link, PING_LEVEL, Propose, Refused, Request};
+use super::message::{Link, Propose, Refused, Request};
 use super::peer::Peer;
 use crate::node::status::StatusCell;
 use crate::pending::proposals::{Outgoing, Proposals};
@@ -35,7 +34,6 @@ pub(crate) struct ForwardContext {
     pub timing: Timing,
     pub dialer: Arc<Dialer>,
     pub status: StatusCell,
-    pub state: State,
     pub proposals: Arc<Proposals>,
 }
 
@@ -172,7 +170,7 @@ impl ForwardTask {
                     if context.timing.ping_interval() * unanswered_pings >= context.timing.bulk_link_timeout() {
                         return io::Error::new(io::ErrorKind::TimedOut, "the peer does not respond to pings");
                     }
-                    if context.state.feature_level() >= PING_LEVEL && context.status.get().leader == Some(peer.id) {
+                    if context.status.get().leader == Some(peer.id) {
                         unanswered_pings += 1;
                         Request::Ping.put(0, &mut out);
                     }

@@ -26,9 +26,6 @@ use crate::types::{Entry, LogId, TypeConfig, Vote};
 /// The first bytes of every connection between members. No HTTP request starts with them.
 pub const PREFACE: &[u8] = b"KVORUM1\n";
 
-/// The level from which the forward and snapshot links carry pings.
-pub(crate) const PING_LEVEL: FeatureLevel = FeatureLevel(2);
-
 /// The frame ID of a commit notice that the follower must not respond to.
 pub(crate) const NO_RESPONSE: u64 = 1;
 

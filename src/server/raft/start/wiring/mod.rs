@@ -26,6 +26,7 @@ use crate::error::StartError;
 use crate::handle::Handle;
 use crate::host::Host;
 use crate::lease::timers::LeaseTimers;
+use crate::log::disk_reads::DiskReads;
 use crate::log::replay::replay;
 use crate::log::state_machine::{ApplyContext, StateMachine};
 use crate::log::store::{CommitHint, LogStore, VoteStore};
@@ -213,6 +214,7 @@ pub(crate) struct Builder {
     engine: AsyncEngine,
     commit_hint: CommitHint,
     sync_gate: SyncGate,
+    disk_reads: DiskReads,
     flusher: Arc<Flusher>,
     capacity: Arc<Capacity>,
     wal_pressure: Arc<WalPressure>,
@@ -244,7 +246,6 @@ impl Builder {
             timing,
             dialer: dialer.clone(),
             status: status.clone(),
-            state: state.clone(),
             proposals: proposals.clone(),
         };
         let peers = Arc::new(Peers::new(me, control, forward, tasks.clone(), metrics.clone()));
@@ -283,6 +284,7 @@ impl Builder {
             checkpoints: start.checkpoints.clone(),
             commit_hint: log.commit_hint.clone(),
             sync_gate: log.sync_gate.clone(),
+            disk_reads: log.disk_reads.clone(),
             flusher: Arc::new(Flusher::new(engine.clone())),
             capacity: Arc::new(Capacity::new(start.resources.clone())),
             wal_pressure: Arc::default(),

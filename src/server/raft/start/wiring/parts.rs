@@ -295,6 +295,7 @@ impl Builder {
                 transfer: changes.transfer.clone(),
                 dialer: self.dialer.clone(),
                 sync_gate: self.sync_gate.clone(),
+                disk_reads: self.disk_reads.clone(),
                 vote_floor: self.votes.floor.clone(),
                 applied: self.applied.clone(),
                 proposals: self.proposals.clone(),

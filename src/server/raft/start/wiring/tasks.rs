@@ -55,7 +55,7 @@ impl Builder {
         tasks.spawn(role_changes::relay(raft.clone(), changes));
         tasks.spawn(parts.monitor.clone().run(roles.clone()));
         tasks.spawn(heartbeats.run(roles.clone()));
-        tasks.spawn(ConnectivityCheck { state: parts.state.clone(), transfer: parts.transfer.clone() }.run());
+        tasks.spawn(ConnectivityCheck { transfer: parts.transfer.clone() }.run());
         tasks.spawn(submitter.appender.clone().stamp_elections(self.status.clone()));
         tasks.spawn(submitter.run());
         tasks.spawn(control.read_index.clone().run());
