@@ -267,7 +267,6 @@ mod tests {
         }
     }
 
-    /// The 0.1 operator matches these texts, so they must stay.
     #[test]
     fn refusals_have_a_reason_code_and_etcds_text() {
         use ReasonCode::*;
