@@ -318,7 +318,7 @@ async fn count_reports(Server { id, raft, .. }: Server) {
 /// The kernel accepts connections even while the process is paused.
 async fn accept(listener: TcpListener, server: Server) {
     while let Ok((tcp, from)) = listener.accept().await {
-        server.raft.serve_simulated_peer_from(Box::new(Stream::accept(server.id, tcp, from)), from);
+        server.raft.serve_simulated_peer(Box::new(Stream::accept(server.id, tcp, from)), from);
     }
 }
 

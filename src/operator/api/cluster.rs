@@ -20,12 +20,6 @@ pub const REPLICAS_MAX: i32 = 9;
 /// Maximum length of a cluster name. Names derived from it must fit in a 63-character DNS label.
 pub const NAME_CHARACTERS_MAX: usize = 40;
 
-/// Heartbeats that must fit into one election timeout.
-pub const HEARTBEATS_PER_ELECTION_MIN: i32 = 5;
-
-/// The longest election timeout, in milliseconds.
-pub const ELECTION_TIMEOUT_MS_MAX: i32 = 50_000;
-
 // CEL messages use format() for numbers. The API server cannot bound the length of string(),
 // so it would reject the CRD as too costly.
 

@@ -259,12 +259,7 @@ impl Handle {
     }
 
     /// Like [`Handle::serve_peer_stream`], for a member from [`crate::start_simulated`].
-    pub fn serve_simulated_peer(&self, stream: PeerStream) {
-        self.parts.tasks.spawn(Arc::clone(&self.parts.server).serve(stream, None));
-    }
-
-    /// Like [`Handle::serve_simulated_peer`], with the dialer's address.
-    pub fn serve_simulated_peer_from(&self, stream: PeerStream, address: std::net::SocketAddr) {
+    pub fn serve_simulated_peer(&self, stream: PeerStream, address: std::net::SocketAddr) {
         self.parts.tasks.spawn(Arc::clone(&self.parts.server).serve(stream, Some(address)));
     }
 

@@ -207,7 +207,7 @@ async fn accept(id: Id, listener: TcpListener, routes: Router, raft: Rc<RefCell<
                 let mut server = hyper::server::conn::http1::Builder::new();
                 _ = server.auto_date_header(false).serve_connection(TokioIo::new(stream), service).await;
             } else if let Some(raft) = raft.borrow().as_ref() {
-                raft.serve_simulated_peer_from(Box::new(stream), from);
+                raft.serve_simulated_peer(Box::new(stream), from);
             }
         });
     }
