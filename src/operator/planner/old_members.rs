@@ -79,38 +79,53 @@ pub(crate) fn is_old_release(release: Release) -> bool {
 impl OldMembers<'_> {
     /// Returns the entry of `status.pendingChanges`. It is also the guard's memory.
     pub(crate) fn pending_change(&self, observed: &Observed) -> PendingChange {
-        let requested = observed.spec.image.clone().filter(|image| Some(image) != self.image.as_ref());
-        let wanted = requested.unwrap_or_else(|| format!("an image of Kvorum {}", Release::own()));
+        let wanted = self
+            .requested_image(observed)
+            .cloned()
+            .unwrap_or_else(|| format!("an image of Kvorum {}", Release::own()));
         PendingChange {
             field: FIELD.to_owned(),
             wanted: format!("{wanted:?}"),
             members: self.names.iter().map(ToString::to_string).collect(),
-            because: Some(describe(observed)),
+            because: Some(self.describe(observed)),
         }
     }
-}
 
-/// Returns the problem and the steps of the upgrade.
-pub(crate) fn describe(observed: &Observed) -> String {
-    let release = Release::own();
-    let name = &observed.cluster.name;
-    let kubectl = format!("kubectl -n {}", observed.cluster.namespace);
-    let steps = match observed.addressing {
-        Addressing::Service { .. } => format!(
-            "run these commands, with an image of Kvorum {release} as IMAGE: \
-             {kubectl} patch kvc {name} --type=merge -p '{{\"spec\":{{\"hibernate\":true}}}}' && \
-             {kubectl} wait kvc/{name} --for=jsonpath='{{.status.phase}}'=Hibernated --timeout=10m && \
-             {kubectl} patch kvc {name} --type=merge -p '{{\"spec\":{{\"image\":\"IMAGE\",\"hibernate\":false}}}}'"
-        ),
-        // The local platform has one program, and ignores `spec.image`.
-        Addressing::Loopback { .. } => format!(
-            "stop kvorum-operator with Ctrl-C, and start it again with the server of Kvorum {release}"
-        ),
-    };
-    format!(
-        "members run Kvorum 0.4 or older, which cannot run beside Kvorum {release}, so they keep their image until all \
-         of them have stopped; to upgrade with a short outage, {steps}"
-    )
+    /// Returns the problem and the steps of the upgrade. It has commands only if they can run as they are.
+    pub(crate) fn describe(&self, observed: &Observed) -> String {
+        let release = Release::own();
+        let name = &observed.cluster.name;
+        let kubectl = format!("kubectl -n {}", observed.cluster.namespace);
+        let hibernate = |is_on| {
+            format!(r#"{kubectl} patch kvc {name} --type=merge -p '{{"spec":{{"hibernate":{is_on}}}}}'"#)
+        };
+        let steps = match (&observed.addressing, self.requested_image(observed)) {
+            // The local platform has one program, and ignores `spec.image`.
+            (Addressing::Loopback { .. }, _) => {
+                format!(
+                    "stop kvorum-operator with Ctrl-C, and start it again with the server of Kvorum {release}"
+                )
+            }
+            (Addressing::Service { .. }, None) => {
+                format!("set spec.image to an image of Kvorum {release}, hibernate the cluster and wake it")
+            }
+            (Addressing::Service { .. }, Some(_)) => format!(
+                "hibernate the cluster and wake it: {} && \
+                 {kubectl} wait kvc/{name} --for=jsonpath='{{.status.phase}}'=Hibernated --timeout=10m && {}",
+                hibernate(true),
+                hibernate(false)
+            ),
+        };
+        format!(
+            "members run Kvorum 0.4 or older, which cannot run beside Kvorum {release}, so they keep their image until \
+             all of them stop, for whatever reason; you cannot undo that upgrade, so first take a backup or copy the \
+             volumes; to upgrade with a short outage, {steps}"
+        )
+    }
+
+    fn requested_image<'a>(&self, observed: &'a Observed) -> Option<&'a String> {
+        observed.spec.image.as_ref().filter(|image| Some(*image) != self.image.as_ref())
+    }
 }
 
 fn may_run(pod: &Process) -> bool {

@@ -78,9 +78,16 @@ pub fn table<const N: usize>(rows: &[[String; N]]) -> Vec<String> {
     rows.iter().map(line).collect()
 }
 
-/// Wraps `text` beside `label`, with a hanging indent.
+/// Wraps `text` beside `label`, with a hanging indent. If it ends with a chain of kubectl commands, each gets one
+/// line, so that they can be pasted into a shell.
 pub fn labeled(label: &str, text: &str, width: usize) -> String {
     let indent = " ".repeat(measure_text_width(label));
+    if let Some((prose, commands)) = text.split_once(": kubectl ")
+        && commands.contains(" && ")
+    {
+        let commands = printable(commands).replace(" && ", &format!(" &&\n{indent}"));
+        return format!("{}\n{indent}kubectl {commands}", labeled(label, &format!("{prose}:"), width));
+    }
     let options = textwrap::Options::new(width).initial_indent(label).subsequent_indent(&indent);
     // Names and URLs stay whole, so that they can be copied.
     textwrap::fill(
@@ -104,4 +111,18 @@ pub fn relative(time: Timestamp, now: Timestamp) -> String {
     let (size, unit) = units.into_iter().find(|(size, _)| seconds >= 2 * size).unwrap_or((1, 's'));
     let count = seconds / size;
     if time > now { format!("in {count}{unit}") } else { format!("{count}{unit} ago") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_chain_of_commands_breaks_only_between_them() {
+        let text = "stop it and wake it: kubectl patch kvc db --type=merge && kubectl wait kvc/db";
+        assert_eq!(
+            labeled("Do  ", text, 20),
+            "Do  stop it and wake\n    it:\n    kubectl patch kvc db --type=merge &&\n    kubectl wait kvc/db"
+        );
+    }
 }

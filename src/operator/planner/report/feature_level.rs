@@ -17,8 +17,8 @@ use crate::old_members;
 
 /// Returns `None` if the cluster is at level 0 and nothing asks for a level.
 pub(super) fn condition(observed: &Observed) -> Option<Verdict> {
-    if old_members::guard(observed).is_some() {
-        return Some(Verdict::new(False, MembersTooOld, old_members::describe(observed)));
+    if let Some(old) = old_members::guard(observed) {
+        return Some(Verdict::new(False, MembersTooOld, old.describe(observed)));
     }
     let requested = requested_level(&observed.spec);
     let level = cluster_level(observed);

@@ -80,6 +80,11 @@ fn old_members_keep_running_and_the_status_gives_the_steps() {
         let mut world = cluster(3, minor);
         let processes = world.processes.clone();
         assert_held(&mut world);
+        let advice = &world.status.next_step.as_ref().expect("the user must act").message;
+        assert!(
+            advice.contains("cannot undo") && advice.ends_with("hibernate the cluster and wake it"),
+            "{advice}"
+        );
         set_new_image(&mut world);
         world.settle();
         assert_held(&mut world);
@@ -87,7 +92,7 @@ fn old_members_keep_running_and_the_status_gives_the_steps() {
         assert_eq!(world.status.phase, Some(Phase::Running));
         let next_step = world.status.next_step.clone().expect("the user must act");
         assert_eq!(next_step.action, NextAction::FixUpdate);
-        let commands = r#"kubectl -n prod patch kvc db --type=merge -p '{"spec":{"hibernate":true}}' && kubectl -n prod wait kvc/db --for=jsonpath='{.status.phase}'=Hibernated --timeout=10m && kubectl -n prod patch kvc db --type=merge -p '{"spec":{"image":"IMAGE","hibernate":false}}'"#;
+        let commands = r#"kubectl -n prod patch kvc db --type=merge -p '{"spec":{"hibernate":true}}' && kubectl -n prod wait kvc/db --for=jsonpath='{.status.phase}'=Hibernated --timeout=10m && kubectl -n prod patch kvc db --type=merge -p '{"spec":{"hibernate":false}}'"#;
         assert!(next_step.message.ends_with(commands), "{}", next_step.message);
     }
 }
