@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 use kvorum_client::{MemberState, Observation, ServerState, StandbyPhase};
+use kvorum_core::feature::PeerTooOld;
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::space::{Limit, Usage, threshold};
 use kvorum_core::transfer::migration::MigrationStatus;
@@ -445,6 +446,7 @@ impl Summary {
                 )
             }
             _ if !blocked.is_empty() => format!("Follow the warning above for {blocked}."),
+            _ if let Some(refusal) = refusal_of_old_peers(survey) => format!("Members are {refusal}."),
             _ if pending.is_some() => return pending,
             _ if !starting.is_empty() => {
                 format!("Keep {starting} running. The warning above says what the start waits for.")
@@ -681,6 +683,12 @@ fn quota(probe: &Probe) -> Option<i64> {
 fn version(probe: &Probe) -> Option<String> {
     let own = probe.state.as_ref().map(|state| format!("Kvorum {}", state.version));
     own.or_else(|| Some(format!("etcd {}", probe.status.as_ref()?.version)))
+}
+
+/// The refused members look as if the network had cut them off.
+fn refusal_of_old_peers(survey: &Survey) -> Option<&str> {
+    let mut reasons = survey.probes.iter().filter_map(|probe| Some(probe.state.as_ref()?.reason.as_str()));
+    reasons.find(|reason| reason.starts_with(PeerTooOld::ADVICE))
 }
 
 /// A standby that only follows its primary is in its final state.

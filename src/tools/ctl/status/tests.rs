@@ -282,6 +282,16 @@ fn a_member_that_has_stepped_aside_needs_free_space() {
 }
 
 #[test]
+fn a_refused_old_member_is_no_network_problem() {
+    let refusal = format!("{}: m3 runs Kvorum 0.4", kvorum_core::feature::PeerTooOld::ADVICE);
+    let summary = summarize(|survey| {
+        survey.probes[0].state.as_mut().unwrap().reason = refusal.clone();
+        survey.probes[2].state.as_mut().unwrap().verdict = Some(Cause::NoLeader.into());
+    });
+    assert_eq!(summary.action.unwrap(), format!("Members are {refusal}."));
+}
+
+#[test]
 fn the_action_never_discards_an_only_copy_or_overlooks_a_second_cluster() {
     let action = |change: fn(&mut MemberState)| {
         let summary = summarize(|survey| change(survey.probes[2].state.as_mut().unwrap()));
