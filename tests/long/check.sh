@@ -221,7 +221,10 @@ print_table() {
   ((due == untimed)) || printf ', which last took %d minutes' $(((due_seconds + 30) / 60))
   ((untimed == 0)) || printf ' (%d without a duration)' "$untimed"
   echo
-  if ! is_built_from_checkout; then
+  if [[ $files_hash == none ]]; then
+    echo "There are no release files yet. 'make release-check' builds them."
+    exit 1
+  elif ! is_built_from_checkout; then
     echo "The release files are not from this checkout. 'make release-check' builds them, and new files make the install checks due."
     exit 1
   fi
