@@ -1,12 +1,11 @@
 //! The objects and volumes that each release's operator stored. `tests/golden/create-objects.sh` describes them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 
 use crate::backups::{BACKUP, Resource, SCHEDULE, as_root};
@@ -100,20 +99,21 @@ fn identity(status: &Value) -> Vec<&Value> {
     members.map(|member| &member["id"]).chain([&status["clusterId"], &status["epoch"]]).collect()
 }
 
-/// The CAs and passwords must stay. A certificate may have been renewed.
+/// The CAs, passwords and service credentials must stay. A certificate may have been renewed.
 fn check_secrets(bench: &Bench, stored: &[Value]) -> Result<()> {
-    let mut compared = 0;
+    const LASTING: [&str; 5] = ["ca.crt", "ca.key", "password", "backup", "operator"];
+    let mut seen = BTreeSet::new();
     for secret in stored.iter().filter(|object| object["kind"] == "Secret") {
         let name = text(&secret["metadata"]["name"]);
         let now = bench.api.get("secrets", &name)?;
-        for key in ["ca.crt", "password"].into_iter().filter(|key| secret["data"][key].is_string()) {
-            let [before, after] =
-                [secret, &now].map(|secret| BASE64_STANDARD.decode(text(&secret["data"][key])));
-            ensure!(before? == after?, "{key} of the Secret {name} has changed");
-            compared += 1;
+        for (key, value) in secret["data"].as_object().context("the Secret has no data")? {
+            if let Some(kind) = LASTING.into_iter().find(|kind| key.ends_with(kind)) {
+                ensure!(now["data"][key] == *value, "{key} of the Secret {name} has changed");
+                seen.insert(kind);
+            }
         }
     }
-    ensure!(compared >= 4, "only {compared} CAs and passwords were recorded");
+    ensure!(seen.len() == LASTING.len(), "the recorded Secrets have only {seen:?}");
     Ok(())
 }
 
