@@ -269,9 +269,19 @@ fn retention_deletes_what_the_window_no_longer_needs() {
         let names: String = after.backups.iter().map(|backup| backup.info().name.as_str()).collect();
         (names, after.chains.first().map(|chain| chain.segments.len()))
     };
-    assert_eq!(left(keep(1, 3), 7), ("357".into(), Some(2)));
-    assert_eq!(left(keep(1, 0), 7), ("57".into(), Some(1)), "the archive has not reached backup 7");
+    assert_eq!(left(keep(1, 3), 7), ("357".into(), Some(3)), "segment 2 shows when backup 3 began");
+    assert_eq!(left(keep(1, 0), 7), ("57".into(), Some(2)), "the archive has not reached backup 7");
     assert_eq!(left(keep(1, 1), 100), ("7".into(), None));
+}
+
+#[test]
+fn a_backup_whose_clock_was_behind_does_not_widen_the_window() {
+    let mut catalog = simulate(&[Step::Write(1), Step::Write(1), SAVE, Step::Write(1)]);
+    let manifest = &mut catalog.backups[0].manifest;
+    manifest.samples = Some(Default::default());
+    manifest.info.time = Timestamp::from_second(-3600).unwrap();
+    let window = catalog.chains[0].spans()[0].window_from(&catalog.backups[0]).unwrap();
+    assert_eq!((window.start_revision, window.start_time), (3, hour(2)));
 }
 
 #[test]

@@ -193,10 +193,21 @@ impl<'a> Span<'a> {
         let is_own = info.history == header.history && !self.chain.contradicts(base);
         (base.intact && is_within && is_proven && is_own).then(|| Window {
             start_revision: info.revision,
-            start_time: base.time().max(header.start_time).min(self.end_time),
+            start_time: self.time_of(base).min(self.end_time),
             end_revision: self.last,
             end_time: self.end_time,
         })
+    }
+
+    /// Returns a time at which the cluster had reached the revision of `base`. A backup that claims to be older than
+    /// the chain may have a clock that was behind, so the archive's time counts.
+    fn time_of(&self, base: &Backup) -> Timestamp {
+        let start_time = self.chain.header.start_time;
+        if base.info().time >= start_time {
+            return base.time().max(start_time);
+        }
+        let reached = self.segments().iter().filter(|segment| segment.last >= base.info().revision);
+        reached.map(|segment| segment.time).min().unwrap_or(self.end_time)
     }
 }
 

@@ -236,13 +236,16 @@ impl<'a> Deletions<'a> {
         kept
     }
 
-    /// Deletes the segments before the oldest base.
+    /// Deletes the segments before the oldest base. The segment with the base's own revision stays, because it shows
+    /// when the cluster reached that revision even if the base's clock was behind.
     fn trim(&mut self, chain: &'a Chain, bases: &[&&Backup]) {
         let revision = bases.iter().map(|base| base.manifest.min_revision).min();
         let (time, tip) = (bases.iter().map(|base| base.time()).min(), chain.last_segment());
         let is_old = |last: i64, end: Timestamp| Some(last) <= revision && Some(end) < time;
-        let segments =
-            chain.segments.iter().filter(|name| is_old(name.last, name.time) && Some(**name) != tip);
+        let dates_base = |name: &SegmentName| Some(name.last) == revision && !name.is_heartbeat();
+        let is_expired =
+            |name: &&SegmentName| is_old(name.last, name.time) && Some(**name) != tip && !dates_base(name);
+        let segments = chain.segments.iter().filter(is_expired);
         self.segments.extend(segments.map(|segment| (chain.id.as_str(), *segment)));
         let gaps = chain.gaps.iter().filter(|gap| is_old(gap.end_revision, gap.end_time));
         self.gaps.extend(gaps.map(|gap| (chain.id.as_str(), *gap)));
