@@ -34,12 +34,12 @@ fix: generate ## format the code, apply lint fixes and update generated files
 	cargo fmt $(FUZZ)
 	cargo update $(FUZZ) --workspace
 
-generate: ## update the CRD, install.yaml, the generated docs and the planner traces
+generate: ## update the CRD, install.yaml, the generated docs and the planner's traces and transcripts
 	tests/tools/install.sh helm
 	$(PROGRAMS)
 	KVORUM_UPDATE=1 cargo test $(BUILD) --test tidy -- generated:: --skip install_yaml
 	manifests/release/render.sh
 	KVORUM_UPDATE=1 cargo test $(BUILD) --test tidy generated
-	KVORUM_UPDATE=1 cargo test $(BUILD) --lib plan::tests::traces
+	KVORUM_UPDATE=1 cargo test $(BUILD) --lib -- plan::tests::traces plan::tests::transcripts
 
 .PHONY: lint advisories fix generate

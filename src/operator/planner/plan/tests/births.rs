@@ -206,7 +206,7 @@ fn the_operator_runs_a_discovery_service_until_the_cluster_is_formed() {
         issue bootstrap grants to db-0, db-1, db-2: bootstrapping a cluster of 3 members
         waits for db-0, db-1, db-2 to complete bootstrap
         stop the discovery service: bootstrap is complete
-        update the mark of db-0, the mark of db-1, the mark of db-2: owned resources are out of date
+        update the annotations of db-0, the annotations of db-1, the annotations of db-2: owned resources are out of date
         rests: the cluster matches the spec
         ",
     );

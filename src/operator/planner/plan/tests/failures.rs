@@ -599,7 +599,7 @@ fn a_member_that_is_asked_to_move_leaves_when_another_serves_in_its_place() {
             waits for db-3 to start
             waits for db-3 to catch up
             promote db-3: learner db-3 is in sync
-            update db-1 as leaving, the mark of db-0, the mark of db-1, the mark of db-2, the mark of \
+            update db-1 as leaving, the annotations of db-0, the annotations of db-1, the annotations of db-2, the annotations of \
             db-3: owned resources are out of date
             waits for db-1 to be removed from the Service endpoints
             transfer leadership from db-1 to db-0: db-1 is the leader and is about to stop

@@ -30,3 +30,4 @@ mod sweep;
 mod timing;
 mod tls;
 mod traces;
+mod transcripts;

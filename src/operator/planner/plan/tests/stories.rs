@@ -26,7 +26,7 @@ fn three_members_form_together() {
         waits for db-0, db-1, db-2 to start
         issue bootstrap grants to db-0, db-1, db-2: bootstrapping a cluster of 3 members
         waits for db-0, db-1, db-2 to complete bootstrap
-        update the mark of db-0, the mark of db-1, the mark of db-2: owned resources are out of date
+        update the annotations of db-0, the annotations of db-1, the annotations of db-2: owned resources are out of date
         rests: the cluster matches the spec
         ",
     );

@@ -49,7 +49,7 @@ impl fmt::Display for Drift<'_> {
         match self {
             Self::Role { member, leaving: true } => write!(f, "{member} as leaving"),
             Self::Role { member, leaving: false } => write!(f, "{member} as voter"),
-            Self::Mark { member, .. } => write!(f, "the mark of {member}"),
+            Self::Mark { member, .. } => write!(f, "the annotations of {member}"),
         }
     }
 }

@@ -1,0 +1,291 @@
+//! Writes the files in `transcripts/`, which specify how the operator makes each kind of change and repair.
+//!
+//! A transcript shows what happens to a cluster in the model, and then each reconcile that differs from the one before:
+//! what the operator sees, what it does and why, and what it reports. `make generate` updates the files.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+use kvorum_api::{ConditionType, OnDrain};
+
+use super::model::{VolumeFault, World};
+use crate::names::MemberName;
+use crate::observed::{Answer, Observed, ProcessState};
+use crate::reason::WaitingOn;
+use crate::settings::Settings;
+use crate::step::{Plan, Step};
+
+const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/plan/tests/transcripts");
+
+const RECONCILES_MAX: usize = 1000;
+
+struct Transcript {
+    world: World,
+    text: String,
+    start: jiff::Timestamp,
+    /// The last line for each member, and for each other label. A line is written only if it has changed.
+    lines: BTreeMap<String, String>,
+}
+
+impl Transcript {
+    fn new(world: World) -> Self {
+        let mut transcript = Self { start: world.now, world, text: String::new(), lines: BTreeMap::new() };
+        let observed = transcript.world.observe();
+        for member in transcript.describe_changes(&observed) {
+            writeln!(transcript.text, "{member}").unwrap();
+        }
+        transcript
+    }
+
+    /// Lets something happen, and reconciles until the operator has nothing left to do.
+    fn when(&mut self, event: &str, change: impl FnOnce(&mut World)) -> &mut Self {
+        writeln!(self.text, "\n> {event}").unwrap();
+        change(&mut self.world);
+        for _ in 0..RECONCILES_MAX {
+            let status = self.world.status.clone();
+            let plan = self.reconcile();
+            let needs_time =
+                matches!(plan.waiting_on, Some(WaitingOn::LedAway { .. } | WaitingOn::Settled { .. }));
+            if plan.step == Step::Nothing
+                && self.world.advance_all() == 0
+                && !needs_time
+                && self.world.status == status
+            {
+                return self;
+            }
+        }
+        panic!("the operator never comes to rest:\n{}", self.text);
+    }
+
+    fn after(&mut self, seconds: i64) -> &mut Self {
+        self.when(&format!("{seconds} seconds pass."), |world| world.wait(seconds))
+    }
+
+    fn reconcile(&mut self) -> Plan {
+        let observed = self.world.observe();
+        let plan = self.world.pass(1.0, true);
+        let seen = self.describe_changes(&observed);
+        let action = match (&plan.step, &plan.waiting_on) {
+            (Step::Nothing, Some(waiting_on)) => format!("wait for {waiting_on}"),
+            (step, _) => step.to_string(),
+        };
+        let decision = self.keep_if_new("decision", format!("{action}: {}", plan.reason));
+        let report = self.keep_if_new("report", self.describe_status());
+        let warning =
+            self.world.event.as_ref().filter(|event| event.warning).map(|event| event.reason.clone());
+
+        let mut rows: Vec<_> = seen.into_iter().map(|member| ("sees", member)).collect();
+        if decision.is_some() {
+            rows.extend([("does", action), ("because", plan.reason.to_string())]);
+        }
+        rows.extend(report.map(|report| ("reports", report)));
+        rows.extend(warning.map(|reason| ("warns", reason)));
+        let seconds = observed.now.duration_since(self.start).as_secs();
+        for (index, (label, line)) in rows.into_iter().enumerate() {
+            let time =
+                if index == 0 { format!("\n{:02}:{:02}", seconds / 60, seconds % 60) } else { " ".repeat(5) };
+            writeln!(self.text, "{time}  {label:7}  {line}").unwrap();
+        }
+        plan
+    }
+
+    fn describe_changes(&mut self, observed: &Observed) -> Vec<String> {
+        let members = (0..observed.next_ordinal()).map(|ordinal| observed.member(ordinal));
+        members
+            .filter_map(|name| {
+                self.keep_if_new(&name.to_string(), format!("{name}: {}", describe_member(observed, &name)))
+            })
+            .collect()
+    }
+
+    fn describe_status(&self) -> String {
+        let status = &self.world.status;
+        let mut parts = Vec::from_iter(status.phase.map(|phase| format!("{phase:?}")));
+        for condition in &status.conditions {
+            let is_notable = condition.status == kvorum_api::ConditionStatus::True
+                && matches!(condition.kind, ConditionType::Degraded | ConditionType::QuorumLost);
+            if condition.kind == ConditionType::Ready || is_notable {
+                parts.push(format!("{:?}={:?} ({:?})", condition.kind, condition.status, condition.reason));
+            }
+        }
+        parts.join(", ")
+    }
+
+    fn keep_if_new(&mut self, label: &str, line: String) -> Option<String> {
+        let previous = self.lines.insert(label.to_owned(), line.clone());
+        (previous.as_ref() != Some(&line)).then_some(line)
+    }
+
+    #[track_caller]
+    fn check(&self, name: &str, title: &str) {
+        let path = format!("{DIRECTORY}/{name}.txt");
+        let text = format!("# {title}\n\n{}", self.text).replace("\n\n\n", "\n\n");
+        if std::env::var_os("KVORUM_UPDATE").is_some() {
+            std::fs::write(&path, &text).unwrap();
+        }
+        let stored = std::fs::read_to_string(&path).unwrap_or_default();
+        assert!(
+            stored == text,
+            "{path} has changed. If you intend that, run make generate. It now is:\n{text}"
+        );
+    }
+}
+
+fn describe_member(observed: &Observed, name: &MemberName) -> String {
+    let pod = match observed.processes.get(name).map(|pod| &pod.state) {
+        None => "no Pod",
+        Some(ProcessState::Starting { .. }) => "Pod pending",
+        Some(ProcessState::Running) => "Pod running",
+        Some(ProcessState::Failing { .. }) => "Pod failing",
+        Some(ProcessState::Ended { .. }) => "Pod terminated",
+        Some(ProcessState::Stopping) => "Pod terminating",
+    };
+    let volume = match observed.disks.get(name) {
+        None => Some("no volume"),
+        Some(volume) if volume.mark.as_ref().is_some_and(|mark| mark.retired) => Some("volume retired"),
+        Some(volume) if volume.is_leaving() => Some("volume terminating"),
+        Some(volume) if observed.gone_with(volume).is_some() => Some("node gone"),
+        Some(volume) if observed.closed_node_of(volume).is_some() => Some("node cordoned"),
+        Some(_) => None,
+    };
+    let response = observed.answers.get(name).map(|response| match response {
+        Answer::Told(status) if status.learner => "learner",
+        Answer::Told(status) if status.leader.is_none() => "has no leader",
+        Answer::Told(status) if !status.healthy => "unhealthy voter",
+        Answer::Told(status) if status.leader == Some(status.member) => "leader",
+        Answer::Told(_) => "follower",
+        Answer::Unfit { .. } => "reports unusable data",
+        Answer::TooOld { .. } => "too old for its data",
+        Answer::Unborn(_) => "in no cluster yet",
+        Answer::Held { .. } => "inspect-only",
+        Answer::Silent { .. } => "no response",
+    });
+    let fault = match observed.volume_health.get(name) {
+        Some(health) if health.damage.is_some() => Some("repairing its files"),
+        Some(health) if health.hung_disk.is_some() => Some("disk hangs"),
+        _ => observed.state_errors.contains_key(name).then_some("state request failed"),
+    };
+    [Some(pod), volume, response, fault].into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
+
+fn running(replicas: i32) -> Transcript {
+    Transcript::new(World::settled(replicas))
+}
+
+fn member(ordinal: u32) -> MemberName {
+    MemberName::new("db", ordinal)
+}
+
+fn lose_two_volumes(world: &mut World) {
+    world.lose_disk(&member(0));
+    world.lose_disk(&member(2));
+}
+
+#[test]
+fn changes() {
+    Transcript::new(World::new(3))
+        .when("The user creates a cluster of three.", |_| {})
+        .check("bootstrap", "All initial members start together, and wait for their bootstrap grants");
+    running(3)
+        .when("The user sets spec.replicas to 5.", |world| world.spec.replicas = 5)
+        .check("scale-out", "Each new member joins as a learner, and the next one waits for its promotion");
+    running(5)
+        .when("The user sets spec.replicas to 3.", |world| world.spec.replicas = 3)
+        .check("scale-in", "Members leave the Service first, and then the cluster, one at a time");
+    running(3)
+        .when("The user changes spec.snapshotCount.", |world| world.spec.snapshot_count = 500)
+        .check("rolling-update", "The followers restart first, and the leader transfers its leadership");
+    running(3)
+        .when("The user sets an image that does not exist.", |world| {
+            world.spec.image = Some("kvorum:typo".to_owned());
+            world.broken = Some(Settings::of(&world.spec));
+        })
+        .after(31)
+        .when("The user reverts the image.", |world| world.spec.image = None)
+        .check("rolling-update-halts", "A bad image stops at the first member");
+    running(3)
+        .when("The user asks to replace db-1.", |world| world.asked_to_move = Some(1))
+        .check("replace-on-request", "A healthy member stays until its successor has a vote");
+    running(3)
+        .when("The user sets spec.hibernate.", |world| world.spec.hibernate = true)
+        .when("The user removes spec.hibernate.", |world| world.spec.hibernate = false)
+        .check("hibernate", "The leader stops last, and all members wake on their volumes");
+    running(3)
+        .when("The user deletes the resource, keeps the PVCs, and creates it again.", |world| {
+            world.processes.clear();
+            world.uid = "uid-2".to_owned();
+            world.status = Default::default();
+        })
+        .check("adopt-volumes", "A new resource starts the members on the retained volumes");
+}
+
+#[test]
+fn repairs() {
+    running(3)
+        .when("The server of db-1 is killed.", |world| world.kill(&member(1)))
+        .check("pod-ends", "A member restarts on its volume, and keeps its ID");
+    running(3)
+        .when("db-1 loses its volume.", |world| world.lose_disk(&member(1)))
+        .check("volume-lost", "A member without its data is replaced at once");
+    running(3).when("The network cuts db-2 off.", |world| world.cut_off(&member(2))).after(301).check(
+        "member-unreachable",
+        "An unreachable member is replaced after spec.replacement.unhealthyAfterSeconds",
+    );
+    running(3)
+        .when("The network cuts db-2 off.", |world| world.cut_off(&member(2)))
+        .after(200)
+        .when("The network recovers.", |world| assert!(world.come_back(&member(2))))
+        .check("member-returns", "A member that returns in time is not replaced");
+    running(3)
+        .when("Only the operator cannot reach db-2.", |world| assert!(world.out_of_sight.insert(member(2))))
+        .after(3600)
+        .check("operator-partitioned", "A member that the leader still reaches has not failed");
+    running(3)
+        .when("The disk of db-2 hangs.", |world| {
+            drop(world.volume_faults.insert(member(2), VolumeFault::Hung))
+        })
+        .after(200)
+        .when("Its state request fails.", |world| assert!(world.unreadable.insert(member(2))))
+        .when("It responds again, and its disk still hangs.", |world| world.unreadable.clear())
+        .after(101)
+        .check("disk-hangs", "A failed request does not restart the replacement timer");
+    running(3)
+        .when("db-2 finds damaged files, and the user changes spec.snapshotCount.", |world| {
+            world.volume_faults.insert(member(2), VolumeFault::Damaged);
+            world.spec.snapshot_count = 500;
+        })
+        .when("db-2 has repaired its files.", |world| world.volume_faults.clear())
+        .check("repair-delays-update", "No intact voter stops while another one repairs itself from it");
+    running(3)
+        .when("The node of db-2 is deleted, with its local volume.", |world| world.lose_node(&member(2)))
+        .check("node-gone", "A member whose volume is on a deleted node is replaced at once");
+    running(3)
+        .when("The node of db-1 is drained.", |world| world.drain(&member(1)))
+        .after(3600)
+        .when("The node is uncordoned.", |world| world.nodes.clear())
+        .check("drain-wait", "By default, a member with a local volume waits for its drained node");
+    running(3)
+        .when("The user sets spec.replacement.onDrain to Migrate, and drains the node of db-1.", |world| {
+            world.spec.replacement.on_drain = OnDrain::Migrate;
+            world.drain(&member(1));
+        })
+        .check("drain-migrate", "With Migrate, a new member on another node takes its place");
+}
+
+#[test]
+fn recoveries() {
+    running(3)
+        .when("All Pods are deleted.", |world| {
+            (0..3).for_each(|ordinal| world.lose_process(&member(ordinal)))
+        })
+        .check("all-pods-lost", "Recreating the Pods restores the quorum without a recovery");
+    running(3)
+        .when("db-0 and db-2 lose their volumes.", lose_two_volumes)
+        .after(11)
+        .when("The user confirms the recovery plan.", super::recovery::confirm)
+        .check("recovery-confirmed", "A recovery that may lose writes waits for the user");
+    running(2).when("db-1 loses its volume.", |world| world.lose_disk(&member(1))).after(11).check(
+        "recovery-automatic",
+        "If the survivor provably has every write, the recovery needs no confirmation",
+    );
+}
