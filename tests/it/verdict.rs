@@ -5,7 +5,7 @@ use kvorum_core::verdict::{Cause, Verdict};
 use kvorum_ctl::StatusState;
 use kvorum_daemon::rpc::{readiness_failure, serving_status};
 use kvorum_plugin::StatusProbe;
-use kvorum_reconciler::observed::{Told, VolumeHealth};
+use kvorum_reconciler::observed::{RunningStatus, VolumeHealth};
 use kvorum_telemetry::metrics::Metrics;
 use serde_json::{Value, json};
 
@@ -48,7 +48,7 @@ fn read(verdict: Verdict) -> String {
     let connections = if verdict.sends_clients_away() { "holds" } else { "keeps" };
     let readiness =
         readiness_failure(verdict).map_or(if verdict.may_serve() { "passes" } else { "waits" }, |_| "fails");
-    let health = if Told::is_healthy(reported, false, false) { "healthy" } else { "unhealthy" };
+    let health = if RunningStatus::is_healthy(reported, false, false) { "healthy" } else { "unhealthy" };
     let operator = VolumeHealth::of(reported).hung_disk.map_or(health, |_| "replaces");
     let grpc = serving_status(verdict);
     let ctl = StatusState::of(reported);

@@ -7,7 +7,7 @@ use kvorum_core::flags::GoDuration;
 use super::names::{Addressing, with_scheme};
 use super::overrides::{is_flag, is_variable};
 use super::settings::TlsMode;
-use super::step::{Birth, Launch, Way};
+use super::step::{InitialClusterState, PeerDiscovery, StartOptions};
 
 /// Where a member finds things on its platform.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,12 +29,12 @@ pub fn arguments(
     addressing: &Addressing,
     place: &Place,
     spec: &KvorumClusterSpec,
-    launch: &Launch,
+    start_options: &StartOptions,
 ) -> Vec<String> {
-    let member = &launch.member;
-    let tls = launch.settings.tls();
+    let member = &start_options.member;
+    let tls = start_options.settings.tls();
     let client_url = with_scheme(&addressing.client_url(member), tls.advertises_https());
-    let peer_url = with_scheme(&addressing.peer_url(member), advertises_https(launch));
+    let peer_url = with_scheme(&addressing.peer_url(member), advertises_https(start_options));
     let host = addressing.host(member);
     let listen = |url: &str| match &place.listen_on {
         Some(address) => url.replace(&host, address),
@@ -60,8 +60,8 @@ pub fn arguments(
         ("listen-peer-urls", Some(tls.listen_peer_urls(&listen(&peer_url)))),
         ("initial-advertise-peer-urls", Some(peer_url)),
         ("listen-metrics-urls", place.metrics_url.clone()),
-        ("initial-cluster-state", Some(launch.initial_cluster_state_flag().to_owned())),
-        ("initial-cluster-token", Some(launch.token.clone())),
+        ("initial-cluster-state", Some(start_options.initial_cluster_state_flag().to_owned())),
+        ("initial-cluster-token", Some(start_options.token.clone())),
         ("heartbeat-interval", Some(spec.timing.heartbeat_interval_ms.to_string())),
         ("election-timeout", Some(spec.timing.election_timeout_ms.to_string())),
         ("snapshot-count", Some(spec.snapshot_count.to_string())),
@@ -73,24 +73,25 @@ pub fn arguments(
         ("watch-progress-notify-interval", (!has_progress).then(|| "5s".to_owned())),
         ("kvorum-corruption-check-time", compare.map(|seconds| format!("{seconds}s"))),
     ];
-    let hold = launch.hold.then(|| "--kvorum-hold".to_owned());
-    let token = launch.mark.token.as_ref().filter(|_| !launch.hold);
+    let hold = start_options.hold.then(|| "--kvorum-hold".to_owned());
+    let token = start_options.annotations.token.as_ref().filter(|_| !start_options.hold);
     let recover = token.map(|token| format!("--kvorum-recover={token}"));
     let flags = flags
         .into_iter()
         .chain(tls.flags(member, &host, &place.secrets))
-        .chain(way(launch))
+        .chain(way(start_options))
         .filter_map(|(flag, value)| Some(format!("--{flag}={}", value?)));
     flags.chain(hold).chain(recover).chain(spec.pod.extra_args.iter().cloned()).collect()
 }
 
 /// A permissive member advertises the scheme under which the cluster lists it.
-fn advertises_https(launch: &Launch) -> bool {
-    let name = launch.member.to_string();
-    match launch.settings.tls().mode {
-        TlsMode::Permissive => {
-            launch.initial_cluster.iter().any(|(member, url)| *member == name && url.starts_with("https:"))
-        }
+fn advertises_https(start_options: &StartOptions) -> bool {
+    let name = start_options.member.to_string();
+    match start_options.settings.tls().mode {
+        TlsMode::Permissive => start_options
+            .initial_cluster
+            .iter()
+            .any(|(member, url)| *member == name && url.starts_with("https:")),
         mode => mode == TlsMode::Strict,
     }
 }
@@ -131,26 +132,27 @@ pub fn names(spec: &KvorumClusterSpec, flags: &[&str]) -> bool {
 
 /// How the member comes to its cluster. Founders wait for leave, and stay up when they are refused:
 /// whoever looks after them reads why.
-fn way(launch: &Launch) -> Vec<(&'static str, Option<String>)> {
-    let list = ("initial-cluster", Some(launch.initial_cluster_flag()));
+fn way(start_options: &StartOptions) -> Vec<(&'static str, Option<String>)> {
+    let list = ("initial-cluster", Some(start_options.initial_cluster_flag()));
     let holds = ("kvorum-hold-when-refused", Some("true".to_owned()));
-    if launch.birth == Birth::Join {
+    if start_options.initial_cluster_state == InitialClusterState::Existing {
         // With nobody to ask it has its data, or has lost them; ending again and again would not tell.
-        let alone = launch.initial_cluster.len() == 1;
+        let alone = start_options.initial_cluster.len() == 1;
         return if alone { vec![list, holds] } else { vec![list] };
     }
-    let mut flags = match &launch.way {
-        Way::List => vec![list],
-        Way::Token { url } => vec![("discovery", Some(url.clone()))],
-        Way::Keys { endpoints, token } => {
+    let mut flags = match &start_options.way {
+        PeerDiscovery::List => vec![list],
+        PeerDiscovery::Token { url } => vec![("discovery", Some(url.clone()))],
+        PeerDiscovery::Keys { endpoints, token } => {
             vec![("discovery-endpoints", Some(endpoints.join(","))), ("discovery-token", Some(token.clone()))]
         }
-        Way::Records { domain, server } => vec![
+        PeerDiscovery::Records { domain, server } => vec![
             ("discovery-srv", Some(domain.clone())),
             ("kvorum-name-servers", server.map(|server| server.to_string())),
         ],
     };
-    let size = (launch.way != Way::List).then(|| launch.initial_cluster.len().to_string());
+    let size =
+        (start_options.way != PeerDiscovery::List).then(|| start_options.initial_cluster.len().to_string());
     flags.extend([
         ("kvorum-discovery-size", size),
         ("kvorum-await-founding-grant", Some("true".to_owned())),

@@ -6,7 +6,7 @@
 
 use crate::names::MemberName;
 use crate::observed::Observed;
-use crate::observed::roster::Roster;
+use crate::observed::membership::Membership;
 use crate::step::Step;
 
 /// A step that takes a healthy voter away.
@@ -22,12 +22,13 @@ impl Disruption {
     /// deletion stop all members on purpose.
     pub fn of(step: &Step, observed: &Observed) -> Option<Self> {
         let (Step::Stop { member } | Step::Remove { member, .. }) = step else { return None };
-        let roster = Roster::of(observed)?;
-        let is_healthy_voter = roster.voting_seats().any(|voter| voter.name == *member && voter.healthy());
-        if !is_healthy_voter || roster.voters() == 1 {
+        let membership = Membership::of(observed)?;
+        let is_healthy_voter =
+            membership.managed_voters().any(|voter| voter.name == *member && voter.healthy());
+        if !is_healthy_voter || membership.voters() == 1 {
             return None;
         }
-        let voters = roster.voting_seats().map(|voter| voter.name.clone()).collect();
+        let voters = membership.managed_voters().map(|voter| voter.name.clone()).collect();
         Some(Self { member: member.clone(), voters })
     }
 

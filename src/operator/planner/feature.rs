@@ -54,7 +54,7 @@ pub(crate) fn is_audit_log_active(observed: &Observed) -> bool {
     }
     let level = cluster_level(observed);
     let can_reach_level = requested_level(&observed.spec).is_none_or(|limit| limit >= AUDIT_LOG_LEVEL);
-    let is_on = observed.processes.values().any(|process| process.settings.has_audit_log());
+    let is_on = observed.pods.values().any(|pod| pod.settings.has_audit_log());
     level >= Some(AUDIT_LOG_LEVEL) || can_reach_level && (level.is_none() || is_on)
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn requested_level(spec: &KvorumClusterSpec) -> Option<FeatureLevel> 
 /// A healthy voter has applied every committed entry, so it overrides the last status. That matters after a
 /// recovery from a volume that predates the raise. Any other member may lag behind.
 pub(crate) fn cluster_level(observed: &Observed) -> Option<FeatureLevel> {
-    let members = || observed.told().map(|(_, member)| member);
+    let members = || observed.running().map(|(_, member)| member);
     let reported = members().filter_map(|member| member.feature_level).max();
     match members().any(|member| member.healthy && !member.learner && member.feature_level.is_some()) {
         true => reported,
@@ -79,7 +79,7 @@ pub(crate) fn cluster_level(observed: &Observed) -> Option<FeatureLevel> {
 /// Returns the level that every member must support. A member's stored level rises before the cluster's level
 /// does, and that already ends rollback.
 pub(crate) fn required_level(observed: &Observed) -> FeatureLevel {
-    let stored = observed.told().filter_map(|(_, member)| Some(member.levels?.stored)).max();
+    let stored = observed.running().filter_map(|(_, member)| Some(member.levels?.stored)).max();
     stored.max(cluster_level(observed)).unwrap_or_default()
 }
 

@@ -42,14 +42,15 @@ mod fixtures;
 
 pub use names::{Addressing, MemberName};
 pub use observed::{
-    Answer, Disk, DiskMark, DiskState, Growth, Identity, Node, Observed, Process, ProcessState, Registry,
+    Growth, Identity, MemberPod, Node, Observed, PodState, Registry, Response, Volume, VolumeAnnotations,
+    VolumeState,
 };
-pub use plan::{plan, surroundings};
+pub use plan::{owned_resources, plan};
 pub use reason::{Reason, WaitingOn};
 pub use report::Report;
 pub use settings::Settings;
-pub use step::{Launch, Plan, Step, Surroundings};
-pub use validate::{Invalid, Validated, validate};
+pub use step::{OwnedResources, Plan, StartOptions, Step};
+pub use validate::{EffectiveSpec, Invalid, validate};
 
 /// The explorations spend most of their time allocating.
 #[cfg(test)]

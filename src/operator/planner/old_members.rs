@@ -22,7 +22,7 @@ use kvorum_core::types::Release;
 
 use crate::feature::required_level;
 use crate::names::{Addressing, MemberName};
-use crate::observed::{Observed, Process};
+use crate::observed::{MemberPod, Observed};
 
 /// A member that supports only lower levels is old.
 const SUPPORTED_LEVEL_MIN: FeatureLevel = FeatureLevel(4);
@@ -41,11 +41,11 @@ pub(crate) struct OldMembers<'a> {
 
 /// Returns the old members while the guard holds.
 pub(crate) fn guard(observed: &Observed) -> Option<OldMembers<'_>> {
-    let pods = || observed.processes.iter().filter(|(_, pod)| may_run(pod));
+    let pods = || observed.pods.iter().filter(|(_, pod)| may_run(pod));
     let old = pods().filter(|(name, _)| is_old(observed, name).unwrap_or_else(|| is_listed(observed, name)));
     // An update between two old releases may finish.
     let image = old.map(|(_, pod)| pod.settings.image()).min_by_key(|image| *image != observed.spec.image)?;
-    let healthy = || observed.told().filter(|(_, member)| member.healthy).map(|(name, _)| name);
+    let healthy = || observed.running().filter(|(_, member)| member.healthy).map(|(name, _)| name);
     let has_new_quorum = healthy().any(|name| refuses_old(observed, name))
         && !healthy().any(|name| is_old(observed, name) == Some(true));
     if has_new_quorum || required_level(observed) >= SUPPORTED_LEVEL_MIN {
@@ -59,13 +59,13 @@ pub(crate) fn guard(observed: &Observed) -> Option<OldMembers<'_>> {
 
 /// Returns whether the members may be old although the guard does not hold.
 pub(crate) fn is_unknown(observed: &Observed) -> bool {
-    observed.told().all(|(_, member)| member.levels.is_none())
+    observed.running().all(|(_, member)| member.levels.is_none())
         && required_level(observed) < SUPPORTED_LEVEL_MIN
 }
 
 /// Returns the members that cannot join the others, because one side refuses the other.
 pub(crate) fn cut_off(observed: &Observed) -> impl Iterator<Item = &MemberName> {
-    let unhealthy = observed.told().filter(|(_, member)| !member.healthy).map(|(name, _)| name);
+    let unhealthy = observed.running().filter(|(_, member)| !member.healthy).map(|(name, _)| name);
     unhealthy.filter(|name| match is_old(observed, name) {
         Some(true) => guard(observed).is_none(),
         _ => refuses_old(observed, name) && guard(observed).is_some(),
@@ -128,14 +128,14 @@ impl OldMembers<'_> {
     }
 }
 
-fn may_run(pod: &Process) -> bool {
-    !pod.state.is_stopping() && !pod.state.is_over()
+fn may_run(pod: &MemberPod) -> bool {
+    !pod.state.is_stopping() && !pod.state.is_terminated()
 }
 
 /// Returns `None` if the member has not reported its levels. A member that is too old even for the cluster's level
 /// does not count: it comes from a rollback that `halt` refuses.
 fn is_old(observed: &Observed, name: &MemberName) -> Option<bool> {
-    let supported = observed.told_by(name)?.levels?.supported;
+    let supported = observed.status_of(name)?.levels?.supported;
     Some(supported < SUPPORTED_LEVEL_MIN && supported >= required_level(observed))
 }
 

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::names::MemberName;
-use crate::observed::roster::{Roster, Seat};
+use crate::observed::membership::{ListedMember, Membership};
 use crate::observed::{Avoid, Nodes, Observed, Topology};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,14 +45,14 @@ pub(crate) struct Placement<'o> {
 
 impl<'o> Placement<'o> {
     /// Returns `None` if a voter has no node, or if a cluster of `size` cannot lose any voter.
-    pub(crate) fn of(roster: &Roster<'o>, size: usize) -> Option<Self> {
-        let voters = roster.voting_seats().map(|seat| Some((seat.name.clone(), seat.node()?)));
-        let nodes = match &roster.observed.topology {
+    pub(crate) fn of(membership: &Membership<'o>, size: usize) -> Option<Self> {
+        let voters = membership.managed_voters().map(|member| Some((member.name.clone(), member.node()?)));
+        let nodes = match &membership.observed.topology {
             Topology::Irrelevant => return None,
             Topology::Known(nodes) => Some(nodes),
             Topology::Pending | Topology::Unreadable(_) => None,
         };
-        (size >= 3 && roster.foreign.is_empty()).then_some(Self {
+        (size >= 3 && membership.foreign.is_empty()).then_some(Self {
             voters: voters.collect::<Option<_>>()?,
             nodes,
             size,
@@ -137,12 +137,13 @@ impl<'o> Placement<'o> {
 /// Counts the other `members` in the zone of `member`, and on its node. A node without a zone is a zone of its own.
 pub(crate) fn neighbors<'r, 'o: 'r>(
     observed: &Observed,
-    member: &Seat<'_>,
-    members: impl Iterator<Item = &'r Seat<'o>>,
+    member: &ListedMember<'_>,
+    members: impl Iterator<Item = &'r ListedMember<'o>>,
 ) -> [usize; 2] {
     let Some(own) = member.node() else { return [0, 0] };
     let zone = observed.topology.zone_of(own);
-    let nodes: Vec<_> = members.filter(|other| other.name != member.name).filter_map(Seat::node).collect();
+    let nodes: Vec<_> =
+        members.filter(|other| other.name != member.name).filter_map(ListedMember::node).collect();
     let in_zone = nodes
         .iter()
         .filter(|node| **node == own || (zone.is_some() && observed.topology.zone_of(node) == zone));
@@ -150,9 +151,14 @@ pub(crate) fn neighbors<'r, 'o: 'r>(
 }
 
 /// Returns the preferences that keep the spread when `predecessor` is replaced. They never keep a Pod from a node.
-pub(crate) fn for_successor(roster: &Roster<'_>, predecessor: &MemberName) -> Avoid {
-    let topology = &roster.observed.topology;
-    let nodes = || roster.voting_seats().filter(|seat| seat.name != *predecessor).filter_map(Seat::node);
+pub(crate) fn for_successor(membership: &Membership<'_>, predecessor: &MemberName) -> Avoid {
+    let topology = &membership.observed.topology;
+    let nodes = || {
+        membership
+            .managed_voters()
+            .filter(|member| member.name != *predecessor)
+            .filter_map(ListedMember::node)
+    };
     let has_karpenter = matches!(topology, Topology::Known(nodes) if nodes.has_karpenter);
     Avoid {
         predecessor: Some(predecessor.clone()),

@@ -36,7 +36,7 @@ pub enum Reason {
     /// So many disks were lost since they were given leave that a cluster may have been formed and lost.
     FoundingDiskLost { members: Vec<MemberName> },
     /// The node of a founder is gone, and with it the disk, which held nothing.
-    FounderNodeGone { member: MemberName, node: String },
+    InitialMemberNodeGone { member: MemberName, node: String },
     /// A disk was lost on the way, so that the formation begins again with a new token.
     BeginAgain { member: MemberName, attempt: u32 },
     /// The disks of a formed cluster are empty or not to be trusted.
@@ -60,18 +60,18 @@ pub enum Reason {
     /// Members answer for more than one cluster.
     SplitIdentity { detail: String },
     /// A member of the list has no process.
-    MemberWithoutProcess { member: MemberName },
+    MemberWithoutPod { member: MemberName },
     /// A member's process is over and has to be made again.
-    ProcessEnded { member: MemberName, detail: String },
+    PodTerminated { member: MemberName, detail: String },
     /// A member's process does not come to run with what it was started with, and the spec has
     /// changed since.
-    ProcessOutdated { member: MemberName, detail: String },
+    PodOutdated { member: MemberName, detail: String },
     /// A process runs whose member is not on the list.
-    ProcessWithoutMember { member: MemberName },
+    PodWithoutMember { member: MemberName },
     /// The disk of a member is not there.
     DiskMissing { member: MemberName },
     /// A disk is left of a member that has gone.
-    DiskWithoutMember { member: MemberName },
+    VolumeWithoutMember { member: MemberName },
     /// A learner has caught up.
     LearnerInStep { member: MemberName },
     /// A learner was added and has not caught up.
@@ -212,7 +212,7 @@ pub enum WaitingOn {
     /// These members' processes have to be gone.
     Stopping { members: Vec<MemberName> },
     /// Clients have to be led to others than these members.
-    LedAway { members: Vec<MemberName> },
+    EndpointRemoval { members: Vec<MemberName> },
     /// The learner has to catch up.
     CatchUp { member: MemberName },
     /// These members have to be healthy, so that the step leaves enough of them.
@@ -230,7 +230,7 @@ pub enum WaitingOn {
     /// A majority has to come back.
     Quorum,
     /// A member has to answer.
-    Answers,
+    Responses,
     /// A leader has to be elected.
     Leader,
     /// A member has to be fit to lead in the leader's place.
@@ -238,7 +238,7 @@ pub enum WaitingOn {
     /// So long a majority may come back before members are judged.
     Judgement { at: Timestamp },
     /// The process has to come to run; it says why it does not.
-    Process { member: MemberName, detail: String },
+    MemberPod { member: MemberName, detail: String },
     /// A founder that does not know yet who the others are.
     Search { member: MemberName, detail: String },
     /// The cluster has to be formed by those who have leave.
@@ -248,7 +248,7 @@ pub enum WaitingOn {
     /// It is tried again then.
     Retry { at: Timestamp, what: String },
     /// The disk has to be gone.
-    DiskLeaving { member: MemberName },
+    VolumeTerminating { member: MemberName },
     /// The user must act. `what` is the text of the advice.
     Person { what: String, advice: Advice },
     /// A damaged member is repairing its files.
@@ -285,7 +285,7 @@ impl fmt::Display for Reason {
                  refusing to bootstrap an empty cluster",
                 listing(members)
             ),
-            Self::FounderNodeGone { member, node } => write!(
+            Self::InitialMemberNodeGone { member, node } => write!(
                 f,
                 "node {node} was lost with the volume of {member} before bootstrap completed; \
                  recreating the volume on another node"
@@ -349,14 +349,14 @@ impl fmt::Display for Reason {
                 )
             }
             Self::SplitIdentity { detail } => f.write_str(detail),
-            Self::MemberWithoutProcess { member } => write!(f, "{member} is not running"),
-            Self::ProcessEnded { member, detail } => write!(f, "{member} terminated: {detail}"),
-            Self::ProcessOutdated { member, detail } => {
+            Self::MemberWithoutPod { member } => write!(f, "{member} is not running"),
+            Self::PodTerminated { member, detail } => write!(f, "{member} terminated: {detail}"),
+            Self::PodOutdated { member, detail } => {
                 write!(f, "{member} cannot start ({detail}) and the spec has changed")
             }
-            Self::ProcessWithoutMember { member } => write!(f, "{member} is no longer a member"),
+            Self::PodWithoutMember { member } => write!(f, "{member} is no longer a member"),
             Self::DiskMissing { member } => write!(f, "the volume of {member} is missing"),
-            Self::DiskWithoutMember { member } => write!(f, "{member} was removed from the cluster"),
+            Self::VolumeWithoutMember { member } => write!(f, "{member} was removed from the cluster"),
             Self::LearnerInStep { member } => write!(f, "learner {member} is in sync"),
             Self::LearnerCatchesUp { member } => write!(f, "learner {member} is catching up"),
             Self::TooFew { have, want } | Self::TooMany { have, want } => {
@@ -448,15 +448,15 @@ impl WaitingOn {
     /// Returns a short form for `status.operation.step`, which kubectl shows in a column.
     pub(crate) fn summary(&self) -> &'static str {
         match self {
-            Self::Starting { .. } | Self::Process { .. } => "wait for members to start",
+            Self::Starting { .. } | Self::MemberPod { .. } => "wait for members to start",
             Self::Stopping { .. } => "wait for members to stop",
-            Self::LedAway { .. } => "wait for Service endpoints",
+            Self::EndpointRemoval { .. } => "wait for Service endpoints",
             Self::CatchUp { .. } => "wait for the learner",
             Self::Repair { .. } => "wait for a repair",
             Self::State { .. } => "wait for a member's state",
             Self::Room { .. } => "wait for a node and a volume",
             Self::FreeSpace { .. } => "wait for free space",
-            Self::Health { .. } | Self::Return { .. } | Self::Successor { .. } | Self::Answers => {
+            Self::Health { .. } | Self::Return { .. } | Self::Successor { .. } | Self::Responses => {
                 "wait for healthy members"
             }
             Self::Settled { .. } => "wait for stable connections",
@@ -467,7 +467,7 @@ impl WaitingOn {
             Self::Stores => "wait for the backup stores",
             Self::Search { .. } | Self::Discovery { .. } => "wait for discovery",
             Self::Formation { .. } => "wait for bootstrap",
-            Self::DiskLeaving { .. } => "wait for volume deletion",
+            Self::VolumeTerminating { .. } => "wait for volume deletion",
             Self::Retry { .. } | Self::Person { .. } => "wait for manual action",
         }
     }
@@ -478,7 +478,7 @@ impl fmt::Display for WaitingOn {
         match self {
             Self::Starting { members } => write!(f, "{} to start", listing(members)),
             Self::Stopping { members } => write!(f, "{} to stop", listing(members)),
-            Self::LedAway { members } => {
+            Self::EndpointRemoval { members } => {
                 write!(f, "{} to be removed from the Service endpoints", listing(members))
             }
             Self::CatchUp { member } => write!(f, "{member} to catch up"),
@@ -525,7 +525,7 @@ impl fmt::Display for WaitingOn {
                 )
             }
             Self::Quorum => f.write_str("quorum to be restored"),
-            Self::Answers => f.write_str("a member to return the member list"),
+            Self::Responses => f.write_str("a member to return the member list"),
             Self::Successor { leader } => {
                 write!(f, "a healthy, in-sync voter to take over leadership from {leader}")
             }
@@ -534,11 +534,11 @@ impl fmt::Display for WaitingOn {
             Self::Judgement { at } => {
                 write!(f, "quorum to be restored; recovery planning starts at {}", at.strftime(TO_THE_SECOND))
             }
-            Self::Process { member, detail } => write!(f, "{member} to run: {detail}"),
+            Self::MemberPod { member, detail } => write!(f, "{member} to run: {detail}"),
             Self::Search { member, detail } => write!(f, "{member} to discover its peers: {detail}"),
             Self::Formation { members } => write!(f, "{} to complete bootstrap", listing(members)),
             Self::Discovery { detail } => write!(f, "the discovery service: {detail}"),
-            Self::DiskLeaving { member } => write!(f, "the volume of {member} to be deleted"),
+            Self::VolumeTerminating { member } => write!(f, "the volume of {member} to be deleted"),
             Self::Retry { .. } | Self::Person { .. } => {
                 write!(f, "manual action: {}", self.manual_action().unwrap_or_default())
             }

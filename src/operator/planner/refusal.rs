@@ -21,7 +21,7 @@ pub enum Refusal {
     /// The service takes no such user, or lets it not at the token's keys.
     NotLetIn,
     /// The member is registered there, but not by this disk.
-    DiskLost,
+    VolumeLost,
     /// The member is too old for what is on its disk.
     TooOld,
     /// Anything else: flags that do not fit, another scheme.
@@ -36,7 +36,7 @@ impl Refusal {
             Some(ReasonCode::DiscoverySizeWrong) => Self::SizeWrong,
             Some(ReasonCode::DiscoveryUnreachable) => Self::Away,
             Some(ReasonCode::DiscoveryDenied) => Self::NotLetIn,
-            Some(ReasonCode::DiscoveryDuplicateId) => Self::DiskLost,
+            Some(ReasonCode::DiscoveryDuplicateId) => Self::VolumeLost,
             Some(ReasonCode::RecordsIncomplete) => Self::RecordsIncomplete,
             Some(ReasonCode::DuplicateName) => Self::DuplicateName,
             Some(ReasonCode::DataTooNew) => Self::TooOld,
@@ -53,7 +53,7 @@ impl Refusal {
             Self::Away => ConditionReason::DiscoveryAway,
             Self::RecordsIncomplete => ConditionReason::RecordsIncomplete,
             Self::DuplicateName => ConditionReason::DuplicateName,
-            Self::DiskLost => ConditionReason::FoundingDiskLost,
+            Self::VolumeLost => ConditionReason::FoundingDiskLost,
             Self::TooOld => ConditionReason::DowngradeRefused,
             Self::NotLetIn | Self::Other => ConditionReason::FoundingRefused,
         }
@@ -69,7 +69,7 @@ impl Refusal {
                 )
             }
             Self::SizeWrong => format!("recreate the cluster with a token for {members} members"),
-            Self::TokenUsed | Self::DiskLost => "recreate the cluster with an unused token".to_owned(),
+            Self::TokenUsed | Self::VolumeLost => "recreate the cluster with an unused token".to_owned(),
             Self::TooOld => "revert spec.image, or set it to a later release".to_owned(),
             Self::NotLetIn => {
                 "give the discovery user read and write access to the token's keys, or set another user \
@@ -102,7 +102,7 @@ mod tests {
             (ReasonCode::DiscoverySizeWrong, Refusal::SizeWrong),
             (ReasonCode::DiscoveryUnreachable, Refusal::Away),
             (ReasonCode::DiscoveryDenied, Refusal::NotLetIn),
-            (ReasonCode::DiscoveryDuplicateId, Refusal::DiskLost),
+            (ReasonCode::DiscoveryDuplicateId, Refusal::VolumeLost),
             (ReasonCode::RecordsIncomplete, Refusal::RecordsIncomplete),
             (ReasonCode::DuplicateName, Refusal::DuplicateName),
             (ReasonCode::DataTooNew, Refusal::TooOld),

@@ -8,9 +8,10 @@ use crate::observed::{Claim, Observed};
 use crate::validate::formats::quantity as bytes;
 
 fn claims(observed: &Observed) -> impl Iterator<Item = &Claim> {
-    let disks = observed.disks.values().chain(observed.replaced_disks.values());
-    let in_use = disks.filter(|disk| disk.mark.as_ref().is_some_and(|mark| !mark.retired));
-    in_use.filter_map(|disk| disk.claim.as_ref()).filter(|claim| claim.ever_bound)
+    let volumes = observed.volumes.values().chain(observed.replaced_volumes.values());
+    let in_use =
+        volumes.filter(|volume| volume.annotations.as_ref().is_some_and(|annotations| !annotations.retired));
+    in_use.filter_map(|volume| volume.claim.as_ref()).filter(|claim| claim.ever_bound)
 }
 
 /// Returns the size of a new PVC if it is not the spec's. An automatic growth counts only as far as some volume has
@@ -76,7 +77,7 @@ pub(crate) fn staged(observed: &Observed) -> Staged {
     let mut staged = limits::stage(observed);
     // Adopted volumes have no status. Until they are measured, they get the quota of their own size.
     if is_shrinking(observed) && limits::used(observed, Kind::Quota).is_none() {
-        staged.spec.storage.quota = observed.processes.values().next().and_then(|pod| pod.settings.quota());
+        staged.spec.storage.quota = observed.pods.values().next().and_then(|pod| pod.settings.quota());
     }
     staged
 }

@@ -11,7 +11,7 @@ use kvorum_api::{OperationKind, RetentionPolicy};
 use kvorum_core::types::MemberId;
 
 use super::names::MemberName;
-use super::observed::{Avoid, DiskMark};
+use super::observed::{Avoid, VolumeAnnotations};
 use super::reason::{Reason, WaitingOn};
 use super::settings::Settings;
 
@@ -39,11 +39,11 @@ pub enum Step {
     Nothing,
     /// Syncs the owned resources: Services, the PodDisruptionBudget, Pod labels and PVC annotations. `drifted` names
     /// those that differ.
-    Apply { surroundings: Surroundings, drifted: Vec<String> },
+    Apply { owned_resources: OwnedResources, drifted: Vec<String> },
     /// Writes the annotations of these PVCs, and changes nothing else.
-    Annotate { marks: BTreeMap<MemberName, DiskMark> },
+    Annotate { volume_annotations: BTreeMap<MemberName, VolumeAnnotations> },
     /// Creates the owned resources, and then the PVCs and Pods of all initial members.
-    Form { surroundings: Surroundings, launches: Vec<Launch> },
+    Form { owned_resources: OwnedResources, initial_members: Vec<StartOptions> },
     /// Starts a discovery service that registers this token and cluster size.
     ServeDiscovery { token: String, size: usize },
     /// Stops the discovery service.
@@ -51,7 +51,7 @@ pub enum Step {
     /// Records bootstrap grants on the PVCs, and then issues them.
     Grant { grants: Vec<Grant> },
     /// Creates the member's Pod, and its PVC if it has none. Deletes a terminated Pod first.
-    Start(Launch),
+    Start(StartOptions),
     /// Deletes the member's Pod gracefully, and keeps its PVC.
     Stop { member: MemberName },
     /// Adds the member as a learner.
@@ -65,7 +65,7 @@ pub enum Step {
     /// Removes the member.
     Remove { member: MemberName, id: MemberId },
     /// Retires or deletes the PVC of a removed member.
-    ReleaseDisk { member: MemberName, policy: RetentionPolicy },
+    ReleaseVolume { member: MemberName, policy: RetentionPolicy },
     /// Stops these members together, and keeps their PVCs.
     Hibernate { members: Vec<MemberName> },
     /// Stops all members, and then deletes or keeps their PVCs.
@@ -77,18 +77,18 @@ pub enum Step {
 pub struct Grant {
     pub member: MemberName,
     /// The ID of the data directory.
-    pub disk: String,
+    pub directory_id: String,
     /// The annotations to write on the PVC first.
-    pub mark: DiskMark,
+    pub annotations: VolumeAnnotations,
 }
 
 /// How to start a member.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Launch {
+pub struct StartOptions {
     pub member: MemberName,
-    pub birth: Birth,
+    pub initial_cluster_state: InitialClusterState,
     /// How it finds its peers if it bootstraps the cluster.
-    pub way: Way,
+    pub way: PeerDiscovery,
     /// The value of `--initial-cluster`. A member that has data ignores it.
     pub initial_cluster: Vec<(String, String)>,
     /// As `--initial-cluster-token`.
@@ -99,22 +99,22 @@ pub struct Launch {
     /// Where its Pod must not be scheduled.
     pub avoid: Avoid,
     /// The annotations to write on the PVC first. Their token becomes `--kvorum-recover`, which takes effect only once.
-    pub mark: DiskMark,
+    pub annotations: VolumeAnnotations,
 }
 
 /// What a member does with an empty volume, as `--initial-cluster-state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Birth {
+pub enum InitialClusterState {
     /// Bootstraps the cluster with its peers: `new`.
-    Found,
+    New,
     /// Joins the cluster that it is already listed in: `existing`.
-    Join,
+    Existing,
 }
 
 /// How the initial members find each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Way {
-    /// By [`Launch::initial_cluster`].
+pub enum PeerDiscovery {
+    /// By [`StartOptions::initial_cluster`].
     List,
     /// By a token of v2 discovery: `--discovery`.
     Token { url: String },
@@ -128,10 +128,10 @@ pub enum Way {
     },
 }
 
-impl Launch {
+impl StartOptions {
     /// Returns the annotations to write before the Pod starts. An unidentified volume gets none.
-    pub fn mark_to_write(&self) -> Option<&DiskMark> {
-        Some(&self.mark).filter(|mark| !self.hold || mark.cluster_id.is_some())
+    pub fn annotations_to_write(&self) -> Option<&VolumeAnnotations> {
+        Some(&self.annotations).filter(|annotations| !self.hold || annotations.cluster_id.is_some())
     }
 
     /// The value of `--initial-cluster`.
@@ -141,16 +141,16 @@ impl Launch {
 
     /// The value of `--initial-cluster-state`.
     pub fn initial_cluster_state_flag(&self) -> &'static str {
-        match self.birth {
-            Birth::Found => "new",
-            Birth::Join => "existing",
+        match self.initial_cluster_state {
+            InitialClusterState::New => "new",
+            InitialClusterState::Existing => "existing",
         }
     }
 }
 
 /// The desired state of the owned resources.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Surroundings {
+pub struct OwnedResources {
     /// Deletion of the resource has to wait for the operator, because it deletes the PVCs.
     pub finalizer: bool,
     /// Whether the headless Service may exist, so that member names resolve.
@@ -164,7 +164,7 @@ pub struct Surroundings {
     /// A voter has been down for longer than a restart takes, so the budget allows no eviction for now.
     pub has_voter_down: bool,
     /// The annotations of each PVC.
-    pub marks: BTreeMap<MemberName, DiskMark>,
+    pub volume_annotations: BTreeMap<MemberName, VolumeAnnotations>,
 }
 
 impl fmt::Display for Step {
@@ -172,12 +172,13 @@ impl fmt::Display for Step {
         match self {
             Self::Nothing => f.write_str("nothing"),
             Self::Apply { drifted, .. } => write!(f, "update {}", drifted.join(", ")),
-            Self::Annotate { marks } => {
-                let names: Vec<_> = marks.keys().map(MemberName::to_string).collect();
+            Self::Annotate { volume_annotations } => {
+                let names: Vec<_> = volume_annotations.keys().map(MemberName::to_string).collect();
                 write!(f, "annotate the volumes of {}", names.join(", "))
             }
-            Self::Form { launches, .. } => {
-                let names: Vec<_> = launches.iter().map(|launch| launch.member.to_string()).collect();
+            Self::Form { initial_members, .. } => {
+                let names: Vec<_> =
+                    initial_members.iter().map(|start_options| start_options.member.to_string()).collect();
                 write!(f, "start initial members {}", names.join(", "))
             }
             Self::ServeDiscovery { size, .. } => {
@@ -188,7 +189,7 @@ impl fmt::Display for Step {
                 let names: Vec<_> = grants.iter().map(|grant| grant.member.to_string()).collect();
                 write!(f, "issue bootstrap grants to {}", names.join(", "))
             }
-            Self::Start(launch) => write!(f, "start {}", launch.member),
+            Self::Start(start_options) => write!(f, "start {}", start_options.member),
             Self::Stop { member } => write!(f, "stop {member}"),
             Self::AddLearner { member, .. } => write!(f, "add {member} as learner"),
             Self::Promote { member, .. } => write!(f, "promote {member}"),
@@ -197,10 +198,10 @@ impl fmt::Display for Step {
                 write!(f, "set the peer URL of {member} to {peer_url}")
             }
             Self::Remove { member, .. } => write!(f, "remove member {member}"),
-            Self::ReleaseDisk { member, policy: RetentionPolicy::Retain } => {
+            Self::ReleaseVolume { member, policy: RetentionPolicy::Retain } => {
                 write!(f, "retain the volume of {member}")
             }
-            Self::ReleaseDisk { member, policy: RetentionPolicy::Delete } => {
+            Self::ReleaseVolume { member, policy: RetentionPolicy::Delete } => {
                 write!(f, "delete the volume of {member}")
             }
             Self::Hibernate { members } => {
@@ -227,7 +228,7 @@ enum Target<'a> {
 
 impl Plan {
     /// Returns whether the plan only syncs owned resources. Adopting volumes does not count.
-    pub fn is_upkeep(&self) -> bool {
+    pub fn is_sync(&self) -> bool {
         self.reason == Reason::Drift
     }
 }
@@ -249,7 +250,7 @@ impl Step {
                 Target::Cluster
             }
             Self::Apply { drifted, .. } => Target::Objects(drifted),
-            Self::Annotate { marks } => Target::Members(marks.keys().collect()),
+            Self::Annotate { volume_annotations } => Target::Members(volume_annotations.keys().collect()),
             Self::Form { .. } | Self::Start(_) => Target::Members(self.starts()),
             Self::Grant { grants } => Target::Members(grants.iter().map(|grant| &grant.member).collect()),
             Self::MoveLeader { from, to, .. } => Target::Members(vec![from, to]),
@@ -259,15 +260,17 @@ impl Step {
             | Self::Promote { member, .. }
             | Self::UpdatePeerUrl { member, .. }
             | Self::Remove { member, .. }
-            | Self::ReleaseDisk { member, .. } => Target::Members(vec![member]),
+            | Self::ReleaseVolume { member, .. } => Target::Members(vec![member]),
         }
     }
 
     /// Returns the members whose Pods the step creates.
     pub fn starts(&self) -> Vec<&MemberName> {
         match self {
-            Self::Form { launches, .. } => launches.iter().map(|launch| &launch.member).collect(),
-            Self::Start(launch) => vec![&launch.member],
+            Self::Form { initial_members, .. } => {
+                initial_members.iter().map(|start_options| &start_options.member).collect()
+            }
+            Self::Start(start_options) => vec![&start_options.member],
             _ => Vec::new(),
         }
     }
@@ -304,7 +307,7 @@ impl Step {
             Self::MoveLeader { .. } => "MoveLeader",
             Self::UpdatePeerUrl { .. } => "UpdatePeerUrl",
             Self::Remove { .. } => "Remove",
-            Self::ReleaseDisk { .. } => "ReleaseDisk",
+            Self::ReleaseVolume { .. } => "ReleaseDisk",
             Self::Hibernate { .. } => "Hibernate",
             Self::Dismantle { .. } => "Dismantle",
         }

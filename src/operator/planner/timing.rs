@@ -12,7 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{KvorumClusterSpec, KvorumClusterStatus, Timing, TimingMode, TimingStatus};
 
-use super::observed::{Observed, Process};
+use super::observed::{MemberPod, Observed};
 
 /// etcd's defaults; on a quicker network shorter ones only make elections of stalls.
 const HEARTBEAT_LEAST: i32 = 100;
@@ -93,7 +93,7 @@ pub fn wanted_by(spec: &KvorumClusterSpec, status: &KvorumClusterStatus) -> Timi
 /// half: on the way up elections go first, on the way down heartbeats.
 pub fn staged(observed: &Observed) -> Timing {
     let wanted = wanted(observed);
-    let running = || observed.processes.values().map(timing_of);
+    let running = || observed.pods.values().map(timing_of);
     let longest_heartbeat = running().map(|timing| timing.heartbeat_interval_ms).max();
     let shortest_election = running().map(|timing| timing.election_timeout_ms).min();
     let longest_election = running().map(|timing| timing.election_timeout_ms).max();
@@ -116,8 +116,8 @@ pub fn staged(observed: &Observed) -> Timing {
     }
 }
 
-fn timing_of(process: &Process) -> Timing {
-    process.settings.timing()
+fn timing_of(pod: &MemberPod) -> Timing {
+    pod.settings.timing()
 }
 
 /// In mode Auto, the timing to go to and to remember: the one decided before, or another one if

@@ -10,16 +10,16 @@ use kvorum_api::{ConnectionSecret, ConnectionSecretStatus as Target};
 use kvorum_planner::connection::{self, ACCEPT_FROM, ConnectionView, Layout, Part, Problem};
 
 use crate::auth_sync::Passwords;
+use crate::leader_lease::LeaderLease;
 use crate::observed::Observed;
 use crate::platform::{Platform, PlatformError, Secret, SecretData, chain};
-use crate::tenure::Tenure;
 
 /// The schema's limit on `status.connectionSecrets`.
 const FILLED_MAX: usize = 256;
 
 pub(crate) struct ConnectionSync<'a, P> {
     pub(crate) platform: &'a P,
-    pub(crate) tenure: &'a Tenure,
+    pub(crate) leader_lease: &'a LeaderLease,
     pub(crate) observed: &'a Observed,
     pub(crate) passwords: Passwords,
 }
@@ -162,7 +162,7 @@ impl<P: Platform> ConnectionSync<'_, P> {
         if self.observed.spec.paused {
             return Err(pending("spec.paused to be false"));
         }
-        self.tenure.require(format!("write Secret {}", target.name)).map_err(failed)
+        self.leader_lease.require(format!("write Secret {}", target.name)).map_err(failed)
     }
 }
 

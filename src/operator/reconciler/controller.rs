@@ -46,11 +46,11 @@ use self::ownership::{Decision, Identity, Ownership};
 use self::requeue::{MIN_INTERVAL, backoff, backoff_after_refusal, next_reconcile};
 use super::build::helper::HELPER_LABEL;
 use super::build::{CLUSTER_LABEL, FIELD_MANAGER, Image};
+use super::leader_lease::LeaderLease;
 use super::members::is_refusal;
 use super::platform::kubernetes::{ApiServer, Kubernetes, Refused, ServerClock, news, watch};
 use super::platform::{PlatformError, chain};
-use super::reconcile::{Pass, Reconciler};
-use super::tenure::Tenure;
+use super::reconcile::{Reconciler, Reconciliation};
 use crate::platform::kubernetes::Guarded;
 use kvorum_api::KvorumCluster;
 use kvorum_core::clock::SystemClock;
@@ -82,7 +82,7 @@ struct Context {
     image: Image,
     recorder: Recorder,
     metrics: Metrics,
-    tenure: Tenure,
+    leader_lease: LeaderLease,
     ownership: Ownership,
     reconcilers: Mutex<HashMap<ObjectRef<GuardedCluster>, Arc<Reconciler<Kubernetes>>>>,
     failures: Mutex<HashMap<ObjectRef<GuardedCluster>, u32>>,
@@ -135,7 +135,7 @@ async fn work(
     stop: CancellationToken,
 ) -> Result<(), Error> {
     if !options.leader_elect {
-        control(server, options, readiness, metrics, Tenure::Unbounded, stop).await;
+        control(server, options, readiness, metrics, LeaderLease::Unbounded, stop).await;
         return Ok(());
     }
     let name = &options.lease_name;
@@ -150,21 +150,21 @@ async fn work(
     tokio::select! {
         () = election.won() => {}
         () = stop.cancelled() => {
-            election.leave().await;
+            election.resign().await;
             return Ok(());
         }
     }
     tracing::info!(lease = name, "acquired leader lease");
     readiness.set(false);
-    let tenure = election.tenure();
+    let leader_lease = election.leader_lease();
     let lost = tokio::select! {
-        () = control(server, options, readiness, metrics, tenure, stop) => false,
+        () = control(server, options, readiness, metrics, leader_lease, stop) => false,
         () = election.lost() => true,
     };
     if lost {
         return Err(Error::LeaseLost { name: name.clone() });
     }
-    election.leave().await;
+    election.resign().await;
     Ok(())
 }
 
@@ -174,7 +174,7 @@ async fn control(
     options: &Options,
     readiness: Readiness,
     metrics: Metrics,
-    tenure: Tenure,
+    leader_lease: LeaderLease,
     stop: CancellationToken,
 ) {
     let reporter =
@@ -185,14 +185,14 @@ async fn control(
             identity,
             server.clone(),
             recorder.clone(),
-            tenure.clone(),
+            leader_lease.clone(),
             Arc::new(SystemClock),
         ),
         recorder,
         server,
         image: options.image(),
         metrics,
-        tenure,
+        leader_lease,
         reconcilers: Mutex::default(),
         failures: Mutex::default(),
         operator_namespace: options.lease_namespace.clone(),
@@ -202,8 +202,8 @@ async fn control(
     let namespaces = options.namespaces();
     let places: Vec<_> =
         if namespaces.is_empty() { vec![None] } else { namespaces.into_iter().map(Some).collect() };
-    let (stores, passes): (Vec<_>, Vec<_>) =
-        places.iter().map(|place| passes(context.clone(), *place, stop.clone())).unzip();
+    let (stores, reconciles): (Vec<_>, Vec<_>) =
+        places.iter().map(|place| reconciles(context.clone(), *place, stop.clone())).unzip();
     let backups = futures::future::join_all(places.iter().zip(&stores).map(|(namespace, clusters)| {
         backups::run(context.clone(), clusters.clone(), *namespace, stop.clone())
     }));
@@ -215,7 +215,7 @@ async fn control(
         readiness.set(true);
         std::future::pending::<()>().await
     };
-    let all = futures::stream::select_all(passes.into_iter().map(StreamExt::boxed));
+    let all = futures::stream::select_all(reconciles.into_iter().map(StreamExt::boxed));
     tokio::select! {
         _ = futures::future::join(all.for_each(|()| async {}), backups) => {}
         () = in_view => {}
@@ -223,7 +223,7 @@ async fn control(
 }
 
 /// The passes over the clusters of one namespace, or of all.
-fn passes(
+fn reconciles(
     context: Arc<Context>,
     namespace: Option<&str>,
     stop: CancellationToken,
@@ -258,7 +258,7 @@ fn passes(
                 ending.turns.close();
             });
     let store = controller.store();
-    let ended = controller.run(pass, after_failure, context.clone()).map(move |ended| {
+    let ended = controller.run(reconcile, after_failure, context.clone()).map(move |ended| {
         use kube::runtime::controller::Error::{ObjectNotFound, ReconcilerFailed};
         match ended {
             // A failed pass has told of itself.
@@ -281,7 +281,7 @@ fn cluster_of(object: impl ResourceExt) -> Option<ObjectRef<GuardedCluster>> {
 }
 
 /// Waits for a worker. The large futures are boxed only after that, because a whole fleet can be waiting.
-async fn pass(cluster: Arc<GuardedCluster>, context: Arc<Context>) -> Result<Action, PlatformError> {
+async fn reconcile(cluster: Arc<GuardedCluster>, context: Arc<Context>) -> Result<Action, PlatformError> {
     let decision = context.ownership.identity.decide_cluster(cluster.annotations());
     if let Err(invalid) = &cluster.0
         && matches!(decision, Decision::Manage | Decision::Claim)
@@ -295,19 +295,19 @@ async fn pass(cluster: Arc<GuardedCluster>, context: Arc<Context>) -> Result<Act
         let delay = Box::pin(context.ownership.apply(&*cluster, decision)).await;
         return Ok(delay.map_or_else(Action::await_change, Action::requeue));
     }
-    Box::pin(reconcile(&cluster, &context, turn, called.elapsed())).await
+    Box::pin(reconcile_in_turn(&cluster, &context, turn, called.elapsed())).await
 }
 
-async fn reconcile(
+async fn reconcile_in_turn(
     cluster: &GuardedCluster,
     context: &Context,
     turn: SemaphorePermit<'_>,
     queued: Duration,
 ) -> Result<Action, PlatformError> {
     let began = Instant::now();
-    context.metrics.pass_began();
+    context.metrics.reconcile_began();
     let reconciler = context.reconciler(cluster);
-    let (waits_for_member, mut running) = (reconciler.waits_for_member(), Box::pin(reconciler.pass()));
+    let (waits_for_member, mut running) = (reconciler.waits_for_member(), Box::pin(reconciler.reconcile()));
     let outcome = tokio::select! {
         outcome = &mut running => outcome,
         () = waits_for_member => {
@@ -316,24 +316,25 @@ async fn reconcile(
             running.await
         }
     };
-    let failed = outcome.as_ref().map_or(true, |pass| pass.failure.is_some());
-    let waits = |pass: &Pass| pass.plan.as_ref().is_some_and(|plan| plan.operation.is_some());
+    let failed = outcome.as_ref().map_or(true, |reconcile| reconcile.failure.is_some());
+    let waits =
+        |reconcile: &Reconciliation| reconcile.plan.as_ref().is_some_and(|plan| plan.operation.is_some());
     let result = match &outcome {
         _ if failed => "error",
-        Ok(pass) if waits(pass) => "requeue_after",
+        Ok(reconcile) if waits(reconcile) => "requeue_after",
         _ => "success",
     };
-    context.metrics.pass_ended(result, began.elapsed());
+    context.metrics.reconcile_ended(result, began.elapsed());
     if reconciler.is_blind() {
         context.metrics.unseen(&cluster.namespace().unwrap_or_default(), &cluster.name_any());
     }
-    let pass = outcome?;
-    context.metrics.cluster(&pass);
-    if let Some(failure) = pass.failure {
+    let reconcile = outcome?;
+    context.metrics.cluster(&reconcile);
+    if let Some(failure) = reconcile.failure {
         return Err(failure);
     }
     context.failures.lock().remove(&ObjectRef::from_obj(cluster));
-    Ok(Action::requeue(next_reconcile(&pass, queued, context.server.clock.now())))
+    Ok(Action::requeue(next_reconcile(&reconcile, queued, context.server.clock.now())))
 }
 
 impl Context {
@@ -346,7 +347,7 @@ impl Context {
             let place = Kubernetes::new(self.server.clone(), &namespace, &name, self.image.clone(), recorder);
             let place = place.with_operator_namespace(&self.operator_namespace);
             let place = place.with_claim(self.ownership.identity.claim());
-            Arc::new(Reconciler::new(place, self.tenure.clone()))
+            Arc::new(Reconciler::new(place, self.leader_lease.clone()))
         });
         kept.clone()
     }

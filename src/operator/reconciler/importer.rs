@@ -17,11 +17,11 @@ use tokio::time::{Instant, timeout};
 use crate::helper_status;
 use crate::import::{Action, ImportView, JobKind, JobState, Jobs, Standby, StandbyPhase, job_kinds};
 use crate::in_place;
+use crate::leader_lease::LeaderLease;
 use crate::members::Members;
 use crate::observed::Observed;
 use crate::platform::{Platform, chain};
 use crate::report::Transfers;
-use crate::tenure::Tenure;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const POLL_AFTER_ACTION: Duration = Duration::from_millis(200);
@@ -91,7 +91,7 @@ impl Importer {
     pub(crate) async fn act<P: Platform>(
         &self,
         platform: &P,
-        tenure: &Tenure,
+        leader_lease: &LeaderLease,
         transfers: &Transfers,
         observed: &Observed,
         found: &P::Found,
@@ -130,7 +130,7 @@ impl Importer {
             delay = POLL_AFTER_ACTION;
         }
         for action in actions {
-            if tenure.require("run an import job").is_err() {
+            if leader_lease.require("run an import job").is_err() {
                 break;
             }
             match action {

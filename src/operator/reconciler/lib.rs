@@ -7,7 +7,7 @@
 pub mod build;
 pub mod platform;
 pub mod members;
-pub mod tenure;
+pub mod leader_lease;
 mod auth_sync;
 mod certificates;
 mod connection_secrets;
@@ -22,4 +22,4 @@ mod program;
 pub use kvorum_planner::*;
 pub use platform::{Platform, PlatformError};
 pub use program::main;
-pub use reconcile::{Pass, Reconciler};
+pub use reconcile::{Reconciler, Reconciliation};

@@ -31,9 +31,10 @@ use self::stale::StaleView;
 use super::auth_sync::{AuthCache, AuthSync};
 use super::certificates::Certificates;
 use super::importer::Importer;
+use super::leader_lease::LeaderLease;
 use super::members::{Members, is_refusal};
 use super::observed::Observed;
-use super::plan::{halt_on_rejection, launch_to_check, plan_after_failures, record_guard, surroundings};
+use super::plan::{halt_on_rejection, owned_resources, plan_after_failures, record_guard, start_to_check};
 #[doc(no_inline)]
 pub use super::platform::chain;
 use super::platform::{Evicted, Platform, PlatformError, Report};
@@ -41,8 +42,7 @@ use super::report::{self, Outcome, Transfers};
 use super::space_keeper::{self, PrefixScan};
 use super::step::{Plan, Step};
 use super::tenant_sync::TenantSync;
-use super::tenure::Tenure;
-use super::validate::{Invalid, Validated, validate};
+use super::validate::{EffectiveSpec, Invalid, validate};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -52,7 +52,7 @@ const INVALID_SPEC_DELAY: Duration = Duration::from_secs(60);
 /// Reconciles one cluster on one platform.
 pub struct Reconciler<P> {
     pub platform: P,
-    tenure: Tenure,
+    leader_lease: LeaderLease,
     members: Members,
     auth_cache: Mutex<AuthCache>,
     certificates: Certificates,
@@ -69,13 +69,13 @@ pub struct Reconciler<P> {
 
 /// The result of a reconcile.
 #[derive(Debug)]
-pub struct Pass {
+pub struct Reconciliation {
     pub observed: Observed,
     /// `None` if the spec is invalid.
     pub plan: Option<Plan>,
     pub report: Report,
     /// Whether the sync of owned resources succeeded, if there was one.
-    pub upkeep: Option<bool>,
+    pub sync: Option<bool>,
     /// Why the step failed, if it did.
     pub failure: Option<PlatformError>,
     /// When to reconcile again if no watch event arrives.
@@ -86,19 +86,19 @@ pub struct Pass {
 struct Planned<F> {
     observed: Observed,
     found: F,
-    plan: Result<(Validated, Plan), Invalid>,
+    plan: Result<(EffectiveSpec, Plan), Invalid>,
 }
 
 impl<P: Platform> Reconciler<P> {
-    pub fn new(platform: P, tenure: Tenure) -> Self {
-        Self::by(Arc::new(SystemClock), platform, tenure)
+    pub fn new(platform: P, leader_lease: LeaderLease) -> Self {
+        Self::by(Arc::new(SystemClock), platform, leader_lease)
     }
 
     /// Returns a reconciler that uses this clock.
-    pub(super) fn by(clock: Arc<dyn Clock>, platform: P, tenure: Tenure) -> Self {
+    pub(super) fn by(clock: Arc<dyn Clock>, platform: P, leader_lease: LeaderLease) -> Self {
         Self {
             platform,
-            tenure,
+            leader_lease,
             members: Members::default(),
             auth_cache: Mutex::default(),
             certificates: Certificates::default(),
@@ -128,20 +128,20 @@ impl<P: Platform> Reconciler<P> {
     ///
     /// # Errors
     /// Fails if the cluster cannot be observed or the status cannot be published. No other step has been performed
-    /// then. A failed step is returned in [`Pass::failure`] instead.
-    pub async fn pass(&self) -> Result<Pass, PlatformError> {
+    /// then. A failed step is returned in [`Reconciliation::failure`] instead.
+    pub async fn reconcile(&self) -> Result<Reconciliation, PlatformError> {
         let mut secrets = None;
         let planned = self.plan_from_current_state(&mut secrets).await?;
-        let (planned, upkeep) = self.sync_owned_resources(planned, &mut secrets).await?;
+        let (planned, sync) = self.sync_owned_resources(planned, &mut secrets).await?;
         let transfers = Transfers::decide(&planned.observed);
         let report = self.publish(&planned, &transfers).await?;
         let (failure, check_again_after) = Box::pin(self.act(&planned, transfers)).await;
         let Planned { observed, plan, .. } = *planned;
-        Ok(Pass {
+        Ok(Reconciliation {
             observed,
             plan: plan.ok().map(|(_, plan)| plan),
             report,
-            upkeep,
+            sync,
             failure,
             check_again_after,
         })
@@ -162,13 +162,13 @@ impl<P: Platform> Reconciler<P> {
         };
         let observed = secrets.insert(synced).complete(observed, &self.auth(), auth_status);
         let plan = match validate(&observed) {
-            Ok(validated) => {
-                let plan = Box::pin(self.plan(&validated, &observed, &found)).await;
-                Ok((validated, plan))
+            Ok(effective) => {
+                let plan = Box::pin(self.plan(&effective, &observed, &found)).await;
+                Ok((effective, plan))
             }
             Err(invalid) => Err(invalid),
         };
-        self.tenure.require("act on the observed state")?;
+        self.leader_lease.require("act on the observed state")?;
         Ok(Box::new(Planned { observed, found, plan }))
     }
 
@@ -191,15 +191,15 @@ impl<P: Platform> Reconciler<P> {
         planned: Box<Planned<P::Found>>,
         secrets: &mut Option<Secrets>,
     ) -> Result<(Box<Planned<P::Found>>, Option<bool>), PlatformError> {
-        let Some((validated, plan)) = planned.plan.as_ref().ok().filter(|(_, plan)| plan.is_upkeep()) else {
+        let Some((effective, plan)) = planned.plan.as_ref().ok().filter(|(_, plan)| plan.is_sync()) else {
             return Ok((planned, None));
         };
         // After a failure, the next plan has the same step and is published.
-        let result = Box::pin(self.perform(&plan.step, validated, &planned.observed, &planned.found)).await;
+        let result = Box::pin(self.perform(&plan.step, effective, &planned.observed, &planned.found)).await;
         let mut next = self.plan_from_current_state(secrets).await?;
         // A resource that was recreated meanwhile has its own history.
         if next.observed.cluster == planned.observed.cluster {
-            record_guard(validated, &planned.observed, &mut next.observed.status.recovery);
+            record_guard(effective, &planned.observed, &mut next.observed.status.recovery);
         }
         Ok((next, Some(result.is_ok())))
     }
@@ -217,22 +217,24 @@ impl<P: Platform> Reconciler<P> {
         let result = Box::pin(observer.observe(start_failures)).await;
         match &result {
             Ok(_) => self.stale.clear(),
-            Err(error) => self.stale.report(&self.platform, &self.tenure, error, self.clock.now()).await,
+            Err(error) => {
+                self.stale.report(&self.platform, &self.leader_lease, error, self.clock.now()).await
+            }
         }
         result
     }
 
-    fn choose_step(&self, validated: &Validated, observed: &Observed, found: &P::Found) -> Plan {
-        let drifted = self.platform.drifted(found, validated, &surroundings(validated, observed));
-        plan_after_failures(validated, observed, &drifted, &self.failures.lock().steps())
+    fn choose_step(&self, effective: &EffectiveSpec, observed: &Observed, found: &P::Found) -> Plan {
+        let drifted = self.platform.drifted(found, effective, &owned_resources(effective, observed));
+        plan_after_failures(effective, observed, &drifted, &self.failures.lock().steps())
     }
 
-    async fn plan(&self, validated: &Validated, observed: &Observed, found: &P::Found) -> Plan {
-        let plan = self.choose_step(validated, observed, found);
-        let Some(launch) = launch_to_check(validated, observed, &plan) else { return plan };
-        let checked = self.platform.dry_run(&launch, validated, found).await;
+    async fn plan(&self, effective: &EffectiveSpec, observed: &Observed, found: &P::Found) -> Plan {
+        let plan = self.choose_step(effective, observed, found);
+        let Some(start_options) = start_to_check(effective, observed, &plan) else { return plan };
+        let checked = self.platform.dry_run(&start_options, effective, found).await;
         match checked.unwrap_or_else(|error| Some(chain(&error))) {
-            Some(rejection) => halt_on_rejection(&launch.member, rejection),
+            Some(rejection) => halt_on_rejection(&start_options.member, rejection),
             None => plan,
         }
     }
@@ -245,8 +247,8 @@ impl<P: Platform> Reconciler<P> {
         let last_error =
             planned.plan.as_ref().ok().and_then(|(_, plan)| self.failures.lock().error_of(&plan.step));
         let outcome = match &planned.plan {
-            Ok((validated, plan)) => Outcome::Planned {
-                validated,
+            Ok((effective, plan)) => Outcome::Planned {
+                effective,
                 plan,
                 failed: last_error.as_deref(),
                 refused: *self.refused.lock(),
@@ -265,22 +267,23 @@ impl<P: Platform> Reconciler<P> {
         planned: &Planned<P::Found>,
         transfers: Transfers,
     ) -> (Option<PlatformError>, Duration) {
-        let Planned { observed, found, plan: Ok((validated, plan)) } = planned else {
+        let Planned { observed, found, plan: Ok((effective, plan)) } = planned else {
             return (None, INVALID_SPEC_DELAY);
         };
-        let names_failed = Box::pin(self.sync_member_names(validated, observed, found)).await.is_err();
-        let failure = Box::pin(self.perform(&plan.step, validated, observed, found)).await.err();
+        let names_failed = Box::pin(self.sync_member_names(effective, observed, found)).await.is_err();
+        let failure = Box::pin(self.perform(&plan.step, effective, observed, found)).await.err();
         self.record_attempt(&plan.step, observed, failure.as_ref());
         let step_delay = if failure.is_some() { RETRY_DELAY } else { plan.check_again_after };
         let step_delay = if names_failed { step_delay.min(RETRY_DELAY) } else { step_delay };
         let import_delay =
-            Box::pin(self.importer.act(&self.platform, &self.tenure, &transfers, observed, found)).await;
+            Box::pin(self.importer.act(&self.platform, &self.leader_lease, &transfers, observed, found))
+                .await;
         let space_delay = Box::pin(self.keep_space(&transfers, observed)).await;
         // A sync can take seconds, so it waits while the members are being changed.
         let is_idle = plan.step == Step::Nothing || failure.is_some();
         let auth_delay = if is_idle { self.auth().sync(observed).await } else { None };
         let tenants_delay = match is_idle {
-            true => Box::pin(self.tenants.sync(&self.members, &self.tenure, observed)).await,
+            true => Box::pin(self.tenants.sync(&self.members, &self.leader_lease, observed)).await,
             false => Duration::MAX,
         };
         (
@@ -296,7 +299,7 @@ impl<P: Platform> Reconciler<P> {
     /// Returns when to reconcile again. A failed disarm is repeated after its usual interval.
     async fn keep_space(&self, transfers: &Transfers, observed: &Observed) -> Duration {
         if transfers.space.disarm
-            && self.tenure.require("disarm the NOSPACE alarm").is_ok()
+            && self.leader_lease.require("disarm the NOSPACE alarm").is_ok()
             && let Err(error) = space_keeper::disarm(&self.members, observed).await
         {
             let (namespace, name) = (&observed.cluster.namespace, &observed.cluster.name);
@@ -309,16 +312,16 @@ impl<P: Platform> Reconciler<P> {
     /// A failure is only logged, so that it never holds back the repair of members.
     async fn sync_member_names(
         &self,
-        validated: &Validated,
+        effective: &EffectiveSpec,
         observed: &Observed,
         found: &P::Found,
     ) -> Result<(), PlatformError> {
-        if validated.paused || observed.deleting {
+        if effective.paused || observed.deleting {
             return Ok(());
         }
-        self.tenure.require("update member names")?;
-        self.platform.sync_member_names(validated, observed, found).await.inspect_err(|error| {
-            let Validated { namespace, name, .. } = validated;
+        self.leader_lease.require("update member names")?;
+        self.platform.sync_member_names(effective, observed, found).await.inspect_err(|error| {
+            let EffectiveSpec { namespace, name, .. } = effective;
             tracing::warn!(namespace, name, error = chain(error), "failed to update member names");
         })
     }
@@ -336,7 +339,7 @@ impl<P: Platform> Reconciler<P> {
     fn auth(&self) -> AuthSync<'_, P> {
         AuthSync {
             platform: &self.platform,
-            tenure: &self.tenure,
+            leader_lease: &self.leader_lease,
             members: &self.members,
             cache: &self.auth_cache,
         }
@@ -345,14 +348,14 @@ impl<P: Platform> Reconciler<P> {
     async fn perform(
         &self,
         step: &Step,
-        validated: &Validated,
+        effective: &EffectiveSpec,
         observed: &Observed,
         found: &P::Found,
     ) -> Result<(), PlatformError> {
-        self.tenure.require(step.to_string())?;
+        self.leader_lease.require(step.to_string())?;
         if let Some(disruption) = Disruption::of(step, observed) {
-            Box::pin(self.platform.exclude_evictions(&disruption, validated, found)).await?;
-            self.tenure.require(step.to_string())?;
+            Box::pin(self.platform.exclude_evictions(&disruption, effective, found)).await?;
+            self.leader_lease.require(step.to_string())?;
         }
         match step {
             Step::Nothing => Ok(()),
@@ -362,19 +365,19 @@ impl<P: Platform> Reconciler<P> {
             | Step::MoveLeader { .. } => self.members.change(step, observed).await,
             Step::Remove { id, .. } => {
                 let replan = |current: &Observed| {
-                    self.tenure.require(step.to_string())?;
-                    Ok(self.choose_step(validated, current, found).step)
+                    self.leader_lease.require(step.to_string())?;
+                    Ok(self.choose_step(effective, current, found).step)
                 };
                 Box::pin(self.members.drain_and_remove(*id, step, observed, replan)).await
             }
-            Step::Start(launch)
-                if let Some(older) = validated.with_settings(&launch.settings).map(Box::new) =>
+            Step::Start(start_options)
+                if let Some(older) = effective.with_settings(&start_options.settings).map(Box::new) =>
             {
                 self.platform.perform(step, &older, observed, found).await
             }
             Step::Grant { grants } => {
                 // The grant is recorded first, so that a restarted operator knows which data directory has it.
-                self.platform.perform(step, validated, observed, found).await?;
+                self.platform.perform(step, effective, observed, found).await?;
                 self.members.grant(grants, observed).await
             }
             Step::Apply { .. }
@@ -384,9 +387,9 @@ impl<P: Platform> Reconciler<P> {
             | Step::EndDiscovery
             | Step::Start(_)
             | Step::Stop { .. }
-            | Step::ReleaseDisk { .. }
+            | Step::ReleaseVolume { .. }
             | Step::Hibernate { .. }
-            | Step::Dismantle { .. } => self.platform.perform(step, validated, observed, found).await,
+            | Step::Dismantle { .. } => self.platform.perform(step, effective, observed, found).await,
         }
     }
 }

@@ -15,11 +15,11 @@ use kvorum_proto::{etcdserverpb as pb, kvorumpb};
 use parking_lot::Mutex;
 
 use crate::auth::KeyRange;
+use crate::leader_lease::LeaderLease;
 use crate::members::Members;
 use crate::observed::Observed;
 use crate::platform::{PlatformError, chain};
 use crate::tenants::{self, Change, StoredTenant, TenantLimits, TenantsView, WritableRanges};
-use crate::tenure::Tenure;
 
 const CONCURRENT_READS: usize = 16;
 /// Keeps a reconcile short, so that adopting many roles cannot delay a repair.
@@ -62,7 +62,12 @@ impl TenantSync {
     }
 
     /// Updates the tenants if they may differ from the spec, and returns when to reconcile again.
-    pub(crate) async fn sync(&self, members: &Members, tenure: &Tenure, observed: &Observed) -> Duration {
+    pub(crate) async fn sync(
+        &self,
+        members: &Members,
+        leader_lease: &LeaderLease,
+        observed: &Observed,
+    ) -> Duration {
         if !tenants::may_sync(observed)
             || tenants::observed_diff(observed).is_some_and(|diff| diff.is_settled())
         {
@@ -78,7 +83,7 @@ impl TenantSync {
                 .await
                 .map_err(|error| PlatformError::new("read the roles", error))?;
             let diff = tenants::diff_with_roles(observed, &roles).unwrap_or_default();
-            apply_all(&leader, tenure, observed, diff.changes).await
+            apply_all(&leader, leader_lease, observed, diff.changes).await
         };
         let result = converge.await;
         *self.error.lock() = result.as_ref().err().map(|error| format!("failed to {}", chain(error)));
@@ -115,13 +120,13 @@ async fn read_role(leader: &Client, role: String) -> Result<(String, Vec<KeyRang
 /// A tenant that the server rejects, such as one with a very long prefix, does not hold up the others.
 async fn apply_all(
     leader: &Client,
-    tenure: &Tenure,
+    leader_lease: &LeaderLease,
     observed: &Observed,
     changes: Vec<Change>,
 ) -> Result<(), PlatformError> {
     let (namespace, cluster, mut result) = (&observed.cluster.namespace, &observed.cluster.name, Ok(()));
     for change in changes.into_iter().take(CHANGES_PER_RECONCILE) {
-        tenure.require(change.to_string())?;
+        leader_lease.require(change.to_string())?;
         match apply(leader, change.clone()).await {
             Ok(()) => tracing::info!(namespace, cluster, %change, "updated the tenants"),
             Err(error) if error.reason() == Some(ReasonCode::TenantInvalid) => {

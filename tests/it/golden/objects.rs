@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use kvorum::api::{KvorumBackup, KvorumBackupSchedule, KvorumCluster};
-use kvorum_reconciler::build::{annotations_of, mark_of};
+use kvorum_reconciler::build::{annotations_of, parse_annotations};
 use kvorum_testkit::context::kvorum_test;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -40,7 +40,7 @@ fn assert_decodes_whole<T: DeserializeOwned + Serialize>(stored: &Value, path: &
 fn assert_keeps_annotations(claim: &Value, cluster: &Value, path: &str) {
     let mut stored: BTreeMap<String, String> =
         serde_json::from_value(claim["metadata"]["annotations"].clone()).unwrap();
-    let mark = mark_of(&stored).unwrap().unwrap();
+    let mark = parse_annotations(&stored).unwrap().unwrap();
     assert_eq!(json!(mark.cluster_id.unwrap().to_string()), cluster["status"]["clusterId"], "{path}");
     // The operator reads this one by itself.
     stored.retain(|key, _| key.starts_with("kvorum.dev/") && key != "kvorum.dev/applied-metadata");

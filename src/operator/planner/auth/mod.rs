@@ -90,7 +90,7 @@ pub fn uses_credentials(observed: &Observed) -> bool {
 /// Secret, because a Pod cannot start without it.
 pub(crate) fn members_need_credentials(observed: &Observed) -> bool {
     let awaits_secret = observed.auth.credential_error.is_some()
-        && !observed.processes.is_empty()
+        && !observed.pods.is_empty()
         && !any_member_has_credentials(observed);
     observed.status.auth.is_some()
         || is_disabling_auth(observed)
@@ -104,7 +104,7 @@ fn has_imported_data(observed: &Observed) -> bool {
 }
 
 fn any_member_has_credentials(observed: &Observed) -> bool {
-    observed.processes.values().any(|process| process.settings.has_credentials())
+    observed.pods.values().any(|pod| pod.settings.has_credentials())
 }
 
 /// Returns whether `spec.auth` is set or its removal is unfinished.
@@ -133,7 +133,7 @@ pub fn is_required(observed: &Observed, stored: Option<bool>) -> bool {
     let was_required = stored.unwrap_or_else(|| any_member_has_credentials(observed));
     let is_enabled = observed.status.auth.as_ref().is_some_and(|auth| auth.enabled);
     let is_serving =
-        observed.cluster_id().is_some() && !observed.processes.is_empty() && !observed.awaits_import();
+        observed.cluster_id().is_some() && !observed.pods.is_empty() && !observed.awaits_import();
     observed.spec.auth.is_some() && (was_required || is_enabled || !is_serving)
 }
 
@@ -171,7 +171,7 @@ pub fn may_sync(observed: &Observed) -> bool {
 /// Returns whether turning auth on or off waits only for something that causes no watch event: the leader raising the
 /// feature level, or a member reloading its credentials.
 pub fn needs_polling(observed: &Observed) -> bool {
-    let mut levels = observed.told().filter_map(|(_, member)| member.levels);
+    let mut levels = observed.running().filter_map(|(_, member)| member.levels);
     let is_pending = match observed.spec.auth {
         Some(_) => observed.auth.enabled == Some(false),
         None => !observed.auth.required_by.is_empty(),
@@ -209,9 +209,9 @@ fn blocker(observed: &Observed) -> Option<String> {
     if observed.auth.enabled != Some(false) {
         return None;
     }
-    let unprepared = observed.member_pods().filter(|(name, process)| match observed.told_by(name) {
+    let unprepared = observed.member_pods().filter(|(name, pod)| match observed.status_of(name) {
         Some(_) => !observed.auth.accepted_by.contains(name),
-        None => !process.settings.has_credentials() && !process.state.is_stopping(),
+        None => !pod.settings.has_credentials() && !pod.state.is_stopping(),
     });
     let names: Vec<_> = unprepared.map(|(name, _)| name.to_string()).collect();
     (!names.is_empty()).then(|| format!("{} to load the operator's credential", names.join(", ")))

@@ -112,7 +112,7 @@ fn exposure(observed: &Observed) -> &'static str {
     if observed.spec.auth.is_none() || observed.auth.enabled != Some(false) {
         return "";
     }
-    match observed.told().all(|(name, _)| observed.auth.required_by.contains(name)) {
+    match observed.running().all(|(name, _)| observed.auth.required_by.contains(name)) {
         true => "; until then, members refuse all clients",
         false => "; until then, anonymous clients are not refused",
     }
@@ -192,8 +192,8 @@ fn unmanaged_users(observed: &Observed, store: &Store) -> String {
 pub(crate) fn rejection_message(observed: &Observed) -> String {
     let rejecting = &observed.auth.rejected_by;
     let members = rejecting.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let mut processes = rejecting.iter().filter_map(|name| observed.processes.get(name));
-    if processes.all(|process| process.settings.has_credentials()) {
+    let mut pods = rejecting.iter().filter_map(|name| observed.pods.get(name));
+    if pods.all(|pod| pod.settings.has_credentials()) {
         let secret = credentials_secret_name(&observed.cluster.name);
         return format!(
             "the operator's credential is rejected by {members} until Secret {secret} is reloaded; if this \

@@ -13,7 +13,7 @@ use super::*;
 use crate::report::tests::look;
 use crate::report::{Outcome, report};
 use crate::validate::{Invalid, document};
-use crate::{Answer, Report, Settings, Step, plan, validate};
+use crate::{Report, Response, Settings, Step, plan, validate};
 
 const APP: &str =
     "{users: [{name: app, roles: [app]}], roles: [{name: app, permissions: [{access: Read, prefix: a}]}]}";
@@ -63,10 +63,10 @@ fn changes(spec: Option<&AuthSpec>, store: &Store) -> String {
 fn cluster() -> Observed {
     let mut observed = look(&[]);
     observed.spec.auth = Some(parse(APP).unwrap());
-    for (name, process) in &mut observed.processes {
-        process.settings = Settings::of(&observed.spec);
+    for (name, pod) in &mut observed.pods {
+        pod.settings = Settings::of(&observed.spec);
         observed.auth.accepted_by.insert(name.clone());
-        if let Some(Answer::Told(member)) = observed.answers.get_mut(name) {
+        if let Some(Response::Running(member)) = observed.responses.get_mut(name) {
             member.feature_level = Some(AUTH_LEVEL);
         }
     }
@@ -75,11 +75,11 @@ fn cluster() -> Observed {
 
 /// Plans and publishes the status.
 fn reconcile(observed: &mut Observed) -> (Step, Report) {
-    let validated = validate(observed).unwrap();
-    let plan = plan(&validated, observed, &[]);
+    let effective = validate(observed).unwrap();
+    let plan = plan(&effective, observed, &[]);
     let report = report(
         observed,
-        Outcome::Planned { validated: &validated, plan: &plan, failed: None, refused: false },
+        Outcome::Planned { effective: &effective, plan: &plan, failed: None, refused: false },
     );
     observed.status = report.status.clone();
     (plan.step, report)
@@ -372,7 +372,7 @@ fn a_rejected_credential_allows_only_restarts() {
     let mut observed = cluster();
     reconcile(&mut observed);
     observed.auth.rejected_by = std::mem::take(&mut observed.auth.accepted_by);
-    observed.answers = look(&[0, 1, 2]).answers;
+    observed.responses = look(&[0, 1, 2]).responses;
     observed.spec.snapshot_count += 1;
     observed.spec.recovery.treat_as_lost = vec!["db-0".to_owned(), "db-1".to_owned()];
     for _ in 0..3 {
@@ -381,8 +381,8 @@ fn a_rejected_credential_allows_only_restarts() {
         assert_eq!(ready_reason(&mut observed), CredentialRejected);
     }
     assert_eq!(observed.status.recovery.as_ref().and_then(|recovery| recovery.since.as_ref()), None);
-    observed.processes.pop_last();
-    assert!(matches!(reconcile(&mut observed).0, Step::Start(launch) if !launch.hold));
+    observed.pods.pop_last();
+    assert!(matches!(reconcile(&mut observed).0, Step::Start(start_options) if !start_options.hold));
 }
 
 #[test]

@@ -21,7 +21,7 @@ fn cluster(bootstrap: Value, phase: StandbyPhase) -> Observed {
     let mut observed = look(&[]);
     observed.spec.bootstrap = crate::fixtures::bootstrap(bootstrap);
     let settings = validate(&observed).unwrap().settings;
-    observed.processes.values_mut().for_each(|process| process.settings = settings.clone());
+    observed.pods.values_mut().for_each(|pod| pod.settings = settings.clone());
     observed.import.jobs = Some(Jobs::new());
     set_phase(&mut observed, phase);
     observed
@@ -67,10 +67,10 @@ fn set_state(observed: &mut Observed, kind: JobKind, state: JobState) {
 
 /// Publishes the status, performs the actions and advances the time by one second.
 fn reconcile(observed: &mut Observed) -> Vec<Action> {
-    let validated = validate(observed).unwrap();
-    let plan = crate::plan(&validated, observed, &[]);
+    let effective = validate(observed).unwrap();
+    let plan = crate::plan(&effective, observed, &[]);
     let actions = Transfers::decide(observed).actions(observed);
-    let outcome = Outcome::Planned { validated: &validated, plan: &plan, failed: None, refused: false };
+    let outcome = Outcome::Planned { effective: &effective, plan: &plan, failed: None, refused: false };
     observed.status = report(observed, outcome).status;
     for action in actions.clone() {
         let jobs = observed.import.jobs.as_mut().unwrap();
@@ -220,7 +220,7 @@ fn nothing_starts_while_the_state_is_unknown_or_the_operator_is_paused() {
     let changes: [fn(&mut Observed); 5] = [
         |observed| observed.import.standby = None,
         |observed| observed.import.jobs = None,
-        |observed| observed.answers = look(&[1, 2]).answers,
+        |observed| observed.responses = look(&[1, 2]).responses,
         |observed| observed.spec.paused = true,
         |observed| observed.spec.hibernate = true,
     ];
@@ -643,7 +643,7 @@ fn point(revision: i64, history: &str, time: &str) -> JobState {
 }
 
 /// Gives the surveys these results, and returns whether the import starts.
-fn passes(observed: &mut Observed, results: &[JobState]) -> bool {
+fn reconciles(observed: &mut Observed, results: &[JobState]) -> bool {
     observed.schedules = Ok(vec![Schedule { name: "nightly".into(), ..Schedule::default() }]);
     let mut results = results.iter().cloned();
     for _ in 0..6 {
@@ -667,17 +667,17 @@ fn an_import_waits_only_if_a_schedule_may_have_newer_data() {
         (vec![point(90, "b", "09:00"), point(40, "a", "10:00")], true),
         (vec![point(40, "b", "10:00"), point(90, "a", "09:00")], false),
     ] {
-        assert_eq!(passes(&mut restoring(StandbyPhase::Empty), &results), expected, "{results:?}");
+        assert_eq!(reconciles(&mut restoring(StandbyPhase::Empty), &results), expected, "{results:?}");
     }
     let own = json!({ "restore": { "schedule": { "name": "nightly" } } });
-    assert!(passes(&mut cluster(own, StandbyPhase::Empty), &[]));
+    assert!(reconciles(&mut cluster(own, StandbyPhase::Empty), &[]));
 }
 
 #[test]
 fn a_recreated_cluster_copies_its_old_source_only_after_a_confirmation() {
     let bootstrap = json!({ "migrate": { "endpoints": ["http://etcd:2379"], "forward": true } });
     let observed = &mut cluster(bootstrap, StandbyPhase::Empty);
-    assert!(!passes(observed, &[point(90, "a", "10:00")]));
+    assert!(!reconciles(observed, &[point(90, "a", "10:00")]));
     assert_eq!(condition(observed, ConditionType::Available), (False, NewerBackupExists));
     assert!(observed.status.manual_action.as_ref().unwrap().contains("--in-place --schedule=nightly"));
     observed.confirmed.token = Some(observed.status.pending_confirmation.clone().unwrap().token);

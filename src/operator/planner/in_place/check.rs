@@ -7,7 +7,7 @@ use crate::arguments::names;
 use crate::feature::{cluster_level, requested_level};
 use crate::import::{Admission, JobKind, Verification, accept};
 use crate::observed::Observed;
-use crate::observed::roster::Roster;
+use crate::observed::membership::Membership;
 use crate::validate::bytes;
 
 const LOWERING_FEATURE_LEVEL: FeatureLevel = FeatureLevel(4);
@@ -45,12 +45,13 @@ pub(super) fn blocker(observed: &Observed) -> Option<String> {
     if let Some((_, cause)) = blockers.into_iter().find(|(applies, _)| *applies) {
         return Some(cause.to_owned());
     }
-    if let Some(roster) = Roster::of(observed).filter(|roster| !roster.foreign.is_empty()) {
-        let names = roster.foreign_names().join(", ");
+    if let Some(membership) = Membership::of(observed).filter(|membership| !membership.foreign.is_empty()) {
+        let names = membership.foreign_names().join(", ");
         return Some(format!("the operator cannot stop the unmanaged members {names}; remove them"));
     }
-    let (name, _) =
-        observed.told().find(|(name, _)| observed.disks.get(name).is_some_and(|disk| disk.is_leaving()))?;
+    let (name, _) = observed
+        .running()
+        .find(|(name, _)| observed.volumes.get(name).is_some_and(|volume| volume.is_terminating()))?;
     Some(format!(
         "PVC {name} is Terminating, so stopping its member would delete it; replace that member first"
     ))

@@ -7,7 +7,7 @@ use super::*;
 use crate::helper::{Failure, HelperReason};
 use crate::import::{Admission, Job, JobState, Standby};
 use crate::names::MemberName;
-use crate::observed::{Answer, DiskMark, ProcessState};
+use crate::observed::{PodState, Response, VolumeAnnotations};
 use crate::report::tests::look;
 use crate::report::{Outcome as Planned, Transfers, report_with_transfers};
 use crate::step::Step;
@@ -49,33 +49,38 @@ impl Cluster {
         );
         assert_eq!(cluster.reconcile(), Step::Nothing, "the phase is published first");
         assert!(matches!(cluster.reconcile(), Step::Hibernate { members } if members.len() == 3));
-        cluster.0.answers.clear();
-        cluster.0.processes.values_mut().for_each(|process| process.state = ProcessState::Stopping);
+        cluster.0.responses.clear();
+        cluster.0.pods.values_mut().for_each(|pod| pod.state = PodState::Stopping);
         cluster
     }
 
     /// The new members db-3 to db-5 run in standby, and the restore job has started.
     fn restoring() -> Self {
         let mut cluster = Self::stopping();
-        cluster.0.processes.clear();
+        cluster.0.pods.clear();
         cluster.reconcile();
-        let Step::Form { launches, .. } = cluster.reconcile() else { panic!("no bootstrap") };
+        let Step::Form { initial_members, .. } = cluster.reconcile() else { panic!("no bootstrap") };
         let template = look(&[]);
-        for (launch, (old, process)) in launches.iter().zip(&template.processes) {
-            let mut status = template.told_by(old).unwrap().clone();
+        for (start_options, (old, pod)) in initial_members.iter().zip(&template.pods) {
+            let mut status = template.status_of(old).unwrap().clone();
             status.cluster = ClusterId(0xc2);
-            for (listed, launch) in status.list.as_mut().unwrap().members.iter_mut().zip(&launches) {
-                (listed.name, listed.peer_urls) =
-                    (launch.member.to_string(), vec![template.addressing.peer_url(&launch.member)]);
+            for (listed, start_options) in
+                status.list.as_mut().unwrap().members.iter_mut().zip(&initial_members)
+            {
+                (listed.name, listed.peer_urls) = (
+                    start_options.member.to_string(),
+                    vec![template.addressing.peer_url(&start_options.member)],
+                );
             }
-            let mark = DiskMark { cluster_id: Some(status.cluster), ..launch.mark.clone() };
-            let name = &launch.member;
-            cluster.0.disks.insert(name.clone(), crate::Disk::usable(Some(mark)));
-            cluster.0.processes.insert(
+            let annotations =
+                VolumeAnnotations { cluster_id: Some(status.cluster), ..start_options.annotations.clone() };
+            let name = &start_options.member;
+            cluster.0.volumes.insert(name.clone(), crate::Volume::usable(Some(annotations)));
+            cluster.0.pods.insert(
                 name.clone(),
-                crate::Process { settings: launch.settings.clone(), ..process.clone() },
+                crate::MemberPod { settings: start_options.settings.clone(), ..pod.clone() },
             );
-            cluster.0.answers.insert(name.clone(), Answer::Told(status));
+            cluster.0.responses.insert(name.clone(), Response::Running(status));
         }
         cluster.0.import.standby = Some(Standby { phase: StandbyPhase::Loading, revision: 0 });
         cluster.reconcile();
@@ -87,9 +92,9 @@ impl Cluster {
     /// Publishes the status, performs the jobs' actions and returns the step.
     fn reconcile(&mut self) -> Step {
         let observed = view(self.0.clone());
-        let validated = validate(&observed).unwrap();
-        let (plan, transfers) = (crate::plan(&validated, &observed, &[]), Transfers::decide(&observed));
-        let outcome = Planned::Planned { validated: &validated, plan: &plan, failed: None, refused: false };
+        let effective = validate(&observed).unwrap();
+        let (plan, transfers) = (crate::plan(&effective, &observed, &[]), Transfers::decide(&observed));
+        let outcome = Planned::Planned { effective: &effective, plan: &plan, failed: None, refused: false };
         self.0.status = report_with_transfers(&observed, outcome, &transfers).status;
         self.0.now += SignedDuration::from_secs(1);
         let since = self.0.now;
@@ -212,7 +217,7 @@ fn a_confirmation_does_not_wait_for_a_paused_cluster_or_a_stuck_job() {
 #[test]
 fn new_members_start_only_after_all_old_pods_are_gone() {
     let mut cluster = Cluster::stopping();
-    cluster.0.processes.retain(|name, _| name.ordinal() == 2);
+    cluster.0.pods.retain(|name, _| name.ordinal() == 2);
     cluster.reconcile();
     cluster.0.now += SignedDuration::from_mins(10);
     assert_eq!([cluster.reconcile(), cluster.reconcile()], [Step::Nothing, Step::Nothing]);
@@ -222,20 +227,25 @@ fn new_members_start_only_after_all_old_pods_are_gone() {
 #[test]
 fn old_volumes_are_retired_only_after_the_restore_and_the_confirmation_never_matches_again() {
     let mut cluster = Cluster::restoring();
-    let old_mark = |cluster: &Cluster| {
+    let old_annotations = |cluster: &Cluster| {
         let observed = view(cluster.0.clone());
-        crate::surroundings(&validate(&observed).unwrap(), &observed).marks.remove(&MemberName::new("db", 0))
+        crate::owned_resources(&validate(&observed).unwrap(), &observed)
+            .volume_annotations
+            .remove(&MemberName::new("db", 0))
     };
-    assert_eq!((old_mark(&cluster), cluster.ready().0), (None, ConditionStatus::False));
+    assert_eq!((old_annotations(&cluster), cluster.ready().0), (None, ConditionStatus::False));
     cluster.0.import.standby = Some(Standby { phase: StandbyPhase::Promoted, revision: 40 });
     cluster.finish(JobKind::Restore, JobState::Succeeded(String::new()));
     cluster.reconcile();
     cluster.assert_idle();
     assert_eq!((cluster.result(), cluster.ready().0), (InPlaceResult::Succeeded, ConditionStatus::True));
-    assert!(old_mark(&cluster).is_some_and(|mark| mark.retired && mark.quarantined.is_some()));
+    assert!(
+        old_annotations(&cluster)
+            .is_some_and(|annotations| annotations.retired && annotations.quarantined.is_some())
+    );
     assert_eq!(cluster.status().confirmation, None);
 
-    cluster.0.disks.retain(|name, _| name.ordinal() >= 3);
+    cluster.0.volumes.retain(|name, _| name.ordinal() >= 3);
     cluster.0.status = KvorumClusterStatus::default();
     for _ in 0..3 {
         cluster.reconcile();
@@ -249,14 +259,17 @@ fn the_new_volumes_keep_the_restore_point_of_the_old_ones() {
     let point = Some("toRevision=7".to_owned());
     cluster
         .0
-        .disks
+        .volumes
         .values_mut()
-        .flat_map(|disk| &mut disk.mark)
-        .for_each(|mark| mark.restore.point = point.clone());
-    cluster.0.processes.clear();
+        .flat_map(|volume| &mut volume.annotations)
+        .for_each(|annotations| annotations.restore.point = point.clone());
+    cluster.0.pods.clear();
     cluster.reconcile();
-    let Step::Form { launches, .. } = cluster.reconcile() else { panic!("no bootstrap") };
-    assert_eq!(launches[0].mark.restore, crate::observed::RestoreRecord { point, is_pending: true });
+    let Step::Form { initial_members, .. } = cluster.reconcile() else { panic!("no bootstrap") };
+    assert_eq!(
+        initial_members[0].annotations.restore,
+        crate::observed::RestoreRecord { point, is_pending: true }
+    );
 }
 
 #[test]
@@ -265,16 +278,16 @@ fn a_cancellation_returns_to_the_old_volumes() {
     cluster.0.spec.recovery.restore = None;
     let started = (0..20).find_map(|_| match cluster.reconcile() {
         Step::Stop { member } => {
-            cluster.0.answers.remove(&member);
+            cluster.0.responses.remove(&member);
             cluster.0.import.standby = None;
-            cluster.0.processes.remove(&member).and(None)
+            cluster.0.pods.remove(&member).and(None)
         }
-        Step::ReleaseDisk { member, .. } => cluster.0.disks.remove(&member).and(None),
-        Step::Start(launch) => Some(launch.member.ordinal()),
+        Step::ReleaseVolume { member, .. } => cluster.0.volumes.remove(&member).and(None),
+        Step::Start(start_options) => Some(start_options.member.ordinal()),
         step => Some(u32::MAX).filter(|_| step != Step::Nothing),
     });
     assert_eq!((started, cluster.result()), (Some(0), InPlaceResult::Canceled));
-    assert_eq!(cluster.0.disks, look(&[]).disks);
+    assert_eq!(cluster.0.volumes, look(&[]).volumes);
     assert_eq!(cluster.0.status.cluster_id.as_deref(), Some("c1"));
 }
 
@@ -318,7 +331,7 @@ fn lower_revisions_need_their_own_confirmation_and_feature_level() {
     cluster.reconcile();
     assert_eq!(cluster.status().current, None);
     assert!(json!(cluster.0.status).to_string().contains("fencing tokens fall"));
-    cluster.0.answers.clear();
+    cluster.0.responses.clear();
     for (level, is_blocked) in [(3, true), (4, false)] {
         cluster.0.status.feature_level = Some(level);
         assert_eq!(blocker(&cluster.0).is_some(), is_blocked);
@@ -336,8 +349,8 @@ fn a_lost_status_during_the_restore_starts_neither_cluster() {
         let mut cluster = Cluster::restoring();
         cluster.0.status = KvorumClusterStatus::default();
         if !are_running {
-            cluster.0.processes.clear();
-            cluster.0.answers.clear();
+            cluster.0.pods.clear();
+            cluster.0.responses.clear();
         }
         assert_eq!([(); 3].map(|()| cluster.reconcile()), [Step::Nothing, Step::Nothing, Step::Nothing]);
         assert_eq!((cluster.ready().0, &cluster.0.status.cluster_id), (ConditionStatus::False, &None));
@@ -367,12 +380,13 @@ fn no_member_stops_if_the_new_ones_could_not_start_or_hold_the_data() {
 #[test]
 fn the_old_members_return_if_the_new_ones_never_start() {
     let mut cluster = Cluster::stopping();
-    cluster.0.processes.clear();
+    cluster.0.pods.clear();
     cluster.reconcile();
     assert!(matches!(cluster.reconcile(), Step::Form { .. }));
     cluster.0.now += BOOTSTRAP_TIMEOUT;
-    let restarts =
-        (0..5).any(|_| matches!(cluster.reconcile(), Step::Start(launch) if launch.member.ordinal() == 0));
+    let restarts = (0..5).any(
+        |_| matches!(cluster.reconcile(), Step::Start(start_options) if start_options.member.ordinal() == 0),
+    );
     assert!(restarts && cluster.result() == InPlaceResult::Refused);
 }
 

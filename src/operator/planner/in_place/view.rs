@@ -3,7 +3,7 @@
 use kvorum_api::{Bootstrap, InPlaceRestore, RestoreBootstrap};
 
 use crate::import::{JobKind, JobRequest};
-use crate::observed::{Disk, Observed};
+use crate::observed::{Observed, Volume};
 
 /// Moves the replaced volumes out of `disks`. Until the restore ends, it also replaces `spec.bootstrap`.
 pub fn view(mut observed: Observed) -> Observed {
@@ -17,8 +17,10 @@ pub fn view(mut observed: Observed) -> Observed {
     }
     observed.status.next_ordinal = observed.status.next_ordinal.max(first);
     let is_old = |ordinal: u32| i64::from(ordinal) < i64::from(first);
-    observed.replaced_disks =
-        observed.disks.extract_if(.., |name, disk| is_old(name.ordinal()) && !is_retired(disk)).collect();
+    observed.replaced_volumes = observed
+        .volumes
+        .extract_if(.., |name, volume| is_old(name.ordinal()) && !is_retired(volume))
+        .collect();
     observed
 }
 
@@ -43,8 +45,8 @@ pub fn job_source(observed: &Observed, request: &JobRequest) -> (Bootstrap, &'st
     }
 }
 
-pub(crate) fn is_retired(disk: &Disk) -> bool {
-    disk.mark.as_ref().is_some_and(|mark| mark.retired)
+pub(crate) fn is_retired(volume: &Volume) -> bool {
+    volume.annotations.as_ref().is_some_and(|annotations| annotations.retired)
 }
 
 /// The new members get a static member list, because a discovery token can be used only once.

@@ -62,7 +62,7 @@ fn configured(observed: &Observed, kind: Kind, settings: &Settings) -> Option<u6
 }
 
 fn reported(observed: &Observed, kind: Kind) -> Vec<Reading<'_>> {
-    let voters = observed.told().filter(|(_, member)| !member.learner);
+    let voters = observed.running().filter(|(_, member)| !member.learner);
     let readings = voters.filter_map(|(name, member)| {
         let (allowed, used) = match kind {
             Kind::Quota if member.quota_bytes == 0 => return None,
@@ -75,11 +75,7 @@ fn reported(observed: &Observed, kind: Kind) -> Vec<Reading<'_>> {
                 (usage.limit_bytes, usage.used_bytes)
             }
         };
-        Some(Reading {
-            allowed,
-            used: Some(used),
-            source: Source::Pod(&observed.processes.get(name)?.settings),
-        })
+        Some(Reading { allowed, used: Some(used), source: Source::Pod(&observed.pods.get(name)?.settings) })
     });
     readings.collect()
 }
@@ -96,7 +92,7 @@ fn recorded(observed: &Observed, kind: Kind) -> Option<Reading<'_>> {
     };
     let value = value.map(i64::unsigned_abs);
     // A silent Pod must not look outdated only because it spells the same limit differently.
-    let mut pods = observed.processes.values().map(|process| &process.settings);
+    let mut pods = observed.pods.values().map(|member_pod| &member_pod.settings);
     let pod =
         pods.find(|settings| configured(observed, kind, settings).is_none_or(|bytes| Some(bytes) == value));
     Some(Reading {
@@ -111,14 +107,10 @@ fn unmeasured(observed: &Observed, kind: Kind) -> Vec<Reading<'_>> {
     if kind == Kind::Quota || !observed.space.is_empty() {
         return Vec::new();
     }
-    let voters = observed.told().filter(|(_, member)| !member.learner);
-    let readings = voters.filter_map(|(name, _)| observed.processes.get(name)).map(|process| {
-        let bytes = configured(observed, kind, &process.settings).unwrap_or(UNLIMITED);
-        Reading {
-            allowed: allowed(observed, kind, bytes),
-            used: None,
-            source: Source::Pod(&process.settings),
-        }
+    let voters = observed.running().filter(|(_, member)| !member.learner);
+    let readings = voters.filter_map(|(name, _)| observed.pods.get(name)).map(|pod| {
+        let bytes = configured(observed, kind, &pod.settings).unwrap_or(UNLIMITED);
+        Reading { allowed: allowed(observed, kind, bytes), used: None, source: Source::Pod(&pod.settings) }
     });
     readings.collect()
 }

@@ -7,8 +7,8 @@ use serde_json::json;
 
 use super::*;
 use crate::observed::{Claim, DeclaredStorage, MemberSpace};
-use crate::report::tests::{look, told_of};
-use crate::{Answer, Settings, resize, validate};
+use crate::report::tests::{look, report_of};
+use crate::{Response, Settings, resize, validate};
 
 const MIB: u64 = 1 << 20;
 
@@ -29,8 +29,8 @@ fn memory(mib: u64) -> String {
 fn cluster(running: [&str; 3], desired: &str) -> Observed {
     let mut observed = look(&[]);
     observed.declared_storage = Some(DeclaredStorage { size_bytes: 5 << 30, default_quota_bytes: 2 << 30 });
-    for ((name, answer), running) in observed.answers.iter_mut().zip(running.map(spec)) {
-        let Answer::Told(member) = answer else { unreachable!() };
+    for ((name, response), running) in observed.responses.iter_mut().zip(running.map(spec)) {
+        let Response::Running(member) = response else { unreachable!() };
         let limit = |kind: Kind| kind.read(&running).map_or(2 << 30, |setting| setting.bytes);
         member.used_bytes = 12 << 20;
         member.quota_bytes = limit(Kind::Quota).cast_signed();
@@ -42,9 +42,9 @@ fn cluster(running: [&str; 3], desired: &str) -> Observed {
             forecast: Forecast::Steady,
         };
         observed.space.insert(name.clone(), MemberSpace { limits: vec![usage], ..Default::default() });
-        observed.processes.get_mut(name).unwrap().settings = Settings::of(&running);
+        observed.pods.get_mut(name).unwrap().settings = Settings::of(&running);
     }
-    observed.status = told_of(&observed).status;
+    observed.status = report_of(&observed).status;
     observed.spec = spec(desired);
     observed
 }
@@ -54,7 +54,7 @@ fn edited(running: &str, desired: &str) -> Observed {
 }
 
 fn silence(observed: &mut Observed) {
-    observed.answers.clear();
+    observed.responses.clear();
     observed.space.clear();
 }
 
@@ -84,7 +84,7 @@ fn a_limit_that_is_too_low_restarts_nothing_however_it_is_set() {
     ] {
         let mut observed = edited(&running, &desired);
         assert_starts_with(&observed, &running);
-        let report = told_of(&observed);
+        let report = report_of(&observed);
         assert!(
             report.warnings(&observed.status).iter().any(|event| event.reason == "ChangeBlocked"),
             "{desired}"
@@ -93,7 +93,7 @@ fn a_limit_that_is_too_low_restarts_nothing_however_it_is_set() {
         assert_eq!((step.action, &report.status.operation), (NextAction::FixLimit, &None), "{desired}");
         assert!(step.message.contains(&format!("use at least {smallest},")), "{}", step.message);
         observed.status = report.status;
-        assert_eq!(told_of(&observed).warnings(&observed.status), []);
+        assert_eq!(report_of(&observed).warnings(&observed.status), []);
     }
 }
 
@@ -149,7 +149,7 @@ fn a_half_finished_update_continues_until_the_data_nearly_fills_the_limit() {
 #[test]
 fn a_raise_that_no_member_has_run_with_can_be_reverted_in_a_full_cluster() {
     let mut observed = cluster([&memory(999_999), &memory(128), &memory(128)], &memory(128));
-    observed.answers.pop_first();
+    observed.responses.pop_first();
     assert_starts_with(&observed, &memory(128));
     silence(&mut observed);
     assert_starts_with(&observed, &memory(128));
@@ -161,15 +161,15 @@ fn the_limits_are_held_while_members_are_silent_or_have_no_pods() {
     let mut observed = edited(running, &format!("{}, {}", quota(8), memory(128)));
     silence(&mut observed);
     assert_starts_with(&observed, running);
-    observed.processes.clear();
+    observed.pods.clear();
     observed.spec.hibernate = true;
-    observed.status = told_of(&observed).status;
+    observed.status = report_of(&observed).status;
     assert_starts_with(&observed, &running.replace("1Gi", "1024Mi"));
     assert_eq!(observed.status.pending_changes.len(), 2);
 
     let mut unlimited = edited("", &memory(128));
     silence(&mut unlimited);
-    unlimited.processes.clear();
+    unlimited.pods.clear();
     assert_starts_with(&unlimited, "pod: {resources: {}}");
 }
 
@@ -180,7 +180,7 @@ fn a_lower_limit_waits_for_a_measurement_unless_the_members_make_none() {
     observed.status.memory = None;
     assert_starts_with(&observed, &memory(512));
     assert_eq!(stage(&observed).held[0].message, UNKNOWN_USE);
-    observed.space.insert(observed.member(0), MemberSpace::default());
+    observed.space.insert(observed.member_name(0), MemberSpace::default());
     assert_starts_with(&observed, &memory(256));
 }
 
@@ -189,7 +189,7 @@ fn the_status_follows_a_small_change_that_decides_the_hold() {
     let mut observed = edited("", &format!("{}, {}", quota(18), memory(230)));
     observed.status.storage.as_mut().unwrap().used_bytes = 13 << 20;
     observed.status.memory.as_mut().unwrap().index_bytes = 41 << 20;
-    observed.status = told_of(&observed).status;
+    observed.status = report_of(&observed).status;
     silence(&mut observed);
     assert!(stage(&observed).held.is_empty());
 }
@@ -203,7 +203,7 @@ fn a_smaller_volume_or_its_default_quota_is_held_too() {
     assert!(stage(&observed).held.is_empty());
 
     observed.spec.storage.allow_shrink = true;
-    observed.disks.first_entry().unwrap().get_mut().claim = Some(Claim {
+    observed.volumes.first_entry().unwrap().get_mut().claim = Some(Claim {
         class: None,
         requested_class: None,
         requested_bytes: 5 << 30,

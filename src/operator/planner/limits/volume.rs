@@ -8,9 +8,9 @@ use kvorum_core::space::DEFAULT_QUOTA_BYTES;
 const GIB: f64 = (1 << 30) as f64;
 
 /// Returns the quota for a volume of `disk` bytes.
-pub fn derived_quota(disk: f64, values_on_disk: bool) -> u64 {
+pub fn derived_quota(volume: f64, values_on_disk: bool) -> u64 {
     // Every operator release has set this much. Raising it would restart Pods on an operator upgrade.
-    let base = (((disk - GIB / 2.0) / 2.0).max(disk / 4.0) as u64).min(DEFAULT_QUOTA_BYTES);
+    let base = (((volume - GIB / 2.0) / 2.0).max(volume / 4.0) as u64).min(DEFAULT_QUOTA_BYTES);
     // The WAL and the reserve take 1 GiB. A fifth of the rest is for garbage and the file system.
-    if values_on_disk { base.max(((disk - GIB) * 2.0 / 5.0) as u64) } else { base }
+    if values_on_disk { base.max(((volume - GIB) * 2.0 / 5.0) as u64) } else { base }
 }

@@ -3,7 +3,7 @@
 //! The data on a copy lists the original's peer URLs. Each PVC therefore records where its member runs, and a copy
 //! carries that annotation with it. A member that has found its original running also reports that itself.
 
-use super::{Disk, DiskMark, Observed};
+use super::{Observed, Volume, VolumeAnnotations};
 use crate::names::{Addressing, MemberName};
 
 /// The origin of volumes that only their members have recognized as copies.
@@ -14,38 +14,51 @@ impl Observed {
     ///
     /// Names under a Service resolve only inside one Kubernetes cluster. Those of the user's SRV records may also resolve
     /// in another, which can have the same namespace, so the PersistentVolume is recorded with them.
-    pub(crate) fn own_origin(&self, disk: Option<&Disk>) -> Option<String> {
+    pub(crate) fn own_origin(&self, member_volume: Option<&Volume>) -> Option<String> {
         let Addressing::Service { namespace, .. } = &self.addressing else { return None };
         let has_global_names = self.spec.bootstrap.srv.as_ref().is_some_and(|srv| srv.domain.is_some());
-        let volume = disk.and_then(|disk| disk.volume.as_ref()).filter(|_| has_global_names);
+        let volume = member_volume
+            .and_then(|member_volume| member_volume.persistent_volume.as_ref())
+            .filter(|_| has_global_names);
         let volume = volume.map(|volume| format!(" on {volume}")).unwrap_or_default();
         Some(format!("{namespace}/{}{volume}", self.cluster.name))
     }
 
     /// Returns where the volume was copied from. The recovery token on a copy makes it independent before it starts.
     pub(crate) fn foreign_origin(&self, member: &MemberName) -> Option<&str> {
-        let disk = self.disks.get(member)?;
-        let origin = disk.mark.as_ref().filter(|mark| mark.token.is_none())?.origin.as_deref()?;
+        let member_volume = self.volumes.get(member)?;
+        let origin = member_volume
+            .annotations
+            .as_ref()
+            .filter(|annotations| annotations.token.is_none())?
+            .origin
+            .as_deref()?;
         let (place, volume) = origin.split_once(" on ").map_or((origin, None), |(at, on)| (at, Some(on)));
         let is_here = place.split_once('/') == Some((&self.cluster.namespace, &self.cluster.name))
-            && volume.zip(disk.volume.as_deref()).is_none_or(|(recorded, actual)| recorded == actual);
+            && volume
+                .zip(member_volume.persistent_volume.as_deref())
+                .is_none_or(|(recorded, actual)| recorded == actual);
         (!is_here).then_some(origin)
     }
 
     /// Returns where the cluster was copied from, if all volumes of its latest epoch are copies.
     pub(crate) fn copy_origin(&self) -> Option<&str> {
         let cluster = self.cluster_id()?;
-        let marks = || self.disks.iter().filter_map(|(name, disk)| Some((name, disk.mark.as_ref()?)));
-        let marks = || marks().filter(|(_, mark)| !mark.retired && mark.cluster_id == Some(cluster));
-        let latest = marks().map(|(_, mark)| mark.epoch.counter()).max()?;
-        let latest = marks().filter(|(_, mark)| mark.epoch.counter() == latest);
+        let volume_annotations =
+            || self.volumes.iter().filter_map(|(name, volume)| Some((name, volume.annotations.as_ref()?)));
+        let volume_annotations = || {
+            volume_annotations()
+                .filter(|(_, annotations)| !annotations.retired && annotations.cluster_id == Some(cluster))
+        };
+        let latest = volume_annotations().map(|(_, annotations)| annotations.epoch.counter()).max()?;
+        let latest = volume_annotations().filter(|(_, annotations)| annotations.epoch.counter() == latest);
         latest.map(|(name, _)| self.foreign_origin(name)).reduce(Option::and)?
     }
 
     /// Returns the origin to record if so many members report copies that the others can never have a quorum.
-    pub(crate) fn reported_origin(&self, mark: &DiskMark) -> Option<String> {
-        let copies = self.answers.keys().filter(|name| self.copied_volume(name).is_some()).count();
-        (copies > 0 && copies * 2 >= mark.voters.len() && self.copy_origin().is_none())
+    pub(crate) fn reported_origin(&self, annotations: &VolumeAnnotations) -> Option<String> {
+        let copies = self.responses.keys().filter(|name| self.copied_volume(name).is_some()).count();
+        (copies > 0 && copies * 2 >= annotations.voters.len() && self.copy_origin().is_none())
             .then(|| UNKNOWN_ORIGIN.to_owned())
     }
 }

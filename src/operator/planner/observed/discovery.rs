@@ -1,6 +1,6 @@
 //! The discovery service through which the initial members find each other.
 
-use super::pod::ProcessState;
+use super::pod::PodState;
 use crate::settings::Settings;
 
 /// The state of discovery during bootstrap.
@@ -15,23 +15,23 @@ pub struct Registry {
 /// The operator-managed discovery service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Service {
-    pub state: ProcessState,
+    pub state: PodState,
     /// The settings that it was started with, including its token.
     pub settings: Settings,
     /// The URL at which the operator reaches it, if known.
-    pub ask_at: Option<String>,
+    pub client_url: Option<String>,
 }
 
 impl Service {
     /// Returns the state of a Service without a Pod.
     pub fn only_named() -> Self {
-        let state = ProcessState::Ended { detail: "its Service exists but its Pod is missing".to_owned() };
-        Service { state, settings: Settings::default(), ask_at: None }
+        let state = PodState::Terminated { detail: "its Service exists but its Pod is missing".to_owned() };
+        Service { state, settings: Settings::default(), client_url: None }
     }
 
     /// Returns whether it must be recreated.
-    pub fn is_over(&self) -> bool {
-        self.state.is_over()
+    pub fn is_terminated(&self) -> bool {
+        self.state.is_terminated()
     }
 }
 

@@ -11,12 +11,12 @@ use kvorum_core::verdict::{Cause, Verdict};
 
 /// The result of querying a member.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Answer {
+pub enum Response {
     /// It runs as a member of a cluster.
-    Told(Told),
+    Running(RunningStatus),
     /// It runs but does not serve, because its data is lost or corrupt.
-    Unfit {
-        fault: DiskFault,
+    Unusable {
+        fault: DataFault,
         detail: String,
         /// The end of the readable part of its log. `None` if the data belongs to no cluster.
         position: Option<Box<Position>>,
@@ -24,7 +24,7 @@ pub enum Answer {
     /// Its data needs this later release. It has not changed the data.
     TooOld { needs: String },
     /// It is bootstrapping or joining, and has never belonged to a cluster.
-    Unborn(Unborn),
+    Uninitialized(Uninitialized),
     /// It runs in inspect-only mode.
     Held {
         position: Box<Position>,
@@ -37,7 +37,7 @@ pub enum Answer {
 
 /// The status of a running member.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Told {
+pub struct RunningStatus {
     pub cluster: ClusterId,
     pub member: MemberId,
     pub learner: bool,
@@ -73,10 +73,10 @@ pub struct Told {
 
 /// The status of a member whose data directory has never belonged to a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unborn {
+pub struct Uninitialized {
     /// The ID of its data directory. `None` until it knows its peers.
-    pub disk: Option<String>,
-    pub stand: Stand,
+    pub directory_id: Option<String>,
+    pub stage: BootstrapStage,
     /// Its message about what it waits for, or why it cannot continue.
     pub reason: String,
     /// The machine-readable form of `reason`.
@@ -85,20 +85,20 @@ pub struct Unborn {
 
 /// The progress of a member that bootstraps or joins a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stand {
+pub enum BootstrapStage {
     /// It does not know its peers yet.
     Searching,
     /// It is contacting its peers.
     Meeting,
     /// It has reached all peers, and waits for a bootstrap grant.
-    AwaitsLeave,
+    AwaitsGrant,
     /// It cannot continue.
     Refused,
 }
 
 /// What is wrong with the data on an existing volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DiskFault {
+pub enum DataFault {
     /// The data directory is empty, or is not the one that the member's peers know.
     Lost,
     /// The data failed a checksum or a comparison.
@@ -137,7 +137,7 @@ impl VolumeHealth {
     }
 }
 
-impl Told {
+impl RunningStatus {
     /// Returns whether a running member with this verdict counts as healthy.
     pub fn is_healthy(verdict: Verdict, is_learner: bool, is_leader: bool) -> bool {
         // A learner is there to catch up. A leader with a full volume leads only because no other voter can.

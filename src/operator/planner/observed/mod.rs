@@ -1,7 +1,7 @@
 //! The planner's input: the facts about one cluster, gathered in each reconcile. Nothing here makes a decision.
 //!
 //! An error is never recorded as absence. If the platform cannot list its Pods or PVCs, there is no [`Observed`].
-//! A member that does not respond is [`Answer::Silent`], which does not mean that it is gone.
+//! A member that does not respond is [`Response::Silent`], which does not mean that it is gone.
 
 pub(crate) mod auth;
 mod backups;
@@ -14,7 +14,7 @@ mod pod;
 pub(crate) mod previous;
 mod reservation;
 mod restore;
-pub(crate) mod roster;
+pub(crate) mod membership;
 pub(crate) mod tenants;
 pub(crate) mod tls;
 mod topology;
@@ -38,15 +38,16 @@ use self::connection::ConnectionView;
 pub use self::discovery::{Registry, Service, TokenState};
 use self::import::ImportView;
 pub use self::member::{
-    Agreement, Answer, Compared, DiskFault, Guard, Links, Listed, Measured, MemberList, Stand, Told, Unborn,
+    Agreement, BootstrapStage, Compared, DataFault, Guard, Links, Listed, Measured, MemberList, Response,
+    RunningStatus, Uninitialized,
 };
 pub use self::member::{MemberSpace, VolumeHealth};
-pub use self::pod::{FileRestore, Process, ProcessState};
+pub use self::pod::{FileRestore, MemberPod, PodState};
 pub use self::restore::RestoreRecord;
 use self::tls::TlsView;
 pub use self::topology::{Avoid, Nodes, Topology};
 pub use self::volume::DeclaredStorage;
-pub use self::volume::{Claim, Disk, DiskMark, DiskState, Growth, Node, Protections};
+pub use self::volume::{Claim, Growth, Node, Protections, Volume, VolumeAnnotations, VolumeState};
 use crate::names::{Addressing, MemberName, with_scheme};
 
 /// A member's first measurements are too slow, because it has just started.
@@ -72,17 +73,17 @@ pub struct Observed {
     pub now: jiff::Timestamp,
     pub addressing: Addressing,
     /// Pods or child processes, by member.
-    pub processes: BTreeMap<MemberName, Process>,
+    pub pods: BTreeMap<MemberName, MemberPod>,
     /// PVCs or data directories, by member.
-    pub disks: BTreeMap<MemberName, Disk>,
+    pub volumes: BTreeMap<MemberName, Volume>,
     /// The nodes that volumes are bound to, if they were read.
     pub nodes: BTreeMap<String, Node>,
     /// Why nodes were needed but could not be read.
     pub nodes_hidden: Option<String>,
     /// The updates of owned resources that the platform rejected, each with its error.
     pub refused: BTreeMap<String, String>,
-    /// The value of the annotation [`crate::names::REPLACE`]. See [`Observed::asked_to_move`].
-    pub to_move: Option<String>,
+    /// The value of the annotation [`crate::names::REPLACE`]. See [`Observed::member_to_replace`].
+    pub replace_annotation: Option<String>,
     /// The value of the annotation [`crate::names::RESTART`].
     pub restart: Option<String>,
     /// The state of discovery during bootstrap.
@@ -96,7 +97,7 @@ pub struct Observed {
     /// The cluster's schedules by name, while it has no quorum or no data yet. An error says what failed.
     pub schedules: Result<Vec<Schedule>, String>,
     /// The volumes of the cluster that a restore in place replaces, until they are retired. They are not in `disks`.
-    pub replaced_disks: BTreeMap<MemberName, Disk>,
+    pub replaced_volumes: BTreeMap<MemberName, Volume>,
     /// The stored `spec.bootstrap.restore` while it has no effect. `spec` then lacks it.
     pub ignored_restore: Option<Box<RestoreBootstrap>>,
     /// The TLS that the cluster has because the stored spec has no `tls`. `spec.tls` then has its settings, unless it
@@ -112,7 +113,7 @@ pub struct Observed {
 
     // From the members.
     /// The response of each member that has an address.
-    pub answers: BTreeMap<MemberName, Answer>,
+    pub responses: BTreeMap<MemberName, Response>,
     /// The leader's connections, if it reported them.
     pub links: Option<Links>,
     /// The members' measurements of each other.
@@ -192,12 +193,12 @@ impl Observed {
             start_failures: Default::default(),
             status: Default::default(),
             now: Default::default(),
-            processes: Default::default(),
-            disks: Default::default(),
+            pods: Default::default(),
+            volumes: Default::default(),
             nodes: Default::default(),
             nodes_hidden: Default::default(),
             refused: Default::default(),
-            to_move: Default::default(),
+            replace_annotation: Default::default(),
             registry: Default::default(),
             confirmed: Default::default(),
             topology: Default::default(),
@@ -205,14 +206,14 @@ impl Observed {
             schedules: Ok(Vec::new()),
             largest_prefixes: Default::default(),
             tenants: Default::default(),
-            replaced_disks: Default::default(),
+            replaced_volumes: Default::default(),
             ignored_restore: None,
             default_tls: None,
             protections: BTreeSet::new(),
             omitted_protections: BTreeSet::new(),
             declared_storage: None,
             space: Default::default(),
-            answers: Default::default(),
+            responses: Default::default(),
             links: Default::default(),
             measured: Default::default(),
             releases: Default::default(),
@@ -267,25 +268,25 @@ impl Observed {
     }
 
     /// Returns the node that the volume is bound to, with its state, if nodes were read.
-    pub fn node_of<'o>(&'o self, disk: &'o Disk) -> Option<(&'o str, Node)> {
-        let node = disk.node.as_deref()?;
+    pub fn node_of<'o>(&'o self, volume: &'o Volume) -> Option<(&'o str, Node)> {
+        let node = volume.node.as_deref()?;
         Some((node, *self.nodes.get(node)?))
     }
 
     /// Returns the node that the volume is bound to, if it accepts no new Pods.
-    pub fn closed_node_of<'o>(&'o self, disk: &'o Disk) -> Option<&'o str> {
-        let is_closed = |state| matches!(state, Node::Cordoned | Node::Emptied);
-        self.node_of(disk).filter(|(_, state)| is_closed(*state)).map(|(node, _)| node)
+    pub fn closed_node_of<'o>(&'o self, volume: &'o Volume) -> Option<&'o str> {
+        let is_closed = |state| matches!(state, Node::Cordoned | Node::Draining);
+        self.node_of(volume).filter(|(_, state)| is_closed(*state)).map(|(node, _)| node)
     }
 
     /// Returns the node that the volume is bound to, if that node is gone.
-    pub fn gone_with<'o>(&'o self, disk: &'o Disk) -> Option<&'o str> {
-        self.node_of(disk).filter(|(_, state)| *state == Node::Gone).map(|(node, _)| node)
+    pub fn gone_with<'o>(&'o self, volume: &'o Volume) -> Option<&'o str> {
+        self.node_of(volume).filter(|(_, state)| *state == Node::Gone).map(|(node, _)| node)
     }
 
     /// Returns whether the volume or its node is lost.
-    pub fn is_gone(&self, disk: &Disk) -> bool {
-        disk.is_lost() || self.gone_with(disk).is_some()
+    pub fn is_gone(&self, volume: &Volume) -> bool {
+        volume.is_lost() || self.gone_with(volume).is_some()
     }
 
     /// Returns whether the user has confirmed that an empty cluster may replace this one.
@@ -349,7 +350,7 @@ impl Observed {
         let last = self.status.history.first();
         last.is_some_and(|last| {
             matches!(last.kind, OperationKind::Form | OperationKind::Wake) && last.ended.is_none()
-        }) && self.processes.values().all(|pod| pod.created.is_some() && !pod.is_older(self.now, age))
+        }) && self.pods.values().all(|pod| pod.created.is_some() && !pod.is_older(self.now, age))
     }
 
     /// Returns whether a ResourceQuota has rejected the member's last start. The API server has no reason code for it.
@@ -358,53 +359,56 @@ impl Observed {
     }
 
     /// Returns the name of the member with this ordinal.
-    pub fn member(&self, ordinal: u32) -> MemberName {
+    pub fn member_name(&self, ordinal: u32) -> MemberName {
         MemberName::new(&self.cluster.name, ordinal)
     }
 
     /// Returns the member that the user asked to replace. It may have been removed long ago.
-    pub fn asked_to_move(&self) -> Option<MemberName> {
-        MemberName::parse(&self.cluster.name, self.to_move.as_deref()?)
+    pub fn member_to_replace(&self) -> Option<MemberName> {
+        MemberName::parse(&self.cluster.name, self.replace_annotation.as_deref()?)
     }
 
     /// Returns whether the Pod predates the user's last request for a restart.
-    pub(crate) fn requests_restart_of(&self, pod: &Process) -> bool {
+    pub(crate) fn requests_restart_of(&self, pod: &MemberPod) -> bool {
         self.restart.is_some() && pod.restart != self.restart
     }
 
     /// Returns the cluster ID from the members, the status or the PVCs, in that order. A cluster with an ID is
     /// bootstrapped.
     pub fn cluster_id(&self) -> Option<ClusterId> {
-        let reported = self.told().map(|(_, status)| status.cluster).next();
+        let reported = self.running().map(|(_, status)| status.cluster).next();
         let published = || self.status.cluster_id.as_deref().and_then(|id| id.parse().ok());
         let annotated = || {
-            self.active_marks()
-                .filter(|mark| mark.cluster_id.is_some())
-                .min_by_key(|mark| mark.owner != self.cluster.uid)?
+            self.active_annotations()
+                .filter(|annotations| annotations.cluster_id.is_some())
+                .min_by_key(|annotations| annotations.owner != self.cluster.uid)?
                 .cluster_id
         };
         reported.or_else(|| self.chosen_cluster()).or_else(published).or_else(annotated)
     }
 
-    fn active_marks(&self) -> impl Iterator<Item = &DiskMark> {
-        self.disks.values().filter_map(|disk| disk.mark.as_ref()).filter(|mark| !mark.retired)
+    fn active_annotations(&self) -> impl Iterator<Item = &VolumeAnnotations> {
+        self.volumes
+            .values()
+            .filter_map(|volume| volume.annotations.as_ref())
+            .filter(|annotations| !annotations.retired)
     }
 
     /// Returns whether the volume belongs to this cluster in its current epoch. A volume without a cluster ID belongs
     /// to the resource that created it.
-    pub fn is_in_use(&self, mark: &DiskMark) -> bool {
+    pub fn is_in_use(&self, annotations: &VolumeAnnotations) -> bool {
         let cluster = self.cluster_id();
-        let belongs = match mark.cluster_id {
+        let belongs = match annotations.cluster_id {
             Some(id) => cluster == Some(id),
-            None => mark.owner == self.cluster.uid,
+            None => annotations.owner == self.cluster.uid,
         };
-        belongs && !mark.retired && mark.epoch == self.epoch()
+        belongs && !annotations.retired && annotations.epoch == self.epoch()
     }
 
     /// Returns the member's explanation if its volume holds writes that the cluster has lost.
     pub(crate) fn diverged_volume(&self, member: &MemberName) -> Option<&str> {
-        match self.answers.get(member)? {
-            Answer::Unfit { fault: DiskFault::Diverged, detail, .. } => Some(detail),
+        match self.responses.get(member)? {
+            Response::Unusable { fault: DataFault::Diverged, detail, .. } => Some(detail),
             _ => None,
         }
     }
@@ -416,16 +420,16 @@ impl Observed {
 
     /// Returns the member's explanation if it has found that its volume is a copy.
     pub(crate) fn copied_volume(&self, member: &MemberName) -> Option<&str> {
-        match self.answers.get(member)? {
-            Answer::Unfit { fault: DiskFault::Copied, detail, .. } => Some(detail),
+        match self.responses.get(member)? {
+            Response::Unusable { fault: DataFault::Copied, detail, .. } => Some(detail),
             _ => None,
         }
     }
 
     /// Returns whether the volume belongs to this cluster, but to an epoch before its last recovery.
-    pub fn is_of_earlier_life(&self, mark: &DiskMark) -> bool {
-        let same = mark.cluster_id.is_some() && mark.cluster_id == self.cluster_id();
-        same && !mark.retired && mark.epoch != self.epoch()
+    pub fn is_of_earlier_epoch(&self, annotations: &VolumeAnnotations) -> bool {
+        let same = annotations.cluster_id.is_some() && annotations.cluster_id == self.cluster_id();
+        same && !annotations.retired && annotations.epoch != self.epoch()
     }
 
     /// Returns the recovery epoch that a healthy member reports. Without one, returns the latest epoch in the status,
@@ -445,45 +449,50 @@ impl Observed {
         // The PVCs come last, so they decide between two epochs with the same counter.
         let cluster = self.cluster_id();
         let all = published.chain(
-            self.active_marks().filter(|mark| mark.cluster_id == cluster).map(|mark| mark.epoch.clone()),
+            self.active_annotations()
+                .filter(|annotations| annotations.cluster_id == cluster)
+                .map(|annotations| annotations.epoch.clone()),
         );
         all.max_by_key(Epoch::counter).unwrap_or_default()
     }
 
     /// Returns the position of a member's log. Members report it only while there is no quorum.
     pub fn position_of(&self, name: &MemberName) -> Option<&Position> {
-        match self.answers.get(name)? {
-            Answer::Held { position, .. } => Some(position),
-            Answer::Told(status) => status.position.as_deref(),
-            Answer::Unfit { .. } | Answer::TooOld { .. } | Answer::Unborn(_) | Answer::Silent { .. } => None,
+        match self.responses.get(name)? {
+            Response::Held { position, .. } => Some(position),
+            Response::Running(status) => status.position.as_deref(),
+            Response::Unusable { .. }
+            | Response::TooOld { .. }
+            | Response::Uninitialized(_)
+            | Response::Silent { .. } => None,
         }
     }
 
     /// Returns the running members with their status.
-    pub fn told(&self) -> impl Iterator<Item = (&MemberName, &Told)> {
-        self.answers.keys().filter_map(|name| Some((name, self.told_by(name)?)))
+    pub fn running(&self) -> impl Iterator<Item = (&MemberName, &RunningStatus)> {
+        self.responses.keys().filter_map(|name| Some((name, self.status_of(name)?)))
     }
 
     /// Returns the status of a running member.
-    pub fn told_by(&self, name: &MemberName) -> Option<&Told> {
-        match self.answers.get(name)? {
-            Answer::Told(status) => Some(status),
+    pub fn status_of(&self, name: &MemberName) -> Option<&RunningStatus> {
+        match self.responses.get(name)? {
+            Response::Running(status) => Some(status),
             _ => None,
         }
     }
 
     /// Returns the status of a member that has never belonged to a cluster.
-    pub fn unborn(&self, name: &MemberName) -> Option<&Unborn> {
-        match self.answers.get(name)? {
-            Answer::Unborn(unborn) => Some(unborn),
+    pub fn uninitialized(&self, name: &MemberName) -> Option<&Uninitialized> {
+        match self.responses.get(name)? {
+            Response::Uninitialized(uninitialized) => Some(uninitialized),
             _ => None,
         }
     }
 
     /// Returns the members that are too old for their data, each with the release that it needs.
     pub fn too_old(&self) -> impl Iterator<Item = (&MemberName, &str)> {
-        self.answers.iter().filter_map(|(name, answer)| match answer {
-            Answer::TooOld { needs } => Some((name, needs.as_str())),
+        self.responses.iter().filter_map(|(name, response)| match response {
+            Response::TooOld { needs } => Some((name, needs.as_str())),
             _ => None,
         })
     }
@@ -493,35 +502,36 @@ impl Observed {
         self.authority()?.list.as_ref()
     }
 
-    fn authority(&self) -> Option<&Told> {
+    fn authority(&self) -> Option<&RunningStatus> {
         // A member on a copied volume may have reached the original cluster.
         if self.copy_origin().is_some() {
             return None;
         }
-        let statuses = || self.told().map(|(_, status)| status);
+        let statuses = || self.running().map(|(_, status)| status);
         let healthy = || statuses().filter(|status| status.healthy && status.list.is_some());
         healthy().find(|status| status.leader == Some(status.member)).or_else(|| healthy().next())
     }
 
     /// Returns an ordinal above that of every current or former member, Pod and PVC.
     pub fn next_ordinal(&self) -> u32 {
-        self.disks.keys().map(|name| name.ordinal() + 1).fold(self.first_unused_ordinal(), u32::max)
+        self.volumes.keys().map(|name| name.ordinal() + 1).fold(self.first_unused_ordinal(), u32::max)
     }
 
     /// Like [`Self::next_ordinal`], but a reservation does not use up its name.
     pub(crate) fn first_unused_ordinal(&self) -> u32 {
         let objects = self
-            .processes
+            .pods
             .keys()
-            .chain(self.disks.keys())
+            .chain(self.volumes.keys())
             .filter(|name| !self.awaits_member_id(name))
-            .chain(self.replaced_disks.keys())
+            .chain(self.replaced_volumes.keys())
             .map(MemberName::ordinal);
         let listed = self.list().into_iter().flat_map(|list| &list.members);
         let listed = listed.filter_map(|member| self.name_of(member)).map(|name| name.ordinal());
-        let marks = self.disks.values().filter_map(|disk| disk.mark.as_ref());
-        let recorded = marks.clone().map(|mark| mark.next_ordinal).max().unwrap_or(0);
-        let voters = marks.flat_map(|mark| mark.voters.iter().copied());
+        let volume_annotations = self.volumes.values().filter_map(|volume| volume.annotations.as_ref());
+        let recorded =
+            volume_annotations.clone().map(|annotations| annotations.next_ordinal).max().unwrap_or(0);
+        let voters = volume_annotations.flat_map(|annotations| annotations.voters.iter().copied());
         let above = objects.chain(listed).chain(voters).max().map_or(0, |ordinal| ordinal + 1);
         above.max(recorded).max(u32::try_from(self.status.next_ordinal).unwrap_or(0))
     }
@@ -540,9 +550,12 @@ impl Observed {
 
     /// Returns the name for a member ID from the member, its PVC or the status, in that order.
     pub fn name_by_id(&self, id: MemberId) -> Option<MemberName> {
-        let reported = self.told().find(|(_, status)| status.member == id).map(|(name, _)| name.clone());
-        let has_id = |disk: &Disk| disk.mark.as_ref().is_some_and(|mark| mark.member_id == Some(id));
-        let annotated = || self.disks.iter().find(|(_, disk)| has_id(disk)).map(|(name, _)| name.clone());
+        let reported = self.running().find(|(_, status)| status.member == id).map(|(name, _)| name.clone());
+        let has_id = |volume: &Volume| {
+            volume.annotations.as_ref().is_some_and(|annotations| annotations.member_id == Some(id))
+        };
+        let annotated =
+            || self.volumes.iter().find(|(_, volume)| has_id(volume)).map(|(name, _)| name.clone());
         let published = || {
             let id = id.to_string();
             let member = self.status.members.iter().find(|member| member.id.as_ref() == Some(&id))?;

@@ -4,23 +4,23 @@ use crate::settings::Settings;
 
 /// A Pod or a child process.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Process {
-    pub state: ProcessState,
+pub struct MemberPod {
+    pub state: PodState,
     /// The container has restarted and has not been ready since. A crash-looping container is briefly `Running`
     /// after each restart.
-    pub tried_again: bool,
+    pub has_restarted: bool,
     /// The settings that it was started with.
     pub settings: Settings,
     /// It runs in inspect-only mode.
     pub holds: bool,
     /// The URL at which the operator reaches its client port. `None` while it stops, because a response would
     /// suggest that it keeps serving.
-    pub ask_at: Option<String>,
-    /// The platform routes clients to it. This lags behind [`ProcessState::Running`] and its first response.
+    pub client_url: Option<String>,
+    /// The platform routes clients to it. This lags behind [`PodState::Running`] and its first response.
     pub ready: bool,
     /// When it was removed from the client Service's endpoints, if it was. A platform without Services reports
     /// the earliest time.
-    pub led_away_since: Option<jiff::Timestamp>,
+    pub left_service_at: Option<jiff::Timestamp>,
     /// The node that it runs on.
     pub node: Option<String>,
     /// When the Pod was created, if known. Container restarts do not change it.
@@ -41,9 +41,9 @@ pub struct FileRestore {
     pub has_strict_peer_urls: bool,
 }
 
-/// The lifecycle state of a [`Process`].
+/// The lifecycle state of a [`MemberPod`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ProcessState {
+pub enum PodState {
     /// It is being scheduled, or waits for its volume or image.
     Starting {
         detail: String,
@@ -54,22 +54,22 @@ pub enum ProcessState {
         detail: String,
     },
     /// It has terminated and must be recreated.
-    Ended {
+    Terminated {
         detail: String,
     },
     /// It is terminating.
     Stopping,
 }
 
-impl ProcessState {
+impl PodState {
     /// Returns whether it is starting normally.
     pub fn is_starting(&self) -> bool {
         matches!(self, Self::Starting { .. })
     }
 
     /// Returns whether it has terminated for good.
-    pub fn is_over(&self) -> bool {
-        matches!(self, Self::Ended { .. })
+    pub fn is_terminated(&self) -> bool {
+        matches!(self, Self::Terminated { .. })
     }
 
     /// Returns whether it is terminating.
@@ -78,13 +78,13 @@ impl ProcessState {
     }
 }
 
-impl Process {
+impl MemberPod {
     /// Returns whether it has a node and is not leaving it. A local process needs none.
     pub(crate) fn is_scheduled(&self) -> bool {
         match self.state {
-            ProcessState::Starting { .. } => self.node.is_some(),
-            ProcessState::Running | ProcessState::Failing { .. } => true,
-            ProcessState::Stopping | ProcessState::Ended { .. } => false,
+            PodState::Starting { .. } => self.node.is_some(),
+            PodState::Running | PodState::Failing { .. } => true,
+            PodState::Stopping | PodState::Terminated { .. } => false,
         }
     }
 
@@ -96,8 +96,8 @@ impl Process {
     /// Returns the cause if it has failed or terminated.
     pub fn down(&self) -> Option<&str> {
         match &self.state {
-            ProcessState::Failing { detail } | ProcessState::Ended { detail } => Some(detail),
-            ProcessState::Starting { .. } | ProcessState::Running | ProcessState::Stopping => None,
+            PodState::Failing { detail } | PodState::Terminated { detail } => Some(detail),
+            PodState::Starting { .. } | PodState::Running | PodState::Stopping => None,
         }
     }
 }

@@ -10,7 +10,7 @@ use std::fmt;
 
 use kvorum_core::types::ClusterId;
 
-use super::{DiskMark, Observed};
+use super::{Observed, VolumeAnnotations};
 use crate::names::MemberName;
 
 /// The owner of a volume that was identified by an inspection. Its peer URLs may be those of a running cluster.
@@ -50,16 +50,20 @@ impl fmt::Display for Obstacle {
 impl Observed {
     /// Returns whether this resource has bootstrapped or adopted a volume.
     pub(crate) fn owns_data(&self) -> bool {
-        self.active_marks().any(|mark| mark.owner == self.cluster.uid && mark.cluster_id.is_some())
+        self.active_annotations()
+            .any(|annotations| annotations.owner == self.cluster.uid && annotations.cluster_id.is_some())
     }
 
     /// Returns the identified volumes, unless this resource owns data.
-    pub(crate) fn previous_volumes(&self) -> Vec<(&MemberName, &DiskMark)> {
+    pub(crate) fn previous_volumes(&self) -> Vec<(&MemberName, &VolumeAnnotations)> {
         if self.owns_data() {
             return Vec::new();
         }
-        let marks = self.disks.iter().filter_map(|(name, disk)| Some((name, disk.mark.as_ref()?)));
-        marks.filter(|(_, mark)| !mark.retired && mark.cluster_id.is_some()).collect()
+        let volume_annotations =
+            self.volumes.iter().filter_map(|(name, volume)| Some((name, volume.annotations.as_ref()?)));
+        volume_annotations
+            .filter(|(_, annotations)| !annotations.retired && annotations.cluster_id.is_some())
+            .collect()
     }
 
     /// Returns the cluster that `spec.recovery.source` chooses among the previous volumes.
@@ -72,11 +76,11 @@ impl Observed {
     /// so there may be several.
     pub(crate) fn previous_memberships(&self) -> BTreeSet<&BTreeSet<u32>> {
         let volumes = self.previous_volumes();
-        let newest = volumes.iter().map(|(_, mark)| mark.next_ordinal).max();
+        let newest = volumes.iter().map(|(_, annotations)| annotations.next_ordinal).max();
         volumes
             .iter()
-            .filter(|(_, mark)| Some(mark.next_ordinal) == newest)
-            .map(|(_, mark)| &mark.voters)
+            .filter(|(_, annotations)| Some(annotations.next_ordinal) == newest)
+            .map(|(_, annotations)| &annotations.voters)
             .collect()
     }
 
@@ -86,21 +90,24 @@ impl Observed {
         if volumes.is_empty() || self.list().is_some() || self.copy_origin().is_some() {
             return None;
         }
-        if let Some((name, _)) = volumes.iter().find(|(_, mark)| !self.is_in_use(mark)) {
+        if let Some((name, _)) = volumes.iter().find(|(_, annotations)| !self.is_in_use(annotations)) {
             return Some(Obstacle::Mixed((*name).clone()));
         }
         // A token shows a recovery that may not have taken effect.
-        let unverified = volumes.iter().find(|(name, mark)| {
-            mark.owner == UNKNOWN_OWNER || mark.token.is_some() || self.foreign_origin(name).is_some()
+        let unverified = volumes.iter().find(|(name, annotations)| {
+            annotations.owner == UNKNOWN_OWNER
+                || annotations.token.is_some()
+                || self.foreign_origin(name).is_some()
         });
         if let Some((name, _)) = unverified {
             return Some(Obstacle::Unverified((*name).clone()));
         }
         let is_present = |member: &MemberName| {
-            volumes.iter().any(|(name, _)| *name == member && !self.disks[member].is_lost())
+            volumes.iter().any(|(name, _)| *name == member && !self.volumes[member].is_lost())
         };
         self.previous_memberships().into_iter().find_map(|voters| {
-            let missing = voters.iter().map(|ordinal| self.member(*ordinal)).filter(|name| !is_present(name));
+            let missing =
+                voters.iter().map(|ordinal| self.member_name(*ordinal)).filter(|name| !is_present(name));
             let missing: Vec<_> = missing.map(|name| name.to_string()).collect();
             (missing.len() * 2 >= voters.len()).then_some(Obstacle::Missing(missing))
         })
@@ -112,7 +119,7 @@ impl Observed {
     }
 
     /// Returns the owner to write on a volume while no member serves. Writing this resource adopts the volumes.
-    pub(crate) fn owner_to_record(&self, mark: &DiskMark) -> String {
-        self.adoption_obstacle().map_or(&self.cluster.uid, |_| &mark.owner).clone()
+    pub(crate) fn owner_to_record(&self, annotations: &VolumeAnnotations) -> String {
+        self.adoption_obstacle().map_or(&self.cluster.uid, |_| &annotations.owner).clone()
     }
 }

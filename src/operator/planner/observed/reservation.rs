@@ -2,17 +2,17 @@
 //!
 //! Its PVC names the cluster, but no member ID. The ID is written after the member is added and before it is promoted.
 
-use super::{Disk, Observed, Process};
+use super::{MemberPod, Observed, Volume};
 use crate::names::MemberName;
 
 impl Observed {
     /// Returns whether the PVC was created as a reservation, and no member ID has been written on it.
     pub(crate) fn awaits_member_id(&self, name: &MemberName) -> bool {
-        self.disks.get(name).and_then(|disk| disk.mark.as_ref()).is_some_and(|mark| {
-            mark.member_id.is_none()
-                && mark.cluster_id.is_some()
-                && !mark.voters.contains(&name.ordinal())
-                && self.is_in_use(mark)
+        self.volumes.get(name).and_then(|volume| volume.annotations.as_ref()).is_some_and(|annotations| {
+            annotations.member_id.is_none()
+                && annotations.cluster_id.is_some()
+                && !annotations.voters.contains(&name.ordinal())
+                && self.is_in_use(annotations)
         })
     }
 
@@ -29,18 +29,18 @@ impl Observed {
         recorded.is_some_and(|recorded| {
             let mut members = recorded.voters.iter().chain(&recorded.learners);
             !recorded.changing
-                && self.told_by(name).is_none()
+                && self.status_of(name).is_none()
                 && members.all(|member| member.name != name.to_string())
         })
     }
 
     /// Returns the reservations, by ordinal.
-    pub(crate) fn reservations(&self) -> impl Iterator<Item = (&MemberName, &Disk)> {
-        self.disks.iter().filter(|(name, _)| self.is_reservation(name))
+    pub(crate) fn reservations(&self) -> impl Iterator<Item = (&MemberName, &Volume)> {
+        self.volumes.iter().filter(|(name, _)| self.is_reservation(name))
     }
 
     /// Returns all Pods except those of reservations. Use it to wait for every member.
-    pub fn member_pods(&self) -> impl Iterator<Item = (&MemberName, &Process)> {
-        self.processes.iter().filter(|(name, _)| !self.is_reservation(name))
+    pub fn member_pods(&self) -> impl Iterator<Item = (&MemberName, &MemberPod)> {
+        self.pods.iter().filter(|(name, _)| !self.is_reservation(name))
     }
 }

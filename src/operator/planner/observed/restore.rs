@@ -32,10 +32,11 @@ impl RestoreRecord {
 impl Observed {
     /// Returns what the cluster's volumes record. A restore is pending only if they all say so.
     pub fn recorded_restore(&self) -> RestoreRecord {
-        let annotated = self.disks.values().filter_map(|disk| disk.mark.as_ref());
+        let annotated = self.volumes.values().filter_map(|member_volume| member_volume.annotations.as_ref());
         let has_record = annotated.clone().any(|volume| !volume.restore.is_empty());
         let in_use: Vec<_> = annotated.filter(|volume| has_record && self.is_in_use(volume)).collect();
-        let replaced = self.replaced_disks.values().filter_map(|disk| disk.mark.as_ref());
+        let replaced =
+            self.replaced_volumes.values().filter_map(|member_volume| member_volume.annotations.as_ref());
         RestoreRecord {
             point: in_use.iter().copied().chain(replaced).find_map(|volume| volume.restore.point.clone()),
             is_pending: !in_use.is_empty() && in_use.iter().all(|volume| volume.restore.is_pending),
@@ -51,7 +52,9 @@ impl Observed {
     pub(crate) fn has_granted(&self) -> bool {
         let is_published = self.status.founding.as_ref().is_some_and(|founding| !founding.leave.is_empty());
         is_published
-            || self.active_marks().any(|volume| volume.owner == self.cluster.uid && volume.leave.is_some())
+            || self
+                .active_annotations()
+                .any(|volume| volume.owner == self.cluster.uid && volume.grant.is_some())
     }
 
     /// Returns whether the status says that the cluster's volumes make way for a new cluster.

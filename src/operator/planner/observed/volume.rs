@@ -12,16 +12,16 @@ use crate::settings::TlsMode;
 
 /// A PVC, or a data directory on the local platform.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Disk {
-    pub state: DiskState,
+pub struct Volume {
+    pub state: VolumeState,
     /// The operator's annotations, if it has any.
-    pub mark: Option<DiskMark>,
+    pub annotations: Option<VolumeAnnotations>,
     /// The only node that can mount it. `None` if it can move between nodes, or if nodes were not read.
     pub node: Option<String>,
     /// The state of its expansion, if it is smaller than the spec requests.
     pub smaller: Option<Growth>,
     /// The name of its PersistentVolume, which distinguishes it from a copy.
-    pub volume: Option<String>,
+    pub persistent_volume: Option<String>,
     /// The PVC's request and binding. `None` if the platform has no PVCs.
     pub claim: Option<Claim>,
 }
@@ -66,47 +66,54 @@ pub enum Node {
     /// It accepts no new Pods, but keeps the running ones.
     Cordoned,
     /// It accepts no new Pods, and is being drained.
-    Emptied,
+    Draining,
     /// It was deleted or tainted as out of service.
     Gone,
 }
 
 /// Whether a volume can be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DiskState {
+pub enum VolumeState {
     Usable,
     /// The PVC is terminating.
-    Leaving,
+    Terminating,
     /// The PersistentVolume no longer exists.
     Lost,
 }
 
-impl Disk {
+impl Volume {
     /// Returns a volume of the requested size that any node can mount.
-    pub fn usable(mark: Option<DiskMark>) -> Self {
-        Self { state: DiskState::Usable, mark, node: None, smaller: None, volume: None, claim: None }
+    pub fn usable(annotations: Option<VolumeAnnotations>) -> Self {
+        Self {
+            state: VolumeState::Usable,
+            annotations,
+            node: None,
+            smaller: None,
+            persistent_volume: None,
+            claim: None,
+        }
     }
 
     /// Returns whether it is being deleted.
-    pub fn is_leaving(&self) -> bool {
-        self.state == DiskState::Leaving
+    pub fn is_terminating(&self) -> bool {
+        self.state == VolumeState::Terminating
     }
 
     /// Returns whether its member has been replaced, or is being replaced.
     pub(crate) fn is_quarantined(&self) -> bool {
-        self.mark.as_ref().is_some_and(|mark| mark.quarantined.is_some())
+        self.annotations.as_ref().is_some_and(|annotations| annotations.quarantined.is_some())
     }
 
     /// Returns whether its data is gone.
     pub fn is_lost(&self) -> bool {
-        self.state == DiskState::Lost
+        self.state == VolumeState::Lost
     }
 }
 
 /// The operator's annotations on a PVC. They identify the volume even if the resource and its status are lost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct DiskMark {
+pub struct VolumeAnnotations {
     /// The UID of the resource that created or adopted the volume.
     pub owner: String,
     /// The cluster ID, once the cluster is bootstrapped.
@@ -124,8 +131,8 @@ pub struct DiskMark {
     #[serde(default, skip_serializing_if = "is_zero")]
     pub attempt: u32,
     /// The ID of the data directory that received a bootstrap grant.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub leave: Option<String>,
+    #[serde(default, rename = "leave", skip_serializing_if = "Option::is_none")]
+    pub grant: Option<String>,
     /// The recovery epoch of its data.
     #[serde(default, skip_serializing_if = "Epoch::is_first")]
     pub epoch: Epoch,
@@ -180,17 +187,17 @@ impl Protections {
     }
 }
 
-impl DiskMark {
+impl VolumeAnnotations {
     /// Returns the annotations of a volume of this cluster whose member is not known.
-    pub fn unknown(observed: &super::Observed) -> DiskMark {
-        DiskMark {
+    pub fn unknown(observed: &super::Observed) -> VolumeAnnotations {
+        VolumeAnnotations {
             owner: observed.cluster.uid.clone(),
             cluster_id: observed.cluster_id(),
             member_id: None,
             voters: BTreeSet::new(),
             next_ordinal: 0,
             attempt: 0,
-            leave: None,
+            grant: None,
             epoch: observed.epoch(),
             token: None,
             quarantined: None,
@@ -204,9 +211,9 @@ impl DiskMark {
 
     /// Returns the annotations after the member's removal, which restarts a quarantine period.
     #[must_use]
-    pub fn retired(self, now: jiff::Timestamp) -> DiskMark {
+    pub fn retired(self, now: jiff::Timestamp) -> VolumeAnnotations {
         let now = jiff::Timestamp::from_second(now.as_second()).unwrap_or(now);
-        DiskMark { retired: true, quarantined: self.quarantined.map(|_| now), ..self }
+        VolumeAnnotations { retired: true, quarantined: self.quarantined.map(|_| now), ..self }
     }
 }
 

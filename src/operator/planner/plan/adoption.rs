@@ -13,14 +13,14 @@ use kvorum_api::{ConditionReason, NextAction, OperationKind};
 use kvorum_core::recovery::Position;
 
 use super::action::{act, wait};
-use super::{health, launch};
+use super::{health, start_options};
 use crate::advice::Advice;
 use crate::names::MemberName;
 use crate::observed::previous::UNKNOWN_OWNER;
-use crate::observed::{Answer, Disk, DiskMark, Observed};
+use crate::observed::{Observed, Response, Volume, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
-use crate::step::{Launch, Plan, Step, Surroundings};
-use crate::validate::Validated;
+use crate::step::{OwnedResources, Plan, StartOptions, Step};
+use crate::validate::EffectiveSpec;
 
 const OPERATION: OperationKind = OperationKind::Recover;
 
@@ -28,91 +28,95 @@ const OPERATION: OperationKind = OperationKind::Recover;
 const UNUSED_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 
 /// Returns `None` once all volumes are identified.
-pub(super) fn inspect(validated: &Validated, observed: &Observed) -> Option<Plan> {
+pub(super) fn inspect(effective: &EffectiveSpec, observed: &Observed) -> Option<Plan> {
     if observed.owns_data() || observed.list().is_some() {
         return None;
     }
     // A volume that got a bootstrap grant may hold data, although its cluster ID was never recorded.
-    let is_unidentified = |mark: &DiskMark| {
-        mark.owner != observed.cluster.uid
-            && !mark.retired
-            && mark.cluster_id.is_none()
-            && mark.leave.is_some()
+    let is_unidentified = |annotations: &VolumeAnnotations| {
+        annotations.owner != observed.cluster.uid
+            && !annotations.retired
+            && annotations.cluster_id.is_none()
+            && annotations.grant.is_some()
     };
-    let volumes = observed.disks.iter();
-    let volumes = volumes
-        .filter(|(_, disk)| disk.mark.as_ref().is_none_or(is_unidentified) || seems_unused(observed, disk));
-    let (mut marks, mut plans) = (BTreeMap::new(), Vec::new());
-    for (name, disk) in volumes {
-        let mark = identify(validated, observed, name).or_else(|| retire_unused(observed, name, disk));
-        match mark.filter(|_| !disk.is_leaving()) {
-            Some(mark) => drop(marks.insert(name.clone(), mark)),
-            None => plans.push(read(validated, observed, name)),
+    let volumes = observed.volumes.iter();
+    let volumes = volumes.filter(|(_, volume)| {
+        volume.annotations.as_ref().is_none_or(is_unidentified) || seems_unused(observed, volume)
+    });
+    let (mut volume_annotations, mut plans) = (BTreeMap::new(), Vec::new());
+    for (name, volume) in volumes {
+        let annotations =
+            identify(effective, observed, name).or_else(|| retire_unused(observed, name, volume));
+        match annotations.filter(|_| !volume.is_terminating()) {
+            Some(annotations) => drop(volume_annotations.insert(name.clone(), annotations)),
+            None => plans.push(read(effective, observed, name)),
         }
     }
     plans.into_iter().min_by_key(|plan| plan.step == Step::Nothing).or_else(|| {
-        let reason = Reason::InspectingVolume { member: marks.keys().next()?.clone() };
-        let drifted = marks.keys().map(|name| format!("annotations of PVC {name}")).collect();
-        let surroundings = Surroundings { marks, ..Surroundings::default() };
-        Some(act(Step::Apply { surroundings, drifted }, reason, OPERATION, None))
+        let reason = Reason::InspectingVolume { member: volume_annotations.keys().next()?.clone() };
+        let drifted = volume_annotations.keys().map(|name| format!("annotations of PVC {name}")).collect();
+        let owned_resources = OwnedResources { volume_annotations, ..OwnedResources::default() };
+        Some(act(Step::Apply { owned_resources, drifted }, reason, OPERATION, None))
     })
 }
 
 /// Returns whether a previous resource has left the PVC before its bootstrap grant.
-fn seems_unused(observed: &Observed, disk: &Disk) -> bool {
-    let is_ungranted = |mark: &DiskMark| {
-        mark.owner != observed.cluster.uid
-            && !mark.retired
-            && mark.cluster_id.is_none()
-            && mark.leave.is_none()
+fn seems_unused(observed: &Observed, volume: &Volume) -> bool {
+    let is_ungranted = |annotations: &VolumeAnnotations| {
+        annotations.owner != observed.cluster.uid
+            && !annotations.retired
+            && annotations.cluster_id.is_none()
+            && annotations.grant.is_none()
     };
-    disk.mark.as_ref().is_some_and(is_ungranted)
-        && disk.claim.as_ref().is_some_and(|claim| claim.ever_bound)
-        && !disk.is_leaving()
-        && !observed.is_gone(disk)
+    volume.annotations.as_ref().is_some_and(is_ungranted)
+        && volume.claim.as_ref().is_some_and(|claim| claim.ever_bound)
+        && !volume.is_terminating()
+        && !observed.is_gone(volume)
         && observed.cluster_id().is_none()
 }
 
 /// Takes over a volume that was found empty, so that `claims` deletes it. One that cannot be read keeps its owner.
-fn retire_unused(observed: &Observed, name: &MemberName, disk: &Disk) -> Option<DiskMark> {
-    let mark = disk.mark.clone().filter(|_| seems_unused(observed, disk))?;
-    let process = observed.processes.get(name).filter(|process| process.holds);
-    let is_empty = match observed.answers.get(name) {
-        Some(Answer::Held { position, .. }) => position.is_whole(),
-        answer => matches!(answer, Some(Answer::Unborn(_))),
+fn retire_unused(observed: &Observed, name: &MemberName, volume: &Volume) -> Option<VolumeAnnotations> {
+    let annotations = volume.annotations.clone().filter(|_| seems_unused(observed, volume))?;
+    let pod = observed.pods.get(name).filter(|pod| pod.holds);
+    let is_empty = match observed.responses.get(name) {
+        Some(Response::Held { position, .. }) => position.is_whole(),
+        response => matches!(response, Some(Response::Uninitialized(_))),
     };
-    if is_empty && process.is_some() {
-        return Some(DiskMark { owner: observed.cluster.uid.clone(), retired: true, ..mark });
+    if is_empty && pod.is_some() {
+        return Some(VolumeAnnotations { owner: observed.cluster.uid.clone(), retired: true, ..annotations });
     }
-    let is_late = process.is_some_and(|process| process.is_older(observed.now, UNUSED_TIMEOUT));
-    (is_late || observed.start_failures.contains_key(name)).then_some(DiskMark { retired: true, ..mark })
+    let is_late = pod.is_some_and(|pod| pod.is_older(observed.now, UNUSED_TIMEOUT));
+    (is_late || observed.start_failures.contains_key(name))
+        .then_some(VolumeAnnotations { retired: true, ..annotations })
 }
 
-fn read(validated: &Validated, observed: &Observed, name: &MemberName) -> Plan {
-    let (member, is_leaving) = (name.clone(), observed.disks[name].is_leaving());
+fn read(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> Plan {
+    let (member, is_terminating) = (name.clone(), observed.volumes[name].is_terminating());
     let reason = Reason::InspectingVolume { member: member.clone() };
-    let waiting_on = match observed.processes.get(name) {
-        Some(process) if process.state.is_stopping() => WaitingOn::Stopping { members: vec![member] },
-        Some(process)
-            if is_leaving
-                || !process.holds
-                || process.state.is_over()
-                || process.settings != validated.settings =>
+    let waiting_on = match observed.pods.get(name) {
+        Some(pod) if pod.state.is_stopping() => WaitingOn::Stopping { members: vec![member] },
+        Some(pod)
+            if is_terminating
+                || !pod.holds
+                || pod.state.is_terminated()
+                || pod.settings != effective.settings =>
         {
             return act(Step::Stop { member }, reason, OPERATION, Some(name));
         }
-        None if is_leaving => WaitingOn::DiskLeaving { member },
+        None if is_terminating => WaitingOn::VolumeTerminating { member },
         None => {
-            let mark = DiskMark { cluster_id: None, ..DiskMark::unknown(observed) };
-            let launch = Launch { hold: true, ..launch::resume(validated, observed, name, &mark) };
-            return act(Step::Start(launch), reason, OPERATION, Some(name));
+            let annotations = VolumeAnnotations { cluster_id: None, ..VolumeAnnotations::unknown(observed) };
+            let start_options =
+                StartOptions { hold: true, ..start_options::resume(effective, observed, name, &annotations) };
+            return act(Step::Start(start_options), reason, OPERATION, Some(name));
         }
-        Some(_) => match observed.answers.get(name) {
-            Some(Answer::Held { position, .. }) if position.is_whole() => return refuse_empty(member),
-            Some(Answer::Unborn(_)) => return refuse_empty(member),
-            Some(Answer::Held { position, .. }) => report_unreadable(name, &position.checksum),
-            Some(Answer::Unfit { detail, .. }) => report_unreadable(name, detail),
-            Some(Answer::TooOld { needs }) => {
+        Some(_) => match observed.responses.get(name) {
+            Some(Response::Held { position, .. }) if position.is_whole() => return refuse_empty(member),
+            Some(Response::Uninitialized(_)) => return refuse_empty(member),
+            Some(Response::Held { position, .. }) => report_unreadable(name, &position.checksum),
+            Some(Response::Unusable { detail, .. }) => report_unreadable(name, detail),
+            Some(Response::TooOld { needs }) => {
                 report_unreadable(name, &format!("it needs Kvorum {needs} in spec.image"))
             }
             _ => health::slow_start(observed, name).unwrap_or(WaitingOn::Starting { members: vec![member] }),
@@ -138,24 +142,28 @@ fn report_unreadable(member: &MemberName, cause: &str) -> WaitingOn {
 }
 
 fn position<'a>(observed: &'a Observed, name: &MemberName) -> Option<&'a Position> {
-    match observed.answers.get(name)? {
-        Answer::Unfit { position, .. } => position.as_deref(),
+    match observed.responses.get(name)? {
+        Response::Unusable { position, .. } => position.as_deref(),
         _ => observed.position_of(name),
     }
 }
 
 /// Each volume names only itself as a voter, because the names of the other voters are not known.
-fn identify(validated: &Validated, observed: &Observed, name: &MemberName) -> Option<DiskMark> {
+fn identify(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> Option<VolumeAnnotations> {
     let position = position(observed, name)?;
-    Some(DiskMark {
+    Some(VolumeAnnotations {
         owner: UNKNOWN_OWNER.to_owned(),
         cluster_id: Some(position.cluster_id.parse().ok()?),
         member_id: Some(position.member_id.parse().ok()?),
         voters: [name.ordinal()].into(),
         epoch: position.epoch.clone(),
-        tls: validated.settings.tls().mode,
-        restore: observed.disks[name].mark.as_ref().map(|mark| mark.restore.clone()).unwrap_or_default(),
-        ..DiskMark::unknown(observed)
+        tls: effective.settings.tls().mode,
+        restore: observed.volumes[name]
+            .annotations
+            .as_ref()
+            .map(|annotations| annotations.restore.clone())
+            .unwrap_or_default(),
+        ..VolumeAnnotations::unknown(observed)
     })
 }
 

@@ -8,44 +8,44 @@ use kvorum_api::{OperationKind, RetentionPolicy};
 use super::action::{act, wait};
 use super::health;
 use crate::names::MemberName;
-use crate::observed::{Claim, Disk, DiskMark, Observed};
+use crate::observed::{Claim, Observed, Volume, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
-use crate::validate::{Validated, bytes};
+use crate::validate::{EffectiveSpec, bytes};
 
 /// Returns whether the disk is a PVC that was never bound to a volume.
-pub(super) fn is_unbound(disk: &Disk) -> bool {
-    disk.claim.as_ref().is_some_and(|claim| !claim.ever_bound)
+pub(super) fn is_unbound(volume: &Volume) -> bool {
+    volume.claim.as_ref().is_some_and(|claim| !claim.ever_bound)
 }
 
 /// Returns whether the spec names a storage class and the PVC was created for another.
-pub(super) fn has_other_class(validated: &Validated, claim: &Claim) -> bool {
-    let desired = &validated.spec.storage.class_name;
+pub(super) fn has_other_class(effective: &EffectiveSpec, claim: &Claim) -> bool {
+    let desired = &effective.spec.storage.class_name;
     desired.is_some() && claim.class != *desired && claim.requested_class != *desired
 }
 
-fn is_outdated(validated: &Validated, claim: &Claim) -> bool {
-    let storage = &validated.spec.storage;
+fn is_outdated(effective: &EffectiveSpec, claim: &Claim) -> bool {
+    let storage = &effective.spec.storage;
     let class_removed = storage.class_name.is_none() && claim.requested_class.is_some();
     // Kubernetes rounds fractional quantities.
     let resized =
-        bytes(validated.claim_size()).is_some_and(|size| (size as u64).abs_diff(claim.requested_bytes) > 1);
-    class_removed || resized || has_other_class(validated, claim)
+        bytes(effective.claim_size()).is_some_and(|size| (size as u64).abs_diff(claim.requested_bytes) > 1);
+    class_removed || resized || has_other_class(effective, claim)
 }
 
 /// Plans the next step towards deleting the member's PVC if it never bound and differs from the spec.
 ///
 /// The member must never have started. Otherwise an unbound PVC may be a pending restore from a snapshot.
 pub(super) fn discard_outdated(
-    validated: &Validated,
+    effective: &EffectiveSpec,
     observed: &Observed,
     member: &MemberName,
     operation: OperationKind,
 ) -> Option<Plan> {
-    let disk = observed.disks.get(member).filter(|disk| is_unbound(disk))?;
+    let volume = observed.volumes.get(member).filter(|volume| is_unbound(volume))?;
     // An admission webhook may have changed the request, so a new PVC gets time to bind.
-    let is_new = observed.processes.get(member).is_some_and(|process| health::is_new(observed, process));
-    let discards = disk.is_leaving() || (!is_new && is_outdated(validated, disk.claim.as_ref()?));
+    let is_new = observed.pods.get(member).is_some_and(|pod| health::is_new(observed, pod));
+    let discards = volume.is_terminating() || (!is_new && is_outdated(effective, volume.claim.as_ref()?));
     let reason = Reason::UnboundClaim { member: member.clone() };
     discards.then(|| discard(observed, member, reason, operation))?
 }
@@ -58,12 +58,12 @@ pub(super) fn discard(
     operation: OperationKind,
 ) -> Option<Plan> {
     let member = name.clone();
-    let waiting_on = match observed.processes.get(name) {
-        Some(process) if process.state.is_stopping() => WaitingOn::Stopping { members: vec![member] },
+    let waiting_on = match observed.pods.get(name) {
+        Some(pod) if pod.state.is_stopping() => WaitingOn::Stopping { members: vec![member] },
         Some(_) => return Some(act(Step::Stop { member }, reason, operation, Some(name))),
-        None if observed.disks.get(name)?.is_leaving() => WaitingOn::DiskLeaving { member },
+        None if observed.volumes.get(name)?.is_terminating() => WaitingOn::VolumeTerminating { member },
         None => {
-            let step = Step::ReleaseDisk { member, policy: RetentionPolicy::Delete };
+            let step = Step::ReleaseVolume { member, policy: RetentionPolicy::Delete };
             return Some(act(step, reason, operation, Some(name)));
         }
     };
@@ -72,28 +72,29 @@ pub(super) fn discard(
 
 /// Deletes a PVC of a previous resource with this name that never bootstrapped, if it is unbound or was found empty.
 pub(super) fn discard_abandoned(observed: &Observed) -> Option<Plan> {
-    let is_found_empty = |mark: &DiskMark| {
-        mark.owner == observed.cluster.uid
-            && mark.retired
-            && mark.cluster_id.is_none()
-            && mark.leave.is_none()
+    let is_found_empty = |annotations: &VolumeAnnotations| {
+        annotations.owner == observed.cluster.uid
+            && annotations.retired
+            && annotations.cluster_id.is_none()
+            && annotations.grant.is_none()
     };
-    let empty = observed
-        .disks
-        .iter()
-        .filter(|(_, disk)| !disk.is_leaving() && disk.mark.as_ref().is_some_and(is_found_empty));
+    let empty = observed.volumes.iter().filter(|(_, volume)| {
+        !volume.is_terminating() && volume.annotations.as_ref().is_some_and(is_found_empty)
+    });
     let plans = empty.filter_map(|(name, _)| {
         discard(observed, name, Reason::UnusedVolume { member: name.clone() }, OperationKind::Form)
     });
     if let Some(plan) = plans.min_by_key(|plan| plan.step == Step::Nothing) {
         return Some(plan);
     }
-    let is_abandoned = |mark: &DiskMark| {
-        mark.owner != observed.cluster.uid && mark.cluster_id.is_none() && mark.leave.is_none()
+    let is_abandoned = |annotations: &VolumeAnnotations| {
+        annotations.owner != observed.cluster.uid
+            && annotations.cluster_id.is_none()
+            && annotations.grant.is_none()
     };
-    let (member, _) = observed.disks.iter().find(|(name, disk)| {
-        let is_unused = !disk.is_leaving() && !observed.processes.contains_key(name);
-        is_unused && is_unbound(disk) && disk.mark.as_ref().is_some_and(is_abandoned)
+    let (member, _) = observed.volumes.iter().find(|(name, volume)| {
+        let is_unused = !volume.is_terminating() && !observed.pods.contains_key(name);
+        is_unused && is_unbound(volume) && volume.annotations.as_ref().is_some_and(is_abandoned)
     })?;
     discard(observed, member, Reason::UnboundClaim { member: member.clone() }, OperationKind::Form)
 }

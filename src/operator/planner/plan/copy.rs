@@ -7,22 +7,22 @@ use kvorum_api::OperationKind;
 
 use super::action::act;
 use crate::observed::Observed;
-use crate::observed::roster::Roster;
+use crate::observed::membership::Membership;
 use crate::reason::Reason;
 use crate::step::{Plan, Step};
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 /// Stops the Pods that were copied with the volumes. One that Velero is filling may stay if it cannot join its original.
 pub(super) fn stop_members(observed: &Observed) -> Option<Plan> {
     let origin = observed.copy_origin()?.to_owned();
-    let running = observed.processes.iter().filter(|(name, process)| {
-        !process.holds
-            && !process.file_restore.is_some_and(|restore| restore.has_strict_peer_urls)
-            && !process.state.is_stopping()
+    let running = observed.pods.iter().filter(|(name, pod)| {
+        !pod.holds
+            && !pod.file_restore.is_some_and(|restore| restore.has_strict_peer_urls)
+            && !pod.state.is_stopping()
             && observed.foreign_origin(name).is_some()
     });
     let members: Vec<_> = running.map(|(name, _)| name.clone()).collect();
-    let reason = match members.iter().any(|name| observed.processes[name].file_restore.is_some()) {
+    let reason = match members.iter().any(|name| observed.pods[name].file_restore.is_some()) {
         true => Reason::UnsafeFileRestore { origin },
         false => Reason::Copied { origin },
     };
@@ -30,16 +30,19 @@ pub(super) fn stop_members(observed: &Observed) -> Option<Plan> {
 }
 
 /// Updates the URL of a sole member before another joins, which would look for it in the original.
-pub(super) fn update_peer_url(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
-    let ([seat], []) = (roster.seats.as_slice(), roster.foreign.as_slice()) else { return None };
-    let observed = roster.observed;
+pub(super) fn update_peer_url(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<Plan> {
+    let ([listed_member], []) = (membership.members.as_slice(), membership.foreign.as_slice()) else {
+        return None;
+    };
+    let observed = membership.observed;
     // Until a recovery, the initial members keep the URLs from the user's SRV records.
-    let has_srv_urls = validated.spec.bootstrap.srv.is_some() && observed.epoch().is_first();
-    if has_srv_urls || observed.name_by_url(seat.listed).is_some() || !seat.healthy() {
+    let has_srv_urls = effective.spec.bootstrap.srv.is_some() && observed.epoch().is_first();
+    if has_srv_urls || observed.name_by_url(listed_member.listed).is_some() || !listed_member.healthy() {
         return None;
     }
-    let peer_url = validated.settings.tls().mode.url(&observed.addressing.peer_url(&seat.name));
-    let step = Step::UpdatePeerUrl { member: seat.name.clone(), id: seat.listed.id, peer_url };
-    let reason = Reason::PeerUrlDiffers { member: seat.name.clone() };
-    Some(act(step, reason, OperationKind::Maintain, Some(&seat.name)))
+    let peer_url = effective.settings.tls().mode.url(&observed.addressing.peer_url(&listed_member.name));
+    let step =
+        Step::UpdatePeerUrl { member: listed_member.name.clone(), id: listed_member.listed.id, peer_url };
+    let reason = Reason::PeerUrlDiffers { member: listed_member.name.clone() };
+    Some(act(step, reason, OperationKind::Maintain, Some(&listed_member.name)))
 }

@@ -13,7 +13,7 @@ use crate::advice::Advice;
 use crate::backup::whole_seconds;
 use crate::import::point;
 use crate::import::stores::{Clearance, Purpose, clearance, purpose};
-use crate::observed::{DiskMark, Observed};
+use crate::observed::{Observed, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
 
@@ -67,20 +67,25 @@ fn seldom(plan: Plan) -> Plan {
 fn discard(observed: &Observed) -> Option<Plan> {
     let reason = Reason::BeginEmpty { cluster: observed.cluster_id()?, is_lost: false };
     let operation = OperationKind::Recover;
-    let mut marks = BTreeMap::new();
-    for (name, disk) in &observed.disks {
-        let is_discarded = |mark: &&DiskMark| observed.is_in_use(mark) || observed.is_of_earlier_life(mark);
-        if let Some(mark) = disk.mark.as_ref().filter(is_discarded) {
+    let mut volume_annotations = BTreeMap::new();
+    for (name, volume) in &observed.volumes {
+        let is_discarded = |annotations: &&VolumeAnnotations| {
+            observed.is_in_use(annotations) || observed.is_of_earlier_epoch(annotations)
+        };
+        if let Some(annotations) = volume.annotations.as_ref().filter(is_discarded) {
             let quarantined = Some(whole_seconds(observed.now));
             let owner = observed.cluster.uid.clone();
-            marks.insert(name.clone(), DiskMark { owner, retired: true, quarantined, ..mark.clone() });
+            volume_annotations.insert(
+                name.clone(),
+                VolumeAnnotations { owner, retired: true, quarantined, ..annotations.clone() },
+            );
         }
     }
-    if !marks.is_empty() {
-        return Some(act(Step::Annotate { marks }, reason, operation, None));
+    if !volume_annotations.is_empty() {
+        return Some(act(Step::Annotate { volume_annotations }, reason, operation, None));
     }
     let (stopping, running): (Vec<_>, Vec<_>) =
-        observed.processes.keys().cloned().partition(|name| observed.processes[name].state.is_stopping());
+        observed.pods.keys().cloned().partition(|name| observed.pods[name].state.is_stopping());
     if !running.is_empty() {
         return Some(act(Step::Hibernate { members: running }, reason, operation, None));
     }

@@ -5,26 +5,26 @@ use std::time::Duration;
 use kvorum_api::OperationKind;
 
 use super::action::wait;
-use super::launch;
+use super::start_options;
 use crate::names::MemberName;
 use crate::observed::Observed;
-use crate::observed::roster::Roster;
+use crate::observed::membership::Membership;
 use crate::reason::{Halt, Reason};
-use crate::step::{Launch, Plan, Step};
-use crate::validate::Validated;
+use crate::step::{Plan, StartOptions, Step};
+use crate::validate::EffectiveSpec;
 
 /// A change to a quota or an admission policy causes no watch event, so the dry run is repeated.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// Returns the launch that must pass a dry run before `plan` is performed, if any.
-pub fn launch_to_check(validated: &Validated, observed: &Observed, plan: &Plan) -> Option<Launch> {
+pub fn start_to_check(effective: &EffectiveSpec, observed: &Observed, plan: &Plan) -> Option<StartOptions> {
     let member = match (&plan.step, &plan.reason) {
         (Step::Stop { member }, Reason::SettingsDiffer { .. }) => member,
         (Step::MoveLeader { from, .. }, _) if plan.operation == Some(OperationKind::Roll) => from,
         _ => return None,
     };
-    let roster = Roster::of(observed)?;
-    Some(launch::join(validated, &roster, roster.seat(member)?))
+    let membership = Membership::of(observed)?;
+    Some(start_options::join(effective, &membership, membership.member(member)?))
 }
 
 /// Returns the plan that replaces a step whose dry run failed.

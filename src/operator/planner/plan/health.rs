@@ -9,8 +9,8 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::feature::incompatible_members;
 use crate::names::MemberName;
-use crate::observed::roster::{Roster, Seat};
-use crate::observed::{Answer, Disk, DiskFault, Node, Observed, Process, ProcessState, Unborn};
+use crate::observed::membership::{ListedMember, Membership};
+use crate::observed::{DataFault, MemberPod, Node, Observed, PodState, Response, Uninitialized, Volume};
 use crate::reason::WaitingOn;
 
 /// A member that is down for a shorter time may only be restarting.
@@ -36,7 +36,7 @@ pub(crate) enum Health {
     /// The leader has had no contact with it since then.
     Unreachable { since: Timestamp },
     /// Its disk is gone, or another one stands in its place.
-    DiskLost { detail: String },
+    VolumeLost { detail: String },
     /// Its disk cannot be read as it was written.
     Corrupt { detail: String },
     /// Its volume is a copy, or has diverged. Only the user can decide which data is wanted.
@@ -62,55 +62,60 @@ pub(super) fn failure_time(observed: &Observed, since: Timestamp) -> Timestamp {
 }
 
 /// Classifies the health of a listed member.
-pub(crate) fn classify(roster: &Roster<'_>, seat: &Seat<'_>) -> Health {
-    if seat.healthy() {
+pub(crate) fn classify(membership: &Membership<'_>, member: &ListedMember<'_>) -> Health {
+    if member.healthy() {
         return Health::Running;
     }
-    if seat.disk.is_none() && seat.listed.started() {
-        return Health::DiskLost { detail: "its volume is missing".to_owned() };
+    if member.volume.is_none() && member.listed.started() {
+        return Health::VolumeLost { detail: "its volume is missing".to_owned() };
     }
     // The unbound PVC of a new member is recreated.
-    let has_data =
-        |disk: &&Disk| seat.listed.started() || disk.claim.as_ref().is_none_or(|claim| claim.ever_bound);
-    if seat.disk.filter(has_data).is_some_and(Disk::is_leaving)
-        && seat.process.is_none_or(|process| process.state.is_over())
+    let has_data = |volume: &&Volume| {
+        member.listed.started() || volume.claim.as_ref().is_none_or(|claim| claim.ever_bound)
+    };
+    if member.volume.filter(has_data).is_some_and(Volume::is_terminating)
+        && member.pod.is_none_or(|pod| pod.state.is_terminated())
     {
-        return Health::DiskLost { detail: "its volume is being deleted".to_owned() };
+        return Health::VolumeLost { detail: "its volume is being deleted".to_owned() };
     }
-    match roster.observed.answers.get(&seat.name) {
-        Some(Answer::Unfit { fault: DiskFault::Lost, detail, .. }) => {
-            return Health::DiskLost { detail: detail.clone() };
+    match membership.observed.responses.get(&member.name) {
+        Some(Response::Unusable { fault: DataFault::Lost, detail, .. }) => {
+            return Health::VolumeLost { detail: detail.clone() };
         }
-        Some(Answer::Unfit { fault: DiskFault::Corrupt, detail, .. }) => {
+        Some(Response::Unusable { fault: DataFault::Corrupt, detail, .. }) => {
             return Health::Corrupt { detail: detail.clone() };
         }
-        Some(Answer::Unfit { fault: DiskFault::Copied | DiskFault::Diverged, .. }) => return Health::Copied,
+        Some(Response::Unusable { fault: DataFault::Copied | DataFault::Diverged, .. }) => {
+            return Health::Copied;
+        }
         // A founder that has yet to hear that the cluster is formed is no other disk.
-        Some(Answer::Unborn(unborn)) if seat.listed.started() && !is_founder_on(seat, unborn) => {
-            return Health::DiskLost { detail: "its volume is empty".to_owned() };
+        Some(Response::Uninitialized(uninitialized))
+            if member.listed.started() && !is_initial_member_on(member, uninitialized) =>
+        {
+            return Health::VolumeLost { detail: "its volume is empty".to_owned() };
         }
         // By its disk it knows who it is.
-        Some(Answer::Told(told)) if told.member != seat.listed.id => {
-            let detail = format!("its volume contains the data of member {}", told.member);
-            return Health::DiskLost { detail };
+        Some(Response::Running(status)) if status.member != member.listed.id => {
+            let detail = format!("its volume contains the data of member {}", status.member);
+            return Health::VolumeLost { detail };
         }
         Some(
-            Answer::Told(_)
-            | Answer::TooOld { .. }
-            | Answer::Unborn(_)
-            | Answer::Held { .. }
-            | Answer::Silent { .. },
+            Response::Running(_)
+            | Response::TooOld { .. }
+            | Response::Uninitialized(_)
+            | Response::Held { .. }
+            | Response::Silent { .. },
         )
         | None => {}
     }
-    match node_of(roster, seat) {
+    match node_of(membership, member) {
         Some((node, Node::Gone)) => return Health::NodeGone { node: node.to_owned() },
-        Some((node, Node::Cordoned | Node::Emptied)) if !seat.is_scheduled() => {
+        Some((node, Node::Cordoned | Node::Draining)) if !member.is_scheduled() => {
             return Health::Drained { node: node.to_owned() };
         }
-        Some((_, Node::Usable | Node::Cordoned | Node::Emptied)) | None => {}
+        Some((_, Node::Usable | Node::Cordoned | Node::Draining)) | None => {}
     }
-    match (is_linked(roster, seat), unreachable_since(roster, seat)) {
+    match (is_linked(membership, member), unreachable_since(membership, member)) {
         (Some(false), Some(since)) => Health::Unreachable { since },
         (Some(_), _) => Health::Restarting,
         (None, _) => Health::Unknown,
@@ -120,40 +125,40 @@ pub(crate) fn classify(roster: &Roster<'_>, seat: &Seat<'_>) -> Health {
 /// Returns the member's damage if its repair has made no progress for `timeout`, and a new member could get intact
 /// data. A peer that has only just connected may still end the stall.
 pub(super) fn stalled_repair<'o>(
-    roster: &Roster<'o>,
-    seat: &Seat<'o>,
+    membership: &Membership<'o>,
+    member: &ListedMember<'o>,
     timeout: SignedDuration,
 ) -> Option<&'o str> {
-    let health = seat.volume_health.filter(|health| health.stalled_for >= timeout.unsigned_abs())?;
-    let has_source = roster.voting_seats().any(|other| other.healthy() && !other.is_damaged());
-    let mut links = roster.observed.measured.iter().filter(|link| link.from == seat.listed.id);
+    let health = member.volume_health.filter(|health| health.stalled_for >= timeout.unsigned_abs())?;
+    let has_source = membership.managed_voters().any(|other| other.healthy() && !other.is_damaged());
+    let mut links = membership.observed.measured.iter().filter(|link| link.from == member.listed.id);
     let has_new_peer = links.any(|link| link.measured_for < MEASURED_WITHIN);
     health.damage.as_deref().filter(|_| has_source && !has_new_peer)
 }
 
 /// Whether this very disk had leave to found the cluster.
-fn is_founder_on(seat: &Seat<'_>, unborn: &Unborn) -> bool {
-    let leave = seat.disk.and_then(|disk| disk.mark.as_ref()?.leave.as_ref());
-    leave.is_some() && unborn.disk.as_ref() == leave
+fn is_initial_member_on(member: &ListedMember<'_>, uninitialized: &Uninitialized) -> bool {
+    let grant = member.volume.and_then(|volume| volume.annotations.as_ref()?.grant.as_ref());
+    grant.is_some() && uninitialized.directory_id.as_ref() == grant
 }
 
 /// The node that a member which still runs is being driven from, with its disk staying behind.
-pub(crate) fn driven_from<'o>(roster: &Roster<'o>, seat: &Seat<'o>) -> Option<&'o str> {
-    match node_of(roster, seat)? {
-        (node, Node::Emptied) => Some(node),
-        (node, Node::Cordoned) if !seat.is_scheduled() => Some(node),
+pub(crate) fn driven_from<'o>(membership: &Membership<'o>, member: &ListedMember<'o>) -> Option<&'o str> {
+    match node_of(membership, member)? {
+        (node, Node::Draining) => Some(node),
+        (node, Node::Cordoned) if !member.is_scheduled() => Some(node),
         (_, Node::Usable | Node::Cordoned | Node::Gone) => None,
     }
 }
 
 /// The only node on which its disk can be used, as far as nodes were looked at.
-fn node_of<'o>(roster: &Roster<'o>, seat: &Seat<'o>) -> Option<(&'o str, Node)> {
-    roster.observed.node_of(seat.disk?)
+fn node_of<'o>(membership: &Membership<'o>, member: &ListedMember<'o>) -> Option<(&'o str, Node)> {
+    membership.observed.node_of(member.volume?)
 }
 
 /// The node to which the member could not come back if it were started again now.
-pub(crate) fn kept_on<'o>(roster: &Roster<'o>, seat: &Seat<'o>) -> Option<&'o str> {
-    roster.observed.closed_node_of(seat.disk?)
+pub(crate) fn kept_on<'o>(membership: &Membership<'o>, member: &ListedMember<'o>) -> Option<&'o str> {
+    membership.observed.closed_node_of(member.volume?)
 }
 
 /// Since when a leader has had no contact with the member: from this look on if the last status
@@ -163,21 +168,21 @@ pub(crate) fn kept_on<'o>(roster: &Roster<'o>, seat: &Seat<'o>) -> Option<&'o st
 /// process, or the spec forbids it; while it waits for a node, its own or the first; while its settings are on trial, or
 /// its release is too old for its disk; and while no majority served and there was no leader to miss it, as `report`
 /// tells, or the members themselves if the operator was away as well.
-pub(crate) fn unreachable_since(roster: &Roster<'_>, seat: &Seat<'_>) -> Option<Timestamp> {
-    let observed = roster.observed;
-    let before = published_unreachable_since(observed, &seat.name);
+pub(crate) fn unreachable_since(membership: &Membership<'_>, member: &ListedMember<'_>) -> Option<Timestamp> {
+    let observed = membership.observed;
+    let before = published_unreachable_since(observed, &member.name);
     // A new Pod does not reset the clock of a failed member, or its successor would be given up.
-    let has_failed = seat.disk.is_some_and(Disk::is_quarantined)
+    let has_failed = member.volume.is_some_and(Volume::is_quarantined)
         && before.is_some_and(|since| observed.now >= failure_time(observed, since));
-    match is_linked(roster, seat) {
-        _ if seat.healthy() || driven_from(roster, seat).is_some() => None,
+    match is_linked(membership, member) {
+        _ if member.healthy() || driven_from(membership, member).is_some() => None,
         Some(true) => None,
         // Neither has failed: one returns by itself, and the other waits for the user.
-        _ if seat.has_volume_fault() || observed.is_set_aside(&seat.name) => None,
-        _ if crate::tls::may_cause_outage(observed, &seat.name) => None,
-        Some(false) if observed.spec.paused || has_yet_no_node(seat) => None,
-        Some(false) if !has_failed && (seat.process.is_none() || is_on_trial(roster, seat)) => None,
-        Some(false) if incompatible_members(observed).any(|name| *name == seat.name) => None,
+        _ if member.has_volume_fault() || observed.is_set_aside(&member.name) => None,
+        _ if crate::tls::may_cause_outage(observed, &member.name) => None,
+        Some(false) if observed.spec.paused || has_yet_no_node(member) => None,
+        Some(false) if !has_failed && (member.pod.is_none() || is_on_trial(membership, member)) => None,
+        Some(false) if incompatible_members(observed).any(|name| *name == member.name) => None,
         Some(false) => Some(before.filter(|since| were_together(observed, *since)).unwrap_or(observed.now)),
         None => before,
     }
@@ -193,19 +198,19 @@ fn were_together(observed: &Observed, since: Timestamp) -> bool {
 
 /// Returns whether the leader can replicate to the member, or `None` if that is unknown. A member whose disk hangs
 /// stays connected, and only its own state shows that it takes no entries.
-fn is_linked(roster: &Roster<'_>, seat: &Seat<'_>) -> Option<bool> {
-    let is_connected = roster.observed.links.as_ref()?.up.contains(&seat.listed.id);
-    if is_connected && seat.state_error.is_some() && may_still_hang(roster, seat) {
+fn is_linked(membership: &Membership<'_>, member: &ListedMember<'_>) -> Option<bool> {
+    let is_connected = membership.observed.links.as_ref()?.up.contains(&member.listed.id);
+    if is_connected && member.state_error.is_some() && may_still_hang(membership, member) {
         return None;
     }
-    Some(is_connected && seat.hung_disk().is_none())
+    Some(is_connected && member.hung_disk().is_none())
 }
 
 /// Returns whether the member has counted as unreachable although its current connection was already up.
-fn may_still_hang(roster: &Roster<'_>, seat: &Seat<'_>) -> bool {
-    let observed = roster.observed;
-    let Some(since) = published_unreachable_since(observed, &seat.name) else { return false };
-    let links = observed.measured.iter().filter(|link| link.to == seat.listed.id);
+fn may_still_hang(membership: &Membership<'_>, member: &ListedMember<'_>) -> bool {
+    let observed = membership.observed;
+    let Some(since) = published_unreachable_since(observed, &member.name) else { return false };
+    let links = observed.measured.iter().filter(|link| link.to == member.listed.id);
     covers(observed, links.map(|link| link.measured_for).max().unwrap_or_default(), since)
 }
 
@@ -221,76 +226,76 @@ fn published_unreachable_since(observed: &Observed, name: &MemberName) -> Option
 }
 
 /// There is no room for it. There would be none for another in its place either.
-fn has_yet_no_node(seat: &Seat<'_>) -> bool {
-    let waits = |process: &Process| process.state.is_starting() && process.node.is_none();
-    !seat.listed.started() && seat.process.is_some_and(waits)
+fn has_yet_no_node(member: &ListedMember<'_>) -> bool {
+    let waits = |pod: &MemberPod| pod.state.is_starting() && pod.node.is_none();
+    !member.listed.started() && member.pod.is_some_and(waits)
 }
 
 /// It does not come up, or only for a moment each time, and nobody serves with its settings: they may be to
 /// blame, and a new member would do no better.
-fn is_on_trial(roster: &Roster<'_>, seat: &Seat<'_>) -> bool {
-    let Some(process) = seat.process else { return false };
-    let comes_up = match process.state {
-        ProcessState::Running => !process.tried_again,
-        ProcessState::Stopping => true,
-        ProcessState::Starting { .. } | ProcessState::Failing { .. } | ProcessState::Ended { .. } => false,
+fn is_on_trial(membership: &Membership<'_>, member: &ListedMember<'_>) -> bool {
+    let Some(pod) = member.pod else { return false };
+    let comes_up = match pod.state {
+        PodState::Running => !pod.has_restarted,
+        PodState::Stopping => true,
+        PodState::Starting { .. } | PodState::Failing { .. } | PodState::Terminated { .. } => false,
     };
-    !comes_up && is_untried(roster.observed, process)
+    !comes_up && is_untried(membership.observed, pod)
 }
 
 /// Returns whether no healthy member runs with the settings of `process`.
-pub(super) fn is_untried(observed: &Observed, process: &Process) -> bool {
-    let serves = |name: &MemberName| observed.told_by(name).is_some_and(|told| told.healthy);
-    let mut same = observed.processes.iter().filter(|(_, other)| other.settings == process.settings);
+pub(super) fn is_untried(observed: &Observed, pod: &MemberPod) -> bool {
+    let serves = |name: &MemberName| observed.status_of(name).is_some_and(|status| status.healthy);
+    let mut same = observed.pods.iter().filter(|(_, other)| other.settings == pod.settings);
     !same.any(|(name, other)| !other.holds && serves(name))
 }
 
 /// Returns whether the Pod was created moments ago.
-pub(super) fn is_new(observed: &Observed, process: &Process) -> bool {
-    process.created.is_some_and(|created| observed.now.duration_since(created) < SCHEDULED_WITHIN)
+pub(super) fn is_new(observed: &Observed, pod: &MemberPod) -> bool {
+    pod.created.is_some_and(|created| observed.now.duration_since(created) < SCHEDULED_WITHIN)
 }
 
 /// Returns the platform's explanation if the member's Pod has been pending for longer than usual.
 pub(super) fn slow_start(observed: &Observed, member: &MemberName) -> Option<WaitingOn> {
-    let process = observed.processes.get(member)?;
-    let ProcessState::Starting { detail } = &process.state else { return None };
-    (observed.now.duration_since(process.created?) >= SCHEDULED_WITHIN)
-        .then(|| WaitingOn::Process { member: member.clone(), detail: detail.clone() })
+    let pod = observed.pods.get(member)?;
+    let PodState::Starting { detail } = &pod.state else { return None };
+    (observed.now.duration_since(pod.created?) >= SCHEDULED_WITHIN)
+        .then(|| WaitingOn::MemberPod { member: member.clone(), detail: detail.clone() })
 }
 
 /// Returns when the member became unhealthy, according to the last status.
 pub(super) fn unhealthy_since(observed: &Observed, name: &MemberName) -> Option<Timestamp> {
     let name = name.to_string();
-    let told = observed.status.members.iter().find(|told| told.name == name)?;
-    told.unhealthy_since.as_ref().map(|since| since.0)
+    let status = observed.status.members.iter().find(|status| status.name == name)?;
+    status.unhealthy_since.as_ref().map(|since| since.0)
 }
 
 /// Returns whether the member has been unhealthy for at least `time`.
-pub(super) fn is_down_for(observed: &Observed, seat: &Seat<'_>, time: SignedDuration) -> bool {
-    !seat.healthy()
-        && unhealthy_since(observed, &seat.name)
+pub(super) fn is_down_for(observed: &Observed, member: &ListedMember<'_>, time: SignedDuration) -> bool {
+    !member.healthy()
+        && unhealthy_since(observed, &member.name)
             .is_some_and(|since| observed.now.duration_since(since) >= time)
 }
 
 /// Returns what the first of these unhealthy `members` is known to wait for.
-pub(super) fn unhealthy_waits(roster: &Roster<'_>, members: &[MemberName]) -> Option<WaitingOn> {
-    let mut seats = members.iter().filter_map(|name| roster.seat(name));
-    seats.find_map(|seat| {
-        let member = seat.name.clone();
-        match &seat.process?.state {
-            ProcessState::Starting { detail } | ProcessState::Failing { detail } => {
-                Some(WaitingOn::Process { member, detail: detail.clone() })
+pub(super) fn unhealthy_waits(membership: &Membership<'_>, members: &[MemberName]) -> Option<WaitingOn> {
+    let mut listed_members = members.iter().filter_map(|name| membership.member(name));
+    listed_members.find_map(|listed_member| {
+        let member = listed_member.name.clone();
+        match &listed_member.pod?.state {
+            PodState::Starting { detail } | PodState::Failing { detail } => {
+                Some(WaitingOn::MemberPod { member, detail: detail.clone() })
             }
-            ProcessState::Stopping => Some(WaitingOn::Stopping { members: vec![member] }),
-            ProcessState::Running if seat.is_damaged() => Some(WaitingOn::Repair { member }),
-            ProcessState::Running if seat.has_volume_fault() => Some(WaitingOn::FreeSpace { member }),
-            ProcessState::Running if seat.told.is_none() => {
+            PodState::Stopping => Some(WaitingOn::Stopping { members: vec![member] }),
+            PodState::Running if listed_member.is_damaged() => Some(WaitingOn::Repair { member }),
+            PodState::Running if listed_member.has_volume_fault() => Some(WaitingOn::FreeSpace { member }),
+            PodState::Running if listed_member.status.is_none() => {
                 Some(WaitingOn::Starting { members: vec![member] })
             }
-            ProcessState::Running => {
-                Some(WaitingOn::Process { member, detail: seat.process?.sidecar_failure.clone()? })
+            PodState::Running => {
+                Some(WaitingOn::MemberPod { member, detail: listed_member.pod?.sidecar_failure.clone()? })
             }
-            ProcessState::Ended { .. } => None,
+            PodState::Terminated { .. } => None,
         }
     })
 }

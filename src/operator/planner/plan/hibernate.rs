@@ -11,26 +11,28 @@ use super::action::{act, idle, wait};
 use super::safety;
 use crate::names::MemberName;
 use crate::observed::Observed;
-use crate::observed::roster::Roster;
+use crate::observed::membership::Membership;
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 /// Members that do not serve so long after they were woken are missed like any others.
 const WAKES_WITHIN: SignedDuration = SignedDuration::from_secs(120);
 
-pub(super) fn plan(validated: &Validated, observed: &Observed) -> Option<Plan> {
-    if !validated.spec.hibernate {
+pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Option<Plan> {
+    if !effective.spec.hibernate {
         return None;
     }
     let kind = OperationKind::Hibernate;
     let (stopping, run): (Vec<_>, Vec<_>) =
-        observed.processes.iter().partition(|(_, process)| process.state.is_stopping());
+        observed.pods.iter().partition(|(_, pod)| pod.state.is_stopping());
     let run: Vec<_> = run.into_iter().map(|(name, _)| name.clone()).collect();
-    let roster = Roster::of(observed);
-    let leader = leader(observed, roster.as_ref());
+    let membership = Membership::of(observed);
+    let leader = leader(observed, membership.as_ref());
     let (last, members): (Vec<_>, Vec<_>) = run.into_iter().partition(|name| Some(name) == leader);
-    if let Some(waiting_on) = roster.and_then(|roster| safety::against_losing_disks(&roster, |_| true)) {
+    if let Some(waiting_on) =
+        membership.and_then(|membership| safety::against_losing_volumes(&membership, |_| true))
+    {
         return Some(wait(Reason::Hibernated, Some(waiting_on), Some(kind), None));
     }
     if !members.is_empty() {
@@ -48,16 +50,16 @@ pub(super) fn plan(validated: &Validated, observed: &Observed) -> Option<Plan> {
 }
 
 /// As the members list it; as it says itself, or was last told, when too many have gone for a list.
-fn leader<'o>(observed: &'o Observed, roster: Option<&Roster<'_>>) -> Option<&'o MemberName> {
-    let listed = roster.and_then(Roster::leader).map(|seat| seat.listed.id);
+fn leader<'o>(observed: &'o Observed, membership: Option<&Membership<'_>>) -> Option<&'o MemberName> {
+    let listed = membership.and_then(Membership::leader).map(|member| member.listed.id);
     let says = |name: &&MemberName| {
-        observed.told_by(name).is_some_and(|told| match listed {
-            Some(leader) => told.member == leader,
-            None => told.leader == Some(told.member),
+        observed.status_of(name).is_some_and(|status| match listed {
+            Some(leader) => status.member == leader,
+            None => status.leader == Some(status.member),
         })
     };
     let was = |name: &&MemberName| observed.status.leader == Some(name.to_string());
-    let names = || observed.processes.keys();
+    let names = || observed.pods.keys();
     names().find(says).or_else(|| names().find(was))
 }
 
@@ -75,7 +77,7 @@ pub(super) fn woken(observed: &Observed, plan: Plan) -> Plan {
     let slept = status.phase == Some(Phase::Hibernated) || has_adopted;
     let plain = matches!(
         plan.reason,
-        Reason::MemberWithoutProcess { .. } | Reason::ProcessEnded { .. } | Reason::QuorumLost { .. }
+        Reason::MemberWithoutPod { .. } | Reason::PodTerminated { .. } | Reason::QuorumLost { .. }
     );
     match (slept || lately) && plain && plan.operation == Some(OperationKind::Restore) {
         true => Plan { reason: Reason::Waking, operation: Some(OperationKind::Wake), ..plan },

@@ -5,14 +5,14 @@ use jiff::SignedDuration;
 use kvorum_api::{InPlacePhase, OperationKind};
 
 use super::action::{act, wait};
-use super::{claims, health, launch};
+use super::{claims, health, start_options};
 use crate::advice::Advice;
 use crate::names::MemberName;
-use crate::observed::roster::Roster;
-use crate::observed::{DiskMark, Observed};
+use crate::observed::membership::Membership;
+use crate::observed::{Observed, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
-use crate::step::{Launch, Plan, Step};
-use crate::validate::Validated;
+use crate::step::{Plan, StartOptions, Step};
+use crate::validate::EffectiveSpec;
 
 /// Twice a Pod's grace period. A Pod that needs longer is probably on a lost node.
 const STOP_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
@@ -23,7 +23,7 @@ pub(super) fn plan(observed: &Observed) -> Option<Plan> {
     let current = observed.current_restore()?;
     let first = current.replaced.as_ref().map_or(i64::MAX, |replaced| replaced.next_ordinal.into());
     let old: Vec<_> =
-        observed.processes.keys().filter(|name| i64::from(name.ordinal()) < first).cloned().collect();
+        observed.pods.keys().filter(|name| i64::from(name.ordinal()) < first).cloned().collect();
     match current.phase {
         InPlacePhase::Verifying => None,
         InPlacePhase::Stopping
@@ -39,16 +39,16 @@ pub(super) fn plan(observed: &Observed) -> Option<Plan> {
 }
 
 /// Returns a launch like that of the first new member, for the platform to check.
-pub fn new_member_launch(validated: &Validated, observed: &Observed) -> Launch {
-    let member = observed.member(observed.next_ordinal());
-    launch::resume(validated, observed, &member, &DiskMark::unknown(observed))
+pub fn new_member_options(effective: &EffectiveSpec, observed: &Observed) -> StartOptions {
+    let member = observed.member_name(observed.next_ordinal());
+    start_options::resume(effective, observed, &member, &VolumeAnnotations::unknown(observed))
 }
 
 /// Stops the old members. Only the removal of a Pod proves that it no longer serves.
 fn fence(observed: &Observed, old: Vec<MemberName>) -> Plan {
     let reason = Reason::RestoringInPlace;
     let (stopping, running): (Vec<_>, Vec<_>) =
-        old.into_iter().partition(|name| observed.processes[name].state.is_stopping());
+        old.into_iter().partition(|name| observed.pods[name].state.is_stopping());
     if !running.is_empty() {
         return act(Step::Hibernate { members: running }, reason, OPERATION, None);
     }
@@ -65,9 +65,11 @@ fn fence(observed: &Observed, old: Vec<MemberName>) -> Plan {
 }
 
 fn revert(observed: &Observed) -> Plan {
-    let volumes =
-        observed.disks.iter().filter(|(_, disk)| disk.mark.as_ref().is_none_or(|mark| !mark.retired));
-    let members = observed.processes.keys().chain(volumes.map(|(name, _)| name));
+    let volumes = observed
+        .volumes
+        .iter()
+        .filter(|(_, volume)| volume.annotations.as_ref().is_none_or(|annotations| !annotations.retired));
+    let members = observed.pods.keys().chain(volumes.map(|(name, _)| name));
     let plans =
         members.filter_map(|name| claims::discard(observed, name, Reason::RevertingRestore, OPERATION));
     let next = plans.min_by_key(|plan| plan.step == Step::Nothing);
@@ -78,13 +80,13 @@ fn revert(observed: &Observed) -> Plan {
 ///
 /// The old members would return with those settings too, so a restore that stopped them would have no way back.
 pub(crate) fn unproven_settings(observed: &Observed) -> Option<String> {
-    let (roster, settings) = (Roster::of(observed)?, crate::validate::as_valid(observed).settings);
+    let (membership, settings) = (Membership::of(observed)?, crate::validate::as_valid(observed).settings);
     let mut updated =
-        roster.seats.iter().filter(|seat| seat.process.is_some_and(|pod| pod.settings == settings));
-    if updated.any(|seat| seat.healthy()) {
+        membership.members.iter().filter(|member| member.pod.is_some_and(|pod| pod.settings == settings));
+    if updated.any(|member| member.healthy()) {
         return None;
     }
-    let fields = roster.seats.iter().find(|seat| seat.healthy())?.outdated(&settings).join(", ");
+    let fields = membership.members.iter().find(|member| member.healthy())?.outdated(&settings).join(", ");
     Some(format!(
         "no member serves with the new {fields}, so new members may not start; wait for the rolling update, or \
          revert the spec"

@@ -6,22 +6,23 @@ use std::collections::BTreeSet;
 
 use crate::names::MemberName;
 use crate::observed::Observed;
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 /// Returns the recorded ordinals of the initial members, or unused ordinals if none are recorded.
-pub(super) fn ordinals(validated: &Validated, observed: &Observed) -> BTreeSet<u32> {
-    let ours = observed.disks.values().filter_map(|disk| disk.mark.as_ref());
-    let mut ours = ours.filter(|mark| mark.owner == observed.cluster.uid && !mark.retired);
-    if let Some(mark) = ours.next() {
-        return mark.voters.clone();
+pub(super) fn ordinals(effective: &EffectiveSpec, observed: &Observed) -> BTreeSet<u32> {
+    let ours = observed.volumes.values().filter_map(|volume| volume.annotations.as_ref());
+    let mut ours =
+        ours.filter(|annotations| annotations.owner == observed.cluster.uid && !annotations.retired);
+    if let Some(annotations) = ours.next() {
+        return annotations.voters.clone();
     }
     // The volumes are gone, but the members that had a grant may have bootstrapped the cluster.
     let founding = observed.status.founding.iter().flat_map(|founding| &founding.leave);
-    let granted = founding.filter_map(|leave| MemberName::parse(&observed.cluster.name, &leave.member));
+    let granted = founding.filter_map(|grant| MemberName::parse(&observed.cluster.name, &grant.member));
     let granted: BTreeSet<_> = granted.map(|name| name.ordinal()).collect();
     if !granted.is_empty() {
         return granted;
     }
     let first = observed.next_ordinal();
-    (first..).take(validated.replicas).collect()
+    (first..).take(effective.replicas).collect()
 }

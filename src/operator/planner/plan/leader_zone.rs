@@ -10,8 +10,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{ConditionStatus, ConditionType, LeaderMove};
 
 use super::action::idle;
-use crate::observed::roster::{Roster, Seat};
-use crate::observed::{Observed, Process, Topology};
+use crate::observed::membership::{ListedMember, Membership};
+use crate::observed::{MemberPod, Observed, Topology};
 use crate::reason::Reason;
 use crate::step::{Plan, Step};
 
@@ -22,8 +22,8 @@ const DELAY_SECONDS_MAX: i32 = 86_400;
 const STABLE_SECONDS: i64 = 3_600;
 
 /// The transfer is not an operation, so the cluster stays ready.
-pub(super) fn plan(roster: &Roster<'_>) -> Option<Plan> {
-    let (observed, leader) = (roster.observed, roster.leader()?);
+pub(super) fn plan(membership: &Membership<'_>) -> Option<Plan> {
+    let (observed, leader) = (membership.observed, membership.leader()?);
     let zones = &observed.spec.leader.as_ref()?.preferred_zones;
     let ready = observed.status.conditions.iter().find(|condition| condition.kind == ConditionType::Ready)?;
     let is_stable =
@@ -34,10 +34,11 @@ pub(super) fn plan(roster: &Roster<'_>) -> Option<Plan> {
         return None;
     }
     let is_in =
-        |seat: &Seat<'_>, zone| seat.process.and_then(|process| zone_of(observed, process)) == Some(zone);
+        |member: &ListedMember<'_>, zone| member.pod.and_then(|pod| zone_of(observed, pod)) == Some(zone);
     zones.iter().take_while(|zone| !is_in(leader, *zone)).find_map(|zone| {
-        let others = roster.seats.iter().filter(|seat| !is_in(seat, zone)).map(|seat| seat.name.clone());
-        let to = roster.successor(&others.collect::<Vec<_>>())?;
+        let others =
+            membership.members.iter().filter(|member| !is_in(member, zone)).map(|member| member.name.clone());
+        let to = membership.successor(&others.collect::<Vec<_>>())?;
         let step = Step::MoveLeader { from: leader.name.clone(), to: to.name.clone(), to_id: to.listed.id };
         Some(Plan { step, ..idle(Reason::PreferredZone { zone: zone.clone() }) })
     })
@@ -63,10 +64,10 @@ pub(crate) fn leader_zone_problem(observed: &Observed) -> Option<String> {
     if let Topology::Unreadable(cause) = &observed.topology {
         return Some(cause.clone());
     }
-    let placed = observed.processes.values().filter(|process| process.node.is_some());
+    let placed = observed.pods.values().filter(|pod| pod.node.is_some());
     let is_complete = observed.topology != Topology::Pending
         && placed.clone().count() >= observed.spec.replicas.try_into().ok()?;
-    let zones: BTreeSet<_> = placed.filter_map(|process| zone_of(observed, process)).collect();
+    let zones: BTreeSet<_> = placed.filter_map(|pod| zone_of(observed, pod)).collect();
     (is_complete && !zones.iter().any(|zone| preferred.contains(zone))).then(|| match zones.is_empty() {
         true => "the members' nodes have no label topology.kubernetes.io/zone; add it, or remove spec.leader"
             .to_owned(),
@@ -77,9 +78,9 @@ pub(crate) fn leader_zone_problem(observed: &Observed) -> Option<String> {
     })
 }
 
-fn zone_of<'a>(observed: &'a Observed, process: &Process) -> Option<&'a String> {
+fn zone_of<'a>(observed: &'a Observed, pod: &MemberPod) -> Option<&'a String> {
     let Topology::Known(nodes) = &observed.topology else { return None };
-    nodes.zones.get(process.node.as_ref()?)
+    nodes.zones.get(pod.node.as_ref()?)
 }
 
 fn seconds_since_due(observed: &Observed, last: &LeaderMove) -> i64 {
@@ -90,13 +91,13 @@ fn seconds_since_due(observed: &Observed, last: &LeaderMove) -> i64 {
 mod tests {
     use super::*;
     use crate::observed::Nodes;
-    use crate::report::tests::{look, told_of};
+    use crate::report::tests::{look, report_of};
 
     fn in_zones(mut observed: Observed, preferred: &str) -> Observed {
         observed.spec.leader = serde_yaml::from_str(&format!("preferredZones: {preferred}")).unwrap();
         let mut nodes = Nodes::default();
-        for (name, process) in &mut observed.processes {
-            process.node = Some(name.to_string());
+        for (name, pod) in &mut observed.pods {
+            pod.node = Some(name.to_string());
             nodes.zones.insert(name.to_string(), format!("z{}", name.ordinal()));
         }
         observed.topology = Topology::Known(nodes);
@@ -107,7 +108,7 @@ mod tests {
     fn transfers(observed: Observed, preferred: &str) -> Vec<i32> {
         let mut observed = in_zones(observed, preferred);
         Vec::from_iter((0..120).filter(|_| {
-            let report = told_of(&observed);
+            let report = report_of(&observed);
             (observed.status, observed.now) = (report.status, observed.now + SignedDuration::from_mins(1));
             report.event.is_some_and(|event| event.note.contains("from db-0 to db-2") && !event.warning)
         }))
@@ -115,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_mistyped_zone_is_the_next_step() {
-        let step = |preferred| told_of(&in_zones(look(&[]), preferred)).status.next_step;
+        let step = |preferred| report_of(&in_zones(look(&[]), preferred)).status.next_step;
         let hint = step("[z-1]").unwrap();
         assert_eq!(hint.action, kvorum_api::NextAction::FixLeaderZone);
         assert!(

@@ -9,14 +9,14 @@ use crate::auth;
 use crate::observed::Observed;
 use crate::reason::Reason;
 use crate::step::Plan;
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 /// Only restarts members that are not running. They load the current credential when they start.
-pub(super) fn plan(validated: &Validated, observed: &Observed) -> Option<Plan> {
+pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Option<Plan> {
     if !auth::is_locked_out(observed) {
         return None;
     }
-    let restart = (!recover::is_under_way(observed)).then(|| restart::without_list(validated, observed));
+    let restart = (!recover::is_under_way(observed)).then(|| restart::without_list(effective, observed));
     let reason = Reason::CredentialRejected { detail: auth::rejection_message(observed) };
     Some(restart.filter(is_restart).unwrap_or_else(|| wait(reason, None, None, None)))
 }

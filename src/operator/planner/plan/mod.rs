@@ -23,7 +23,7 @@ mod health;
 mod hibernate;
 mod in_place;
 mod initial_members;
-mod launch;
+mod start_options;
 mod lockout;
 mod membership;
 mod omission;
@@ -38,10 +38,10 @@ mod steady;
 mod tls;
 
 pub(super) use bootstrap::founding;
-pub use drift::surroundings;
-pub use dry_run::{halt_on_rejection, launch_to_check};
+pub use drift::owned_resources;
+pub use dry_run::{halt_on_rejection, start_to_check};
 pub(super) use health::unreachable_since;
-pub use in_place::new_member_launch;
+pub use in_place::new_member_options;
 pub(super) use in_place::unproven_settings;
 pub(super) use leader_zone::{leader_move, leader_zone_problem};
 pub(super) use membership::{is_move_stuck, misplaced_member};
@@ -54,47 +54,47 @@ use self::action::{act, idle, wait};
 use self::membership::{Change, Progress};
 use self::restart::is_restart;
 use super::observed::Observed;
-use super::observed::roster::Roster;
+use super::observed::membership::Membership;
 use super::reason::{Reason, WaitingOn};
 use super::step::{Plan, Step};
-use super::validate::Validated;
+use super::validate::EffectiveSpec;
 use kvorum_api::{OperationKind, RetentionPolicy};
 
 /// The step to take now. `drifted` names what the platform found to differ from
-/// [`surroundings`].
-pub fn plan(validated: &Validated, observed: &Observed, drifted: &[String]) -> Plan {
-    plan_after_failures(validated, observed, drifted, &[])
+/// [`owned_resources`].
+pub fn plan(effective: &EffectiveSpec, observed: &Observed, drifted: &[String]) -> Plan {
+    plan_after_failures(effective, observed, drifted, &[])
 }
 
 /// Like [`plan`], but puts other work before the steps that have recently `failed`.
 pub fn plan_after_failures(
-    validated: &Validated,
+    effective: &EffectiveSpec,
     observed: &Observed,
     drifted: &[String],
     failed: &[Step],
 ) -> Plan {
     let first =
-        deletion(validated, observed).or_else(|| omission::plan(observed)).or_else(|| paused(validated));
+        deletion(effective, observed).or_else(|| omission::plan(observed)).or_else(|| paused(effective));
     if let Some(plan) = first.or_else(|| copy::stop_members(observed)).or_else(|| in_place::plan(observed)) {
         return plan;
     }
     file_restore::guard(
         observed,
-        tls::guard(validated, observed, plan_cluster(validated, observed, drifted, failed)),
+        tls::guard(effective, observed, plan_cluster(effective, observed, drifted, failed)),
     )
 }
 
-fn plan_cluster(validated: &Validated, observed: &Observed, drifted: &[String], failed: &[Step]) -> Plan {
-    if let Some(plan) = bootstrap::plan(validated, observed, drifted) {
+fn plan_cluster(effective: &EffectiveSpec, observed: &Observed, drifted: &[String], failed: &[Step]) -> Plan {
+    if let Some(plan) = bootstrap::plan(effective, observed, drifted) {
         let is_forming = plan.operation == Some(OperationKind::Form);
         let cleanup = claims::discard_abandoned(observed).filter(|_| is_forming);
         return clean_up_first(cleanup, failed, || plan);
     }
     clean_up_first(bootstrap::discovery_over(observed), failed, || {
-        let members = || plan_members(validated, observed, failed);
-        match drift::plan(validated, observed, drifted) {
+        let members = || plan_members(effective, observed, failed);
+        match drift::plan(effective, observed, drifted) {
             // Only restarts may overtake a sync. Other steps rely on the labels and annotations that it writes.
-            Some(sync) if sync.is_upkeep() && has_failed(&sync, failed) => {
+            Some(sync) if sync.is_sync() && has_failed(&sync, failed) => {
                 Some(members()).filter(|plan| is_restart(plan) && !has_failed(plan, failed)).unwrap_or(sync)
             }
             sync => sync.unwrap_or_else(members),
@@ -102,76 +102,80 @@ fn plan_cluster(validated: &Validated, observed: &Observed, drifted: &[String], 
     })
 }
 
-fn plan_members(validated: &Validated, observed: &Observed, failed: &[Step]) -> Plan {
+fn plan_members(effective: &EffectiveSpec, observed: &Observed, failed: &[Step]) -> Plan {
     if let Some(plan) =
-        hibernate::plan(validated, observed).or_else(|| halt::restart_too_old(validated, observed))
+        hibernate::plan(effective, observed).or_else(|| halt::restart_too_old(effective, observed))
     {
         return plan;
     }
-    if let Some(plan) = lockout::plan(validated, observed) {
+    if let Some(plan) = lockout::plan(effective, observed) {
         return plan;
     }
-    let Some(roster) = Roster::of(observed) else {
-        if let Some(plan) = retime::plan(validated, observed) {
+    let Some(membership) = Membership::of(observed) else {
+        if let Some(plan) = retime::plan(effective, observed) {
             return plan;
         }
-        let plan = hibernate::woken(observed, recover::plan(validated, observed));
-        return recover::explain(validated, observed, halt::explain(validated, observed, plan));
+        let plan = hibernate::woken(observed, recover::plan(effective, observed));
+        return recover::explain(effective, observed, halt::explain(effective, observed, plan));
     };
-    let change = membership::choose(validated, &roster);
+    let change = membership::choose(effective, &membership);
     let change = change.as_ref();
-    let release = membership::release_pod(&roster, change.and_then(Change::new_member));
-    let restarts = restart::processes(validated, &roster, change);
+    let release = membership::release_pod(&membership, change.and_then(Change::new_member));
+    let restarts = restart::pods(effective, &membership, change);
     let plan = clean_up_first(release, failed, || {
-        restarts.due.or_else(|| restart::quorum(&roster)).unwrap_or_else(|| {
-            let cleanup = membership::clean_up(validated, &roster, change);
-            clean_up_first(cleanup, failed, || plan_changes(validated, &roster, change))
+        restarts.due.or_else(|| restart::quorum(&membership)).unwrap_or_else(|| {
+            let cleanup = membership::clean_up(effective, &membership, change);
+            clean_up_first(cleanup, failed, || plan_changes(effective, &membership, change))
         })
     });
     let is_stuck = plan.step == Step::Nothing || has_failed(&plan, failed);
-    halt::explain(validated, observed, restarts.retry.filter(|_| is_stuck).unwrap_or(plan))
+    halt::explain(effective, observed, restarts.retry.filter(|_| is_stuck).unwrap_or(plan))
 }
 
-fn plan_changes(validated: &Validated, roster: &Roster<'_>, change: Option<&Change<'_, '_>>) -> Plan {
+fn plan_changes(
+    effective: &EffectiveSpec,
+    membership: &Membership<'_>,
+    change: Option<&Change<'_, '_>>,
+) -> Plan {
     // An incompatible image halts every change of members except the removal of a failed one.
     let may_halt = !matches!(change, Some(Change::RemoveFailed(_)));
-    copy::update_peer_url(validated, roster)
-        .or_else(|| halt::check_versions(validated, roster).filter(|_| may_halt))
-        .or_else(|| match membership::advance(validated, roster, change?) {
+    copy::update_peer_url(effective, membership)
+        .or_else(|| halt::check_versions(effective, membership).filter(|_| may_halt))
+        .or_else(|| match membership::advance(effective, membership, change?) {
             Progress::Active(plan) => Some(plan),
-            Progress::Stalled(plan) => overtake(validated, roster, &plan).or(Some(plan)),
+            Progress::Stalled(plan) => overtake(effective, membership, &plan).or(Some(plan)),
         })
-        .or_else(|| plan_update(validated, roster))
-        .or_else(|| quarantine::plan(validated, roster))
-        .or_else(|| rollout::later(validated, roster))
+        .or_else(|| plan_update(effective, membership))
+        .or_else(|| quarantine::plan(effective, membership))
+        .or_else(|| rollout::later(effective, membership))
         .unwrap_or_else(|| {
-            let health = steady::check_health(validated, roster);
-            leader_zone::plan(roster).filter(|_| health.reason == Reason::AsSpecified).unwrap_or(health)
+            let health = steady::check_health(effective, membership);
+            leader_zone::plan(membership).filter(|_| health.reason == Reason::AsSpecified).unwrap_or(health)
         })
 }
 
-fn plan_update(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
-    membership::wait_for_rate_limit(validated, roster)
-        .or_else(|| rollout::plan(validated, roster))
-        .or_else(|| tls::update_peer_url(validated, roster))
+fn plan_update(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<Plan> {
+    membership::wait_for_rate_limit(effective, membership)
+        .or_else(|| rollout::plan(effective, membership))
+        .or_else(|| tls::update_peer_url(effective, membership))
 }
 
 /// Returns the work that goes before a change of members that has `stalled` for lack of room.
-fn overtake(validated: &Validated, roster: &Roster<'_>, stalled: &Plan) -> Option<Plan> {
-    let observed = roster.observed;
+fn overtake(effective: &EffectiveSpec, membership: &Membership<'_>, stalled: &Plan) -> Option<Plan> {
+    let observed = membership.observed;
     // Only an update can free the ResourceQuota that the voters' Pods hold.
     let needs_quota = stalled
         .member
         .as_ref()
-        .is_some_and(|new| observed.disks.contains_key(new) && observed.lacks_quota(new));
-    let may_restart = needs_quota || !safety::lacks_spare_voter(roster, validated.replicas);
+        .is_some_and(|new| observed.volumes.contains_key(new) && observed.lacks_quota(new));
+    let may_restart = needs_quota || !safety::lacks_spare_voter(membership, effective.replicas);
     // A blocked update must not hold back the new member in turn.
     let is_advancing = |update: &Plan| {
-        update.step != Step::Nothing || (observed.is_rolling() && rollout::is_restart_in_progress(roster))
+        update.step != Step::Nothing || (observed.is_rolling() && rollout::is_restart_in_progress(membership))
     };
-    match plan_update(validated, roster).filter(|update| may_restart && is_advancing(update)) {
+    match plan_update(effective, membership).filter(|update| may_restart && is_advancing(update)) {
         Some(update) => membership::delete_waiting_pod(observed, OperationKind::Roll).or(Some(update)),
-        None => quarantine::plan(validated, roster),
+        None => quarantine::plan(effective, membership),
     }
 }
 
@@ -189,33 +193,33 @@ fn has_failed(plan: &Plan, failed: &[Step]) -> bool {
     failed.iter().any(|step| step.is_same_action(&plan.step))
 }
 
-fn deletion(validated: &Validated, observed: &Observed) -> Option<Plan> {
+fn deletion(effective: &EffectiveSpec, observed: &Observed) -> Option<Plan> {
     if !observed.deleting {
         return None;
     }
     if observed.orphaning {
         return Some(wait(Reason::Deleting, None, Some(OperationKind::Delete), None));
     }
-    let policy = validated.retention.on_delete;
+    let policy = effective.retention.on_delete;
     let ours = |owner: &str| owner == observed.cluster.uid;
-    let processes = &observed.processes;
-    let running = processes.values().any(|process| !process.state.is_stopping());
-    let disks = policy == RetentionPolicy::Delete
-        && processes.is_empty()
-        && observed
-            .disks
-            .values()
-            .any(|disk| !disk.is_leaving() && disk.mark.as_ref().is_some_and(|mark| ours(&mark.owner)));
-    if running || disks {
+    let pods = &observed.pods;
+    let running = pods.values().any(|pod| !pod.state.is_stopping());
+    let volumes = policy == RetentionPolicy::Delete
+        && pods.is_empty()
+        && observed.volumes.values().any(|volume| {
+            !volume.is_terminating()
+                && volume.annotations.as_ref().is_some_and(|annotations| ours(&annotations.owner))
+        });
+    if running || volumes {
         return Some(act(Step::Dismantle { policy }, Reason::Deleting, OperationKind::Delete, None));
     }
-    let stopping: Vec<_> = processes.keys().cloned().collect();
+    let stopping: Vec<_> = pods.keys().cloned().collect();
     let waiting_on = (!stopping.is_empty()).then_some(WaitingOn::Stopping { members: stopping });
     Some(wait(Reason::Deleting, waiting_on, Some(OperationKind::Delete), None))
 }
 
-fn paused(validated: &Validated) -> Option<Plan> {
-    validated.paused.then(|| idle(Reason::Paused))
+fn paused(effective: &EffectiveSpec) -> Option<Plan> {
+    effective.paused.then(|| idle(Reason::Paused))
 }
 
 #[cfg(test)]

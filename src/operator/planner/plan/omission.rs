@@ -14,16 +14,20 @@ use crate::step::{Plan, Step};
 /// Notes the omission on the volumes, so that it outlasts a rollback of the operator, and then waits for the user.
 pub(super) fn plan(observed: &Observed) -> Option<Plan> {
     let reason = Reason::ProtectionOmitted { detail: describe_omission(observed)? };
-    let mut marks = BTreeMap::new();
-    for (name, disk) in observed.disks.iter().filter(|(_, disk)| !disk.is_leaving()) {
-        if let Some(mark) = disk.mark.as_ref().filter(|mark| !mark.retired && !mark.protections.is_omitted) {
-            let mut mark = mark.clone();
-            mark.protections.is_omitted = true;
-            marks.insert(name.clone(), mark);
+    let mut volume_annotations = BTreeMap::new();
+    for (name, volume) in observed.volumes.iter().filter(|(_, volume)| !volume.is_terminating()) {
+        if let Some(annotations) = volume
+            .annotations
+            .as_ref()
+            .filter(|annotations| !annotations.retired && !annotations.protections.is_omitted)
+        {
+            let mut annotations = annotations.clone();
+            annotations.protections.is_omitted = true;
+            volume_annotations.insert(name.clone(), annotations);
         }
     }
-    if !marks.is_empty() {
-        return Some(act(Step::Annotate { marks }, reason, OperationKind::Maintain, None));
+    if !volume_annotations.is_empty() {
+        return Some(act(Step::Annotate { volume_annotations }, reason, OperationKind::Maintain, None));
     }
     let advice = Advice::Reported { action: NextAction::StateProtection, message: advise(observed) };
     Some(wait(reason, Some(advice.into()), None, None))

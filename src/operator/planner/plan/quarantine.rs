@@ -8,16 +8,16 @@ use kvorum_api::{OperationKind, Retention, RetentionPolicy};
 
 use super::action::act;
 use crate::names::MemberName;
-use crate::observed::roster::Roster;
-use crate::observed::{DiskMark, Observed};
+use crate::observed::membership::Membership;
+use crate::observed::{Observed, VolumeAnnotations};
 use crate::reason::Reason;
 use crate::step::{Plan, Step};
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 /// A disk that is kept.
 pub(crate) struct Kept<'a> {
     pub(crate) name: &'a MemberName,
-    pub(crate) mark: &'a DiskMark,
+    pub(crate) annotations: &'a VolumeAnnotations,
     pub(crate) since: Timestamp,
     pub(crate) until: Timestamp,
 }
@@ -25,29 +25,30 @@ pub(crate) struct Kept<'a> {
 /// The disks of this cluster that are kept, and of one that was given up for it, the oldest first.
 pub(crate) fn kept<'a>(retention: &Retention, observed: &'a Observed) -> Vec<Kept<'a>> {
     let span = SignedDuration::from_hours(retention.quarantine_hours.into());
-    let disks = observed.disks.iter().filter(|(_, disk)| !disk.is_leaving());
-    let marks = disks.filter_map(|(name, disk)| Some((name, disk.mark.as_ref()?)));
-    let is_ours =
-        |mark: &DiskMark| mark.cluster_id == observed.cluster_id() || mark.owner == observed.cluster.uid;
-    let ours = marks.filter(|(_, mark)| mark.retired && is_ours(mark));
-    let kept = ours.filter_map(|(name, mark)| {
-        let since = mark.quarantined?;
-        Some(Kept { name, mark, since, until: since.saturating_add(span).unwrap_or(Timestamp::MAX) })
+    let volumes = observed.volumes.iter().filter(|(_, volume)| !volume.is_terminating());
+    let volume_annotations = volumes.filter_map(|(name, volume)| Some((name, volume.annotations.as_ref()?)));
+    let is_ours = |annotations: &VolumeAnnotations| {
+        annotations.cluster_id == observed.cluster_id() || annotations.owner == observed.cluster.uid
+    };
+    let ours = volume_annotations.filter(|(_, annotations)| annotations.retired && is_ours(annotations));
+    let kept = ours.filter_map(|(name, annotations)| {
+        let since = annotations.quarantined?;
+        Some(Kept { name, annotations, since, until: since.saturating_add(span).unwrap_or(Timestamp::MAX) })
     });
     let mut kept: Vec<_> = kept.collect();
     kept.sort_by_key(|kept| (kept.since, kept.name.ordinal()));
     kept
 }
 
-pub(super) fn plan(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
-    if roster.healthy_voters() < roster.voters() {
+pub(super) fn plan(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<Plan> {
+    if membership.healthy_voters() < membership.voters() {
         return None;
     }
-    let observed = roster.observed;
-    let retention = &validated.retention;
+    let observed = membership.observed;
+    let retention = &effective.retention;
     // On a dead node a process may still have its disk.
     let mut kept = kept(retention, observed);
-    kept.retain(|kept| !observed.processes.contains_key(kept.name));
+    kept.retain(|kept| !observed.pods.contains_key(kept.name));
     let over = kept.len().saturating_sub(usize::try_from(retention.quarantine_max).unwrap_or_default());
     let first = kept.first()?;
     let why = match (first.until <= observed.now, over > 0) {
@@ -58,6 +59,6 @@ pub(super) fn plan(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
         (false, false) => return None,
     };
     let reason = Reason::QuarantineOver { member: first.name.clone(), why };
-    let step = Step::ReleaseDisk { member: first.name.clone(), policy: RetentionPolicy::Delete };
+    let step = Step::ReleaseVolume { member: first.name.clone(), policy: RetentionPolicy::Delete };
     Some(act(step, reason, OperationKind::Maintain, Some(first.name)))
 }

@@ -8,12 +8,12 @@ use jiff::SignedDuration;
 use kvorum_api::OperationKind;
 
 use super::action::{act, wait};
-use super::{launch, recover};
+use super::{recover, start_options};
 use crate::names::MemberName;
-use crate::observed::{DiskMark, Observed, Process, ProcessState};
+use crate::observed::{MemberPod, Observed, PodState, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
-use crate::step::{Launch, Plan, Step};
-use crate::validate::Validated;
+use crate::step::{Plan, StartOptions, Step};
+use crate::validate::EffectiveSpec;
 
 /// A shorter outage may be an ordinary election.
 const OUTAGE_MIN: SignedDuration = SignedDuration::from_secs(15);
@@ -24,19 +24,19 @@ const RESTART_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 const OPERATION: OperationKind = OperationKind::Roll;
 const REASON: Reason = Reason::NoLeaderWithOldTiming;
 
-pub(super) fn plan(validated: &Validated, observed: &Observed) -> Option<Plan> {
+pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Option<Plan> {
     let recovery = observed.status.recovery.as_ref()?;
     let due = recovery.since.as_ref()?.0 + OUTAGE_MIN;
     if observed.now < due
         || recover::is_under_way(observed)
-        || observed.told().any(|(_, member)| member.leader.is_some())
+        || observed.running().any(|(_, member)| member.leader.is_some())
     {
         return None;
     }
     let voters = recovery.membership.as_ref()?.voters.iter();
     let voters: Vec<_> =
         voters.map(|voter| MemberName::parse(&observed.cluster.name, &voter.name)).collect::<Option<_>>()?;
-    let silent: Vec<_> = voters.iter().filter(|name| observed.told_by(name).is_none()).collect();
+    let silent: Vec<_> = voters.iter().filter(|name| observed.status_of(name).is_none()).collect();
     // An ordinary rolling update has the same kind, and restarts its member with all new settings.
     let restarting = observed
         .status
@@ -44,45 +44,46 @@ pub(super) fn plan(validated: &Validated, observed: &Observed) -> Option<Plan> {
         .as_ref()
         .filter(|operation| operation.kind == OPERATION && operation.reason == REASON.to_string());
     match silent[..] {
-        [] => stop_next(validated, observed, &voters),
-        [name] if restarting?.member == Some(name.to_string()) => start(validated, observed, name),
+        [] => stop_next(effective, observed, &voters),
+        [name] if restarting?.member == Some(name.to_string()) => start(effective, observed, name),
         _ => None,
     }
 }
 
-fn stop_next(validated: &Validated, observed: &Observed, voters: &[MemberName]) -> Option<Plan> {
-    let timing = validated.settings.timing();
+fn stop_next(effective: &EffectiveSpec, observed: &Observed, voters: &[MemberName]) -> Option<Plan> {
+    let timing = effective.settings.timing();
     let is_outdated =
-        |name: &&MemberName| observed.processes.get(name).is_some_and(|pod| pod.settings.timing() != timing);
+        |name: &&MemberName| observed.pods.get(name).is_some_and(|pod| pod.settings.timing() != timing);
     let member = voters.iter().filter(is_outdated).find(|name| restartable(observed, name).is_some())?;
     let grace = SignedDuration::from_millis(ELECTIONS * i64::from(timing.election_timeout_ms));
-    let is_campaigning = |pod: &Process| {
+    let is_campaigning = |pod: &MemberPod| {
         pod.settings.timing() == timing && pod.created.is_some_and(|time| observed.now < time + grace)
     };
-    Some(match observed.processes.values().any(is_campaigning) {
+    Some(match observed.pods.values().any(is_campaigning) {
         // Another kind of operation gives the next restart its own start time.
         true => wait(REASON, Some(WaitingOn::Leader), Some(OperationKind::Restore), None),
         false => act(Step::Stop { member: member.clone() }, REASON, OPERATION, Some(member)),
     })
 }
 
-fn start(validated: &Validated, observed: &Observed, name: &MemberName) -> Option<Plan> {
-    let (mark, members) = (restartable(observed, name)?, vec![name.clone()]);
-    let Some(process) = observed.processes.get(name) else {
+fn start(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> Option<Plan> {
+    let (annotations, members) = (restartable(observed, name)?, vec![name.clone()]);
+    let Some(pod) = observed.pods.get(name) else {
         // If an earlier update stopped halfway, the older settings are those that have served.
-        let peers = observed.told().filter_map(|(peer, _)| observed.processes.get(peer));
-        let settings = peers.map(|peer| peer.settings.clone().with_timing_of(&validated.settings));
-        let settings = settings.min_by_key(|settings| *settings == validated.settings)?;
-        let launch = Launch { settings, ..launch::resume(validated, observed, name, mark) };
+        let peers = observed.running().filter_map(|(peer, _)| observed.pods.get(peer));
+        let settings = peers.map(|peer| peer.settings.clone().with_timing_of(&effective.settings));
+        let settings = settings.min_by_key(|settings| *settings == effective.settings)?;
+        let start_options =
+            StartOptions { settings, ..start_options::resume(effective, observed, name, annotations) };
         return (!observed.start_failures.contains_key(name))
-            .then(|| act(Step::Start(launch), REASON, OPERATION, Some(name)));
+            .then(|| act(Step::Start(start_options), REASON, OPERATION, Some(name)));
     };
     let is_in_time = |time| observed.now.duration_since(time) < RESTART_TIMEOUT + observed.read_time();
-    let waiting_on = match process.state {
-        ProcessState::Stopping if is_in_time(observed.status.operation.as_ref()?.started_at.as_ref()?.0) => {
+    let waiting_on = match pod.state {
+        PodState::Stopping if is_in_time(observed.status.operation.as_ref()?.started_at.as_ref()?.0) => {
             WaitingOn::Stopping { members }
         }
-        ProcessState::Starting { .. } | ProcessState::Running if process.created.is_some_and(is_in_time) => {
+        PodState::Starting { .. } | PodState::Running if pod.created.is_some_and(is_in_time) => {
             WaitingOn::Starting { members }
         }
         _ => return None,
@@ -91,8 +92,9 @@ fn start(validated: &Validated, observed: &Observed, name: &MemberName) -> Optio
 }
 
 /// Returns the annotations of the member's volume, if a new Pod could mount it.
-fn restartable<'a>(observed: &'a Observed, name: &MemberName) -> Option<&'a DiskMark> {
-    let disk = observed.disks.get(name)?;
-    let is_usable = !disk.is_leaving() && !observed.is_gone(disk) && observed.closed_node_of(disk).is_none();
-    disk.mark.as_ref().filter(|mark| is_usable && observed.is_in_use(mark))
+fn restartable<'a>(observed: &'a Observed, name: &MemberName) -> Option<&'a VolumeAnnotations> {
+    let volume = observed.volumes.get(name)?;
+    let is_usable =
+        !volume.is_terminating() && !observed.is_gone(volume) && observed.closed_node_of(volume).is_none();
+    volume.annotations.as_ref().filter(|annotations| is_usable && observed.is_in_use(annotations))
 }

@@ -31,8 +31,8 @@ use kvorum_api::OperationKind;
 
 use crate::advice::{Advice, VolumeProblem};
 use crate::names::MemberName;
-use crate::observed::Disk;
-use crate::observed::roster::{Roster, Seat};
+use crate::observed::Volume;
+use crate::observed::membership::{ListedMember, Membership};
 use crate::reason::WaitingOn;
 
 pub(crate) fn quorum(voters: usize) -> usize {
@@ -40,15 +40,15 @@ pub(crate) fn quorum(voters: usize) -> usize {
 }
 
 /// Does not wait for all voters, because that would keep a weakened cluster from being repaired.
-pub(super) fn against_adding(roster: &Roster<'_>) -> Option<WaitingOn> {
-    let needed = needed_to_add(roster.voters());
-    require_agreed_data(roster)
-        .or_else(|| (!has_voters_to_add(roster)).then(|| wait_for_voters(roster, needed)))
-        .or_else(|| require_stable_connections(roster, needed))
+pub(super) fn against_adding(membership: &Membership<'_>) -> Option<WaitingOn> {
+    let needed = needed_to_add(membership.voters());
+    require_agreed_data(membership)
+        .or_else(|| (!has_voters_to_add(membership)).then(|| wait_for_voters(membership, needed)))
+        .or_else(|| require_stable_connections(membership, needed))
 }
 
-pub(super) fn has_voters_to_add(roster: &Roster<'_>) -> bool {
-    roster.healthy_voters() >= needed_to_add(roster.voters())
+pub(super) fn has_voters_to_add(membership: &Membership<'_>) -> bool {
+    membership.healthy_voters() >= needed_to_add(membership.voters())
 }
 
 fn needed_to_add(voters: usize) -> usize {
@@ -56,112 +56,122 @@ fn needed_to_add(voters: usize) -> usize {
 }
 
 /// Returns whether a restart would cost the quorum of a cluster whose spec asks for enough members to survive one.
-pub(super) fn lacks_spare_voter(roster: &Roster<'_>, replicas: usize) -> bool {
-    roster.voters() <= 2 && replicas > 2
+pub(super) fn lacks_spare_voter(membership: &Membership<'_>, replicas: usize) -> bool {
+    membership.voters() <= 2 && replicas > 2
 }
 
-pub(super) fn against_promoting(roster: &Roster<'_>, learner: &Seat<'_>) -> Option<WaitingOn> {
-    let after = quorum(roster.voters() + 1);
-    let healthy_after = roster.healthy_voters() + usize::from(learner.healthy());
-    require_agreed_data(roster).or_else(|| (healthy_after < after).then(|| wait_for_voters(roster, after)))
+pub(super) fn against_promoting(
+    membership: &Membership<'_>,
+    learner: &ListedMember<'_>,
+) -> Option<WaitingOn> {
+    let after = quorum(membership.voters() + 1);
+    let healthy_after = membership.healthy_voters() + usize::from(learner.healthy());
+    require_agreed_data(membership)
+        .or_else(|| (healthy_after < after).then(|| wait_for_voters(membership, after)))
 }
 
-pub(super) fn against_removing(roster: &Roster<'_>, member: &Seat<'_>) -> Option<WaitingOn> {
+pub(super) fn against_removing(membership: &Membership<'_>, member: &ListedMember<'_>) -> Option<WaitingOn> {
     if member.listed.learner {
         return None;
     }
-    let after = quorum(roster.voters() - 1);
-    let healthy_after = roster.healthy_voters() - usize::from(member.healthy());
-    let spare = if member.healthy() { require_spare_voter(roster) } else { None };
-    let counts = roster.is_leader(member.listed.id) || roster.has_link(member.listed.id);
+    let after = quorum(membership.voters() - 1);
+    let healthy_after = membership.healthy_voters() - usize::from(member.healthy());
+    let spare = if member.healthy() { require_spare_voter(membership) } else { None };
+    let counts = membership.is_leader(member.listed.id) || membership.has_link(member.listed.id);
     // The leader checks only the removal of a connected member, and counts that member.
-    let refused =
-        || if counts { require_stable_connections(roster, (roster.voters() - 1) / 2 + 2) } else { None };
-    require_agreed_data(roster)
+    let refused = || {
+        if counts { require_stable_connections(membership, (membership.voters() - 1) / 2 + 2) } else { None }
+    };
+    require_agreed_data(membership)
         .or(spare)
-        .or_else(|| needed_for_repair(roster, member))
-        .or_else(|| require_known_states(roster, member))
-        .or_else(|| (healthy_after < after).then(|| wait_for_voters(roster, after)))
+        .or_else(|| needed_for_repair(membership, member))
+        .or_else(|| require_known_states(membership, member))
+        .or_else(|| (healthy_after < after).then(|| wait_for_voters(membership, after)))
         .or_else(refused)
 }
 
-pub(super) fn against_stopping(roster: &Roster<'_>, member: &Seat<'_>) -> Option<WaitingOn> {
+pub(super) fn against_stopping(membership: &Membership<'_>, member: &ListedMember<'_>) -> Option<WaitingOn> {
     if member.listed.learner {
         return None;
     }
-    if let Some(waiting_on) = against_losing_disks(roster, |stopped| stopped.name == member.name) {
+    if let Some(waiting_on) = against_losing_volumes(membership, |stopped| stopped.name == member.name) {
         return Some(waiting_on);
     }
     if !member.healthy() {
-        let needed = quorum(roster.voters());
-        return (roster.healthy_voters() < needed).then(|| wait_for_voters(roster, needed));
+        let needed = quorum(membership.voters());
+        return (membership.healthy_voters() < needed).then(|| wait_for_voters(membership, needed));
     }
-    require_agreed_data(roster)
-        .or_else(|| require_spare_voter(roster))
-        .or_else(|| needed_for_repair(roster, member))
-        .or_else(|| require_known_states(roster, member))
+    require_agreed_data(membership)
+        .or_else(|| require_spare_voter(membership))
+        .or_else(|| needed_for_repair(membership, member))
+        .or_else(|| require_known_states(membership, member))
 }
 
 /// Kubernetes deletes a terminating PVC as soon as its Pod has stopped.
-pub(super) fn against_losing_disks(
-    roster: &Roster<'_>,
-    is_stopped: impl Fn(&Seat<'_>) -> bool,
+pub(super) fn against_losing_volumes(
+    membership: &Membership<'_>,
+    is_stopped: impl Fn(&ListedMember<'_>) -> bool,
 ) -> Option<WaitingOn> {
-    let goes = |seat: &&Seat<'_>| seat.disk.is_none_or(Disk::is_leaving);
-    let member = &roster.voting_seats().filter(goes).find(|seat| is_stopped(seat))?.name;
-    let left = roster.voters() - roster.voting_seats().filter(goes).count();
-    (left < quorum(roster.voters()))
+    let goes = |listed_member: &&ListedMember<'_>| listed_member.volume.is_none_or(Volume::is_terminating);
+    let member =
+        &membership.managed_voters().filter(goes).find(|listed_member| is_stopped(listed_member))?.name;
+    let left = membership.voters() - membership.managed_voters().filter(goes).count();
+    (left < quorum(membership.voters()))
         .then(|| Advice::ReplaceMember { member: member.clone(), volume: VolumeProblem::Terminating }.into())
 }
 
 /// A new member could copy the wrong data, and a removed one could hold the right data. The user decides by asking
 /// for a replacement.
-fn require_agreed_data(roster: &Roster<'_>) -> Option<WaitingOn> {
-    let observed = roster.observed;
+fn require_agreed_data(membership: &Membership<'_>) -> Option<WaitingOn> {
+    let observed = membership.observed;
     let replacing = || observed.last_operation() == Some(OperationKind::Replace);
     // A member that is down leaves before another takes its place.
-    let decided = |asked: MemberName| roster.seat(&asked).is_some() || replacing();
-    let decided = observed.asked_to_move().is_some_and(decided);
+    let decided = |asked: MemberName| membership.member(&asked).is_some() || replacing();
+    let decided = observed.member_to_replace().is_some_and(decided);
     (observed.data_are_disputed() && !decided).then(|| Advice::ChooseData.into())
 }
 
 /// Returns the manual action for an active CORRUPT alarm. Disputed data has its own, which comes first.
-pub(super) fn corrupt_alarm(roster: &Roster<'_>) -> Option<WaitingOn> {
-    let is_active = roster.seats.iter().filter_map(|seat| seat.told).any(|told| told.healthy && told.corrupt);
-    (is_active && !roster.observed.data_are_disputed()).then(|| Advice::DisarmCorruptAlarm.into())
+pub(super) fn corrupt_alarm(membership: &Membership<'_>) -> Option<WaitingOn> {
+    let is_active = membership
+        .members
+        .iter()
+        .filter_map(|member| member.status)
+        .any(|status| status.healthy && status.corrupt);
+    (is_active && !membership.observed.data_are_disputed()).then(|| Advice::DisarmCorruptAlarm.into())
 }
 
 /// An intact member stays while a voter is damaged, because that voter repairs itself from it.
-fn needed_for_repair(roster: &Roster<'_>, member: &Seat<'_>) -> Option<WaitingOn> {
-    let damaged = roster.voting_seats().find(|seat| seat.is_damaged())?;
+fn needed_for_repair(membership: &Membership<'_>, member: &ListedMember<'_>) -> Option<WaitingOn> {
+    let damaged = membership.managed_voters().find(|listed_member| listed_member.is_damaged())?;
     (member.healthy() && !member.is_damaged()).then(|| WaitingOn::Repair { member: damaged.name.clone() })
 }
 
 /// The user ends this wait by asking for a replacement, which it therefore never delays.
-fn require_known_states(roster: &Roster<'_>, member: &Seat<'_>) -> Option<WaitingOn> {
-    if !member.healthy() || roster.observed.asked_to_move().as_ref() == Some(&member.name) {
+fn require_known_states(membership: &Membership<'_>, member: &ListedMember<'_>) -> Option<WaitingOn> {
+    if !member.healthy() || membership.observed.member_to_replace().as_ref() == Some(&member.name) {
         return None;
     }
-    let mut others = roster.voting_seats().filter(|other| other.name != member.name && other.healthy());
+    let mut others = membership.managed_voters().filter(|other| other.name != member.name && other.healthy());
     others.find_map(|other| {
         Some(WaitingOn::State { member: other.name.clone(), error: other.state_error?.to_owned() })
     })
 }
 
-fn require_spare_voter(roster: &Roster<'_>) -> Option<WaitingOn> {
-    let voters = roster.voters();
+fn require_spare_voter(membership: &Membership<'_>) -> Option<WaitingOn> {
+    let voters = membership.voters();
     let needed = if voters <= 2 { voters } else { quorum(voters) + 1 };
-    (roster.healthy_voters() < needed).then(|| wait_for_voters(roster, needed))
+    (membership.healthy_voters() < needed).then(|| wait_for_voters(membership, needed))
 }
 
 /// Mirrors the leader's strict reconfiguration check.
-fn require_stable_connections(roster: &Roster<'_>, needed: usize) -> Option<WaitingOn> {
-    let counted = roster.settled_voters()?;
-    let others = roster.voting_seats().filter(|seat| !counted.contains(&seat.listed.id));
-    let members = others.map(|seat| seat.name.clone()).collect();
+fn require_stable_connections(membership: &Membership<'_>, needed: usize) -> Option<WaitingOn> {
+    let counted = membership.settled_voters()?;
+    let others = membership.managed_voters().filter(|member| !counted.contains(&member.listed.id));
+    let members = others.map(|member| member.name.clone()).collect();
     (counted.len() < needed).then_some(WaitingOn::Settled { members, counted: counted.len(), needed })
 }
 
-fn wait_for_voters(roster: &Roster<'_>, needed: usize) -> WaitingOn {
-    WaitingOn::Health { members: roster.unhealthy_voters(), healthy: roster.healthy_voters(), needed }
+fn wait_for_voters(membership: &Membership<'_>, needed: usize) -> WaitingOn {
+    WaitingOn::Health { members: membership.unhealthy_voters(), healthy: membership.healthy_voters(), needed }
 }

@@ -7,38 +7,40 @@ use kvorum_api::OperationKind;
 use super::action::{act, wait};
 use crate::names::with_scheme;
 use crate::observed::Observed;
-use crate::observed::roster::{Roster, Seat};
+use crate::observed::membership::{ListedMember, Membership};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
 use crate::tls::{TlsMode, handshake_error, is_https};
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 /// Not every fix causes a watch event, for example installing cert-manager.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 /// Updates one peer URL once all members serve both schemes.
-pub(super) fn update_peer_url(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
-    let is_permissive = |seat: &Seat<'_>| {
-        seat.healthy()
-            && seat.process.is_some_and(|process| process.settings.tls().mode == TlsMode::Permissive)
+pub(super) fn update_peer_url(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<Plan> {
+    let is_permissive = |listed_member: &ListedMember<'_>| {
+        listed_member.healthy()
+            && listed_member.pod.is_some_and(|pod| pod.settings.tls().mode == TlsMode::Permissive)
     };
-    if validated.settings.tls().mode != TlsMode::Permissive || !roster.seats.iter().all(is_permissive) {
+    if effective.settings.tls().mode != TlsMode::Permissive || !membership.members.iter().all(is_permissive) {
         return None;
     }
-    let enable = validated.spec.tls.is_some();
+    let enable = effective.spec.tls.is_some();
     // An unmanaged member has no certificate to dial with.
-    if enable && !roster.foreign.is_empty() {
+    if enable && !membership.foreign.is_empty() {
         return None;
     }
-    let seat = roster.seats.iter().find(|seat| is_https(seat.listed) != enable)?;
-    let peer_url = with_scheme(&roster.observed.addressing.peer_url(&seat.name), enable);
-    let step = Step::UpdatePeerUrl { member: seat.name.clone(), id: seat.listed.id, peer_url };
-    Some(act(step, Reason::TlsChanged { enable }, OperationKind::Roll, Some(&seat.name)))
+    let listed_member =
+        membership.members.iter().find(|listed_member| is_https(listed_member.listed) != enable)?;
+    let peer_url = with_scheme(&membership.observed.addressing.peer_url(&listed_member.name), enable);
+    let step =
+        Step::UpdatePeerUrl { member: listed_member.name.clone(), id: listed_member.listed.id, peer_url };
+    Some(act(step, Reason::TlsChanged { enable }, OperationKind::Roll, Some(&listed_member.name)))
 }
 
 /// Replaces `plan` with a wait if a certificate problem makes healthy members look failed.
-pub(super) fn guard(validated: &Validated, observed: &Observed, plan: Plan) -> Plan {
-    if validated.settings.tls().mode.is_off() || validated.spec.hibernate {
+pub(super) fn guard(effective: &EffectiveSpec, observed: &Observed, plan: Plan) -> Plan {
+    if effective.settings.tls().mode.is_off() || effective.spec.hibernate {
         return plan;
     }
     let view = &observed.tls;
@@ -51,7 +53,7 @@ pub(super) fn guard(validated: &Validated, observed: &Observed, plan: Plan) -> P
         // If only the client certificate has expired, members still serve and their Pods must be recreated.
         Step::Start(_) if view.is_deployed && !is_recovery => None,
         _ if view.is_unusable => view.fault.as_ref().map(|fault| fault.message.clone()),
-        _ if is_recovery || suspects_members => observed.answers.keys().find_map(|member| {
+        _ if is_recovery || suspects_members => observed.responses.keys().find_map(|member| {
             Some(format!("the TLS handshake with {member} failed: {}", handshake_error(observed, member)?))
         }),
         _ => None,

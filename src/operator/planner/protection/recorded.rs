@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use kvorum_api::{DefaultTls, Protection};
 
-use crate::observed::{DiskMark, Observed};
+use crate::observed::{Observed, VolumeAnnotations};
 use crate::settings::TlsMode;
 
 /// The protections of the existing data.
@@ -36,8 +36,7 @@ impl Recorded {
         // Kvorum 0.6 recorded only the mode. TLS that no default explains came from a section.
         let is_known_off = is_established && status.default_tls == Some(DefaultTls::Plaintext);
         let has_strict_volume = !is_known_off && volumes.iter().any(|volume| volume.tls == TlsMode::Strict);
-        let has_strict_pod =
-            observed.processes.values().any(|pod| pod.settings.tls().mode == TlsMode::Strict);
+        let has_strict_pod = observed.pods.values().any(|pod| pod.settings.tls().mode == TlsMode::Strict);
         if (has_strict_volume || has_strict_pod) && default_tls <= Some(DefaultTls::Plaintext) {
             sections.insert(Protection::Tls);
         }
@@ -45,7 +44,11 @@ impl Recorded {
     }
 }
 
-fn default_tls(observed: &Observed, volumes: &[&DiskMark], is_established: bool) -> Option<DefaultTls> {
+fn default_tls(
+    observed: &Observed,
+    volumes: &[&VolumeAnnotations],
+    is_established: bool,
+) -> Option<DefaultTls> {
     let published = observed.status.default_tls;
     let annotated =
         volumes.iter().map(|volume| volume.protections.default_tls.unwrap_or(DefaultTls::Plaintext)).max();
@@ -58,13 +61,14 @@ fn default_tls(observed: &Observed, volumes: &[&DiskMark], is_established: bool)
 }
 
 /// Returns the annotations of the volumes that hold the cluster's data, or that it is bootstrapping on.
-fn current_volumes(observed: &Observed) -> Vec<&DiskMark> {
-    let annotated = observed.disks.values().filter_map(|disk| disk.mark.as_ref());
+fn current_volumes(observed: &Observed) -> Vec<&VolumeAnnotations> {
+    let annotated = observed.volumes.values().filter_map(|member_volume| member_volume.annotations.as_ref());
     // A volume with a bootstrap grant may hold data, although its cluster ID was never recorded.
-    let is_unidentified = |volume: &DiskMark| volume.cluster_id.is_none() && volume.leave.is_some();
+    let is_unidentified = |volume: &VolumeAnnotations| volume.cluster_id.is_none() && volume.grant.is_some();
     let in_use = annotated.filter(|volume| {
         observed.is_in_use(volume) || (!volume.retired && is_unidentified(volume) && !observed.owns_data())
     });
-    let replaced = observed.replaced_disks.values().filter_map(|disk| disk.mark.as_ref());
+    let replaced =
+        observed.replaced_volumes.values().filter_map(|member_volume| member_volume.annotations.as_ref());
     in_use.chain(replaced).collect()
 }

@@ -2,7 +2,7 @@ use kvorum_api::{AuthStatus, KvorumClusterStatus};
 use kvorum_core::types::ClusterId;
 
 use super::*;
-use crate::observed::{Disk, DiskMark, Protections};
+use crate::observed::{Protections, Volume, VolumeAnnotations};
 use crate::settings::TlsMode;
 use crate::validate::{as_valid, spec_errors};
 
@@ -13,15 +13,15 @@ fn resource(spec: &str) -> Observed {
 
 /// Adds a volume that another resource has left.
 fn with_volume(mut observed: Observed, tls: TlsMode, protections: &str) -> Observed {
-    let mark = DiskMark {
+    let annotations = VolumeAnnotations {
         owner: "earlier".to_owned(),
         cluster_id: Some(ClusterId(1)),
         voters: [0].into(),
         tls,
         protections: serde_yaml::from_str::<Protections>(protections).unwrap(),
-        ..DiskMark::unknown(&observed)
+        ..VolumeAnnotations::unknown(&observed)
     };
-    observed.disks.insert(observed.member(0), Disk::usable(Some(mark)));
+    observed.volumes.insert(observed.member_name(0), Volume::usable(Some(annotations)));
     observed
 }
 

@@ -25,7 +25,7 @@ const FULL_PERCENT: u64 = threshold::FULL;
 pub(super) fn status(observed: &Observed) -> Option<CapacityStatus> {
     let last = observed.status.capacity.clone();
     let Some(usage) = Usage::tightest(space::limits(observed)) else {
-        return last.filter(|_| observed.told().next().is_none());
+        return last.filter(|_| observed.running().next().is_none());
     };
     let seconds = space::limits(observed).filter_map(|usage| match usage.forecast {
         Forecast::FullInSeconds(seconds) => Some(SignedDuration::from_secs(seconds.try_into().ok()?)),
@@ -118,7 +118,7 @@ pub(super) fn remedy(observed: &Observed) -> Option<String> {
         CapacityLimit::Memory => "raise spec.pod.resources.limits.memory",
     };
     let target = format!("{} -n {}", observed.cluster.name, observed.cluster.namespace);
-    let revision = observed.told().map(|(_, member)| member.revision).max();
+    let revision = observed.running().map(|(_, member)| member.revision).max();
     Some(if observed.awaits_import() {
         raise.to_owned()
     } else if capacity.history_percent < capacity.used_percent / 3 {
@@ -140,7 +140,7 @@ pub(super) fn remedy(observed: &Observed) -> Option<String> {
 }
 
 fn rejects_puts(observed: &Observed) -> bool {
-    observed.told().any(|(_, member)| member.no_space)
+    observed.running().any(|(_, member)| member.no_space)
 }
 
 /// Returns whether the volumes are large enough for twice the quota in the spec.

@@ -11,8 +11,8 @@ use super::{data, diagnosis, feature_level, network, placement, volume_health};
 use crate::condition::{Verdict, transition_time};
 use crate::names::REPLACE;
 use crate::names::SERVICE_ALIAS;
-use crate::observed::roster::{Roster, Seat};
-use crate::observed::{Answer, Disk, Observed, ProcessState, reported_dispute};
+use crate::observed::membership::{ListedMember, Membership};
+use crate::observed::{Observed, PodState, Response, Volume, reported_dispute};
 use crate::reason::{Reason, RecoveryStage, WaitingOn};
 use crate::step::Plan;
 
@@ -21,33 +21,33 @@ const MESSAGE_CHARACTERS_MAX: usize = 4096;
 
 pub(super) fn conditions(
     observed: &Observed,
-    roster: Option<&Roster<'_>>,
+    membership: Option<&Membership<'_>>,
     outcome: Outcome<'_>,
     pending: &[PendingChange],
     Transfers { import, in_place, .. }: &Transfers,
     is_restarting: bool,
 ) -> Vec<Condition> {
-    let available = match roster {
+    let available = match membership {
         None if is_restarting => Verdict::new(
             ConditionStatus::False,
             ConditionReason::Rolling,
             Reason::RestartingForUpdate.to_string(),
         ),
-        _ => super::tls::explain_outage(observed, available(observed, roster, outcome)),
+        _ => super::tls::explain_outage(observed, available(observed, membership, outcome)),
     };
     let progressing = progressing(outcome);
     let data_differs = data::data_differs(observed);
-    let degraded = match degraded(roster, outcome, &available, is_restarting) {
+    let degraded = match degraded(membership, outcome, &available, is_restarting) {
         // All members serve, but the user must decide whose data is right.
         degraded if !degraded.is_true() && data_differs.reason == ConditionReason::NoMajority => {
             data_differs.clone()
         }
         degraded => degraded,
     };
-    let degraded = diagnosis::diagnose(observed, roster, outcome, degraded);
+    let degraded = diagnosis::diagnose(observed, membership, outcome, degraded);
     let degraded = volume_health::explain(observed, degraded);
     let degraded = super::tls::degraded(observed).unwrap_or(degraded);
-    let ready = ready(observed, roster, outcome, pending, [&available, &progressing, &degraded]);
+    let ready = ready(observed, membership, outcome, pending, [&available, &progressing, &degraded]);
     let auth = crate::auth::condition(observed);
     let auth_problem = auth.clone().filter(|auth| !auth.is_true());
     // The import explains better why auth is waiting for it.
@@ -64,12 +64,12 @@ pub(super) fn conditions(
         (ConditionType::Available, available),
         (ConditionType::Progressing, progressing),
         (ConditionType::Degraded, degraded),
-        (ConditionType::MembershipDrift, membership_drift(roster, outcome)),
+        (ConditionType::MembershipDrift, membership_drift(membership, outcome)),
         (ConditionType::ClockSkew, network::clock_skew(observed)),
         (ConditionType::TimingMismatch, network::timing_mismatch(observed)),
         (ConditionType::DataDiffers, data_differs),
         (ConditionType::QuorumLost, quorum_lost),
-        (ConditionType::Recovery, recovery(observed, roster, outcome)),
+        (ConditionType::Recovery, recovery(observed, membership, outcome)),
         (ConditionType::DataLost, data_lost(outcome)),
         (ConditionType::EvenSize, even_size(observed)),
         (ConditionType::QuotaPressure, super::storage::quota_pressure(observed)),
@@ -94,7 +94,7 @@ pub(super) fn conditions(
         .chain(level)
         .chain(crate::tenants::conditions(observed))
         .chain(
-            placement::condition(observed, roster, outcome)
+            placement::condition(observed, membership, outcome)
                 .map(|verdict| (ConditionType::PlacementSafe, verdict)),
         );
     let conditions = conditions
@@ -128,7 +128,7 @@ pub(super) fn unseen(before: &KvorumClusterStatus, now: Timestamp, message: &str
 /// Returns whether the members are stopped or stopping for hibernation.
 fn is_hibernated(observed: &Observed, outcome: Outcome<'_>) -> bool {
     let stops = outcome.plan().is_some_and(|plan| plan.reason == Reason::Hibernated);
-    stops || observed.spec.hibernate && observed.processes.is_empty()
+    stops || observed.spec.hibernate && observed.pods.is_empty()
 }
 
 fn condition(
@@ -150,16 +150,16 @@ fn condition(
     }
 }
 
-fn available(observed: &Observed, roster: Option<&Roster<'_>>, outcome: Outcome<'_>) -> Verdict {
+fn available(observed: &Observed, membership: Option<&Membership<'_>>, outcome: Outcome<'_>) -> Verdict {
     use ConditionReason::{NotFormed, QuorumHealthy, QuorumLost, StaleView};
-    if crate::auth::is_locked_out(observed) && roster.is_none() {
+    if crate::auth::is_locked_out(observed) && membership.is_none() {
         let message = crate::auth::rejection_message(observed);
         return Verdict::new(ConditionStatus::Unknown, ConditionReason::CredentialRejected, message);
     }
-    if let Some(roster) = roster {
-        let (healthy, voters) = (roster.healthy_voters(), roster.voters());
+    if let Some(membership) = membership {
+        let (healthy, voters) = (membership.healthy_voters(), membership.voters());
         // Only the leader knows the health of unmanaged voters.
-        if healthy <= voters / 2 && roster.foreign.is_empty() {
+        if healthy <= voters / 2 && membership.foreign.is_empty() {
             let message =
                 format!("a member reports a quorum, but only {healthy} of {voters} voters confirm it");
             return Verdict::new(ConditionStatus::Unknown, StaleView, message);
@@ -194,8 +194,8 @@ fn available(observed: &Observed, roster: Option<&Roster<'_>>, outcome: Outcome<
     if outcome.plan().is_some_and(|plan| plan.operation == Some(OperationKind::Form)) {
         return Verdict::new(ConditionStatus::False, NotFormed, "waiting for the first leader election");
     }
-    let running = observed.processes.values().any(|process| process.state == ProcessState::Running);
-    let answers = observed.answers.values().any(|answer| !matches!(answer, Answer::Silent { .. }));
+    let running = observed.pods.values().any(|pod| pod.state == PodState::Running);
+    let responses = observed.responses.values().any(|response| !matches!(response, Response::Silent { .. }));
     // A recovery restarts the survivors, so their silence says nothing about the network.
     let is_recovering = observed
         .status
@@ -203,7 +203,7 @@ fn available(observed: &Observed, roster: Option<&Roster<'_>>, outcome: Outcome<
         .as_ref()
         .and_then(|recovery| recovery.plan.as_ref()?.begun.as_ref())
         .is_some();
-    if running && !answers && !is_recovering {
+    if running && !responses && !is_recovering {
         let message =
             "members are running, but the operator cannot reach any of them; check the network".to_owned();
         return Verdict::new(ConditionStatus::Unknown, StaleView, message);
@@ -264,7 +264,7 @@ fn awaits_confirmation(plan: &Plan) -> bool {
 }
 
 fn degraded(
-    roster: Option<&Roster<'_>>,
+    membership: Option<&Membership<'_>>,
     outcome: Outcome<'_>,
     available: &Verdict,
     is_restarting: bool,
@@ -304,7 +304,7 @@ fn degraded(
         }
         _ => {}
     }
-    let Some(roster) = roster else {
+    let Some(membership) = membership else {
         return match available.reason {
             ConditionReason::QuorumLost | ConditionReason::StaleView => {
                 available.with_status(ConditionStatus::True)
@@ -312,33 +312,37 @@ fn degraded(
             _ => nothing_wrong(),
         };
     };
-    of_members(roster, plan, is_restarting)
+    of_members(membership, plan, is_restarting)
 }
 
-fn of_members(roster: &Roster<'_>, plan: &Plan, is_restarting: bool) -> Verdict {
+fn of_members(membership: &Membership<'_>, plan: &Plan, is_restarting: bool) -> Verdict {
     let degraded = |reason, message: String| Verdict::new(ConditionStatus::True, reason, message);
-    if roster.observed.told().any(|(_, member)| member.corrupt) {
+    if membership.observed.running().any(|(_, member)| member.corrupt) {
         let message = "the CORRUPT alarm is active and the cluster rejects writes: replace the member that \
              `etcdctl alarm list` names if its data differs, then run `etcdctl alarm disarm`; keep an alarm \
              whose member ID starts with 4b56, because another cluster has taken over and locked this one";
         return degraded(ConditionReason::CorruptAlarm, message.to_owned());
     }
-    if let Some(message) = missing_volumes(roster, plan) {
+    if let Some(message) = missing_volumes(membership, plan) {
         return degraded(ConditionReason::DiskMissing, message);
     }
-    if !roster.foreign.is_empty() {
-        return degraded(ConditionReason::MembershipDrift, foreign(roster));
+    if !membership.foreign.is_empty() {
+        return degraded(ConditionReason::MembershipDrift, foreign(membership));
     }
-    let unhealthy = roster.unhealthy_voters();
+    let unhealthy = membership.unhealthy_voters();
     // A planned restart is not a failure.
     let on_purpose =
         is_restarting || matches!(plan.operation, Some(OperationKind::Roll | OperationKind::Hibernate));
     // Members that start together do not all learn of their leader at the same moment.
-    let is_forming = plan.operation.is_some() && roster.observed.is_starting_within(diagnosis::STARTUP_GRACE);
+    let is_forming =
+        plan.operation.is_some() && membership.observed.is_starting_within(diagnosis::STARTUP_GRACE);
     if unhealthy.is_empty() || on_purpose || is_forming {
-        let is_full = roster.seats.iter().any(|seat| seat.told.is_some_and(|told| told.no_space));
+        let is_full = membership
+            .members
+            .iter()
+            .any(|listed_member| listed_member.status.is_some_and(|status| status.no_space));
         return match is_full {
-            true => degraded(ConditionReason::NoSpace, super::storage::describe_alarm(roster.observed)),
+            true => degraded(ConditionReason::NoSpace, super::storage::describe_alarm(membership.observed)),
             false => nothing_wrong(),
         };
     }
@@ -346,15 +350,20 @@ fn of_members(roster: &Roster<'_>, plan: &Plan, is_restarting: bool) -> Verdict 
 }
 
 /// Names all members whose volume is missing or being deleted.
-fn missing_volumes(roster: &Roster<'_>, plan: &Plan) -> Option<String> {
-    let names = |matches: &dyn Fn(&Seat<'_>) -> bool| -> Vec<String> {
-        roster.seats.iter().filter(|seat| matches(seat)).map(|seat| seat.name.to_string()).collect()
+fn missing_volumes(membership: &Membership<'_>, plan: &Plan) -> Option<String> {
+    let names = |matches: &dyn Fn(&ListedMember<'_>) -> bool| -> Vec<String> {
+        membership
+            .members
+            .iter()
+            .filter(|member| matches(member))
+            .map(|member| member.name.to_string())
+            .collect()
     };
-    let missing = names(&|seat| seat.disk.is_none() && seat.listed.started());
-    let terminating = names(&|seat| {
-        seat.disk.is_some_and(Disk::is_leaving)
-            && roster.observed.asked_to_move().as_ref() != Some(&seat.name)
-            && plan.member.as_ref() != Some(&seat.name)
+    let missing = names(&|member| member.volume.is_none() && member.listed.started());
+    let terminating = names(&|member| {
+        member.volume.is_some_and(Volume::is_terminating)
+            && membership.observed.member_to_replace().as_ref() != Some(&member.name)
+            && plan.member.as_ref() != Some(&member.name)
     });
     Some(match (missing.as_slice(), terminating.as_slice()) {
         ([], []) => return None,
@@ -372,27 +381,27 @@ fn missing_volumes(roster: &Roster<'_>, plan: &Plan) -> Option<String> {
     })
 }
 
-fn foreign(roster: &Roster<'_>) -> String {
-    Reason::ForeignMembers { names: roster.foreign_names() }.to_string()
+fn foreign(membership: &Membership<'_>) -> String {
+    Reason::ForeignMembers { names: membership.foreign_names() }.to_string()
 }
 
 /// Reports members that the operator did not create.
-fn membership_drift(roster: Option<&Roster<'_>>, outcome: Outcome<'_>) -> Verdict {
+fn membership_drift(membership: Option<&Membership<'_>>, outcome: Outcome<'_>) -> Verdict {
     let drifted =
         |message: String| Verdict::new(ConditionStatus::True, ConditionReason::MembershipDrift, message);
     if let Some(reason @ Reason::SplitIdentity { .. }) = outcome.plan().map(|plan| &plan.reason) {
         return drifted(reason.to_string());
     }
-    match roster {
+    match membership {
         None => {
             let message = "no member returned the member list".to_owned();
             Verdict::new(ConditionStatus::Unknown, ConditionReason::StaleView, message)
         }
-        Some(roster) if roster.foreign.is_empty() => {
+        Some(membership) if membership.foreign.is_empty() => {
             let message = "all members are managed by the operator".to_owned();
             Verdict::new(ConditionStatus::False, ConditionReason::Settled, message)
         }
-        Some(roster) => drifted(foreign(roster)),
+        Some(membership) => drifted(foreign(membership)),
     }
 }
 
@@ -407,11 +416,11 @@ fn quorum_lost(available: &Verdict) -> Verdict {
 }
 
 /// Reports the stage of a quorum-loss recovery.
-fn recovery(observed: &Observed, roster: Option<&Roster<'_>>, outcome: Outcome<'_>) -> Verdict {
+fn recovery(observed: &Observed, membership: Option<&Membership<'_>>, outcome: Outcome<'_>) -> Verdict {
     let Some(plan) = outcome.plan() else { return nothing_wrong() };
     let underway = |reason| Verdict::new(ConditionStatus::True, reason, plan.reason.to_string());
     let last = observed.status.recovery.as_ref().and_then(|status| status.history.last());
-    match (&plan.reason, roster) {
+    match (&plan.reason, membership) {
         (Reason::Recover { stage, .. }, _) => underway(match stage {
             RecoveryStage::Suspected => ConditionReason::Suspected,
             RecoveryStage::Unknown { .. } => ConditionReason::AwaitingUnknown,
@@ -469,7 +478,7 @@ fn nothing_wrong() -> Verdict {
 /// Summarizes the other conditions. A problem takes precedence over an operation in progress.
 fn ready(
     observed: &Observed,
-    roster: Option<&Roster<'_>>,
+    membership: Option<&Membership<'_>>,
     outcome: Outcome<'_>,
     pending: &[PendingChange],
     [available, progressing, degraded]: [&Verdict; 3],
@@ -506,8 +515,8 @@ fn ready(
         return Verdict::new(ConditionStatus::False, ConditionReason::NoEndpoints, message);
     }
     let wanted = usize::try_from(observed.spec.replicas).unwrap_or_default();
-    let complete =
-        roster.is_some_and(|roster| roster.healthy_voters() == wanted && roster.voters() == wanted);
+    let complete = membership
+        .is_some_and(|membership| membership.healthy_voters() == wanted && membership.voters() == wanted);
     // A blocked change is reported in `status.pendingChanges`, and does not make the cluster unready.
     match pending.iter().find(|change| change.because.is_none()) {
         Some(PendingChange { field, wanted, members, .. })

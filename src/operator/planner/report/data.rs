@@ -3,23 +3,23 @@
 use kvorum_api::{ConditionReason, ConditionStatus};
 
 use crate::condition::Verdict;
-use crate::observed::{Agreement, Answer, DiskFault, Observed, reported_dispute};
+use crate::observed::{Agreement, DataFault, Observed, Response, reported_dispute};
 
 /// Which members hold something else than the rest.
 pub(super) fn data_differs(observed: &Observed) -> Verdict {
     let differs = |reason, message: String| Verdict::new(ConditionStatus::True, reason, message);
-    let unfit = observed.answers.iter().find_map(|(member, answer)| match answer {
-        Answer::Unfit { fault: DiskFault::Corrupt, detail, .. } => Some(format!("{member}: {detail}")),
+    let unfit = observed.responses.iter().find_map(|(member, response)| match response {
+        Response::Unusable { fault: DataFault::Corrupt, detail, .. } => Some(format!("{member}: {detail}")),
         _ => None,
     });
     if let Some(message) = unfit {
         return differs(ConditionReason::MemberCorrupt, message);
     }
     match &observed.compared {
-        Some(told) => match told.agreement {
+        Some(status) => match status.agreement {
             Agreement::Agree => {}
-            Agreement::Differ => return differs(ConditionReason::MemberCorrupt, told.detail.clone()),
-            Agreement::NoMajority => return differs(ConditionReason::NoMajority, told.detail.clone()),
+            Agreement::Differ => return differs(ConditionReason::MemberCorrupt, status.detail.clone()),
+            Agreement::NoMajority => return differs(ConditionReason::NoMajority, status.detail.clone()),
         },
         // A new leader has yet to look.
         None => {

@@ -7,8 +7,8 @@ use kvorum_api::{ConditionReason, ConditionStatus, ConditionType};
 
 use super::outcome::Outcome;
 use crate::condition::Verdict;
-use crate::observed::roster::Roster;
-use crate::observed::{Observed, ProcessState};
+use crate::observed::membership::Membership;
+use crate::observed::{Observed, PodState};
 use crate::reason::WaitingOn;
 use crate::step::Step;
 
@@ -21,7 +21,7 @@ const CREATION_GRACE: SignedDuration = SignedDuration::from_mins(5);
 /// Appends the causes to a true Degraded condition, or makes it true if the cluster is stuck.
 pub(super) fn diagnose(
     observed: &Observed,
-    roster: Option<&Roster<'_>>,
+    membership: Option<&Membership<'_>>,
     outcome: Outcome<'_>,
     degraded: Verdict,
 ) -> Verdict {
@@ -30,7 +30,7 @@ pub(super) fn diagnose(
         return degraded;
     }
     let is_degraded = degraded.is_true();
-    let mut causes = member_causes(observed, roster, is_degraded);
+    let mut causes = member_causes(observed, membership, is_degraded);
     let is_unexplained = causes.is_empty() || matches!(plan.waiting_on, Some(WaitingOn::Room { .. }));
     if is_unexplained && matches!(plan.step, Step::Form { .. } | Step::Start(_) | Step::ServeDiscovery { .. })
     {
@@ -46,8 +46,8 @@ pub(super) fn diagnose(
         (false, false) => {
             Verdict::new(ConditionStatus::True, ConditionReason::MemberCannotStart, causes.join("; "))
         }
-        (false, true) => roster
-            .and_then(|roster| missing_voter(roster).or_else(|| broken_service(observed)))
+        (false, true) => membership
+            .and_then(|membership| missing_voter(membership).or_else(|| broken_service(observed)))
             .unwrap_or(degraded),
     }
 }
@@ -55,30 +55,30 @@ pub(super) fn diagnose(
 /// Groups the members that cannot run by cause. A crash in a degraded cluster is reported without delay.
 fn member_causes<'a>(
     observed: &'a Observed,
-    roster: Option<&Roster<'_>>,
+    membership: Option<&Membership<'_>>,
     is_degraded: bool,
 ) -> BTreeMap<&'a str, Vec<String>> {
     // A removed member exits before its Pod is deleted.
-    let is_member =
-        |name| roster.is_none_or(|roster| roster.seat(name).is_some() || observed.is_reservation(name));
-    let stuck =
-        observed.processes.iter().filter(|(name, _)| is_member(*name)).filter_map(|(name, process)| {
-            let cause = match &process.state {
-                ProcessState::Starting { detail } => {
-                    let grace = if process.node.is_some() { CREATION_GRACE } else { STARTUP_GRACE };
-                    process.is_older(observed.now, grace).then_some(detail.as_str())
-                }
-                _ => process
-                    .down()
-                    .or(process.sidecar_failure.as_deref())
-                    .filter(|_| is_degraded || process.is_older(observed.now, STARTUP_GRACE)),
-            };
-            Some((name, cause?))
-        });
+    let is_member = |name| {
+        membership.is_none_or(|membership| membership.member(name).is_some() || observed.is_reservation(name))
+    };
+    let stuck = observed.pods.iter().filter(|(name, _)| is_member(*name)).filter_map(|(name, pod)| {
+        let cause = match &pod.state {
+            PodState::Starting { detail } => {
+                let grace = if pod.node.is_some() { CREATION_GRACE } else { STARTUP_GRACE };
+                pod.is_older(observed.now, grace).then_some(detail.as_str())
+            }
+            _ => pod
+                .down()
+                .or(pod.sidecar_failure.as_deref())
+                .filter(|_| is_degraded || pod.is_older(observed.now, STARTUP_GRACE)),
+        };
+        Some((name, cause?))
+    });
     let rejected = observed
         .start_failures
         .iter()
-        .filter(|(name, _)| !observed.processes.contains_key(*name) && is_member(*name));
+        .filter(|(name, _)| !observed.pods.contains_key(*name) && is_member(*name));
     let mut causes = BTreeMap::<_, Vec<_>>::new();
     for (name, cause) in stuck.chain(rejected.map(|(name, error)| (name, error.as_str()))) {
         causes.entry(cause).or_default().push(name.to_string());
@@ -87,9 +87,9 @@ fn member_causes<'a>(
 }
 
 /// Distinguishes a replacement from a scale-out: a voter has failed since the cluster was last ready.
-fn missing_voter(roster: &Roster<'_>) -> Option<Verdict> {
-    let Observed { status, spec, .. } = roster.observed;
-    let (voters, desired) = (roster.voters(), usize::try_from(spec.replicas).ok()?);
+fn missing_voter(membership: &Membership<'_>) -> Option<Verdict> {
+    let Observed { status, spec, .. } = membership.observed;
+    let (voters, desired) = (membership.voters(), usize::try_from(spec.replicas).ok()?);
     let ready = status.conditions.iter().find(|condition| condition.kind == ConditionType::Ready)?;
     let removed = status.replaced.iter().rfind(|replaced| !replaced.learner)?;
     let is_recent = ready.status != ConditionStatus::True && removed.at >= ready.last_transition_time;
@@ -107,8 +107,8 @@ fn broken_service(observed: &Observed) -> Option<Verdict> {
             && condition.status == ConditionStatus::True
             && observed.now.duration_since(condition.last_transition_time.0) >= STARTUP_GRACE
     });
-    let is_overdue = has_served
-        && observed.processes.values().all(|process| process.is_older(observed.now, STARTUP_GRACE));
+    let is_overdue =
+        has_served && observed.pods.values().all(|pod| pod.is_older(observed.now, STARTUP_GRACE));
     let message = no_endpoints(observed).filter(|_| is_overdue)?;
     let message = format!("{message}; check its selector and the readiness of the Pods");
     Some(Verdict::new(ConditionStatus::True, ConditionReason::NoEndpoints, message))

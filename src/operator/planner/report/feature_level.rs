@@ -57,7 +57,7 @@ fn conflict(observed: &Observed) -> Option<Verdict> {
 fn pending(observed: &Observed, field: &str, needs: FeatureLevel) -> Verdict {
     let waiting = format!("{field} is waiting for feature level {needs}");
     let limited =
-        observed.told().filter(|(_, member)| member.levels.is_some_and(|levels| levels.allowed < needs));
+        observed.running().filter(|(_, member)| member.levels.is_some_and(|levels| levels.allowed < needs));
     let cause = match list(limited.map(|(name, _)| name)) {
         Some(members) => format!("a lower maximum feature level is still in effect on {members}"),
         None => "the leader raises the level once all members are connected".to_owned(),

@@ -18,7 +18,7 @@ pub(super) fn history(observed: &Observed, plan: Option<&Plan>) -> Vec<Operation
     let mut all = observed.status.history.clone();
     let Some(plan) = plan else { return all };
     let open = all.first_mut().filter(|record| record.ended.is_none());
-    let begins = plan.operation.filter(|kind| is_told(*kind));
+    let begins = plan.operation.filter(|kind| is_recorded(*kind));
     match (open, begins) {
         (Some(open), Some(kind)) if goes_on(open.kind, kind) => return all,
         // What is waited for without a name belongs to what is under way.
@@ -44,7 +44,7 @@ pub(super) fn history(observed: &Observed, plan: Option<&Plan>) -> Vec<Operation
     all
 }
 
-fn is_told(kind: OperationKind) -> bool {
+fn is_recorded(kind: OperationKind) -> bool {
     kind != OperationKind::Maintain
 }
 

@@ -93,8 +93,8 @@ pub(super) fn pending(observed: &Observed, restore: &InPlaceRestoreStatus) -> Op
 }
 
 pub(super) fn revision_floor(observed: &Observed) -> Option<i64> {
-    let positions = observed.answers.keys().filter_map(|name| observed.position_of(name)?.revision);
-    let highest = observed.told().map(|(_, member)| member.revision).chain(positions).max();
+    let positions = observed.responses.keys().filter_map(|name| observed.position_of(name)?.revision);
+    let highest = observed.running().map(|(_, member)| member.revision).chain(positions).max();
     let floor = highest.map(|revision| revision - revision % REVISION_FLOOR_STEP).filter(|floor| *floor > 0);
     floor.max(observed.status.revision_floor)
 }

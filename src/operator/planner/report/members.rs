@@ -14,62 +14,73 @@ use super::volume_health;
 use crate::condition::bounded;
 use crate::feature::{minimum_release, required_level};
 use crate::names::{MemberName, REPLACE, RESTART};
-use crate::observed::roster::{Roster, Seat};
-use crate::observed::{Disk, DiskMark, Growth, Observed, ProcessState, Told};
+use crate::observed::membership::{ListedMember, Membership};
+use crate::observed::{Growth, Observed, PodState, RunningStatus, Volume, VolumeAnnotations};
 use crate::plan::{Kept, kept, unreachable_since};
 use crate::settings::Settings;
 use crate::step::Step;
 use crate::timing;
-use crate::validate::{Validated, bytes};
+use crate::validate::{EffectiveSpec, bytes};
 
 /// Every member that is listed, runs, is about to by this step, or ran and may come back. Without a list, what was
 /// last published of role and identity stands: not to be heard is not to be gone.
 pub(super) fn members(
     observed: &Observed,
-    roster: Option<&Roster<'_>>,
+    membership: Option<&Membership<'_>>,
     step: Option<&Step>,
 ) -> Vec<MemberStatus> {
     let started = step.map(Step::starts).unwrap_or_default();
-    let ours = |mark: &DiskMark| mark.owner == observed.cluster.uid || mark.cluster_id.is_some();
-    let counts = |disk: &Disk| disk.mark.as_ref().is_some_and(|mark| !mark.retired && ours(mark));
-    let kept = observed.disks.iter().filter(|(_, disk)| counts(disk));
+    let ours = |annotations: &VolumeAnnotations| {
+        annotations.owner == observed.cluster.uid || annotations.cluster_id.is_some()
+    };
+    let counts = |volume: &Volume| {
+        volume.annotations.as_ref().is_some_and(|annotations| !annotations.retired && ours(annotations))
+    };
+    let kept = observed.volumes.iter().filter(|(_, volume)| counts(volume));
     let mut names: BTreeSet<_> = kept.map(|(name, _)| name.clone()).collect();
-    names.extend(observed.processes.keys().cloned());
+    names.extend(observed.pods.keys().cloned());
     names.extend(started.iter().copied().cloned());
-    names.extend(roster.iter().flat_map(|roster| &roster.seats).map(|seat| seat.name.clone()));
-    names.into_iter().map(|name| member(observed, roster, &name, started.contains(&&name))).collect()
+    names.extend(
+        membership
+            .iter()
+            .flat_map(|membership| &membership.members)
+            .map(|listed_member| listed_member.name.clone()),
+    );
+    names.into_iter().map(|name| member(observed, membership, &name, started.contains(&&name))).collect()
 }
 
 /// One that is started now is told of as the next pass will find it: that needs no telling of its own then.
 fn member(
     observed: &Observed,
-    roster: Option<&Roster<'_>>,
+    membership: Option<&Membership<'_>>,
     name: &MemberName,
     is_started: bool,
 ) -> MemberStatus {
     let text = name.to_string();
     let before = observed.status.members.iter().find(|before| before.name == text);
-    let seat = roster.and_then(|roster| roster.seat(name));
-    let (role, id) = match (roster, seat) {
-        (_, Some(seat)) if seat.listed.learner => (MemberRole::Learner, Some(seat.listed.id.to_string())),
-        (_, Some(seat)) => (MemberRole::Voter, Some(seat.listed.id.to_string())),
+    let member = membership.and_then(|membership| membership.member(name));
+    let (role, id) = match (membership, member) {
+        (_, Some(member)) if member.listed.learner => {
+            (MemberRole::Learner, Some(member.listed.id.to_string()))
+        }
+        (_, Some(member)) => (MemberRole::Voter, Some(member.listed.id.to_string())),
         (Some(_), None) => (MemberRole::Unlisted, None),
         (None, None) => (
             before.map_or(MemberRole::Unlisted, |before| before.role),
             before.and_then(|before| before.id.clone()),
         ),
     };
-    let told = observed.told_by(name);
-    let process = observed.processes.get(name).filter(|_| !is_started);
+    let status = observed.status_of(name);
+    let pod = observed.pods.get(name).filter(|_| !is_started);
     let state = match is_started {
         true => MemberState::Starting,
-        false => state(process.map(|process| &process.state), told, roster.zip(seat)),
+        false => state(pod.map(|pod| &pod.state), status, membership.zip(member)),
     };
     let volume = volume_health::reported(observed, name, before);
     MemberStatus {
-        vote_pending: match roster {
-            Some(_) => seat.is_some_and(|seat| seat.listed.is_vote_pending() && !seat.healthy()),
-            None => before.is_some_and(|before| before.vote_pending) && told.is_none(),
+        vote_pending: match membership {
+            Some(_) => member.is_some_and(|member| member.listed.is_vote_pending() && !member.healthy()),
+            None => before.is_some_and(|before| before.vote_pending) && status.is_none(),
         },
         stepped_aside: volume.stepped_aside,
         damage: volume.damage,
@@ -77,28 +88,28 @@ fn member(
         last_repaired: (volume.repairs > 0).then_some(volume.last_repaired),
         role,
         id,
-        leader: roster.and_then(Roster::leader).is_some_and(|leader| leader.name == *name),
-        health: health(state, told),
+        leader: membership.and_then(Membership::leader).is_some_and(|leader| leader.name == *name),
+        health: health(state, status),
         state,
-        version: told.map(|told| told.version.clone()),
+        version: status.map(|status| status.version.clone()),
         // On the way there, and until it answers, it would be news that is over at once, and a write.
-        node: process
-            .filter(|process| !process.state.is_starting())
-            .filter(|_| told.is_some() || before.is_some_and(|before| before.node.is_some()))
-            .and_then(|process| process.node.clone()),
+        node: pod
+            .filter(|pod| !pod.state.is_starting())
+            .filter(|_| status.is_some() || before.is_some_and(|before| before.node.is_some()))
+            .and_then(|pod| pod.node.clone()),
         // Whoever is stopped on purpose nobody misses; nor does anybody without a majority, but an election is none.
-        unreachable_since: match roster.zip(seat) {
+        unreachable_since: match membership.zip(member) {
             _ if observed.spec.hibernate => None,
-            Some((roster, seat)) => unreachable_since(roster, seat).map(Time),
+            Some((membership, member)) => unreachable_since(membership, member).map(Time),
             None => {
                 before.and_then(|before| before.unreachable_since.clone()).filter(|_| is_electing(observed))
             }
         },
-        unhealthy_since: match told.is_some_and(|told| told.healthy) || observed.spec.hibernate {
+        unhealthy_since: match status.is_some_and(|status| status.healthy) || observed.spec.hibernate {
             true => None,
             false => before.and_then(|before| before.unhealthy_since.clone()).or(Some(Time(observed.now))),
         },
-        claim: (is_started || observed.disks.contains_key(name)).then(|| text.clone()),
+        claim: (is_started || observed.volumes.contains_key(name)).then(|| text.clone()),
         name: text,
     }
 }
@@ -112,51 +123,53 @@ fn is_electing(observed: &Observed) -> bool {
     since.is_none_or(|since| observed.now.duration_since(since.0) < ELECTED_WITHIN)
 }
 
-fn health(state: MemberState, told: Option<&Told>) -> MemberHealth {
-    match told {
-        Some(told) if told.healthy => MemberHealth::Healthy,
+fn health(state: MemberState, status: Option<&RunningStatus>) -> MemberHealth {
+    match status {
+        Some(status) if status.healthy => MemberHealth::Healthy,
         None if state != MemberState::Stopped => MemberHealth::Unknown,
         _ => MemberHealth::Unhealthy,
     }
 }
 
 fn state(
-    process: Option<&ProcessState>,
-    told: Option<&Told>,
-    seat: Option<(&Roster<'_>, &Seat<'_>)>,
+    pod: Option<&PodState>,
+    status: Option<&RunningStatus>,
+    member: Option<(&Membership<'_>, &ListedMember<'_>)>,
 ) -> MemberState {
-    match process {
-        None | Some(ProcessState::Ended { .. } | ProcessState::Failing { .. }) => MemberState::Stopped,
-        Some(ProcessState::Stopping) => MemberState::Stopping,
-        Some(ProcessState::Starting { .. }) => MemberState::Starting,
-        Some(ProcessState::Running) => match (told, seat) {
+    match pod {
+        None | Some(PodState::Terminated { .. } | PodState::Failing { .. }) => MemberState::Stopped,
+        Some(PodState::Stopping) => MemberState::Stopping,
+        Some(PodState::Starting { .. }) => MemberState::Starting,
+        Some(PodState::Running) => match (status, member) {
             (None, _) => MemberState::Starting,
             // A healthy voter has heard from a majority and applied what it committed: it is in
             // step, however the positions happened to be read.
-            (Some(told), Some((_, seat))) if told.healthy && !seat.listed.learner => MemberState::InStep,
-            (Some(_), Some((roster, seat))) if roster.in_step(seat) => MemberState::InStep,
+            (Some(status), Some((_, member))) if status.healthy && !member.listed.learner => {
+                MemberState::InStep
+            }
+            (Some(_), Some((membership, member))) if membership.in_step(member) => MemberState::InStep,
             (Some(_), _) => MemberState::CatchingUp,
         },
     }
 }
 
 /// Voters of the operator's that serve.
-pub(super) fn in_health(observed: &Observed, roster: Option<&Roster<'_>>) -> usize {
-    match roster {
-        Some(roster) => roster.voting_seats().filter(|seat| seat.healthy()).count(),
-        None => observed.told().filter(|(_, told)| told.healthy && !told.learner).count(),
+pub(super) fn in_health(observed: &Observed, membership: Option<&Membership<'_>>) -> usize {
+    match membership {
+        Some(membership) => membership.managed_voters().filter(|member| member.healthy()).count(),
+        None => observed.running().filter(|(_, status)| status.healthy && !status.learner).count(),
     }
 }
 
 /// Voters that the cluster has, by whomever they were made; as last published without a list.
-pub(super) fn voters(members: &[MemberStatus], roster: Option<&Roster<'_>>) -> i32 {
+pub(super) fn voters(members: &[MemberStatus], membership: Option<&Membership<'_>>) -> i32 {
     let published = || members.iter().filter(|member| member.role == MemberRole::Voter).count();
-    i32::try_from(roster.map_or_else(published, Roster::voters)).unwrap_or(i32::MAX)
+    i32::try_from(membership.map_or_else(published, Membership::voters)).unwrap_or(i32::MAX)
 }
 
 /// The version that all members which answered run.
 pub(super) fn common_version(observed: &Observed) -> Option<String> {
-    let versions: BTreeSet<_> = observed.told().map(|(_, told)| told.version.as_str()).collect();
+    let versions: BTreeSet<_> = observed.running().map(|(_, status)| status.version.as_str()).collect();
     match versions.len() {
         1 => versions.first().map(|version| (*version).to_owned()),
         _ => None,
@@ -165,10 +178,11 @@ pub(super) fn common_version(observed: &Observed) -> Option<String> {
 
 /// Returns the oldest release among the members, but none that the feature level rules out. The last value
 /// stands until every member has reported its release.
-pub(super) fn release(observed: &Observed, roster: Option<&Roster<'_>>) -> Option<String> {
-    let runs = |seat: &Seat<'_>| observed.releases.get(&seat.name).copied();
-    let roster = roster.filter(|roster| roster.foreign.is_empty());
-    let releases: Option<Vec<Release>> = roster.and_then(|roster| roster.seats.iter().map(runs).collect());
+pub(super) fn release(observed: &Observed, membership: Option<&Membership<'_>>) -> Option<String> {
+    let runs = |member: &ListedMember<'_>| observed.releases.get(&member.name).copied();
+    let membership = membership.filter(|membership| membership.foreign.is_empty());
+    let releases: Option<Vec<Release>> =
+        membership.and_then(|membership| membership.members.iter().map(runs).collect());
     match releases.and_then(|releases| releases.into_iter().min()) {
         Some(oldest) => Some(oldest.max(minimum_release(required_level(observed))).to_string()),
         None => observed.status.kvorum_version.clone(),
@@ -179,13 +193,13 @@ pub(super) fn release(observed: &Observed, roster: Option<&Roster<'_>>) -> Optio
 pub(super) fn quarantined(observed: &Observed) -> Vec<Quarantined> {
     let all = kept(&observed.spec.storage.retention, observed);
     // The oldest go next, so those are to be seen.
-    all.iter().take(QUARANTINED_MAX).map(|kept| disk(kept)).collect()
+    all.iter().take(QUARANTINED_MAX).map(|kept| volume(kept)).collect()
 }
 
-fn disk(kept: &Kept<'_>) -> Quarantined {
+fn volume(kept: &Kept<'_>) -> Quarantined {
     let id = |id: Option<String>| id.unwrap_or_else(|| "unknown".to_owned());
-    let member = id(kept.mark.member_id.map(|id| id.to_string()));
-    let cluster = id(kept.mark.cluster_id.map(|id| id.to_string()));
+    let member = id(kept.annotations.member_id.map(|id| id.to_string()));
+    let cluster = id(kept.annotations.cluster_id.map(|id| id.to_string()));
     Quarantined {
         name: kept.name.to_string(),
         holds: format!("data of member {member} of cluster {cluster} at the time of its removal"),
@@ -198,11 +212,11 @@ fn disk(kept: &Kept<'_>) -> Quarantined {
 pub(super) fn provisioned_size(observed: &Observed) -> Option<String> {
     observed.cluster_id()?;
     let size = &observed.spec.storage.size;
-    let disks = observed.processes.keys().filter_map(|name| observed.disks.get(name));
-    let reached = disks.filter_map(|disk| {
-        let claim = disk.claim.as_ref().filter(|claim| claim.ever_bound)?;
+    let volumes = observed.pods.keys().filter_map(|name| observed.volumes.get(name));
+    let reached = volumes.filter_map(|volume| {
+        let claim = volume.claim.as_ref().filter(|claim| claim.ever_bound)?;
         Some(
-            disk.smaller.is_none()
+            volume.smaller.is_none()
                 && !crate::resize::is_too_large(observed, claim)
                 // A shrink may have left a smaller request on a volume that is large enough.
 && (claim.shrunk_to_bytes.is_some() || claim.requested_bytes >= bytes(size)? as u64),
@@ -227,63 +241,63 @@ fn outdated_storage<'a>(
     observed: &'a Observed,
     name: &MemberName,
 ) -> impl Iterator<Item = (&'static str, &'a String)> {
-    let (storage, disk) = (&observed.spec.storage, observed.disks.get(name));
-    let claim = disk.and_then(|disk| disk.claim.as_ref());
+    let (storage, volume) = (&observed.spec.storage, observed.volumes.get(name));
+    let claim = volume.and_then(|volume| volume.claim.as_ref());
     let class =
         storage.class_name.as_ref().filter(|_| claim.is_some_and(|claim| claim.class != storage.class_name));
-    let needs_restart = observed.processes.get(name).is_some_and(|process| process.quota_outdated)
-        && disk.is_some_and(|disk| disk.smaller.is_none());
+    let needs_restart = observed.pods.get(name).is_some_and(|pod| pod.quota_outdated)
+        && volume.is_some_and(|volume| volume.smaller.is_none());
     let size = needs_restart.then_some(("spec.storage.size", &storage.size));
     class.map(|class| ("spec.storage.className", class)).into_iter().chain(size)
 }
 
 /// Field by field, who does not have it yet, and why where that does not come by itself.
-pub(super) fn pending_changes(validated: &Validated, observed: &Observed) -> Vec<PendingChange> {
+pub(super) fn pending_changes(effective: &EffectiveSpec, observed: &Observed) -> Vec<PendingChange> {
     let mut changes: BTreeMap<(&str, String, Option<String>), Vec<String>> = BTreeMap::new();
     // With what waits until the other half of the timing is everywhere.
     let in_the_end = KvorumClusterSpec {
         timing: timing::wanted(observed),
         audit_log: observed.spec.audit_log,
-        ..validated.spec.clone()
+        ..effective.spec.clone()
     };
     let in_the_end = Settings::of(&in_the_end)
         .with_tls(crate::tls::desired(&observed.spec, observed.default_tls))
-        .with_credentials(validated.settings.has_credentials());
-    for (name, process) in &observed.processes {
-        if process.state.is_stopping() {
+        .with_credentials(effective.settings.has_credentials());
+    for (name, pod) in &observed.pods {
+        if pod.state.is_stopping() {
             continue;
         }
         for (field, wanted) in outdated_storage(observed, name) {
             changes.entry((field, format!("{wanted:?}"), None)).or_default().push(name.to_string());
         }
         if let Some(value) = &observed.restart
-            && observed.requests_restart_of(process)
+            && observed.requests_restart_of(pod)
         {
             changes.entry((RESTART, format!("{value:?}"), None)).or_default().push(name.to_string());
         }
-        for (field, wanted) in in_the_end.differences(&process.settings) {
+        for (field, wanted) in in_the_end.differences(&pod.settings) {
             changes.entry((field, wanted.to_owned(), None)).or_default().push(name.to_string());
         }
     }
-    for (name, disk) in &observed.disks {
+    for (name, volume) in &observed.volumes {
         let is_too_large = |claim| crate::resize::is_too_large(observed, claim);
-        if observed.processes.contains_key(name) && disk.claim.as_ref().is_some_and(is_too_large) {
+        if observed.pods.contains_key(name) && volume.claim.as_ref().is_some_and(is_too_large) {
             let (size, because) =
-                (format!("{:?}", validated.spec.storage.size), crate::resize::shrink_blocker(observed));
+                (format!("{:?}", effective.spec.storage.size), crate::resize::shrink_blocker(observed));
             changes.entry(("spec.storage.size", size, because)).or_default().push(name.to_string());
         }
-        let Some(growth) = &disk.smaller else { continue };
+        let Some(growth) = &volume.smaller else { continue };
         let because = match growth {
             // The replacement's PVC is expanded once it is bound.
-            _ if disk.claim.as_ref().is_some_and(|claim| !claim.ever_bound)
-                && validated.proven_size.is_some() =>
+            _ if volume.claim.as_ref().is_some_and(|claim| !claim.ever_bound)
+                && effective.proven_size.is_some() =>
             {
                 None
             }
             Growth::Growing => None,
             Growth::Refused(why) => Some(why.clone()),
         };
-        let size = format!("{:?}", validated.spec.storage.size);
+        let size = format!("{:?}", effective.spec.storage.size);
         changes.entry(("spec.storage.size", size, because)).or_default().push(name.to_string());
     }
     for held in crate::limits::stage(observed).held {
@@ -296,7 +310,7 @@ pub(super) fn pending_changes(validated: &Validated, observed: &Observed) -> Vec
             .or_default();
     }
     if let Some((leader, why)) =
-        validated.spec.leader.as_ref().zip(crate::plan::leader_zone_problem(observed))
+        effective.spec.leader.as_ref().zip(crate::plan::leader_zone_problem(observed))
     {
         changes
             .entry(("spec.leader.preferredZones", format!("{:?}", leader.preferred_zones), Some(why)))
@@ -305,7 +319,7 @@ pub(super) fn pending_changes(validated: &Validated, observed: &Observed) -> Vec
     if let Some((point, why)) = crate::import::point::describe_edit(observed) {
         changes.entry((crate::import::point::FIELD, format!("{point:?}"), Some(why))).or_default();
     }
-    let on_drain = validated.spec.replacement.on_drain;
+    let on_drain = effective.spec.replacement.on_drain;
     if let Some(why) = observed.nodes_hidden.clone().filter(|_| on_drain != OnDrain::default()) {
         changes.entry(("spec.replacement.onDrain", format!("\"{on_drain:?}\""), Some(why))).or_default();
     }
@@ -328,11 +342,11 @@ pub(super) fn pending_changes(validated: &Validated, observed: &Observed) -> Vec
 
 /// Whom a person asks to be moved who never was there, and why nobody moves. Of one that has moved there is nothing to say.
 fn mistaken_move(observed: &Observed) -> Option<(&str, String)> {
-    let asked = observed.to_move.as_deref().filter(|_| observed.cluster_id().is_some())?;
-    if observed.asked_to_move().is_some_and(|member| member.ordinal() < observed.next_ordinal()) {
+    let asked = observed.replace_annotation.as_deref().filter(|_| observed.cluster_id().is_some())?;
+    if observed.member_to_replace().is_some_and(|member| member.ordinal() < observed.next_ordinal()) {
         return None;
     }
-    let members: Vec<_> = observed.processes.keys().map(ToString::to_string).collect();
+    let members: Vec<_> = observed.pods.keys().map(ToString::to_string).collect();
     Some((asked, format!("no such member; the members are {}", members.join(", "))))
 }
 

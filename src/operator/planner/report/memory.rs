@@ -12,7 +12,7 @@ const INDEX_BYTES_MIN: i64 = 1 << 20;
 pub(super) fn status(observed: &Observed) -> Option<MemoryStatus> {
     let Some(current) = reported_memory(observed) else {
         let has_state =
-            observed.told().any(|(name, member)| !member.learner && observed.space.contains_key(name));
+            observed.running().any(|(name, member)| !member.learner && observed.space.contains_key(name));
         return observed.status.memory.filter(|_| !has_state);
     };
     let is_close = |last: &MemoryStatus| {

@@ -39,7 +39,7 @@ use super::condition::bounded;
 use super::feature::cluster_level;
 use super::names::selector;
 use super::observed::Observed;
-use super::observed::roster::Roster;
+use super::observed::membership::Membership;
 use super::plan::founding;
 use super::reason::{Reason, TO_THE_SECOND, WaitingOn};
 use super::step::{Plan, Step};
@@ -118,7 +118,7 @@ impl Report {
 
 /// Returns what `status.endpoints` will be.
 pub fn endpoints(observed: &Observed) -> Vec<String> {
-    tls::endpoints(observed, &members::members(observed, Roster::of(observed).as_ref(), None))
+    tls::endpoints(observed, &members::members(observed, Membership::of(observed).as_ref(), None))
 }
 
 /// Returns the status, and an event if something has changed.
@@ -128,29 +128,29 @@ pub fn report(observed: &Observed, outcome: Outcome<'_>) -> Report {
 
 /// Like [`report`], for a caller that also acts on the decisions about jobs.
 pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfers: &Transfers) -> Report {
-    let roster = Roster::of(observed);
-    let is_restarting = rollout::is_restarting(observed, roster.as_ref(), outcome);
+    let membership = Membership::of(observed);
+    let is_restarting = rollout::is_restarting(observed, membership.as_ref(), outcome);
     let restart;
     let outcome = match outcome {
-        Outcome::Planned { validated, plan, failed, refused } if is_restarting => {
+        Outcome::Planned { effective, plan, failed, refused } if is_restarting => {
             restart = rollout::as_part_of_update(plan);
-            Outcome::Planned { validated, plan: &restart, failed, refused }
+            Outcome::Planned { effective, plan: &restart, failed, refused }
         }
         outcome => outcome,
     };
-    let members = members::members(observed, roster.as_ref(), outcome.plan().map(|plan| &plan.step));
-    let ready = members::in_health(observed, roster.as_ref());
+    let members = members::members(observed, membership.as_ref(), outcome.plan().map(|plan| &plan.step));
+    let ready = members::in_health(observed, membership.as_ref());
     let is_omitted = !observed.omitted_protections.is_empty();
     let pending = match outcome {
         _ if is_omitted => Vec::new(),
         Outcome::Refused { .. } => observed.status.pending_changes.clone(),
-        Outcome::Planned { validated, .. } => {
+        Outcome::Planned { effective, .. } => {
             let unconfirmed = in_place::pending(observed, &transfers.in_place.status);
-            members::pending_changes(validated, observed).into_iter().chain(unconfirmed).collect()
+            members::pending_changes(effective, observed).into_iter().chain(unconfirmed).collect()
         }
     };
     let conditions =
-        conditions::conditions(observed, roster.as_ref(), outcome, &pending, transfers, is_restarting);
+        conditions::conditions(observed, membership.as_ref(), outcome, &pending, transfers, is_restarting);
     let (restore, migration) = import::status(observed, transfers.import.as_ref());
     let pending_confirmation = transfers.import.as_ref().and_then(|decision| decision.confirmation.clone());
     let operation = operation(observed, outcome);
@@ -175,10 +175,10 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
         epoch: Some(observed.epoch())
             .filter(|epoch| !epoch.is_first() && !discarded)
             .map(|epoch| epoch.to_string()),
-        recovery: recovery::recovery(observed, roster.as_ref(), outcome),
+        recovery: recovery::recovery(observed, membership.as_ref(), outcome),
         founding: match outcome {
             Outcome::Refused { .. } => observed.status.founding.clone(),
-            Outcome::Planned { validated, plan, .. } => founding(validated, observed, plan),
+            Outcome::Planned { effective, plan, .. } => founding(effective, observed, plan),
         },
         leader: members.iter().find(|member| member.leader).map(|member| member.name.clone()),
         endpoints: tls::endpoints(observed, &members),
@@ -187,7 +187,7 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
         tls: tls::status(observed),
         connection_secrets: observed.connection_secrets.filled.iter().cloned().collect(),
         version: members::common_version(observed),
-        kvorum_version: members::release(observed, roster.as_ref()).filter(|_| !discarded),
+        kvorum_version: members::release(observed, membership.as_ref()).filter(|_| !discarded),
         feature_level: cluster_level(observed)
             .and_then(|level| level.0.try_into().ok())
             .filter(|_| !discarded),
@@ -202,7 +202,7 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
         protections: crate::protection::sections_to_publish(observed),
         disabled_protections: protections::disabled(observed),
         declared_tenants: crate::tenants::declared(observed),
-        replicas: members::voters(&members, roster.as_ref()),
+        replicas: members::voters(&members, membership.as_ref()),
         ready_members: Some(format!("{ready}/{}", observed.spec.replicas)),
         selector: Some(selector(&observed.cluster.name)),
         next_ordinal: i32::try_from(observed.first_unused_ordinal()).unwrap_or(i32::MAX),
@@ -220,7 +220,7 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
         operation,
         history: history::history(observed, outcome.plan()),
         timing: timing::decided(observed, settled),
-        replaced: replaced(observed, roster.as_ref(), outcome),
+        replaced: replaced(observed, membership.as_ref(), outcome),
         quarantined: members::quarantined(observed),
         in_place_restore: None,
         next_step: None,
@@ -228,7 +228,7 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
         leader_move: crate::plan::leader_move(observed, outcome.plan()),
         restarted_for: members::restarted_for(observed),
         revision_floor: in_place::revision_floor(observed),
-        rebalance_retry_time: placement::retry_time(observed, roster.as_ref(), outcome),
+        rebalance_retry_time: placement::retry_time(observed, membership.as_ref(), outcome),
         members,
         conditions,
     };
@@ -315,7 +315,7 @@ fn is_waiting(plan: &Plan, operation: &Operation) -> bool {
 }
 
 /// Returns the replaced members, including the one that this plan removes. A retry adds no second entry.
-fn replaced(observed: &Observed, roster: Option<&Roster<'_>>, outcome: Outcome<'_>) -> Vec<Replaced> {
+fn replaced(observed: &Observed, membership: Option<&Membership<'_>>, outcome: Outcome<'_>) -> Vec<Replaced> {
     let mut all = observed.status.replaced.clone();
     let removal = match outcome.plan() {
         Some(Plan { step: Step::Remove { member, .. }, reason, .. }) => Some((member, reason)),
@@ -323,7 +323,9 @@ fn replaced(observed: &Observed, roster: Option<&Roster<'_>>, outcome: Outcome<'
     };
     // A member that the user asked to replace has not failed.
     if let Some((member, reason @ Reason::MemberFailed { .. })) = removal {
-        let learner = roster.and_then(|roster| roster.seat(member)).is_some_and(|seat| seat.listed.learner);
+        let learner = membership
+            .and_then(|membership| membership.member(member))
+            .is_some_and(|listed_member| listed_member.listed.learner);
         let member = member.to_string();
         if all.iter().all(|replaced| replaced.member != member) {
             all.push(Replaced {
@@ -400,8 +402,8 @@ fn event(observed: &Observed, status: &KvorumClusterStatus, outcome: Outcome<'_>
         let is_damage = matches!(
             plan.reason,
             Reason::MemberFailed { .. }
-                | Reason::ProcessEnded { .. }
-                | Reason::FounderNodeGone { .. }
+                | Reason::PodTerminated { .. }
+                | Reason::InitialMemberNodeGone { .. }
                 | Reason::BeginAgain { .. }
                 | Reason::BeginEmpty { .. }
                 | Reason::Recover { stage: RecoveryStage::Begun { .. }, .. }

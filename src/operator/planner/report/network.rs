@@ -21,13 +21,13 @@ const NAMED_MAX: usize = 6;
 /// Whether clocks of members differ, and by how much.
 pub(super) fn clock_skew(observed: &Observed) -> Verdict {
     let before = observed.status.conditions.iter().find(|held| held.kind == ConditionType::ClockSkew);
-    let told = before.filter(|held| held.status == ConditionStatus::True);
-    let bearable = if told.is_some() { CLOCKS_TOGETHER } else { CLOCKS_APART };
+    let status = before.filter(|held| held.status == ConditionStatus::True);
+    let bearable = if status.is_some() { CLOCKS_TOGETHER } else { CLOCKS_APART };
     if let Some(verdict) = unmeasured(observed) {
         return verdict;
     }
-    if let Some(told) = told.filter(|_| observed.measured.is_empty()) {
-        return told.into();
+    if let Some(status) = status.filter(|_| observed.measured.is_empty()) {
+        return status.into();
     }
     let mut apart: Vec<_> = pairs(observed).filter(|pair| pair.certainly_apart() > bearable).collect();
     if apart.is_empty() {
@@ -101,8 +101,8 @@ fn pairs(observed: &Observed) -> impl Iterator<Item = Measured> {
     let both = |of: &Measured| {
         observed.measured.iter().find(move |other| (other.from, other.to) == (of.to, of.from))
     };
-    let kept = observed.measured.iter().filter(move |told| {
-        both(told).is_none_or(|other| (told.clock_error, told.from) <= (other.clock_error, other.from))
+    let kept = observed.measured.iter().filter(move |status| {
+        both(status).is_none_or(|other| (status.clock_error, status.from) <= (other.clock_error, other.from))
     });
     kept.map(Measured::with_the_later_clock_last)
 }

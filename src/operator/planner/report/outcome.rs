@@ -2,7 +2,7 @@
 
 use crate::observed::Observed;
 use crate::step::Plan;
-use crate::validate::{Invalid, Validated};
+use crate::validate::{EffectiveSpec, Invalid};
 use crate::{import, in_place, space};
 
 /// The result of validating and planning.
@@ -12,7 +12,7 @@ pub enum Outcome<'a> {
     Refused { invalid: &'a Invalid },
     /// `failed` is the error of the last attempt at the same step. `refused` says that the servers rejected the last
     /// membership change, so it can no longer take effect.
-    Planned { validated: &'a Validated, plan: &'a Plan, failed: Option<&'a str>, refused: bool },
+    Planned { effective: &'a EffectiveSpec, plan: &'a Plan, failed: Option<&'a str>, refused: bool },
 }
 
 impl Outcome<'_> {

@@ -11,7 +11,7 @@ use kvorum_api::ConditionType;
 use super::outcome::Outcome;
 use crate::condition::Verdict;
 use crate::names::REPLACE;
-use crate::observed::roster::Roster;
+use crate::observed::membership::Membership;
 use crate::observed::{Observed, Topology};
 use crate::placement::{Level, Placement, Risk};
 use crate::plan::{is_move_stuck, misplaced_member};
@@ -21,7 +21,7 @@ const RETRY_DELAY: SignedDuration = SignedDuration::from_hours(1);
 /// Returns `None` if the platform has no nodes, or if the cluster cannot lose any voter.
 pub(super) fn condition(
     observed: &Observed,
-    roster: Option<&Roster<'_>>,
+    membership: Option<&Membership<'_>>,
     outcome: Outcome<'_>,
 ) -> Option<Verdict> {
     if observed.topology == Topology::Irrelevant {
@@ -31,13 +31,13 @@ pub(super) fn condition(
         observed.status.conditions.iter().find(|condition| condition.kind == ConditionType::PlacementSafe);
     let unknown =
         || previous.map(|_| Verdict::new(Unknown, StaleView, "the nodes of the voters are not all known"));
-    let Some(roster) = roster else { return unknown() };
+    let Some(membership) = membership else { return unknown() };
     // A voter that is missing or has no node is reported by other conditions.
-    let size = roster.voters().min(usize::try_from(observed.spec.replicas).unwrap_or_default());
+    let size = membership.voters().min(usize::try_from(observed.spec.replicas).unwrap_or_default());
     if size < 3 {
         return None;
     }
-    let Some(placement) = Placement::of(roster, size) else {
+    let Some(placement) = Placement::of(membership, size) else {
         // A known risk stays, so that its alert does not flap.
         return previous.filter(|previous| previous.status == False).map(Verdict::from).or_else(unknown);
     };
@@ -45,11 +45,11 @@ pub(super) fn condition(
         (_, Topology::Pending) => return previous.map(Verdict::from),
         // The members that are about to leave are not a lasting risk.
         (Some(_), _)
-            if outcome.plan().is_some_and(|plan| plan.operation.is_some()) && roster.voters() > size =>
+            if outcome.plan().is_some_and(|plan| plan.operation.is_some()) && membership.voters() > size =>
         {
             return previous.map(Verdict::from);
         }
-        (Some(risk), _) => at_risk(roster, &risk, outcome),
+        (Some(risk), _) => at_risk(membership, &risk, outcome),
         (None, Topology::Unreadable(cause)) => Verdict::new(
             Unknown,
             NodesUnreadable,
@@ -68,8 +68,8 @@ pub(super) fn condition(
     })
 }
 
-fn at_risk(roster: &Roster<'_>, risk: &Risk, outcome: Outcome<'_>) -> Verdict {
-    let observed = roster.observed;
+fn at_risk(membership: &Membership<'_>, risk: &Risk, outcome: Outcome<'_>) -> Verdict {
+    let observed = membership.observed;
     let members: Vec<_> = risk.members.iter().map(ToString::to_string).collect();
     let problem = format!("the loss of {risk} would cost the quorum, because it runs {}", members.join(", "));
     if risk.is_avoidable == Some(false) {
@@ -79,7 +79,7 @@ fn at_risk(roster: &Roster<'_>, risk: &Risk, outcome: Outcome<'_>) -> Verdict {
             format!("{problem}; too few nodes can run members, so add or repair one"),
         );
     }
-    let is_moving = matches!(outcome, Outcome::Planned { validated, .. } if misplaced_member(validated, roster).is_some());
+    let is_moving = matches!(outcome, Outcome::Planned { effective, .. } if misplaced_member(effective, membership).is_some());
     let advice = match (
         observed.spec.replacement.rebalance,
         &observed.topology,
@@ -104,12 +104,12 @@ fn at_risk(roster: &Roster<'_>, risk: &Risk, outcome: Outcome<'_>) -> Verdict {
 
 pub(super) fn retry_time(
     observed: &Observed,
-    roster: Option<&Roster<'_>>,
+    membership: Option<&Membership<'_>>,
     outcome: Outcome<'_>,
 ) -> Option<Time> {
     let previous = observed.status.rebalance_retry_time.clone();
-    match (roster, outcome) {
-        (Some(roster), Outcome::Planned { validated, .. }) if is_move_stuck(validated, roster) => {
+    match (membership, outcome) {
+        (Some(membership), Outcome::Planned { effective, .. }) if is_move_stuck(effective, membership) => {
             Some(Time(crate::backup::whole_seconds(observed.now) + RETRY_DELAY))
         }
         _ => previous.filter(|time| observed.spec.replacement.rebalance && observed.now < time.0),

@@ -14,7 +14,7 @@ use super::outcome::Outcome;
 use crate::auth::is_locked_out;
 use crate::condition::bounded;
 use crate::observed::Observed;
-use crate::observed::roster::Roster;
+use crate::observed::membership::Membership;
 use crate::plan::{compare_with_backups, record, record_change, take_back};
 use crate::reason::{Reason, RecoveryStage};
 
@@ -23,52 +23,52 @@ const HISTORY_MAX: usize = 16;
 
 pub(super) fn recovery(
     observed: &Observed,
-    roster: Option<&Roster<'_>>,
+    membership: Option<&Membership<'_>>,
     outcome: Outcome<'_>,
 ) -> Option<RecoveryStatus> {
-    let mut told = observed.status.recovery.clone().unwrap_or_default();
-    match (roster, outcome) {
+    let mut status = observed.status.recovery.clone().unwrap_or_default();
+    match (membership, outcome) {
         (_, Outcome::Refused { .. }) => {}
-        (Some(roster), Outcome::Planned { plan, validated, refused, .. }) => {
-            told.since = None;
-            told.plan = None;
-            record(validated, roster, &plan.step, refused, &mut told);
-            let whole =
-                roster.voters() == validated.replicas && roster.healthy_voters() == validated.replicas;
-            if let Some(last) = told.history.last_mut().filter(|last| last.whole_at.is_none() && whole) {
+        (Some(membership), Outcome::Planned { plan, effective, refused, .. }) => {
+            status.since = None;
+            status.plan = None;
+            record(effective, membership, &plan.step, refused, &mut status);
+            let whole = membership.voters() == effective.replicas
+                && membership.healthy_voters() == effective.replicas;
+            if let Some(last) = status.history.last_mut().filter(|last| last.whole_at.is_none() && whole) {
                 last.whole_at = Some(Time(observed.now));
             }
         }
-        (None, Outcome::Planned { plan, validated, .. }) => {
-            take_back(validated, &mut told);
-            record_change(observed, &mut told);
+        (None, Outcome::Planned { plan, effective, .. }) => {
+            take_back(effective, &mut status);
+            record_change(observed, &mut status);
             let excused = matches!(
                 plan.operation,
                 Some(OperationKind::Form | OperationKind::Hibernate | OperationKind::Wake)
             );
             // Whoever pauses the operator may recover by hand meanwhile; what comes of it is waited for anew.
             if observed.spec.hibernate || plan.reason == Reason::Paused || is_locked_out(observed) {
-                told.since = None;
-            } else if observed.cluster_id().is_some() && !excused && told.since.is_none() {
-                told.since = Some(Time(observed.now));
+                status.since = None;
+            } else if observed.cluster_id().is_some() && !excused && status.since.is_none() {
+                status.since = Some(Time(observed.now));
             }
-            in_progress(observed, &plan.reason, &mut told);
+            in_progress(observed, &plan.reason, &mut status);
             if super::is_discarded(plan) {
-                told = RecoveryStatus { history: told.history, ..RecoveryStatus::default() };
+                status = RecoveryStatus { history: status.history, ..RecoveryStatus::default() };
             }
         }
     }
-    (told != RecoveryStatus::default()).then_some(told)
+    (status != RecoveryStatus::default()).then_some(status)
 }
 
-fn in_progress(observed: &Observed, reason: &Reason, told: &mut RecoveryStatus) {
+fn in_progress(observed: &Observed, reason: &Reason, status: &mut RecoveryStatus) {
     match reason {
         Reason::Recover { stage: RecoveryStage::Begun { automatic }, plan: Some(plan), .. } => {
             let at = Time(observed.now);
-            let started = RecoveryPlan { begun: Some(at.clone()), ..published(observed, told, plan) };
-            let verdict = told.plan.insert(started).verdict;
-            told.last_position = Some(entry(plan.source.position.last()));
-            told.history.push(Recovered {
+            let started = RecoveryPlan { begun: Some(at.clone()), ..published(observed, status, plan) };
+            let verdict = status.plan.insert(started).verdict;
+            status.last_position = Some(entry(plan.source.position.last()));
+            status.history.push(Recovered {
                 plan: plan.id.to_string(),
                 source: plan.source.name.clone(),
                 verdict,
@@ -76,26 +76,26 @@ fn in_progress(observed: &Observed, reason: &Reason, told: &mut RecoveryStatus) 
                 at,
                 whole_at: None,
             });
-            let over = told.history.len().saturating_sub(HISTORY_MAX);
-            told.history.drain(..over);
+            let over = status.history.len().saturating_sub(HISTORY_MAX);
+            status.history.drain(..over);
         }
-        Reason::Recover { plan: Some(plan), .. } => told.plan = Some(published(observed, told, plan)),
+        Reason::Recover { plan: Some(plan), .. } => status.plan = Some(published(observed, status, plan)),
         Reason::Recover { stage: RecoveryStage::Rebuilding { .. }, .. } => {}
         // Nothing was decided on while nothing may be changed, or something around the members comes first.
         Reason::Paused | Reason::Hibernated | Reason::Deleting | Reason::Drift => {}
         _ if is_locked_out(observed) => {}
-        _ => told.plan = None,
+        _ => status.plan = None,
     }
 }
 
-fn published(observed: &Observed, told: &RecoveryStatus, plan: &recovery::Plan) -> RecoveryPlan {
+fn published(observed: &Observed, status: &RecoveryStatus, plan: &recovery::Plan) -> RecoveryPlan {
     let survivors = plan.survivors.iter().map(|survivor| RecoverySurvivor {
         member: survivor.name.clone(),
         last: entry(survivor.position.last()),
         committed: entry(survivor.position.committed()),
         checksum: bounded(&survivor.position.checksum),
     });
-    let recorded = told.membership.iter().flat_map(|membership| &membership.voters);
+    let recorded = status.membership.iter().flat_map(|membership| &membership.voters);
     let name_of = |id: &String| {
         let held = recorded.clone().find(|voter| voter.id == *id && !voter.name.is_empty());
         held.map_or_else(|| id.clone(), |voter| voter.name.clone())

@@ -8,32 +8,37 @@ use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, OperationKind}
 
 use super::outcome::Outcome;
 use crate::names::MemberName;
-use crate::observed::roster::Roster;
-use crate::observed::{Observed, ProcessState};
+use crate::observed::membership::Membership;
+use crate::observed::{Observed, PodState};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 /// A restart that takes longer is reported as a failure.
 const RESTART_GRACE: SignedDuration = SignedDuration::from_secs(60);
 
 /// Returns whether a rolling update is restarting a member, and nothing else is wrong with the members.
-pub(super) fn is_restarting(observed: &Observed, roster: Option<&Roster<'_>>, outcome: Outcome<'_>) -> bool {
-    let Outcome::Planned { validated, plan, failed: None, .. } = outcome else { return false };
+pub(super) fn is_restarting(
+    observed: &Observed,
+    membership: Option<&Membership<'_>>,
+    outcome: Outcome<'_>,
+) -> bool {
+    let Outcome::Planned { effective, plan, failed: None, .. } = outcome else { return false };
     if !observed.is_rolling() || !is_routine(plan) || has_failure(observed) {
         return false;
     }
-    let is_updating = |name: &MemberName| is_updating(validated, observed, name);
-    if let Some(roster) = roster {
-        return matches!(&roster.unhealthy_voters()[..], [member] if is_updating(member));
+    let is_updating = |name: &MemberName| is_updating(effective, observed, name);
+    if let Some(membership) = membership {
+        return matches!(&membership.unhealthy_voters()[..], [member] if is_updating(member));
     }
-    let members =
-        observed.disks.iter().filter(|(name, _)| !observed.is_reservation(name)).filter_map(
-            |(name, disk)| Some((name, disk.mark.as_ref().filter(|mark| observed.is_in_use(mark))?)),
-        );
-    let silent = members.clone().filter(|(name, _)| observed.told_by(name).is_none());
+    let members = observed.volumes.iter().filter(|(name, _)| !observed.is_reservation(name)).filter_map(
+        |(name, volume)| {
+            Some((name, volume.annotations.as_ref().filter(|annotations| observed.is_in_use(annotations))?))
+        },
+    );
+    let silent = members.clone().filter(|(name, _)| observed.status_of(name).is_none());
     // A larger cluster keeps its quorum during a restart.
-    members.clone().all(|(_, mark)| mark.voters.len() <= 2)
+    members.clone().all(|(_, annotations)| annotations.voters.len() <= 2)
         && match silent.map(|(name, _)| name).collect::<Vec<_>>()[..] {
             // The member is back, and an election is in progress.
             [] => members.clone().any(|(name, _)| is_updating(name)),
@@ -53,14 +58,18 @@ pub(super) fn as_part_of_update(plan: &Plan) -> Plan {
 
 /// Returns whether `plan` only waits for the next stage of a rolling update, which warrants no event.
 pub(super) fn is_quiet_wait(plan: &Plan, is_restarting: bool) -> bool {
-    use WaitingOn::{LedAway, Node, NodeOpen, Settled, Starting, Stopping, Successor};
+    use WaitingOn::{EndpointRemoval, Node, NodeOpen, Settled, Starting, Stopping, Successor};
     plan.step == Step::Nothing
         && is_routine(plan)
         && match plan.waiting_on {
             Some(Node { .. } | NodeOpen { .. }) => false,
-            Some(LedAway { .. } | Settled { .. } | Starting { .. } | Stopping { .. } | Successor { .. }) => {
-                is_restarting || plan.operation == Some(OperationKind::Roll)
-            }
+            Some(
+                EndpointRemoval { .. }
+                | Settled { .. }
+                | Starting { .. }
+                | Stopping { .. }
+                | Successor { .. },
+            ) => is_restarting || plan.operation == Some(OperationKind::Roll),
             _ => is_restarting,
         }
 }
@@ -72,7 +81,7 @@ fn is_routine(plan: &Plan) -> bool {
             plan.reason,
             Reason::LeaderGoesLast { .. }
                 | Reason::MemberUnhealthy { .. }
-                | Reason::MemberWithoutProcess { .. }
+                | Reason::MemberWithoutPod { .. }
                 | Reason::QuorumLost { .. }
                 | Reason::RestartingForUpdate
                 | Reason::SettingsDiffer { .. }
@@ -90,17 +99,15 @@ fn has_failure(observed: &Observed) -> bool {
 }
 
 /// Returns whether the member has just stopped, or is starting with the new settings.
-fn is_updating(validated: &Validated, observed: &Observed, name: &MemberName) -> bool {
+fn is_updating(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> bool {
     let is_recent = |time: Timestamp| observed.now.duration_since(time) < RESTART_GRACE;
     let status = observed.status.members.iter().find(|member| member.name == name.to_string());
     status.and_then(|member| member.unhealthy_since.as_ref()).is_none_or(|since| is_recent(since.0))
-        && observed.processes.get(name).is_none_or(|process| match process.state {
-            ProcessState::Stopping => true,
-            ProcessState::Starting { .. } | ProcessState::Running => {
-                process.settings == validated.settings
-                    && !process.tried_again
-                    && process.created.is_none_or(is_recent)
+        && observed.pods.get(name).is_none_or(|pod| match pod.state {
+            PodState::Stopping => true,
+            PodState::Starting { .. } | PodState::Running => {
+                pod.settings == effective.settings && !pod.has_restarted && pod.created.is_none_or(is_recent)
             }
-            ProcessState::Failing { .. } | ProcessState::Ended { .. } => false,
+            PodState::Failing { .. } | PodState::Terminated { .. } => false,
         })
 }

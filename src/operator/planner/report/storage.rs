@@ -17,7 +17,7 @@ const CLEAR_BELOW_PERCENT: i32 = threshold::END_WARNING as i32;
 /// Returns the usage of the fullest member. The last status stays if it is within 1% of the quota, or if no member
 /// responds. An edit of the spec refreshes it, so that it is exact when a hibernation begins.
 pub(super) fn usage(observed: &Observed) -> Option<StorageStatus> {
-    let members = observed.told().map(|(_, member)| member).filter(|member| member.quota_bytes > 0);
+    let members = observed.running().map(|(_, member)| member).filter(|member| member.quota_bytes > 0);
     let usages = members.map(|member| StorageStatus {
         used_bytes: member.used_bytes,
         quota_bytes: member.quota_bytes,

@@ -19,7 +19,7 @@ use kvorum_core::types::{ClusterId, LogIndex, MemberId};
 use super::{Outcome, report, unseen};
 use crate::names::{Addressing, MemberName};
 use crate::observed::{
-    Agreement, Answer, Compared, Listed, MemberList, Observed, Process, ProcessState, Told,
+    Agreement, Compared, Listed, MemberList, MemberPod, Observed, PodState, Response, RunningStatus,
 };
 use crate::plan::plan;
 use crate::settings::Settings;
@@ -39,7 +39,7 @@ pub(crate) fn look(silent: &[u32]) -> Observed {
     });
     let list = MemberList { members: list.collect(), seen: None };
     let healthy = names.len() - silent.len() >= 2;
-    let told = |name: &MemberName| Told {
+    let status = |name: &MemberName| RunningStatus {
         cluster: ClusterId(0xc1),
         member: id(name),
         learner: false,
@@ -59,16 +59,16 @@ pub(crate) fn look(silent: &[u32]) -> Observed {
         levels: None,
         list: healthy.then(|| list.clone()),
     };
-    let answers = names.iter().map(|name| {
-        let answer = match silent.contains(&name.ordinal()) {
-            true => Answer::Silent { detail: "connection refused".to_owned() },
-            false => Answer::Told(told(name)),
+    let responses = names.iter().map(|name| {
+        let response = match silent.contains(&name.ordinal()) {
+            true => Response::Silent { detail: "connection refused".to_owned() },
+            false => Response::Running(status(name)),
         };
-        (name.clone(), answer)
+        (name.clone(), response)
     });
-    let process = |name: &MemberName| Process {
-        state: ProcessState::Running,
-        tried_again: false,
+    let pod = |name: &MemberName| MemberPod {
+        state: PodState::Running,
+        has_restarted: false,
         created: None,
         quota_outdated: false,
         restart: None,
@@ -76,19 +76,19 @@ pub(crate) fn look(silent: &[u32]) -> Observed {
         file_restore: None,
         settings: Settings::default(),
         holds: false,
-        ask_at: Some(addressing.client_url(name)),
+        client_url: Some(addressing.client_url(name)),
         ready: true,
-        led_away_since: None,
+        left_service_at: None,
         node: Some("node-1".to_owned()),
     };
-    let mark = |name: &MemberName| crate::DiskMark {
+    let annotations = |name: &MemberName| crate::VolumeAnnotations {
         owner: "uid-1".to_owned(),
         cluster_id: Some(ClusterId(0xc1)),
         member_id: Some(id(name)),
         voters: [0, 1, 2].into(),
         next_ordinal: 3,
         attempt: 0,
-        leave: None,
+        grant: None,
         epoch: Epoch::default(),
         token: None,
         quarantined: None,
@@ -98,19 +98,19 @@ pub(crate) fn look(silent: &[u32]) -> Observed {
         origin: None,
         restore: Default::default(),
     };
-    let disk = |name: &MemberName| crate::Disk::usable(Some(mark(name)));
+    let volume = |name: &MemberName| crate::Volume::usable(Some(annotations(name)));
     Observed {
-        processes: names.iter().map(|name| (name.clone(), process(name))).collect(),
-        disks: names.iter().map(|name| (name.clone(), disk(name))).collect::<BTreeMap<_, _>>(),
-        answers: answers.collect(),
+        pods: names.iter().map(|name| (name.clone(), pod(name))).collect(),
+        volumes: names.iter().map(|name| (name.clone(), volume(name))).collect::<BTreeMap<_, _>>(),
+        responses: responses.collect(),
         ..Observed::empty()
     }
 }
 
-pub(crate) fn told_of(observed: &Observed) -> Report {
-    let validated = validate(observed).expect("the spec is valid");
-    let plan = plan(&validated, observed, &[]);
-    report(observed, Outcome::Planned { validated: &validated, plan: &plan, failed: None, refused: false })
+pub(crate) fn report_of(observed: &Observed) -> Report {
+    let effective = validate(observed).expect("the spec is valid");
+    let plan = plan(&effective, observed, &[]);
+    report(observed, Outcome::Planned { effective: &effective, plan: &plan, failed: None, refused: false })
 }
 
 #[track_caller]
@@ -124,11 +124,11 @@ fn holds(report: &Report, kind: ConditionType, status: ConditionStatus, reason: 
 #[test]
 fn a_cluster_that_refuses_writes_is_not_ready() {
     let mut observed = look(&[]);
-    for answer in observed.answers.values_mut() {
-        let Answer::Told(told) = answer else { continue };
-        told.no_space = true;
+    for response in observed.responses.values_mut() {
+        let Response::Running(status) = response else { continue };
+        status.no_space = true;
     }
-    let report = told_of(&observed);
+    let report = report_of(&observed);
     holds(&report, ConditionType::Degraded, ConditionStatus::True, ConditionReason::NoSpace);
     holds(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::NoSpace);
     holds(&report, ConditionType::Available, ConditionStatus::True, ConditionReason::QuorumHealthy);
@@ -137,10 +137,10 @@ fn a_cluster_that_refuses_writes_is_not_ready() {
 #[test]
 fn the_status_names_a_manual_action_even_without_an_operation() {
     let mut observed = look(&[2]);
-    assert_eq!(told_of(&observed).status.manual_action, None);
+    assert_eq!(report_of(&observed).status.manual_action, None);
     observed.spec.replacement.enabled = false;
-    observed.disks.remove(&observed.member(2));
-    let status = told_of(&observed).status;
+    observed.volumes.remove(&observed.member_name(2));
+    let status = report_of(&observed).status;
     let expected = "restore the volume of db-2, or annotate the resource with kvorum.dev/replace=db-2";
     assert_eq!((status.manual_action.as_deref(), status.operation), (Some(expected), None));
 }
@@ -148,17 +148,17 @@ fn the_status_names_a_manual_action_even_without_an_operation() {
 #[test]
 fn the_status_distinguishes_a_wait_from_an_action() {
     let mut observed = look(&[]);
-    assert!(!told_of(&observed).status.waiting);
+    assert!(!report_of(&observed).status.waiting);
     for (orphaning, step) in [(false, "stop all members and keep their volumes"), (true, "wait")] {
         (observed.deleting, observed.orphaning) = (true, orphaning);
-        let status = told_of(&observed).status;
+        let status = report_of(&observed).status;
         assert_eq!((status.operation.unwrap().step.as_str(), status.waiting), (step, orphaning));
     }
 }
 
 #[test]
 fn all_well() {
-    let report = told_of(&look(&[]));
+    let report = report_of(&look(&[]));
     holds(&report, ConditionType::Ready, ConditionStatus::True, ConditionReason::AsSpecified);
     holds(&report, ConditionType::Available, ConditionStatus::True, ConditionReason::QuorumHealthy);
     holds(&report, ConditionType::Progressing, ConditionStatus::False, ConditionReason::Settled);
@@ -174,18 +174,18 @@ fn all_well() {
 #[test]
 fn a_status_once_published_is_not_written_again() {
     let mut observed = look(&[]);
-    let first = told_of(&observed);
+    let first = report_of(&observed);
     assert!(first.event.is_some());
     observed.status = first.status.clone();
     observed.now = jiff::Timestamp::MAX;
-    let second = told_of(&observed);
+    let second = report_of(&observed);
     assert_eq!(second.status, first.status);
     assert_eq!(second.event, None);
 }
 
 #[test]
 fn one_member_away_degrades_and_does_not_interrupt() {
-    let report = told_of(&look(&[2]));
+    let report = report_of(&look(&[2]));
     holds(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::MemberUnhealthy);
     holds(&report, ConditionType::Available, ConditionStatus::True, ConditionReason::QuorumHealthy);
     holds(&report, ConditionType::Degraded, ConditionStatus::True, ConditionReason::MemberUnhealthy);
@@ -199,8 +199,8 @@ fn the_last_member_of_a_long_rolling_update_has_time_to_start() {
         let ago = |seconds| observed.now - jiff::SignedDuration::from_secs(seconds);
         let operation = serde_json::json!({ "kind": "Roll", "step": "", "reason": "", "startedAt": ago(300).to_string() });
         observed.status.operation = serde_json::from_value(operation).unwrap();
-        observed.processes.values_mut().last().unwrap().created = Some(ago(age));
-        holds(&told_of(&observed), ConditionType::Ready, ConditionStatus::False, expected);
+        observed.pods.values_mut().last().unwrap().created = Some(ago(age));
+        holds(&report_of(&observed), ConditionType::Ready, ConditionStatus::False, expected);
     }
 }
 
@@ -209,8 +209,8 @@ fn the_last_member_of_a_long_rolling_update_has_time_to_start() {
 fn members_are_ours_by_their_identities_too() {
     for silent in [&[][..], &[2]] {
         let mut observed = look(silent);
-        for answer in observed.answers.values_mut() {
-            let Answer::Told(Told { list: Some(list), .. }) = answer else { continue };
+        for response in observed.responses.values_mut() {
+            let Response::Running(RunningStatus { list: Some(list), .. }) = response else { continue };
             for (at, listed) in list.members.iter_mut().enumerate() {
                 listed.peer_urls = vec![format!("http://m{at}.example.com:2380")];
             }
@@ -219,13 +219,13 @@ fn members_are_ours_by_their_identities_too() {
             [] => (ConditionStatus::True, ConditionReason::AsSpecified),
             _ => (ConditionStatus::False, ConditionReason::MemberUnhealthy),
         };
-        holds(&told_of(&observed), ConditionType::Ready, expected.0, expected.1);
+        holds(&report_of(&observed), ConditionType::Ready, expected.0, expected.1);
     }
 }
 
 #[test]
 fn without_a_majority_it_is_not_available() {
-    let report = told_of(&look(&[1, 2]));
+    let report = report_of(&look(&[1, 2]));
     holds(&report, ConditionType::Available, ConditionStatus::False, ConditionReason::QuorumLost);
     holds(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::QuorumLost);
     assert_eq!(report.status.phase, Some(Phase::Unavailable));
@@ -239,13 +239,18 @@ fn silence_during_a_recovery_is_not_blamed_on_the_network() {
         "survivors": [], "begun": observed.now,
     });
     observed.status.recovery.get_or_insert_default().plan = Some(serde_json::from_value(plan).unwrap());
-    holds(&told_of(&observed), ConditionType::Available, ConditionStatus::False, ConditionReason::QuorumLost);
+    holds(
+        &report_of(&observed),
+        ConditionType::Available,
+        ConditionStatus::False,
+        ConditionReason::QuorumLost,
+    );
 }
 
 /// Members run and none answers: that may be the operator's own network.
 #[test]
 fn what_is_not_known_is_not_said() {
-    let report = told_of(&look(&[0, 1, 2]));
+    let report = report_of(&look(&[0, 1, 2]));
     holds(&report, ConditionType::Available, ConditionStatus::Unknown, ConditionReason::StaleView);
     holds(&report, ConditionType::Ready, ConditionStatus::Unknown, ConditionReason::StaleView);
 }
@@ -264,7 +269,7 @@ fn a_spec_that_cannot_be_carried_out_says_why() {
 fn a_change_under_way_names_what_is_not_everywhere() {
     let mut observed = look(&[]);
     observed.spec.snapshot_count = 500;
-    let report = told_of(&observed);
+    let report = report_of(&observed);
     holds(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::Rolling);
     holds(&report, ConditionType::Progressing, ConditionStatus::True, ConditionReason::Rolling);
     let pending = &report.status.pending_changes[0];
@@ -280,28 +285,28 @@ fn a_change_under_way_names_what_is_not_everywhere() {
 fn whoever_asks_for_a_member_that_never_was_is_told() {
     let mut observed = look(&[]);
     for asked in ["db-07", "db-3", "other-1"] {
-        observed.to_move = Some(asked.to_owned());
-        let report = told_of(&observed);
+        observed.replace_annotation = Some(asked.to_owned());
+        let report = report_of(&observed);
         holds(&report, ConditionType::Ready, ConditionStatus::True, ConditionReason::AsSpecified);
-        let [told] = &report.status.pending_changes[..] else { panic!("nothing is said of {asked}") };
-        assert_eq!((told.field.as_str(), &told.wanted), ("kvorum.dev/replace", &format!("{asked:?}")));
+        let [status] = &report.status.pending_changes[..] else { panic!("nothing is said of {asked}") };
+        assert_eq!((status.field.as_str(), &status.wanted), ("kvorum.dev/replace", &format!("{asked:?}")));
         let why = "no such member; the members are db-0, db-1, db-2";
-        assert_eq!(told.because.as_deref(), Some(why));
+        assert_eq!(status.because.as_deref(), Some(why));
     }
     observed.status.next_ordinal = 4;
-    observed.to_move = Some("db-3".to_owned());
-    assert_eq!(told_of(&observed).status.pending_changes, []);
+    observed.replace_annotation = Some("db-3".to_owned());
+    assert_eq!(report_of(&observed).status.pending_changes, []);
 }
 
 #[test]
 fn a_failure_is_told_with_the_step() {
     let mut observed = look(&[]);
     observed.spec.replicas = 4;
-    let validated = validate(&observed).expect("the spec is valid");
-    let plan = plan(&validated, &observed, &[]);
+    let effective = validate(&observed).expect("the spec is valid");
+    let plan = plan(&effective, &observed, &[]);
     let failed = Some("etcdserver: unhealthy cluster");
     let report =
-        report(&observed, Outcome::Planned { validated: &validated, plan: &plan, failed, refused: false });
+        report(&observed, Outcome::Planned { effective: &effective, plan: &plan, failed, refused: false });
     let operation = report.status.operation.expect("something is in progress");
     assert_eq!(operation.waiting_on.as_deref(), Some("a retry after error: etcdserver: unhealthy cluster"));
 }
@@ -312,17 +317,21 @@ fn what_cannot_be_seen_leaves_every_condition_unknown() {
     let mut observed = look(&[]);
     let compared = Compared { agreement: Agreement::NoMajority, detail: "db-0 holds hash a".to_owned() };
     observed.compared = Some(compared);
-    let before = told_of(&observed).status;
+    let before = report_of(&observed).status;
     let now = jiff::Timestamp::UNIX_EPOCH + jiff::SignedDuration::from_secs(40);
     let report = unseen(&before, now, Duration::from_secs(30), "list Pods: forbidden");
     let message = "the operator has been unable to observe the cluster since 1970-01-01T00:00:10Z: list Pods: \
          forbidden";
     for held in &report.status.conditions {
-        let told = (held.status, held.reason, held.message.as_str());
+        let status = (held.status, held.reason, held.message.as_str());
         match held.kind {
-            ConditionType::DataDiffers => assert_eq!(told.1, ConditionReason::NoMajority),
+            ConditionType::DataDiffers => assert_eq!(status.1, ConditionReason::NoMajority),
             kind => {
-                assert_eq!(told, (ConditionStatus::Unknown, ConditionReason::StaleView, message), "{kind:?}")
+                assert_eq!(
+                    status,
+                    (ConditionStatus::Unknown, ConditionReason::StaleView, message),
+                    "{kind:?}"
+                )
             }
         }
     }
@@ -335,9 +344,9 @@ fn what_cannot_be_seen_leaves_every_condition_unknown() {
 #[test]
 fn an_even_size_is_told_and_keeps_nobody_from_being_ready() {
     let mut observed = look(&[]);
-    holds(&told_of(&observed), ConditionType::EvenSize, ConditionStatus::False, ConditionReason::Settled);
+    holds(&report_of(&observed), ConditionType::EvenSize, ConditionStatus::False, ConditionReason::Settled);
     observed.spec.replicas = 4;
-    let report = told_of(&observed);
+    let report = report_of(&observed);
     holds(&report, ConditionType::EvenSize, ConditionStatus::True, ConditionReason::EvenSize);
     let held = report.status.conditions.iter().find(|held| held.kind == ConditionType::EvenSize);
     assert_eq!(

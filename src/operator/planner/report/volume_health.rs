@@ -5,7 +5,7 @@ use kvorum_api::{ConditionReason, ConditionStatus, KvorumClusterStatus, MemberSt
 use crate::condition::bounded;
 use crate::condition::{Event, Verdict};
 use crate::names::MemberName;
-use crate::observed::{Answer, Observed, VolumeHealth};
+use crate::observed::{Observed, Response, VolumeHealth};
 
 /// Returns what the status shows of a member's volume. A silent member keeps its last values, so that no event repeats.
 pub(super) fn reported(
@@ -17,7 +17,8 @@ pub(super) fn reported(
         let (damage, last_repaired) = (health.damage.map(bounded), bounded(health.last_repaired));
         return VolumeHealth { damage, last_repaired, ..health };
     }
-    let has_left = matches!(observed.answers.get(name), Some(Answer::Unfit { .. } | Answer::Unborn(_)));
+    let has_left =
+        matches!(observed.responses.get(name), Some(Response::Unusable { .. } | Response::Uninitialized(_)));
     before.filter(|_| !has_left).map_or_else(VolumeHealth::default, |before| VolumeHealth {
         damage: before.damage.clone(),
         repairs: before.repairs.unwrap_or_default().unsigned_abs(),
@@ -41,7 +42,7 @@ pub(super) fn explain(observed: &Observed, degraded: Verdict) -> Verdict {
             causes.push(format!("{name} cannot serve: {blocked}"));
         }
     }
-    causes.extend(observed.answers.keys().filter_map(|name| {
+    causes.extend(observed.responses.keys().filter_map(|name| {
         if let Some(detail) = observed.diverged_volume(name) {
             return Some(format!("the operator keeps the volume of {name}: {detail}"));
         }

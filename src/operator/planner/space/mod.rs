@@ -16,7 +16,7 @@ use kvorum_core::types::MemberId;
 use crate::arguments::names;
 use crate::helper::{HelperReason, JobState};
 use crate::import::JobKind;
-use crate::observed::{Growth, Observed, Told};
+use crate::observed::{Growth, Observed, RunningStatus};
 use crate::validate::bytes;
 
 /// Growth starts below the 80% of the QuotaPressure condition, so that the condition means that it has not helped.
@@ -95,10 +95,10 @@ pub fn decide(observed: &Observed) -> Decision {
         status.quota = status.next_quota.take().or(status.quota);
     }
     let grows = observed.spec.storage.auto_grow.is_some();
-    let lacks_disk = limits(observed)
+    let lacks_volume = limits(observed)
         .any(|usage| usage.limit == Limit::Disk && usage.percent().cast_signed() >= GROW_AT_PERCENT);
     if grows
-        && (is_filled(observed, GROW_AT_PERCENT) || lacks_disk || is_too_small_for_restore(observed))
+        && (is_filled(observed, GROW_AT_PERCENT) || lacks_volume || is_too_small_for_restore(observed))
         && has_settled(observed)
         && let Ok((size, quota)) = next_step(observed)
     {
@@ -113,7 +113,7 @@ pub fn decide(observed: &Observed) -> Decision {
         .as_ref()
         .is_none_or(|time| observed.now.duration_since(time.0).abs() >= DISARM_INTERVAL);
     // A member that is restarting may still have the old quota.
-    let all_respond = observed.member_pods().all(|(name, _)| observed.told_by(name).is_some());
+    let all_respond = observed.member_pods().all(|(name, _)| observed.status_of(name).is_some());
     let has_alarm = members(observed).any(|member| member.no_space) && manages_alarm(observed);
     let disarm = has_alarm && !is_full && is_due && (all_respond || has_settled(observed));
     if disarm {
@@ -137,7 +137,7 @@ pub fn may_disarm(observed: &Observed, member: MemberId) -> bool {
 /// Returns the limits of the members that can stop the cluster's writes. A local shortage is reported elsewhere.
 pub(crate) fn limits(observed: &Observed) -> impl Iterator<Item = Usage> {
     let counts = |name| {
-        observed.told_by(name).is_some_and(|member| !member.learner)
+        observed.status_of(name).is_some_and(|member| !member.learner)
             && observed.volume_health.get(name).is_none_or(|health| !health.stepped_aside)
     };
     observed
@@ -147,8 +147,8 @@ pub(crate) fn limits(observed: &Observed) -> impl Iterator<Item = Usage> {
         .flat_map(|(_, space)| space.limits.iter().copied())
 }
 
-fn members(observed: &Observed) -> impl Iterator<Item = &Told> {
-    observed.told().map(|(_, member)| member)
+fn members(observed: &Observed) -> impl Iterator<Item = &RunningStatus> {
+    observed.running().map(|(_, member)| member)
 }
 
 fn is_filled(observed: &Observed, percent: i64) -> bool {
@@ -173,17 +173,20 @@ pub(crate) fn pending_size(observed: &Observed) -> Option<&str> {
 }
 
 fn have_volumes_grown(observed: &Observed) -> bool {
-    observed.member_pods().filter_map(|(name, _)| observed.disks.get(name)).all(|disk| disk.smaller.is_none())
+    observed
+        .member_pods()
+        .filter_map(|(name, _)| observed.volumes.get(name))
+        .all(|volume| volume.smaller.is_none())
 }
 
 /// Returns whether the last growth has reached every volume and every member that responds.
 fn has_settled(observed: &Observed) -> bool {
     let quota = amount(&crate::limits::stage(observed).spec.storage.quota);
-    let has_quota = |member: &Told| quota.is_none_or(|quota| member.quota_bytes == quota as i64);
+    let has_quota = |member: &RunningStatus| quota.is_none_or(|quota| member.quota_bytes == quota as i64);
     observed.status.auto_grow.as_ref().is_none_or(|status| status.next_quota.is_none())
         && have_volumes_grown(observed)
         && members(observed).all(has_quota)
-        && observed.member_pods().all(|(_, process)| !process.quota_outdated)
+        && observed.member_pods().all(|(_, pod)| !pod.quota_outdated)
 }
 
 /// Returns the next size and quota, or why the cluster cannot grow.
@@ -208,11 +211,11 @@ fn next_step(observed: &Observed) -> Result<(f64, f64), String> {
 
 /// Returns why a volume cannot be expanded. An unbound one can be once it is bound.
 fn refusal(observed: &Observed) -> Option<&str> {
-    observed.member_pods().filter_map(|(name, _)| observed.disks.get(name)).find_map(|disk| {
-        match &disk.smaller {
-            Some(Growth::Refused(why)) if disk.claim.as_ref()?.ever_bound => Some(why.as_str()),
-            _ => None,
-        }
+    observed.member_pods().filter_map(|(name, _)| observed.volumes.get(name)).find_map(|volume| match &volume
+        .smaller
+    {
+        Some(Growth::Refused(why)) if volume.claim.as_ref()?.ever_bound => Some(why.as_str()),
+        _ => None,
     })
 }
 

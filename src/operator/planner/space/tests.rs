@@ -4,7 +4,7 @@ use kvorum_api::{ConditionReason, ConditionType, PrefixUsage};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::observed::{Answer, Claim};
+use crate::observed::{Claim, Response};
 use crate::report::tests::look;
 use crate::report::{Outcome, report};
 use crate::validate::{document, validate};
@@ -23,9 +23,9 @@ fn growing() -> Observed {
     cluster(json!({ "size": "5Gi", "autoGrow": { "maxSize": "15Gi" } }))
 }
 
-fn set(observed: &mut Observed, change: impl Fn(&mut Told)) {
-    for answer in observed.answers.values_mut() {
-        if let Answer::Told(member) = answer {
+fn set(observed: &mut Observed, change: impl Fn(&mut RunningStatus)) {
+    for response in observed.responses.values_mut() {
+        if let Response::Running(member) = response {
             change(member);
         }
     }
@@ -41,9 +41,9 @@ fn set_volumes(observed: &mut Observed, growth: Option<Growth>) {
         ever_bound: true,
     };
     observed
-        .disks
+        .volumes
         .values_mut()
-        .for_each(|disk| (disk.smaller, disk.claim) = (growth.clone(), Some(claim.clone())));
+        .for_each(|volume| (volume.smaller, volume.claim) = (growth.clone(), Some(claim.clone())));
 }
 
 fn effective(observed: &Observed) -> Observed {
@@ -55,9 +55,9 @@ fn effective(observed: &Observed) -> Observed {
 /// Publishes the status. Returns the size and the quota that then apply, and whether the alarm is disarmed.
 fn reconcile(observed: &mut Observed) -> (String, bool) {
     let seen = effective(observed);
-    let validated = validate(&seen).unwrap();
-    let plan = crate::plan(&validated, &seen, &[]);
-    let outcome = Outcome::Planned { validated: &validated, plan: &plan, failed: None, refused: false };
+    let effective_spec = validate(&seen).unwrap();
+    let plan = crate::plan(&effective_spec, &seen, &[]);
+    let outcome = Outcome::Planned { effective: &effective_spec, plan: &plan, failed: None, refused: false };
     observed.status = report(&seen, outcome).status;
     observed.now += SignedDuration::from_secs(10);
     let storage = effective(observed).spec.storage;

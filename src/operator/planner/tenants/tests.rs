@@ -186,7 +186,7 @@ fn edit(observed: &mut Observed, tenants: &Value, stored: &[&str]) -> Vec<String
     // The first reconcile finds no leader.
     for listed in [None, Some(stored.iter().map(tenant).collect())] {
         observed.tenants.stored = listed;
-        observed.status = crate::report::tests::told_of(observed).status;
+        observed.status = crate::report::tests::report_of(observed).status;
     }
     assert!(may_exist(observed));
     let changes = diff_with_roles(observed, &WritableRanges::new()).unwrap().changes;

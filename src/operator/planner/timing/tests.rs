@@ -111,9 +111,9 @@ fn rolled(mut running: Vec<Timing>, to: &Timing) -> Vec<Vec<(i32, i32)>> {
     observed.spec.timing = to.clone();
     let mut steps = vec![running.iter().map(pair).collect::<Vec<_>>()];
     loop {
-        for (process, timing) in observed.processes.values_mut().zip(&running) {
+        for (pod, timing) in observed.pods.values_mut().zip(&running) {
             let spec = kvorum_api::KvorumClusterSpec { timing: timing.clone(), ..observed.spec.clone() };
-            process.settings = Settings::of(&spec);
+            pod.settings = Settings::of(&spec);
         }
         let next = staged(&observed);
         let Some(behind) = running.iter_mut().find(|timing| pair(timing) != pair(&next)) else {

@@ -9,7 +9,7 @@ pub(crate) use self::mode::{desired, is_https, staged};
 use crate::names::MemberName;
 pub use crate::names::member_secret_name;
 pub use crate::observed::tls::{TlsFault, TlsView};
-use crate::observed::{Answer, Observed};
+use crate::observed::{Observed, Response};
 pub use crate::settings::{TlsMode, TlsSettings};
 
 /// Returns the name of the Secret that applications mount.
@@ -24,13 +24,13 @@ pub fn gateway_secret_name(cluster: &str) -> String {
 
 /// Returns the error if the operator's handshake with `member` failed because of a certificate.
 pub(crate) fn handshake_error<'o>(observed: &'o Observed, member: &MemberName) -> Option<&'o str> {
-    let Answer::Silent { detail } = observed.answers.get(member)? else { return None };
+    let Response::Silent { detail } = observed.responses.get(member)? else { return None };
     observed.tls.handshake_failed.contains(member).then_some(detail)
 }
 
 /// Returns whether certificates may be the reason that `member` is unreachable.
 pub(crate) fn may_cause_outage(observed: &Observed, member: &MemberName) -> bool {
-    let has_tls = || observed.processes.values().any(|process| process.settings.tls().mode != TlsMode::Off);
+    let has_tls = || observed.pods.values().any(|pod| pod.settings.tls().mode != TlsMode::Off);
     (observed.tls.is_unusable && has_tls())
         || observed.tls.outdated.contains(member)
         || handshake_error(observed, member).is_some()

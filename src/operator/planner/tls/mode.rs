@@ -11,7 +11,7 @@
 use kvorum_api::{ConditionStatus, ConditionType, DefaultTls, KvorumClusterSpec};
 
 use crate::feature::{TLS_LEVEL, cluster_level};
-use crate::observed::roster::{Roster, Seat};
+use crate::observed::membership::{ListedMember, Membership};
 use crate::observed::{Listed, Observed};
 use crate::settings::{TlsMode, TlsSettings};
 
@@ -21,10 +21,10 @@ pub(crate) fn is_https(member: &Listed) -> bool {
 
 /// Returns whether the cluster needs certificates. It still does while TLS is being turned off.
 pub fn is_in_use(observed: &Observed) -> bool {
-    let mut marks = observed.disks.values().filter_map(|disk| disk.mark.as_ref());
+    let mut volume_annotations = observed.volumes.values().filter_map(|volume| volume.annotations.as_ref());
     observed.spec.tls.is_some()
-        || marks.any(|mark| !mark.tls.is_off() && observed.is_in_use(mark))
-        || observed.processes.values().any(|process| !process.settings.tls().mode.is_off())
+        || volume_annotations.any(|annotations| !annotations.tls.is_off() && observed.is_in_use(annotations))
+        || observed.pods.values().any(|pod| !pod.settings.tls().mode.is_off())
 }
 
 /// Returns the settings that members have once the spec is fully applied.
@@ -40,8 +40,7 @@ pub(crate) fn staged(observed: &Observed) -> TlsSettings {
         return TlsSettings::default();
     }
     // While TLS is being turned off, clients keep the identity in their certificates.
-    let running =
-        || observed.processes.values().map(|process| process.settings.tls()).find(|tls| !tls.mode.is_off());
+    let running = || observed.pods.values().map(|pod| pod.settings.tls()).find(|tls| !tls.mode.is_off());
     let settings = match &observed.spec.tls {
         Some(_) => desired(&observed.spec, observed.default_tls),
         None => running().unwrap_or_default(),
@@ -52,30 +51,38 @@ pub(crate) fn staged(observed: &Observed) -> TlsSettings {
 
 fn next_mode(observed: &Observed) -> TlsMode {
     let goal = TlsSettings::of(observed.spec.tls.as_ref()).mode;
-    let roster = Roster::of(observed);
-    let current = recorded_mode(observed, roster.as_ref()).unwrap_or(goal);
+    let membership = Membership::of(observed);
+    let current = recorded_mode(observed, membership.as_ref()).unwrap_or(goal);
     // Initial members derive their IDs from their peer URLs, so the scheme is fixed during bootstrap.
     if current == goal || observed.cluster_id().is_none() {
         return current;
     }
     let can_enable = !observed.tls.is_unusable && cluster_level(observed) >= Some(TLS_LEVEL);
-    match (current, roster) {
+    match (current, membership) {
         (TlsMode::Strict, _) => TlsMode::Permissive,
-        (TlsMode::Off, Some(roster)) if can_enable && roster.foreign.is_empty() => TlsMode::Permissive,
-        (TlsMode::Permissive, Some(roster)) if have_urls_moved(&roster, goal) => goal,
+        (TlsMode::Off, Some(membership)) if can_enable && membership.foreign.is_empty() => {
+            TlsMode::Permissive
+        }
+        (TlsMode::Permissive, Some(membership)) if have_urls_moved(&membership, goal) => goal,
         _ => current,
     }
 }
 
 /// Takes the highest mode, so that a PVC with missing annotations cannot open a plaintext port.
-fn recorded_mode(observed: &Observed, roster: Option<&Roster<'_>>) -> Option<TlsMode> {
-    let is_member =
-        |name| roster.map_or_else(|| !observed.is_reservation(name), |roster| roster.seat(name).is_some());
-    let disks =
-        observed.disks.iter().filter(|(name, disk)| is_member(name) && !disk.is_leaving() && !disk.is_lost());
-    let marks = disks.filter_map(|(_, disk)| disk.mark.as_ref()).filter(|mark| observed.is_in_use(mark));
-    let running = || observed.processes.values().map(|process| process.settings.tls().mode);
-    match marks.map(|mark| mark.tls).max() {
+fn recorded_mode(observed: &Observed, membership: Option<&Membership<'_>>) -> Option<TlsMode> {
+    let is_member = |name| {
+        membership
+            .map_or_else(|| !observed.is_reservation(name), |membership| membership.member(name).is_some())
+    };
+    let volumes = observed
+        .volumes
+        .iter()
+        .filter(|(name, volume)| is_member(name) && !volume.is_terminating() && !volume.is_lost());
+    let volume_annotations = volumes
+        .filter_map(|(_, volume)| volume.annotations.as_ref())
+        .filter(|annotations| observed.is_in_use(annotations));
+    let running = || observed.pods.values().map(|pod| pod.settings.tls().mode);
+    match volume_annotations.map(|annotations| annotations.tls).max() {
         None => running().max(),
         // A change of the mode passes through neither of these states, so the annotations were erased or reverted.
         Some(_) if running().min() == Some(TlsMode::Strict) => Some(TlsMode::Strict),
@@ -95,14 +102,14 @@ fn was_enforced(observed: &Observed) -> bool {
 }
 
 /// Returns whether all members dial each other with the scheme of `goal`.
-fn have_urls_moved(roster: &Roster<'_>, goal: TlsMode) -> bool {
-    let lists = roster.seats.iter().filter_map(|seat| seat.told?.list.as_ref());
+fn have_urls_moved(membership: &Membership<'_>, goal: TlsMode) -> bool {
+    let lists = membership.members.iter().filter_map(|listed_member| listed_member.status?.list.as_ref());
     let have_moved = lists.flat_map(|list| &list.members).all(|member| is_https(member) != goal.is_off());
     // An unhealthy member may have missed an update, unless the change was reverted before any URL moved.
-    let is_reverted = roster
-        .seats
+    let is_reverted = membership
+        .members
         .iter()
-        .filter_map(|seat| seat.process)
-        .any(|process| process.settings.tls().mode == goal);
-    have_moved && (is_reverted || roster.seats.iter().all(Seat::healthy))
+        .filter_map(|listed_member| listed_member.pod)
+        .any(|pod| pod.settings.tls().mode == goal);
+    have_moved && (is_reverted || membership.members.iter().all(ListedMember::healthy))
 }

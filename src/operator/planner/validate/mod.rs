@@ -28,7 +28,7 @@ const VALID_ENTRIES_MAX: usize = 4096;
 
 /// A spec that can be carried out.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Validated {
+pub struct EffectiveSpec {
     pub name: String,
     pub namespace: String,
     pub uid: String,
@@ -46,7 +46,7 @@ pub struct Validated {
     pub kept_quota_bytes: Option<u64>,
 }
 
-impl Validated {
+impl EffectiveSpec {
     /// Returns the size of a new PVC.
     pub fn claim_size(&self) -> &str {
         self.proven_size.as_ref().unwrap_or(&self.spec.storage.size)
@@ -75,7 +75,7 @@ pub struct Invalid(pub Vec<String>);
 /// # Errors
 /// What is wrong with it. Kubernetes lets no such spec in, but a CRD may have been edited, or
 /// become stricter. A spec that is wrong does not hold up the deletion of its resource.
-pub fn validate(observed: &Observed) -> Result<Validated, Invalid> {
+pub fn validate(observed: &Observed) -> Result<EffectiveSpec, Invalid> {
     let wrong = spec_errors(observed);
     if wrong.is_empty() || observed.deleting { Ok(as_valid(observed)) } else { Err(Invalid(wrong)) }
 }
@@ -103,7 +103,7 @@ fn declared_errors(name: &str, spec: &KvorumClusterSpec) -> Vec<String> {
 }
 
 /// What the observed spec comes to, given that nothing is wrong with it.
-pub(super) fn as_valid(observed: &Observed) -> Validated {
+pub(super) fn as_valid(observed: &Observed) -> EffectiveSpec {
     let Identity { name, namespace, uid } = &observed.cluster;
     let limits = resize::staged(observed);
     let spec = &KvorumClusterSpec {
@@ -112,7 +112,7 @@ pub(super) fn as_valid(observed: &Observed) -> Validated {
         audit_log: crate::feature::is_audit_log_active(observed),
         ..limits.spec
     };
-    Validated {
+    EffectiveSpec {
         name: name.clone(),
         namespace: namespace.clone(),
         uid: uid.clone(),

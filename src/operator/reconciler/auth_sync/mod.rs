@@ -19,10 +19,10 @@ use kvorum_proto::etcdserverpb as pb;
 use parking_lot::Mutex;
 
 pub(crate) use self::secrets::{Passwords, generate};
+use crate::leader_lease::LeaderLease;
 use crate::members::Members;
 use crate::observed::Observed;
 use crate::platform::{Platform, PlatformError, chain};
-use crate::tenure::Tenure;
 
 /// Allows for a bcrypt hash on a member with little CPU.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -57,7 +57,7 @@ pub(crate) struct AuthCache {
 
 pub(crate) struct AuthSync<'a, P> {
     pub(crate) platform: &'a P,
-    pub(crate) tenure: &'a Tenure,
+    pub(crate) leader_lease: &'a LeaderLease,
     pub(crate) members: &'a Members,
     pub(crate) cache: &'a Mutex<AuthCache>,
 }
@@ -160,7 +160,7 @@ impl<P: Platform> AuthSync<'_, P> {
         let (version, stored) = self.read(&leader, observed).await?;
         let changes = changes(observed, &stored);
         for change in &changes {
-            self.tenure.require(change.to_string())?;
+            self.leader_lease.require(change.to_string())?;
             let applied = store::apply(&leader, change.clone(), &version.passwords).await;
             applied.map_err(|error| PlatformError::new(change.to_string(), error))?;
             let (namespace, cluster) = (&observed.cluster.namespace, &observed.cluster.name);

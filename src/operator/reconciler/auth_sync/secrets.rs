@@ -118,7 +118,7 @@ impl<P: Platform> AuthSync<'_, P> {
                 "Secret {name} is missing or incomplete; set spec.paused to false to generate it"
             ));
         }
-        self.tenure.require(format!("write Secret {name}")).map_err(describe)?;
+        self.leader_lease.require(format!("write Secret {name}")).map_err(describe)?;
         let written =
             self.platform.write_secret(&observed.cluster, name, data.clone(), previous.as_ref()).await;
         written.map(|()| data).map_err(describe)
@@ -127,7 +127,7 @@ impl<P: Platform> AuthSync<'_, P> {
     pub(super) async fn delete_obsolete_secrets(&self, observed: &Observed) -> Result<(), PlatformError> {
         for name in auth::obsolete_secrets(observed) {
             if let Some(secret) = self.platform.read_secret(&name).await?.filter(|secret| secret.managed) {
-                self.tenure.require(format!("delete Secret {name}"))?;
+                self.leader_lease.require(format!("delete Secret {name}"))?;
                 self.platform.delete_secret(&name, &secret).await?;
             }
         }

@@ -5,15 +5,15 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelecto
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::{CLUSTER_LABEL, LEAVING, ROLE_LABEL, VOTER, labels, match_labels, owned};
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 /// An integer `minAvailable` over the Pods of voters.
 ///
 /// Never `maxUnavailable`: Kubernetes counts that from `spec.replicas` of the resource, and in the
 /// middle of a scale-in it would let the voters fall below their quorum.
-pub fn budget(validated: &Validated, min_available: u32) -> PodDisruptionBudget {
+pub fn budget(effective: &EffectiveSpec, min_available: u32) -> PodDisruptionBudget {
     PodDisruptionBudget {
-        metadata: owned(validated.name.clone(), validated, labels(&validated.name)),
+        metadata: owned(effective.name.clone(), effective, labels(&effective.name)),
         spec: Some(PodDisruptionBudgetSpec {
             min_available: Some(IntOrString::Int(min_available.try_into().unwrap_or(i32::MAX))),
             selector: Some(LabelSelector {
@@ -23,7 +23,7 @@ pub fn budget(validated: &Validated, min_available: u32) -> PodDisruptionBudget 
                     // One that is about to leave votes until it has left.
                     values: Some(vec![LEAVING.to_owned(), VOTER.to_owned()]),
                 }]),
-                ..match_labels(&[(CLUSTER_LABEL, &validated.name)])
+                ..match_labels(&[(CLUSTER_LABEL, &effective.name)])
             }),
             // A voter that is not ready may be what the quorum waits for: it goes only if the
             // others are enough.

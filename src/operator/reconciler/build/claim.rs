@@ -11,8 +11,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use super::metadata::update_claim;
 use super::{MEMBER_LABEL, annotations_of, labels};
 use crate::names::MemberName;
-use crate::observed::DiskMark;
-use crate::validate::Validated;
+use crate::observed::VolumeAnnotations;
+use crate::validate::EffectiveSpec;
 
 /// Records `spec.storage.className` on a new PVC, to distinguish an explicit class from the default one.
 pub(crate) const REQUESTED_CLASS: &str = "kvorum.dev/requested-storage-class";
@@ -44,29 +44,33 @@ pub(crate) fn claim_labels(cluster: &str, member: &MemberName) -> BTreeMap<Strin
 }
 
 /// A claim named like its member. It has no owner: what deletes the resource must not delete data.
-pub fn claim(validated: &Validated, member: &MemberName, mark: &DiskMark) -> PersistentVolumeClaim {
-    let storage = &validated.spec.storage;
-    let labels = claim_labels(&validated.name, member);
-    let mut annotations = annotations_of(mark);
+pub fn claim(
+    effective: &EffectiveSpec,
+    member: &MemberName,
+    recorded: &VolumeAnnotations,
+) -> PersistentVolumeClaim {
+    let storage = &effective.spec.storage;
+    let labels = claim_labels(&effective.name, member);
+    let mut annotations = annotations_of(recorded);
     annotations.extend(prune_protection(&annotations));
     annotations.extend(storage.class_name.clone().map(|class| (REQUESTED_CLASS.to_owned(), class)));
     annotations
-        .extend(storage.allow_shrink.then(|| (SHRUNK_TO.to_owned(), validated.claim_size().to_owned())));
+        .extend(storage.allow_shrink.then(|| (SHRUNK_TO.to_owned(), effective.claim_size().to_owned())));
     let mut metadata = ObjectMeta {
         name: Some(member.to_string()),
-        namespace: Some(validated.namespace.clone()),
+        namespace: Some(effective.namespace.clone()),
         labels: Some(labels),
         annotations: Some(annotations),
         ..ObjectMeta::default()
     };
-    update_claim(&mut metadata, &validated.spec);
+    update_claim(&mut metadata, &effective.spec);
     PersistentVolumeClaim {
         metadata,
         spec: Some(PersistentVolumeClaimSpec {
             access_modes: Some(vec!["ReadWriteOnce".to_owned()]),
             storage_class_name: storage.class_name.clone(),
             resources: Some(VolumeResourceRequirements {
-                requests: Some([("storage".to_owned(), Quantity(validated.claim_size().to_owned()))].into()),
+                requests: Some([("storage".to_owned(), Quantity(effective.claim_size().to_owned()))].into()),
                 limits: None,
             }),
             ..PersistentVolumeClaimSpec::default()

@@ -4,12 +4,12 @@ use k8s_openapi::api::core::v1::{EnvVar, KeyToPath, Pod};
 use kvorum_planner::auth::{CREDENTIALS_VARIABLE, HASHES_KEY, credentials_secret_name};
 
 use super::secret_volume;
-use crate::step::Launch;
+use crate::step::StartOptions;
 
-pub(super) fn mount_hashes(pod: &mut Pod, launch: &Launch) {
-    let Some(spec) = pod.spec.as_mut().filter(|_| launch.settings.has_credentials()) else { return };
+pub(super) fn mount_hashes(pod: &mut Pod, start_options: &StartOptions) {
+    let Some(spec) = pod.spec.as_mut().filter(|_| start_options.settings.has_credentials()) else { return };
     let (mut volume, mount) =
-        secret_volume("kvorum-credentials", &credentials_secret_name(launch.member.cluster()));
+        secret_volume("kvorum-credentials", &credentials_secret_name(start_options.member.cluster()));
     let hashes =
         KeyToPath { key: HASHES_KEY.to_owned(), path: HASHES_KEY.to_owned(), ..KeyToPath::default() };
     volume.secret.get_or_insert_default().items = Some(vec![hashes]);

@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use super::pod::{Image, SETTINGS, port, some_list, some_map};
 use super::{DISCOVERY, container_security_context, labels, map, owned, pod_security_context};
 use crate::names::{DISCOVERY_PORT, discovery_name};
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 /// Label of the Pod; its value is the cluster's name. It has no other of ours: it is no member.
 pub(super) const DISCOVERY_LABEL: &str = "kvorum.dev/discovery";
@@ -18,10 +18,10 @@ pub(super) const DISCOVERY_LABEL: &str = "kvorum.dev/discovery";
 const MOUNT: &str = "/var/lib/kvorum-discovery";
 
 /// Under this name members find it.
-pub fn discovery_service(validated: &Validated) -> Service {
+pub fn discovery_service(effective: &EffectiveSpec) -> Service {
     let spec = ServiceSpec {
         type_: Some("ClusterIP".to_owned()),
-        selector: Some(map(&[(DISCOVERY_LABEL, &validated.name)])),
+        selector: Some(map(&[(DISCOVERY_LABEL, &effective.name)])),
         ports: Some(vec![ServicePort {
             name: Some("discovery".to_owned()),
             port: i32::from(DISCOVERY_PORT),
@@ -31,26 +31,26 @@ pub fn discovery_service(validated: &Validated) -> Service {
         }]),
         ..ServiceSpec::default()
     };
-    let metadata = owned(discovery_name(&validated.name), validated, labels(&validated.name));
+    let metadata = owned(discovery_name(&effective.name), effective, labels(&effective.name));
     Service { metadata, spec: Some(spec), status: None }
 }
 
 /// Holds `token` for `size` members from its first moment on, and again after a restart.
-pub fn discovery_pod(validated: &Validated, token: &str, size: usize, image: &Image) -> Pod {
-    let settings = &validated.spec.pod;
+pub fn discovery_pod(effective: &EffectiveSpec, token: &str, size: usize, image: &Image) -> Pod {
+    let settings = &effective.spec.pod;
     let mut pod_labels = settings.labels.clone();
     pod_labels.extend(map(&[
-        (DISCOVERY_LABEL, &validated.name),
+        (DISCOVERY_LABEL, &effective.name),
         ("app.kubernetes.io/name", "kvorum-discovery"),
-        ("app.kubernetes.io/instance", &validated.name),
+        ("app.kubernetes.io/instance", &effective.name),
         ("app.kubernetes.io/part-of", "kvorum"),
     ]));
-    let mut metadata = owned(discovery_name(&validated.name), validated, pod_labels);
+    let mut metadata = owned(discovery_name(&effective.name), effective, pod_labels);
     let mut annotations = settings.annotations.clone();
-    annotations.insert(SETTINGS.to_owned(), validated.settings.of_discovery(token, size).to_text());
+    annotations.insert(SETTINGS.to_owned(), effective.settings.of_discovery(token, size).to_text());
     metadata.annotations = Some(annotations);
     let spec = PodSpec {
-        containers: vec![container(validated, token, size, image)],
+        containers: vec![container(effective, token, size, image)],
         volumes: Some(vec![Volume {
             name: "registry".to_owned(),
             empty_dir: Some(EmptyDirVolumeSource::default()),
@@ -70,10 +70,10 @@ pub fn discovery_pod(validated: &Validated, token: &str, size: usize, image: &Im
     Pod { metadata, spec: Some(spec), status: None }
 }
 
-fn container(validated: &Validated, token: &str, size: usize, image: &Image) -> Container {
+fn container(effective: &EffectiveSpec, token: &str, size: usize, image: &Image) -> Container {
     Container {
         name: DISCOVERY.to_owned(),
-        image: Some(validated.spec.image.clone().unwrap_or_else(|| image.name.clone())),
+        image: Some(effective.spec.image.clone().unwrap_or_else(|| image.name.clone())),
         image_pull_policy: Some(image.pull_policy.clone()),
         command: Some(vec!["/usr/local/bin/kvorumctl".to_owned()]),
         args: Some(vec![
@@ -84,7 +84,7 @@ fn container(validated: &Validated, token: &str, size: usize, image: &Image) -> 
             format!("--token={token}={size}"),
         ]),
         ports: Some(vec![port("discovery", DISCOVERY_PORT)]),
-        resources: validated.spec.pod.resources.clone(),
+        resources: effective.spec.pod.resources.clone(),
         volume_mounts: Some(vec![VolumeMount {
             name: "registry".to_owned(),
             mount_path: MOUNT.to_owned(),
@@ -99,7 +99,7 @@ fn container(validated: &Validated, token: &str, size: usize, image: &Image) -> 
             period_seconds: Some(1),
             ..Probe::default()
         }),
-        security_context: Some(container_security_context(&validated.spec.pod)),
+        security_context: Some(container_security_context(&effective.spec.pod)),
         ..Container::default()
     }
 }

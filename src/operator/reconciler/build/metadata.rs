@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::hints::PEER_HINTS;
 use super::pod::DEFAULT_CONTAINER;
-use super::{HOLDS, LED_AWAY_SINCE, MEMBER_LABEL, ROLE_LABEL, SETTINGS, labels, prune_protection};
+use super::{HOLDS, LEFT_SERVICE_AT, MEMBER_LABEL, ROLE_LABEL, SETTINGS, labels, prune_protection};
 use crate::names::{PROTECTED_LABEL, RESTART};
 
 type Entries = BTreeMap<String, String>;
@@ -41,7 +41,7 @@ impl CustomMetadata {
         let common = labels("");
         custom_labels.retain(|key, _| !common.contains_key(key) && key != ROLE_LABEL && key != MEMBER_LABEL);
         let reserved =
-            [SETTINGS, HOLDS, RESTART, LED_AWAY_SINCE, PEER_HINTS, DEFAULT_CONTAINER, LAST_APPLIED];
+            [SETTINGS, HOLDS, RESTART, LEFT_SERVICE_AT, PEER_HINTS, DEFAULT_CONTAINER, LAST_APPLIED];
         annotations.retain(|key, _| !reserved.contains(&key.as_str()));
         Self { labels: custom_labels, annotations }
     }

@@ -18,7 +18,7 @@ pub(crate) mod drill;
 pub(crate) mod import;
 pub(crate) mod helper;
 pub(crate) mod hints;
-mod marks;
+mod volume_annotations;
 pub(crate) mod metadata;
 mod network_policy;
 mod pod;
@@ -41,19 +41,19 @@ pub use discovery::{discovery_pod, discovery_service};
 pub use kvorum_planner::names::{
     CLUSTER_LABEL, MEMBER_CONTAINER as MEMBER, MEMBER_LABEL, METRICS_PORT, selector,
 };
-pub use marks::{MarkError, annotations_of, every_annotation_of, mark_of};
 pub(crate) use network_policy::network_policies;
 pub(crate) use pod::pod_with_quota;
-pub use pod::{HOLDS, Image, LED_AWAY_SINCE, SETTINGS, USER, led_away_since, pod};
+pub use pod::{HOLDS, Image, LEFT_SERVICE_AT, SETTINGS, USER, left_service_at, pod};
 pub(crate) use quota::{
     SERVER_DEFAULT, Values, default_quota_bytes, is_quota_outdated, quota_bytes, usable_bytes,
 };
 pub(crate) use services::{ALIAS_LABEL, alias_services};
 pub use services::{client_service, headless_service};
 pub(crate) use tls::secret_volume;
+pub use volume_annotations::{AnnotationError, annotations_of, every_annotation_of, parse_annotations};
 
 use super::names::Addressing;
-use super::validate::Validated;
+use super::validate::EffectiveSpec;
 use kvorum_api::{GROUP, VERSION};
 
 #[cfg(test)]
@@ -117,12 +117,12 @@ fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
 }
 
 /// Metadata of an object that goes when the resource goes.
-fn owned(name: String, validated: &Validated, labels: BTreeMap<String, String>) -> ObjectMeta {
+fn owned(name: String, effective: &EffectiveSpec, labels: BTreeMap<String, String>) -> ObjectMeta {
     ObjectMeta {
         name: Some(name),
-        namespace: Some(validated.namespace.clone()),
+        namespace: Some(effective.namespace.clone()),
         labels: Some(labels),
-        owner_references: Some(vec![owner(&validated.name, &validated.uid)]),
+        owner_references: Some(vec![owner(&effective.name, &effective.uid)]),
         ..ObjectMeta::default()
     }
 }

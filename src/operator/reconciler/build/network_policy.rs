@@ -9,15 +9,15 @@ use super::discovery::DISCOVERY_LABEL;
 use super::helper::HELPER_LABEL;
 use super::{CLUSTER_LABEL, METRICS_PORT, headless_name, labels, match_labels, owned};
 use crate::names::{CLIENT_PORT, DISCOVERY_PORT, PEER_PORT, discovery_name};
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 /// The chart sets this label to `true` on the operator's Pods.
 const OPERATOR_LABEL: &str = "kvorum.dev/operator";
 
 /// Returns the policies that `spec.networkPolicy` asks for.
-pub(crate) fn network_policies(validated: &Validated, operator_namespace: &str) -> Vec<NetworkPolicy> {
-    let Some(settings) = &validated.spec.network_policy else { return Vec::new() };
-    let cluster = &validated.name;
+pub(crate) fn network_policies(effective: &EffectiveSpec, operator_namespace: &str) -> Vec<NetworkPolicy> {
+    let Some(settings) = &effective.spec.network_policy else { return Vec::new() };
+    let cluster = &effective.name;
     let members = pods(CLUSTER_LABEL, cluster);
     let operator = NetworkPolicyPeer {
         namespace_selector: Some(match_labels(&[("kubernetes.io/metadata.name", operator_namespace)])),
@@ -25,7 +25,7 @@ pub(crate) fn network_policies(validated: &Validated, operator_namespace: &str) 
     };
     // The metrics port shows the quotas of all tenants.
     let client_ports: &[u16] =
-        if validated.spec.tenants.is_some() { &[CLIENT_PORT] } else { &[CLIENT_PORT, METRICS_PORT] };
+        if effective.spec.tenants.is_some() { &[CLIENT_PORT] } else { &[CLIENT_PORT, METRICS_PORT] };
     let rules = [
         allow(&[PEER_PORT], vec![members.clone()]),
         allow(
@@ -36,27 +36,27 @@ pub(crate) fn network_policies(validated: &Validated, operator_namespace: &str) 
         allow(&[METRICS_PORT], settings.metrics.clone()),
     ];
     let mut policies =
-        vec![policy(validated, headless_name(cluster), CLUSTER_LABEL, rules.into_iter().flatten())];
-    if validated.spec.bootstrap.discovery.as_ref().is_some_and(|discovery| discovery.service.is_some()) {
+        vec![policy(effective, headless_name(cluster), CLUSTER_LABEL, rules.into_iter().flatten())];
+    if effective.spec.bootstrap.discovery.as_ref().is_some_and(|discovery| discovery.service.is_some()) {
         let rule = allow(&[DISCOVERY_PORT], vec![members, operator]);
-        policies.push(policy(validated, discovery_name(cluster), DISCOVERY_LABEL, rule));
+        policies.push(policy(effective, discovery_name(cluster), DISCOVERY_LABEL, rule));
     }
     policies
 }
 
 fn policy(
-    validated: &Validated,
+    effective: &EffectiveSpec,
     name: String,
     label: &str,
     rules: impl IntoIterator<Item = NetworkPolicyIngressRule>,
 ) -> NetworkPolicy {
     let spec = NetworkPolicySpec {
-        pod_selector: Some(match_labels(&[(label, &validated.name)])),
+        pod_selector: Some(match_labels(&[(label, &effective.name)])),
         policy_types: Some(vec!["Ingress".to_owned()]),
         ingress: Some(rules.into_iter().collect()),
         egress: None,
     };
-    NetworkPolicy { metadata: owned(name, validated, labels(&validated.name)), spec: Some(spec) }
+    NetworkPolicy { metadata: owned(name, effective, labels(&effective.name)), spec: Some(spec) }
 }
 
 /// Returns `None` without sources, because such a rule would admit all traffic.

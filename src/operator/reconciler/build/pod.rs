@@ -17,8 +17,8 @@ use super::{
 };
 use crate::arguments::{Place, arguments, environment};
 use crate::names::{CLIENT_PORT, METRICS_PORT, PEER_PORT};
-use crate::step::Launch;
-use crate::validate::Validated;
+use crate::step::StartOptions;
+use crate::validate::EffectiveSpec;
 
 /// The user and group that members run as; the image has no other.
 pub const USER: i64 = 65532;
@@ -30,7 +30,7 @@ pub const SETTINGS: &str = "kvorum.dev/settings";
 pub const HOLDS: &str = "kvorum.dev/holds";
 
 /// The annotation of a leaving member's Pod that tells since when it has that role.
-pub const LED_AWAY_SINCE: &str = "kvorum.dev/led-away-since";
+pub const LEFT_SERVICE_AT: &str = "kvorum.dev/led-away-since";
 
 const NAMESPACE_VARIABLE: &str = "MEMBER_NAMESPACE";
 
@@ -56,64 +56,81 @@ pub struct Image {
 }
 
 /// Builds a member's Pod for a volume of `disk` bytes, with a space quota that is safe at every feature level.
-pub fn pod(validated: &Validated, launch: &Launch, image: &Image, disk: Option<f64>) -> Pod {
-    pod_with_quota(validated, launch, image, disk.and_then(|disk| quota_bytes(disk, Values::InMemory)))
+pub fn pod(
+    effective: &EffectiveSpec,
+    start_options: &StartOptions,
+    image: &Image,
+    volume: Option<f64>,
+) -> Pod {
+    pod_with_quota(
+        effective,
+        start_options,
+        image,
+        volume.and_then(|volume| quota_bytes(volume, Values::InMemory)),
+    )
 }
 
 /// Builds a member's Pod. `None` selects the server's default quota.
 pub(crate) fn pod_with_quota(
-    validated: &Validated,
-    launch: &Launch,
+    effective: &EffectiveSpec,
+    start_options: &StartOptions,
     image: &Image,
     quota: Option<u64>,
 ) -> Pod {
-    let settings = &validated.spec.pod;
-    let mut metadata = owned(launch.member.to_string(), validated, pod_labels(validated, launch));
+    let settings = &effective.spec.pod;
+    let mut metadata =
+        owned(start_options.member.to_string(), effective, pod_labels(effective, start_options));
     let mut annotations = BTreeMap::new();
-    annotations.insert(SETTINGS.to_owned(), launch.settings.to_text());
-    if launch.hold {
+    annotations.insert(SETTINGS.to_owned(), start_options.settings.to_text());
+    if start_options.hold {
         annotations.insert(HOLDS.to_owned(), "true".to_owned());
     }
     annotations.insert(DEFAULT_CONTAINER.to_owned(), MEMBER.to_owned());
     metadata.annotations = Some(annotations);
-    update_pod(&mut metadata, &validated.spec, Eviction::default());
-    let mut pod = Pod { metadata, spec: Some(pod_spec(validated, launch, image, quota)), status: None };
-    super::credentials::mount_hashes(&mut pod, launch);
-    let host = addressing(&validated.name, &validated.namespace).host(&launch.member);
-    super::tls::mount_certificates(&mut pod, launch, host);
-    super::import::mount_source(&mut pod, &validated.spec.bootstrap);
-    super::hints::mount_hints(&mut pod, &validated.spec);
+    update_pod(&mut metadata, &effective.spec, Eviction::default());
+    let mut pod =
+        Pod { metadata, spec: Some(pod_spec(effective, start_options, image, quota)), status: None };
+    super::credentials::mount_hashes(&mut pod, start_options);
+    let host = addressing(&effective.name, &effective.namespace).host(&start_options.member);
+    super::tls::mount_certificates(&mut pod, start_options, host);
+    super::import::mount_source(&mut pod, &effective.spec.bootstrap);
+    super::hints::mount_hints(&mut pod, &effective.spec);
     customize::add_extras(&mut pod, settings);
     pod
 }
 
 /// Since when clients are led to others than this Pod; `None` while they are led to it.
-pub fn led_away_since(pod: &Pod) -> Option<jiff::Timestamp> {
+pub fn left_service_at(pod: &Pod) -> Option<jiff::Timestamp> {
     let leaving = pod.metadata.labels.as_ref()?.get(ROLE_LABEL)? == LEAVING;
-    let since = pod.metadata.annotations.as_ref()?.get(LED_AWAY_SINCE)?;
+    let since = pod.metadata.annotations.as_ref()?.get(LEFT_SERVICE_AT)?;
     since.parse().ok().filter(|_| leaving)
 }
 
-fn pod_labels(validated: &Validated, launch: &Launch) -> BTreeMap<String, String> {
-    let mut all = labels(&validated.name);
+fn pod_labels(effective: &EffectiveSpec, start_options: &StartOptions) -> BTreeMap<String, String> {
+    let mut all = labels(&effective.name);
     // A voter that comes back counts at once; everybody else when the cluster says so.
-    let votes = launch.mark.voters.contains(&launch.member.ordinal());
+    let votes = start_options.annotations.voters.contains(&start_options.member.ordinal());
     all.insert(ROLE_LABEL.to_owned(), if votes { VOTER } else { LEARNER }.to_owned());
-    all.insert(MEMBER_LABEL.to_owned(), launch.member.to_string());
+    all.insert(MEMBER_LABEL.to_owned(), start_options.member.to_string());
     all
 }
 
-fn pod_spec(validated: &Validated, launch: &Launch, image: &Image, quota: Option<u64>) -> PodSpec {
-    let settings = &validated.spec.pod;
+fn pod_spec(
+    effective: &EffectiveSpec,
+    start_options: &StartOptions,
+    image: &Image,
+    quota: Option<u64>,
+) -> PodSpec {
+    let settings = &effective.spec.pod;
     PodSpec {
         // Together with the headless Service this is the member's name in DNS.
-        hostname: Some(launch.member.to_string()),
-        subdomain: Some(headless_name(&validated.name)),
-        containers: vec![container(validated, launch, image, quota)],
+        hostname: Some(start_options.member.to_string()),
+        subdomain: Some(headless_name(&effective.name)),
+        containers: vec![container(effective, start_options, image, quota)],
         volumes: Some(vec![Volume {
             name: "data".to_owned(),
             persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
-                claim_name: launch.member.to_string(),
+                claim_name: start_options.member.to_string(),
                 read_only: None,
             }),
             ..Volume::default()
@@ -127,29 +144,38 @@ fn pod_spec(validated: &Validated, launch: &Launch, image: &Image, quota: Option
         node_selector: some_map(&settings.node_selector),
         tolerations: some_list(&settings.tolerations),
         affinity: customize::avoiding(
-            customize::affinity(&validated.name, settings, &launch.avoid),
-            &launch.avoid,
+            customize::affinity(&effective.name, settings, &start_options.avoid),
+            &start_options.avoid,
         ),
-        topology_spread_constraints: Some(customize::spread(&validated.name, settings)),
+        topology_spread_constraints: Some(customize::spread(&effective.name, settings)),
         priority_class_name: settings.priority_class_name.clone(),
         image_pull_secrets: some_list(&settings.image_pull_secrets),
         ..PodSpec::default()
     }
 }
 
-fn container(validated: &Validated, launch: &Launch, image: &Image, quota: Option<u64>) -> Container {
-    let settings = &validated.spec.pod;
-    let args =
-        arguments(&addressing(&validated.name, &validated.namespace), &place(quota), &validated.spec, launch);
+fn container(
+    effective: &EffectiveSpec,
+    start_options: &StartOptions,
+    image: &Image,
+    quota: Option<u64>,
+) -> Container {
+    let settings = &effective.spec.pod;
+    let args = arguments(
+        &addressing(&effective.name, &effective.namespace),
+        &place(quota),
+        &effective.spec,
+        start_options,
+    );
     let namespace = field_variable(NAMESPACE_VARIABLE, "metadata.namespace");
     Container {
         name: MEMBER.to_owned(),
-        image: Some(validated.spec.image.clone().unwrap_or_else(|| image.name.clone())),
+        image: Some(effective.spec.image.clone().unwrap_or_else(|| image.name.clone())),
         image_pull_policy: Some(image.pull_policy.clone()),
         // The name under which every image of an etcd-like server has it.
         command: Some(vec!["/usr/local/bin/etcd".to_owned()]),
-        args: Some(args.into_iter().map(|arg| follow_namespace(arg, &validated.namespace)).collect()),
-        env: Some(std::iter::once(namespace).chain(environment(&validated.spec)).collect()),
+        args: Some(args.into_iter().map(|arg| follow_namespace(arg, &effective.namespace)).collect()),
+        env: Some(std::iter::once(namespace).chain(environment(&effective.spec)).collect()),
         ports: Some(vec![
             port("client", CLIENT_PORT),
             port("peer", PEER_PORT),
@@ -161,7 +187,7 @@ fn container(validated: &Validated, launch: &Launch, image: &Image, quota: Optio
             mount_path: MOUNT.to_owned(),
             ..VolumeMount::default()
         }]),
-        lifecycle: (!launch.hold).then(serve_on),
+        lifecycle: (!start_options.hold).then(serve_on),
         // A long log is read for as long as it takes: half an hour. Alive means this member, not the cluster: a
         // lost quorum must not kill those that are left.
         startup_probe: Some(probe("/livez", 1, 1800)),

@@ -14,13 +14,13 @@ const GIB: f64 = (1 << 30) as f64;
 pub(crate) enum Values {
     /// Kvorum 0.1 or feature level 0.
     InMemory,
-    OnDisk,
+    OnVolume,
 }
 
 impl Values {
     pub(crate) fn of(cluster: &KvorumCluster) -> Self {
         match cluster.status.as_ref().filter(|status| status.cluster_id.is_some()) {
-            Some(status) if status.feature_level >= Some(1) => Values::OnDisk,
+            Some(status) if status.feature_level >= Some(1) => Values::OnVolume,
             Some(_) => Values::InMemory,
             None => Self::of_new_members(&cluster.spec),
         }
@@ -28,7 +28,7 @@ impl Values {
 
     /// An image's release is unknown until it runs. It is assumed to be later than Kvorum 0.1.
     pub(crate) fn of_new_members(spec: &KvorumClusterSpec) -> Self {
-        if spec.feature_level == Some(0) { Values::InMemory } else { Values::OnDisk }
+        if spec.feature_level == Some(0) { Values::InMemory } else { Values::OnVolume }
     }
 }
 
@@ -39,17 +39,17 @@ pub(crate) fn usable_bytes(capacity: f64, requested: f64) -> f64 {
 }
 
 /// Returns the quota for a volume of `disk` bytes, or `None` if that is the server's default.
-pub(crate) fn quota_bytes(disk: f64, values: Values) -> Option<u64> {
-    Some(default_quota_bytes(disk, values)).filter(|quota| *quota != SERVER_DEFAULT)
+pub(crate) fn quota_bytes(volume: f64, values: Values) -> Option<u64> {
+    Some(default_quota_bytes(volume, values)).filter(|quota| *quota != SERVER_DEFAULT)
 }
 
-pub(crate) fn default_quota_bytes(disk: f64, values: Values) -> u64 {
-    derived_quota(disk, values == Values::OnDisk)
+pub(crate) fn default_quota_bytes(volume: f64, values: Values) -> u64 {
+    derived_quota(volume, values == Values::OnVolume)
 }
 
 /// Returns whether `pod` must restart because its volume has grown to `disk` bytes. A quota above the server's
 /// default never causes a restart; it applies when the Pod is next created.
-pub(crate) fn is_quota_outdated(pod: &Pod, extra_args: &[String], disk: f64) -> bool {
+pub(crate) fn is_quota_outdated(pod: &Pod, extra_args: &[String], volume: f64) -> bool {
     let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
     let args = containers
         .filter(|container| container.name == MEMBER)
@@ -57,7 +57,7 @@ pub(crate) fn is_quota_outdated(pod: &Pod, extra_args: &[String], disk: f64) -> 
     let current = args
         .filter(|arg| !extra_args.contains(arg))
         .find_map(|arg| arg.strip_prefix("--quota-backend-bytes=")?.parse::<u64>().ok());
-    current.is_some_and(|current| current < default_quota_bytes(disk, Values::InMemory))
+    current.is_some_and(|current| current < default_quota_bytes(volume, Values::InMemory))
 }
 
 #[cfg(test)]
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn only_values_on_disk_get_more_than_the_default() {
-        let quotas = |gib| [Values::InMemory, Values::OnDisk].map(|values| quota_bytes(gib * GIB, values));
+        let quotas = |gib| [Values::InMemory, Values::OnVolume].map(|values| quota_bytes(gib * GIB, values));
         assert_eq!(quotas(1.0), [Some(256 << 20); 2]);
         assert_eq!(quotas(5.0), [None; 2]);
         assert_eq!(quotas(21.0), [None, Some(8 << 30)]);
@@ -76,8 +76,9 @@ mod tests {
 
     #[test]
     fn an_oversized_volume_gets_the_quota_of_a_replacement() {
-        let quota =
-            |capacity, requested| quota_bytes(usable_bytes(capacity * GIB, requested * GIB), Values::OnDisk);
+        let quota = |capacity, requested| {
+            quota_bytes(usable_bytes(capacity * GIB, requested * GIB), Values::OnVolume)
+        };
         assert_eq!(quota(100.0, 8.0), quota(8.0, 8.0));
         assert_eq!([quota(100.0, 5.0), quota(100.0, 1.0)], [None; 2]);
         assert_eq!(quota(1.0, 8.0), Some(256 << 20));
@@ -86,7 +87,7 @@ mod tests {
     #[test]
     fn only_the_expansion_of_a_small_volume_restarts_a_pod() {
         for gib in [0.0625, 1.0, 4.0, 5.0, 21.0] {
-            for values in [Values::InMemory, Values::OnDisk] {
+            for values in [Values::InMemory, Values::OnVolume] {
                 let args =
                     quota_bytes(gib * GIB, values).map(|bytes| [format!("--quota-backend-bytes={bytes}")]);
                 let pod = from_value(json!({ "spec": { "containers": [{ "name": MEMBER, "args": args }] } }))
@@ -102,10 +103,10 @@ mod tests {
         let new = |spec| KvorumCluster::new("db", from_value(spec).unwrap());
         assert_eq!(Values::of(&new(json!({ "featureLevel": 0 }))), Values::InMemory);
         for spec in [json!({}), json!({ "image": "other" })] {
-            assert_eq!(Values::of(&new(spec)), Values::OnDisk);
+            assert_eq!(Values::of(&new(spec)), Values::OnVolume);
         }
         for (level, values) in
-            [(None, Values::InMemory), (Some(0), Values::InMemory), (Some(1), Values::OnDisk)]
+            [(None, Values::InMemory), (Some(0), Values::InMemory), (Some(1), Values::OnVolume)]
         {
             let mut cluster = new(json!({}));
             let status = cluster.status.insert(Default::default());

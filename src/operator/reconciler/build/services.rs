@@ -14,25 +14,25 @@ use super::{
     CLUSTER_LABEL, METRICS_PORT, ROLE_LABEL, SETTINGS, VOTER, client_name, headless_name, labels, map, owned,
 };
 use crate::names::{CLIENT_PORT, PEER_PORT};
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 /// Gives each member the name `MEMBER.SERVICE.NAMESPACE.svc`, also before it is ready: members
 /// become ready by talking to each other. By the names of its ports DNS has SRV records of the members,
 /// `_etcd-server._tcp` and `_etcd-client._tcp`, with the suffix `-ssl` once TLS is enforced.
-pub fn headless_service(validated: &Validated) -> Service {
-    let tls = validated.settings.tls();
+pub fn headless_service(effective: &EffectiveSpec) -> Service {
+    let tls = effective.settings.tls();
     let peer_ssl = if tls.mode == crate::tls::TlsMode::Strict { "-ssl" } else { "" };
     let client_ssl = if tls.advertises_https() { "-ssl" } else { "" };
     let spec = ServiceSpec {
         cluster_ip: Some("None".to_owned()),
         publish_not_ready_addresses: Some(true),
-        ip_family_policy: validated
+        ip_family_policy: effective
             .spec
             .headless_service
             .as_ref()
             .and_then(|settings| settings.ip_family_policy)
             .map(|policy| format!("{policy:?}")),
-        selector: Some(map(&[(CLUSTER_LABEL, &validated.name)])),
+        selector: Some(map(&[(CLUSTER_LABEL, &effective.name)])),
         ports: Some(vec![
             port(&format!("etcd-client{client_ssl}"), "client", CLIENT_PORT),
             port(&format!("etcd-server{peer_ssl}"), "peer", PEER_PORT),
@@ -40,31 +40,31 @@ pub fn headless_service(validated: &Validated) -> Service {
         ]),
         ..ServiceSpec::default()
     };
-    let mut service = service(headless_name(&validated.name), validated, spec);
-    if let Some(settings) = &validated.spec.headless_service {
+    let mut service = service(headless_name(&effective.name), effective, spec);
+    if let Some(settings) = &effective.spec.headless_service {
         customize(&mut service, settings, &settings.labels, &settings.annotations);
     }
     service
 }
 
 /// Builds the client Service, which routes to ready voters that are not being removed.
-pub fn client_service(validated: &Validated) -> Service {
-    let settings = validated.spec.service.clone().unwrap_or_default();
+pub fn client_service(effective: &EffectiveSpec) -> Service {
+    let settings = effective.spec.service.clone().unwrap_or_default();
     let spec = ServiceSpec {
         type_: Some(format!("{:?}", settings.kind)),
-        selector: Some(voters(validated)),
+        selector: Some(voters(effective)),
         ports: Some(vec![ServicePort {
             node_port: settings.node_port,
             ..port("client", "client", CLIENT_PORT)
         }]),
         external_traffic_policy: settings.external_traffic_policy.map(|policy| format!("{policy:?}")),
-        ip_family_policy: client_families(validated),
+        ip_family_policy: client_families(effective),
         load_balancer_class: settings.load_balancer_class.clone(),
         load_balancer_source_ranges: some_list(&settings.load_balancer_source_ranges),
         ..ServiceSpec::default()
     };
-    let mut service = service(client_name(&validated.name), validated, spec);
-    if validated.spec.service.is_some() {
+    let mut service = service(client_name(&effective.name), effective, spec);
+    if effective.spec.service.is_some() {
         customize(&mut service, &settings, &settings.labels, &settings.annotations);
     }
     service
@@ -75,8 +75,8 @@ pub(crate) const ALIAS_LABEL: &str = "kvorum.dev/alias-of";
 
 /// Builds the aliases, which route to the same members as the client Service. An alias with a `memberPrefix` has no
 /// selector, because the operator writes its EndpointSlices.
-pub(crate) fn alias_services(validated: &Validated) -> Vec<Service> {
-    let aliases = validated.spec.service.iter().flat_map(|settings| &settings.aliases);
+pub(crate) fn alias_services(effective: &EffectiveSpec) -> Vec<Service> {
+    let aliases = effective.spec.service.iter().flat_map(|settings| &settings.aliases);
     let build = |alias: &ServiceAlias| {
         let mut client = port("client", "client", CLIENT_PORT);
         client.port = alias.port.unwrap_or(client.port);
@@ -87,28 +87,28 @@ pub(crate) fn alias_services(validated: &Validated) -> Vec<Service> {
         let spec = ServiceSpec {
             type_: Some("ClusterIP".to_owned()),
             cluster_ip: is_headless.then(|| "None".to_owned()),
-            selector: (!is_headless).then(|| voters(validated)),
+            selector: (!is_headless).then(|| voters(effective)),
             ports: Some(vec![client]),
-            ip_family_policy: client_families(validated),
+            ip_family_policy: client_families(effective),
             ..ServiceSpec::default()
         };
-        let mut service = service(alias.name.clone(), validated, spec);
-        service.labels_mut().insert(ALIAS_LABEL.to_owned(), validated.name.clone());
+        let mut service = service(alias.name.clone(), effective, spec);
+        service.labels_mut().insert(ALIAS_LABEL.to_owned(), effective.name.clone());
         service
     };
     aliases.map(build).collect()
 }
 
-fn client_families(validated: &Validated) -> Option<String> {
-    Some(format!("{:?}", validated.spec.service.as_ref()?.ip_family_policy?))
+fn client_families(effective: &EffectiveSpec) -> Option<String> {
+    Some(format!("{:?}", effective.spec.service.as_ref()?.ip_family_policy?))
 }
 
-fn voters(validated: &Validated) -> BTreeMap<String, String> {
-    map(&[(CLUSTER_LABEL, &validated.name), (ROLE_LABEL, VOTER)])
+fn voters(effective: &EffectiveSpec) -> BTreeMap<String, String> {
+    map(&[(CLUSTER_LABEL, &effective.name), (ROLE_LABEL, VOTER)])
 }
 
-fn service(name: String, validated: &Validated, spec: ServiceSpec) -> Service {
-    Service { metadata: owned(name, validated, labels(&validated.name)), spec: Some(spec), status: None }
+fn service(name: String, effective: &EffectiveSpec, spec: ServiceSpec) -> Service {
+    Service { metadata: owned(name, effective, labels(&effective.name)), spec: Some(spec), status: None }
 }
 
 /// Adds the user's metadata. The settings are recorded so that removing one counts as drift. Server-side apply

@@ -6,12 +6,12 @@ use kvorum_core::types::{ClusterId, MemberId};
 
 use super::*;
 use crate::names::MemberName;
-use crate::observed::DiskMark;
+use crate::observed::VolumeAnnotations;
 use crate::settings::Settings;
-use crate::step::{Birth, Launch, Way};
+use crate::step::{InitialClusterState, PeerDiscovery, StartOptions};
 
-fn validated(spec: KvorumClusterSpec) -> Validated {
-    Validated {
+fn effective(spec: KvorumClusterSpec) -> EffectiveSpec {
+    EffectiveSpec {
         proven_size: None,
         kept_quota_bytes: None,
         name: "db".into(),
@@ -25,24 +25,28 @@ fn validated(spec: KvorumClusterSpec) -> Validated {
     }
 }
 
-fn launch(validated: &Validated, ordinal: u32, birth: Birth) -> Launch {
+fn start_options(
+    effective: &EffectiveSpec,
+    ordinal: u32,
+    initial_cluster_state: InitialClusterState,
+) -> StartOptions {
     let addressing = addressing("db", "prod");
     let all = (0..3).map(|ordinal| MemberName::new("db", ordinal));
-    Launch {
+    StartOptions {
         member: MemberName::new("db", ordinal),
-        birth,
+        initial_cluster_state,
         initial_cluster: all.map(|name| (name.to_string(), addressing.peer_url(&name))).collect(),
         token: "0f8c".into(),
-        way: Way::List,
-        settings: validated.settings.clone(),
+        way: PeerDiscovery::List,
+        settings: effective.settings.clone(),
         hold: false,
         avoid: Default::default(),
-        mark: mark(),
+        annotations: annotations(),
     }
 }
 
-fn mark() -> DiskMark {
-    DiskMark {
+fn annotations() -> VolumeAnnotations {
+    VolumeAnnotations {
         origin: None,
         owner: "0f8c".into(),
         cluster_id: Some(ClusterId(0xcafe)),
@@ -50,7 +54,7 @@ fn mark() -> DiskMark {
         voters: [0, 1, 2].into(),
         next_ordinal: 0,
         attempt: 0,
-        leave: None,
+        grant: None,
         epoch: Epoch::default(),
         token: None,
         quarantined: None,
@@ -67,10 +71,13 @@ fn image() -> Image {
 
 #[test]
 fn a_member_with_the_default_spec() {
-    let validated = validated(KvorumClusterSpec::default());
-    let launch = launch(&validated, 1, Birth::Found);
-    assert_yaml_snapshot!("default_pod", pod(&validated, &launch, &image(), None));
-    assert_yaml_snapshot!("default_claim", claim(&validated, &launch.member, &launch.mark));
+    let effective = effective(KvorumClusterSpec::default());
+    let start_options = start_options(&effective, 1, InitialClusterState::New);
+    assert_yaml_snapshot!("default_pod", pod(&effective, &start_options, &image(), None));
+    assert_yaml_snapshot!(
+        "default_claim",
+        claim(&effective, &start_options.member, &start_options.annotations)
+    );
 }
 
 #[test]
@@ -80,21 +87,21 @@ fn the_progress_interval_is_short_unless_the_user_sets_it() {
         (r#"{"extraArgs": ["--experimental-watch-progress-notify-interval=1m"]}"#, false),
         (r#"{"env": [{"name": "ETCD_WATCH_PROGRESS_NOTIFY_INTERVAL", "value": "1m"}]}"#, false),
     ] {
-        let validated = validated(KvorumClusterSpec {
+        let effective = effective(KvorumClusterSpec {
             pod: serde_json::from_str(settings).unwrap(),
             ..Default::default()
         });
-        let pod = pod(&validated, &launch(&validated, 1, Birth::Found), &image(), None);
+        let pod = pod(&effective, &start_options(&effective, 1, InitialClusterState::New), &image(), None);
         assert_eq!(format!("{pod:?}").contains("--watch-progress-notify-interval=5s"), is_set, "{settings}");
     }
 }
 
 #[test]
 fn what_stands_around_the_members() {
-    let validated = validated(KvorumClusterSpec::default());
-    assert_yaml_snapshot!("headless_service", headless_service(&validated));
-    assert_yaml_snapshot!("client_service", client_service(&validated));
-    assert_yaml_snapshot!("budget", budget(&validated, 2));
+    let effective = effective(KvorumClusterSpec::default());
+    assert_yaml_snapshot!("headless_service", headless_service(&effective));
+    assert_yaml_snapshot!("client_service", client_service(&effective));
+    assert_yaml_snapshot!("budget", budget(&effective, 2));
 }
 
 /// The user's settings are taken over; where they meet the operator's own, the operator's win.
@@ -114,15 +121,20 @@ fn a_member_with_settings_of_the_user() {
         pod: pod_settings,
         ..KvorumClusterSpec::default()
     };
-    let validated = validated(spec);
-    let pod = pod(&validated, &launch(&validated, 5, Birth::Join), &image(), Some(1_073_741_824.0));
+    let effective = effective(spec);
+    let pod = pod(
+        &effective,
+        &start_options(&effective, 5, InitialClusterState::Existing),
+        &image(),
+        Some(1_073_741_824.0),
+    );
     let labels = pod.metadata.labels.unwrap();
     assert_eq!(labels["team"], "storage");
     assert_eq!(labels[CLUSTER_LABEL], "db");
     assert_eq!(labels[ROLE_LABEL], LEARNER, "5 is not among the voters yet");
     let annotations = pod.metadata.annotations.unwrap();
     assert_eq!(annotations["note"], "yes");
-    assert_eq!(Settings::parse(&annotations[SETTINGS]).unwrap(), validated.settings);
+    assert_eq!(Settings::parse(&annotations[SETTINGS]).unwrap(), effective.settings);
     let spec = pod.spec.unwrap();
     assert_eq!(spec.node_selector.unwrap()["disk"], "fast");
     assert_eq!(spec.tolerations.unwrap().len(), 1);
@@ -137,22 +149,26 @@ fn a_member_with_settings_of_the_user() {
 
 #[test]
 fn a_mark_survives_its_annotations() {
-    let leave = Some("1f".to_owned());
-    let unborn = DiskMark { cluster_id: None, member_id: None, attempt: 2, leave, ..mark() };
-    let retired = DiskMark { retired: true, voters: [].into(), ..mark() };
-    let quarantined = DiskMark { quarantined: Some(jiff::Timestamp::UNIX_EPOCH), ..mark() };
-    let protected =
-        |tls, record| DiskMark { tls, protections: serde_json::from_str(record).unwrap(), ..mark() };
+    let grant = Some("1f".to_owned());
+    let uninitialized =
+        VolumeAnnotations { cluster_id: None, member_id: None, attempt: 2, grant, ..annotations() };
+    let retired = VolumeAnnotations { retired: true, voters: [].into(), ..annotations() };
+    let quarantined = VolumeAnnotations { quarantined: Some(jiff::Timestamp::UNIX_EPOCH), ..annotations() };
+    let protected = |tls, record| VolumeAnnotations {
+        tls,
+        protections: serde_json::from_str(record).unwrap(),
+        ..annotations()
+    };
     let peers = protected(
         crate::tls::TlsMode::Strict,
         r#"{"sections": ["auth", "networkPolicy"], "defaultTls": "Peers"}"#,
     );
     let omitted = protected(crate::tls::TlsMode::Off, r#"{"sections": ["auth"], "isOmitted": true}"#);
     assert_eq!(annotations_of(&peers)["kvorum.dev/tls"], "Strict,Peers");
-    for mark in [mark(), unborn, retired, quarantined, peers, omitted] {
-        assert_eq!(mark_of(&annotations_of(&mark)), Ok(Some(mark)));
+    for annotations in [annotations(), uninitialized, retired, quarantined, peers, omitted] {
+        assert_eq!(parse_annotations(&annotations_of(&annotations)), Ok(Some(annotations)));
     }
-    assert_eq!(mark_of(&map(&[("note", "yes")])), Ok(None));
+    assert_eq!(parse_annotations(&map(&[("note", "yes")])), Ok(None));
 }
 
 #[test]
@@ -163,9 +179,9 @@ fn a_mark_that_somebody_spoiled_is_an_error() {
         ("kvorum.dev/retired", "maybe", "must be true, or absent"),
     ];
     for (annotation, value, text) in cases {
-        let mut annotations = annotations_of(&mark());
+        let mut annotations = annotations_of(&annotations());
         annotations.insert(annotation.into(), value.into());
-        let error = mark_of(&annotations).unwrap_err().to_string();
+        let error = parse_annotations(&annotations).unwrap_err().to_string();
         assert!(error.contains(annotation) && error.contains(value) && error.contains(text), "{error}");
     }
 }
@@ -173,8 +189,8 @@ fn a_mark_that_somebody_spoiled_is_an_error() {
 #[test]
 fn the_feature_level_is_a_variable_and_never_a_flag() {
     let container = |feature_level, settings| {
-        let validated = validated(KvorumClusterSpec { feature_level, pod: settings, ..Default::default() });
-        pod(&validated, &launch(&validated, 1, Birth::Join), &image(), None)
+        let effective = effective(KvorumClusterSpec { feature_level, pod: settings, ..Default::default() });
+        pod(&effective, &start_options(&effective, 1, InitialClusterState::Existing), &image(), None)
             .spec
             .unwrap()
             .containers

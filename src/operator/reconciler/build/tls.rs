@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::{EnvVar, Pod, SecretVolumeSource, Volume, VolumeMount};
 use kvorum_planner::tls::member_secret_name;
 
-use crate::step::Launch;
+use crate::step::StartOptions;
 
 /// Each Secret is mounted in a subdirectory with its name.
 pub(super) const SECRETS_DIRECTORY: &str = "/etc/kvorum/secrets";
@@ -20,9 +20,11 @@ pub(crate) fn secret_volume(name: &str, secret: &str) -> (Volume, VolumeMount) {
     (Volume { name: name.to_owned(), secret: Some(source), ..Volume::default() }, mount)
 }
 
-pub(super) fn mount_certificates(pod: &mut Pod, launch: &Launch, host: String) {
-    let Some(spec) = pod.spec.as_mut().filter(|_| !launch.settings.tls().mode.is_off()) else { return };
-    let (volume, mount) = secret_volume("kvorum-tls", &member_secret_name(launch.member.cluster()));
+pub(super) fn mount_certificates(pod: &mut Pod, start_options: &StartOptions, host: String) {
+    let Some(spec) = pod.spec.as_mut().filter(|_| !start_options.settings.tls().mode.is_off()) else {
+        return;
+    };
+    let (volume, mount) = secret_volume("kvorum-tls", &member_secret_name(start_options.member.cluster()));
     spec.volumes.get_or_insert_default().push(volume);
     let member = &mut spec.containers[0];
     member.env.get_or_insert_default().extend(client_defaults(&mount.mount_path, host));

@@ -32,11 +32,11 @@ use parking_lot::Mutex;
 use self::deployment::Deployment;
 use self::profile::{Profile, Role, fault, is_expiring, verify};
 use self::sync::{Context, Faults};
+use crate::leader_lease::LeaderLease;
 use crate::members::Members;
 use crate::names::MemberName;
 use crate::observed::Observed;
 use crate::platform::Platform;
-use crate::tenure::Tenure;
 
 /// The operator's clock follows the API server's Date header, so it can trail a certificate that was just issued.
 const CLOCK_LAG_SECONDS: i64 = 2;
@@ -64,7 +64,7 @@ impl Certificates {
             secret.as_ref().and_then(Deployment::parse).map(|deployed| deployed.for_clients())
             && cached.as_ref().is_none_or(|(known, _)| *known != bundle)
             && let Ok(connector) =
-                Connector::from_bundle(&bundle, observed.addressing.host(&observed.member(0)))
+                Connector::from_bundle(&bundle, observed.addressing.host(&observed.member_name(0)))
         {
             *cached = Some((bundle, connector));
         }
@@ -75,7 +75,7 @@ impl Certificates {
     pub(crate) async fn sync(
         &self,
         platform: &impl Platform,
-        tenure: &Tenure,
+        leader_lease: &LeaderLease,
         members: &Members,
         observed: &Observed,
     ) -> TlsView {
@@ -83,7 +83,7 @@ impl Certificates {
             return TlsView::default();
         }
         let (spec, now) = (observed.spec.tls.clone().unwrap_or_default(), observed.now.as_second());
-        let context = Context { platform, tenure, observed, spec, now: now + CLOCK_LAG_SECONDS };
+        let context = Context { platform, leader_lease, observed, spec, now: now + CLOCK_LAG_SECONDS };
         let mut faults = Faults::default();
         let Some(stored) = faults.record(context.read(&member_secret_name(context.cluster())).await) else {
             return context.view(None, &Delivery::new(), faults);
@@ -111,7 +111,7 @@ impl Certificates {
         {
             deployment = Some(next);
             for (member, is_loaded) in &mut delivery {
-                *is_loaded = observed.told_by(member).map(|_| false);
+                *is_loaded = observed.status_of(member).map(|_| false);
             }
         }
         context.view(deployment.as_ref(), &delivery, faults)
@@ -125,15 +125,15 @@ impl Certificates {
         deployment: Option<&Deployment>,
     ) -> Delivery {
         let mut probes = Vec::new();
-        for (member, process) in observed.member_pods() {
-            if process.settings.tls().mode.is_off() {
+        for (member, pod) in observed.member_pods() {
+            if pod.settings.tls().mode.is_off() {
                 continue;
             }
             let probe = async move {
-                let is_healthy = observed.told_by(member)?.healthy;
+                let is_healthy = observed.status_of(member)?.healthy;
                 let deployment = deployment.filter(|deployment| deployment.is_rotating() || !is_healthy)?;
                 // With auth on, this route needs the operator's credential.
-                let client = members.client(process.ask_at.as_ref()?).ok()?;
+                let client = members.client(pod.client_url.as_ref()?).ok()?;
                 let response = client.http_get(kvorum_tls::DIGESTS_PATH).await.ok()?;
                 if !response.is_success() {
                     tracing::warn!(%member, code = response.code, "member did not report its certificates");

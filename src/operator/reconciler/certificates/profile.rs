@@ -165,7 +165,7 @@ fn member_alias_hosts(alias: &ServiceAlias, namespace: &str) -> Vec<String> {
 fn member_hosts(observed: &Observed) -> String {
     match &observed.addressing {
         Addressing::Service { service, namespace } => format!("*.{service}.{namespace}.svc"),
-        loopback @ Addressing::Loopback { .. } => loopback.host(&observed.member(0)),
+        loopback @ Addressing::Loopback { .. } => loopback.host(&observed.member_name(0)),
     }
 }
 

@@ -58,7 +58,7 @@ impl<P: Platform> Context<'_, P> {
                 {
                     spec["renewBefore"] = json!(renew_before(&issued, duration(&self.spec)).map(go_duration));
                 }
-                self.tenure.require("apply a Certificate").map_err(unavailable)?;
+                self.leader_lease.require("apply a Certificate").map_err(unavailable)?;
                 let pending = self.platform.request_certificate(&self.observed.cluster, &name, spec).await;
                 match pending.map_err(unavailable)? {
                     None => self.import(profile, &name).await,

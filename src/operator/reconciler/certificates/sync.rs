@@ -15,14 +15,14 @@ use super::profile::{Profile, Role, fault};
 use super::rotation::{Phase, Progress, advance};
 use super::source::Source;
 use super::verified::verify_cached;
+use crate::leader_lease::LeaderLease;
 use crate::observed::Observed;
 use crate::platform::{Platform, PlatformError, Secret, SecretData, chain};
-use crate::tenure::Tenure;
 
 /// The inputs of one reconcile.
 pub(super) struct Context<'a, P> {
     pub(super) platform: &'a P,
-    pub(super) tenure: &'a Tenure,
+    pub(super) leader_lease: &'a LeaderLease,
     pub(super) observed: &'a Observed,
     /// The default while TLS is being turned off.
     pub(super) spec: TlsSpec,
@@ -147,7 +147,7 @@ impl<P: Platform> Context<'_, P> {
         let bundle = |role| desired.roles.get(&role).or(current.map(|current| current.bundle(role)));
         let Some((client, peer)) = bundle(Role::Client).zip(bundle(Role::Peer)) else { return Ok(()) };
         let observed = self.observed;
-        let members = observed.disks.keys().cloned().chain([observed.member(observed.next_ordinal())]);
+        let members = observed.volumes.keys().cloned().chain([observed.member_name(observed.next_ordinal())]);
         let mut hosts = members.map(|member| observed.addressing.host(&member));
         // The check against the peer CA usually fails, and failures are not cached. Harmless names make it unnecessary.
         let own = verify_cached(client, Role::Client.usages(), self.now);
@@ -204,7 +204,7 @@ impl<P: Platform> Context<'_, P> {
 
     async fn delete(&self, name: &str) -> Result<(), TlsFault> {
         let Some(secret) = self.read(name).await?.filter(|secret| secret.managed) else { return Ok(()) };
-        self.tenure.require(format!("delete Secret {name}")).map_err(unavailable)?;
+        self.leader_lease.require(format!("delete Secret {name}")).map_err(unavailable)?;
         self.platform.delete_secret(name, &secret).await.map_err(unavailable)
     }
 
@@ -256,7 +256,7 @@ impl<P: Platform> Context<'_, P> {
         data: SecretData,
         previous: Option<&Secret>,
     ) -> Result<(), TlsFault> {
-        self.tenure.require(format!("write Secret {name}")).map_err(unavailable)?;
+        self.leader_lease.require(format!("write Secret {name}")).map_err(unavailable)?;
         self.platform.write_secret(&self.observed.cluster, name, data, previous).await.map_err(unavailable)
     }
 }

@@ -12,7 +12,7 @@ use super::profile::DAY;
 use super::*;
 use crate::platform::local::secrets::SecretDirectory;
 use crate::platform::{PlatformError, Secret, SecretData};
-use crate::{Identity, Report, Step, Surroundings, Validated};
+use crate::{EffectiveSpec, Identity, OwnedResources, Report, Step};
 
 /// A cluster that has Secrets but no members.
 struct Cluster {
@@ -27,11 +27,11 @@ impl Platform for Cluster {
         Ok((self.observed.clone(), ()))
     }
 
-    fn drifted(&self, (): &(), _: &Validated, _: &Surroundings) -> Vec<String> {
+    fn drifted(&self, (): &(), _: &EffectiveSpec, _: &OwnedResources) -> Vec<String> {
         Vec::new()
     }
 
-    async fn perform(&self, _: &Step, _: &Validated, _: &Observed, (): &()) -> Result<(), PlatformError> {
+    async fn perform(&self, _: &Step, _: &EffectiveSpec, _: &Observed, (): &()) -> Result<(), PlatformError> {
         Ok(())
     }
 
@@ -88,7 +88,7 @@ impl Cluster {
     /// Reconciles `seconds` later, with a newly started operator.
     async fn sync_after(&mut self, seconds: i64) -> TlsView {
         self.observed.now = timestamp(self.now() + seconds);
-        Certificates::default().sync(self, &Tenure::Unbounded, &Members::default(), &self.observed).await
+        Certificates::default().sync(self, &LeaderLease::Unbounded, &Members::default(), &self.observed).await
     }
 
     fn deployed(&self) -> Deployment {
@@ -180,8 +180,13 @@ async fn rotation_waits_for_members_and_then_for_applications() {
     cluster.step(0).await;
 
     let (spec, now) = (cluster.spec().clone(), cluster.now() + 9 * DAY);
-    let context =
-        Context { platform: &cluster, tenure: &Tenure::Unbounded, observed: &cluster.observed, spec, now };
+    let context = Context {
+        platform: &cluster,
+        leader_lease: &LeaderLease::Unbounded,
+        observed: &cluster.observed,
+        spec,
+        now,
+    };
     let (stored, trusting) = (cluster.secrets().read("db-member-tls").unwrap(), cluster.deployed());
     assert!(context.sync(stored.as_ref(), false, &mut Faults::default()).await == Some(trusting));
     assert!(cluster.bundle("db-user-app-tls").certificate == old[1].certificate);
@@ -222,8 +227,13 @@ async fn the_tenant_ca_signs_only_after_members_trust_it() {
     cluster.spec().ca_generation = 1;
     cluster.step(0).await;
     let (spec, now) = (cluster.spec().clone(), cluster.now() + 9 * DAY);
-    let context =
-        Context { platform: &cluster, tenure: &Tenure::Unbounded, observed: &cluster.observed, spec, now };
+    let context = Context {
+        platform: &cluster,
+        leader_lease: &LeaderLease::Unbounded,
+        observed: &cluster.observed,
+        spec,
+        now,
+    };
     let stored = cluster.secrets().read("db-member-tls").unwrap();
     context.sync(stored.as_ref(), false, &mut Faults::default()).await;
     assert_eq!(signer(&cluster).unwrap(), old);

@@ -89,7 +89,7 @@ mod tests {
     fn only_what_a_pass_reads_is_news() {
         let mut known = Known::default();
         let mut news = |event| known.news(event, news::of_pod).and_then(|pod: Pod| pod.resource_version());
-        let told = [
+        let status = [
             Event::Init,
             Event::InitApply(pod(1, "Pending", None)),
             Event::InitDone,
@@ -103,7 +103,7 @@ mod tests {
             Event::Init,
             Event::InitApply(pod(6, "Running", None)),
         ];
-        let told: Vec<_> = told.into_iter().filter_map(&mut news).collect();
-        assert_eq!(told, ["1", "3", "5", "6", "6"]);
+        let status: Vec<_> = status.into_iter().filter_map(&mut news).collect();
+        assert_eq!(status, ["1", "3", "5", "6", "6"]);
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use kvorum_api::{CertificateStatus, ConditionStatus, ConditionType, MemberHealth, MemberRole};
 use parking_lot::Mutex;
 
-use crate::reconcile::Pass;
+use crate::reconcile::Reconciliation;
 
 /// The samples by namespace and cluster name. Clones share them.
 #[derive(Clone, Default)]
@@ -67,11 +67,13 @@ const GAUGES: &[Gauge] = &[
 ];
 
 impl ClusterMetrics {
-    pub(super) fn observe(&self, pass: &Pass) {
-        let (cluster, status) = (&pass.observed.cluster, &pass.report.status);
-        let logs =
-            pass.observed.told().map(|(name, member)| (name.to_string(), member.applied.0, member.last.0));
-        let issued = pass.observed.spec.tls.as_ref().filter(|tls| tls.secrets.is_none());
+    pub(super) fn observe(&self, reconcile: &Reconciliation) {
+        let (cluster, status) = (&reconcile.observed.cluster, &reconcile.report.status);
+        let logs = reconcile
+            .observed
+            .running()
+            .map(|(name, member)| (name.to_string(), member.applied.0, member.last.0));
+        let issued = reconcile.observed.spec.tls.as_ref().filter(|tls| tls.secrets.is_none());
         let sample = Sample {
             validity_days: issued.map(|tls| tls.certificate_validity_days),
             conditions: status
@@ -87,7 +89,7 @@ impl ClusterMetrics {
     }
 
     /// Reports the cluster as not ready, and drops its other series.
-    pub(super) fn mark_unknown(&self, namespace: &str, name: &str) {
+    pub(super) fn annotate_unknown(&self, namespace: &str, name: &str) {
         self.set(namespace, name, Sample::default());
     }
 
@@ -194,7 +196,7 @@ mod tests {
             metrics.set("prod", name, sample);
         }
         metrics.remove("prod", "gone");
-        metrics.mark_unknown("prod", "hidden");
+        metrics.annotate_unknown("prod", "hidden");
         let mut text = Vec::new();
         metrics.encode(&mut text).unwrap();
         let text = String::from_utf8(text).unwrap();

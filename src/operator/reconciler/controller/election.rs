@@ -17,9 +17,9 @@ use self::lease::{ACTS_FOR, LOOK_EVERY, Move, RENEW_EVERY, Seen};
 use super::Options;
 use super::metrics::Metrics;
 use crate::build::FIELD_MANAGER;
+use crate::leader_lease::LeaderLease;
 use crate::platform::chain;
 use crate::platform::kubernetes::{ApiServer, ServerClock};
-use crate::tenure::Tenure;
 
 /// An API server that needs longer for a Lease is asked anew.
 const CALL_WITHIN: Duration = Duration::from_secs(5);
@@ -40,7 +40,7 @@ pub(super) struct Election {
     /// Of the Lease as it was seen; `None` where there is none yet.
     version: Option<String>,
     leads: bool,
-    tenure: Tenure,
+    leader_lease: LeaderLease,
 }
 
 impl Election {
@@ -63,15 +63,15 @@ impl Election {
             seen: Seen { record: LeaseSpec::default(), since: now },
             version: None,
             leads: false,
-            tenure: Tenure::over(now),
+            leader_lease: LeaderLease::over(now),
         };
         election.look().await?;
         Ok(election)
     }
 
     /// How long this replica may act; extended while it holds the Lease.
-    pub(super) fn tenure(&self) -> Tenure {
-        self.tenure.clone()
+    pub(super) fn leader_lease(&self) -> LeaderLease {
+        self.leader_lease.clone()
     }
 
     /// Returns once this replica holds the Lease.
@@ -94,7 +94,7 @@ impl Election {
     }
 
     /// Gives the Lease back, so that the next one need not wait for its end.
-    pub(super) async fn leave(mut self) {
+    pub(super) async fn resign(mut self) {
         if let Err(error) = self.give_back().await {
             tracing::warn!(error = chain(&error), "failed to release leader lease");
         }
@@ -113,7 +113,7 @@ impl Election {
             }
             Some(LOOK_EVERY)
         });
-        self.metrics.leads(&self.name, self.tenure.holds_at(self.clock.now()));
+        self.metrics.leads(&self.name, self.leader_lease.holds_at(self.clock.now()));
         next
     }
 
@@ -126,7 +126,7 @@ impl Election {
             Move::Claim => {
                 self.write(self.seen.claimed(&self.identity, self.time_of_day.now())).await?;
                 self.leads = true;
-                self.tenure.extend(began + ACTS_FOR);
+                self.leader_lease.extend(began + ACTS_FOR);
                 Ok(Some(RENEW_EVERY))
             }
         }

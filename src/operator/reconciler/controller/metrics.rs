@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::backups::BackupMetrics;
 use super::cluster_metrics::ClusterMetrics;
-use crate::reconcile::Pass;
+use crate::reconcile::Reconciliation;
 use crate::step::Step;
 
 /// The `controller` label of the cluster controller.
@@ -22,7 +22,7 @@ const CONTROLLER: &str = "kvorumcluster";
 const REQUEST_SECONDS: &[f64] = &[0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0, 30.0, 60.0];
 
 /// A pass asks members and the API server; a change of the membership may take seconds.
-const PASS_SECONDS: &[f64] = &[
+const RECONCILE_SECONDS: &[f64] = &[
     0.005, 0.01, 0.025, 0.05, 0.1, 0.15, 0.2, 0.25, 0.3, 0.4, 0.5, 0.75, 1.0, 1.5, 2.0, 3.0, 5.0, 10.0, 20.0,
     60.0,
 ];
@@ -35,7 +35,7 @@ pub(super) struct Metrics {
     request_seconds: HistogramVec,
     steps: IntCounterVec,
     concurrency: IntGaugeVec,
-    passes: IntCounterVec,
+    reconciles: IntCounterVec,
     errors: IntCounterVec,
     seconds: HistogramVec,
     active: IntGaugeVec,
@@ -74,7 +74,7 @@ impl Metrics {
                 "Maximum number of concurrent reconciles",
                 &["controller"],
             )?,
-            passes: counters(
+            reconciles: counters(
                 "controller_runtime_reconcile_total",
                 "Reconciles by result",
                 &["controller", "result"],
@@ -88,7 +88,7 @@ impl Metrics {
                 "controller_runtime_reconcile_time_seconds",
                 "Reconcile duration in seconds",
                 &["controller"],
-                PASS_SECONDS,
+                RECONCILE_SECONDS,
             )?,
             active: gauges("controller_runtime_active_workers", "Reconciles in progress", &["controller"])?,
             leader: gauges(
@@ -118,14 +118,14 @@ impl Metrics {
         self.registry.register(Box::new(self.request_seconds.clone()))?;
         self.registry.register(Box::new(self.steps.clone()))?;
         self.registry.register(Box::new(self.concurrency.clone()))?;
-        self.registry.register(Box::new(self.passes.clone()))?;
+        self.registry.register(Box::new(self.reconciles.clone()))?;
         self.registry.register(Box::new(self.errors.clone()))?;
         self.registry.register(Box::new(self.seconds.clone()))?;
         self.registry.register(Box::new(self.active.clone()))?;
         self.registry.register(Box::new(self.leader.clone()))?;
         self.registry.register(Box::new(self.lease_age.clone()))?;
-        let process = prometheus::process_collector::ProcessCollector::for_self();
-        self.registry.register(Box::new(process))
+        let pod = prometheus::process_collector::ProcessCollector::for_self();
+        self.registry.register(Box::new(pod))
     }
 
     /// A call to the API server; `code` is its status, or `<error>` when none came.
@@ -134,22 +134,22 @@ impl Metrics {
         self.request_seconds.with_label_values(&[host, method]).observe(took.as_secs_f64());
     }
 
-    pub(super) fn concurrency(&self, passes: u16) {
-        self.concurrency.with_label_values(&[CONTROLLER]).set(passes.into());
+    pub(super) fn concurrency(&self, reconciles: u16) {
+        self.concurrency.with_label_values(&[CONTROLLER]).set(reconciles.into());
     }
 
-    pub(super) fn pass_began(&self) {
+    pub(super) fn reconcile_began(&self) {
         self.active.with_label_values(&[CONTROLLER]).inc();
     }
 
     /// `result` is `success`, `requeue_after` when more is to be done, or `error`.
-    pub(super) fn pass_ended(&self, result: &str, took: Duration) {
+    pub(super) fn reconcile_ended(&self, result: &str, took: Duration) {
         self.active.with_label_values(&[CONTROLLER]).dec();
         self.reconciled(CONTROLLER, result, took);
     }
 
     pub(super) fn reconciled(&self, controller: &str, result: &str, took: Duration) {
-        self.passes.with_label_values(&[controller, result]).inc();
+        self.reconciles.with_label_values(&[controller, result]).inc();
         self.seconds.with_label_values(&[controller]).observe(took.as_secs_f64());
         if result == "error" {
             self.errors.with_label_values(&[controller]).inc();
@@ -166,16 +166,16 @@ impl Metrics {
     }
 
     /// What is only numbers, and moves with the load of clients, is here and not in the status.
-    pub(super) fn cluster(&self, pass: &Pass) {
-        self.steps(pass);
-        self.clusters.observe(pass);
+    pub(super) fn cluster(&self, reconcile: &Reconciliation) {
+        self.steps(reconcile);
+        self.clusters.observe(reconcile);
     }
 
-    fn steps(&self, pass: &Pass) {
-        let step = pass.plan.as_ref().map(|plan| &plan.step).filter(|step| **step != Step::Nothing);
-        let step = step.map(|step| (step.kind(), pass.failure.is_none()));
-        let upkeep = pass.upkeep.map(|went_well| ("Apply", went_well));
-        for (kind, went_well) in upkeep.into_iter().chain(step) {
+    fn steps(&self, reconcile: &Reconciliation) {
+        let step = reconcile.plan.as_ref().map(|plan| &plan.step).filter(|step| **step != Step::Nothing);
+        let step = step.map(|step| (step.kind(), reconcile.failure.is_none()));
+        let sync = reconcile.sync.map(|went_well| ("Apply", went_well));
+        for (kind, went_well) in sync.into_iter().chain(step) {
             let result = if went_well { "success" } else { "error" };
             self.steps.with_label_values(&[kind, result]).inc();
         }
@@ -183,7 +183,7 @@ impl Metrics {
 
     /// Nobody knows how it is, and to call it ready would lie.
     pub(super) fn unseen(&self, namespace: &str, name: &str) {
-        self.clusters.mark_unknown(namespace, name);
+        self.clusters.annotate_unknown(namespace, name);
     }
 
     /// Nothing more is told of this cluster: a series that nobody feeds any more would lie.
@@ -232,8 +232,8 @@ mod tests {
     #[test]
     fn the_names_that_dashboards_ask_for_are_there() {
         let metrics = Metrics::new().unwrap();
-        metrics.pass_began();
-        metrics.pass_ended("error", Duration::from_millis(3));
+        metrics.reconcile_began();
+        metrics.reconcile_ended("error", Duration::from_millis(3));
         metrics.leads("kvorum-operator", true);
         metrics.concurrency(8);
         let a_minute_ago = Instant::now().checked_sub(Duration::from_secs(60));

@@ -24,9 +24,9 @@ use tokio::time::Instant;
 use super::Options;
 use super::election::{LEASE_DURATION, in_time};
 use crate::build::FIELD_MANAGER;
+use crate::leader_lease::LeaderLease;
 use crate::platform::kubernetes::{ApiServer, MANAGED_BY, kube_event};
 use crate::platform::{Event, chain};
-use crate::tenure::Tenure;
 
 /// The annotation that assigns a cluster to the operators with this `--operator-name`.
 const OPERATOR_NAME: &str = "kvorum.dev/operator-name";
@@ -111,7 +111,7 @@ pub(super) struct Ownership {
     pub(super) identity: Identity,
     server: ApiServer,
     recorder: Recorder,
-    tenure: Tenure,
+    leader_lease: LeaderLease,
     clock: Arc<dyn Clock>,
     leases: Mutex<HashMap<String, Sighting>>,
     /// When to warn next, by the object's UID.
@@ -133,14 +133,14 @@ impl Ownership {
         identity: Identity,
         server: ApiServer,
         recorder: Recorder,
-        tenure: Tenure,
+        leader_lease: LeaderLease,
         clock: Arc<dyn Clock>,
     ) -> Self {
         Self {
             identity,
             server,
             recorder,
-            tenure,
+            leader_lease,
             clock,
             leases: Mutex::default(),
             warnings: Mutex::default(),
@@ -225,7 +225,7 @@ impl Ownership {
             reason: "ClaimFailed".to_owned(),
             note: format!("Not reconciled until the operator can update {MANAGED_BY}: {}", chain(error)),
         };
-        self.tenure.require(format!("annotate {name}")).map_err(|error| failed(&error))?;
+        self.leader_lease.require(format!("annotate {name}")).map_err(|error| failed(&error))?;
         let patch = Patch::Merge(json!({ "metadata": {
             "resourceVersion": object.resource_version(),
             "annotations": { MANAGED_BY: claim },

@@ -85,19 +85,19 @@ where
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let (counted, method, began) = (self.counted.clone(), request.method().clone(), Instant::now());
         let within = counted.within;
-        let answer = timeout(within, self.service.call(request)).map(move |answer| {
-            answer.unwrap_or_else(|_| Err(format!("request timed out after {within:?}").into()))
+        let response = timeout(within, self.service.call(request)).map(move |response| {
+            response.unwrap_or_else(|_| Err(format!("request timed out after {within:?}").into()))
         });
-        let count = move |answer: Result<S::Response, S::Error>| {
-            if let Some(date) = answer.as_ref().ok().and_then(|answer| answer.headers().get(DATE)) {
+        let count = move |response: Result<S::Response, S::Error>| {
+            if let Some(date) = response.as_ref().ok().and_then(|response| response.headers().get(DATE)) {
                 counted.clock.heard(date.as_bytes());
             }
-            let code = answer.as_ref().map(|answer| answer.status().as_str().to_owned());
+            let code = response.as_ref().map(|response| response.status().as_str().to_owned());
             let code = code.unwrap_or_else(|_| "<error>".to_owned());
             counted.metrics.request(&counted.host, method.as_str(), &code, began.elapsed());
-            answer
+            response
         };
-        answer.map(count).then(delay_retry).boxed()
+        response.map(count).then(delay_retry).boxed()
     }
 }
 
@@ -147,7 +147,7 @@ mod tests {
             clock: ServerClock::default(),
             within: Duration::ZERO,
         };
-        let answer = counted.layer(silent).call(Request::new(Body::empty())).await;
-        assert_eq!(answer.expect_err("nobody answers").to_string(), "request timed out after 0ns");
+        let response = counted.layer(silent).call(Request::new(Body::empty())).await;
+        assert_eq!(response.expect_err("nobody answers").to_string(), "request timed out after 0ns");
     }
 }

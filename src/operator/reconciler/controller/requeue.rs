@@ -5,8 +5,8 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use kvorum_api::{ConditionReason, Phase};
 
-use crate::observed::{Process, ProcessState};
-use crate::reconcile::Pass;
+use crate::observed::{MemberPod, PodState};
+use crate::reconcile::Reconciliation;
 use crate::step::Step;
 
 /// The shortest delay between two reconciles of one cluster.
@@ -33,27 +33,27 @@ const BACKOFF_FIRST: Duration = Duration::from_millis(500);
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
 
 /// Returns the delay after a successful reconcile that had waited `queued` for a worker.
-pub(super) fn next_reconcile(pass: &Pass, queued: Duration, now: Timestamp) -> Duration {
-    let has_step = pass.plan.as_ref().is_some_and(|plan| plan.step != Step::Nothing);
-    let status = &pass.report.status;
+pub(super) fn next_reconcile(reconcile: &Reconciliation, queued: Duration, now: Timestamp) -> Duration {
+    let has_step = reconcile.plan.as_ref().is_some_and(|plan| plan.step != Step::Nothing);
+    let status = &reconcile.report.status;
     // No watch reports that kube-proxy has routed the client Service.
     let awaits_route = status.phase != Some(Phase::Degraded)
         && status.conditions.iter().any(|condition| condition.reason == ConditionReason::NoEndpoints);
     // Nor does one report that a learner has caught up.
-    let awaits_member = pass.plan.as_ref().is_some_and(|plan| plan.operation.is_some())
-        && pass.observed.processes.values().any(|process| is_about_to_serve(process, now));
-    let delay = match pass.check_again_after {
+    let awaits_member = reconcile.plan.as_ref().is_some_and(|plan| plan.operation.is_some())
+        && reconcile.observed.pods.values().any(|pod| is_about_to_serve(pod, now));
+    let delay = match reconcile.check_again_after {
         _ if awaits_member => MIN_INTERVAL,
         _ if awaits_route => ENDPOINT_POLL_INTERVAL,
-        interval if interval >= SPREAD_FROM => until_slot(interval, &pass.observed.cluster.uid, now),
+        interval if interval >= SPREAD_FROM => until_slot(interval, &reconcile.observed.cluster.uid, now),
         delay => delay,
     };
     throttle(delay, has_step, queued)
 }
 
-fn is_about_to_serve(process: &Process, now: Timestamp) -> bool {
-    let is_new = process.created.is_some_and(|created| now.duration_since(created).abs() < NEW_POD_AGE);
-    is_new && process.state == ProcessState::Running && !process.ready && !process.holds
+fn is_about_to_serve(pod: &MemberPod, now: Timestamp) -> bool {
+    let is_new = pod.created.is_some_and(|created| now.duration_since(created).abs() < NEW_POD_AGE);
+    is_new && pod.state == PodState::Running && !pod.ready && !pod.holds
 }
 
 /// Returns the time until the cluster's fixed slot in each `interval`. Without slots, all clusters would be checked in

@@ -82,21 +82,21 @@ mod tests {
                 identity,
                 server.clone(),
                 recorder.clone(),
-                Tenure::Unbounded,
+                LeaderLease::Unbounded,
                 Arc::new(SystemClock),
             ),
             recorder,
             server,
             image: Image { name: "kvorum:1".into(), pull_policy: "Never".into() },
             metrics: Metrics::new().unwrap(),
-            tenure: Tenure::Unbounded,
+            leader_lease: LeaderLease::Unbounded,
             reconcilers: Mutex::default(),
             failures: Mutex::default(),
             operator_namespace: "kvorum-system".into(),
             turns: Semaphore::new(1),
             waiting: Semaphore::new(1),
         });
-        let mut reconciles = passes(context, None, CancellationToken::new()).1.boxed();
+        let mut reconciles = reconciles(context, None, CancellationToken::new()).1.boxed();
         let find = |part: &str| writes.lock().iter().find(|(path, _)| path.contains(part)).cloned();
         let run = async {
             while find("/good/status").is_none() || find("/events").is_none() {

@@ -25,11 +25,11 @@ struct PlanChanged;
 fn url_to_drain(id: MemberId, observed: &Observed) -> Option<&str> {
     let name = observed.name_by_id(id)?;
     let is_connected = observed.links.as_ref().is_some_and(|links| links.up.contains(&id));
-    let may_serve = match observed.told_by(&name) {
+    let may_serve = match observed.status_of(&name) {
         Some(status) => !status.learner && (status.healthy || is_connected),
         None => is_connected,
     };
-    observed.processes.get(&name).filter(|_| may_serve)?.ask_at.as_deref()
+    observed.pods.get(&name).filter(|_| may_serve)?.client_url.as_deref()
 }
 
 /// Returns whether the membership change failed because it had already been made.
@@ -64,9 +64,9 @@ impl Members {
         let requests = grants.iter().map(|grant| async move {
             let fail =
                 |error| PlatformError::new(format!("issue a bootstrap grant to {}", grant.member), error);
-            let url = observed.processes.get(&grant.member).and_then(|process| process.ask_at.as_deref());
+            let url = observed.pods.get(&grant.member).and_then(|pod| pod.client_url.as_deref());
             let client = self.client(url.ok_or(Error::NoEndpoint).map_err(fail)?).map_err(fail)?;
-            client.give_leave(&grant.disk).await.map_err(fail)
+            client.give_leave(&grant.directory_id).await.map_err(fail)
         });
         join_all(requests).await.into_iter().collect()
     }
@@ -138,7 +138,7 @@ impl Members {
             | Step::Grant { .. }
             | Step::Start(_)
             | Step::Stop { .. }
-            | Step::ReleaseDisk { .. }
+            | Step::ReleaseVolume { .. }
             | Step::Hibernate { .. }
             | Step::Dismantle { .. } => Ok(()),
         };
@@ -152,21 +152,21 @@ impl Members {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::observed::{Disk, DiskMark, Links, Process, ProcessState};
+    use crate::observed::{Links, MemberPod, PodState, Volume, VolumeAnnotations};
 
     #[test]
     fn a_member_that_misses_a_probe_is_drained_if_the_leader_reaches_it() {
         let id = MemberId(7);
         let mut observed = Observed::empty();
-        let mark = DiskMark { member_id: Some(id), ..DiskMark::unknown(&observed) };
-        let pod = Process {
-            state: ProcessState::Running,
-            tried_again: false,
+        let annotations = VolumeAnnotations { member_id: Some(id), ..VolumeAnnotations::unknown(&observed) };
+        let pod = MemberPod {
+            state: PodState::Running,
+            has_restarted: false,
             settings: Default::default(),
             holds: false,
-            ask_at: Some("http://db-0".to_owned()),
+            client_url: Some("http://db-0".to_owned()),
             ready: true,
-            led_away_since: None,
+            left_service_at: None,
             node: None,
             created: None,
             quota_outdated: false,
@@ -174,8 +174,8 @@ mod tests {
             sidecar_failure: None,
             file_restore: None,
         };
-        observed.disks.insert(observed.member(0), Disk::usable(Some(mark)));
-        observed.processes.insert(observed.member(0), pod);
+        observed.volumes.insert(observed.member_name(0), Volume::usable(Some(annotations)));
+        observed.pods.insert(observed.member_name(0), pod);
         assert_eq!(url_to_drain(id, &observed), None);
         observed.links = Some(Links { up: [id].into(), settled: [id].into() });
         assert_eq!(url_to_drain(id, &observed), Some("http://db-0"));

@@ -37,8 +37,8 @@ impl Members {
 
     /// Returns a client of the leader. Only the leader can promote a learner or transfer leadership.
     pub(crate) fn leader(&self, observed: &Observed) -> Result<Client, Error> {
-        let leading = observed.told().find(|(_, status)| status.leader == Some(status.member));
-        let url = leading.and_then(|(name, _)| observed.processes.get(name)?.ask_at.as_deref());
+        let leading = observed.running().find(|(_, status)| status.leader == Some(status.member));
+        let url = leading.and_then(|(name, _)| observed.pods.get(name)?.client_url.as_deref());
         self.client(url.ok_or(Error::NoEndpoint)?)
     }
 

@@ -13,7 +13,9 @@ use super::clients::{Members, QUERY_TIMEOUT};
 use super::state;
 use crate::auth::AuthView;
 use crate::names::MemberName;
-use crate::observed::{Answer, Compared, Guard, Links, Measured, MemberSpace, Observed, Told, VolumeHealth};
+use crate::observed::{
+    Compared, Guard, Links, Measured, MemberSpace, Observed, Response, RunningStatus, VolumeHealth,
+};
 use crate::tls::TlsView;
 
 /// Timeout for asking a member that is not serving for its release and volume health. It is short because the member may hang.
@@ -22,7 +24,7 @@ const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 /// What the members reported.
 #[derive(Default)]
 pub(crate) struct Probe {
-    pub(crate) responses: BTreeMap<MemberName, Answer>,
+    pub(crate) responses: BTreeMap<MemberName, Response>,
     links: Option<Links>,
     compared: Option<Compared>,
     measured: Vec<Measured>,
@@ -45,7 +47,7 @@ impl Probe {
     /// Adds these results to what the platform observed.
     pub(crate) fn complete(self, observed: Observed) -> Observed {
         Observed {
-            answers: self.responses,
+            responses: self.responses,
             links: self.links,
             compared: self.compared,
             measured: self.measured,
@@ -75,7 +77,7 @@ impl Probe {
     fn record_state(&mut self, name: &MemberName, state: &MemberState) {
         self.volume_health.extend(state::volume_health(state).map(|health| (name.clone(), health)));
         self.releases.extend(state.version.parse().ok().map(|release| (name.clone(), release)));
-        let Some(Answer::Told(status)) = self.responses.get_mut(name) else {
+        let Some(Response::Running(status)) = self.responses.get_mut(name) else {
             // A read can hang while the member waits for a repair. Its links show whether a peer has just returned.
             if let Ok(id) = state.position.member_id.parse()
                 && state.repair.is_some()
@@ -96,7 +98,7 @@ impl Probe {
             has_leader: Some(status.leader.is_some()),
             has_read: (!status.learner).then_some(status.healthy),
         };
-        if !Told::is_healthy(observation.classify(), status.learner, status.leader == Some(id)) {
+        if !RunningStatus::is_healthy(observation.classify(), status.learner, status.leader == Some(id)) {
             status.healthy = false;
             status.list = None;
         }
@@ -113,14 +115,14 @@ impl Probe {
     /// Returns whether the feature level may be keeping members of an older release out.
     fn has_raised_level(&self) -> bool {
         self.responses.values().any(|response| {
-            matches!(response, Answer::Told(Told { levels: Some(levels), .. }) if !levels.stored.is_base())
+            matches!(response, Response::Running(RunningStatus { levels: Some(levels), .. }) if !levels.stored.is_base())
         })
     }
 }
 
 /// The result of one member's status request.
-enum Response {
-    Answer(Box<Answer>),
+enum QueryResult {
+    Response(Box<Response>),
     Denied(String),
     HandshakeFailed(String),
 }
@@ -128,35 +130,37 @@ enum Response {
 impl Members {
     /// Queries every member that has an address. It changes nothing.
     pub(crate) async fn probe(&self, observed: &Observed) -> Probe {
-        let processes = observed.processes.iter();
+        let pods = observed.pods.iter();
         let urls: BTreeMap<_, _> =
-            processes.filter_map(|(name, process)| Some((name, process.ask_at.as_deref()?))).collect();
+            pods.filter_map(|(name, pod)| Some((name, pod.client_url.as_deref()?))).collect();
         self.retain(&urls.values().copied().collect::<Vec<_>>());
 
         let mut probe = Probe::default();
         for (name, response) in
             urls.keys().copied().zip(join_all(urls.values().map(|url| self.query(url))).await)
         {
-            let (answer, failures) = match response {
-                Response::Answer(answer) => (*answer, None),
-                Response::Denied(detail) => (Answer::Silent { detail }, Some(&mut probe.denied_by)),
-                Response::HandshakeFailed(detail) => {
-                    (Answer::Silent { detail }, Some(&mut probe.handshake_failed))
+            let (member_response, failures) = match response {
+                QueryResult::Response(member_response) => (*member_response, None),
+                QueryResult::Denied(detail) => (Response::Silent { detail }, Some(&mut probe.denied_by)),
+                QueryResult::HandshakeFailed(detail) => {
+                    (Response::Silent { detail }, Some(&mut probe.handshake_failed))
                 }
             };
             if let Some(failures) = failures {
                 failures.insert(name.clone());
             }
-            probe.responses.insert(name.clone(), answer);
+            probe.responses.insert(name.clone(), member_response);
         }
 
         // The states are read after all statuses, so the leader's connections are the most recent fact.
-        let is_running = |answer: &Answer| matches!(answer, Answer::Told(_));
+        let is_running = |member_response: &Response| matches!(member_response, Response::Running(_));
         for (name, state) in self.read_states(&urls, &probe, is_running, QUERY_TIMEOUT).await {
             probe.record(name, state);
         }
         if probe.has_raised_level() {
-            let is_unjoined = |answer: &Answer| matches!(answer, Answer::Silent { .. } | Answer::Unborn(_));
+            let is_unjoined = |member_response: &Response| {
+                matches!(member_response, Response::Silent { .. } | Response::Uninitialized(_))
+            };
             for (name, state) in self.read_states(&urls, &probe, is_unjoined, RELEASE_TIMEOUT).await {
                 probe.record(name, state);
             }
@@ -169,7 +173,7 @@ impl Members {
         &self,
         urls: &BTreeMap<&MemberName, &str>,
         probe: &Probe,
-        selected: fn(&Answer) -> bool,
+        selected: fn(&Response) -> bool,
         limit: Duration,
     ) -> Vec<(MemberName, Result<MemberState, String>)> {
         let mut requests = Vec::new();
@@ -179,7 +183,7 @@ impl Members {
             {
                 requests.push(async move {
                     let state = match response {
-                        Answer::Told(_) => timeout(limit, client.state_while_connected()).await,
+                        Response::Running(_) => timeout(limit, client.state_while_connected()).await,
                         _ => timeout(limit, client.state()).await,
                     };
                     let state = match state {
@@ -193,19 +197,21 @@ impl Members {
         join_all(requests).await
     }
 
-    async fn query(&self, url: &str) -> Response {
+    async fn query(&self, url: &str) -> QueryResult {
         let client = match self.client(url) {
             Ok(client) => client,
-            Err(error) => return Response::Answer(Box::new(silent(error))),
+            Err(error) => return QueryResult::Response(Box::new(silent(error))),
         };
         let take_rejection = || self.connection(url).ok()?.take_certificate_rejection();
         // An error from an earlier request says nothing about this one.
         take_rejection();
         let result = timeout(QUERY_TIMEOUT, query(&client, url)).await;
         match (result.unwrap_or_else(|_| Ok(silent("request timed out"))), take_rejection()) {
-            (Ok(Answer::Silent { .. }), Some(rejection)) => Response::HandshakeFailed(rejection.to_string()),
-            (Ok(answer), _) => Response::Answer(Box::new(answer)),
-            (Err(denial), _) => Response::Denied(denial.to_string()),
+            (Ok(Response::Silent { .. }), Some(rejection)) => {
+                QueryResult::HandshakeFailed(rejection.to_string())
+            }
+            (Ok(response), _) => QueryResult::Response(Box::new(response)),
+            (Err(denial), _) => QueryResult::Denied(denial.to_string()),
         }
     }
 }
@@ -214,10 +220,10 @@ impl Members {
 /// refuses HTTP/2, which the client reports as Unavailable. Kvorum 0.1 returns an error or an empty status.
 ///
 /// Fails only if the member denies the request.
-async fn query(client: &Client, url: &str) -> Result<Answer, Error> {
+async fn query(client: &Client, url: &str) -> Result<Response, Error> {
     let detail = match read_status(client).await {
         Ok(status) if status.cluster == ClusterId(0) => "it has not joined a cluster yet".to_owned(),
-        Ok(status) => return Ok(Answer::Told(status)),
+        Ok(status) => return Ok(Response::Running(status)),
         Err(error) if is_unauthenticated(&error) => return Err(error),
         // With TLS, HTTP/2 is refused in the handshake, which looks like an unreachable member.
         Err(error) if !error.is_unsent() || url.starts_with("https://") => error.to_string(),
@@ -228,7 +234,7 @@ async fn query(client: &Client, url: &str) -> Result<Answer, Error> {
     Ok(state::not_serving(state).unwrap_or_else(|| silent(detail)))
 }
 
-async fn read_status(client: &Client) -> Result<Told, Error> {
+async fn read_status(client: &Client) -> Result<RunningStatus, Error> {
     let status = client.status().await?;
     let leader = (status.leader != 0).then_some(MemberId(status.leader));
     // A linearizable read proves that the member has just reached a quorum. Learners serve none.
@@ -241,7 +247,7 @@ async fn read_status(client: &Client) -> Result<Told, Error> {
         Some(_) => None,
     };
     let header = status.header.unwrap_or_default();
-    Ok(Told {
+    Ok(RunningStatus {
         cluster: ClusterId(header.cluster_id),
         member: MemberId(header.member_id),
         learner: status.is_learner,
@@ -263,8 +269,8 @@ async fn read_status(client: &Client) -> Result<Told, Error> {
     })
 }
 
-fn silent(detail: impl ToString) -> Answer {
-    Answer::Silent { detail: detail.to_string() }
+fn silent(detail: impl ToString) -> Response {
+    Response::Silent { detail: detail.to_string() }
 }
 
 /// Returns whether the member enforces auth and has either other service credentials or none.

@@ -8,7 +8,8 @@ use kvorum_core::types::MemberId;
 use kvorum_core::verdict::{Cause, Verdict};
 
 use crate::observed::{
-    Agreement, Answer, Compared, DiskFault, Links, Listed, Measured, MemberList, Stand, Unborn, VolumeHealth,
+    Agreement, BootstrapStage, Compared, DataFault, Links, Listed, Measured, MemberList, Response,
+    Uninitialized, VolumeHealth,
 };
 
 /// Returns the level that the member has applied. Kvorum 0.1 reports none and is always at level 0.
@@ -65,23 +66,27 @@ pub(super) fn volume_health(state: &MemberState) -> Option<VolumeHealth> {
 }
 
 /// Classifies a member that runs but does not serve. Returns `None` if its state does not explain that.
-pub(super) fn not_serving(member: MemberState) -> Option<Answer> {
+pub(super) fn not_serving(member: MemberState) -> Option<Response> {
     // Such a member has read nothing else, so its other fields are meaningless.
     if !member.needs_release.is_empty() {
-        return Some(Answer::TooOld { needs: member.needs_release });
+        return Some(Response::TooOld { needs: member.needs_release });
     }
     let verdict = classify(&member);
     if verdict.has(Cause::DataCopied) {
-        return Some(Answer::Unfit { fault: DiskFault::Copied, detail: member.reason, position: None });
+        return Some(Response::Unusable { fault: DataFault::Copied, detail: member.reason, position: None });
     }
     if verdict.has(Cause::DataDiverged) {
-        return Some(Answer::Unfit { fault: DiskFault::Diverged, detail: member.reason, position: None });
+        return Some(Response::Unusable {
+            fault: DataFault::Diverged,
+            detail: member.reason,
+            position: None,
+        });
     }
-    if let Some(stand) = progress(&member) {
-        let disk = Some(member.position.disk).filter(|disk| !disk.is_empty());
-        return Some(Answer::Unborn(Unborn {
-            disk,
-            stand,
+    if let Some(stage) = progress(&member) {
+        let volume = Some(member.position.disk).filter(|volume| !volume.is_empty());
+        return Some(Response::Uninitialized(Uninitialized {
+            directory_id: volume,
+            stage,
             reason: member.reason,
             reason_code: member.reason_code,
         }));
@@ -89,23 +94,23 @@ pub(super) fn not_serving(member: MemberState) -> Option<Answer> {
     let is_member = member.position.stage == "member";
     let mut position = Box::new(member.position);
     match member.state {
-        ServerState::Hold => Some(Answer::Held { position, refused: None }),
+        ServerState::Hold => Some(Response::Held { position, refused: None }),
         ServerState::Refused if !is_member => None,
         ServerState::Refused if position.is_whole() => {
-            Some(Answer::Held { position, refused: Some(member.reason) })
+            Some(Response::Held { position, refused: Some(member.reason) })
         }
         // Newer data must never be grounds for replacing the member.
         _ if verdict.has(Cause::DataTooNew) => None,
         ServerState::Refused | ServerState::Safe => {
-            let fault = if verdict.has(Cause::DataLost) { DiskFault::Lost } else { DiskFault::Corrupt };
+            let fault = if verdict.has(Cause::DataLost) { DataFault::Lost } else { DataFault::Corrupt };
             let because = member.waiting_for.into_iter().next().map(|peer| format!(": {}", peer.because));
             let detail = format!("{}{}", member.reason, because.unwrap_or_default());
             // A missing log reads as an empty and intact one, so the position must carry the fault.
             if position.is_whole() {
                 position.checksum.clone_from(&detail);
             }
-            let position = Some(position).filter(|_| is_member && fault == DiskFault::Corrupt);
-            Some(Answer::Unfit { fault, detail, position })
+            let position = Some(position).filter(|_| is_member && fault == DataFault::Corrupt);
+            Some(Response::Unusable { fault, detail, position })
         }
         ServerState::Starting
         | ServerState::Learner
@@ -117,13 +122,13 @@ pub(super) fn not_serving(member: MemberState) -> Option<Answer> {
 
 /// Returns the progress of a member that has never run on its data directory. That includes stage `joining`, which
 /// precedes the first write to the WAL, so an emptied directory is recognized even if no peer responds.
-fn progress(member: &MemberState) -> Option<Stand> {
+fn progress(member: &MemberState) -> Option<BootstrapStage> {
     match (member.state, member.position.stage.as_str()) {
         (_, "member") => None,
-        (ServerState::Starting, "founding") => Some(Stand::Meeting),
-        (ServerState::Starting, _) => Some(Stand::Searching),
-        (ServerState::Hold, "founding") => Some(Stand::AwaitsLeave),
-        (ServerState::Refused, _) => Some(Stand::Refused),
+        (ServerState::Starting, "founding") => Some(BootstrapStage::Meeting),
+        (ServerState::Starting, _) => Some(BootstrapStage::Searching),
+        (ServerState::Hold, "founding") => Some(BootstrapStage::AwaitsGrant),
+        (ServerState::Refused, _) => Some(BootstrapStage::Refused),
         _ => None,
     }
 }
@@ -152,26 +157,30 @@ mod tests {
 
     #[test]
     fn a_member_that_does_not_serve_is_classified_by_its_state() {
-        let answer = |state, stage, checksum| not_serving(member_state(state, stage, checksum));
-        let refused = |answer| match answer {
-            Some(Answer::Held { refused, .. }) => refused,
+        let response = |state, stage, checksum| not_serving(member_state(state, stage, checksum));
+        let refused = |response| match response {
+            Some(Response::Held { refused, .. }) => refused,
             other => panic!("{other:?}"),
         };
-        assert_eq!(refused(answer(ServerState::Hold, "member", CHECKSUM_OK)), None);
-        assert_eq!(refused(answer(ServerState::Refused, "member", CHECKSUM_OK)).as_deref(), Some("why"));
+        assert_eq!(refused(response(ServerState::Hold, "member", CHECKSUM_OK)), None);
+        assert_eq!(refused(response(ServerState::Refused, "member", CHECKSUM_OK)).as_deref(), Some("why"));
         // The volume was wiped, or the member has not joined yet.
-        let emptied = answer(ServerState::Refused, "", CHECKSUM_OK);
+        let emptied = response(ServerState::Refused, "", CHECKSUM_OK);
         assert!(
-            matches!(&emptied, Some(Answer::Unborn(unborn)) if unborn.stand == Stand::Refused),
+            matches!(&emptied, Some(Response::Uninitialized(uninitialized)) if uninitialized.stage == BootstrapStage::Refused),
             "{emptied:?}"
         );
-        for (state, stand) in
-            [(ServerState::Starting, Stand::Searching), (ServerState::Refused, Stand::Refused)]
-        {
-            let joining = answer(state, "joining", CHECKSUM_OK);
-            assert!(matches!(&joining, Some(Answer::Unborn(unborn)) if unborn.stand == stand), "{joining:?}");
+        for (state, bootstrap_stage) in [
+            (ServerState::Starting, BootstrapStage::Searching),
+            (ServerState::Refused, BootstrapStage::Refused),
+        ] {
+            let joining = response(state, "joining", CHECKSUM_OK);
+            assert!(
+                matches!(&joining, Some(Response::Uninitialized(uninitialized)) if uninitialized.stage == bootstrap_stage),
+                "{joining:?}"
+            );
         }
-        assert_eq!(answer(ServerState::Starting, "member", CHECKSUM_OK), None);
+        assert_eq!(response(ServerState::Starting, "member", CHECKSUM_OK), None);
         // A member whose data needs a later release has read nothing else.
         for (state, stage, checksum) in [
             (ServerState::Starting, "", "unchecked"),
@@ -179,7 +188,7 @@ mod tests {
             (ServerState::Refused, "member", "segment 1"),
         ] {
             let member = MemberState { needs_release: "99.1".into(), ..member_state(state, stage, checksum) };
-            assert_eq!(not_serving(member), Some(Answer::TooOld { needs: "99.1".to_owned() }));
+            assert_eq!(not_serving(member), Some(Response::TooOld { needs: "99.1".to_owned() }));
         }
         // Corrupt data is never reported as intact, in any state.
         for (state, checksum, shown) in [
@@ -187,8 +196,8 @@ mod tests {
             (ServerState::Safe, "segment 1", "segment 1"),
             (ServerState::Safe, CHECKSUM_OK, "why"),
         ] {
-            match answer(state, "member", checksum) {
-                Some(Answer::Unfit { fault: DiskFault::Corrupt, position: Some(position), .. }) => {
+            match response(state, "member", checksum) {
+                Some(Response::Unusable { fault: DataFault::Corrupt, position: Some(position), .. }) => {
                     assert_eq!(position.checksum, shown);
                 }
                 other => panic!("{state:?}, {checksum}: {other:?}"),
@@ -200,29 +209,29 @@ mod tests {
         };
         let lost = not_serving(member);
         assert!(
-            matches!(lost, Some(Answer::Unfit { fault: DiskFault::Lost, position: None, .. })),
+            matches!(lost, Some(Response::Unusable { fault: DataFault::Lost, position: None, .. })),
             "{lost:?}"
         );
     }
 
     #[test]
     fn reason_codes_classify_a_member_that_does_not_serve() {
-        let answer = |stage, code| {
+        let response = |stage, code| {
             not_serving(MemberState {
                 reason_code: Some(code),
                 ..member_state(ServerState::Refused, stage, "unchecked")
             })
         };
         assert!(matches!(
-            answer("member", ReasonCode::DataLost),
-            Some(Answer::Unfit { fault: DiskFault::Lost, .. })
+            response("member", ReasonCode::DataLost),
+            Some(Response::Unusable { fault: DataFault::Lost, .. })
         ));
-        assert_eq!(answer("member", ReasonCode::DataTooNew), None);
+        assert_eq!(response("member", ReasonCode::DataTooNew), None);
         assert_eq!(
-            answer("member", ReasonCode::DataCopied),
-            Some(Answer::Unfit { fault: DiskFault::Copied, detail: "why".into(), position: None })
+            response("member", ReasonCode::DataCopied),
+            Some(Response::Unusable { fault: DataFault::Copied, detail: "why".into(), position: None })
         );
-        let Some(Answer::Unborn(refused)) = answer("", ReasonCode::DuplicateName) else {
+        let Some(Response::Uninitialized(refused)) = response("", ReasonCode::DuplicateName) else {
             panic!("not refused")
         };
         assert_eq!(refused.reason_code, Some(ReasonCode::DuplicateName));

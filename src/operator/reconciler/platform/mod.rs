@@ -12,8 +12,8 @@ pub use kvorum_planner::report::{Event, Report};
 pub use self::secret::{Secret, SecretData};
 use super::import::{Admission, JobKind, JobRequest, Jobs, failure};
 use super::observed::{Identity, Observed};
-use super::step::{Launch, Step, Surroundings};
-use super::validate::Validated;
+use super::step::{OwnedResources, StartOptions, Step};
+use super::validate::EffectiveSpec;
 use kvorum_api::{ConditionReason, ImportFailure, KvorumClusterStatus};
 use kvorum_planner::disruption::Disruption;
 use kvorum_planner::names::MemberName;
@@ -38,7 +38,8 @@ pub trait Platform: Send + Sync {
     }
 
     /// Returns the names of the owned resources that differ from `wanted`. It does no I/O.
-    fn drifted(&self, found: &Self::Found, validated: &Validated, wanted: &Surroundings) -> Vec<String>;
+    fn drifted(&self, found: &Self::Found, effective: &EffectiveSpec, wanted: &OwnedResources)
+    -> Vec<String>;
 
     /// Starts a step, whose progress the next observation shows. For a Grant, it only annotates the PVCs. Repeating a
     /// step is harmless.
@@ -48,7 +49,7 @@ pub trait Platform: Send + Sync {
     fn perform(
         &self,
         step: &Step,
-        validated: &Validated,
+        effective: &EffectiveSpec,
         observed: &Observed,
         found: &Self::Found,
     ) -> impl Future<Output = Result<(), PlatformError>> + Send;
@@ -60,7 +61,7 @@ pub trait Platform: Send + Sync {
     fn exclude_evictions(
         &self,
         _disruption: &Disruption,
-        _validated: &Validated,
+        _validated: &EffectiveSpec,
         _found: &Self::Found,
     ) -> impl Future<Output = Result<(), PlatformError>> + Send {
         std::future::ready(Ok(()))
@@ -70,7 +71,7 @@ pub trait Platform: Send + Sync {
     /// writes nothing if both are current.
     fn sync_member_names(
         &self,
-        _validated: &Validated,
+        _validated: &EffectiveSpec,
         _observed: &Observed,
         _found: &Self::Found,
     ) -> impl Future<Output = Result<(), PlatformError>> + Send {
@@ -84,8 +85,8 @@ pub trait Platform: Send + Sync {
     /// Fails if the check could not be made. The member is not stopped in that case either.
     fn dry_run(
         &self,
-        _launch: &Launch,
-        _validated: &Validated,
+        _start_options: &StartOptions,
+        _validated: &EffectiveSpec,
         _found: &Self::Found,
     ) -> impl Future<Output = Result<Option<String>, PlatformError>> + Send {
         std::future::ready(Ok(None))

@@ -74,8 +74,8 @@ impl<P: Platform> Observer<'_, P> {
 
 /// Switches the addresses of members with TLS to `https`.
 fn with_https(mut observed: Observed) -> Observed {
-    for process in observed.processes.values_mut().filter(|process| !process.settings.tls().mode.is_off()) {
-        process.ask_at = process.ask_at.as_ref().map(|url| url.replacen("http://", "https://", 1));
+    for pod in observed.pods.values_mut().filter(|pod| !pod.settings.tls().mode.is_off()) {
+        pod.client_url = pod.client_url.as_ref().map(|url| url.replacen("http://", "https://", 1));
     }
     observed
 }

@@ -58,14 +58,14 @@ impl Secrets {
         auth_status: Option<&AuthStatusResponse>,
     ) -> Self {
         let credential_error = auth.sync_credential(observed, auth_status).await.err();
-        let tls = Box::pin(certificates.sync(auth.platform, auth.tenure, auth.members, observed)).await;
+        let tls = Box::pin(certificates.sync(auth.platform, auth.leader_lease, auth.members, observed)).await;
         let password_errors = match spec_errors(observed).is_empty() {
             true => Some(auth.sync_passwords(observed).await),
             false => None,
         };
         let connections = ConnectionSync {
             platform: auth.platform,
-            tenure: auth.tenure,
+            leader_lease: auth.leader_lease,
             observed,
             passwords: auth.passwords(),
         };

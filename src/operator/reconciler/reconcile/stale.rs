@@ -5,9 +5,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::leader_lease::LeaderLease;
 use crate::platform::{Platform, PlatformError, chain};
 use crate::report;
-use crate::tenure::Tenure;
 
 /// A shorter outage may be a brief failure of the API server.
 const STALE_AFTER: Duration = Duration::from_secs(30);
@@ -35,13 +35,13 @@ impl StaleView {
     pub(super) async fn report(
         &self,
         platform: &impl Platform,
-        tenure: &Tenure,
+        leader_lease: &LeaderLease,
         error: &PlatformError,
         now: Instant,
     ) {
         let outage = *self.0.lock().get_or_insert(Outage { since: now, is_reported: false });
         let age = now.duration_since(outage.since);
-        if outage.is_reported || age < STALE_AFTER || tenure.require("report a stale view").is_err() {
+        if outage.is_reported || age < STALE_AFTER || leader_lease.require("report a stale view").is_err() {
             return;
         }
         let cause = chain(error);

@@ -7,7 +7,7 @@ use crate::helper::short_hash;
 use crate::import::point::fixed_point;
 use crate::import::view::is_listed;
 use crate::observed::import::StandbyPhase;
-use crate::observed::{Answer, DiskFault, Observed, Schedule};
+use crate::observed::{DataFault, Observed, Response, Schedule};
 
 /// What the check decides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,19 +56,23 @@ fn has_only_empty_volumes(observed: &Observed) -> bool {
     if !is_new || !observed.owns_data() || observed.is_fenced() {
         return false;
     }
-    let volumes =
-        observed.disks.iter().filter(|(_, disk)| disk.mark.as_ref().is_none_or(|mark| !mark.retired));
+    let volumes = observed
+        .volumes
+        .iter()
+        .filter(|(_, volume)| volume.annotations.as_ref().is_none_or(|annotations| !annotations.retired));
     let mut volumes = volumes.filter(|(name, _)| !observed.awaits_member_id(name));
-    volumes.all(|(name, disk)| {
-        let granted = disk.mark.as_ref().and_then(|mark| mark.leave.as_ref());
-        let is_empty = match observed.answers.get(name) {
+    volumes.all(|(name, volume)| {
+        let granted = volume.annotations.as_ref().and_then(|annotations| annotations.grant.as_ref());
+        let is_empty = match observed.responses.get(name) {
             // An initial member on the directory that got its grant is about to bootstrap.
-            Some(Answer::Unborn(unborn)) => granted.is_none() || unborn.disk.as_ref() != granted,
-            Some(Answer::Held { position, .. }) => position.is_whole() && position.member_id.is_empty(),
-            Some(Answer::Unfit { fault: DiskFault::Lost, .. }) => true,
+            Some(Response::Uninitialized(uninitialized)) => {
+                granted.is_none() || uninitialized.directory_id.as_ref() != granted
+            }
+            Some(Response::Held { position, .. }) => position.is_whole() && position.member_id.is_empty(),
+            Some(Response::Unusable { fault: DataFault::Lost, .. }) => true,
             _ => false,
         };
-        let is_filling = observed.processes.get(name).is_some_and(|pod| pod.file_restore.is_some());
+        let is_filling = observed.pods.get(name).is_some_and(|pod| pod.file_restore.is_some());
         is_empty && !is_filling && observed.foreign_origin(name).is_none()
     })
 }

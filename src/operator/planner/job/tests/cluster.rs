@@ -17,10 +17,10 @@ use super::{Model, explore};
 use crate::helper::{Failure, HelperReason};
 use crate::import::{Action, Admission, Job, JobKind, JobRequest, JobState, Jobs, Standby, StandbyPhase};
 use crate::names::MemberName;
-use crate::observed::{Answer, Disk, Observed, Schedule};
+use crate::observed::{Observed, Response, Schedule, Volume};
 use crate::report::tests::look;
 use crate::report::{Outcome, Transfers, report_with_transfers};
-use crate::step::{Launch, Step};
+use crate::step::{StartOptions, Step};
 use crate::validate::validate;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -132,24 +132,24 @@ impl World {
 
     /// Returns the newest generation that has all of its members.
     fn serving(&self) -> Option<u32> {
-        let count = |wanted| self.platform.processes.keys().filter(|name| generation(name) == wanted).count();
+        let count = |wanted| self.platform.pods.keys().filter(|name| generation(name) == wanted).count();
         self.phases.keys().copied().rfind(|generation| count(*generation) == 3)
     }
 
     fn observe(&self) -> Observed {
         let (mut observed, template) = (self.platform.clone(), look(&[]));
-        observed.answers.clear();
-        for name in observed.processes.keys().filter(|name| Some(generation(name)) == self.serving()) {
-            let mut member = template.told_by(&template.member(name.ordinal() % 3)).unwrap().clone();
+        observed.responses.clear();
+        for name in observed.pods.keys().filter(|name| Some(generation(name)) == self.serving()) {
+            let mut member = template.status_of(&template.member_name(name.ordinal() % 3)).unwrap().clone();
             member.cluster = ClusterId(0xc1 + u64::from(generation(name)));
             for (listed, ordinal) in
                 member.list.as_mut().unwrap().members.iter_mut().zip(generation(name) * 3..)
             {
-                let name = template.member(ordinal);
+                let name = template.member_name(ordinal);
                 (listed.name, listed.peer_urls) =
                     (name.to_string(), vec![template.addressing.peer_url(&name)]);
             }
-            observed.answers.insert(name.clone(), Answer::Told(member));
+            observed.responses.insert(name.clone(), Response::Running(member));
         }
         let mut observed = crate::in_place::view(observed);
         let phase = self.serving().map(|generation| self.phases[&generation]);
@@ -166,20 +166,21 @@ impl World {
             view.follower = Some(FollowerStatus { phase, lag_revisions: Some(0), ..Default::default() });
         }
         let settings = validate(&observed).unwrap().settings;
-        observed.processes.values_mut().for_each(|process| process.settings = settings.clone());
+        observed.pods.values_mut().for_each(|pod| pod.settings = settings.clone());
         observed
     }
 
     /// Returns whether it changed anything.
     fn reconcile(&mut self, acts: bool) -> bool {
         let observed = self.observe();
-        let validated = validate(&observed).unwrap();
-        let marks = crate::surroundings(&validated, &observed).marks;
-        let drifted =
-            marks.iter().filter(|(name, mark)| self.platform.disks[name].mark.as_ref() != Some(mark));
+        let effective = validate(&observed).unwrap();
+        let volume_annotations = crate::owned_resources(&effective, &observed).volume_annotations;
+        let drifted = volume_annotations.iter().filter(|(name, annotations)| {
+            self.platform.volumes[name].annotations.as_ref() != Some(annotations)
+        });
         let drifted: Vec<_> = drifted.map(|(name, _)| name.to_string()).collect();
-        let (plan, transfers) = (crate::plan(&validated, &observed, &drifted), Transfers::decide(&observed));
-        let outcome = Outcome::Planned { validated: &validated, plan: &plan, failed: None, refused: false };
+        let (plan, transfers) = (crate::plan(&effective, &observed, &drifted), Transfers::decide(&observed));
+        let outcome = Outcome::Planned { effective: &effective, plan: &plan, failed: None, refused: false };
         let mut status = report_with_transfers(&observed, outcome, &transfers).status;
         // It would make every path a state of its own, and no decision reads it.
         status.history.clear();
@@ -222,42 +223,42 @@ impl World {
     fn perform(&mut self, step: &Step) {
         match step {
             Step::Nothing => {}
-            Step::Apply { surroundings, .. } => {
-                for (name, mark) in &surroundings.marks {
-                    self.platform.disks.get_mut(name).unwrap().mark = Some(mark.clone());
+            Step::Apply { owned_resources, .. } => {
+                for (name, annotations) in &owned_resources.volume_annotations {
+                    self.platform.volumes.get_mut(name).unwrap().annotations = Some(annotations.clone());
                 }
             }
-            Step::Form { launches, .. } => {
+            Step::Form { initial_members, .. } => {
                 assert!(self.started.insert(self.restore_token().unwrap()), "a restore ran twice");
-                self.phases.insert(generation(&launches[0].member), StandbyPhase::Empty);
-                launches.iter().for_each(|launch| self.start(launch));
+                self.phases.insert(generation(&initial_members[0].member), StandbyPhase::Empty);
+                initial_members.iter().for_each(|start_options| self.start(start_options));
             }
-            Step::Start(launch) => self.start(launch),
-            Step::Stop { member } => drop(self.platform.processes.remove(member)),
+            Step::Start(start_options) => self.start(start_options),
+            Step::Stop { member } => drop(self.platform.pods.remove(member)),
             Step::Hibernate { members } => {
                 assert!(
                     self.verified.contains(&self.restore_token().unwrap()),
                     "stopped without a verification"
                 );
-                self.platform.processes.retain(|name, _| !members.contains(name));
+                self.platform.pods.retain(|name, _| !members.contains(name));
             }
-            Step::ReleaseDisk { member, .. } => {
+            Step::ReleaseVolume { member, .. } => {
                 assert_eq!(
                     self.phases[&generation(member)],
                     StandbyPhase::Empty,
                     "released data that has served"
                 );
-                self.platform.disks.remove(member);
+                self.platform.volumes.remove(member);
             }
             step => panic!("unexpected step: {step}"),
         }
     }
 
-    fn start(&mut self, launch: &Launch) {
-        self.platform.disks.insert(launch.member.clone(), Disk::usable(Some(launch.mark.clone())));
+    fn start(&mut self, start_options: &StartOptions) {
         self.platform
-            .processes
-            .insert(launch.member.clone(), look(&[]).processes.into_values().next().unwrap());
+            .volumes
+            .insert(start_options.member.clone(), Volume::usable(Some(start_options.annotations.clone())));
+        self.platform.pods.insert(start_options.member.clone(), look(&[]).pods.into_values().next().unwrap());
     }
 
     fn run(&mut self, action: &Action) {
@@ -437,12 +438,16 @@ impl Model for World {
     }
 
     fn key(&self) -> String {
-        let Observed { spec, status, confirmed, now, processes, disks, import, .. } = &self.platform;
+        let Observed { spec, status, confirmed, now, pods, volumes, import, .. } = &self.platform;
         let resource = serde_json::to_string(&(&spec.bootstrap, &spec.recovery, status)).unwrap();
-        let marks: Vec<_> = disks.values().map(|disk| serde_json::to_string(&disk.mark).unwrap()).collect();
+        let volume_annotations: Vec<_> =
+            volumes.values().map(|volume| serde_json::to_string(&volume.annotations).unwrap()).collect();
         let acted: Vec<_> = self.commands.values().map(|(_, has_acted)| has_acted).collect();
         let ghosts = (&self.phases, acted, &self.confirmed, &self.started, &self.verified, &self.done);
-        format!("{resource}{:?}", (&confirmed.token, now, processes.keys(), marks, &import.jobs, ghosts))
+        format!(
+            "{resource}{:?}",
+            (&confirmed.token, now, pods.keys(), volume_annotations, &import.jobs, ghosts)
+        )
     }
 
     fn settle(mut self) {

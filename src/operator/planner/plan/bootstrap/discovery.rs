@@ -2,24 +2,29 @@
 
 use kvorum_api::OperationKind;
 
-use super::attempt::{Attempt, granted_disk};
+use super::attempt::{Attempt, granted_directory};
 use super::refused;
-use crate::observed::{Observed, ProcessState, Service, Stand, TokenState};
+use crate::observed::{BootstrapStage, Observed, PodState, Service, TokenState};
 use crate::plan::action::{act, wait};
 use crate::reason::WaitingOn;
 use crate::settings::Settings;
 use crate::step::{Plan, Step};
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 /// Returns `None` once discovery is ready, or if it is not needed.
-pub(super) fn plan(validated: &Validated, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
+pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let (operation, size) = (OperationKind::Form, attempt.names.len());
     // The members go on without any service once they know each other.
-    let knows = |name| observed.unborn(name).is_some_and(|unborn| unborn.stand != Stand::Searching);
+    let knows = |name| {
+        observed
+            .uninitialized(name)
+            .is_some_and(|uninitialized| uninitialized.stage != BootstrapStage::Searching)
+    };
     let all_know = attempt.names.iter().all(knows);
     let Some(token) = &attempt.own_token else {
         // A grant proves that the members have discovered each other.
-        let have_met = all_know || attempt.names.iter().any(|name| granted_disk(observed, name).is_some());
+        let have_met =
+            all_know || attempt.names.iter().any(|name| granted_directory(observed, name).is_some());
         return refused::by_the_registry(observed, attempt).filter(|_| !have_met);
     };
     let reason = attempt.reason();
@@ -34,13 +39,13 @@ pub(super) fn plan(validated: &Validated, observed: &Observed, attempt: &Attempt
     if service.state.is_stopping() {
         return Some(waits("stopping"));
     }
-    if service.is_over() || is_obsolete(service, &validated.settings.of_discovery(token, size)) {
+    if service.is_terminated() || is_obsolete(service, &effective.settings.of_discovery(token, size)) {
         return Some(act(Step::EndDiscovery, reason, operation, None));
     }
     if all_know {
         return None;
     }
-    if let ProcessState::Starting { detail } | ProcessState::Failing { detail } = &service.state {
+    if let PodState::Starting { detail } | PodState::Failing { detail } = &service.state {
         return Some(waits(detail));
     }
     match &observed.registry.token {
@@ -56,6 +61,6 @@ pub(super) fn plan(validated: &Validated, observed: &Observed, attempt: &Attempt
 /// Returns whether the service has the wrong token or size, or is down with outdated settings.
 /// Recreating it is safe because the members register again.
 fn is_obsolete(service: &Service, wanted: &Settings) -> bool {
-    let runs = service.state == ProcessState::Running;
+    let runs = service.state == PodState::Running;
     service.settings.token() != wanted.token() || !runs && service.settings != *wanted
 }

@@ -2,40 +2,42 @@
 
 use kvorum_api::OperationKind;
 
-use super::attempt::{Attempt, granted_disk};
+use super::attempt::{Attempt, granted_directory};
 use crate::names::MemberName;
-use crate::observed::{Observed, ProcessState};
+use crate::observed::{Observed, PodState};
 use crate::plan::claims;
 use crate::reason::Reason;
-use crate::step::{Plan, Way};
-use crate::validate::Validated;
+use crate::step::{PeerDiscovery, Plan};
+use crate::validate::EffectiveSpec;
 
 /// Deletes unbound PVCs that differ from `spec.storage`.
-pub(super) fn recreate_claims(validated: &Validated, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
+pub(super) fn recreate_claims(
+    effective: &EffectiveSpec,
+    observed: &Observed,
+    attempt: &Attempt,
+) -> Option<Plan> {
     // The PVCs record the member names, so each is recreated before the next is deleted, if possible.
-    let is_due = |name| !observed.disks.contains_key(name) && !observed.start_failures.contains_key(name);
+    let is_due = |name| !observed.volumes.contains_key(name) && !observed.start_failures.contains_key(name);
     if attempt.names.iter().any(is_due) {
         return None;
     }
-    let mut ungranted = attempt.names.iter().filter(|name| granted_disk(observed, name).is_none());
-    ungranted.find_map(|name| claims::discard_outdated(validated, observed, name, OperationKind::Form))
+    let mut ungranted = attempt.names.iter().filter(|name| granted_directory(observed, name).is_none());
+    ungranted.find_map(|name| claims::discard_outdated(effective, observed, name, OperationKind::Form))
 }
 
 /// Deletes the initial members if Kubernetes cannot run them all and `spec.replicas` was lowered. Bootstrap then
 /// starts over. Discovery is excluded, because a token or the DNS records fix the cluster size.
-pub(super) fn shrink(validated: &Validated, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
+pub(super) fn shrink(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let names = &attempt.names;
-    let runs = |name: &MemberName| {
-        observed.processes.get(name).is_some_and(|process| process.state == ProcessState::Running)
-    };
-    let starts_over = validated.replicas < names.len()
-        && attempt.way == Way::List
-        && observed.disks.values().any(|disk| disk.claim.is_some())
+    let runs = |name: &MemberName| observed.pods.get(name).is_some_and(|pod| pod.state == PodState::Running);
+    let starts_over = effective.replicas < names.len()
+        && attempt.way == PeerDiscovery::List
+        && observed.volumes.values().any(|volume| volume.claim.is_some())
         && !names.iter().all(runs)
-        && names.iter().all(|name| granted_disk(observed, name).is_none());
+        && names.iter().all(|name| granted_directory(observed, name).is_none());
     if !starts_over {
         return None;
     }
-    let reason = Reason::TooMany { have: names.len(), want: validated.replicas };
+    let reason = Reason::TooMany { have: names.len(), want: effective.replicas };
     names.iter().find_map(|name| claims::discard(observed, name, reason.clone(), OperationKind::Form))
 }

@@ -8,9 +8,9 @@
 
 use kvorum_api::OperationKind;
 
-use super::attempt::{Attempt, granted_disk};
+use super::attempt::{Attempt, granted_directory};
 use crate::names::MemberName;
-use crate::observed::{DiskMark, Observed, Stand};
+use crate::observed::{BootstrapStage, Observed, VolumeAnnotations};
 use crate::plan::action::act;
 use crate::step::{Grant, Plan, Step};
 
@@ -19,13 +19,14 @@ pub(super) fn plan(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let heard: Option<Vec<_>> = attempt.names.iter().map(|name| heard(observed, name)).collect();
     let grants: Vec<_> = heard?
         .into_iter()
-        .filter(|(name, disk, stand)| {
-            *stand == Stand::AwaitsLeave || granted_disk(observed, name).as_ref() != Some(disk)
+        .filter(|(name, volume, stage)| {
+            *stage == BootstrapStage::AwaitsGrant
+                || granted_directory(observed, name).as_ref() != Some(volume)
         })
-        .filter_map(|(name, disk, _)| {
-            let mark = observed.disks.get(name)?.mark.clone()?;
-            let mark = DiskMark { leave: Some(disk.clone()), ..mark };
-            Some(Grant { member: name.clone(), disk, mark })
+        .filter_map(|(name, volume, _)| {
+            let annotations = observed.volumes.get(name)?.annotations.clone()?;
+            let annotations = VolumeAnnotations { grant: Some(volume.clone()), ..annotations };
+            Some(Grant { member: name.clone(), directory_id: volume, annotations })
         })
         .collect();
     if grants.is_empty() {
@@ -34,8 +35,8 @@ pub(super) fn plan(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     Some(act(Step::Grant { grants }, attempt.reason(), OperationKind::Form, None))
 }
 
-fn heard<'a>(observed: &Observed, name: &'a MemberName) -> Option<(&'a MemberName, String, Stand)> {
-    let unborn = observed.unborn(name)?;
-    let knows = matches!(unborn.stand, Stand::Meeting | Stand::AwaitsLeave);
-    unborn.disk.clone().filter(|_| knows).map(|disk| (name, disk, unborn.stand))
+fn heard<'a>(observed: &Observed, name: &'a MemberName) -> Option<(&'a MemberName, String, BootstrapStage)> {
+    let uninitialized = observed.uninitialized(name)?;
+    let knows = matches!(uninitialized.stage, BootstrapStage::Meeting | BootstrapStage::AwaitsGrant);
+    uninitialized.directory_id.clone().filter(|_| knows).map(|volume| (name, volume, uninitialized.stage))
 }

@@ -20,10 +20,10 @@ use super::{adoption, data, drift, health, safety};
 use crate::advice::Advice;
 use crate::import::record;
 use crate::names::MemberName;
-use crate::observed::{DiskMark, Observed, Process, ProcessState, Stand};
+use crate::observed::{BootstrapStage, MemberPod, Observed, PodState, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
-use crate::step::{Birth, Launch, Plan, Step};
-use crate::validate::Validated;
+use crate::step::{InitialClusterState, Plan, StartOptions, Step};
+use crate::validate::EffectiveSpec;
 use kvorum_api::OperationKind;
 use kvorum_core::recovery::Epoch;
 
@@ -36,7 +36,7 @@ const CHECK_STARTING_AFTER: Duration = Duration::from_secs(2);
 /// Members that do not come for so long after the formation began are looked at less often.
 const COMES_WITHIN: jiff::SignedDuration = jiff::SignedDuration::from_secs(60);
 
-pub(super) fn plan(validated: &Validated, observed: &Observed, drifted: &[String]) -> Option<Plan> {
+pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed, drifted: &[String]) -> Option<Plan> {
     let split = split_identity(observed).map(|detail| (detail, Advice::ChooseCluster));
     if let Some((detail, advice)) =
         split.or_else(|| Some((two_clusters(observed)?, Advice::ChooseOldOrRestored)))
@@ -46,37 +46,37 @@ pub(super) fn plan(validated: &Validated, observed: &Observed, drifted: &[String
     if let Some(plan) = data::check_volumes(observed) {
         return Some(plan);
     }
-    if validated.spec.hibernate {
+    if effective.spec.hibernate {
         return None;
     }
-    if let Some(plan) = adoption::inspect(validated, observed) {
+    if let Some(plan) = adoption::inspect(effective, observed) {
         return Some(plan);
     }
     if formed(observed) {
         return None;
     }
-    Some(form(validated, observed, drifted))
+    Some(form(effective, observed, drifted))
 }
 
-fn form(validated: &Validated, observed: &Observed, drifted: &[String]) -> Plan {
-    let attempt = Attempt::of(validated, observed);
-    founding_hindered(validated, observed, &attempt)
-        .or_else(|| without_disks(observed, &attempt))
+fn form(effective: &EffectiveSpec, observed: &Observed, drifted: &[String]) -> Plan {
+    let attempt = Attempt::of(effective, observed);
+    bootstrap_hindered(effective, observed, &attempt)
+        .or_else(|| without_volumes(observed, &attempt))
         .or_else(|| stranded::plan(observed, &attempt))
-        .or_else(|| edits::shrink(validated, observed, &attempt).filter(|_| !begun_lately(observed)))
-        .or_else(|| edits::recreate_claims(validated, observed, &attempt))
-        .or_else(|| obsolete(validated, observed, &attempt))
-        .or_else(|| discovery::plan(validated, observed, &attempt))
-        .or_else(|| start(validated, observed, &attempt))
-        .or_else(|| surround(validated, observed, drifted))
+        .or_else(|| edits::shrink(effective, observed, &attempt).filter(|_| !begun_lately(observed)))
+        .or_else(|| edits::recreate_claims(effective, observed, &attempt))
+        .or_else(|| obsolete(effective, observed, &attempt))
+        .or_else(|| discovery::plan(effective, observed, &attempt))
+        .or_else(|| start(effective, observed, &attempt))
+        .or_else(|| surround(effective, observed, drifted))
         .or_else(|| grant_if_cleared(observed, &attempt))
         .unwrap_or_else(|| {
             let waiting_on = waits_for(observed, &attempt.names);
             let plan = wait(attempt.reason(), Some(waiting_on), Some(OperationKind::Form), None);
-            let runs = |process: &Process| !process.state.is_starting();
+            let runs = |pod: &MemberPod| !pod.state.is_starting();
             let check_again_after = match attempt.names.iter().any(|name| is_coming(observed, name)) {
                 true if begun_lately(observed) => CHECK_COMING_AFTER,
-                _ if !observed.processes.values().any(runs) => CHECK_STARTING_AFTER,
+                _ if !observed.pods.values().any(runs) => CHECK_STARTING_AFTER,
                 _ => plan.check_again_after,
             };
             Plan { check_again_after, ..plan }
@@ -93,7 +93,7 @@ fn grant_if_cleared(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
 }
 
 /// What no waiting mends, or not soon.
-fn founding_hindered(validated: &Validated, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
+fn bootstrap_hindered(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let lost = lost_after_grant(observed, &attempt.names);
     if lost.len() >= safety::quorum(attempt.names.len()) {
         let advice = Advice::RecreateCluster;
@@ -105,22 +105,20 @@ fn founding_hindered(validated: &Validated, observed: &Observed, attempt: &Attem
             None,
         ));
     }
-    refused::plan(validated, observed, attempt)
+    refused::plan(effective, observed, attempt)
 }
 
 /// Founders run and no disk tells who the founders are: the disks are gone, or were looked at too early. Others
 /// under new names would be a second set of founders, so the processes go first; nothing is lost by that.
-fn without_disks(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
-    let known = attempt.names.iter().any(|name| observed.disks.contains_key(name));
-    let mut running = observed.processes.iter().filter(|(_, process)| !process.state.is_over()).peekable();
-    if known
-        || running.peek().is_none()
-        || attempt.names.iter().any(|name| observed.processes.contains_key(name))
+fn without_volumes(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
+    let known = attempt.names.iter().any(|name| observed.volumes.contains_key(name));
+    let mut running = observed.pods.iter().filter(|(_, pod)| !pod.state.is_terminated()).peekable();
+    if known || running.peek().is_none() || attempt.names.iter().any(|name| observed.pods.contains_key(name))
     {
         return None;
     }
     let kind = OperationKind::Form;
-    if let Some((name, _)) = running.clone().find(|(_, process)| !process.state.is_stopping()) {
+    if let Some((name, _)) = running.clone().find(|(_, pod)| !pod.state.is_stopping()) {
         return Some(act(Step::Stop { member: name.clone() }, attempt.reason(), kind, Some(name)));
     }
     let members = running.map(|(name, _)| name.clone()).collect();
@@ -129,14 +127,13 @@ fn without_disks(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
 
 /// A process that runs into nothing with what it was started with: it was made from an earlier spec, or for
 /// an earlier attempt. Nothing is lost by making it again.
-fn obsolete(validated: &Validated, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
+fn obsolete(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let obsolete = |name: &&MemberName| {
-        stuck_outdated(validated, observed, name)
+        stuck_outdated(effective, observed, name)
             || attempt.is_of_earlier_attempt(observed, name)
             || has_wrong_mode(observed, name)
     };
-    let stops =
-        |name: &MemberName| observed.processes.get(name).is_some_and(|process| process.state.is_stopping());
+    let stops = |name: &MemberName| observed.pods.get(name).is_some_and(|pod| pod.state.is_stopping());
     let (stopping, stuck): (Vec<_>, Vec<_>) = attempt.names.iter().filter(obsolete).cloned().partition(stops);
     let reason = attempt.reason();
     match stuck.first() {
@@ -154,19 +151,20 @@ fn obsolete(validated: &Validated, observed: &Observed, attempt: &Attempt) -> Op
 /// Returns whether the member runs in standby without a restore in the spec, or the reverse. Until its grant, a restart
 /// changes that.
 fn has_wrong_mode(observed: &Observed, name: &MemberName) -> bool {
-    let mark = observed.disks.get(name).and_then(|disk| disk.mark.as_ref());
-    let is_wrong =
-        mark.is_some_and(|mark| mark.restore.is_pending != observed.spec.bootstrap.restore.is_some());
-    is_wrong && observed.processes.contains_key(name) && !observed.has_granted()
+    let annotations = observed.volumes.get(name).and_then(|volume| volume.annotations.as_ref());
+    let is_wrong = annotations.is_some_and(|annotations| {
+        annotations.restore.is_pending != observed.spec.bootstrap.restore.is_some()
+    });
+    is_wrong && observed.pods.contains_key(name) && !observed.has_granted()
 }
 
-fn start(validated: &Validated, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
+fn start(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let absent = |name: &&MemberName| {
-        observed.processes.get(name).is_none_or(|process| process.state.is_over())
-            || !observed.disks.contains_key(name)
+        observed.pods.get(name).is_none_or(|pod| pod.state.is_terminated())
+            || !observed.volumes.contains_key(name)
     };
-    let launches: Vec<_> = attempt.names.iter().filter(absent).collect();
-    if launches.is_empty() {
+    let initial_members: Vec<_> = attempt.names.iter().filter(absent).collect();
+    if initial_members.is_empty() {
         return None;
     }
     // A member that got its grant for a restore would bootstrap at once, although the restore has been removed.
@@ -175,26 +173,27 @@ fn start(validated: &Validated, observed: &Observed, attempt: &Attempt) -> Optio
     {
         return Some(hold);
     }
-    let launches = launches.into_iter().map(|name| launch(validated, observed, name, attempt)).collect();
-    let surroundings = drift::surroundings(validated, observed);
-    Some(act(Step::Form { surroundings, launches }, attempt.reason(), OperationKind::Form, None))
+    let initial_members =
+        initial_members.into_iter().map(|name| start_options(effective, observed, name, attempt)).collect();
+    let owned_resources = drift::owned_resources(effective, observed);
+    Some(act(Step::Form { owned_resources, initial_members }, attempt.reason(), OperationKind::Form, None))
 }
 
-fn surround(validated: &Validated, observed: &Observed, drifted: &[String]) -> Option<Plan> {
+fn surround(effective: &EffectiveSpec, observed: &Observed, drifted: &[String]) -> Option<Plan> {
     if drifted.is_empty() {
         return None;
     }
-    let surroundings = drift::surroundings(validated, observed);
-    let step = Step::Apply { surroundings, drifted: drifted.to_vec() };
+    let owned_resources = drift::owned_resources(effective, observed);
+    let step = Step::Apply { owned_resources, drifted: drifted.to_vec() };
     Some(act(step, Reason::Drift, OperationKind::Form, None))
 }
 
 /// It was made from an earlier spec and does not run, or has given up: nothing is lost by making it again.
-fn stuck_outdated(validated: &Validated, observed: &Observed, name: &MemberName) -> bool {
+fn stuck_outdated(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> bool {
     let refused = refused::why(observed, name).is_some();
-    observed.processes.get(name).is_some_and(|process| {
-        let stuck = matches!(process.state, ProcessState::Starting { .. } | ProcessState::Failing { .. });
-        (stuck || refused) && process.settings != validated.settings
+    observed.pods.get(name).is_some_and(|pod| {
+        let stuck = matches!(pod.state, PodState::Starting { .. } | PodState::Failing { .. });
+        (stuck || refused) && pod.settings != effective.settings
     })
 }
 
@@ -206,32 +205,42 @@ fn begun_lately(observed: &Observed) -> bool {
 
 /// Its process runs, and what comes next of it comes in moments and is told by nobody.
 fn is_coming(observed: &Observed, name: &MemberName) -> bool {
-    let runs = observed.processes.get(name).is_some_and(|process| process.state == ProcessState::Running);
-    let waits = observed.unborn(name).is_some_and(|unborn| unborn.stand == Stand::Searching);
+    let runs = observed.pods.get(name).is_some_and(|pod| pod.state == PodState::Running);
+    let waits = observed
+        .uninitialized(name)
+        .is_some_and(|uninitialized| uninitialized.stage == BootstrapStage::Searching);
     runs && !waits
 }
 
 /// At first all are waited for together: that one of them has come a moment before the others is no news, and each
 /// news is written down.
 fn waits_for(observed: &Observed, names: &[MemberName]) -> WaitingOn {
-    let failing = names.iter().find_map(|name| match &observed.processes.get(name)?.state {
-        ProcessState::Failing { detail } => {
-            Some(WaitingOn::Process { member: name.clone(), detail: detail.clone() })
+    let failing = names.iter().find_map(|name| match &observed.pods.get(name)?.state {
+        PodState::Failing { detail } => {
+            Some(WaitingOn::MemberPod { member: name.clone(), detail: detail.clone() })
         }
         _ => None,
     });
     let pending = || names.iter().find_map(|name| health::slow_start(observed, name));
     failing.or_else(pending).unwrap_or_else(|| {
-        let has_leave =
-            |name| observed.disks.get(name).and_then(|disk| disk.mark.as_ref()?.leave.as_ref()).is_some();
-        let silent: Vec<_> = names.iter().filter(|name| observed.unborn(name).is_none()).cloned().collect();
+        let has_grant = |name| {
+            observed
+                .volumes
+                .get(name)
+                .and_then(|volume| volume.annotations.as_ref()?.grant.as_ref())
+                .is_some()
+        };
+        let silent: Vec<_> =
+            names.iter().filter(|name| observed.uninitialized(name).is_none()).cloned().collect();
         let searching = names.iter().find_map(|name| {
-            let unborn = observed.unborn(name).filter(|unborn| unborn.stand == Stand::Searching)?;
-            Some(WaitingOn::Search { member: name.clone(), detail: unborn.reason.clone() })
+            let uninitialized = observed
+                .uninitialized(name)
+                .filter(|uninitialized| uninitialized.stage == BootstrapStage::Searching)?;
+            Some(WaitingOn::Search { member: name.clone(), detail: uninitialized.reason.clone() })
         });
         let formation = WaitingOn::Formation { members: names.to_vec() };
         match begun_lately(observed) {
-            true if !names.iter().all(has_leave) => WaitingOn::Starting { members: names.to_vec() },
+            true if !names.iter().all(has_grant) => WaitingOn::Starting { members: names.to_vec() },
             true => formation,
             false if !silent.is_empty() => WaitingOn::Starting { members: silent },
             false => searching.unwrap_or(formation),
@@ -239,41 +248,50 @@ fn waits_for(observed: &Observed, names: &[MemberName]) -> WaitingOn {
     })
 }
 
-fn launch(validated: &Validated, observed: &Observed, name: &MemberName, attempt: &Attempt) -> Launch {
+fn start_options(
+    effective: &EffectiveSpec,
+    observed: &Observed,
+    name: &MemberName,
+    attempt: &Attempt,
+) -> StartOptions {
     let all = attempt.names.iter();
-    let held = observed.disks.get(name).and_then(|disk| disk.mark.as_ref());
-    let held = held.filter(|mark| mark.attempt == attempt.number);
+    let held = observed.volumes.get(name).and_then(|volume| volume.annotations.as_ref());
+    let held = held.filter(|annotations| annotations.attempt == attempt.number);
     // After the grant, other members may have bootstrapped in the mode that they were started in.
-    let restore = match held.filter(|mark| mark.restore.is_pending && observed.has_granted()) {
-        Some(mark) => mark.restore.clone(),
+    let restore = match held.filter(|annotations| annotations.restore.is_pending && observed.has_granted()) {
+        Some(annotations) => annotations.restore.clone(),
         None => record::for_new_cluster(observed),
     };
-    Launch {
+    StartOptions {
         member: name.clone(),
-        birth: Birth::Found,
+        initial_cluster_state: InitialClusterState::New,
         way: attempt.way.clone(),
         initial_cluster: all
             .map(|name| {
-                (name.to_string(), validated.settings.tls().mode.url(&observed.addressing.peer_url(name)))
+                (name.to_string(), effective.settings.tls().mode.url(&observed.addressing.peer_url(name)))
             })
             .collect(),
-        token: validated.uid.clone(),
-        settings: validated.settings.clone(),
+        token: effective.uid.clone(),
+        settings: effective.settings.clone(),
         hold: false,
         avoid: Default::default(),
-        mark: DiskMark {
-            owner: validated.uid.clone(),
+        annotations: VolumeAnnotations {
+            owner: effective.uid.clone(),
             cluster_id: None,
             member_id: None,
-            voters: attempt.founders.clone(),
-            next_ordinal: attempt.founders.last().map_or(0, |last| last + 1).max(observed.next_ordinal()),
+            voters: attempt.initial_members.clone(),
+            next_ordinal: attempt
+                .initial_members
+                .last()
+                .map_or(0, |last| last + 1)
+                .max(observed.next_ordinal()),
             attempt: attempt.number,
-            leave: held.and_then(|mark| mark.leave.clone()),
+            grant: held.and_then(|annotations| annotations.grant.clone()),
             epoch: Epoch::default(),
             token: None,
             quarantined: None,
             retired: false,
-            tls: validated.settings.tls().mode,
+            tls: effective.settings.tls().mode,
             protections: observed.protections_to_record(),
             origin: observed.own_origin(None),
             restore,
@@ -296,9 +314,9 @@ fn formed(observed: &Observed) -> bool {
 }
 
 fn split_identity(observed: &Observed) -> Option<String> {
-    let mut told = observed.told().map(|(name, told)| (name, told.cluster));
-    let (first, cluster) = told.next()?;
-    if let Some((other, differs)) = told.find(|(_, id)| *id != cluster) {
+    let mut status = observed.running().map(|(name, status)| (name, status.cluster));
+    let (first, cluster) = status.next()?;
+    if let Some((other, differs)) = status.find(|(_, id)| *id != cluster) {
         return Some(format!("{first} belongs to cluster {cluster}, {other} to cluster {differs}"));
     }
     let known = observed.status.cluster_id.as_deref()?;
@@ -308,10 +326,14 @@ fn split_identity(observed: &Observed) -> Option<String> {
 
 /// Only the status says which volumes a restore in place replaces. Without it, either cluster may be the wrong one.
 fn two_clusters(observed: &Observed) -> Option<String> {
-    let disks = observed.disks.iter().filter(|(_, disk)| !observed.is_gone(disk) && !disk.is_leaving());
-    let mut ids = disks.filter_map(|(name, disk)| {
-        let mark = disk.mark.as_ref().filter(|mark| !mark.retired && mark.owner == observed.cluster.uid)?;
-        Some((name, mark.cluster_id.or_else(|| Some(observed.told_by(name)?.cluster))?))
+    let volumes =
+        observed.volumes.iter().filter(|(_, volume)| !observed.is_gone(volume) && !volume.is_terminating());
+    let mut ids = volumes.filter_map(|(name, volume)| {
+        let annotations = volume
+            .annotations
+            .as_ref()
+            .filter(|annotations| !annotations.retired && annotations.owner == observed.cluster.uid)?;
+        Some((name, annotations.cluster_id.or_else(|| Some(observed.status_of(name)?.cluster))?))
     });
     let (old, old_id) = ids.next().filter(|_| observed.status.cluster_id.is_none())?;
     let (new, new_id) = ids.find(|(_, id)| *id != old_id)?;

@@ -9,26 +9,32 @@ use kvorum_api::{ConditionStatus, ConditionType, OperationKind};
 use super::attempt::Attempt;
 use crate::advice::Advice;
 use crate::names::MemberName;
-use crate::observed::{Answer, Observed, Stand, TokenState, Unborn};
+use crate::observed::{BootstrapStage, Observed, Response, TokenState, Uninitialized};
 use crate::plan::action::{act, wait};
 use crate::reason::{Reason, Refusal, WaitingOn};
-use crate::step::{Plan, Step, Way};
-use crate::validate::Validated;
+use crate::step::{PeerDiscovery, Plan, Step};
+use crate::validate::EffectiveSpec;
 
 /// Between a refusal that may pass and another try.
 const RETRY_AFTER: SignedDuration = SignedDuration::from_secs(60);
 
 /// Why the member is out: in its own words.
 pub(super) fn why(observed: &Observed, name: &MemberName) -> Option<(Refusal, String)> {
-    match observed.answers.get(name)? {
-        Answer::Unborn(Unborn { stand: Stand::Refused, reason, reason_code, .. }) => {
-            Some((Refusal::classify(*reason_code), reason.clone()))
-        }
-        Answer::Unfit { detail, .. } => Some((Refusal::DiskLost, detail.clone())),
-        Answer::TooOld { needs } => {
+    match observed.responses.get(name)? {
+        Response::Uninitialized(Uninitialized {
+            stage: BootstrapStage::Refused,
+            reason,
+            reason_code,
+            ..
+        }) => Some((Refusal::classify(*reason_code), reason.clone())),
+        Response::Unusable { detail, .. } => Some((Refusal::VolumeLost, detail.clone())),
+        Response::TooOld { needs } => {
             Some((Refusal::TooOld, format!("its data requires Kvorum {needs} or later")))
         }
-        Answer::Unborn(_) | Answer::Told(_) | Answer::Held { .. } | Answer::Silent { .. } => None,
+        Response::Uninitialized(_)
+        | Response::Running(_)
+        | Response::Held { .. }
+        | Response::Silent { .. } => None,
     }
 }
 
@@ -36,12 +42,11 @@ pub(super) fn why(observed: &Observed, name: &MemberName) -> Option<(Refusal, St
 const CHECK_REFUSED_AFTER: Duration = Duration::from_secs(5);
 
 /// What a refused founder means for all of them.
-pub(super) fn plan(validated: &Validated, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
+pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let refused = |name: &&MemberName| {
         let given_up = why(observed, name).is_some();
-        let process = observed.processes.get(name);
-        let mended = process
-            .is_none_or(|process| process.state.is_stopping() || process.settings != validated.settings);
+        let pod = observed.pods.get(name);
+        let mended = pod.is_none_or(|pod| pod.state.is_stopping() || pod.settings != effective.settings);
         given_up && !mended && !attempt.is_of_earlier_attempt(observed, name)
     };
     let name = attempt.names.iter().find(refused)?;
@@ -68,18 +73,19 @@ fn seldom(plan: Plan) -> Plan {
 
 /// Since when it is told.
 fn since(observed: &Observed, refusal: Refusal) -> Timestamp {
-    let mut told = observed.status.conditions.iter().filter(|held| held.kind == ConditionType::Degraded);
-    let told = told.find(|held| held.status == ConditionStatus::True && held.reason == refusal.condition());
-    told.map_or(observed.now, |held| held.last_transition_time.0)
+    let mut status = observed.status.conditions.iter().filter(|held| held.kind == ConditionType::Degraded);
+    let status =
+        status.find(|held| held.status == ConditionStatus::True && held.reason == refusal.condition());
+    status.map_or(observed.now, |held| held.last_transition_time.0)
 }
 
 /// What a registry that is not ours holds against the token, before any member has used it.
 pub(super) fn by_the_registry(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let size = attempt.names.len();
     let place = match &attempt.way {
-        Way::Token { url } => url.clone(),
-        Way::Keys { endpoints, token } => format!("{token} at {}", endpoints.join(",")),
-        Way::List | Way::Records { .. } => return None,
+        PeerDiscovery::Token { url } => url.clone(),
+        PeerDiscovery::Keys { endpoints, token } => format!("{token} at {}", endpoints.join(",")),
+        PeerDiscovery::List | PeerDiscovery::Records { .. } => return None,
     };
     let (refusal, detail) = match observed.registry.token.as_ref()? {
         TokenState::Size(held) if *held == size => return None,

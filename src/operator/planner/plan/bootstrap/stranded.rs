@@ -3,7 +3,7 @@
 
 use kvorum_api::{OperationKind, RetentionPolicy};
 
-use super::attempt::{Attempt, granted_disk};
+use super::attempt::{Attempt, granted_directory};
 
 use crate::names::MemberName;
 use crate::observed::Observed;
@@ -17,30 +17,30 @@ pub(super) fn plan(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let (name, reason) = attempt.names.iter().find_map(|name| Some((name, gone(observed, name)?)))?;
     let kind = OperationKind::Form;
     let waits = |on| Some(wait(reason.clone(), Some(on), Some(kind), Some(name)));
-    if let Some(process) = observed.processes.get(name).filter(|process| !process.state.is_over()) {
-        if process.state.is_stopping() {
+    if let Some(pod) = observed.pods.get(name).filter(|pod| !pod.state.is_terminated()) {
+        if pod.state.is_stopping() {
             return waits(WaitingOn::Stopping { members: vec![name.clone()] });
         }
         return Some(act(Step::Stop { member: name.clone() }, reason, kind, Some(name)));
     }
-    if observed.disks.get(name)?.is_leaving() {
-        return waits(WaitingOn::DiskLeaving { member: name.clone() });
+    if observed.volumes.get(name)?.is_terminating() {
+        return waits(WaitingOn::VolumeTerminating { member: name.clone() });
     }
     // Whoever had leave may have formed the cluster with the others, unless these say that they have not.
     let others = attempt.names.iter().filter(|other| *other != name);
-    let silent: Vec<_> = others.filter(|other| observed.unborn(other).is_none()).cloned().collect();
-    if granted_disk(observed, name).is_some() && !silent.is_empty() {
+    let silent: Vec<_> = others.filter(|other| observed.uninitialized(other).is_none()).cloned().collect();
+    if granted_directory(observed, name).is_some() && !silent.is_empty() {
         return waits(WaitingOn::Starting { members: silent });
     }
-    let step = Step::ReleaseDisk { member: name.clone(), policy: RetentionPolicy::Delete };
+    let step = Step::ReleaseVolume { member: name.clone(), policy: RetentionPolicy::Delete };
     Some(act(step, reason, kind, Some(name)))
 }
 
 fn gone(observed: &Observed, name: &MemberName) -> Option<Reason> {
-    let disk = observed.disks.get(name)?;
-    if disk.is_lost() {
+    let volume = observed.volumes.get(name)?;
+    if volume.is_lost() {
         return Some(Reason::DiskMissing { member: name.clone() });
     }
-    let node = observed.gone_with(disk)?.to_owned();
-    Some(Reason::FounderNodeGone { member: name.clone(), node })
+    let node = observed.gone_with(volume)?.to_owned();
+    Some(Reason::InitialMemberNodeGone { member: name.clone(), node })
 }

@@ -16,12 +16,12 @@ use super::failure::{self, Failure};
 use super::migration;
 use super::room::{self, NewMember};
 use crate::names::MemberName;
-use crate::observed::roster::{Roster, Seat};
+use crate::observed::membership::{ListedMember, Membership};
 use crate::observed::{Avoid, Observed, Topology};
 use crate::placement;
 use crate::plan::safety;
 use crate::reason::Reason;
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 /// How long a scale-in waits for the list of nodes, before it chooses without the zones.
 const NODE_LIST_TIMEOUT: SignedDuration = SignedDuration::from_secs(10);
@@ -31,7 +31,7 @@ pub(crate) enum Change<'r, 'o> {
     /// Adds a learner once it has room.
     Add(NewMember),
     Promote {
-        learner: &'r Seat<'o>,
+        learner: &'r ListedMember<'o>,
         operation: OperationKind,
     },
     /// Removes `members` in this order. The list is empty while the facts for the choice are being read.
@@ -48,7 +48,7 @@ pub(crate) enum Change<'r, 'o> {
         successor: NewMember,
     },
     /// Takes the leadership from a member with wrong data, which a new member would copy.
-    MoveLeader(&'r Seat<'o>),
+    MoveLeader(&'r ListedMember<'o>),
 }
 
 impl Change<'_, '_> {
@@ -76,39 +76,42 @@ impl Change<'_, '_> {
 }
 
 /// Returns `None` if the members are as the spec asks, or if the operator must leave them alone.
-pub(crate) fn choose<'r, 'o>(validated: &'r Validated, roster: &'r Roster<'o>) -> Option<Change<'r, 'o>> {
+pub(crate) fn choose<'r, 'o>(
+    effective: &'r EffectiveSpec,
+    membership: &'r Membership<'o>,
+) -> Option<Change<'r, 'o>> {
     let mut unreachable = None;
-    for failed in failure::due_now(validated, roster) {
-        if !failed.may_return() || roster.voters() > validated.replicas {
+    for failed in failure::due_now(effective, membership) {
+        if !failed.may_return() || membership.voters() > effective.replicas {
             return Some(Change::RemoveFailed(failed));
         }
         unreachable.get_or_insert(failed);
     }
     // An unmanaged member means that the user is changing the membership too.
-    if !roster.foreign.is_empty() {
+    if !membership.foreign.is_empty() {
         return None;
     }
-    let migration = migration::next(validated, roster);
-    let have = roster.seats.len();
-    let want = validated.replicas;
-    let target = migration::target_size(validated, migration.as_ref());
+    let migration = migration::next(effective, membership);
+    let have = membership.members.len();
+    let want = effective.replicas;
+    let target = migration::target_size(effective, migration.as_ref());
     if have > target {
         let moving = migration.map(|migration| &migration.member.name);
-        let members = surplus_members(roster, have - target, moving);
+        let members = surplus_members(membership, have - target, moving);
         let reason = Reason::TooMany { have, want };
         return Some(Change::Remove { members, reason, operation: OperationKind::ScaleIn });
     }
-    if let Some(leader) = leader_with_wrong_data(roster) {
+    if let Some(leader) = leader_with_wrong_data(membership) {
         return Some(Change::MoveLeader(leader));
     }
     let is_replacing =
-        migration.is_some() || roster.observed.last_operation() == Some(OperationKind::Replace);
+        migration.is_some() || membership.observed.last_operation() == Some(OperationKind::Replace);
     let operation = if is_replacing { OperationKind::Replace } else { OperationKind::ScaleOut };
-    if let Some(learner) = roster.learners().next() {
-        return Some(finish_learner(roster, learner, operation));
+    if let Some(learner) = membership.learners().next() {
+        return Some(finish_learner(membership, learner, operation));
     }
-    if let Some(failed) = unreachable.filter(|_| have >= want || !safety::has_voters_to_add(roster)) {
-        return Some(replace(roster, failed));
+    if let Some(failed) = unreachable.filter(|_| have >= want || !safety::has_voters_to_add(membership)) {
+        return Some(replace(membership, failed));
     }
     if have < want {
         let reason = Reason::TooFew { have, want };
@@ -116,17 +119,17 @@ pub(crate) fn choose<'r, 'o>(validated: &'r Validated, roster: &'r Roster<'o>) -
     }
     let migration::Migration { member, reason, destination } = migration?;
     if have < target {
-        let avoid = destination.unwrap_or_else(|| placement::for_successor(roster, &member.name));
+        let avoid = destination.unwrap_or_else(|| placement::for_successor(membership, &member.name));
         return Some(Change::Add(NewMember { reason, operation, avoid, replaces: None }));
     }
     Some(Change::Remove { members: vec![member.name.clone()], reason, operation })
 }
 
-fn replace<'r, 'o>(roster: &Roster<'o>, failed: Failure<'r, 'o>) -> Change<'r, 'o> {
+fn replace<'r, 'o>(membership: &Membership<'o>, failed: Failure<'r, 'o>) -> Change<'r, 'o> {
     let successor = NewMember {
         reason: failed.reason(),
         operation: OperationKind::Replace,
-        avoid: placement::for_successor(roster, &failed.member.name),
+        avoid: placement::for_successor(membership, &failed.member.name),
         replaces: Some(failed.member.name.clone()),
     };
     Change::Replace { failed, successor }
@@ -135,11 +138,11 @@ fn replace<'r, 'o>(roster: &Roster<'o>, failed: Failure<'r, 'o>) -> Change<'r, '
 /// A learner that has no node and never started is removed, so that the search for room begins again outside the
 /// cluster. It has lost its node since it was added, or an operator before 0.6 added it.
 fn finish_learner<'r, 'o>(
-    roster: &Roster<'o>,
-    learner: &'r Seat<'o>,
+    membership: &Membership<'o>,
+    learner: &'r ListedMember<'o>,
     operation: OperationKind,
 ) -> Change<'r, 'o> {
-    if learner.listed.started() || !room::is_overdue(roster.observed, &learner.name) {
+    if learner.listed.started() || !room::is_overdue(membership.observed, &learner.name) {
         return Change::Promote { learner, operation };
     }
     let reason = Reason::LearnerWithoutRoom { member: learner.name.clone() };
@@ -147,23 +150,28 @@ fn finish_learner<'r, 'o>(
 }
 
 /// If the members' data differs, the user names the wrong one by asking for its replacement.
-fn leader_with_wrong_data<'r, 'o>(roster: &'r Roster<'o>) -> Option<&'r Seat<'o>> {
-    let requested = roster.observed.asked_to_move().filter(|_| roster.observed.data_are_disputed())?;
-    roster.seat(&requested).filter(|member| roster.is_leader(member.listed.id))
+fn leader_with_wrong_data<'r, 'o>(membership: &'r Membership<'o>) -> Option<&'r ListedMember<'o>> {
+    let requested =
+        membership.observed.member_to_replace().filter(|_| membership.observed.data_are_disputed())?;
+    membership.member(&requested).filter(|member| membership.is_leader(member.listed.id))
 }
 
 /// Chooses `count` members to remove: unhealthy ones, learners, damaged ones, those in the fullest zone and on the
 /// fullest node, and the newest. A chosen leader leaves last. The place of a `moving` member counts as free.
-fn surplus_members(roster: &Roster<'_>, count: usize, moving: Option<&MemberName>) -> Vec<MemberName> {
-    if are_zones_loading(roster.observed) {
+fn surplus_members(
+    membership: &Membership<'_>,
+    count: usize,
+    moving: Option<&MemberName>,
+) -> Vec<MemberName> {
+    if are_zones_loading(membership.observed) {
         return Vec::new();
     }
-    let mut staying: Vec<_> = roster.seats.iter().collect();
+    let mut staying: Vec<_> = membership.members.iter().collect();
     let mut leaving = Vec::new();
     for _ in 0..count {
         let next = staying.iter().copied().min_by_key(|member| {
             let others = staying.iter().copied().filter(|other| Some(&other.name) != moving);
-            let neighbors = placement::neighbors(roster.observed, member, others);
+            let neighbors = placement::neighbors(membership.observed, member, others);
             // No other voter may leave before a member whose state is unknown.
             let blocks_others = member.state_error.is_some() && Some(&member.name) == moving;
             let fitness = (member.healthy(), !member.listed.learner, !member.is_damaged() && !blocks_others);
@@ -173,7 +181,7 @@ fn surplus_members(roster: &Roster<'_>, count: usize, moving: Option<&MemberName
         staying.retain(|member| member.name != next.name);
         leaving.push(next);
     }
-    leaving.sort_by_key(|member| roster.is_leader(member.listed.id));
+    leaving.sort_by_key(|member| membership.is_leader(member.listed.id));
     leaving.into_iter().map(|member| member.name.clone()).collect()
 }
 

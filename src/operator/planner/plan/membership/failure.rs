@@ -5,12 +5,12 @@ use kvorum_api::{OnDrain, OperationKind};
 
 use super::migration;
 use crate::advice::{Advice, VolumeProblem};
-use crate::observed::roster::{Roster, Seat};
+use crate::observed::membership::{ListedMember, Membership};
 use crate::plan::action::wait;
 use crate::plan::health::{self, Health};
 use crate::reason::{Reason, TO_THE_SECOND, WaitingOn};
 use crate::step::Plan;
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 /// The window of `spec.replacement.maxPerHour`.
 const HOUR: SignedDuration = SignedDuration::from_hours(1);
@@ -20,7 +20,7 @@ const UNHEALTHY_AFTER: SignedDuration = SignedDuration::from_secs(10);
 
 /// A member that must leave before another can take its place.
 pub(crate) struct Failure<'r, 'o> {
-    pub(super) member: &'r Seat<'o>,
+    pub(super) member: &'r ListedMember<'o>,
     cause: Cause,
     /// The user has asked for the replacement, so neither the rate limit nor a lack of room delays it.
     is_requested: bool,
@@ -76,53 +76,60 @@ impl Failure<'_, '_> {
 /// Returns the members to replace. There are none while a learner is ready for promotion, which strengthens the
 /// cluster at once, or during a scale-in, which removes unhealthy members first.
 pub(super) fn failed_members<'r, 'o>(
-    validated: &'r Validated,
-    roster: &'r Roster<'o>,
+    effective: &'r EffectiveSpec,
+    membership: &'r Membership<'o>,
 ) -> impl Iterator<Item = Failure<'r, 'o>> {
     let is_deferred = move || {
-        let can_promote = roster.learners().any(|learner| learner.healthy() && roster.in_step(learner));
-        let target = migration::target_size(validated, migration::next(validated, roster).as_ref());
-        roster.foreign.is_empty() && (can_promote || roster.seats.len() > target)
+        let can_promote =
+            membership.learners().any(|learner| learner.healthy() && membership.in_step(learner));
+        let target = migration::target_size(effective, migration::next(effective, membership).as_ref());
+        membership.foreign.is_empty() && (can_promote || membership.members.len() > target)
     };
-    let failed = roster.seats.iter().filter_map(move |member| {
-        let is_requested = roster.observed.asked_to_move().as_ref() == Some(&member.name);
-        Some(Failure { member, cause: cause(validated, roster, member, is_requested)?, is_requested })
+    let failed = membership.members.iter().filter_map(move |member| {
+        let is_requested = membership.observed.member_to_replace().as_ref() == Some(&member.name);
+        Some(Failure { member, cause: cause(effective, membership, member, is_requested)?, is_requested })
     });
     failed.filter(move |failed| {
-        (validated.spec.replacement.enabled || !failed.is_automatic()) && !is_deferred()
+        (effective.spec.replacement.enabled || !failed.is_automatic()) && !is_deferred()
     })
 }
 
 /// Returns the failed members that the rate limit allows to replace.
 pub(super) fn due_now<'r, 'o>(
-    validated: &'r Validated,
-    roster: &'r Roster<'o>,
+    effective: &'r EffectiveSpec,
+    membership: &'r Membership<'o>,
 ) -> impl Iterator<Item = Failure<'r, 'o>> {
-    failed_members(validated, roster).filter(|failed| limited_until(validated, roster, failed).is_none())
+    failed_members(effective, membership)
+        .filter(|failed| limited_until(effective, membership, failed).is_none())
 }
 
-fn cause(validated: &Validated, roster: &Roster<'_>, member: &Seat<'_>, is_requested: bool) -> Option<Cause> {
-    let observed = roster.observed;
-    match health::classify(roster, member) {
-        Health::DiskLost { detail } | Health::Corrupt { detail } => Some(Cause::Data { detail }),
+fn cause(
+    effective: &EffectiveSpec,
+    membership: &Membership<'_>,
+    member: &ListedMember<'_>,
+    is_requested: bool,
+) -> Option<Cause> {
+    let observed = membership.observed;
+    match health::classify(membership, member) {
+        Health::VolumeLost { detail } | Health::Corrupt { detail } => Some(Cause::Data { detail }),
         Health::NodeGone { node } => {
             Some(Cause::Data { detail: format!("its volume is bound to node {node}, which is gone") })
         }
         // The user is changing the membership too, so a member that may return stays.
-        _ if !roster.foreign.is_empty() => None,
-        _ if is_requested && cannot_leave_last(roster, member) => Some(Cause::Requested),
+        _ if !membership.foreign.is_empty() => None,
+        _ if is_requested && cannot_leave_last(membership, member) => Some(Cause::Requested),
         Health::Unreachable { since } => {
             (observed.now >= health::failure_time(observed, since)).then_some(Cause::Unreachable { since })
         }
         Health::Drained { node } => {
             // A learner has no data worth waiting for. If it never started, its successor might do no better.
             let is_expendable = member.listed.learner && member.listed.started();
-            let leaves = validated.spec.replacement.on_drain == OnDrain::Migrate || is_expendable;
+            let leaves = effective.spec.replacement.on_drain == OnDrain::Migrate || is_expendable;
             leaves.then_some(Cause::Drained { node })
         }
         Health::Running | Health::Restarting | Health::Unknown => {
             // The text has no current figure, so that it causes only one event.
-            let damage = health::stalled_repair(roster, member, health::timeout(observed))?;
+            let damage = health::stalled_repair(membership, member, health::timeout(observed))?;
             Some(Cause::Data { detail: format!("its repair has stalled: {damage}") })
         }
         Health::Copied => None,
@@ -131,48 +138,52 @@ fn cause(validated: &Validated, roster: &Roster<'_>, member: &Seat<'_>, is_reque
 
 /// Returns whether a member that the user asked to replace must leave before its successor joins. If it has only
 /// restarted since the request, as in a rolling update, it gets the whole replacement timeout to return.
-fn cannot_leave_last(roster: &Roster<'_>, member: &Seat<'_>) -> bool {
-    let observed = roster.observed;
-    let requested = member.disk.and_then(|disk| disk.mark.as_ref()?.quarantined);
+fn cannot_leave_last(membership: &Membership<'_>, member: &ListedMember<'_>) -> bool {
+    let observed = membership.observed;
+    let requested = member.volume.and_then(|volume| volume.annotations.as_ref()?.quarantined);
     let was_healthy = requested.is_some() && requested < health::unhealthy_since(observed, &member.name);
-    let is_updating = observed.is_rolling() || member.process.is_some_and(|pod| pod.created > requested);
+    let is_updating = observed.is_rolling() || member.pod.is_some_and(|pod| pod.created > requested);
     let timeout = if was_healthy && is_updating { health::timeout(observed) } else { UNHEALTHY_AFTER };
     member.listed.learner || health::is_down_for(observed, member, timeout)
 }
 
 /// Returns when the rate limit allows this replacement, or `None` if it does now. Learners and voters are counted
 /// separately, and a repeated attempt counts once.
-fn limited_until(validated: &Validated, roster: &Roster<'_>, failed: &Failure<'_, '_>) -> Option<Timestamp> {
+fn limited_until(
+    effective: &EffectiveSpec,
+    membership: &Membership<'_>,
+    failed: &Failure<'_, '_>,
+) -> Option<Timestamp> {
     if !failed.is_automatic() {
         return None;
     }
-    let observed = roster.observed;
+    let observed = membership.observed;
     let name = failed.member.name.to_string();
     let replaced = observed.status.replaced.iter();
     let counted = replaced.filter(|old| old.member != name && old.learner == failed.member.listed.learner);
     let recent: Vec<_> =
         counted.map(|old| old.at.0).filter(|at| observed.now.duration_since(*at) < HOUR).collect();
-    let limit = usize::try_from(validated.spec.replacement.max_per_hour).unwrap_or_default();
+    let limit = usize::try_from(effective.spec.replacement.max_per_hour).unwrap_or_default();
     let excess = recent.len().checked_sub(limit)?;
     recent.get(excess).map(|at| at.saturating_add(HOUR).unwrap_or(Timestamp::MAX))
 }
 
 /// Returns a waiting plan if the rate limit delays a replacement. That also holds back rolling updates.
-pub(crate) fn wait_for_rate_limit(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
-    failed_members(validated, roster).find_map(|failed| {
-        let again_at = limited_until(validated, roster, &failed)?;
-        let waiting_on = WaitingOn::Budget { per_hour: validated.spec.replacement.max_per_hour, again_at };
+pub(crate) fn wait_for_rate_limit(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<Plan> {
+    failed_members(effective, membership).find_map(|failed| {
+        let again_at = limited_until(effective, membership, &failed)?;
+        let waiting_on = WaitingOn::Budget { per_hour: effective.spec.replacement.max_per_hour, again_at };
         Some(wait(failed.reason(), Some(waiting_on), Some(OperationKind::Replace), Some(&failed.member.name)))
     })
 }
 
 /// Describes the wait for a member that is down for longer than a restart takes, but has not failed yet.
-pub(crate) fn wait_for_return(validated: &Validated, roster: &Roster<'_>) -> Option<WaitingOn> {
-    let observed = roster.observed;
-    let replaces = validated.spec.replacement.enabled && roster.foreign.is_empty();
-    roster.seats.iter().find_map(|seat| {
-        let member = seat.name.clone();
-        match health::classify(roster, seat) {
+pub(crate) fn wait_for_return(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<WaitingOn> {
+    let observed = membership.observed;
+    let replaces = effective.spec.replacement.enabled && membership.foreign.is_empty();
+    membership.members.iter().find_map(|listed_member| {
+        let member = listed_member.name.clone();
+        match health::classify(membership, listed_member) {
             Health::Drained { node } => Some(WaitingOn::Node { member, node }),
             Health::Copied => {
                 let volume = observed

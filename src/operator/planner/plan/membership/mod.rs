@@ -20,7 +20,7 @@
 //! A failed voter is removed before its successor is added, as in etcd, because the strict reconfiguration check
 //! refuses an addition while one of three voters is down. [`cleanup`] then deletes its Pod and releases its PVC.
 //!
-//! In this directory, a [`Roster`] is the result of a linearizable `MemberList`, and a `Seat` is one member of it with
+//! In this directory, a [`Membership`] is the result of a linearizable `MemberList`, and a `Seat` is one member of it with
 //! its Pod (`process`), its PVC (`disk`) and its response to `Status` (`told`).
 
 mod choose;
@@ -45,10 +45,10 @@ use self::room::{NewMember, Room};
 use super::action::wait;
 use super::safety;
 use crate::names::MemberName;
-use crate::observed::roster::Roster;
+use crate::observed::membership::Membership;
 use crate::reason::WaitingOn;
 use crate::step::Plan;
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 /// The next step of a change.
 pub(super) enum Progress {
@@ -59,49 +59,57 @@ pub(super) enum Progress {
 }
 
 /// Plans the next step of `change`.
-pub(super) fn advance(validated: &Validated, roster: &Roster<'_>, change: &Change<'_, '_>) -> Progress {
+pub(super) fn advance(
+    effective: &EffectiveSpec,
+    membership: &Membership<'_>,
+    change: &Change<'_, '_>,
+) -> Progress {
     match change {
-        Change::Add(new) => with_room(validated, roster, new, safety::against_adding(roster), |name| {
-            steps::add_learner(validated, roster, name, new)
-        }),
+        Change::Add(new) => {
+            with_room(effective, membership, new, safety::against_adding(membership), |name| {
+                steps::add_learner(effective, membership, name, new)
+            })
+        }
         Change::Replace { failed, successor } => {
-            let obstacle = safety::against_removing(roster, failed.member);
-            with_room(validated, roster, successor, obstacle, |_| steps::remove_failed(roster, failed))
+            let obstacle = safety::against_removing(membership, failed.member);
+            with_room(effective, membership, successor, obstacle, |_| {
+                steps::remove_failed(membership, failed)
+            })
         }
         Change::Promote { learner, operation } => {
-            let plan = steps::promote(validated, roster, learner, *operation);
-            let is_rejected = room::rejection(roster.observed, &learner.name).is_some();
+            let plan = steps::promote(effective, membership, learner, *operation);
+            let is_rejected = room::rejection(membership.observed, &learner.name).is_some();
             if is_rejected { Progress::Stalled(plan) } else { Progress::Active(plan) }
         }
-        Change::RemoveFailed(failed) => Progress::Active(steps::remove_failed(roster, failed)),
+        Change::RemoveFailed(failed) => Progress::Active(steps::remove_failed(membership, failed)),
         Change::Remove { members, reason, operation } => {
-            Progress::Active(steps::remove_gracefully(roster, members, reason.clone(), *operation))
+            Progress::Active(steps::remove_gracefully(membership, members, reason.clone(), *operation))
         }
         Change::MoveLeader(leader) => {
-            Progress::Active(transfer_leadership(roster, leader, &[], OperationKind::Replace))
+            Progress::Active(transfer_leadership(membership, leader, &[], OperationKind::Replace))
         }
     }
 }
 
 /// Finds room for `new`, and calls `act` with its name once the safety check reports no `obstacle`.
 fn with_room(
-    validated: &Validated,
-    roster: &Roster<'_>,
+    effective: &EffectiveSpec,
+    membership: &Membership<'_>,
     new: &NewMember,
     obstacle: Option<WaitingOn>,
     act: impl FnOnce(MemberName) -> Plan,
 ) -> Progress {
     let wait_for = |obstacle| wait(new.reason.clone(), Some(obstacle), Some(new.operation), None);
-    let plan = match (room::find(validated, roster, new), obstacle) {
+    let plan = match (room::find(effective, membership, new), obstacle) {
         (Room::Found(name), None) => return Progress::Active(act(name)),
         // Connections become stable within seconds, so the search goes on meanwhile.
         (Room::Pending(plan), None | Some(WaitingOn::Settled { .. })) => plan,
         (Room::Missing(plan), None | Some(WaitingOn::Settled { .. })) => return Progress::Stalled(plan),
         (_, Some(obstacle)) => {
-            delete_waiting_pod(roster.observed, new.operation).unwrap_or_else(|| wait_for(obstacle))
+            delete_waiting_pod(membership.observed, new.operation).unwrap_or_else(|| wait_for(obstacle))
         }
     };
-    if room::has_yielded_to_update(roster.observed) {
+    if room::has_yielded_to_update(membership.observed) {
         Progress::Stalled(plan)
     } else {
         Progress::Active(plan)
@@ -109,22 +117,25 @@ fn with_room(
 }
 
 /// Returns the voters to take out of the client Service. There are none until the first removal is safe.
-pub(super) fn leaving_voters(validated: &Validated, roster: &Roster<'_>) -> BTreeSet<MemberName> {
-    let members = match choose(validated, roster) {
+pub(super) fn leaving_voters(effective: &EffectiveSpec, membership: &Membership<'_>) -> BTreeSet<MemberName> {
+    let members = match choose(effective, membership) {
         Some(Change::Remove { members, .. }) => members,
         Some(Change::RemoveFailed(failed)) if failed.may_have_clients() => vec![failed.member.name.clone()],
         _ => Vec::new(),
     };
-    let first = members.first().and_then(|name| roster.seat(name));
-    if first.is_none_or(|first| safety::against_removing(roster, first).is_some()) {
+    let first = members.first().and_then(|name| membership.member(name));
+    if first.is_none_or(|first| safety::against_removing(membership, first).is_some()) {
         return BTreeSet::new();
     }
-    members.into_iter().filter(|name| steps::ready_voter_pod(roster, name).is_some()).collect()
+    members.into_iter().filter(|name| steps::ready_voter_pod(membership, name).is_some()).collect()
 }
 
 /// Returns the members that have failed or are moving. Their PVCs are quarantined when they leave.
-pub(super) fn replaced_members(validated: &Validated, roster: &Roster<'_>) -> BTreeSet<MemberName> {
-    let failed = failure::failed_members(validated, roster).map(|failed| failed.member);
-    let moving = migration::next(validated, roster).map(|migration| migration.member);
+pub(super) fn replaced_members(
+    effective: &EffectiveSpec,
+    membership: &Membership<'_>,
+) -> BTreeSet<MemberName> {
+    let failed = failure::failed_members(effective, membership).map(|failed| failed.member);
+    let moving = migration::next(effective, membership).map(|migration| migration.member);
     failed.chain(moving).map(|member| member.name.clone()).collect()
 }

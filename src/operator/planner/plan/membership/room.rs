@@ -14,14 +14,14 @@ use jiff::SignedDuration;
 use kvorum_api::OperationKind;
 
 use crate::names::MemberName;
-use crate::observed::roster::{Roster, Seat, outdated};
-use crate::observed::{Avoid, Disk, Observed, Topology};
+use crate::observed::membership::{ListedMember, Membership, outdated};
+use crate::observed::{Avoid, Observed, Topology, Volume};
 use crate::plan::action::{act, wait};
 use crate::plan::health::{self, Health};
-use crate::plan::{claims, launch, safety};
+use crate::plan::{claims, safety, start_options};
 use crate::reason::{Reason, WaitingOn};
-use crate::step::{Launch, Plan, Step};
-use crate::validate::Validated;
+use crate::step::{Plan, StartOptions, Step};
+use crate::validate::EffectiveSpec;
 
 /// A Pod normally gets its node within this time, including the provisioning of a volume.
 const PLACED_WITHIN: SignedDuration = SignedDuration::from_secs(30);
@@ -46,24 +46,27 @@ pub(super) enum Room {
 }
 
 /// Plans the next step towards a node and a volume for `new`.
-pub(super) fn find(validated: &Validated, roster: &Roster<'_>, new: &NewMember) -> Room {
-    let observed = roster.observed;
-    let name = reservation(observed).cloned().unwrap_or_else(|| observed.member(observed.next_ordinal()));
+pub(super) fn find(effective: &EffectiveSpec, membership: &Membership<'_>, new: &NewMember) -> Room {
+    let observed = membership.observed;
+    let name =
+        reservation(observed).cloned().unwrap_or_else(|| observed.member_name(observed.next_ordinal()));
     let subject = new.replaces.as_ref().or(Some(&name));
     let wait_for = |waiting_on| wait(new.reason.clone(), Some(waiting_on), Some(new.operation), subject);
-    if let Some(plan) = claims::discard_outdated(validated, observed, &name, new.operation) {
+    if let Some(plan) = claims::discard_outdated(effective, observed, &name, new.operation) {
         return Room::Pending(plan);
     }
-    if let Some(voter) = voter_without_room(roster, &name, new) {
+    if let Some(voter) = voter_without_room(membership, &name, new) {
         return Room::Pending(wait_for(WaitingOn::Starting { members: vec![voter.clone()] }));
     }
     let lack = |plan, cause| {
-        let advice = Some(describe_lack(validated, roster, &name, cause));
-        Room::Missing(delete_failed_pod(roster, &name, new).unwrap_or(Plan { waiting_on: advice, ..plan }))
+        let advice = Some(describe_lack(effective, membership, &name, cause));
+        Room::Missing(
+            delete_failed_pod(membership, &name, new).unwrap_or(Plan { waiting_on: advice, ..plan }),
+        )
     };
-    let Some(pod) = observed.processes.get(&name).filter(|pod| !pod.state.is_over()) else {
-        let launch = launch::reserve(validated, roster, &name, new.replaces.as_ref());
-        let step = Step::Start(Launch { avoid: new.avoid.clone(), ..launch });
+    let Some(pod) = observed.pods.get(&name).filter(|pod| !pod.state.is_terminated()) else {
+        let start_options = start_options::reserve(effective, membership, &name, new.replaces.as_ref());
+        let step = Step::Start(StartOptions { avoid: new.avoid.clone(), ..start_options });
         let start = act(step, new.reason.clone(), new.operation, subject);
         return match rejection(observed, &name) {
             Some(error) => lack(start, error.to_owned()),
@@ -73,7 +76,7 @@ pub(super) fn find(validated: &Validated, roster: &Roster<'_>, new: &NewMember) 
     if pod.state.is_stopping() {
         return Room::Pending(wait_for(WaitingOn::Stopping { members: vec![name.clone()] }));
     }
-    let fields = outdated(pod, &validated.settings);
+    let fields = outdated(pod, &effective.settings);
     if !fields.is_empty() {
         let reason = Reason::SettingsDiffer { member: name.clone(), fields };
         return Room::Pending(act(Step::Stop { member: name.clone() }, reason, new.operation, subject));
@@ -83,7 +86,7 @@ pub(super) fn find(validated: &Validated, roster: &Roster<'_>, new: &NewMember) 
     }
     let starting = wait_for(WaitingOn::Starting { members: vec![name.clone()] });
     match health::slow_start(observed, &name) {
-        Some(WaitingOn::Process { detail, .. }) if is_overdue(observed, &name) => lack(starting, detail),
+        Some(WaitingOn::MemberPod { detail, .. }) if is_overdue(observed, &name) => lack(starting, detail),
         Some(waiting_on) => Room::Missing(wait_for(waiting_on)),
         None => Room::Pending(starting),
     }
@@ -93,56 +96,56 @@ pub(super) fn find(validated: &Validated, roster: &Roster<'_>, new: &NewMember) 
 pub(super) fn reservation(observed: &Observed) -> Option<&MemberName> {
     observed
         .reservations()
-        .filter(|(name, disk)| is_usable(observed, name, disk))
+        .filter(|(name, volume)| is_usable(observed, name, volume))
         .map(|(name, _)| name)
         .last()
 }
 
-fn is_usable(observed: &Observed, name: &MemberName, disk: &Disk) -> bool {
+fn is_usable(observed: &Observed, name: &MemberName, volume: &Volume) -> bool {
     // On a dead node, a Pod never finishes terminating.
-    let is_stuck = observed.processes.get(name).is_some_and(|pod| {
+    let is_stuck = observed.pods.get(name).is_some_and(|pod| {
         pod.state.is_stopping() && pod.node.is_some() && pod.is_older(observed.now, health::timeout(observed))
     });
-    let is_unavailable = observed.is_gone(disk) || (disk.is_leaving() && !claims::is_unbound(disk));
+    let is_unavailable = observed.is_gone(volume) || (volume.is_terminating() && !claims::is_unbound(volume));
     name.ordinal() >= observed.first_unused_ordinal() && !is_stuck && !is_unavailable
 }
 
 fn is_placed(observed: &Observed, name: &MemberName) -> bool {
-    observed.processes.get(name).is_some_and(|pod| pod.is_scheduled())
-        && observed.disks.get(name).is_some_and(|disk| !claims::is_unbound(disk))
+    observed.pods.get(name).is_some_and(|pod| pod.is_scheduled())
+        && observed.volumes.get(name).is_some_and(|volume| !claims::is_unbound(volume))
 }
 
 /// Returns whether the Pod has waited for a node or a volume for longer than usual.
 pub(super) fn is_overdue(observed: &Observed, name: &MemberName) -> bool {
-    let pod = observed.processes.get(name).filter(|pod| pod.state.is_starting());
+    let pod = observed.pods.get(name).filter(|pod| pod.state.is_starting());
     pod.is_some_and(|pod| pod.is_older(observed.now, PLACED_WITHIN)) && !is_placed(observed, name)
 }
 
 /// Returns why the member's Pod or PVC could not be created.
 pub(super) fn rejection<'o>(observed: &'o Observed, name: &MemberName) -> Option<&'o str> {
-    observed.start_failures.get(name).filter(|_| !observed.processes.contains_key(name)).map(String::as_str)
+    observed.start_failures.get(name).filter(|_| !observed.pods.contains_key(name)).map(String::as_str)
 }
 
 /// Returns a voter whose node or ResourceQuota the `reserved` Pod could take, or has taken.
 fn voter_without_room<'r>(
-    roster: &'r Roster<'_>,
+    membership: &'r Membership<'_>,
     reserved: &MemberName,
     new: &NewMember,
 ) -> Option<&'r MemberName> {
-    let observed = roster.observed;
-    let is_being_placed = observed.processes.contains_key(reserved) && !is_overdue(observed, reserved);
-    let needs_room = |voter: &&Seat<'_>| match new.replaces.as_ref() == Some(&voter.name) {
+    let observed = membership.observed;
+    let is_being_placed = observed.pods.contains_key(reserved) && !is_overdue(observed, reserved);
+    let needs_room = |voter: &&ListedMember<'_>| match new.replaces.as_ref() == Some(&voter.name) {
         true => observed.lacks_quota(&voter.name) && !is_being_placed,
-        false => observed.lacks_quota(&voter.name) || is_restarting(roster, voter, reserved),
+        false => observed.lacks_quota(&voter.name) || is_restarting(membership, voter, reserved),
     };
-    roster.voting_seats().find(needs_room).map(|voter| &voter.name)
+    membership.managed_voters().find(needs_room).map(|voter| &voter.name)
 }
 
 /// Returns whether the voter is between two Pods. If it gets no node although the reservation has made way, it holds
 /// back the search no longer, unless both need the same node.
-fn is_restarting(roster: &Roster<'_>, voter: &Seat<'_>, reserved: &MemberName) -> bool {
-    let observed = roster.observed;
-    let is_expected_back = || match health::classify(roster, voter) {
+fn is_restarting(membership: &Membership<'_>, voter: &ListedMember<'_>, reserved: &MemberName) -> bool {
+    let observed = membership.observed;
+    let is_expected_back = || match health::classify(membership, voter) {
         Health::Unreachable { since } => observed.now < health::failure_time(observed, since),
         health => matches!(health, Health::Restarting | Health::Unknown),
     };
@@ -150,24 +153,26 @@ fn is_restarting(roster: &Roster<'_>, voter: &Seat<'_>, reserved: &MemberName) -
         return false;
     }
     let is_recent = |time| observed.now.duration_since(time) < PLACED_WITHIN;
-    let is_new = match voter.process {
+    let is_new = match voter.pod {
         Some(pod) => pod.created.is_some_and(is_recent),
         None => rejection(observed, &voter.name).is_none(),
     };
-    let node = observed.disks.get(reserved).and_then(|disk| disk.node.as_deref());
+    let node = observed.volumes.get(reserved).and_then(|volume| volume.node.as_deref());
     is_new
         || health::unhealthy_since(observed, &voter.name).is_none_or(is_recent)
         || (node.is_some() && node == voter.node())
 }
 
 /// Deletes the Pod of a reservation if no change needs it, or if a voter needs its room.
-pub(crate) fn release_pod(roster: &Roster<'_>, new: Option<&NewMember>) -> Option<Plan> {
-    let observed = roster.observed;
+pub(crate) fn release_pod(membership: &Membership<'_>, new: Option<&NewMember>) -> Option<Plan> {
+    let observed = membership.observed;
     observed.reservations().find_map(|(name, _)| {
-        let pod = observed.processes.get(name).filter(|pod| !pod.state.is_stopping())?;
+        let pod = observed.pods.get(name).filter(|pod| !pod.state.is_stopping())?;
         let member = name.clone();
         let reason = match new.filter(|_| reservation(observed) == Some(name) && !pod.holds) {
-            Some(new) => voter_without_room(roster, name, new).map(|_| Reason::VotersGoFirst { member })?,
+            Some(new) => {
+                voter_without_room(membership, name, new).map(|_| Reason::VotersGoFirst { member })?
+            }
             None => Reason::ReservationUnused { member },
         };
         Some(act(Step::Stop { member: name.clone() }, reason, OperationKind::Restore, Some(name)))
@@ -177,7 +182,7 @@ pub(crate) fn release_pod(roster: &Roster<'_>, new: Option<&NewMember>) -> Optio
 /// Deletes the Pod of a reservation that has no node yet.
 pub(crate) fn delete_waiting_pod(observed: &Observed, operation: OperationKind) -> Option<Plan> {
     let is_waiting = |name: &&MemberName| {
-        observed.processes.get(name).is_some_and(|pod| pod.state.is_starting()) && !is_placed(observed, name)
+        observed.pods.get(name).is_some_and(|pod| pod.state.is_starting()) && !is_placed(observed, name)
     };
     let name = observed.reservations().map(|(name, _)| name).find(is_waiting)?;
     let reason = Reason::VotersGoFirst { member: name.clone() };
@@ -186,16 +191,16 @@ pub(crate) fn delete_waiting_pod(observed: &Observed, operation: OperationKind) 
 
 /// Returns whether the reservation has given up its Pod for the rolling update in progress.
 pub(super) fn has_yielded_to_update(observed: &Observed) -> bool {
-    let has_no_pod = |name| observed.processes.get(name).is_none_or(|pod| pod.state.is_stopping());
+    let has_no_pod = |name| observed.pods.get(name).is_none_or(|pod| pod.state.is_stopping());
     observed.is_rolling() && reservation(observed).is_some_and(has_no_pod)
 }
 
 /// Deletes the Pod of the failed voter if it may hold the node or the ResourceQuota that its successor lacks. Each of
 /// its Pods gets the whole replacement timeout to rejoin.
-fn delete_failed_pod(roster: &Roster<'_>, successor: &MemberName, new: &NewMember) -> Option<Plan> {
-    let observed = roster.observed;
+fn delete_failed_pod(membership: &Membership<'_>, successor: &MemberName, new: &NewMember) -> Option<Plan> {
+    let observed = membership.observed;
     let failed = new.replaces.as_ref()?;
-    let pod = observed.processes.get(failed).filter(|pod| !pod.state.is_stopping())?;
+    let pod = observed.pods.get(failed).filter(|pod| !pod.state.is_stopping())?;
     let holds_node = pod.node.as_ref().is_some_and(|node| match &observed.topology {
         Topology::Known(nodes) => nodes.suitable.contains(node),
         _ => true,
@@ -216,27 +221,34 @@ pub(crate) fn successor_needs_quota(observed: &Observed, new: &NewMember, member
 }
 
 /// Adds to Kubernetes' `cause` the PVCs that are in the way, and an update that has to wait.
-fn describe_lack(validated: &Validated, roster: &Roster<'_>, name: &MemberName, cause: String) -> WaitingOn {
-    let observed = roster.observed;
+fn describe_lack(
+    effective: &EffectiveSpec,
+    membership: &Membership<'_>,
+    name: &MemberName,
+    cause: String,
+) -> WaitingOn {
+    let observed = membership.observed;
     let lacks_volume = cause.contains("PVC");
     let mut parts = vec![cause];
-    for (former, disk) in observed.disks.iter().filter(|_| lacks_volume) {
-        if former != name && roster.seat(former).is_none() && !disk.is_leaving() {
-            let state = if disk.is_quarantined() { "quarantined" } else { "retained" };
+    for (former, volume) in observed.volumes.iter().filter(|_| lacks_volume) {
+        if former != name && membership.member(former).is_none() && !volume.is_terminating() {
+            let state = if volume.is_quarantined() { "quarantined" } else { "retained" };
             parts.push(format!(
                 "the {state} PVC {former} holds a volume, so delete it if you do not need its data"
             ));
         }
     }
-    let node = observed.disks.get(name).and_then(|disk| disk.node.as_ref());
-    if let Some(node) = node.filter(|_| observed.processes.contains_key(name)) {
+    let node = observed.volumes.get(name).and_then(|volume| volume.node.as_ref());
+    if let Some(node) = node.filter(|_| observed.pods.contains_key(name)) {
         parts.push(format!(
             "the empty PVC {name} is bound to node {node}, so delete it to allow another node"
         ));
     }
-    let is_outdated = |voter: &Seat<'_>| !voter.outdated(&validated.settings).is_empty();
-    if safety::lacks_spare_voter(roster, validated.replicas) && roster.voting_seats().any(is_outdated) {
-        let voters = roster.voters();
+    let is_outdated = |voter: &ListedMember<'_>| !voter.outdated(&effective.settings).is_empty();
+    if safety::lacks_spare_voter(membership, effective.replicas)
+        && membership.managed_voters().any(is_outdated)
+    {
+        let voters = membership.voters();
         parts.push(format!(
             "the rolling update would interrupt the cluster, so set spec.replicas to {voters} to allow it"
         ));

@@ -8,13 +8,13 @@ use kvorum_api::OperationKind;
 use super::failure::Failure;
 use super::room::NewMember;
 use crate::names::MemberName;
-use crate::observed::roster::{Roster, Seat};
-use crate::observed::{Process, ProcessState};
+use crate::observed::membership::{ListedMember, Membership};
+use crate::observed::{MemberPod, PodState};
 use crate::plan::action::{act, wait};
-use crate::plan::{health, launch, safety};
+use crate::plan::{health, safety, start_options};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 /// Time for an endpoint change to reach every node. kube-proxy needs about a second.
 const ENDPOINT_PROPAGATION: SignedDuration = SignedDuration::from_millis(1_500);
@@ -23,69 +23,69 @@ const ENDPOINT_PROPAGATION: SignedDuration = SignedDuration::from_millis(1_500);
 const CHECK_NEW_LEARNER_AFTER: Duration = Duration::from_millis(100);
 
 pub(super) fn add_learner(
-    validated: &Validated,
-    roster: &Roster<'_>,
+    effective: &EffectiveSpec,
+    membership: &Membership<'_>,
     name: MemberName,
     new: &NewMember,
 ) -> Plan {
-    let peer_url = launch::peer_url(validated, roster.observed, &name);
+    let peer_url = start_options::peer_url(effective, membership.observed, &name);
     act(Step::AddLearner { member: name.clone(), peer_url }, new.reason.clone(), new.operation, Some(&name))
 }
 
 /// Promotes the learner once it is in sync.
 pub(super) fn promote(
-    validated: &Validated,
-    roster: &Roster<'_>,
-    learner: &Seat<'_>,
+    effective: &EffectiveSpec,
+    membership: &Membership<'_>,
+    learner: &ListedMember<'_>,
     operation: OperationKind,
 ) -> Plan {
     let name = &learner.name;
     // Old settings may keep it from catching up, and the leader refuses a learner whose limits are too low.
-    let fields = learner.outdated(&validated.settings);
-    if learner.running() && !fields.is_empty() && health::kept_on(roster, learner).is_none() {
+    let fields = learner.outdated(&effective.settings);
+    if learner.running() && !fields.is_empty() && health::kept_on(membership, learner).is_none() {
         let reason = Reason::SettingsDiffer { member: name.clone(), fields };
         return act(Step::Stop { member: name.clone() }, reason, operation, Some(name));
     }
-    if let Some(waiting_on) = wait_for_sync(roster, learner) {
+    if let Some(waiting_on) = wait_for_sync(membership, learner) {
         let reason = Reason::LearnerCatchesUp { member: name.clone() };
         let mut plan = wait(reason, Some(waiting_on), Some(operation), Some(name));
-        if learner.running() && learner.process.is_some_and(|pod| health::is_new(roster.observed, pod)) {
+        if learner.running() && learner.pod.is_some_and(|pod| health::is_new(membership.observed, pod)) {
             plan.check_again_after = CHECK_NEW_LEARNER_AFTER;
         }
         return plan;
     }
     let reason = Reason::LearnerInStep { member: name.clone() };
-    if let Some(waiting_on) = safety::against_promoting(roster, learner) {
+    if let Some(waiting_on) = safety::against_promoting(membership, learner) {
         return wait(reason, Some(waiting_on), Some(operation), Some(name));
     }
     act(Step::Promote { member: name.clone(), id: learner.listed.id }, reason, operation, Some(name))
 }
 
-fn wait_for_sync(roster: &Roster<'_>, learner: &Seat<'_>) -> Option<WaitingOn> {
+fn wait_for_sync(membership: &Membership<'_>, learner: &ListedMember<'_>) -> Option<WaitingOn> {
     let member = learner.name.clone();
-    match learner.process.map(|pod| &pod.state) {
-        Some(ProcessState::Failing { detail } | ProcessState::Ended { detail }) => {
-            Some(WaitingOn::Process { member, detail: detail.clone() })
+    match learner.pod.map(|pod| &pod.state) {
+        Some(PodState::Failing { detail } | PodState::Terminated { detail }) => {
+            Some(WaitingOn::MemberPod { member, detail: detail.clone() })
         }
-        Some(ProcessState::Stopping) => Some(WaitingOn::Stopping { members: vec![member] }),
-        Some(ProcessState::Running) if learner.told.is_some() => {
-            let is_in_sync = learner.healthy() && roster.in_step(learner);
+        Some(PodState::Stopping) => Some(WaitingOn::Stopping { members: vec![member] }),
+        Some(PodState::Running) if learner.status.is_some() => {
+            let is_in_sync = learner.healthy() && membership.in_step(learner);
             (!is_in_sync).then_some(WaitingOn::CatchUp { member })
         }
-        None | Some(ProcessState::Starting { .. } | ProcessState::Running) => {
-            health::slow_start(roster.observed, &member)
+        None | Some(PodState::Starting { .. } | PodState::Running) => {
+            health::slow_start(membership.observed, &member)
                 .or(Some(WaitingOn::Starting { members: vec![member] }))
         }
     }
 }
 
-pub(super) fn remove_failed(roster: &Roster<'_>, failed: &Failure<'_, '_>) -> Plan {
+pub(super) fn remove_failed(membership: &Membership<'_>, failed: &Failure<'_, '_>) -> Plan {
     let name = &failed.member.name;
     let operation = OperationKind::Replace;
     if failed.may_have_clients() {
-        return remove_gracefully(roster, std::slice::from_ref(name), failed.reason(), operation);
+        return remove_gracefully(membership, std::slice::from_ref(name), failed.reason(), operation);
     }
-    if let Some(waiting_on) = safety::against_removing(roster, failed.member) {
+    if let Some(waiting_on) = safety::against_removing(membership, failed.member) {
         return wait(failed.reason(), Some(waiting_on), Some(operation), Some(name));
     }
     act(
@@ -99,50 +99,55 @@ pub(super) fn remove_failed(roster: &Roster<'_>, failed: &Failure<'_, '_>) -> Pl
 /// Removes the first of `leaving`, once it has left the client Service and is not the leader. The reconciler drains
 /// its clients as part of [`Step::Remove`].
 pub(super) fn remove_gracefully(
-    roster: &Roster<'_>,
+    membership: &Membership<'_>,
     leaving: &[MemberName],
     reason: Reason,
     operation: OperationKind,
 ) -> Plan {
-    let Some(member) = leaving.first().and_then(|name| roster.seat(name)) else {
+    let Some(member) = leaving.first().and_then(|name| membership.member(name)) else {
         return wait(reason, None, Some(operation), None);
     };
     let name = &member.name;
-    if let Some(waiting_on) = safety::against_removing(roster, member) {
+    if let Some(waiting_on) = safety::against_removing(membership, member) {
         return wait(reason, Some(waiting_on), Some(operation), Some(name));
     }
-    let routed: Vec<_> = leaving.iter().filter(|name| is_still_routed(roster, name)).cloned().collect();
+    let routed: Vec<_> = leaving.iter().filter(|name| is_still_routed(membership, name)).cloned().collect();
     if routed.contains(name) {
-        return wait(reason, Some(WaitingOn::LedAway { members: routed }), Some(operation), Some(name));
+        return wait(
+            reason,
+            Some(WaitingOn::EndpointRemoval { members: routed }),
+            Some(operation),
+            Some(name),
+        );
     }
-    if roster.is_leader(member.listed.id) {
-        return transfer_leadership(roster, member, leaving, operation);
+    if membership.is_leader(member.listed.id) {
+        return transfer_leadership(membership, member, leaving, operation);
     }
     act(Step::Remove { member: name.clone(), id: member.listed.id }, reason, operation, Some(name))
 }
 
 /// Returns the member's Pod if the client Service can select it.
-pub(super) fn ready_voter_pod<'o>(roster: &Roster<'o>, name: &MemberName) -> Option<&'o Process> {
-    roster.seat(name).filter(|member| !member.listed.learner)?.process.filter(|pod| pod.ready)
+pub(super) fn ready_voter_pod<'o>(membership: &Membership<'o>, name: &MemberName) -> Option<&'o MemberPod> {
+    membership.member(name).filter(|member| !member.listed.learner)?.pod.filter(|pod| pod.ready)
 }
 
 /// Returns whether new client connections may still be routed to the member.
-fn is_still_routed(roster: &Roster<'_>, name: &MemberName) -> bool {
-    let Some(pod) = ready_voter_pod(roster, name) else { return false };
+fn is_still_routed(membership: &Membership<'_>, name: &MemberName) -> bool {
+    let Some(pod) = ready_voter_pod(membership, name) else { return false };
     // The clock may have been set back.
-    pod.led_away_since
-        .is_none_or(|since| roster.observed.now.duration_since(since).abs() < ENDPOINT_PROPAGATION)
+    pod.left_service_at
+        .is_none_or(|since| membership.observed.now.duration_since(since).abs() < ENDPOINT_PROPAGATION)
 }
 
 /// Transfers leadership to a member that is not in `leaving`.
 pub(crate) fn transfer_leadership(
-    roster: &Roster<'_>,
-    leader: &Seat<'_>,
+    membership: &Membership<'_>,
+    leader: &ListedMember<'_>,
     leaving: &[MemberName],
     operation: OperationKind,
 ) -> Plan {
     let reason = Reason::LeaderGoesLast { member: leader.name.clone() };
-    match roster.successor(leaving) {
+    match membership.successor(leaving) {
         Some(to) => {
             let step =
                 Step::MoveLeader { from: leader.name.clone(), to: to.name.clone(), to_id: to.listed.id };

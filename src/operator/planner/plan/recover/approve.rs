@@ -12,18 +12,18 @@ use crate::advice::Advice;
 use crate::observed::Observed;
 use crate::reason::RecoveryStage;
 use crate::step::Plan;
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 /// The span over which `spec.recovery.maxAutomaticPerHour` counts.
 const HOUR: SignedDuration = SignedDuration::from_hours(1);
 
 pub(super) fn approve(
-    validated: &Validated,
+    effective: &EffectiveSpec,
     observed: &Observed,
     members: &Members<'_>,
     plan: recovery::Plan,
 ) -> Plan {
-    let policy = validated.spec.recovery.policy;
+    let policy = effective.spec.recovery.policy;
     if policy == RecoveryPolicy::Manual {
         let advice = Advice::RecoverManually;
         return wait_at(members, RecoveryStage::Manual, advice.into(), Some(plan));
@@ -36,7 +36,7 @@ pub(super) fn approve(
         && plan.verdict == Verdict::Lossless
         && newer_backup.is_none()
         && !observed.is_fenced();
-    let may_begin = confirmed || (is_automatic && in_budget(validated, observed));
+    let may_begin = confirmed || (is_automatic && in_budget(effective, observed));
     if !may_begin {
         let caveat = match (newer_backup, observed.adoption_obstacle()) {
             _ if observed.copy_origin().is_some() => Some("to make this an independent cluster".to_owned()),
@@ -54,9 +54,9 @@ pub(super) fn approve(
 }
 
 /// Returns whether `spec.recovery.maxAutomaticPerHour` allows another recovery.
-fn in_budget(validated: &Validated, observed: &Observed) -> bool {
+fn in_budget(effective: &EffectiveSpec, observed: &Observed) -> bool {
     let history = observed.status.recovery.iter().flat_map(|status| &status.history);
     let lately = |at: Timestamp| observed.now.duration_since(at) < HOUR;
     let spent = history.filter(|done| done.automatic && lately(done.at.0)).count();
-    spent < usize::try_from(validated.spec.recovery.max_automatic_per_hour).unwrap_or_default()
+    spent < usize::try_from(effective.spec.recovery.max_automatic_per_hour).unwrap_or_default()
 }

@@ -13,8 +13,8 @@ use kvorum_core::types::{LogIndex, Term};
 use super::super::safety::quorum;
 use super::record::{has_epoch_changed, is_managed, may_not_sync};
 use crate::names::MemberName;
-use crate::observed::{Answer, DiskFault, DiskMark, Observed, ProcessState};
-use crate::validate::Validated;
+use crate::observed::{DataFault, Observed, PodState, Response, VolumeAnnotations};
+use crate::validate::EffectiveSpec;
 
 /// Returns how long after the detection window the operator waits for members that do not respond. A member verifies
 /// all of its data before it reports its position.
@@ -90,16 +90,17 @@ type Remembered = (Option<MemberName>, String, String, bool);
 impl<'a> Members<'a> {
     /// Takes the membership from the status, or from the PVCs if the status has none or one of an older epoch. If the
     /// latest epoch has no intact volume, it falls back to the volumes of the previous epoch.
-    pub(super) fn of(validated: &Validated, observed: &'a Observed) -> Self {
+    pub(super) fn of(effective: &EffectiveSpec, observed: &'a Observed) -> Self {
         let members = |remembered, recorded| Members {
-            all: classified(validated, observed, remembered),
+            all: classified(effective, observed, remembered),
             recorded,
-            named: validated.spec.recovery.source.clone(),
+            named: effective.spec.recovery.source.clone(),
             is_copy: observed.copy_origin().is_some()
                 || observed.adoption_obstacle().is_some_and(|obstacle| obstacle.doubts_volumes()),
         };
         if has_epoch_changed(observed) {
-            let later = marked_members(observed, BTreeSet::new(), |mark| observed.is_in_use(mark));
+            let later =
+                annotated_members(observed, BTreeSet::new(), |annotations| observed.is_in_use(annotations));
             if !later.is_empty() {
                 return members(later, None);
             }
@@ -107,7 +108,9 @@ impl<'a> Members<'a> {
         let recorded = observed.status.recovery.as_ref().and_then(|status| status.membership.as_ref());
         let last = match recorded {
             Some(recorded) => recorded_members(recorded, observed),
-            None => marked_members(observed, last_voters(observed), |mark| observed.is_in_use(mark)),
+            None => annotated_members(observed, last_voters(observed), |annotations| {
+                observed.is_in_use(annotations)
+            }),
         };
         let last = members(last, recorded);
         let is_named = |member: &Classified<'_>| {
@@ -116,7 +119,9 @@ impl<'a> Members<'a> {
         if !last.all_lost() || last.all.iter().any(is_named) {
             return last;
         }
-        let earlier = marked_members(observed, BTreeSet::new(), |mark| observed.is_of_earlier_life(mark));
+        let earlier = annotated_members(observed, BTreeSet::new(), |annotations| {
+            observed.is_of_earlier_epoch(annotations)
+        });
         let earlier = members(earlier, None);
         let is_better = !earlier.all_lost() || (last.nothing_left() && !earlier.nothing_left());
         if is_better && !earlier.all.is_empty() { earlier } else { last }
@@ -166,9 +171,11 @@ impl<'a> Members<'a> {
     /// epoch.
     pub(super) fn are_of_earlier_epoch(&self, observed: &Observed) -> bool {
         let left = self.all.iter().filter(|member| !member.fate.is_lost());
-        let marks = left.filter_map(|member| observed.disks.get(member.name.as_ref()?)?.mark.as_ref());
-        let mut marks = marks.peekable();
-        marks.peek().is_some() && marks.all(|mark| observed.is_of_earlier_life(mark))
+        let volume_annotations =
+            left.filter_map(|member| observed.volumes.get(member.name.as_ref()?)?.annotations.as_ref());
+        let mut volume_annotations = volume_annotations.peekable();
+        volume_annotations.peek().is_some()
+            && volume_annotations.all(|annotations| observed.is_of_earlier_epoch(annotations))
     }
 
     /// Returns the inspected volumes of one epoch: the latest that has an intact volume, or else a partly readable
@@ -197,8 +204,8 @@ impl<'a> Members<'a> {
     /// Returns the errors of the sources that refused their token.
     fn refused(&self, observed: &Observed) -> BTreeSet<String> {
         let refused =
-            self.all.iter().filter_map(|member| match observed.answers.get(member.name.as_ref()?)? {
-                Answer::Held { refused: Some(why), .. } => {
+            self.all.iter().filter_map(|member| match observed.responses.get(member.name.as_ref()?)? {
+                Response::Held { refused: Some(why), .. } => {
                     Some(format!("{} refused to rebuild the cluster: {why}", member.display_name))
                 }
                 _ => None,
@@ -209,7 +216,7 @@ impl<'a> Members<'a> {
     /// Returns the facts for the verdict that the survivors' logs do not contain.
     pub(super) fn known(
         &self,
-        validated: &Validated,
+        effective: &EffectiveSpec,
         observed: &Observed,
         survivors: &[Survivor],
     ) -> recovery::Evidence {
@@ -229,8 +236,8 @@ impl<'a> Members<'a> {
             is_confirmed_current: false,
             recorded,
             refuses_by_hand: membership.is_some_and(|recorded| recorded.managed)
-                && is_managed(&validated.spec),
-            unsynced: membership.is_some_and(|recorded| recorded.unsynced) || may_not_sync(&validated.spec),
+                && is_managed(&effective.spec),
+            unsynced: membership.is_some_and(|recorded| recorded.unsynced) || may_not_sync(&effective.spec),
             unrecorded: membership.map(|recorded| unrecorded(recorded, observed)).unwrap_or_default(),
             outdated_record: membership.is_some_and(|recorded| is_outdated(recorded, observed)),
             other_volumes: membership.map(|recorded| other_volumes(recorded, observed)).unwrap_or_default(),
@@ -249,8 +256,8 @@ impl<'a> Members<'a> {
 /// Returns the damaged volumes of a later epoch than the survivors', which the user may prefer.
 fn later(survivors: &[Survivor], observed: &Observed) -> Vec<Survivor> {
     let Some(Survivor { position: left, .. }) = survivors.first() else { return Vec::new() };
-    let damaged = observed.answers.iter().filter_map(|(name, answer)| match answer {
-        Answer::Unfit { position: Some(position), .. } | Answer::Held { position, .. }
+    let damaged = observed.responses.iter().filter_map(|(name, response)| match response {
+        Response::Unusable { position: Some(position), .. } | Response::Held { position, .. }
             if position.salvageable =>
         {
             Some(Survivor { name: name.to_string(), position: (**position).clone() })
@@ -267,17 +274,21 @@ fn later(survivors: &[Survivor], observed: &Observed) -> Vec<Survivor> {
 fn unrecorded(recorded: &RecordedMembership, observed: &Observed) -> BTreeSet<String> {
     let known: BTreeSet<_> =
         recorded.voters.iter().chain(&recorded.learners).map(|member| &*member.name).collect();
-    let in_use = observed.disks.iter().filter(|(name, disk)| {
-        let mark = disk.mark.as_ref().filter(|_| !observed.awaits_member_id(name));
-        mark.is_some_and(|mark| mark.cluster_id.is_some() && observed.is_in_use(mark))
+    let in_use = observed.volumes.iter().filter(|(name, volume)| {
+        let annotations = volume.annotations.as_ref().filter(|_| !observed.awaits_member_id(name));
+        annotations
+            .is_some_and(|annotations| annotations.cluster_id.is_some() && observed.is_in_use(annotations))
     });
     in_use.map(|(name, _)| name.to_string()).filter(|name| !known.contains(name.as_str())).collect()
 }
 
 /// PVCs are annotated after the status is written. If one knows of later members, the status comes from a backup.
 fn is_outdated(recorded: &RecordedMembership, observed: &Observed) -> bool {
-    let marks = observed.disks.values().filter_map(|disk| disk.mark.as_ref());
-    let latest = marks.filter(|mark| observed.is_in_use(mark)).map(|mark| mark.next_ordinal).max();
+    let volume_annotations = observed.volumes.values().filter_map(|volume| volume.annotations.as_ref());
+    let latest = volume_annotations
+        .filter(|annotations| observed.is_in_use(annotations))
+        .map(|annotations| annotations.next_ordinal)
+        .max();
     latest.is_some_and(|latest| latest > u32::try_from(recorded.next_ordinal).unwrap_or_default())
 }
 
@@ -285,8 +296,8 @@ fn is_outdated(recorded: &RecordedMembership, observed: &Observed) -> bool {
 fn other_volumes(recorded: &RecordedMembership, observed: &Observed) -> BTreeSet<String> {
     let held = recorded.voters.iter().filter_map(|member| {
         let name = MemberName::parse(&observed.cluster.name, &member.name)?;
-        let disk = observed.disks.get(&name)?;
-        (disk.volume != member.volume).then(|| member.name.clone())
+        let volume = observed.volumes.get(&name)?;
+        (volume.persistent_volume != member.volume).then(|| member.name.clone())
     });
     held.collect()
 }
@@ -301,11 +312,11 @@ fn recorded_members(recorded: &RecordedMembership, observed: &Observed) -> Vec<R
     });
     let mut members: Vec<_> = named.collect();
     // A learner receives data, and its PVC gets the member ID, before the record lists it.
-    for (name, mark) in member_volumes(observed) {
-        let is_learner = mark.cluster_id.is_some() && !mark.voters.contains(&name.ordinal());
+    for (name, annotations) in member_volumes(observed) {
+        let is_learner = annotations.cluster_id.is_some() && !annotations.voters.contains(&name.ordinal());
         let is_listed = members.iter().any(|(known, ..)| known.as_ref() == Some(name));
-        if is_learner && !is_listed && observed.is_in_use(mark) {
-            let id = mark.member_id.map(|id| id.to_string()).unwrap_or_default();
+        if is_learner && !is_listed && observed.is_in_use(annotations) {
+            let id = annotations.member_id.map(|id| id.to_string()).unwrap_or_default();
             members.push((Some(name.clone()), name.to_string(), id, false));
         }
     }
@@ -313,44 +324,53 @@ fn recorded_members(recorded: &RecordedMembership, observed: &Observed) -> Vec<R
 }
 
 /// Returns the annotations of all PVCs except those of reservations.
-fn member_volumes(observed: &Observed) -> impl Iterator<Item = (&MemberName, &DiskMark)> {
-    let disks = observed.disks.iter().filter(|(name, _)| !observed.is_reservation(name));
-    disks.filter_map(|(name, disk)| Some((name, disk.mark.as_ref()?)))
+fn member_volumes(observed: &Observed) -> impl Iterator<Item = (&MemberName, &VolumeAnnotations)> {
+    let volumes = observed.volumes.iter().filter(|(name, _)| !observed.is_reservation(name));
+    volumes.filter_map(|(name, volume)| Some((name, volume.annotations.as_ref()?)))
 }
 
 fn last_voters(observed: &Observed) -> BTreeSet<MemberName> {
-    let told = observed.status.members.iter().filter(|member| member.role == MemberRole::Voter);
-    told.filter_map(|member| MemberName::parse(&observed.cluster.name, &member.name)).collect()
+    let status = observed.status.members.iter().filter(|member| member.role == MemberRole::Voter);
+    status.filter_map(|member| MemberName::parse(&observed.cluster.name, &member.name)).collect()
 }
 
 /// Returns `voters`, and the members that the annotations of the selected PVCs name.
-fn marked_members(
+fn annotated_members(
     observed: &Observed,
     mut voters: BTreeSet<MemberName>,
-    belong: impl Fn(&DiskMark) -> bool,
+    belong: impl Fn(&VolumeAnnotations) -> bool,
 ) -> Vec<Remembered> {
-    let marks: BTreeMap<_, _> = member_volumes(observed).filter(|(_, mark)| belong(mark)).collect();
-    voters.extend(marks.values().flat_map(|mark| &mark.voters).map(|ordinal| observed.member(*ordinal)));
+    let volume_annotations: BTreeMap<_, _> =
+        member_volumes(observed).filter(|(_, annotations)| belong(annotations)).collect();
+    voters.extend(
+        volume_annotations
+            .values()
+            .flat_map(|annotations| &annotations.voters)
+            .map(|ordinal| observed.member_name(*ordinal)),
+    );
     // A learner's volume may be the only one that is left.
-    let learners = marks
-        .keys()
-        .filter(|name| !voters.contains(name) && (marks[*name].member_id.is_some() || observed.is_fenced()));
+    let learners = volume_annotations.keys().filter(|name| {
+        !voters.contains(name) && (volume_annotations[*name].member_id.is_some() || observed.is_fenced())
+    });
     let members = voters.iter().chain(learners.copied()).map(|name| {
-        let id = marks.get(&name).and_then(|mark| mark.member_id).map(|id| id.to_string());
+        let id = volume_annotations
+            .get(&name)
+            .and_then(|annotations| annotations.member_id)
+            .map(|id| id.to_string());
         (Some(name.clone()), name.to_string(), id.unwrap_or_default(), voters.contains(name))
     });
     members.collect()
 }
 
 fn classified<'a>(
-    validated: &Validated,
+    effective: &EffectiveSpec,
     observed: &'a Observed,
     members: Vec<Remembered>,
 ) -> Vec<Classified<'a>> {
     let classified = members.into_iter().map(|(name, display_name, id, votes)| {
         let fate = match &name {
-            Some(name) => fate(validated, observed, name, &id),
-            None if treated_as_lost(validated, &display_name) => Fate::TreatedAsLost,
+            Some(name) => fate(effective, observed, name, &id),
+            None if treated_as_lost(effective, &display_name) => Fate::TreatedAsLost,
             None => Fate::Unknown,
         };
         Classified { name, display_name, id, votes, fate }
@@ -358,15 +378,15 @@ fn classified<'a>(
     classified.collect()
 }
 
-fn treated_as_lost(validated: &Validated, display_name: &str) -> bool {
-    validated.spec.recovery.treat_as_lost.iter().any(|named| named == display_name)
+fn treated_as_lost(effective: &EffectiveSpec, display_name: &str) -> bool {
+    effective.spec.recovery.treat_as_lost.iter().any(|named| named == display_name)
 }
 
-fn fate<'a>(validated: &Validated, observed: &'a Observed, name: &MemberName, id: &str) -> Fate<'a> {
+fn fate<'a>(effective: &EffectiveSpec, observed: &'a Observed, name: &MemberName, id: &str) -> Fate<'a> {
     let fate = classify_by_evidence(observed, name, id);
     match fate {
         // A response overrides the list.
-        Fate::Unknown | Fate::Starting if treated_as_lost(validated, &name.to_string()) => {
+        Fate::Unknown | Fate::Starting if treated_as_lost(effective, &name.to_string()) => {
             Fate::TreatedAsLost
         }
         fate => fate,
@@ -375,56 +395,56 @@ fn fate<'a>(validated: &Validated, observed: &'a Observed, name: &MemberName, id
 
 fn classify_by_evidence<'a>(observed: &'a Observed, name: &MemberName, id: &str) -> Fate<'a> {
     let same = |position: &Position| id.is_empty() || position.member_id == id;
-    let disk = observed.disks.get(name);
-    if disk.and_then(|disk| disk.mark.as_ref()).is_some_and(|mark| mark.retired) {
+    let volume = observed.volumes.get(name);
+    if volume.and_then(|volume| volume.annotations.as_ref()).is_some_and(|annotations| annotations.retired) {
         return Fate::Retired;
     }
-    match observed.answers.get(name) {
+    match observed.responses.get(name) {
         // The volume of a learner that never received the log is empty.
-        Some(Answer::Held { position, .. })
+        Some(Response::Held { position, .. })
             if position.member_id.is_empty() || (position.is_whole() && position.last_index == 0) =>
         {
             return Fate::Lost;
         }
-        Some(Answer::Held { position, .. }) if same(position) && position.is_whole() => {
+        Some(Response::Held { position, .. }) if same(position) && position.is_whole() => {
             return Fate::Held(position);
         }
-        Some(Answer::Held { position, .. }) if same(position) => return Fate::Damaged(position),
-        Some(Answer::Told(told)) => return Fate::Running(told.position.as_deref()),
-        Some(Answer::TooOld { .. }) => return Fate::Running(None),
-        Some(Answer::Unfit { position: Some(position), .. }) if same(position) => {
+        Some(Response::Held { position, .. }) if same(position) => return Fate::Damaged(position),
+        Some(Response::Running(status)) => return Fate::Running(status.position.as_deref()),
+        Some(Response::TooOld { .. }) => return Fate::Running(None),
+        Some(Response::Unusable { position: Some(position), .. }) if same(position) => {
             return Fate::Damaged(position);
         }
-        Some(Answer::Unfit { fault: DiskFault::Lost | DiskFault::Corrupt, .. }) => return Fate::Lost,
+        Some(Response::Unusable { fault: DataFault::Lost | DataFault::Corrupt, .. }) => return Fate::Lost,
         // An initial member on the volume that got its grant may not have heard of the bootstrap yet.
-        Some(Answer::Unborn(unborn)) => {
-            let leave = disk.and_then(|disk| disk.mark.as_ref()?.leave.as_ref());
-            if leave.is_none() || unborn.disk.as_ref() != leave {
+        Some(Response::Uninitialized(uninitialized)) => {
+            let grant = volume.and_then(|volume| volume.annotations.as_ref()?.grant.as_ref());
+            if grant.is_none() || uninitialized.directory_id.as_ref() != grant {
                 return Fate::Lost;
             }
         }
         // The original of a copy may still run, so only the user can declare that member lost.
         Some(
-            Answer::Unfit { fault: DiskFault::Copied | DiskFault::Diverged, .. }
-            | Answer::Held { .. }
-            | Answer::Silent { .. },
+            Response::Unusable { fault: DataFault::Copied | DataFault::Diverged, .. }
+            | Response::Held { .. }
+            | Response::Silent { .. },
         )
         | None => {}
     }
-    let Some(disk) = disk.filter(|disk| !disk.is_lost()) else { return Fate::Lost };
-    if observed.gone_with(disk).is_some() {
+    let Some(volume) = volume.filter(|volume| !volume.is_lost()) else { return Fate::Lost };
+    if observed.gone_with(volume).is_some() {
         return Fate::NodeGone;
     }
-    let state = observed.processes.get(name).map(|process| &process.state);
-    if disk.is_leaving() {
+    let state = observed.pods.get(name).map(|pod| &pod.state);
+    if volume.is_terminating() {
         // No new Pod can mount a terminating PVC.
-        return if state.is_none_or(ProcessState::is_over) { Fate::Lost } else { Fate::Unknown };
+        return if state.is_none_or(PodState::is_terminated) { Fate::Lost } else { Fate::Unknown };
     }
     match state {
-        None | Some(ProcessState::Ended { .. } | ProcessState::Starting { .. } | ProcessState::Stopping) => {
+        None | Some(PodState::Terminated { .. } | PodState::Starting { .. } | PodState::Stopping) => {
             Fate::Starting
         }
-        Some(ProcessState::Running | ProcessState::Failing { .. }) => Fate::Unknown,
+        Some(PodState::Running | PodState::Failing { .. }) => Fate::Unknown,
     }
 }
 
@@ -435,10 +455,10 @@ pub(super) struct Window {
 }
 
 impl Window {
-    pub(super) fn of(validated: &Validated, observed: &Observed) -> Self {
+    pub(super) fn of(effective: &EffectiveSpec, observed: &Observed) -> Self {
         let since = observed.status.recovery.as_ref().and_then(|status| status.since.as_ref());
         let since = since.map_or(observed.now, |since| since.0);
-        let whole = SignedDuration::from_secs(validated.spec.recovery.detection_window_seconds.into());
+        let whole = SignedDuration::from_secs(effective.spec.recovery.detection_window_seconds.into());
         let after = |span| since.saturating_add(span).unwrap_or(Timestamp::MAX);
         Self { half: after(whole / 2), end: after(whole) }
     }

@@ -14,7 +14,7 @@ use crate::step::{Plan, Step};
 pub(super) fn discard_if_confirmed(observed: &Observed, members: &Members<'_>) -> Plan {
     let data_lost = || Reason::DataLost { members: members.lost(), voters: members.voters().count() };
     let Some(cluster) = observed.cluster_id() else {
-        return wait(data_lost(), Some(WaitingOn::Answers), None, None);
+        return wait(data_lost(), Some(WaitingOn::Responses), None, None);
     };
     if !observed.is_data_loss_confirmed() {
         let advice = Advice::RestoreOrDiscard { cluster, restore: backups::restore_advice(observed) };
@@ -22,17 +22,20 @@ pub(super) fn discard_if_confirmed(observed: &Observed, members: &Members<'_>) -
     }
     let reason = Reason::BeginEmpty { cluster, is_lost: true };
     let kind = OperationKind::Recover;
-    let left = observed.disks.iter().find(|(_, disk)| disk.mark.as_ref().is_some_and(|mark| !mark.retired));
+    let left = observed
+        .volumes
+        .iter()
+        .find(|(_, volume)| volume.annotations.as_ref().is_some_and(|annotations| !annotations.retired));
     if let Some((name, _)) = left {
         let policy = RetentionPolicy::Retain;
-        return act(Step::ReleaseDisk { member: name.clone(), policy }, reason, kind, Some(name));
+        return act(Step::ReleaseVolume { member: name.clone(), policy }, reason, kind, Some(name));
     }
-    let running = observed.processes.iter().find(|(_, process)| !process.state.is_stopping());
+    let running = observed.pods.iter().find(|(_, pod)| !pod.state.is_stopping());
     if let Some((name, _)) = running {
         return act(Step::Stop { member: name.clone() }, reason, kind, Some(name));
     }
-    if !observed.processes.is_empty() {
-        let members = observed.processes.keys().cloned().collect();
+    if !observed.pods.is_empty() {
+        let members = observed.pods.keys().cloned().collect();
         return wait(reason, Some(WaitingOn::Stopping { members }), Some(kind), None);
     }
     wait(reason, None, Some(kind), None)

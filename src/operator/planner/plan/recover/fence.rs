@@ -7,7 +7,7 @@ use super::classify::{Classified, Fate, Members};
 use super::stage::{is_terminating, recovery_reason, wait_at, wait_for_saved_source};
 use crate::advice::Advice;
 use crate::names::MemberName;
-use crate::observed::{Answer, Observed, Process};
+use crate::observed::{MemberPod, Observed, Response};
 use crate::plan::action::act;
 use crate::plan::safety::quorum;
 use crate::reason::RecoveryStage;
@@ -32,8 +32,8 @@ pub(super) fn fence(
     let unfenced: Vec<_> = members.voters().filter(|voter| may_vote(observed, voter)).collect();
     let stoppable = |voter: &&&Classified<'_>| {
         let name = voter.name.as_ref().filter(|name| !is_terminating(observed, name));
-        let process = name.and_then(|name| observed.processes.get(name));
-        process.is_some_and(|process| !process.state.is_stopping())
+        let pod = name.and_then(|name| observed.pods.get(name));
+        pod.is_some_and(|pod| !pod.state.is_stopping())
     };
     let fencing = |plan| recovery_reason(members, RecoveryStage::Fencing, Some(plan));
     if let Some(name) = unfenced.iter().find(stoppable).and_then(|voter| voter.name.clone()) {
@@ -54,13 +54,13 @@ fn may_vote(observed: &Observed, voter: &Classified<'_>) -> bool {
     // Only the user can know that an unmanaged member is gone.
     let Some(name) = &voter.name else { return voter.fate != Fate::TreatedAsLost };
     // These members report that they do not vote.
-    let steps_out = match observed.answers.get(name) {
-        Some(Answer::Held { .. } | Answer::Unfit { .. }) => true,
-        Some(Answer::Unborn(_)) => voter.fate == Fate::Lost,
-        Some(Answer::Told(_) | Answer::TooOld { .. } | Answer::Silent { .. }) | None => false,
+    let steps_out = match observed.responses.get(name) {
+        Some(Response::Held { .. } | Response::Unusable { .. }) => true,
+        Some(Response::Uninitialized(_)) => voter.fate == Fate::Lost,
+        Some(Response::Running(_) | Response::TooOld { .. } | Response::Silent { .. }) | None => false,
     };
     // A Pod on a lost node may still run until Kubernetes removes it. Without a Pod, only the operator could start
     // the member again.
-    let may_run = |process: &Process| !process.holds && !process.state.is_over();
-    !steps_out && observed.processes.get(name).is_some_and(may_run)
+    let may_run = |pod: &MemberPod| !pod.holds && !pod.state.is_terminated();
+    !steps_out && observed.pods.get(name).is_some_and(may_run)
 }

@@ -5,22 +5,22 @@ use kvorum_api::{OperationKind, RecoveryPolicy};
 
 use super::classify::{Fate, Members, response_timeout};
 use super::stage::{recovery_reason, wait_at};
-use crate::observed::{Observed, Process, ProcessState};
+use crate::observed::{MemberPod, Observed, PodState};
 use crate::plan::action::act;
-use crate::plan::launch;
+use crate::plan::start_options;
 use crate::reason::{RecoveryStage, WaitingOn};
-use crate::step::{Launch, Plan, Step};
-use crate::validate::Validated;
+use crate::step::{Plan, StartOptions, Step};
+use crate::validate::EffectiveSpec;
 
 /// Returns `None` once every survivor has reported its position, or once the time is up and a source exists. With the
 /// policy `Manual`, it stops no running member.
 pub(super) fn inspect(
-    validated: &Validated,
+    effective: &EffectiveSpec,
     observed: &Observed,
     members: &Members<'_>,
     from: Timestamp,
 ) -> Option<Plan> {
-    let is_manual = validated.spec.recovery.policy == RecoveryPolicy::Manual;
+    let is_manual = effective.spec.recovery.policy == RecoveryPolicy::Manual;
     let late = from.saturating_add(response_timeout(observed)).unwrap_or(Timestamp::MAX);
     let is_early =
         observed.now < late || !members.survivors().iter().any(|left| left.position.can_be_source());
@@ -35,24 +35,29 @@ pub(super) fn inspect(
         if has_reported {
             continue;
         }
-        let Some(disk) = observed.disks.get(name).filter(|disk| !disk.is_leaving()) else { continue };
-        let Some(mark) = disk.mark.as_ref() else { continue };
+        let Some(volume) = observed.volumes.get(name).filter(|volume| !volume.is_terminating()) else {
+            continue;
+        };
+        let Some(annotations) = volume.annotations.as_ref() else { continue };
         let reason = || recovery_reason(members, RecoveryStage::Holding, None);
         // Outdated settings may keep an inspection from starting.
-        let is_in_the_way = |process: &Process| {
-            if process.holds { process.settings != validated.settings } else { !is_manual }
+        let is_in_the_way = |pod: &MemberPod| {
+            if pod.holds { pod.settings != effective.settings } else { !is_manual }
         };
-        match observed.processes.get(name) {
-            Some(process) if process.state.is_stopping() => coming.push(name.clone()),
-            None | Some(Process { state: ProcessState::Ended { .. }, .. }) => {
-                let launch = Launch { hold: true, ..launch::resume(validated, observed, name, mark) };
-                let start = act(Step::Start(launch), reason(), OperationKind::Recover, Some(name));
+        match observed.pods.get(name) {
+            Some(pod) if pod.state.is_stopping() => coming.push(name.clone()),
+            None | Some(MemberPod { state: PodState::Terminated { .. }, .. }) => {
+                let start_options = StartOptions {
+                    hold: true,
+                    ..start_options::resume(effective, observed, name, annotations)
+                };
+                let start = act(Step::Start(start_options), reason(), OperationKind::Recover, Some(name));
                 if !observed.start_failures.contains_key(name) {
                     return Some(start);
                 }
                 retry.get_or_insert(start);
             }
-            Some(process) if is_in_the_way(process) => {
+            Some(pod) if is_in_the_way(pod) => {
                 let stop = Step::Stop { member: name.clone() };
                 return Some(act(stop, reason(), OperationKind::Recover, Some(name)));
             }

@@ -46,58 +46,58 @@ use crate::advice::Advice;
 use crate::observed::Observed;
 use crate::reason::{RecoveryStage, WaitingOn};
 use crate::step::{Plan, Step};
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 use kvorum_api::{OperationKind, RecoveryPolicy};
 use kvorum_core::recovery;
 
 /// Plans for a cluster in which no member returns a linearizable member list.
-pub(super) fn plan(validated: &Validated, observed: &Observed) -> Plan {
+pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Plan {
     if let Some((begun, source)) = rebuild::started_plan(observed) {
-        return rebuild::rebuild(validated, observed, begun, &source);
+        return rebuild::rebuild(effective, observed, begun, &source);
     }
-    let members = Members::of(validated, observed);
+    let members = Members::of(effective, observed);
     let forming = observed.status.operation.as_ref().is_some_and(|last| last.kind == OperationKind::Form);
     // The user may also discard a volume that is partly readable.
-    let is_whole = !members.all.is_empty() && !members.all_lost();
-    if members.nothing_left() || (!is_whole && observed.is_data_loss_confirmed()) {
+    let is_intact = !members.all.is_empty() && !members.all_lost();
+    if members.nothing_left() || (!is_intact && observed.is_data_loss_confirmed()) {
         return discard::discard_if_confirmed(observed, &members);
     }
     if members.all.is_empty() || (forming && !observed.is_fenced()) {
-        return restart::without_list(validated, observed);
+        return restart::without_list(effective, observed);
     }
 
     if members.quorum_may_return() && !members.are_of_earlier_epoch(observed) && !observed.is_fenced() {
-        return revive::revive(validated, observed, &members);
+        return revive::revive(effective, observed, &members);
     }
     // A volume that needs a later release cannot be inspected, and may hold the longest log.
     if observed.too_old().next().is_some() {
-        return restart::without_list(validated, observed);
+        return restart::without_list(effective, observed);
     }
-    let Window { half, end } = Window::of(validated, observed);
-    let is_manual = validated.spec.recovery.policy == RecoveryPolicy::Manual;
+    let Window { half, end } = Window::of(effective, observed);
+    let is_manual = effective.spec.recovery.policy == RecoveryPolicy::Manual;
     if is_manual && observed.now >= end {
         // A member that the user has recovered starts like any other.
-        let plan = restart::without_list(validated, observed);
+        let plan = restart::without_list(effective, observed);
         if plan.step != Step::Nothing {
             return plan;
         }
     }
     // An inspection is quick and reversible, so it starts before the window ends.
     let holds = observed.now >= if is_manual { end } else { half };
-    if holds && let Some(plan) = inspect::inspect(validated, observed, &members, end) {
+    if holds && let Some(plan) = inspect::inspect(effective, observed, &members, end) {
         return plan;
     }
     if observed.now < end {
         let stage = if holds { RecoveryStage::Holding } else { RecoveryStage::Suspected };
-        let plan = restart::without_list(validated, observed);
+        let plan = restart::without_list(effective, observed);
         return match plan.step {
             Step::Nothing => wait_at(&members, stage, WaitingOn::Judgement { at: end }, None),
             _ => plan,
         };
     }
     let survivors = members.survivors();
-    match recovery::plan(&survivors, &members.known(validated, observed, &survivors)) {
-        Ok(plan) => approve::approve(validated, observed, &members, plan),
+    match recovery::plan(&survivors, &members.known(effective, observed, &survivors)) {
+        Ok(plan) => approve::approve(effective, observed, &members, plan),
         // The logs show a newer membership with a quorum. Once the status has it, `revive` applies.
         Err(recovery::PlanError::MajorityIsThere { .. }) => {
             wait_at(&members, RecoveryStage::Holding, WaitingOn::Quorum, None)

@@ -6,29 +6,33 @@ use kvorum_core::recovery::Token;
 use super::stage::{is_terminating, wait_for_saved_source};
 use crate::advice::Advice;
 use crate::names::MemberName;
-use crate::observed::{Answer, Disk, DiskMark, Observed, ProcessState, Stand};
+use crate::observed::{BootstrapStage, Observed, PodState, Response, Volume, VolumeAnnotations};
 use crate::plan::action::{act, wait};
-use crate::plan::launch;
+use crate::plan::start_options;
 use crate::reason::{Halt, Reason, RecoveryStage, WaitingOn};
-use crate::step::{Launch, Plan, Step};
-use crate::validate::Validated;
+use crate::step::{Plan, StartOptions, Step};
+use crate::validate::EffectiveSpec;
 
 /// Returns the plan and the source of a rebuild that has started, unless the source is lost or has refused its token.
 pub(super) fn started_plan(observed: &Observed) -> Option<(&RecoveryPlan, MemberName)> {
     let plan = observed.status.recovery.as_ref()?.plan.as_ref()?;
     let source = MemberName::parse(&observed.cluster.name, &plan.source)?;
-    let disk = observed.disks.get(&source).filter(|disk| !disk.is_lost())?;
-    let refuses = match observed.answers.get(&source) {
+    let volume = observed.volumes.get(&source).filter(|volume| !volume.is_lost())?;
+    let refuses = match observed.responses.get(&source) {
         // A damaged source reports its damage until it gets the token.
-        Some(Answer::Unfit { position: Some(position), .. }) if position.salvageable => has_token(disk, plan),
-        Some(Answer::Unfit { .. }) => true,
-        Some(Answer::Held { refused: Some(_), .. }) => has_token(disk, plan),
-        Some(Answer::Unborn(unborn)) => unborn.stand == Stand::Refused && has_token(disk, plan),
+        Some(Response::Unusable { position: Some(position), .. }) if position.salvageable => {
+            has_token(volume, plan)
+        }
+        Some(Response::Unusable { .. }) => true,
+        Some(Response::Held { refused: Some(_), .. }) => has_token(volume, plan),
+        Some(Response::Uninitialized(uninitialized)) => {
+            uninitialized.stage == BootstrapStage::Refused && has_token(volume, plan)
+        }
         Some(
-            Answer::Held { refused: None, .. }
-            | Answer::TooOld { .. }
-            | Answer::Told(_)
-            | Answer::Silent { .. },
+            Response::Held { refused: None, .. }
+            | Response::TooOld { .. }
+            | Response::Running(_)
+            | Response::Silent { .. },
         )
         | None => false,
     };
@@ -37,7 +41,7 @@ pub(super) fn started_plan(observed: &Observed) -> Option<(&RecoveryPlan, Member
 
 /// Starts the source with its token. Repeating this is harmless.
 pub(super) fn rebuild(
-    validated: &Validated,
+    effective: &EffectiveSpec,
     observed: &Observed,
     begun: &RecoveryPlan,
     source: &MemberName,
@@ -49,45 +53,46 @@ pub(super) fn rebuild(
         true => wait(reason, Some(wait_for_saved_source(source)), Some(kind), Some(source)),
         false => act(Step::Stop { member: source.clone() }, reason, kind, Some(source)),
     };
-    let runs = observed.processes.get(source).is_some_and(|process| process.state == ProcessState::Running);
-    let by_plan = observed.disks.get(source).is_some_and(|disk| has_token(disk, begun));
-    if let Some(node) = observed.disks.get(source).and_then(|disk| observed.gone_with(disk)).filter(|_| !runs)
+    let runs = observed.pods.get(source).is_some_and(|pod| pod.state == PodState::Running);
+    let by_plan = observed.volumes.get(source).is_some_and(|volume| has_token(volume, begun));
+    if let Some(node) =
+        observed.volumes.get(source).and_then(|volume| observed.gone_with(volume)).filter(|_| !runs)
     {
         let advice = Advice::ReturnSource { member: source.clone(), node: node.to_owned() };
         return wait(reason, Some(advice.into()), Some(kind), Some(source));
     }
-    match observed.processes.get(source) {
-        Some(process) if process.state.is_stopping() => {
+    match observed.pods.get(source) {
+        Some(pod) if pod.state.is_stopping() => {
             let waiting_on = WaitingOn::Stopping { members: vec![source.clone()] };
             wait(reason, Some(waiting_on), Some(kind), Some(source))
         }
-        Some(process) if process.holds || !by_plan => stop(reason),
-        Some(process) if matches!(process.state, ProcessState::Running) => {
-            let waiting_on = match observed.answers.get(source) {
+        Some(pod) if pod.holds || !by_plan => stop(reason),
+        Some(pod) if matches!(pod.state, PodState::Running) => {
+            let waiting_on = match observed.responses.get(source) {
                 // The old settings may be the cause.
-                None | Some(Answer::TooOld { .. } | Answer::Silent { .. })
-                    if process.settings != validated.settings =>
+                None | Some(Response::TooOld { .. } | Response::Silent { .. })
+                    if pod.settings != effective.settings =>
                 {
                     return stop(reason);
                 }
-                Some(Answer::TooOld { needs }) => Halt::TooOld { needs: needs.clone() }.manual_action(),
+                Some(Response::TooOld { needs }) => Halt::TooOld { needs: needs.clone() }.manual_action(),
                 _ => Some(WaitingOn::Starting { members: vec![source.clone()] }),
             };
             wait(reason, waiting_on, Some(kind), Some(source))
         }
-        Some(process) if !process.state.is_over() => {
-            if process.settings != validated.settings {
+        Some(pod) if !pod.state.is_terminated() => {
+            if pod.settings != effective.settings {
                 return stop(reason);
             }
-            let detail = match &process.state {
-                ProcessState::Starting { detail } | ProcessState::Failing { detail } => detail.clone(),
+            let detail = match &pod.state {
+                PodState::Starting { detail } | PodState::Failing { detail } => detail.clone(),
                 state => format!("{state:?}"),
             };
-            let waiting_on = WaitingOn::Process { member: source.clone(), detail };
+            let waiting_on = WaitingOn::MemberPod { member: source.clone(), detail };
             wait(reason, Some(waiting_on), Some(kind), Some(source))
         }
-        _ => match launch(validated, observed, begun, source) {
-            Some(launch) => act(Step::Start(launch), reason, kind, Some(source)),
+        _ => match start_options(effective, observed, begun, source) {
+            Some(start_options) => act(Step::Start(start_options), reason, kind, Some(source)),
             None => {
                 let advice = Advice::RemovePlan { token: begun.token.clone() };
                 wait(reason, Some(advice.into()), Some(kind), Some(source))
@@ -97,37 +102,38 @@ pub(super) fn rebuild(
 }
 
 /// Returns whether the volume has been given the token of this plan.
-fn has_token(disk: &Disk, plan: &RecoveryPlan) -> bool {
-    disk.mark.as_ref().is_some_and(|mark| mark.epoch.to_string() == plan.epoch)
+fn has_token(volume: &Volume, plan: &RecoveryPlan) -> bool {
+    volume.annotations.as_ref().is_some_and(|annotations| annotations.epoch.to_string() == plan.epoch)
 }
 
-fn launch(
-    validated: &Validated,
+fn start_options(
+    effective: &EffectiveSpec,
     observed: &Observed,
     begun: &RecoveryPlan,
     source: &MemberName,
-) -> Option<Launch> {
+) -> Option<StartOptions> {
     let token: Token = begun.token.parse().ok()?;
-    let previous = observed.disks.get(source).and_then(|disk| disk.mark.as_ref());
-    let mark = DiskMark {
-        owner: previous.map_or_else(|| validated.uid.clone(), |mark| observed.owner_to_record(mark)),
+    let previous = observed.volumes.get(source).and_then(|volume| volume.annotations.as_ref());
+    let annotations = VolumeAnnotations {
+        owner: previous
+            .map_or_else(|| effective.uid.clone(), |annotations| observed.owner_to_record(annotations)),
         cluster_id: observed.cluster_id(),
         member_id: Some(token.member),
         voters: [source.ordinal()].into(),
         next_ordinal: observed.next_ordinal(),
         attempt: 0,
-        leave: None,
+        grant: None,
         epoch: token.epoch,
         token: Some(begun.token.clone()),
         quarantined: None,
         retired: false,
-        tls: validated.settings.tls().mode,
+        tls: effective.settings.tls().mode,
         protections: observed.protections_to_record(),
         // A copy stays one if it refuses the token.
-        origin: previous.and_then(|mark| mark.origin.clone()),
-        restore: previous.map(|mark| mark.restore.clone()).unwrap_or_default(),
+        origin: previous.and_then(|annotations| annotations.origin.clone()),
+        restore: previous.map(|annotations| annotations.restore.clone()).unwrap_or_default(),
     };
     let alone =
-        vec![(source.to_string(), validated.settings.tls().mode.url(&observed.addressing.peer_url(source)))];
-    Some(launch::joining(validated, source, alone, mark))
+        vec![(source.to_string(), effective.settings.tls().mode.url(&observed.addressing.peer_url(source)))];
+    Some(start_options::joining(effective, source, alone, annotations))
 }

@@ -16,10 +16,10 @@ use kvorum_api::{KvorumClusterSpec, MembershipMode, RecordedMember, RecordedMemb
 
 use crate::arguments::names;
 use crate::names::MemberName;
-use crate::observed::roster::Roster;
+use crate::observed::membership::Membership;
 use crate::observed::{Guard, Listed, Observed};
 use crate::step::Step;
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 /// Flags with which `spec.pod` can override what a verdict relies on.
 const MEMBERSHIP_FLAGS: &[&str] = &["kvorum-managed-membership", "config-file"];
@@ -37,14 +37,15 @@ pub(super) fn may_not_sync(spec: &KvorumClusterSpec) -> bool {
 
 /// Updates the record. `refused` says that the servers have rejected the last change.
 pub(crate) fn record(
-    validated: &Validated,
-    roster: &Roster<'_>,
+    effective: &EffectiveSpec,
+    membership: &Membership<'_>,
     step: &Step,
     refused: bool,
     status: &mut RecoveryStatus,
 ) {
-    let observed = roster.observed;
-    let managed_since = managed_since(validated, roster, status.managed_since.as_ref().map(|since| since.0));
+    let observed = membership.observed;
+    let managed_since =
+        managed_since(effective, membership, status.managed_since.as_ref().map(|since| since.0));
     let before = status.membership.take();
     status.membership = listed(observed).map(|listed| {
         let unmoved = before.as_ref().filter(|before| before.index == listed.index);
@@ -53,7 +54,7 @@ pub(crate) fn record(
                 || (unmoved.is_some_and(|before| before.changing) && !refused),
             // Rule 2.
             managed: status.managed_since.is_some() && managed_since.is_some(),
-            unsynced: unsynced(validated, observed, before.as_ref()),
+            unsynced: unsynced(effective, observed, before.as_ref()),
             ..listed
         }
     });
@@ -61,10 +62,10 @@ pub(crate) fn record(
 }
 
 /// Applies rule 1 to an observation whose status is not published.
-pub fn record_guard(validated: &Validated, observed: &Observed, status: &mut Option<RecoveryStatus>) {
-    let Some(roster) = Roster::of(observed) else { return };
+pub fn record_guard(effective: &EffectiveSpec, observed: &Observed, status: &mut Option<RecoveryStatus>) {
+    let Some(membership) = Membership::of(observed) else { return };
     let before = status.as_ref().and_then(|status| status.managed_since.as_ref()).map(|since| since.0);
-    let since = managed_since(validated, &roster, before);
+    let since = managed_since(effective, &membership, before);
     if since != before {
         status.get_or_insert_default().managed_since = since.map(Time);
     }
@@ -75,7 +76,7 @@ pub fn record_guard(validated: &Validated, observed: &Observed, status: &mut Opt
 pub(crate) fn record_change(observed: &Observed, status: &mut RecoveryStatus) {
     let epoch = observed.epoch();
     let is_later = has_epoch_changed(observed);
-    let positions = observed.answers.keys().filter_map(|name| observed.position_of(name));
+    let positions = observed.responses.keys().filter_map(|name| observed.position_of(name));
     let configs = positions.filter(|position| position.epoch == epoch).map(|position| &position.config);
     let newest = configs.max_by_key(|config| (config.term, config.index));
     let Some((newest, recorded)) = newest.zip(status.membership.as_mut()) else { return };
@@ -88,7 +89,7 @@ pub(crate) fn record_change(observed: &Observed, status: &mut RecoveryStatus) {
         let known = before.iter().find(|member| member.id == *id).cloned();
         known.unwrap_or_else(|| {
             let name = id.parse().ok().and_then(|id| observed.name_by_id(id));
-            let volume = name.as_ref().and_then(|name| observed.disks.get(name)?.volume.clone());
+            let volume = name.as_ref().and_then(|name| observed.volumes.get(name)?.persistent_volume.clone());
             let name = name.map_or_else(String::new, |name| name.to_string());
             RecordedMember { name, id: id.clone(), volume }
         })
@@ -109,8 +110,8 @@ pub(super) fn has_epoch_changed(observed: &Observed) -> bool {
 }
 
 /// Applies rule 3 while there is no quorum.
-pub(crate) fn take_back(validated: &Validated, status: &mut RecoveryStatus) {
-    if is_managed(&validated.spec) {
+pub(crate) fn take_back(effective: &EffectiveSpec, status: &mut RecoveryStatus) {
+    if is_managed(&effective.spec) {
         return;
     }
     status.managed_since = None;
@@ -120,29 +121,33 @@ pub(crate) fn take_back(validated: &Validated, status: &mut RecoveryStatus) {
 }
 
 /// Returns since when rule 1 has held. By rule 3, it still holds for a member that has stopped responding.
-fn managed_since(validated: &Validated, roster: &Roster<'_>, before: Option<Timestamp>) -> Option<Timestamp> {
-    let observed = roster.observed;
+fn managed_since(
+    effective: &EffectiveSpec,
+    membership: &Membership<'_>,
+    before: Option<Timestamp>,
+) -> Option<Timestamp> {
+    let observed = membership.observed;
     let guard = |listed: &Listed| observed.guards.get(&listed.id);
     let is_open = |listed: &Listed| guard(listed).is_some_and(|guard| !guard.managed);
     let refuses = |listed: &Listed| guard(listed).is_some_and(|guard| guard.managed);
-    let open = roster.seats.iter().any(|seat| is_open(seat.listed));
+    let open = membership.members.iter().any(|member| is_open(member.listed));
     // The flags of unmanaged members are unknown.
-    if !is_managed(&validated.spec) || !roster.foreign.is_empty() || open {
+    if !is_managed(&effective.spec) || !membership.foreign.is_empty() || open {
         return None;
     }
-    let all = roster.voting_seats().all(|seat| refuses(seat.listed));
+    let all = membership.managed_voters().all(|member| refuses(member.listed));
     before.or_else(|| all.then_some(observed.now))
 }
 
 /// Returns whether a member skips fsync, or did so and not all voters have reported since.
-fn unsynced(validated: &Validated, observed: &Observed, before: Option<&RecordedMembership>) -> bool {
+fn unsynced(effective: &EffectiveSpec, observed: &Observed, before: Option<&RecordedMembership>) -> bool {
     let guards = observed.guards.values();
     let one_does_not = guards.clone().any(|guard: &Guard| !guard.synced);
     let all_told = observed.list().is_some_and(|list| {
         list.members.iter().all(|listed| listed.learner || observed.guards.contains_key(&listed.id))
     });
     let did_not = before.is_some_and(|before| before.unsynced) && !all_told;
-    may_not_sync(&validated.spec) || one_does_not || did_not
+    may_not_sync(&effective.spec) || one_does_not || did_not
 }
 
 /// Converts the linearizable member list.
@@ -150,7 +155,8 @@ fn listed(observed: &Observed) -> Option<RecordedMembership> {
     let list = observed.list()?;
     let member = |listed: &Listed| {
         let ours = observed.name_of(listed);
-        let volume = ours.as_ref().and_then(|name: &MemberName| observed.disks.get(name)?.volume.clone());
+        let volume =
+            ours.as_ref().and_then(|name: &MemberName| observed.volumes.get(name)?.persistent_volume.clone());
         let name = ours.map(|name| name.to_string()).unwrap_or_else(|| listed.name.clone());
         RecordedMember { name, id: listed.id.to_string(), volume }
     };

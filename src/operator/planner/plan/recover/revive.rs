@@ -10,10 +10,10 @@ use crate::plan::action::{act, wait};
 use crate::plan::restart;
 use crate::reason::{Reason, RecoveryStage};
 use crate::step::{Plan, Step};
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 /// Restarts all members, and releases those in inspect-only mode once they could form a quorum.
-pub(super) fn revive(validated: &Validated, observed: &Observed, members: &Members<'_>) -> Plan {
+pub(super) fn revive(effective: &EffectiveSpec, observed: &Observed, members: &Members<'_>) -> Plan {
     if members.quorum_is_present() {
         let held = members.all.iter().filter(|member| matches!(member.fate, Fate::Held(_)));
         let held = held.filter_map(|member| member.name.clone());
@@ -31,7 +31,7 @@ pub(super) fn revive(validated: &Validated, observed: &Observed, members: &Membe
             return act(stop, reason, OperationKind::Restore, Some(&name));
         }
     }
-    let plan = restart::without_list(validated, observed);
+    let plan = restart::without_list(effective, observed);
     let lost = members.lost();
     let unknown = members.unknown();
     if plan.step != Step::Nothing || lost.is_empty() || unknown.is_empty() || members.quorum_is_present() {

@@ -6,14 +6,14 @@ use kvorum_core::recovery;
 use super::classify::Members;
 use crate::advice::Advice;
 use crate::names::MemberName;
-use crate::observed::{Disk, Observed};
+use crate::observed::{Observed, Volume};
 use crate::plan::action::wait;
 use crate::reason::{Reason, RecoveryStage, WaitingOn};
 use crate::step::Plan;
 
 /// Returns whether only its Pod keeps the PVC from being deleted.
 pub(super) fn is_terminating(observed: &Observed, member: &MemberName) -> bool {
-    observed.disks.get(member).is_some_and(Disk::is_leaving)
+    observed.volumes.get(member).is_some_and(Volume::is_terminating)
 }
 
 pub(super) fn wait_for_saved_source(member: &MemberName) -> WaitingOn {

@@ -2,21 +2,21 @@
 
 use super::classify::{Members, Window, response_timeout};
 use crate::advice::Advice;
-use crate::observed::{Answer, Observed};
+use crate::observed::{Observed, Response};
 use crate::reason::{Reason, RecoveryStage, WaitingOn};
 use crate::step::{Plan, Step};
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 /// Replaces an overdue wait for members with the manual action that ends it.
-pub(crate) fn explain(validated: &Validated, observed: &Observed, plan: Plan) -> Plan {
+pub(crate) fn explain(effective: &EffectiveSpec, observed: &Observed, plan: Plan) -> Plan {
     let is_overdue =
-        observed.now.duration_since(Window::of(validated, observed).end) >= response_timeout(observed);
+        observed.now.duration_since(Window::of(effective, observed).end) >= response_timeout(observed);
     if plan.step != Step::Nothing || !is_overdue {
         return plan;
     }
     let advice = match plan.reason {
         Reason::QuorumLost { .. } | Reason::Recover { stage: RecoveryStage::Holding, .. } => {
-            for_members(validated, observed, &plan)
+            for_members(effective, observed, &plan)
         }
         Reason::Recover { stage: RecoveryStage::Rebuilding { .. }, .. } => for_source(observed, &plan),
         _ => None,
@@ -28,19 +28,19 @@ pub(crate) fn explain(validated: &Validated, observed: &Observed, plan: Plan) ->
 fn for_source(observed: &Observed, plan: &Plan) -> Option<Advice> {
     let member =
         plan.member.as_ref().filter(|_| matches!(plan.waiting_on, Some(WaitingOn::Starting { .. })))?;
-    let created = observed.processes.get(member)?.created;
+    let created = observed.pods.get(member)?.created;
     let is_new = created.is_some_and(|time| observed.now.duration_since(time) < response_timeout(observed));
-    let is_silent = matches!(observed.answers.get(member), None | Some(Answer::Silent { .. }));
+    let is_silent = matches!(observed.responses.get(member), None | Some(Response::Silent { .. }));
     (is_silent && !is_new).then(|| Advice::ReachSource { member: member.clone() })
 }
 
-fn for_members(validated: &Validated, observed: &Observed, plan: &Plan) -> Option<Advice> {
+fn for_members(effective: &EffectiveSpec, observed: &Observed, plan: &Plan) -> Option<Advice> {
     let cause = match &plan.waiting_on {
-        Some(WaitingOn::Process { member, detail }) => format!(" ({member}: {detail})"),
+        Some(WaitingOn::MemberPod { member, detail }) => format!(" ({member}: {detail})"),
         Some(WaitingOn::Starting { .. } | WaitingOn::Quorum) => String::new(),
         _ => return None,
     };
-    let members = Members::of(validated, observed).unknown();
+    let members = Members::of(effective, observed).unknown();
     Some(match members.is_empty() {
         true => Advice::RestoreElection { cause },
         false => Advice::ReturnMembers { members, cause },

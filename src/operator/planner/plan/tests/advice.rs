@@ -26,7 +26,7 @@ fn cluster(replicas: i32) -> World {
 fn run(world: &mut World, seed: u64, mut check: impl FnMut(&World)) -> Vec<NextAction> {
     let (mut random, mut followed, mut idle) = (StdRng::seed_from_u64(seed), Vec::new(), 0);
     for _ in 0..2_000 {
-        let plan = world.pass(if random.random_ratio(1, 5) { random.random() } else { 1.0 }, true);
+        let plan = world.reconcile(if random.random_ratio(1, 5) { random.random() } else { 1.0 }, true);
         check(world);
         if plan.step != Step::Nothing || random.random_bool(0.3) || world.advance_all() > 0 {
             idle = if plan.step == Step::Nothing { idle } else { 0 };
@@ -68,7 +68,7 @@ fn a_resource_that_is_recreated_on_any_of_its_volumes_gets_its_data_back() {
         let followed = run(&mut world, case.into(), |world| {
             let may_serve = is_adoptable || world.confirmed.plan.is_some();
             assert!(
-                may_serve || world.processes.values().all(|pod| pod.holds),
+                may_serve || world.pods.values().all(|pod| pod.holds),
                 "{fates}: a member runs unconfirmed"
             );
         });
@@ -84,11 +84,11 @@ fn a_resource_that_is_recreated_on_any_of_its_volumes_gets_its_data_back() {
 #[test]
 fn a_volume_that_arrives_late_completes_the_quorum() {
     let mut world = cluster(3);
-    let late = world.disks[&world.name(1)].clone();
+    let late = world.volumes[&world.name(1)].clone();
     world.recreate("kll");
     world.settle();
     let name = world.name(1);
-    world.disks.insert(name, late);
+    world.volumes.insert(name, late);
     assert_eq!(run(&mut world, 0, |_| {}), []);
     assert!(world.epoch.is_first());
 }
@@ -96,12 +96,12 @@ fn a_volume_that_arrives_late_completes_the_quorum() {
 #[test]
 fn a_quorum_of_an_older_membership_is_not_adopted() {
     let mut world = cluster(3);
-    let old = world.disks.clone();
+    let old = world.volumes.clone();
     for ordinal in 0..2 {
-        world.asked_to_move = Some(ordinal);
+        world.member_to_replace = Some(ordinal);
         run(&mut world, 0, |_| {});
     }
-    world.disks.extend(old.iter().map(|(name, disk)| (name.clone(), disk.clone())));
+    world.volumes.extend(old.iter().map(|(name, volume)| (name.clone(), volume.clone())));
     world.recreate("kkllk");
     assert_eq!(run(&mut world, 0, |_| {}), [NextAction::ConfirmRecovery]);
     assert_eq!(world.status.recovery.as_ref().unwrap().history[0].source, "db-4");
@@ -116,12 +116,12 @@ fn a_restore_does_not_stop_a_serving_cluster_for_a_spec_that_cannot_run() {
         world.spec.recovery.restore = serde_yaml::from_str("schedule: {name: daily}").unwrap();
         world.settle();
         break_spec(&mut world);
-        for pass in 0..80 {
-            if pass == seed / 3 {
+        for reconcile in 0..80 {
+            if reconcile == seed / 3 {
                 world.spec.recovery.restore.as_mut().unwrap().confirm =
                     world.status.in_place_restore.clone().unwrap().confirmation;
             }
-            let _plan = world.pass(1.0, true);
+            let _plan = world.reconcile(1.0, true);
             world.advance_all();
             world.wait(5);
         }
@@ -140,7 +140,7 @@ fn a_growth_that_cannot_happen_does_not_block_a_replacement() {
         world.used_bytes = GIB * 9 / 10;
         world.settle();
         assert_eq!(world.asked(), Some(NextAction::FixVolumes));
-        world.lose_disk(&world.name((seed % 3) as u32));
+        world.lose_volume(&world.name((seed % 3) as u32));
         assert_eq!(run(&mut world, seed, |_| {}), []);
     }
 }
@@ -148,13 +148,13 @@ fn a_growth_that_cannot_happen_does_not_block_a_replacement() {
 #[test]
 fn volumes_shrink_without_a_missing_voter_and_only_if_the_data_fits() {
     let sizes = |world: &World| {
-        Vec::from_iter(world.processes.keys().map(|name| world.disks[name].requested_bytes >> 30))
+        Vec::from_iter(world.pods.keys().map(|name| world.volumes[name].requested_bytes >> 30))
     };
     for seed in 0..SEEDS {
         let mut world = cluster(3);
         world.used_bytes = GIB / 2;
         world.spec.storage = serde_yaml::from_str("{size: 1Gi, quota: 256Mi, allowShrink: true}").unwrap();
-        world.lose_disk(&world.name(0));
+        world.lose_volume(&world.name(0));
         run(&mut world, seed, |_| {});
         assert_eq!((sizes(&world), world.asked()), (vec![5; 3], Some(NextAction::FixVolumes)));
         world.used_bytes = GIB / 8;
@@ -172,7 +172,7 @@ fn only_the_timing_reaches_a_cluster_without_a_leader_one_member_at_a_time() {
         let followed = run(&mut world, seed, |world| {
             had_leader |= world.quorate();
             assert!(world.serving_voters() >= 2);
-            assert!(had_leader || world.processes.values().all(|pod| !pod.settings.to_text().contains("77")));
+            assert!(had_leader || world.pods.values().all(|pod| !pod.settings.to_text().contains("77")));
         });
         assert_eq!(followed, [NextAction::RestoreElection]);
     }
@@ -184,7 +184,7 @@ fn no_member_restarts_for_the_timing_while_a_voter_is_silent() {
     (world.election_ms_min, world.spec.timing.election_timeout_ms) = (5_000, 5_000);
     world.out_of_sight.insert(world.name(2));
     for _ in 0..10 {
-        assert_eq!(world.pass(1.0, true).step, Step::Nothing);
+        assert_eq!(world.reconcile(1.0, true).step, Step::Nothing);
         world.wait(60);
     }
 }
@@ -202,7 +202,7 @@ fn a_bootstrap_that_waits_for_a_silent_member_names_it() {
     let mut world = World::new(3);
     world.out_of_sight.insert(world.name(1));
     for seconds in (0..=140).step_by(20) {
-        let _plan = world.pass(1.0, true);
+        let _plan = world.reconcile(1.0, true);
         assert!(seconds > 100 || world.asked().is_none());
         world.advance_all();
         world.wait(20);

@@ -3,21 +3,21 @@
 use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, NextAction, RecoveryVerdict};
 
 use super::model::World;
-use super::recovery::{confirm, holds, lose_disks, plan_of, settle, voters};
-use super::stories::told;
+use super::recovery::{confirm, holds, lose_volumes, plan_of, settle, voters};
+use super::stories::assert_story;
 use crate::names::MemberName;
 
 /// Until a plan is carried out; its source is only told to stop yet.
 pub(super) fn until_begun(world: &mut World) {
     while plan_of(world).begun.is_none() {
-        let _plan = world.pass(1.0, true);
+        let _plan = world.reconcile(1.0, true);
     }
 }
 
 /// The second of three, whose disk alone is left, is about to begin the cluster anew, by a plan that a person agreed to.
 pub(super) fn about_to_begin() -> (World, MemberName) {
     let mut world = World::settled(3);
-    lose_disks(&mut world, &[0, 2]);
+    lose_volumes(&mut world, &[0, 2]);
     settle(&mut world);
     confirm(&mut world);
     until_begun(&mut world);
@@ -28,7 +28,7 @@ pub(super) fn about_to_begin() -> (World, MemberName) {
 /// Until the source of a recovery has begun the cluster anew, and nobody has looked since.
 fn until_begun_anew(world: &mut World) {
     for _ in 0..60 {
-        let _plan = world.pass(1.0, true);
+        let _plan = world.reconcile(1.0, true);
         world.advance_all();
         if world.epoch.counter() == 1 {
             return;
@@ -61,12 +61,12 @@ fn a_silent_source_is_reported_once_its_pod_has_had_time_to_start() {
     until_begun_anew(&mut world);
     world.cut_off(&source);
     let created = Some(world.observe().now);
-    world.processes.get_mut(&source).unwrap().created = created;
-    let _starting = world.pass(1.0, true);
+    world.pods.get_mut(&source).unwrap().created = created;
+    let _starting = world.reconcile(1.0, true);
     assert_eq!(world.asked(), None);
 
     world.wait(60);
-    let _overdue = world.pass(1.0, true);
+    let _overdue = world.reconcile(1.0, true);
     assert_eq!(world.asked(), Some(NextAction::ReturnSource));
 
     assert!(world.help());
@@ -94,8 +94,8 @@ fn a_life_that_is_lost_is_not_forgotten_and_an_earlier_one_is_begun_anew() {
     for (replicas, looks) in cases {
         let (mut world, source) = begun_while_the_others_are_away(replicas);
         // Whether or not somebody has seen it in its new life.
-        (0..looks).for_each(|_| drop(world.pass(0.0, true)));
-        world.lose_disk(&source);
+        (0..looks).for_each(|_| drop(world.reconcile(0.0, true)));
+        world.lose_volume(&source);
         world.nodes.clear();
         let story = settle(&mut world);
         assert!(story.last().is_some_and(|last| last.contains("confirm-recovery")), "{looks}: {story:#?}");
@@ -118,7 +118,7 @@ fn a_life_that_is_lost_is_not_forgotten_and_an_earlier_one_is_begun_anew() {
 /// The first disk is lost, and the other member has just begun the cluster anew.
 fn begun_on_the_second_of_two() -> (World, MemberName) {
     let mut world = World::settled(2);
-    lose_disks(&mut world, &[0]);
+    lose_volumes(&mut world, &[0]);
     until_begun_anew(&mut world);
     let source = world.name(1);
     (world, source)
@@ -143,7 +143,7 @@ fn a_source_that_is_lost_as_soon_as_its_plan_is_begun_leaves_an_old_majority_to_
     confirm(&mut world);
     until_begun(&mut world);
     let source = world.name(1);
-    world.lose_disk(&source);
+    world.lose_volume(&source);
     world.nodes.clear();
     settle(&mut world);
     let plan = plan_of(&world);
@@ -159,15 +159,15 @@ fn a_source_that_is_lost_as_soon_as_its_plan_is_begun_leaves_an_old_majority_to_
 fn a_source_that_refuses_its_token_is_judged_anew_and_people_are_told_why() {
     let (mut world, source) = about_to_begin();
     let first = plan_of(&world).id;
-    world.disks.get_mut(&source).expect("it has a disk").log.last -= 1;
+    world.volumes.get_mut(&source).expect("it has a disk").log.last -= 1;
     settle(&mut world);
     let plan = plan_of(&world);
     assert!(plan.begun.is_none() && plan.id != first, "{plan:?}");
-    let told = plan
+    let status = plan
         .why
         .iter()
         .any(|why| why == "db-1 refused to rebuild the cluster: the token is for another disk");
-    assert!(told, "{:?}", plan.why);
+    assert!(status, "{:?}", plan.why);
     holds(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::AwaitingConfirmation);
     confirm(&mut world);
     world.settle();
@@ -189,7 +189,7 @@ fn a_source_whose_node_is_gone_is_waited_for_and_people_are_told() {
     let (mut world, source) = begun_on_the_second_of_two();
     world.lose_node(&source);
     let story = settle(&mut world);
-    told(
+    assert_story(
         &story[story.len() - 1..],
         "waits for manual action: bring node node-of-db-1 back, or delete the volume of db-1 if the \
          node is permanently lost",

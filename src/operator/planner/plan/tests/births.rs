@@ -5,8 +5,8 @@ use kvorum_core::reason::ReasonCode;
 use serde_json::{Value, json};
 
 use super::model::World;
-use super::stories::{told, without_marks};
-use crate::observed::{Answer, DiskState, ProcessState, Stand, TokenState, Unborn};
+use super::stories::{assert_story, without_syncs};
+use crate::observed::{BootstrapStage, PodState, Response, TokenState, Uninitialized, VolumeState};
 
 fn world(replicas: i32, bootstrap: Value) -> World {
     let mut world = World::new(replicas);
@@ -27,8 +27,8 @@ fn refused(world: &World, reason: ConditionReason, words: &str) {
 
 /// Until the founders run, and have to be given leave or to find each other.
 fn until_they_run(world: &mut World) {
-    let _started = world.pass(1.0, true);
-    let names: Vec<_> = world.processes.keys().cloned().collect();
+    let _started = world.reconcile(1.0, true);
+    let names: Vec<_> = world.pods.keys().cloned().collect();
     for name in &names {
         assert!(world.advance(name), "{name} does not run");
     }
@@ -40,16 +40,16 @@ fn until_they_run(world: &mut World) {
 fn of_a_birth_the_status_tells_four_times() {
     for size in [1, 3] {
         let mut world = World::new(size);
-        let mut told = vec![world.status.clone()];
+        let mut status = vec![world.status.clone()];
         for _ in 0..20 {
-            let _plan = world.pass(1.0, true);
-            if told.last() != Some(&world.status) {
-                told.push(world.status.clone());
+            let _plan = world.reconcile(1.0, true);
+            if status.last() != Some(&world.status) {
+                status.push(world.status.clone());
             }
             world.advance_all();
         }
         world.assert_at_rest();
-        assert_eq!(told.len() - 1, 4, "{told:#?}");
+        assert_eq!(status.len() - 1, 4, "{status:#?}");
     }
 }
 
@@ -58,18 +58,23 @@ fn of_a_birth_the_status_tells_four_times() {
 fn a_founder_that_has_yet_to_hear_of_its_cluster_has_not_failed() {
     let mut world = World::new(3);
     until_they_run(&mut world);
-    let _granted = world.pass(1.0, true);
+    let _granted = world.reconcile(1.0, true);
     let late = world.name(2);
     while world.advance_all() > 0 {}
     for _ in 0..3 {
         world.wait(60);
         let mut look = world.look();
-        let disk = look.seen.disks[&late].mark.as_ref().and_then(|mark| mark.leave.clone());
-        assert!(disk.is_some());
-        let unborn =
-            Unborn { disk, stand: Stand::Meeting, reason: "meets the others".to_owned(), reason_code: None };
-        look.seen.answers.insert(late.clone(), Answer::Unborn(unborn));
-        let plan = world.pass_seeing(&look);
+        let volume =
+            look.seen.volumes[&late].annotations.as_ref().and_then(|annotations| annotations.grant.clone());
+        assert!(volume.is_some());
+        let uninitialized = Uninitialized {
+            directory_id: volume,
+            stage: BootstrapStage::Meeting,
+            reason: "meets the others".to_owned(),
+            reason_code: None,
+        };
+        look.seen.responses.insert(late.clone(), Response::Uninitialized(uninitialized));
+        let plan = world.reconcile_seeing(&look);
         assert!(!plan.step.changes_membership(), "{}: {}", plan.step, plan.reason);
     }
     world.settle();
@@ -80,7 +85,7 @@ fn a_founder_that_has_yet_to_hear_of_its_cluster_has_not_failed() {
 fn one_disk_that_is_wiped_before_anybody_saw_its_cluster_founds_nothing() {
     let mut world = World::new(1);
     until_they_run(&mut world);
-    let granted = world.pass(1.0, true);
+    let granted = world.reconcile(1.0, true);
     assert_eq!(granted.step.to_string(), "issue bootstrap grants to db-0");
     // It may have formed and taken writes; the operator has not looked.
     let only = world.name(0);
@@ -97,9 +102,9 @@ fn one_disk_that_is_wiped_before_anybody_saw_its_cluster_founds_nothing() {
     );
     refused(&world, ConditionReason::FoundingDiskLost, "db-0");
     // Nor when all of the disk is gone, and with it the mark.
-    world.lose_disk(&only);
+    world.lose_volume(&only);
     world.settle();
-    assert!(world.disks.is_empty());
+    assert!(world.volumes.is_empty());
     refused(&world, ConditionReason::FoundingDiskLost, "refusing to bootstrap an empty cluster");
 }
 
@@ -109,7 +114,7 @@ fn the_only_disk_of_a_formed_cluster_is_wiped_and_the_resource_says_so() {
     let only = world.name(0);
     world.wipe(&only);
     world.leader = None;
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story.iter().all(|line| !line.contains("grant")), "{story:?}");
     let degraded = world.status.conditions.iter().find(|held| held.reason == ConditionReason::DataLost);
     let degraded = degraded.expect("it says that the data are lost");
@@ -125,7 +130,7 @@ fn one_disk_of_three_may_die_while_the_cluster_forms_and_two_may_not() {
     let mut world = World::new(3);
     until_they_run(&mut world);
     // It dies in the middle: all is written down, one has leave.
-    let _granted = world.pass(0.7, true);
+    let _granted = world.reconcile(0.7, true);
     let lost = world.name(1);
     world.wipe(&lost);
     let mut twice = world.clone();
@@ -141,11 +146,11 @@ fn one_disk_of_three_may_die_while_the_cluster_forms_and_two_may_not() {
 /// Its disk can be used nowhere else, and nothing is on it yet.
 #[test]
 fn a_founder_whose_node_goes_begins_on_another() {
-    for has_leave in [false, true] {
+    for has_grant in [false, true] {
         let mut world = World::new(3);
         until_they_run(&mut world);
-        if has_leave {
-            let _granted = world.pass(0.7, true);
+        if has_grant {
+            let _granted = world.reconcile(0.7, true);
         }
         let lost = world.name(0);
         world.lose_node(&lost);
@@ -163,19 +168,19 @@ fn a_founder_whose_node_goes_begins_on_another() {
 fn the_only_founder_whose_node_goes_after_it_had_leave_founds_nothing_elsewhere() {
     let mut world = World::new(1);
     until_they_run(&mut world);
-    let _granted = world.pass(1.0, true);
+    let _granted = world.reconcile(1.0, true);
     let only = world.name(0);
     world.lose_node(&only);
     world.settle();
     refused(&world, ConditionReason::FoundingDiskLost, "db-0");
-    assert!(world.disks.contains_key(&only), "the node may come back");
+    assert!(world.volumes.contains_key(&only), "the node may come back");
 }
 
 #[test]
 fn a_founder_that_is_restarted_gets_leave_again() {
     let mut world = World::new(3);
     until_they_run(&mut world);
-    let _granted = world.pass(1.0, true);
+    let _granted = world.reconcile(1.0, true);
     let restarted = world.name(2);
     world.kill(&restarted);
     world.settle();
@@ -185,19 +190,19 @@ fn a_founder_that_is_restarted_gets_leave_again() {
 #[test]
 fn to_wait_for_what_was_started_is_told_with_the_start() {
     let mut world = World::new(3);
-    let _started = world.pass(1.0, true);
-    let told = world.status.operation.clone().expect("it is told");
-    assert_eq!(told.waiting_on.as_deref(), Some("db-0, db-1, db-2 to start"));
-    let _waits = world.pass(1.0, true);
+    let _started = world.reconcile(1.0, true);
+    let status = world.status.operation.clone().expect("it is told");
+    assert_eq!(status.waiting_on.as_deref(), Some("db-0, db-1, db-2 to start"));
+    let _waits = world.reconcile(1.0, true);
     world.advance(&world.name(1));
-    let _waits = world.pass(1.0, true);
-    assert_eq!(world.status.operation, Some(told));
+    let _waits = world.reconcile(1.0, true);
+    assert_eq!(world.status.operation, Some(status));
 }
 
 #[test]
 fn the_operator_runs_a_discovery_service_until_the_cluster_is_formed() {
     let mut world = world(3, json!({ "discovery": { "service": {} } }));
-    told(
+    assert_story(
         &world.settle(),
         "
         start a discovery service for 3 members: bootstrapping a cluster of 3 members
@@ -225,7 +230,7 @@ fn the_operator_runs_a_discovery_service_until_the_cluster_is_formed() {
 #[test]
 fn the_token_is_latched_before_it_is_used() {
     let mut world = world(3, json!({ "discovery": { "service": {} } }));
-    let planned = world.pass(0.0, true);
+    let planned = world.reconcile(0.0, true);
     assert_eq!(planned.step.kind(), "ServeDiscovery");
     let founding = world.status.founding.clone().expect("it is written down");
     assert_eq!(founding.attempt, 1);
@@ -236,9 +241,9 @@ fn the_token_is_latched_before_it_is_used() {
 fn a_disk_that_is_lost_on_the_way_makes_all_begin_again_with_a_new_token() {
     let mut world = world(3, json!({ "discovery": { "service": {} } }));
     for _ in 0..2 {
-        let _plan = world.pass(1.0, true);
+        let _plan = world.reconcile(1.0, true);
     }
-    let names: Vec<_> = world.processes.keys().cloned().collect();
+    let names: Vec<_> = world.pods.keys().cloned().collect();
     // They run, and two of the three have registered.
     for name in names.iter().chain(&names[..2]) {
         assert!(world.advance(name), "{name} does not go on");
@@ -257,7 +262,7 @@ fn a_disk_that_is_lost_on_the_way_makes_all_begin_again_with_a_new_token() {
 fn one_member_with_a_discovery_service_does_not_begin_again_once_it_had_leave() {
     let mut world = world(1, json!({ "discovery": { "service": {} } }));
     let only = world.name(0);
-    while world.pass(1.0, true).step.kind() != "Grant" {
+    while world.reconcile(1.0, true).step.kind() != "Grant" {
         world.advance(&only);
     }
     world.wipe(&only);
@@ -269,10 +274,10 @@ fn one_member_with_a_discovery_service_does_not_begin_again_once_it_had_leave() 
 fn the_discovery_service_may_die_on_the_way() {
     let mut world = world(3, json!({ "discovery": { "service": {} } }));
     for _ in 0..2 {
-        let _plan = world.pass(1.0, true);
+        let _plan = world.reconcile(1.0, true);
     }
     if let Some(service) = &mut world.service {
-        service.state = ProcessState::Ended { detail: "exit code 137".to_owned() };
+        service.state = PodState::Terminated { detail: "exit code 137".to_owned() };
     }
     world.settle();
     world.assert_at_rest();
@@ -283,21 +288,21 @@ fn the_discovery_service_may_die_on_the_way() {
 fn a_discovery_service_that_does_not_come_to_run_is_made_again_from_a_corrected_spec() {
     let unfit = "0/3 nodes are available: 3 node(s) didn't match Pod's node affinity/selector".to_owned();
     for state in [
-        ProcessState::Failing { detail: "ImagePullBackOff: not found".to_owned() },
-        ProcessState::Starting { detail: unfit },
+        PodState::Failing { detail: "ImagePullBackOff: not found".to_owned() },
+        PodState::Starting { detail: unfit },
     ] {
         let mut world = world(3, json!({ "discovery": { "service": {} } }));
         (world.spec.image, world.spec.pod.node_selector) =
             (Some("kvorum:typo".to_owned()), [node("gpu")].into());
-        let _served = world.pass(1.0, true);
-        let (ProcessState::Failing { detail } | ProcessState::Starting { detail }) = state.clone() else {
+        let _served = world.reconcile(1.0, true);
+        let (PodState::Failing { detail } | PodState::Starting { detail }) = state.clone() else {
             panic!("it runs");
         };
         world.service.as_mut().expect("it is made").state = state;
         let waits = format!("waits for the discovery service: {detail}");
         assert_eq!(world.settle(), [waits]);
-        let told = world.status.operation.clone().and_then(|operation| operation.waiting_on);
-        assert_eq!(told, Some(format!("the discovery service: {detail}")));
+        let status = world.status.operation.clone().and_then(|operation| operation.waiting_on);
+        assert_eq!(status, Some(format!("the discovery service: {detail}")));
 
         (world.spec.image, world.spec.pod.node_selector) = (None, Default::default());
         let story = world.settle();
@@ -314,7 +319,7 @@ fn node(kind: &str) -> (String, String) {
 #[test]
 fn a_discovery_service_that_runs_is_left_alone_until_it_is_for_another_number_of_members() {
     let mut world = world(3, json!({ "discovery": { "service": {} } }));
-    let _served = world.pass(1.0, true);
+    let _served = world.reconcile(1.0, true);
     world.spec.pod.node_selector = [node("fast")].into();
     let before = world.clone().settle();
     assert!(before[0].starts_with("start initial members db-0, db-1, db-2"), "{before:#?}");
@@ -339,7 +344,7 @@ fn a_token_of_others_is_looked_at_before_it_is_used() {
     world.token = Some(TokenState::Size(5));
     world.settle();
     refused(&world, ConditionReason::DiscoverySizeWrong, "is for 5 members, spec.replicas is 3");
-    assert!(world.disks.is_empty() && world.processes.is_empty(), "a member was begun");
+    assert!(world.volumes.is_empty() && world.pods.is_empty(), "a member was begun");
     world.token = Some(TokenState::Size(3));
     world.settle();
     world.assert_at_rest();
@@ -352,9 +357,9 @@ fn what_a_founder_still_looks_for_after_a_minute_is_told() {
     let mut world = world(3, json!({ "discovery": { "url": "http://10.0.0.9:8087/abc" } }));
     world.token = Some(TokenState::Silent { detail: "403 Forbidden".to_owned() });
     until_they_run(&mut world);
-    let soon = world.pass(1.0, true);
+    let soon = world.reconcile(1.0, true);
     world.wait(61);
-    let late = world.pass(1.0, true);
+    let late = world.reconcile(1.0, true);
     let [soon, late] = [soon, late].map(|plan| plan.waiting_on.expect("it waits").to_string());
     assert_eq!(soon, "db-0, db-1, db-2 to start");
     assert_eq!(late, "db-0 to discover its peers: it has yet to register");
@@ -390,7 +395,7 @@ fn what_members_say_of_a_failure_becomes_one_reason() {
     ];
     for (words, code, reason) in story {
         let mut world = world(3, json!({ "discovery": { "url": "http://10.0.0.9:8087/abc" } }));
-        let _started = world.pass(1.0, true);
+        let _started = world.reconcile(1.0, true);
         let said = format!("failed to join discovery cluster ({words}): http://10.0.0.9:8087/abc");
         let name = world.name(1);
         world.refused.insert(name, (code, said.clone()));
@@ -420,7 +425,7 @@ fn what_may_pass_is_tried_again_by_and_by() {
     );
     for (way, said, code, way_out, reason) in [records, user] {
         let mut world = world(3, way);
-        let _started = world.pass(1.0, true);
+        let _started = world.reconcile(1.0, true);
         let name = world.name(2);
         world.refused.insert(name.clone(), (code, said.to_owned()));
         let story = world.settle();
@@ -428,7 +433,7 @@ fn what_may_pass_is_tried_again_by_and_by() {
         assert!(last.starts_with(&format!("waits for manual action: {way_out}; next retry at")), "{last}");
         refused(&world, reason, said);
         world.wait(61);
-        let again = world.pass(1.0, true);
+        let again = world.reconcile(1.0, true);
         assert_eq!(again.step.to_string(), "stop db-2");
         world.refused.clear();
         world.settle();
@@ -440,8 +445,8 @@ fn what_may_pass_is_tried_again_by_and_by() {
 #[test]
 fn disks_of_a_birth_that_was_given_up_are_not_in_the_way() {
     let mut world = world(3, json!({ "discovery": { "url": "http://10.0.0.9:8087/abc" } }));
-    let _started = world.pass(1.0, true);
-    world.processes.clear();
+    let _started = world.reconcile(1.0, true);
+    world.pods.clear();
     world.status = Default::default();
     world.uid = "uid-2".to_owned();
     world.spec.bootstrap = crate::fixtures::bootstrap(json!({ "static": {} }));
@@ -464,7 +469,7 @@ fn the_operator_may_die_at_any_step_of_a_birth() {
                 let mut world = world(replicas, way.clone());
                 for step in 0..12 {
                     let crashes = step == crash_at;
-                    let _plan = world.pass(if crashes { part } else { 1.0 }, !crashes || published);
+                    let _plan = world.reconcile(if crashes { part } else { 1.0 }, !crashes || published);
                     world.advance_all();
                 }
                 world.settle();
@@ -483,9 +488,9 @@ fn one_disk_of_three_may_die_at_any_moment_of_a_birth() {
             for part in [0.3, 1.0] {
                 let mut world = world(3, way.clone());
                 for step in 0..12 {
-                    let _plan = world.pass(if step + 1 == dies_at { part } else { 1.0 }, true);
+                    let _plan = world.reconcile(if step + 1 == dies_at { part } else { 1.0 }, true);
                     let member = world.name(ordinal);
-                    if step == dies_at && world.disks.contains_key(&member) {
+                    if step == dies_at && world.volumes.contains_key(&member) {
                         world.wipe(&member);
                     }
                     world.advance_all();
@@ -500,12 +505,12 @@ fn one_disk_of_three_may_die_at_any_moment_of_a_birth() {
 #[test]
 fn a_founder_whose_volume_is_gone_gets_another() {
     let mut world = World::new(3);
-    while world.disks.len() < 3 {
-        let _plan = world.pass(1.0, true);
+    while world.volumes.len() < 3 {
+        let _plan = world.reconcile(1.0, true);
     }
     let name = world.name(1);
-    world.disks.get_mut(&name).expect("it has a disk").state = DiskState::Lost;
-    world.lose_process(&name);
+    world.volumes.get_mut(&name).expect("it has a disk").state = VolumeState::Lost;
+    world.lose_pod(&name);
     world.settle();
     world.assert_at_rest();
 }

@@ -4,7 +4,7 @@ use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, Phase};
 use kvorum_core::types::MemberId;
 
 use super::model::World;
-use super::stories::{told, without_marks};
+use super::stories::{assert_story, without_syncs};
 use crate::observed::Listed;
 use crate::step::Step;
 
@@ -55,7 +55,7 @@ fn drifts(world: &World, status: ConditionStatus) {
 fn a_member_that_was_added_by_hand_is_counted_and_left_alone() {
     let mut world = with_a_stranger();
     world.spec.replicas = 5;
-    told(&world.settle(), HANDS_OFF);
+    assert_story(&world.settle(), HANDS_OFF);
     assert_eq!(world.status.phase, Some(Phase::Degraded));
     drifts(&world, ConditionStatus::True);
     assert_eq!((world.status.replicas, world.status.ready_members.as_deref()), (4, Some("3/5")));
@@ -64,12 +64,12 @@ fn a_member_that_was_added_by_hand_is_counted_and_left_alone() {
     // It counts: while it is away no other may go.
     world.spec.snapshot_count = 500;
     world.strangers.clear();
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     let waits = story.last().expect("a story");
     assert!(waits.ends_with("to be healthy (healthy voters: 3, required: 4)"), "{waits}");
     assert_eq!(world.serving_voters(), 3);
     world.strangers.insert(STRANGER);
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story.iter().any(|line| line.starts_with("stop db-")), "{story:?}");
     // What was asked for is done when the stranger has gone.
     a_stranger_leaves(&mut world);
@@ -85,8 +85,8 @@ fn a_member_that_was_added_by_hand_counts_in_what_a_drain_may_take() {
     let kept = |world: &mut World| {
         world.connect();
         let observed = world.observe();
-        let validated = crate::validate(&observed).expect("the spec is valid");
-        crate::plan::surroundings(&validated, &observed).min_available
+        let effective = crate::validate(&observed).expect("the spec is valid");
+        crate::plan::owned_resources(&effective, &observed).min_available
     };
     assert_eq!(kept(&mut world), 2);
     // Of four voters three are needed, and it does not serve.
@@ -110,7 +110,7 @@ fn nobody_who_may_come_back_is_replaced_while_a_stranger_is_there() {
     world.cut_off(&away);
     world.settle();
     world.wait(3600);
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story.iter().all(|line| line.starts_with("waits") || line.starts_with("rests")), "{story:?}");
     a_stranger_leaves(&mut world);
     world.settle();
@@ -122,8 +122,8 @@ fn nobody_who_may_come_back_is_replaced_while_a_stranger_is_there() {
 fn a_member_whose_disk_is_lost_leaves_while_a_stranger_is_there() {
     let mut world = with_a_stranger();
     let lost = world.name(2);
-    world.lose_disk(&lost);
-    let story = without_marks(world.settle());
+    world.lose_volume(&lost);
+    let story = without_syncs(world.settle());
     assert_eq!(story[0], "remove member db-2: db-2 has failed: its volume is missing");
     assert_eq!(story.last().map(String::as_str), Some(HANDS_OFF));
     assert_eq!((world.voters(), world.serving_voters()), (3, 3));
@@ -139,7 +139,7 @@ fn without_a_stranger_that_counted_a_majority_may_be_gone() {
     let lost = world.name(2);
     world.kill(&lost);
     assert!(!world.quorate());
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert_eq!(story[0], "start db-2: db-2 terminated: exit code 137");
 }
 
@@ -147,8 +147,8 @@ fn without_a_stranger_that_counted_a_majority_may_be_gone() {
 fn a_member_that_was_removed_by_hand_is_followed_by_another() {
     let mut world = World::settled(3);
     a_member_leaves(&mut world);
-    told(
-        &without_marks(world.settle()),
+    assert_story(
+        &without_syncs(world.settle()),
         "
         stop db-1: db-1 is no longer a member
         start db-3: the cluster has 2 members, spec.replicas is 3
@@ -171,13 +171,13 @@ fn a_founder_that_has_not_said_who_it_is_is_not_taken_for_one_that_left() {
     let mut world = World::settled(3);
     let silent = world.name(1);
     world.list[1].peer_urls = vec!["http://m1.cluster.test:2380".to_owned()];
-    world.disks.get_mut(&silent).expect("it has a disk").mark.member_id = None;
+    world.volumes.get_mut(&silent).expect("it has a disk").annotations.member_id = None;
     world.status.members.clear();
-    let kept = world.disks.clone();
+    let kept = world.volumes.clone();
     for _ in 0..5 {
-        let plan = world.pass(1.0, true);
-        assert!(!matches!(plan.step, Step::Stop { .. } | Step::ReleaseDisk { .. }), "{}", plan.step);
+        let plan = world.reconcile(1.0, true);
+        assert!(!matches!(plan.step, Step::Stop { .. } | Step::ReleaseVolume { .. }), "{}", plan.step);
     }
-    assert!(world.disks.keys().eq(kept.keys()));
-    assert!(world.disks.values().all(|disk| !disk.mark.retired));
+    assert!(world.volumes.keys().eq(kept.keys()));
+    assert!(world.volumes.values().all(|volume| !volume.annotations.retired));
 }

@@ -4,7 +4,7 @@ use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, RecoveryVerdic
 
 use super::begun::{about_to_begin, begun_while_the_others_are_away};
 use super::model::World;
-use super::recovery::{confirm, holds, lose_disks, plan_of, settle, voters};
+use super::recovery::{confirm, holds, lose_volumes, plan_of, settle, voters};
 
 /// Its disk is damaged, and its log can be read up to this entry.
 fn damage(world: &mut World, ordinal: u32, last: u64) {
@@ -20,7 +20,7 @@ fn what_can_be_read_of_the_only_disk_that_is_left_begins_anew_when_a_person_agre
     for (replicas, damaged, others) in cases {
         let mut world = World::settled(replicas);
         damage(&mut world, damaged, 30_000);
-        lose_disks(&mut world, others);
+        lose_volumes(&mut world, others);
         settle(&mut world);
         holds(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::AwaitingConfirmation);
         let plan = plan_of(&world);
@@ -53,8 +53,8 @@ fn a_damaged_disk_that_reaches_further_than_a_whole_one_begins_anew_when_a_perso
     let mut world = World::settled(3);
     damage(&mut world, 0, 49_995);
     let whole = world.name(1);
-    world.disks.get_mut(&whole).expect("it has a disk").log.last -= 10;
-    lose_disks(&mut world, &[2]);
+    world.volumes.get_mut(&whole).expect("it has a disk").log.last -= 10;
+    lose_volumes(&mut world, &[2]);
     settle(&mut world);
     let plan = plan_of(&world);
     assert_eq!((&*plan.source, &*plan.given_up[0]), ("db-1", "entries 49991 to 49995 of db-0 (last term 1)"));
@@ -76,7 +76,7 @@ fn a_damaged_disk_that_reaches_further_than_a_whole_one_begins_anew_when_a_perso
 fn a_damaged_disk_may_be_named_while_another_member_is_silent() {
     let mut world = World::settled(3);
     damage(&mut world, 0, 30_000);
-    lose_disks(&mut world, &[1]);
+    lose_volumes(&mut world, &[1]);
     let silent = world.name(2);
     world.cut_off.insert(silent);
     settle(&mut world);
@@ -98,8 +98,8 @@ fn a_damaged_disk_of_a_later_life_is_told_beside_a_whole_one_of_the_life_before(
     assert!(story.last().is_some_and(|last| last.contains("confirm-recovery")), "{story:#?}");
     let plan = plan_of(&world);
     assert_ne!(plan.source, source.to_string());
-    let told = |why: &String| why.starts_with("the volume of db-1 has the later epoch 1-");
-    assert!(plan.why.iter().any(told), "{:#?}", plan.why);
+    let status = |why: &String| why.starts_with("the volume of db-1 has the later epoch 1-");
+    assert!(plan.why.iter().any(status), "{:#?}", plan.why);
     world.spec.recovery.source = Some(source.to_string());
     world.settle();
     assert_eq!(plan_of(&world).source, source.to_string());

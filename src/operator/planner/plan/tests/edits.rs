@@ -6,8 +6,8 @@ use kvorum_api::RetentionPolicy;
 
 use super::model::World;
 use crate::names::MemberName;
-use crate::observed::{Answer, Claim, DiskState, Observed, ProcessState};
-use crate::plan::{halt_on_rejection, launch_to_check, plan_after_failures};
+use crate::observed::{Claim, Observed, PodState, Response, VolumeState};
+use crate::plan::{halt_on_rejection, plan_after_failures, start_to_check};
 use crate::reason::{Reason, WaitingOn};
 use crate::settings::Settings;
 use crate::step::{Plan, Step};
@@ -51,42 +51,41 @@ impl Namespace {
             requested_bytes,
             ever_bound: storage.class_name.as_deref() != Some("typo") && requested_bytes <= LARGEST_VOLUME,
         };
-        self.claims.retain(|name, _| self.world.disks.contains_key(name));
-        for name in self.world.disks.keys() {
+        self.claims.retain(|name, _| self.world.volumes.contains_key(name));
+        for name in self.world.volumes.keys() {
             self.claims.entry(name.clone()).or_insert_with(|| claim.clone());
         }
     }
 
     fn observe(&self, observed: &mut Observed) {
         observed.start_failures.clone_from(&self.start_failures);
-        for (name, disk) in &mut observed.disks {
-            disk.claim = self.claims.get(name).cloned();
+        for (name, volume) in &mut observed.volumes {
+            volume.claim = self.claims.get(name).cloned();
         }
-        for (name, process) in &mut observed.processes {
-            process.created = Some(self.created.get(name).copied().unwrap_or_default());
+        for (name, pod) in &mut observed.pods {
+            pod.created = Some(self.created.get(name).copied().unwrap_or_default());
         }
     }
 
     fn reconcile(&mut self) -> Plan {
-        let names: Vec<_> = self.world.processes.keys().cloned().collect();
+        let names: Vec<_> = self.world.pods.keys().cloned().collect();
         let mut look = self.world.look();
         self.observe(&mut look.seen);
-        let plan = self.world.pass_seeing(&look);
+        let plan = self.world.reconcile_seeing(&look);
         for member in plan.step.starts() {
             self.start_failures.remove(member);
             if !names.contains(member) {
                 self.created.insert(member.clone(), self.world.now);
             }
-            let quota = (self.world.processes.len() > self.max_pods).then_some("exceeded quota: q");
+            let quota = (self.world.pods.len() > self.max_pods).then_some("exceeded quota: q");
             if let Some(error) = quota.or((self.denied.as_ref() == Some(member)).then_some("denied")) {
-                self.world.processes.remove(member);
+                self.world.pods.remove(member);
                 self.start_failures.insert(member.clone(), error.to_owned());
             }
         }
         self.provision();
         for name in names {
-            let is_pending =
-                self.world.processes.get(&name).is_some_and(|process| process.state.is_starting());
+            let is_pending = self.world.pods.get(&name).is_some_and(|pod| pod.state.is_starting());
             if !is_pending || self.claims[&name].ever_bound {
                 self.world.advance(&name);
             }
@@ -103,7 +102,7 @@ impl Namespace {
     fn assert_settles_with(&mut self, ordinals: &[u32]) {
         assert_eq!(self.run().reason, Reason::AsSpecified);
         self.world.assert_as_specified();
-        assert_eq!(self.world.processes.keys().map(MemberName::ordinal).collect::<Vec<_>>(), ordinals);
+        assert_eq!(self.world.pods.keys().map(MemberName::ordinal).collect::<Vec<_>>(), ordinals);
         assert!(self.claims.values().all(|claim| claim.ever_bound), "{:?}", self.claims);
     }
 }
@@ -146,7 +145,7 @@ fn a_learner_gives_its_quota_to_a_voter() {
         namespace.world.spec.replicas = 5;
         assert!(matches!(namespace.run().reason, Reason::LearnerCatchesUp { .. }));
         for ordinal in deleted {
-            namespace.world.lose_process(&namespace.world.name(*ordinal));
+            namespace.world.lose_pod(&namespace.world.name(*ordinal));
         }
         (namespace.max_pods, namespace.world.spec.replicas) = (4 - deleted.len(), replicas);
         let last = namespace.run();
@@ -181,7 +180,7 @@ fn a_successor_replaces_its_own_predecessor_after_another_voter_restarts() {
     namespace.world.spec.storage.class_name = Some("fast".to_owned());
     let promotion = (0..50).map(|_| namespace.reconcile()).find(|plan| plan.step.kind() == "Promote");
     assert!(promotion.is_some());
-    namespace.world.lose_process(&namespace.world.name(0));
+    namespace.world.lose_pod(&namespace.world.name(0));
     let removal = (0..50).map(|_| namespace.reconcile()).find(|plan| plan.step.kind() == "Remove");
     assert_eq!(removal.unwrap().step.to_string(), "remove member db-1");
 }
@@ -190,10 +189,10 @@ fn a_successor_replaces_its_own_predecessor_after_another_voter_restarts() {
 fn a_failing_start_blocks_neither_restarts_nor_replacements() {
     let mut namespace = Namespace::new(World::settled(5), 9);
     namespace.denied = Some(namespace.world.name(0));
-    (0..5).for_each(|ordinal| namespace.world.lose_process(&namespace.world.name(ordinal)));
+    (0..5).for_each(|ordinal| namespace.world.lose_pod(&namespace.world.name(ordinal)));
     assert_eq!(namespace.run().step.to_string(), "start db-0");
     assert_eq!(namespace.world.serving_voters(), 4);
-    namespace.world.lose_disk(&namespace.world.name(3));
+    namespace.world.lose_volume(&namespace.world.name(3));
     assert_eq!(namespace.run().step.to_string(), "start db-0");
     assert!(namespace.world.votes(&namespace.world.name(5)));
 }
@@ -207,14 +206,14 @@ fn a_failing_sync_or_cleanup_yields_to_other_work() {
     };
     let drifted = ["PVC db-0".to_owned()];
     let mut world = World::settled(3);
-    let mut leftover = world.disks[&world.name(0)].clone();
-    leftover.mark.member_id = Some(kvorum_core::types::MemberId(77));
-    world.disks.insert(MemberName::new("db", 7), leftover);
+    let mut leftover = world.volumes[&world.name(0)].clone();
+    leftover.annotations.member_id = Some(kvorum_core::types::MemberId(77));
+    world.volumes.insert(MemberName::new("db", 7), leftover);
     assert_eq!(after_failure(&world, &[]), ("ReleaseDisk", "ReleaseDisk"));
     world.spec.replicas = 4;
     assert_eq!(after_failure(&world, &[]), ("ReleaseDisk", "Start"));
     assert_eq!(after_failure(&world, &drifted), ("Apply", "Apply"));
-    world.lose_process(&world.name(1));
+    world.lose_pod(&world.name(1));
     assert_eq!(after_failure(&world, &drifted), ("Apply", "Start"));
 }
 
@@ -233,7 +232,7 @@ fn a_storage_typo_is_corrected_during_bootstrap_or_scale_up() {
             namespace.world.spec.storage.size = size.to_owned();
             let stuck = namespace.run();
             assert!(
-                matches!(stuck.waiting_on, Some(WaitingOn::Process { .. } | WaitingOn::Room { .. })),
+                matches!(stuck.waiting_on, Some(WaitingOn::MemberPod { .. } | WaitingOn::Room { .. })),
                 "{stuck:?}"
             );
             namespace.world.spec.storage = good;
@@ -248,7 +247,7 @@ fn a_recreated_resource_deletes_the_unbound_claims_of_its_predecessor() {
     namespace.world.spec.storage.class_name = Some("typo".to_owned());
     assert_eq!(namespace.run().step, Step::Nothing);
     let world = &mut namespace.world;
-    world.processes.clear();
+    world.pods.clear();
     (world.uid, world.status, world.spec.storage.class_name) = ("uid-2".to_owned(), Default::default(), None);
     namespace.assert_settles_with(&[3, 4, 5]);
 }
@@ -266,7 +265,7 @@ fn a_bootstrap_that_exceeds_the_quota_starts_over_with_fewer_members() {
 fn the_unbound_claim_of_a_started_member_is_kept() {
     let mut namespace = Namespace::new(World::settled(3), 9);
     let member = namespace.world.name(1);
-    namespace.world.lose_process(&member);
+    namespace.world.lose_pod(&member);
     let restored = Claim { ever_bound: false, requested_bytes: 1 << 30, ..namespace.claims[&member].clone() };
     namespace.claims.insert(member.clone(), restored.clone());
     assert_eq!(namespace.run().step, Step::Nothing);
@@ -278,8 +277,8 @@ fn a_learner_is_not_replaced_while_its_unbound_claim_terminates() {
     let mut namespace = Namespace::new(World::settled(3), 9);
     namespace.world.spec.storage.class_name = Some("typo".to_owned());
     let learner = namespace.run().member.unwrap();
-    namespace.world.lose_process(&learner);
-    namespace.world.disks.get_mut(&learner).unwrap().state = DiskState::Leaving;
+    namespace.world.lose_pod(&learner);
+    namespace.world.volumes.get_mut(&learner).unwrap().state = VolumeState::Terminating;
     assert_eq!((namespace.run().member, namespace.world.status.replaced.len()), (Some(learner), 0));
 }
 
@@ -313,7 +312,7 @@ fn an_orphaning_deletion_touches_nothing() {
     (observed.deleting, observed.orphaning) = (true, true);
     observed.spec.storage.retention.on_delete = RetentionPolicy::Delete;
     assert_eq!(plan(&observed).step, Step::Nothing);
-    observed.processes.clear();
+    observed.pods.clear();
     assert_eq!(plan(&observed).step, Step::Nothing);
 }
 
@@ -325,12 +324,15 @@ fn every_disruptive_step_of_a_rolling_update_needs_a_dry_run() {
         let mut checks = 0;
         for _ in 0..50 {
             let observed = world.look().seen;
-            let plan = world.pass(1.0, true);
-            let launch = launch_to_check(&as_valid(&observed), &observed, &plan);
-            assert_eq!(launch.is_some(), matches!(plan.step, Step::Stop { .. } | Step::MoveLeader { .. }));
-            if let Some(launch) = launch {
-                assert_eq!(launch.settings, Settings::of(&world.spec));
-                let halted = halt_on_rejection(&launch.member, "no PriorityClass".to_owned());
+            let plan = world.reconcile(1.0, true);
+            let start_options = start_to_check(&as_valid(&observed), &observed, &plan);
+            assert_eq!(
+                start_options.is_some(),
+                matches!(plan.step, Step::Stop { .. } | Step::MoveLeader { .. })
+            );
+            if let Some(start_options) = start_options {
+                assert_eq!(start_options.settings, Settings::of(&world.spec));
+                let halted = halt_on_rejection(&start_options.member, "no PriorityClass".to_owned());
                 assert!(halted.reason.to_string().ends_with("no PriorityClass"));
                 assert_eq!((halted.step, halted.member), (Step::Nothing, plan.member));
                 checks += 1;
@@ -350,7 +352,7 @@ fn a_new_pod_is_not_blamed_for_an_earlier_outage() {
     world.wait(3_600);
     let mut observed = world.observe();
     let Reason::Halted { member, .. } = plan(&observed).reason else { panic!("not halted") };
-    observed.processes.get_mut(&member).unwrap().created = Some(observed.now);
+    observed.pods.get_mut(&member).unwrap().created = Some(observed.now);
     assert!(matches!(plan(&observed).reason, Reason::SettingsDiffer { .. }));
 }
 
@@ -358,7 +360,7 @@ fn a_new_pod_is_not_blamed_for_an_earlier_outage() {
 fn a_grown_volume_restarts_its_member() {
     let world = World::settled(3);
     let (mut observed, member) = (world.observe(), world.name(1));
-    observed.processes.get_mut(&member).unwrap().quota_outdated = true;
+    observed.pods.get_mut(&member).unwrap().quota_outdated = true;
     let plan = plan(&observed);
     assert_eq!(plan.step, Step::Stop { member });
     assert!(plan.reason.to_string().ends_with("spec.storage.size"), "{}", plan.reason);
@@ -367,9 +369,9 @@ fn a_grown_volume_restarts_its_member() {
 #[test]
 fn the_corrupt_alarm_asks_for_manual_action_and_holds_a_rolling_update() {
     let mut observed = World::settled(3).observe();
-    for answer in observed.answers.values_mut() {
-        let Answer::Told(told) = answer else { panic!("{answer:?}") };
-        told.corrupt = true;
+    for response in observed.responses.values_mut() {
+        let Response::Running(status) = response else { panic!("{response:?}") };
+        status.corrupt = true;
     }
     assert_eq!(plan(&observed).reason, Reason::CorruptAlarm);
     observed.spec.snapshot_count += 1;
@@ -381,8 +383,8 @@ fn the_corrupt_alarm_asks_for_manual_action_and_holds_a_rolling_update() {
 #[test]
 fn a_long_wait_for_quorum_names_the_cause_and_the_way_out() {
     let mut world = World::settled(3);
-    for process in world.processes.values_mut().take(2) {
-        process.state = ProcessState::Failing { detail: "I/O error".to_owned() };
+    for pod in world.pods.values_mut().take(2) {
+        pod.state = PodState::Failing { detail: "I/O error".to_owned() };
     }
     world.settle();
     world.wait(600);

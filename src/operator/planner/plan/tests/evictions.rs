@@ -10,7 +10,7 @@ fn evict_before_each_step(mut world: World) -> usize {
     for _ in 0..200 {
         let decision = world.decide();
         if matches!(decision.plan.step, Step::Stop { .. } | Step::Remove { .. }) {
-            for victim in world.processes.keys() {
+            for victim in world.pods.keys() {
                 let mut raced = world.clone();
                 if !raced.evict(victim) {
                     continue;
@@ -48,7 +48,7 @@ fn a_removal_and_an_eviction_never_take_two_voters() {
         assert!(evict_before_each_step(world) > 0);
     }
     let mut world = World::settled(3);
-    world.asked_to_move = Some(1);
+    world.member_to_replace = Some(1);
     assert!(evict_before_each_step(world) > 0);
 }
 

@@ -69,7 +69,7 @@ fn replacing_the_unreadable_voter_ends_the_wait() {
         let story = world.settle();
         assert!(changes(story.clone()).is_empty() && !has_line(&story, "stop db-"), "{story:#?}");
 
-        world.asked_to_move = Some(2);
+        world.member_to_replace = Some(2);
         world.settle();
         assert!(!world.votes(&unreadable));
         world.assert_at_rest();
@@ -80,7 +80,7 @@ fn replacing_the_unreadable_voter_ends_the_wait() {
 fn an_unreadable_voter_does_not_delay_a_repair_or_a_scale_out() {
     let mut world = World::settled(3);
     world.unreadable.insert(world.name(1));
-    world.lose_disk(&world.name(2));
+    world.lose_volume(&world.name(2));
     world.spec.replicas = 4;
     world.settle();
     world.assert_at_rest();

@@ -5,8 +5,8 @@ use std::time::Duration;
 use kvorum_api::{ConditionReason, ConditionType, MemberHealth, RetentionPolicy};
 
 use super::model::World;
-use super::stories::{changes, told, with_a_learner_about_to_start, without_marks};
-use crate::observed::{Agreement, Compared, DiskState, Node, ProcessState};
+use super::stories::{assert_story, changes, with_a_learner_about_to_start, without_syncs};
+use crate::observed::{Agreement, Compared, Node, PodState, VolumeState};
 use crate::reason::WaitingOn;
 use crate::settings::Settings;
 use crate::step::Step;
@@ -26,16 +26,16 @@ fn then_replaced(first: &str) -> String {
 fn a_member_whose_disk_is_gone_is_replaced_at_once() {
     let mut world = World::settled(3);
     let lost = world.name(1);
-    world.lose_disk(&lost);
-    told(
-        &without_marks(world.settle()),
+    world.lose_volume(&lost);
+    assert_story(
+        &without_syncs(world.settle()),
         &then_replaced(
             "remove member db-1: db-1 has failed: its volume is missing
              stop db-1: db-1 is no longer a member",
         ),
     );
     world.assert_at_rest();
-    let replaced: Vec<_> = world.status.replaced.iter().map(|told| &*told.member).collect();
+    let replaced: Vec<_> = world.status.replaced.iter().map(|status| &*status.member).collect();
     assert_eq!(replaced, ["db-1"]);
 }
 
@@ -46,12 +46,12 @@ fn a_member_with_a_corrupt_disk_is_replaced_and_its_disk_kept() {
     world.spec.storage.retention.on_scale_in = RetentionPolicy::Delete;
     let corrupt = world.name(2);
     world.unfit.insert(corrupt.clone());
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     let removed = "remove member db-2: db-2 has failed: a checksum of the log does not fit".to_owned();
     assert!(story.contains(&removed), "{story:?}");
     assert!(story.contains(&"retain the volume of db-2: db-2 was removed from the cluster".to_owned()));
-    let mark = &world.disks[&corrupt].mark;
-    assert!(mark.quarantined.is_some() && mark.retired, "{mark:?}");
+    let annotations = &world.volumes[&corrupt].annotations;
+    assert!(annotations.quarantined.is_some() && annotations.retired, "{annotations:?}");
     world.assert_at_rest();
 }
 
@@ -60,8 +60,8 @@ fn the_leader_fails_and_is_replaced() {
     let mut world = World::settled(3);
     world.leader = Some(world.list[0].id);
     let leader = world.name(0);
-    world.lose_disk(&leader);
-    let story = without_marks(world.settle());
+    world.lose_volume(&leader);
+    let story = without_syncs(world.settle());
     assert_eq!(story[0], "remove member db-0: db-0 has failed: its volume is missing");
     world.assert_at_rest();
 }
@@ -73,7 +73,7 @@ fn a_member_without_contact_is_replaced_after_a_while_and_not_before() {
     world.cut_off.insert(away);
     world.settle();
     world.wait(40);
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     let waits = story.last().expect("a story");
     assert!(
         waits.starts_with("waits for db-2 to recover; it will be replaced at 1970-01-01T00:05:"),
@@ -83,7 +83,7 @@ fn a_member_without_contact_is_replaced_after_a_while_and_not_before() {
     assert_eq!(member.health, MemberHealth::Unknown);
     assert!(member.unreachable_since.is_some());
     world.wait(300);
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(
         story[1].starts_with("remove member db-2: db-2 has failed: unreachable from the leader"),
         "{story:?}"
@@ -138,8 +138,8 @@ fn a_member_that_returns_after_it_was_replaced_goes_for_good() {
     world.stuck.clear();
     world.settle();
     world.assert_at_rest();
-    assert!(!world.processes.contains_key(&away));
-    assert!(world.disks[&away].mark.retired, "{:?}", world.disks[&away].mark);
+    assert!(!world.pods.contains_key(&away));
+    assert!(world.volumes[&away].annotations.retired, "{:?}", world.volumes[&away].annotations);
 }
 
 /// Members stop one after another, are off for long, and start one after another.
@@ -158,11 +158,11 @@ fn the_time_without_a_leader_counts_against_nobody() {
         world.come_back(name);
     }
     assert!(world.quorate());
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story.iter().all(|line| !line.starts_with("remove")), "{story:?}");
     // From now on there is somebody who misses it.
     world.wait(300);
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story[1].starts_with("remove member db-2"), "{story:?}");
 }
 
@@ -176,12 +176,12 @@ fn an_outage_while_the_operator_is_away_counts_against_nobody() {
     world.wait(3600);
     for together_for in [2, 202] {
         world.together_for = Some(Duration::from_secs(together_for));
-        let story = without_marks(world.settle());
+        let story = without_syncs(world.settle());
         assert!(story.iter().all(|line| line.starts_with("waits")), "{story:?}");
         world.wait(200);
     }
     world.together_for = Some(Duration::from_secs(402));
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story[1].starts_with("remove member db-2"), "{story:?}");
 }
 
@@ -192,16 +192,17 @@ fn a_sick_member_that_is_asked_to_move_leaves_before_another_comes() {
     let sick = world.name(1);
     world.out_of_sight.insert(sick.clone());
     world.settle();
-    world.asked_to_move = Some(1);
+    world.member_to_replace = Some(1);
     world.wait(10);
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     let asks = "kvorum.dev/replace requests replacement of db-1";
-    let at = |line: &str| story.iter().position(|told| told == line).unwrap_or_else(|| panic!("{story:#?}"));
+    let at =
+        |line: &str| story.iter().position(|status| status == line).unwrap_or_else(|| panic!("{story:#?}"));
     let added = at("add db-3 as learner: the cluster has 2 members, spec.replicas is 3");
     assert!(at(&format!("remove member db-1: {asks}")) < added);
     world.assert_at_rest();
     assert!(world.status.replaced.is_empty());
-    assert!(world.disks[&sick].mark.quarantined.is_some());
+    assert!(world.volumes[&sick].annotations.quarantined.is_some());
 }
 
 /// New settings are to blame for it, perhaps; who asks knows better.
@@ -212,8 +213,8 @@ fn a_member_that_ends_again_and_again_can_be_moved() {
     world.broken = Some(Settings::of(&world.spec));
     world.settle();
     world.wait(10);
-    world.asked_to_move = Some(1);
-    let story = without_marks(world.settle());
+    world.member_to_replace = Some(1);
+    let story = without_syncs(world.settle());
     assert_eq!(story[0], "remove member db-1: kvorum.dev/replace requests replacement of db-1");
     world.spec.image = None;
     world.settle();
@@ -224,13 +225,13 @@ fn a_member_that_ends_again_and_again_can_be_moved() {
 #[test]
 fn a_member_that_is_silent_for_a_moment_still_leaves_last() {
     let mut world = World::settled(3);
-    world.asked_to_move = Some(1);
+    world.member_to_replace = Some(1);
     let asked = world.name(1);
     world.out_of_sight.insert(asked);
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story.iter().all(|line| line.starts_with("waits")), "{story:?}");
     world.out_of_sight.clear();
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story[1].starts_with("add db-3 as learner"), "{story:?}");
     world.assert_at_rest();
 }
@@ -241,8 +242,8 @@ fn a_learner_that_never_catches_up_can_be_moved() {
     world.slow.insert(world.name(3));
     world.spec.replicas = 4;
     world.settle();
-    world.asked_to_move = Some(3);
-    let story = without_marks(world.settle());
+    world.member_to_replace = Some(3);
+    let story = without_syncs(world.settle());
     assert_eq!(story[0], "remove member db-3: kvorum.dev/replace requests replacement of db-3");
     assert!(story.contains(&"promote db-4: learner db-4 is in sync".to_owned()), "{story:?}");
     world.assert_at_rest();
@@ -257,7 +258,7 @@ fn a_learner_that_is_waited_for_gets_new_settings_first() {
     world.spec.replicas = 4;
     world.settle();
     world.spec.snapshot_count = 500;
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert_eq!(story[0], "stop db-3: rolling update: db-3 has an outdated spec.snapshotCount");
     assert_eq!(story.last().map(String::as_str), Some("waits for db-3 to catch up"));
     assert!(!world.votes(&slow));
@@ -279,10 +280,10 @@ fn a_learner_that_nobody_has_room_for_is_not_replaced() {
         world.settle();
         world.wait(3600);
     }
-    assert!(world.processes.contains_key(&learner) && world.status.replaced.is_empty());
+    assert!(world.pods.contains_key(&learner) && world.status.replaced.is_empty());
     // The wait does not count against it.
-    world.processes.get_mut(&learner).expect("it waits").state = ProcessState::Running;
-    let plan = world.pass(1.0, true);
+    world.pods.get_mut(&learner).expect("it waits").state = PodState::Running;
+    let plan = world.reconcile(1.0, true);
     assert_eq!(plan.step.kind(), "AddLearner", "{}", plan.reason);
     world.nodes.clear();
     world.settle();
@@ -298,13 +299,14 @@ fn learners_that_fail_use_up_no_voters_budget() {
     let (learner, voter) = (world.name(3), world.name(0));
     world.slow.insert(learner.clone());
     world.settle();
-    world.lose_disk(&learner);
+    world.lose_volume(&learner);
     world.settle();
     world.assert_at_rest();
-    world.lose_disk(&voter);
+    world.lose_volume(&voter);
     world.settle();
     world.assert_at_rest();
-    let replaced: Vec<_> = world.status.replaced.iter().map(|told| (&*told.member, told.learner)).collect();
+    let replaced: Vec<_> =
+        world.status.replaced.iter().map(|status| (&*status.member, status.learner)).collect();
     assert_eq!(replaced, [("db-3", true), ("db-0", false)]);
 }
 
@@ -313,9 +315,9 @@ fn learners_that_fail_use_up_no_voters_budget() {
 fn a_replacement_is_finished_while_another_member_is_away() {
     let mut world = World::settled(5);
     let (lost, away) = (world.name(1), world.name(2));
-    world.lose_disk(&lost);
+    world.lose_volume(&lost);
     world.cut_off(&away);
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story.contains(&"promote db-5: learner db-5 is in sync".to_owned()), "{story:?}");
     assert_eq!((world.voters(), world.serving_voters()), (5, 4));
 }
@@ -326,9 +328,9 @@ fn a_replacement_is_finished_while_the_next_waits_for_the_budget() {
     world.spec.replacement.max_per_hour = 1;
     for ordinal in [1, 3] {
         let lost = world.name(ordinal);
-        world.lose_disk(&lost);
+        world.lose_volume(&lost);
     }
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story.contains(&"promote db-5: learner db-5 is in sync".to_owned()), "{story:?}");
     let waits = story.last().expect("a story");
     assert!(waits.ends_with("(spec.replacement.maxPerHour is 1)"), "{waits}");
@@ -345,13 +347,13 @@ fn a_member_on_the_disk_of_another_is_replaced_and_the_disk_kept() {
     world.spec.storage.retention.on_scale_in = RetentionPolicy::Delete;
     let (member, other) = (world.name(1), world.name(2));
     let id = world.list[2].id;
-    world.mistake_disk(&member, &other);
-    let story = without_marks(world.settle());
+    world.mistake_volume(&member, &other);
+    let story = without_syncs(world.settle());
     let why = format!("its volume contains the data of member {id}");
     assert_eq!(story[0], format!("remove member db-1: db-1 has failed: {why}"));
     world.assert_at_rest();
-    let mark = &world.disks[&member].mark;
-    assert!(mark.quarantined.is_some() && mark.retired, "{mark:?}");
+    let annotations = &world.volumes[&member].annotations;
+    assert!(annotations.quarantined.is_some() && annotations.retired, "{annotations:?}");
 }
 
 /// Where one serves with new settings, they are not what keeps the next.
@@ -375,10 +377,10 @@ fn a_learner_that_never_catches_up_is_waited_for_and_may_be_called_off() {
     let mut world = World::settled(3);
     world.slow.insert(world.name(3));
     world.spec.replicas = 4;
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert_eq!(story.last().map(String::as_str), Some("waits for db-3 to catch up"));
     world.wait(24 * 3600);
-    assert_eq!(without_marks(world.settle()), ["waits for db-3 to catch up"]);
+    assert_eq!(without_syncs(world.settle()), ["waits for db-3 to catch up"]);
     world.spec.replicas = 3;
     world.settle();
     world.assert_at_rest();
@@ -394,7 +396,7 @@ fn a_learner_that_dies_gives_way_to_another() {
     world.cut_off.insert(world.name(3));
     world.settle();
     world.wait(300);
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story[0].starts_with("remove member db-3: db-3 has failed"), "{story:?}");
     world.cut_off.clear();
     world.settle();
@@ -432,7 +434,7 @@ fn two_members_fail_and_both_are_replaced() {
     let mut world = World::settled(5);
     for ordinal in [1, 3] {
         let lost = world.name(ordinal);
-        world.lose_disk(&lost);
+        world.lose_volume(&lost);
     }
     assert_eq!(
         settle_changes(&mut world),
@@ -452,10 +454,10 @@ fn two_members_fail_and_both_are_replaced() {
 fn a_failure_during_a_scale_is_mended_first() {
     let mut world = World::settled(3);
     world.spec.replicas = 5;
-    let _added = world.pass(1.0, true);
+    let _added = world.reconcile(1.0, true);
     let lost = world.name(0);
-    world.lose_disk(&lost);
-    let story = without_marks(world.settle());
+    world.lose_volume(&lost);
+    let story = without_syncs(world.settle());
     assert!(story.iter().any(|line| line.starts_with("remove member db-0")), "{story:?}");
     world.assert_at_rest();
     assert_eq!(world.voters(), 5);
@@ -467,7 +469,7 @@ fn a_voter_that_fails_while_a_learner_is_in_step_holds_nothing_up() {
     let mut world = with_a_learner_about_to_start(3);
     let lost = world.name(2);
     while world.advance_all() > 0 {}
-    world.lose_disk(&lost);
+    world.lose_volume(&lost);
     assert_eq!(
         settle_changes(&mut world),
         ["promote db-3", "remove member db-2", "add db-4 as learner", "promote db-4"]
@@ -479,13 +481,13 @@ fn a_voter_that_fails_while_a_learner_is_in_step_holds_nothing_up() {
 #[test]
 fn a_member_that_fails_while_another_moves_is_replaced_first() {
     let mut world = World::settled(3);
-    world.asked_to_move = Some(1);
+    world.member_to_replace = Some(1);
     while world.voters() < 4 {
-        let _plan = world.pass(1.0, true);
+        let _plan = world.reconcile(1.0, true);
         world.advance_all();
     }
     let lost = world.name(2);
-    world.lose_disk(&lost);
+    world.lose_volume(&lost);
     world.settle();
     world.assert_at_rest();
     let names: Vec<_> = world.list.iter().map(|listed| &*listed.name).collect();
@@ -497,13 +499,13 @@ fn a_learner_whose_disk_is_lost_gives_way_to_another() {
     let mut world = World::settled(3);
     world.spec.replicas = 4;
     while world.list.iter().all(|listed| listed.name != "db-3") {
-        if world.pass(1.0, true).step == Step::Nothing {
+        if world.reconcile(1.0, true).step == Step::Nothing {
             world.advance_all();
         }
     }
     let learner = world.name(3);
-    world.lose_disk(&learner);
-    let story = without_marks(world.settle());
+    world.lose_volume(&learner);
+    let story = without_syncs(world.settle());
     assert_eq!(story[0], "remove member db-3: db-3 has failed: its volume is missing");
     assert!(story.contains(&"promote db-4: learner db-4 is in sync".to_owned()), "{story:?}");
     world.assert_at_rest();
@@ -514,9 +516,9 @@ fn without_a_majority_nobody_is_replaced() {
     let mut world = World::settled(3);
     for ordinal in [0, 1] {
         let lost = world.name(ordinal);
-        world.lose_disk(&lost);
+        world.lose_volume(&lost);
     }
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story.iter().all(|line| line.starts_with("waits")), "{story:?}");
 }
 
@@ -525,12 +527,12 @@ fn the_hours_budget_is_kept() {
     let mut world = World::settled(3);
     world.spec.replacement.max_per_hour = 1;
     let first = world.name(0);
-    world.lose_disk(&first);
+    world.lose_volume(&first);
     world.settle();
     world.assert_at_rest();
     let second = world.name(1);
-    world.lose_disk(&second);
-    let story = without_marks(world.settle());
+    world.lose_volume(&second);
+    let story = without_syncs(world.settle());
     let waits = story.last().expect("a story");
     assert!(waits.ends_with("(spec.replacement.maxPerHour is 1)"), "{waits}");
     world.wait(3600);
@@ -543,9 +545,9 @@ fn switched_off_a_lost_disk_is_reported_and_left_alone() {
     let mut world = World::settled(3);
     world.spec.replacement.enabled = false;
     let lost = world.name(2);
-    world.lose_disk(&lost);
-    let story = without_marks(world.settle());
-    told(
+    world.lose_volume(&lost);
+    let story = without_syncs(world.settle());
+    assert_story(
         &story,
         "waits for manual action: restore the volume of db-2, or annotate the resource with \
          kvorum.dev/replace=db-2",
@@ -575,24 +577,24 @@ fn a_process_that_cannot_stop_holds_no_replacement_up() {
     let mut world = World::settled(3);
     let stuck = world.name(1);
     world.cut_off.insert(stuck.clone());
-    world.processes.get_mut(&stuck).expect("it runs").state = ProcessState::Stopping;
+    world.pods.get_mut(&stuck).expect("it runs").state = PodState::Stopping;
     world.stuck.insert(stuck.clone());
     world.settle();
     world.wait(300);
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story.contains(&"promote db-3: learner db-3 is in sync".to_owned()), "{story:?}");
     assert_eq!((world.voters(), world.serving_voters()), (3, 3));
-    assert!(world.processes.contains_key(&stuck));
+    assert!(world.pods.contains_key(&stuck));
 }
 
 #[test]
 fn a_member_that_is_asked_to_move_leaves_when_another_serves_in_its_place() {
     let mut world = World::settled(3);
     world.leader = Some(world.list[1].id);
-    world.asked_to_move = Some(1);
+    world.member_to_replace = Some(1);
     let asks = "kvorum.dev/replace requests replacement of db-1";
-    told(
-        &without_marks(world.settle()),
+    assert_story(
+        &without_syncs(world.settle()),
         &format!(
             "start db-3: {asks}
             add db-3 as learner: {asks}
@@ -611,7 +613,7 @@ fn a_member_that_is_asked_to_move_leaves_when_another_serves_in_its_place() {
         ),
     );
     world.assert_at_rest();
-    assert!(world.disks[&world.name(1)].mark.quarantined.is_some());
+    assert!(world.volumes[&world.name(1)].annotations.quarantined.is_some());
 }
 
 /// Whoever was copied or taken away now might be the one that is wrong, or the one that tells.
@@ -622,21 +624,21 @@ fn while_nobody_can_tell_whose_data_are_right_nothing_is_changed_but_by_a_person
         let mut world = World::settled(3);
         world.compared = disputed(Agreement::NoMajority);
         world.spec.replicas = wanted;
-        let story = without_marks(world.settle());
+        let story = without_syncs(world.settle());
         assert!(
             story[0].starts_with("waits for manual action: determine which members have the correct data"),
             "{story:?}"
         );
         // A new leader has yet to compare.
         world.compared = None;
-        assert_eq!(without_marks(world.settle()), story);
+        assert_eq!(without_syncs(world.settle()), story);
         world.compared = disputed(Agreement::Agree);
         world.settle();
         world.assert_at_rest();
     }
     let mut world = World::settled(3);
     world.compared = disputed(Agreement::NoMajority);
-    world.asked_to_move = Some(1);
+    world.member_to_replace = Some(1);
     world.settle();
     world.assert_at_rest();
     assert!(!world.votes(&world.name(1)));
@@ -647,8 +649,8 @@ fn while_nobody_can_tell_whose_data_are_right_nothing_is_changed_but_by_a_person
 fn whose_data_a_person_calls_wrong_hands_over_before_another_joins() {
     let mut world = World::settled(3);
     world.compared = Some(Compared { agreement: Agreement::NoMajority, detail: "at revision 17".to_owned() });
-    world.asked_to_move = Some(0);
-    let story = without_marks(world.settle());
+    world.member_to_replace = Some(0);
+    let story = without_syncs(world.settle());
     assert!(story[0].starts_with("transfer leadership from db-0"), "{story:?}");
     assert!(story[2].starts_with("add db-3"), "{story:?}");
     assert!(!world.votes(&world.name(0)));
@@ -662,20 +664,20 @@ fn nobody_is_stopped_without_whose_disk_no_majority_would_come_back() {
     for (replicas, edit) in [1, 2].into_iter().flat_map(|replicas| edits.map(|edit| (replicas, edit))) {
         let mut world = World::settled(replicas);
         let name = world.name(0);
-        world.disks.get_mut(&name).expect("it has a disk").state = DiskState::Leaving;
+        world.volumes.get_mut(&name).expect("it has a disk").state = VolumeState::Terminating;
         edit(&mut world);
         world.settle();
-        assert_eq!(world.processes[&name].state, ProcessState::Running);
-        let plan = world.pass(1.0, true);
+        assert_eq!(world.pods[&name].state, PodState::Running);
+        let plan = world.reconcile(1.0, true);
         let asks =
             matches!(&plan.waiting_on, Some(WaitingOn::Person { what, .. }) if what.contains("replace=db-0"));
         assert!(asks, "{}: {:?}", plan.reason, plan.waiting_on);
 
         world.spec.hibernate = false;
-        world.asked_to_move = Some(0);
+        world.member_to_replace = Some(0);
         world.settle();
         world.assert_at_rest();
-        assert!(!world.processes.contains_key(&name));
+        assert!(!world.pods.contains_key(&name));
     }
 }
 
@@ -684,9 +686,9 @@ fn nobody_is_stopped_without_whose_disk_no_majority_would_come_back() {
 fn a_disk_that_is_being_deleted_for_ever_is_lost() {
     let mut world = World::settled(3);
     let name = world.name(1);
-    world.disks.get_mut(&name).expect("it has a disk").state = DiskState::Leaving;
-    world.lose_process(&name);
-    let story = without_marks(world.settle());
+    world.volumes.get_mut(&name).expect("it has a disk").state = VolumeState::Terminating;
+    world.lose_pod(&name);
+    let story = without_syncs(world.settle());
     assert!(
         story[0].starts_with("remove member db-1: db-1 has failed: its volume is being deleted"),
         "{story:?}"
@@ -699,12 +701,12 @@ fn a_member_that_nobody_might_start_gets_as_long_as_any_other() {
     let mut world = World::settled(3);
     let name = world.name(2);
     world.spec.paused = true;
-    world.lose_process(&name);
+    world.lose_pod(&name);
     world.settle();
     world.wait(3_600);
     world.settle();
     world.spec.paused = false;
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story.iter().all(|line| !line.starts_with("remove")), "{story:?}");
     world.assert_at_rest();
 }
@@ -718,11 +720,11 @@ fn an_election_gives_a_dead_member_no_more_time() {
     world.wait(250);
     // Nobody vouches for a list for a moment.
     world.out_of_sight.extend([one, other]);
-    let _plan = world.pass(1.0, true);
+    let _plan = world.reconcile(1.0, true);
     world.out_of_sight.clear();
     world.settle();
     world.wait(60);
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story[1].starts_with("remove member db-2"), "{story:?}");
 }
 
@@ -735,7 +737,7 @@ fn of_two_that_are_not_heard_one_is_made_again_at_a_time() {
     world.settle();
     world.wait(60);
     world.spec.snapshot_count = 500;
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert_eq!(story.iter().filter(|line| line.starts_with("stop ")).count(), 1, "{story:?}");
     world.out_of_sight.clear();
     world.settle();

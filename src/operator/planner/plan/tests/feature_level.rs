@@ -12,7 +12,7 @@ use kvorum_core::types::Release;
 
 use super::model::World;
 use crate::feature::minimum_release;
-use crate::observed::Answer;
+use crate::observed::Response;
 use crate::reason::{Halt, Reason};
 use crate::settings::Settings;
 use crate::step::Step;
@@ -61,7 +61,7 @@ fn taking_over_a_cluster_restarts_nothing_and_adds_no_condition() {
     for condition in &mut world.status.conditions {
         condition.message = "written by 0.6".to_owned();
     }
-    assert_eq!(world.pass(1.0, true).step, Step::Nothing);
+    assert_eq!(world.reconcile(1.0, true).step, Step::Nothing);
     assert_eq!((world.status.feature_level, &world.event), (Some(0), &None));
     assert_eq!(condition(&world, FeatureLevelReady), None);
     world.assert_at_rest();
@@ -107,11 +107,11 @@ fn ending_a_deferral_is_a_rolling_update() {
     apply(&mut world, 7, Some(0));
     edit(&mut world, 7, Some(1));
     let mut look = world.look();
-    let Some(Answer::Told(member)) = look.seen.answers.get_mut(&world.name(2)) else {
+    let Some(Response::Running(member)) = look.seen.responses.get_mut(&world.name(2)) else {
         panic!("db-2 is down")
     };
     member.levels.as_mut().unwrap().allowed = FeatureLevel::BASE;
-    let reason = world.pass_seeing(&look).reason;
+    let reason = world.reconcile_seeing(&look).reason;
     assert!(
         matches!(&reason, Reason::SettingsDiffer { fields, .. } if fields == &["spec.featureLevel"]),
         "{reason}"
@@ -136,9 +136,11 @@ fn a_stored_level_halts_a_rollback_before_the_cluster_level_rises() {
     while world.advance_all() > 0 {}
     let mut look = world.look();
     let newer = look.seen.releases.iter().find(|(_, release)| release.minor == 7).unwrap().0;
-    let Some(Answer::Told(member)) = look.seen.answers.get_mut(newer) else { panic!("{newer} is down") };
+    let Some(Response::Running(member)) = look.seen.responses.get_mut(newer) else {
+        panic!("{newer} is down")
+    };
     member.levels.as_mut().unwrap().stored = FeatureLevel(4);
-    let plan = world.pass_seeing(&look);
+    let plan = world.reconcile_seeing(&look);
     assert!(matches!(plan.reason, Reason::Halted { why: Halt::Older { .. }, .. }), "{}", plan.reason);
     assert_eq!((plan.step, world.status.feature_level), (Step::Nothing, Some(0)));
 }
@@ -185,7 +187,7 @@ fn the_reported_level_changes_only_when_a_healthy_voter_reports_another() {
 fn the_level_is_unknown_before_bootstrap() {
     let mut world = World::new(3);
     edit(&mut world, 7, Some(1));
-    let _plan = world.pass(1.0, true);
+    let _plan = world.reconcile(1.0, true);
     assert_eq!(world.status.feature_level, None);
     assert_condition(&world, FeatureLevelReady, Unknown, StaleView, "no member");
 }

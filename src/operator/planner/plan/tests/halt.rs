@@ -5,8 +5,8 @@ use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::Release;
 
 use super::model::World;
-use super::recovery::{confirm, lose_disks, plan_of, settle};
-use crate::observed::Answer;
+use super::recovery::{confirm, lose_volumes, plan_of, settle};
+use crate::observed::Response;
 use crate::settings::Settings;
 use crate::step::Step;
 
@@ -71,7 +71,7 @@ fn a_halted_roll_does_not_replace_its_first_member() {
             world.try_again(&first);
             for _ in 0..2 {
                 world.wait(400);
-                let plan = world.pass(1.0, true);
+                let plan = world.reconcile(1.0, true);
                 assert_eq!(plan.step, Step::Nothing, "{}", plan.reason);
             }
             world.settle();
@@ -126,9 +126,9 @@ fn a_member_that_fails_later_is_no_fault_of_the_settings() {
     world.settle();
     let down = world.name(2);
     world.cut_off.insert(down);
-    let _seen = world.pass(1.0, true);
+    let _seen = world.reconcile(1.0, true);
     world.wait(60);
-    let _seen = world.pass(1.0, true);
+    let _seen = world.reconcile(1.0, true);
     assert_eq!(held(&world, ConditionType::Degraded).reason, ConditionReason::MemberUnhealthy);
 }
 
@@ -141,16 +141,17 @@ fn the_history_tells_each_operation_once_and_how_long_it_took() {
     world.spec.replicas = 4;
     world.settle();
     world.assert_at_rest();
-    let told: Vec<_> = world.status.history.iter().map(|told| (told.kind, told.member.as_deref())).collect();
+    let status: Vec<_> =
+        world.status.history.iter().map(|status| (status.kind, status.member.as_deref())).collect();
     let expected = [
         (OperationKind::ScaleOut, Some("db-3")),
         (OperationKind::Roll, Some("db-1")),
         (OperationKind::Form, None),
     ];
-    assert_eq!(told, expected);
-    for told in &world.status.history {
-        let ended = told.ended.as_ref().expect("it is over").0;
-        assert_eq!(told.seconds, Some(ended.duration_since(told.began.0).as_secs()), "{told:?}");
+    assert_eq!(status, expected);
+    for status in &world.status.history {
+        let ended = status.ended.as_ref().expect("it is over").0;
+        assert_eq!(status.seconds, Some(ended.duration_since(status.began.0).as_secs()), "{status:?}");
     }
     assert_eq!(world.status.history[1].reason, "rolling update: db-1 has an outdated spec.snapshotCount");
     for round in 0..12 {
@@ -183,7 +184,7 @@ fn a_pause_ends_no_roll() {
 }
 
 /// A settled cluster of 0.6 that is told to take an image of this release.
-fn told_to_run(minor: u32) -> World {
+fn set_to_run(minor: u32) -> World {
     let mut world = World::settled(3);
     for (image, minor) in [("kvorum:first", 6), ("kvorum:next", minor)] {
         world.spec.image = Some(image.to_owned());
@@ -196,7 +197,7 @@ fn told_to_run(minor: u32) -> World {
 
 #[test]
 fn a_roll_to_an_older_release_halts_at_the_first_member() {
-    let mut world = told_to_run(4);
+    let mut world = set_to_run(4);
     assert_eq!(world.status.kvorum_version.as_deref(), Some("0.5"));
     assert_eq!(world.status.phase, Some(Phase::Halted));
     let degraded = held(&world, ConditionType::Degraded);
@@ -217,7 +218,7 @@ fn a_roll_to_an_older_release_halts_at_the_first_member() {
 
 #[test]
 fn a_roll_over_two_releases_halts_at_the_first_member() {
-    let mut world = told_to_run(8);
+    let mut world = set_to_run(8);
     let degraded = held(&world, ConditionType::Degraded);
     assert_eq!(degraded.reason, ConditionReason::VersionSkew);
     assert!(
@@ -233,7 +234,7 @@ fn a_roll_over_two_releases_halts_at_the_first_member() {
 
 #[test]
 fn a_roll_to_the_next_release_goes_on() {
-    let mut world = told_to_run(7);
+    let mut world = set_to_run(7);
     world.assert_at_rest();
     assert_eq!(world.status.kvorum_version.as_deref(), Some("0.7"));
 }
@@ -247,7 +248,7 @@ fn no_other_member_is_rolled_until_the_first_has_said_what_it_runs() {
     for _ in 0..20 {
         let mut look = world.look();
         look.seen.releases.remove(&first);
-        let plan = world.pass_seeing(&look);
+        let plan = world.reconcile_seeing(&look);
         assert!(!matches!(&plan.step, Step::Stop { member } if *member != first), "{}", plan.reason);
         world.advance_all();
     }
@@ -315,7 +316,7 @@ fn a_disk_that_needs_a_later_release_is_not_given_up_when_all_others_are_lost() 
     for ordinal in 0..3 {
         let lost = world.name(ordinal);
         if lost != refused {
-            world.lose_disk(&lost);
+            world.lose_volume(&lost);
         }
     }
     world.settle();
@@ -337,7 +338,7 @@ fn a_disk_that_needs_a_later_release_is_not_given_up_when_all_others_are_lost() 
 #[test]
 fn a_source_that_gets_an_older_image_begins_anew_by_the_same_plan_once_that_is_corrected() {
     let mut world = upgraded(3);
-    lose_disks(&mut world, &[0, 2]);
+    lose_volumes(&mut world, &[0, 2]);
     let _planned = settle(&mut world);
     let id = plan_of(&world).id;
     world.spec.image = Some("kvorum:older".to_owned());
@@ -355,11 +356,11 @@ fn a_source_that_gets_an_older_image_begins_anew_by_the_same_plan_once_that_is_c
 #[test]
 fn a_founder_that_is_too_old_for_its_disk_is_told_of_as_such() {
     let mut world = World::new(3);
-    let _form = world.pass(1.0, true);
+    let _form = world.reconcile(1.0, true);
     world.advance_all();
     let mut look = world.look();
-    look.seen.answers.insert(world.name(0), Answer::TooOld { needs: "0.7".to_owned() });
-    let plan = world.pass_seeing(&look);
+    look.seen.responses.insert(world.name(0), Response::TooOld { needs: "0.7".to_owned() });
+    let plan = world.reconcile_seeing(&look);
     assert_eq!(plan.reason.to_string(), "db-0 cannot bootstrap: its data requires Kvorum 0.7 or later");
     assert_eq!(held(&world, ConditionType::Degraded).reason, ConditionReason::DowngradeRefused);
 }

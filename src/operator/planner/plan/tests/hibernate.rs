@@ -3,7 +3,7 @@
 use kvorum_api::{Condition, ConditionReason, ConditionStatus, ConditionType, Phase};
 
 use super::model::World;
-use super::stories::{told, without_marks};
+use super::stories::{assert_story, without_syncs};
 use crate::step::Step;
 
 fn held(world: &World, kind: ConditionType) -> &Condition {
@@ -16,8 +16,8 @@ fn all_members_stop_the_leader_last_and_wake_on_their_disks() {
     let (leader, list) = (world.list[1].id, world.list.clone());
     world.leader = Some(leader);
     world.spec.hibernate = true;
-    told(
-        &without_marks(world.settle()),
+    assert_story(
+        &without_syncs(world.settle()),
         "
         stop db-0, db-2 and keep the volumes: spec.hibernate is true: members are stopped and their \
         volumes are kept
@@ -27,7 +27,7 @@ fn all_members_stop_the_leader_last_and_wake_on_their_disks() {
         rests: spec.hibernate is true: members are stopped and their volumes are kept
         ",
     );
-    assert!(world.processes.is_empty() && world.disks.len() == 3);
+    assert!(world.pods.is_empty() && world.volumes.len() == 3);
     assert_eq!(world.status.phase, Some(Phase::Hibernated));
     assert_eq!(world.status.cluster_id.as_deref(), Some("c1"));
     assert_eq!(world.status.replicas, 3, "an autoscaler sees the cluster as it was");
@@ -44,8 +44,8 @@ fn all_members_stop_the_leader_last_and_wake_on_their_disks() {
     }
 
     world.spec.hibernate = false;
-    told(
-        &without_marks(world.settle()),
+    assert_story(
+        &without_syncs(world.settle()),
         "
         start db-0: starting the stopped members on their volumes
         start db-1: starting the stopped members on their volumes
@@ -65,13 +65,13 @@ fn no_time_runs_while_it_sleeps() {
     world.spec.recovery.detection_window_seconds = 1;
     let gone = world.name(2);
     world.cut_off.insert(gone.clone());
-    let _missed = world.pass(1.0, true);
+    let _missed = world.reconcile(1.0, true);
     assert!(world.status.members.iter().any(|member| member.unreachable_since.is_some()));
     world.spec.hibernate = true;
     world.settle();
     world.wait(86_400);
     let status = world.status.clone();
-    let plan = world.pass(1.0, true);
+    let plan = world.reconcile(1.0, true);
     assert_eq!((plan.step, &world.status), (Step::Nothing, &status), "a cluster that sleeps writes nothing");
     assert!(status.recovery.as_ref().is_none_or(|recovery| recovery.since.is_none()));
     assert!(status.members.iter().all(|member| member.unreachable_since.is_none()));
@@ -109,7 +109,7 @@ fn edits_wait_until_it_wakes() {
     world.spec.replicas = 5;
     world.spec.snapshot_count = 500;
     let rest = "rests: spec.hibernate is true: members are stopped and their volumes are kept";
-    told(&world.settle(), rest);
+    assert_story(&world.settle(), rest);
     world.spec.hibernate = false;
     world.settle();
     world.assert_at_rest();
@@ -120,17 +120,17 @@ fn one_that_has_not_formed_sleeps_and_forms_when_it_wakes() {
     let mut world = World::new(3);
     world.spec.hibernate = true;
     world.settle();
-    assert!(world.processes.is_empty() && world.disks.is_empty());
+    assert!(world.pods.is_empty() && world.volumes.is_empty());
     assert_eq!(world.status.phase, Some(Phase::Hibernated));
-    for passes in 0..8 {
+    for reconciles in 0..8 {
         let mut world = World::new(3);
-        for _ in 0..passes {
-            let _plan = world.pass(1.0, true);
+        for _ in 0..reconciles {
+            let _plan = world.reconcile(1.0, true);
             world.advance_all();
         }
         world.spec.hibernate = true;
         world.settle();
-        assert!(world.processes.is_empty(), "after {passes} passes");
+        assert!(world.pods.is_empty(), "after {reconciles} passes");
         world.spec.hibernate = false;
         world.settle();
         world.assert_at_rest();
@@ -148,7 +148,7 @@ fn the_operator_may_die_while_it_falls_asleep_and_wakes() {
                 if step == 6 {
                     world.spec.hibernate = false;
                 }
-                let _plan = world.pass(if step == crash_at { part } else { 1.0 }, step != crash_at);
+                let _plan = world.reconcile(if step == crash_at { part } else { 1.0 }, step != crash_at);
                 world.advance_all();
             }
             world.settle();
@@ -165,11 +165,11 @@ fn members_that_do_not_wake_are_missed_after_a_while() {
     world.settle();
     world.spec.hibernate = false;
     for _ in 0..4 {
-        let _plan = world.pass(1.0, true);
+        let _plan = world.reconcile(1.0, true);
     }
     assert_eq!(held(&world, ConditionType::Available).reason, ConditionReason::Waking);
     assert_eq!(held(&world, ConditionType::QuorumLost).status, ConditionStatus::False);
     world.wait(121);
-    let _plan = world.pass(1.0, true);
+    let _plan = world.reconcile(1.0, true);
     assert_eq!(held(&world, ConditionType::QuorumLost).status, ConditionStatus::True);
 }

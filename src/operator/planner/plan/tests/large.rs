@@ -3,7 +3,7 @@
 use kvorum_api::StorageStatus;
 
 use super::model::World;
-use super::recovery::{lose_disks, plan_of, settle};
+use super::recovery::{lose_volumes, plan_of, settle};
 
 fn with_30_gb(replicas: i32) -> World {
     let mut world = World::settled(replicas);
@@ -28,7 +28,7 @@ fn a_member_is_not_replaced_while_it_may_be_reading_its_data() {
 #[test]
 fn a_recovery_waits_for_a_survivor_that_may_be_verifying_its_data() {
     let mut world = with_30_gb(5);
-    lose_disks(&mut world, &[0, 1, 2]);
+    lose_volumes(&mut world, &[0, 1, 2]);
     world.drain(&world.name(4));
     settle(&mut world);
     world.wait(560);

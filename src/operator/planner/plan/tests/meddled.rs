@@ -6,9 +6,9 @@ use kvorum_api::RecoveryVerdict;
 use super::begun::until_begun;
 use super::by_hand::a_stranger_joins;
 use super::model::World;
-use super::recovery::{confirm, lose_disks, plan_of, settle, voters};
-use super::stories::{told, without_marks};
-use crate::observed::{DiskState, ProcessState};
+use super::recovery::{confirm, lose_volumes, plan_of, settle, voters};
+use super::stories::{assert_story, without_syncs};
+use crate::observed::{PodState, VolumeState};
 use crate::reason::Reason;
 use crate::report::{Outcome, report};
 use crate::settings::Settings;
@@ -21,31 +21,31 @@ fn a_disk_that_goes_with_its_process_is_for_a_person_to_save() {
     let mut world = World::settled(2);
     let (gone, last) = (world.name(0), world.name(1));
     for name in [&gone, &last] {
-        world.disks.get_mut(name).expect("it has a disk").state = DiskState::Leaving;
+        world.volumes.get_mut(name).expect("it has a disk").state = VolumeState::Terminating;
     }
-    world.lose_process(&gone);
+    world.lose_pod(&gone);
     let story = settle(&mut world);
     assert_eq!(plan_of(&world).verdict, RecoveryVerdict::Lossless);
-    told(
+    assert_story(
         &story[story.len() - 1..],
         "waits for manual action: back up the data of db-1, or set spec.recovery.source to another \
          member; its PVC is Terminating and will be deleted when it stops",
     );
-    assert_eq!(world.processes[&last].state, ProcessState::Running);
+    assert_eq!(world.pods[&last].state, PodState::Running);
 }
 
 /// What it holds, another may hold as well: that is for a person to say, and nobody else is stopped for it.
 #[test]
 fn another_may_be_named_in_place_of_a_disk_that_goes_with_its_process() {
     let mut world = World::settled(5);
-    lose_disks(&mut world, &[2, 3, 4]);
+    lose_volumes(&mut world, &[2, 3, 4]);
     let name = world.name(0);
-    world.disks.get_mut(&name).expect("it has a disk").state = DiskState::Leaving;
+    world.volumes.get_mut(&name).expect("it has a disk").state = VolumeState::Terminating;
     settle(&mut world);
     assert_eq!(plan_of(&world).source, "db-0");
     confirm(&mut world);
     world.settle();
-    assert!(plan_of(&world).begun.is_none() && world.processes[&name].state == ProcessState::Running);
+    assert!(plan_of(&world).begun.is_none() && world.pods[&name].state == PodState::Running);
     world.spec.recovery.source = Some("db-1".to_owned());
     world.settle();
     confirm(&mut world);
@@ -65,9 +65,9 @@ fn settings_that_keep_those_that_are_left_can_be_corrected() {
             world.hangs = hangs;
         };
         mistype(&mut world);
-        lose_disks(&mut world, &[0, 2]);
+        lose_volumes(&mut world, &[0, 2]);
         settle(&mut world);
-        assert!(world.status.recovery.as_ref().is_some_and(|told| told.plan.is_none()));
+        assert!(world.status.recovery.as_ref().is_some_and(|status| status.plan.is_none()));
         world.spec.image = None;
         settle(&mut world);
         confirm(&mut world);
@@ -90,17 +90,17 @@ fn a_disk_that_is_listed_no_more_proves_nothing_against_its_process() {
     for name in &away {
         world.cut_off(name);
         world.stuck.insert(name.clone());
-        world.disks.remove(name);
+        world.volumes.remove(name);
     }
     settle(&mut world);
     confirm(&mut world);
-    let story = without_marks(world.settle());
-    told(
+    let story = without_syncs(world.settle());
+    assert_story(
         &story[story.len() - 1..],
         "waits for manual action: make sure that db-0, db-2 cannot run again, and delete any remaining Pods",
     );
     assert!(plan_of(&world).begun.is_none());
-    away.iter().for_each(|name| _ = world.processes.remove(name));
+    away.iter().for_each(|name| _ = world.pods.remove(name));
     world.settle();
     world.assert_at_rest();
 }
@@ -125,15 +125,15 @@ fn members_that_people_added_and_call_lost_hold_nothing_up() {
 #[test]
 fn what_was_begun_is_not_forgotten_over_upkeep() {
     let mut world = World::settled(3);
-    lose_disks(&mut world, &[0, 2]);
+    lose_volumes(&mut world, &[0, 2]);
     settle(&mut world);
     confirm(&mut world);
     until_begun(&mut world);
     let observed = world.observe();
-    let validated = validate(&observed).expect("the spec is valid");
-    let plan = plan(&validated, &observed, &["Service db-members".to_owned()]);
+    let effective = validate(&observed).expect("the spec is valid");
+    let plan = plan(&effective, &observed, &["Service db-members".to_owned()]);
     assert_eq!(plan.reason, Reason::Drift);
-    let outcome = Outcome::Planned { validated: &validated, plan: &plan, failed: None, refused: false };
-    let told = report(&observed, outcome).status;
-    assert_eq!(told.recovery.and_then(|recovery| recovery.plan), Some(plan_of(&world)));
+    let outcome = Outcome::Planned { effective: &effective, plan: &plan, failed: None, refused: false };
+    let status = report(&observed, outcome).status;
+    assert_eq!(status.recovery.and_then(|recovery| recovery.plan), Some(plan_of(&world)));
 }

@@ -6,7 +6,7 @@ mod logs;
 mod look;
 mod lost;
 mod mishaps;
-mod pass;
+mod reconcile;
 mod perform;
 mod rest;
 mod shared;
@@ -22,18 +22,19 @@ use jiff::SignedDuration;
 
 use self::logs::Log;
 pub(super) use self::look::Look;
-pub(super) use self::pass::Decision;
+pub(super) use self::reconcile::Decision;
 use self::shared::Shared;
 use self::site::NodeName;
 pub(super) use self::site::Site;
 use crate::names::{Addressing, MemberName};
 use crate::observed::{
-    Avoid, Compared, Confirmed, DiskMark, DiskState, Listed, Node, ProcessState, Service, Stand, TokenState,
+    Avoid, BootstrapStage, Compared, Confirmed, Listed, Node, PodState, Service, TokenState,
+    VolumeAnnotations, VolumeState,
 };
 use crate::plan::safety::quorum;
 use crate::report::Event;
 use crate::settings::Settings;
-use crate::step::{Birth, Way};
+use crate::step::{InitialClusterState, PeerDiscovery};
 use kvorum_api::{KvorumClusterSpec, KvorumClusterStatus};
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::reason::ReasonCode;
@@ -56,8 +57,8 @@ pub(super) struct World {
     /// The resource is being deleted.
     pub(super) deleting: bool,
     pub(super) status: Shared<KvorumClusterStatus>,
-    pub(super) disks: Shared<BTreeMap<MemberName, WorldDisk>>,
-    pub(super) processes: Shared<BTreeMap<MemberName, WorldProcess>>,
+    pub(super) volumes: Shared<BTreeMap<MemberName, WorldVolume>>,
+    pub(super) pods: Shared<BTreeMap<MemberName, WorldPod>>,
     pub(super) cluster: ClusterId,
     /// So often the list has changed: where in the log it last did.
     changes: u64,
@@ -82,7 +83,7 @@ pub(super) struct World {
     /// Ordinals whose disks have ever held data.
     used: Shared<BTreeSet<u32>>,
     /// The ordinal of the member that a person asks to be moved.
-    pub(super) asked_to_move: Option<u32>,
+    pub(super) member_to_replace: Option<u32>,
     /// Members that are cut off: they run, and nobody hears of them.
     pub(super) cut_off: BTreeSet<MemberName>,
     /// Members that the others hear and the operator does not.
@@ -136,7 +137,7 @@ pub(super) struct World {
     /// Disks, their lives, and processes, counted.
     made: u32,
     /// Lives that have leave to found the cluster, as their members remember.
-    leave: Shared<BTreeSet<String>>,
+    grant: Shared<BTreeSet<String>>,
     /// Who has registered under which token, and with which disk.
     pub(super) registered: BTreeMap<String, BTreeMap<MemberName, String>>,
     /// The operator's own discovery service.
@@ -159,12 +160,12 @@ pub(super) struct World {
     /// Clients write until the last fault: who holds what counts only where a majority is lost after that.
     pub(super) falls_silent: bool,
     /// By which `now` grows with each pass.
-    seconds_per_pass: i64,
+    seconds_per_reconcile: i64,
     /// All that happened, in order, as long as somebody listens.
     pub(super) history: Vec<String>,
     /// What the last pass made known, as long as somebody listens.
     pub(super) event: Option<Event>,
-    pub(super) is_told: bool,
+    pub(super) is_recorded: bool,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -176,12 +177,12 @@ pub(super) enum VolumeFault {
 }
 
 #[derive(Clone, PartialEq)]
-pub(super) struct WorldDisk {
+pub(super) struct WorldVolume {
     /// Another one under the same name has another number.
     made: u32,
-    pub(super) mark: DiskMark,
+    pub(super) annotations: VolumeAnnotations,
     /// Whether the PVC has `mark`. A hand-made one does not.
-    pub(super) is_marked: bool,
+    pub(super) is_annotated: bool,
     pub(super) requested_bytes: u64,
     /// The identity that is on it.
     data: Option<MemberId>,
@@ -189,30 +190,30 @@ pub(super) struct WorldDisk {
     life: String,
     epoch: Epoch,
     pub(super) log: Log,
-    pub(super) state: DiskState,
+    pub(super) state: VolumeState,
     /// The node of the site that its volume is on.
     node: Option<NodeName>,
 }
 
 #[derive(Clone, PartialEq)]
-pub(super) struct WorldProcess {
+pub(super) struct WorldPod {
     /// Another one under the same name has another number.
     made: u32,
-    pub(super) state: ProcessState,
-    tried_again: bool,
+    pub(super) state: PodState,
+    has_restarted: bool,
     pub(super) created: Option<jiff::Timestamp>,
     pub(super) settings: Settings,
     pub(super) holds: bool,
     token: Option<String>,
     /// It does not take its token, and runs only to say so.
     refuses: bool,
-    birth: Birth,
-    way: Way,
-    founders: usize,
+    initial_cluster_state: InitialClusterState,
+    way: PeerDiscovery,
+    initial_members: usize,
     /// Its node on the site.
     pub(super) node: Option<NodeName>,
     avoid: Shared<Avoid>,
-    led_away_since: Option<jiff::Timestamp>,
+    left_service_at: Option<jiff::Timestamp>,
     restart: Option<String>,
 }
 
@@ -226,8 +227,8 @@ impl World {
             uid: "uid-1".to_owned(),
             deleting: false,
             status: Shared::default(),
-            disks: Shared::default(),
-            processes: Shared::default(),
+            volumes: Shared::default(),
+            pods: Shared::default(),
             cluster: CLUSTER,
             changes: 0,
             old_lists: Shared::default(),
@@ -241,7 +242,7 @@ impl World {
             connected_since: BTreeMap::new(),
             next_id: 1,
             used: Shared::default(),
-            asked_to_move: None,
+            member_to_replace: None,
             cut_off: BTreeSet::new(),
             out_of_sight: BTreeSet::new(),
             strangers: BTreeSet::new(),
@@ -269,7 +270,7 @@ impl World {
             feature_level: FeatureLevel::BASE,
             default_release: Release::own(),
             made: 0,
-            leave: Shared::default(),
+            grant: Shared::default(),
             registered: BTreeMap::new(),
             service: None,
             service_made: 0,
@@ -281,10 +282,10 @@ impl World {
             has_no_order: false,
             falls_silent: false,
             overtaken: false,
-            seconds_per_pass: 1,
+            seconds_per_reconcile: 1,
             history: Vec::new(),
             event: None,
-            is_told: true,
+            is_recorded: true,
         }
     }
 
@@ -318,25 +319,25 @@ impl World {
     }
 
     fn data(&self, name: &MemberName) -> Option<MemberId> {
-        self.disks.get(name)?.data
+        self.volumes.get(name)?.data
     }
 
-    pub(super) fn is_broken(&self, process: &WorldProcess) -> bool {
-        self.broken.as_ref() == Some(&process.settings)
+    pub(super) fn is_broken(&self, pod: &WorldPod) -> bool {
+        self.broken.as_ref() == Some(&pod.settings)
     }
 
-    fn release_of(&self, process: &WorldProcess) -> Release {
-        let named = self.releases.iter().find(|(settings, _)| *settings == process.settings);
+    fn release_of(&self, pod: &WorldPod) -> Release {
+        let named = self.releases.iter().find(|(settings, _)| *settings == pod.settings);
         named.map_or(self.default_release, |(_, release)| *release)
     }
 
     /// It is refused by any disk that holds something.
-    fn is_too_old(&self, process: &WorldProcess) -> bool {
-        self.release_of(process) < self.needs
+    fn is_too_old(&self, pod: &WorldPod) -> bool {
+        self.release_of(pod) < self.needs
     }
 
-    fn is_refused_by_peers(&self, process: &WorldProcess) -> bool {
-        let release = self.release_of(process);
+    fn is_refused_by_peers(&self, pod: &WorldPod) -> bool {
+        let release = self.release_of(pod);
         FeatureLevel::supported_by(release) < self.feature_level || self.is_on_smaller_side(release)
     }
 
@@ -345,14 +346,13 @@ impl World {
         if self.releases.is_empty() {
             return false;
         }
-        let running = || self.processes.iter().filter(|(_, process)| process.state == ProcessState::Running);
-        let new_voters =
-            running().filter(|(name, process)| self.votes(name) && self.release_of(process).minor >= 7);
+        let running = || self.pods.iter().filter(|(_, pod)| pod.state == PodState::Running);
+        let new_voters = running().filter(|(name, pod)| self.votes(name) && self.release_of(pod).minor >= 7);
         let has_new_quorum = new_voters.count() >= quorum(self.voters());
         match release.minor {
             ..5 => has_new_quorum,
             5 | 6 => false,
-            7.. => !has_new_quorum && running().any(|(_, process)| self.release_of(process).minor < 5),
+            7.. => !has_new_quorum && running().any(|(_, pod)| self.release_of(pod).minor < 5),
         }
     }
 
@@ -368,14 +368,12 @@ impl World {
     /// Its process runs on its data, and reaches its peers.
     fn is_connected(&self, listed: &Listed) -> bool {
         let Some(name) = self.name_of(listed) else { return self.strangers.contains(&listed.id) };
-        let disk = self.disks.get(&name).filter(|disk| disk.data == Some(listed.id));
-        let process = self.processes.get(&name).filter(|process| process.state == ProcessState::Running);
-        disk.is_some_and(|disk| disk.epoch == self.epoch)
-            && process.is_some_and(|process| {
-                let may = !process.holds && !process.refuses;
-                may && !self.is_refused_by_peers(process)
-                    && !self.is_broken(process)
-                    && !self.is_too_old(process)
+        let volume = self.volumes.get(&name).filter(|volume| volume.data == Some(listed.id));
+        let pod = self.pods.get(&name).filter(|pod| pod.state == PodState::Running);
+        volume.is_some_and(|volume| volume.epoch == self.epoch)
+            && pod.is_some_and(|pod| {
+                let may = !pod.holds && !pod.refuses;
+                may && !self.is_refused_by_peers(pod) && !self.is_broken(pod) && !self.is_too_old(pod)
             })
             && !self.cut_off.contains(&name)
             && !self.unfit.contains(&name)
@@ -407,13 +405,13 @@ impl World {
     }
 
     pub(super) fn quorate(&self) -> bool {
-        let can_win = |pod: &WorldProcess| {
-            pod.state == ProcessState::Running
+        let can_win = |pod: &WorldPod| {
+            pod.state == PodState::Running
                 && pod.settings.timing().election_timeout_ms >= self.election_ms_min
         };
         !self.list.is_empty()
             && self.serving_voters() >= quorum(self.voters())
-            && (self.election_ms_min == 0 || self.processes.values().any(can_win))
+            && (self.election_ms_min == 0 || self.pods.values().any(can_win))
     }
 
     // --- what is done to it ---
@@ -430,8 +428,8 @@ impl World {
     /// Its process is over and its disk empty, but there.
     pub(super) fn wipe(&mut self, member: &MemberName) {
         let life = self.fresh_life();
-        if let Some(disk) = self.disks.get_mut(member) {
-            (disk.data, disk.life) = (None, life);
+        if let Some(volume) = self.volumes.get_mut(member) {
+            (volume.data, volume.life) = (None, life);
         }
         self.kill(member);
     }
@@ -446,46 +444,46 @@ impl World {
 
     /// Every member that can go on does so by one move; how many did.
     pub(super) fn advance_all(&mut self) -> usize {
-        let names: Vec<_> = self.processes.keys().cloned().collect();
+        let names: Vec<_> = self.pods.keys().cloned().collect();
         names.iter().filter(|name| self.advance(name)).count()
     }
 
     /// Whatever can go on with the member goes on by one move. `false` when there is nothing.
     pub(super) fn advance(&mut self, member: &MemberName) -> bool {
-        let disk = self.disks.get(member).map(|disk| disk.state);
+        let volume = self.volumes.get(member).map(|volume| volume.state);
         if self.site.is_some() && self.pending_pods().contains(&member) {
             return self.schedule(member);
         }
         let has_place = self.has_place(member);
-        let is_broken = self.processes.get(member).is_some_and(|process| self.is_broken(process));
-        let is_too_old = self.processes.get(member).is_some_and(|process| self.is_too_old(process));
-        let state = self.processes.get(member).map(|process| process.state.clone());
+        let is_broken = self.pods.get(member).is_some_and(|pod| self.is_broken(pod));
+        let is_too_old = self.pods.get(member).is_some_and(|pod| self.is_too_old(pod));
+        let state = self.pods.get(member).map(|pod| pod.state.clone());
         self.tell(|| format!("{member} goes on from {state:?}"));
-        let Some(process) = self.processes.get_mut(member) else { return false };
-        match &process.state {
-            ProcessState::Starting { .. } if is_broken && self.is_unschedulable => return false,
-            ProcessState::Starting { .. } | ProcessState::Running if is_broken && !self.hangs => {
-                process.state = ProcessState::Failing { detail: "ImagePullBackOff".to_owned() };
+        let Some(pod) = self.pods.get_mut(member) else { return false };
+        match &pod.state {
+            PodState::Starting { .. } if is_broken && self.is_unschedulable => return false,
+            PodState::Starting { .. } | PodState::Running if is_broken && !self.hangs => {
+                pod.state = PodState::Failing { detail: "ImagePullBackOff".to_owned() };
             }
-            ProcessState::Running if is_broken => return false,
-            ProcessState::Starting { .. } if !has_place => return false,
-            ProcessState::Starting { .. } => {
-                process.state = ProcessState::Running;
-                if let Some(token) = process.token.clone().filter(|_| !is_too_old) {
+            PodState::Running if is_broken => return false,
+            PodState::Starting { .. } if !has_place => return false,
+            PodState::Starting { .. } => {
+                pod.state = PodState::Running;
+                if let Some(token) = pod.token.clone().filter(|_| !is_too_old) {
                     let refuses = !self.begin_anew(member, &token);
-                    self.processes.get_mut(member).into_iter().for_each(|process| process.refuses = refuses);
+                    self.pods.get_mut(member).into_iter().for_each(|pod| pod.refuses = refuses);
                 }
             }
-            ProcessState::Stopping if self.stuck.contains(member) => return false,
-            ProcessState::Stopping => {
-                self.processes.remove(member);
+            PodState::Stopping if self.stuck.contains(member) => return false,
+            PodState::Stopping => {
+                self.pods.remove(member);
                 // It was waited for by whoever deleted that.
-                if disk == Some(DiskState::Leaving) {
-                    self.disks.remove(member);
+                if volume == Some(VolumeState::Terminating) {
+                    self.volumes.remove(member);
                 }
             }
-            ProcessState::Running => return self.serve(member),
-            ProcessState::Failing { .. } | ProcessState::Ended { .. } => return false,
+            PodState::Running => return self.serve(member),
+            PodState::Failing { .. } | PodState::Terminated { .. } => return false,
         }
         self.elect();
         self.check();
@@ -494,7 +492,10 @@ impl World {
 
     fn has_place(&self, member: &MemberName) -> bool {
         self.node(member) == Node::Usable
-            && self.disks.get(member).is_some_and(|disk| self.is_bound(disk) && disk.state != DiskState::Lost)
+            && self
+                .volumes
+                .get(member)
+                .is_some_and(|volume| self.is_bound(volume) && volume.state != VolumeState::Lost)
     }
 
     fn serve(&mut self, member: &MemberName) -> bool {
@@ -515,24 +516,28 @@ impl World {
 
     /// An empty disk: joins where it is listed and never started, or forms when all are there.
     fn first_start(&mut self, member: &MemberName) -> bool {
-        let birth = self.processes[member].birth;
+        let initial_cluster_state = self.pods[member].initial_cluster_state;
         if let Some(at) = self.list.iter().position(|listed| self.name_of(listed).as_ref() == Some(member)) {
             if self.list[at].started() || !self.quorate() {
                 return false;
             }
-            assert_eq!(birth, Birth::Join, "{member} joins with the flags of a founder");
+            assert_eq!(
+                initial_cluster_state,
+                InitialClusterState::Existing,
+                "{member} joins with the flags of a founder"
+            );
             self.list[at].name = member.to_string();
             let id = self.list[at].id;
             self.give_data(member, id);
             return true;
         }
-        birth == Birth::Found && (self.register(member) || self.form())
+        initial_cluster_state == InitialClusterState::New && (self.register(member) || self.form())
     }
 
     fn register(&mut self, member: &MemberName) -> bool {
-        let Way::Token { url } = &self.processes[member].way else { return false };
+        let PeerDiscovery::Token { url } = &self.pods[member].way else { return false };
         let serves = self.service.is_none() || self.registry().token.is_some();
-        let life = self.disks[member].life.clone();
+        let life = self.volumes[member].life.clone();
         let entries = self.registered.entry(url.clone()).or_default();
         let new = serves && !entries.contains_key(member);
         if new {
@@ -542,17 +547,18 @@ impl World {
     }
 
     fn form(&mut self) -> bool {
-        let founders = self.processes.iter().filter(|(name, process)| {
-            process.birth == Birth::Found
-                && process.state == ProcessState::Running
+        let initial_members = self.pods.iter().filter(|(name, pod)| {
+            pod.initial_cluster_state == InitialClusterState::New
+                && pod.state == PodState::Running
                 && self.data(name).is_none()
         });
-        let founders: Vec<_> = founders.map(|(name, process)| (name.clone(), process.founders)).collect();
+        let initial_members: Vec<_> =
+            initial_members.map(|(name, pod)| (name.clone(), pod.initial_members)).collect();
         let ready = |name: &MemberName| {
-            let unborn = self.unborn(name);
-            unborn.stand == Stand::Meeting && unborn.disk.is_some()
+            let uninitialized = self.uninitialized(name);
+            uninitialized.stage == BootstrapStage::Meeting && uninitialized.directory_id.is_some()
         };
-        let all = founders.iter().all(|(name, count)| *count == founders.len() && ready(name));
+        let all = initial_members.iter().all(|(name, count)| *count == initial_members.len() && ready(name));
         if !all {
             return false;
         }
@@ -563,14 +569,12 @@ impl World {
             self.epoch = Epoch::default();
         }
         assert!(self.list.is_empty(), "a second cluster is formed");
-        for (name, _) in &founders {
+        for (name, _) in &initial_members {
             let id = self.fresh_id();
             self.list.push(Listed {
                 id,
                 name: name.to_string(),
-                peer_urls: vec![
-                    self.processes[name].settings.tls().mode.url(&Self::addressing().peer_url(name)),
-                ],
+                peer_urls: vec![self.pods[name].settings.tls().mode.url(&Self::addressing().peer_url(name))],
                 learner: false,
             });
             self.in_step.insert(id);
@@ -584,10 +588,10 @@ impl World {
         let new = self.used.insert(member.ordinal());
         assert!(new, "the name {member} is used again");
         let (epoch, log) = (self.epoch.clone(), self.log.clone());
-        if let Some(disk) = self.disks.get_mut(member) {
-            (disk.data, disk.epoch, disk.log) = (Some(id), epoch, log);
+        if let Some(volume) = self.volumes.get_mut(member) {
+            (volume.data, volume.epoch, volume.log) = (Some(id), epoch, log);
             // Nobody asks for it again.
-            self.leave.remove(&disk.life);
+            self.grant.remove(&volume.life);
         }
     }
 
@@ -601,7 +605,7 @@ impl World {
         let fit = |listed: &Listed| !listed.learner && self.serves(listed);
         let stays = self.list.iter().any(|listed| Some(listed.id) == self.leader && fit(listed));
         let last = |listed: &Listed| {
-            self.name_of(listed).and_then(|name| self.disks.get(&name)).map(|disk| disk.log.end())
+            self.name_of(listed).and_then(|name| self.volumes.get(&name)).map(|volume| volume.log.end())
         };
         if !stays && self.quorate() {
             let fit = self.list.iter().rev().filter(|listed| fit(listed));
@@ -614,7 +618,7 @@ impl World {
     // --- what must never be, and what must come to be ---
 
     fn tell(&mut self, line: impl FnOnce() -> String) {
-        if self.is_told {
+        if self.is_recorded {
             self.history.push(line());
         }
     }
@@ -624,7 +628,7 @@ impl World {
         assert!(learners <= 1, "{learners} learners");
         let unstarted = self.list.iter().filter(|listed| !listed.started()).count();
         assert!(unstarted <= 1, "{unstarted} members that never started");
-        self.assert_old_lives_are_over();
+        self.assert_old_epochs_are_over();
     }
 }
 

@@ -3,8 +3,8 @@
 use kvorum_api::OnDrain;
 
 use super::model::World;
-use super::stories::{changes, told, with_a_learner_about_to_start, without_marks};
-use crate::observed::{Listed, Node, ProcessState};
+use super::stories::{assert_story, changes, with_a_learner_about_to_start, without_syncs};
+use crate::observed::{Listed, Node, PodState};
 
 fn migrating(replicas: i32) -> World {
     let mut world = World::settled(replicas);
@@ -19,7 +19,7 @@ fn a_cordon_alone_moves_nobody() {
         world.spec.replacement.on_drain = on_drain;
         let cordoned = world.name(1);
         world.nodes.insert(cordoned, Node::Cordoned);
-        told(&world.settle(), "rests: the cluster matches the spec");
+        assert_story(&world.settle(), "rests: the cluster matches the spec");
         world.wait(24 * 3600);
         world.settle();
         world.assert_at_rest();
@@ -37,7 +37,7 @@ fn a_member_whose_node_is_drained_waits_for_it() {
          spec.replacement.onDrain to Migrate to replace the member instead";
     world.settle();
     world.wait(24 * 3600);
-    assert_eq!(without_marks(world.settle()), [waits]);
+    assert_eq!(without_syncs(world.settle()), [waits]);
     world.nodes.clear();
     world.settle();
     world.assert_at_rest();
@@ -53,7 +53,7 @@ fn nobody_is_started_again_who_would_find_his_node_closed() {
         let cordoned = world.name(1);
         world.set_node(&cordoned, Node::Cordoned);
         world.spec.snapshot_count = 500;
-        let story = without_marks(world.settle());
+        let story = without_syncs(world.settle());
         assert!(story.iter().all(|line| !line.starts_with("stop db-1")), "{story:#?}");
         let waits = story.last().expect("a story");
         assert!(
@@ -76,7 +76,7 @@ fn a_learner_whose_node_is_drained_makes_way_for_another() {
         world.advance(&learner);
     }
     world.drain(&learner);
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story.iter().any(|line| line.starts_with("promote db-4")), "{story:#?}");
     world.assert_at_rest();
 }
@@ -101,7 +101,7 @@ fn a_drained_member_moves_where_the_spec_says_so() {
     world.assert_at_rest();
     // It has not failed, and spends nothing of what may be replaced within an hour.
     assert!(world.status.replaced.is_empty());
-    assert!(world.disks[&drained].mark.quarantined.is_some());
+    assert!(world.volumes[&drained].annotations.quarantined.is_some());
 }
 
 /// One that is driven from its node and still serves makes room only when another serves.
@@ -109,11 +109,11 @@ fn a_drained_member_moves_where_the_spec_says_so() {
 fn a_member_on_a_node_that_is_being_emptied_leaves_when_another_serves_in_its_place() {
     let mut world = migrating(3);
     let driven = world.name(1);
-    world.nodes.insert(driven.clone(), Node::Emptied);
-    let story = without_marks(world.settle());
+    world.nodes.insert(driven.clone(), Node::Draining);
+    let story = without_syncs(world.settle());
     let moves = "migrating db-1: its volume is bound to drained node node-of-db-1";
     assert_eq!(story[1], format!("add db-3 as learner: {moves}"));
-    let at = |line: &str| story.iter().position(|told| told.starts_with(line)).expect(line);
+    let at = |line: &str| story.iter().position(|status| status.starts_with(line)).expect(line);
     assert!(at("promote db-3") < at(&format!("remove member db-1: {moves}")), "{story:#?}");
     world.assert_at_rest();
     assert!(world.status.replaced.is_empty());
@@ -124,10 +124,10 @@ fn a_member_on_a_node_that_is_being_emptied_leaves_when_another_serves_in_its_pl
 fn a_member_whose_node_is_gone_with_its_disk_is_replaced_at_once() {
     let mut world = World::settled(3);
     let lost = world.name(2);
-    world.processes.get_mut(&lost).expect("it runs").state = ProcessState::Stopping;
+    world.pods.get_mut(&lost).expect("it runs").state = PodState::Stopping;
     world.stuck.insert(lost.clone());
     world.nodes.insert(lost.clone(), Node::Gone);
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert_eq!(
         story[0],
         "remove member db-2: db-2 has failed: its volume is bound to node node-of-db-2, which is gone"
@@ -137,7 +137,7 @@ fn a_member_whose_node_is_gone_with_its_disk_is_replaced_at_once() {
     world.stuck.clear();
     world.settle();
     world.assert_at_rest();
-    assert!(world.disks[&lost].mark.quarantined.is_some());
+    assert!(world.volumes[&lost].annotations.quarantined.is_some());
 }
 
 /// Without the right to see nodes a drained member is without contact like any other.
@@ -147,7 +147,7 @@ fn nodes_that_cannot_be_seen_are_no_reason_to_move() {
     world.nodes_hidden = Some("the operator may not list Nodes".to_owned());
     let drained = world.name(1);
     world.drain(&drained);
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story.iter().all(|line| !line.starts_with("remove")), "{story:#?}");
     let pending = &world.status.pending_changes[0];
     assert_eq!(
@@ -155,7 +155,7 @@ fn nodes_that_cannot_be_seen_are_no_reason_to_move() {
         ("spec.replacement.onDrain", "\"Migrate\"", Some("the operator may not list Nodes"))
     );
     world.wait(300);
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(
         story[1].starts_with("remove member db-1: db-1 has failed: unreachable from the leader"),
         "{story:#?}"

@@ -5,8 +5,8 @@ use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::Release;
 
 use super::model::{Look, World};
-use super::recovery::{confirm, lose_disks, settle};
-use crate::observed::Answer;
+use super::recovery::{confirm, lose_volumes, settle};
+use crate::observed::Response;
 use crate::settings::Settings;
 use crate::step::Step;
 
@@ -43,8 +43,8 @@ fn hibernate(world: &mut World, is_hibernated: bool) {
 fn look_without_states(world: &mut World) -> Look {
     let mut look = world.look();
     look.seen.releases.clear();
-    for answer in look.seen.answers.values_mut() {
-        if let Answer::Told(member) = answer {
+    for response in look.seen.responses.values_mut() {
+        if let Response::Running(member) = response {
             (member.levels, member.feature_level) = (None, None);
         }
     }
@@ -62,7 +62,7 @@ fn is_reported(world: &World) -> bool {
 fn assert_held(world: &mut World) {
     world.assert_at_rest();
     assert!(is_reported(world), "{:?}", world.status.conditions);
-    assert!(world.processes.values().all(|process| process.settings.image().is_none()));
+    assert!(world.pods.values().all(|pod| pod.settings.image().is_none()));
 }
 
 #[track_caller]
@@ -78,7 +78,7 @@ fn assert_upgraded(world: &mut World) {
 fn old_members_keep_running_and_the_status_gives_the_steps() {
     for minor in 1..=4 {
         let mut world = cluster(3, minor);
-        let processes = world.processes.clone();
+        let pods = world.pods.clone();
         assert_held(&mut world);
         let advice = &world.status.next_step.as_ref().expect("the user must act").message;
         assert!(
@@ -88,7 +88,7 @@ fn old_members_keep_running_and_the_status_gives_the_steps() {
         set_new_image(&mut world);
         world.settle();
         assert_held(&mut world);
-        assert!(world.processes == processes, "a member of 0.{minor} was restarted");
+        assert!(world.pods == pods, "a member of 0.{minor} was restarted");
         assert_eq!(world.status.phase, Some(Phase::Running));
         let next_step = world.status.next_step.clone().expect("the user must act");
         assert_eq!(next_step.action, NextAction::FixUpdate);
@@ -137,7 +137,7 @@ fn a_hibernation_that_ends_early_keeps_the_old_image() {
 #[test]
 fn evicted_and_crashed_members_return_with_the_old_image() {
     for (replicas, down) in [(2, 1), (3, 1), (3, 2), (5, 4)] {
-        for fault in [World::lose_process, World::kill] {
+        for fault in [World::lose_pod, World::kill] {
             let mut world = held(replicas);
             for ordinal in 0..down {
                 let name = world.name(ordinal);
@@ -155,7 +155,7 @@ fn other_changes_go_on_with_the_old_image() {
         |world| world.spec.snapshot_count += 1,
         |world| world.spec.replicas = 5,
         |world| world.spec.replicas = 1,
-        |world| lose_disks(world, &[1]),
+        |world| lose_volumes(world, &[1]),
     ];
     for change in changes {
         let mut world = held(3);
@@ -170,7 +170,7 @@ fn other_changes_go_on_with_the_old_image() {
 #[test]
 fn a_recovery_stops_the_last_old_member_and_so_upgrades_the_cluster() {
     let mut world = held(3);
-    lose_disks(&mut world, &[0, 2]);
+    lose_volumes(&mut world, &[0, 2]);
     let _planned = settle(&mut world);
     confirm(&mut world);
     world.settle();
@@ -180,10 +180,10 @@ fn a_recovery_stops_the_last_old_member_and_so_upgrades_the_cluster() {
 #[test]
 fn the_guard_holds_while_no_member_can_be_reached() {
     let mut world = held(3);
-    world.out_of_sight = world.processes.keys().cloned().collect();
+    world.out_of_sight = world.pods.keys().cloned().collect();
     for ordinal in 0..3 {
         let name = world.name(ordinal);
-        world.lose_process(&name);
+        world.lose_pod(&name);
         world.settle();
         assert!(is_reported(&world));
     }
@@ -201,7 +201,7 @@ fn unknown_members_are_neither_updated_nor_reported_as_old() {
         world.status.pending_changes.clear();
         set_new_image(&mut world);
         let look = look_without_states(&mut world);
-        assert_eq!(world.pass_seeing(&look).step, Step::Nothing);
+        assert_eq!(world.reconcile_seeing(&look).step, Step::Nothing);
         assert!(!is_reported(&world));
         world.settle();
         if minor == 4 { assert_held(&mut world) } else { assert_upgraded(&mut world) }
@@ -217,9 +217,9 @@ fn members_that_got_the_new_image_too_early_follow_the_side_with_the_quorum() {
         set_new_image(&mut world);
         for ordinal in 0..recreated {
             let name = world.name(ordinal);
-            world.lose_process(&name);
+            world.lose_pod(&name);
             let look = look_without_states(&mut world);
-            assert!(matches!(world.pass_seeing(&look).step, Step::Start(_)));
+            assert!(matches!(world.reconcile_seeing(&look).step, Step::Start(_)));
         }
         while world.advance_all() > 0 {}
         world.settle();
@@ -233,7 +233,7 @@ fn the_guard_holds_while_an_old_member_is_healthy_beside_a_new_one() {
     let mut world = held(3);
     let mut look = world.look();
     look.seen.releases.insert(world.name(1), Release::own());
-    assert_eq!(world.pass_seeing(&look).step, Step::Nothing);
+    assert_eq!(world.reconcile_seeing(&look).step, Step::Nothing);
     assert!(is_reported(&world));
 }
 

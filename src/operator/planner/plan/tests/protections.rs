@@ -74,7 +74,7 @@ impl Run {
             0..3 => return self.edit(rng),
             3 => {
                 self.edit(rng);
-                self.world.processes.clear();
+                self.world.pods.clear();
                 *self.world.status = Default::default();
                 self.world.uid += "+";
                 "recreate the resource"
@@ -92,11 +92,11 @@ impl Run {
                 if self.world.asked().is_some() || self.world.spec.hibernate {
                     return;
                 }
-                for disk in self.world.disks.values_mut() {
-                    (disk.mark.tls, disk.mark.protections) = Default::default();
+                for volume in self.world.volumes.values_mut() {
+                    (volume.annotations.tls, volume.annotations.protections) = Default::default();
                 }
                 if rng.random() {
-                    self.world.processes.clear();
+                    self.world.pods.clear();
                 }
                 self.actions.push("erase the record".to_owned());
                 return self.settle();
@@ -106,7 +106,7 @@ impl Run {
                 "scale"
             }
             _ => {
-                self.world.processes.clear();
+                self.world.pods.clear();
                 "lose all Pods"
             }
         };
@@ -116,7 +116,7 @@ impl Run {
     /// Reconciles once, and returns whether anything has changed.
     fn reconcile(&mut self) -> bool {
         let before = self.world.status.clone();
-        let plan = self.world.pass(1.0, true);
+        let plan = self.world.reconcile(1.0, true);
         let actions = &self.actions;
         if !self.declared.is_subset(&self.set()) {
             assert!(matches!(plan.reason, Reason::ProtectionOmitted { .. }), "{plan:?} after {actions:#?}");
@@ -125,7 +125,7 @@ impl Run {
                 "{plan:?} after {actions:#?}"
             );
         }
-        for pod in self.world.processes.values() {
+        for pod in self.world.pods.values() {
             let mode = pod.settings.tls().mode;
             assert!(!self.is_closed || mode == TlsMode::Strict, "opened by {plan:?} after {actions:#?}");
             assert!(!self.is_open || mode.is_off(), "closed by {plan:?} after {actions:#?}");
@@ -188,13 +188,13 @@ fn only_an_explicit_request_takes_a_protection_away() {
 fn a_manifest_that_never_changes_is_never_refused() {
     for seed in 0..40 {
         let mut run = Run::new(&mut StdRng::seed_from_u64(seed));
-        let settings = run.world.processes.values().next().unwrap().settings.clone();
-        run.world.processes.clear();
+        let settings = run.world.pods.values().next().unwrap().settings.clone();
+        run.world.pods.clear();
         (*run.world.status, run.world.uid) = (Default::default(), "second".to_owned());
         run.settle();
         assert_eq!(run.world.asked(), None, "{:#?}", run.actions);
         run.world.assert_as_specified();
-        assert!(run.world.processes.values().all(|pod| pod.settings == settings));
+        assert!(run.world.pods.values().all(|pod| pod.settings == settings));
     }
 }
 
@@ -206,8 +206,9 @@ fn an_explicit_section_clears_the_default_from_every_volume() {
     world.settle();
     world.spec.replicas = 1;
     world.settle();
-    let beyond_spec =
-        |world: &World| world.disks.values().filter(|disk| disk.mark.protections.is_beyond_spec()).count();
+    let beyond_spec = |world: &World| {
+        world.volumes.values().filter(|volume| volume.annotations.protections.is_beyond_spec()).count()
+    };
     assert_eq!(beyond_spec(&world), 3);
     world.spec.tls = Some(Default::default());
     let steps = world.settle();
@@ -221,7 +222,7 @@ fn an_omission_hides_no_loss_of_quorum() {
     world.spec.network_policy = Some(Default::default());
     world.settle();
     world.spec.network_policy = None;
-    world.processes.clear();
+    world.pods.clear();
     let quorum_lost = |world: &mut World| {
         world.settle();
         world.status.conditions.iter().find(|found| found.kind == ConditionType::QuorumLost).unwrap().status
@@ -229,24 +230,28 @@ fn an_omission_hides_no_loss_of_quorum() {
     assert_eq!(quorum_lost(&mut world), ConditionStatus::True);
     (*world.status, world.uid) = (Default::default(), "second".to_owned());
     assert_eq!(quorum_lost(&mut world), ConditionStatus::Unknown);
-    assert!(world.processes.is_empty());
+    assert!(world.pods.is_empty());
 }
 
 #[test]
 fn a_request_to_disable_is_finished_after_the_spec_drops_it() {
-    for passes in 2..12 {
+    for reconciles in 2..12 {
         let mut world = World::new(1);
         (world.feature_level, world.spec.tls) = (FeatureLevel(1), Some(Default::default()));
         world.settle();
         (world.spec.tls, world.spec.disable) = (None, vec![Protection::Tls]);
-        for _ in 0..passes {
-            let _ = world.pass(1.0, true);
+        for _ in 0..reconciles {
+            let _ = world.reconcile(1.0, true);
             world.advance_all();
         }
         world.spec.disable.clear();
         world.settle();
         world.assert_as_specified();
-        assert_eq!((world.asked(), world.status.tls.is_some()), (None, false), "after {passes} reconciles");
+        assert_eq!(
+            (world.asked(), world.status.tls.is_some()),
+            (None, false),
+            "after {reconciles} reconciles"
+        );
         assert_eq!(world.status.disabled_protections.len(), 1);
     }
 }

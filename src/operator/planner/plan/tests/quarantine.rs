@@ -3,8 +3,8 @@
 use kvorum_api::RetentionPolicy;
 
 use super::model::World;
-use super::stories::without_marks;
-use crate::observed::ProcessState;
+use super::stories::without_syncs;
+use crate::observed::PodState;
 
 /// Replaces the oldest of the members, and lets a minute go by.
 fn replace_one(world: &mut World) {
@@ -25,20 +25,20 @@ fn ordinal(name: &str) -> usize {
 }
 
 fn listed(world: &World) -> Vec<&str> {
-    world.status.quarantined.iter().map(|disk| &*disk.name).collect()
+    world.status.quarantined.iter().map(|volume| &*volume.name).collect()
 }
 
 #[test]
 fn disks_of_replaced_members_are_listed_with_what_they_hold_and_when_they_go() {
     let mut world = World::settled(3);
     replace_one(&mut world);
-    let [disk] = &world.status.quarantined[..] else { panic!("{:?}", world.status.quarantined) };
-    assert_eq!(disk.name, "db-0");
-    assert_eq!(disk.holds, "data of member 2 of cluster c1 at the time of its removal");
-    assert_eq!(disk.until.0.duration_since(disk.since.0).as_hours(), 168);
+    let [volume] = &world.status.quarantined[..] else { panic!("{:?}", world.status.quarantined) };
+    assert_eq!(volume.name, "db-0");
+    assert_eq!(volume.holds, "data of member 2 of cluster c1 at the time of its removal");
+    assert_eq!(volume.until.0.duration_since(volume.since.0).as_hours(), 168);
     world.wait(168 * 3600);
     assert_eq!(
-        without_marks(world.settle()),
+        without_syncs(world.settle()),
         [
             "delete the volume of db-0: the quarantine of volume db-0 has ended: \
              spec.storage.retention.quarantineHours is 168",
@@ -58,7 +58,7 @@ fn of_more_disks_than_are_to_be_kept_the_oldest_go() {
     assert_eq!(listed(&world), ["db-0", "db-1", "db-2", "db-3"]);
     world.spec.storage.retention.quarantine_max = 2;
     assert_eq!(
-        without_marks(world.settle())[0],
+        without_syncs(world.settle())[0],
         "delete the volume of db-0: the quarantine of volume db-0 has ended: \
          spec.storage.retention.quarantineMax is 2"
     );
@@ -92,10 +92,10 @@ fn none_goes_while_a_member_does_not_serve() {
 fn none_goes_while_a_process_has_it() {
     let mut world = World::settled(3);
     let first = world.name(0);
-    let mut process = world.processes[&first].clone();
+    let mut pod = world.pods[&first].clone();
     replace_one(&mut world);
-    process.state = ProcessState::Stopping;
-    world.processes.insert(first.clone(), process);
+    pod.state = PodState::Stopping;
+    world.pods.insert(first.clone(), pod);
     world.stuck.insert(first);
     world.wait(200 * 3600);
     world.settle();
@@ -111,11 +111,11 @@ fn a_disk_that_is_found_again_when_its_member_has_been_replaced_is_kept() {
     let mut world = World::settled(3);
     world.spec.storage.retention.on_scale_in = RetentionPolicy::Delete;
     let away = world.name(1);
-    let disk = world.disks[&away].clone();
-    world.lose_disk(&away);
+    let volume = world.volumes[&away].clone();
+    world.lose_volume(&away);
     world.settle();
-    world.disks.insert(away, disk);
-    let story = without_marks(world.settle());
+    world.volumes.insert(away, volume);
+    let story = without_syncs(world.settle());
     assert_eq!(story[0], "retain the volume of db-1: db-1 was removed from the cluster");
     assert_eq!(listed(&world), ["db-1"]);
     world.assert_at_rest();

@@ -6,24 +6,24 @@ use kvorum_api::{
 };
 
 use super::model::World;
-use super::stories::{told, with_a_learner_about_to_start, without_marks};
+use super::stories::{assert_story, with_a_learner_about_to_start, without_syncs};
 use crate::names::MemberName;
-use crate::observed::{DiskState, Node};
+use crate::observed::{Node, VolumeState};
 use crate::reason::Reason;
 use crate::step::Step;
 
-pub(super) fn lose_disks(world: &mut World, ordinals: &[u32]) {
+pub(super) fn lose_volumes(world: &mut World, ordinals: &[u32]) {
     for ordinal in ordinals {
         let lost = world.name(*ordinal);
-        world.lose_disk(&lost);
+        world.lose_volume(&lost);
     }
 }
 
 /// What is waited for last; time goes by until members may be judged.
 pub(super) fn settle(world: &mut World) -> Vec<String> {
-    let mut story = without_marks(world.settle());
+    let mut story = without_syncs(world.settle());
     world.wait(11);
-    story.extend(without_marks(world.settle()));
+    story.extend(without_syncs(world.settle()));
     story
 }
 
@@ -49,10 +49,10 @@ pub(super) fn voters(world: &World) -> Vec<String> {
 #[test]
 fn two_of_three_disks_lost_is_a_plan_that_waits_for_a_person() {
     let mut world = World::settled(3);
-    lose_disks(&mut world, &[0, 2]);
+    lose_volumes(&mut world, &[0, 2]);
     let story = settle(&mut world);
     let id = plan_of(&world).id;
-    told(
+    assert_story(
         &story[1..],
         &format!(
             "stop db-1: db-0, db-2 are lost, at most 1 of 3 voters remain; inspecting the surviving volumes
@@ -77,9 +77,9 @@ fn two_of_three_disks_lost_is_a_plan_that_waits_for_a_person() {
     holds(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::AwaitingConfirmation);
     // Another name is no leave.
     world.confirmed.plan = Some("0f0f0f".to_owned());
-    assert_eq!(world.pass(1.0, true).step, Step::Nothing);
+    assert_eq!(world.reconcile(1.0, true).step, Step::Nothing);
     confirm(&mut world);
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(
         story[0].starts_with(
             "stop db-1: db-0, db-2 are lost, at most 1 of 3 voters remain; starting the recovery"
@@ -112,7 +112,7 @@ fn nobody_is_asked_for_a_recovery_that_loses_nothing_only() {
         for policy in [RecoveryPolicy::Automatic, RecoveryPolicy::Confirm, RecoveryPolicy::Manual] {
             let mut world = World::settled(replicas);
             world.spec.recovery.policy = policy;
-            lose_disks(&mut world, lost);
+            lose_volumes(&mut world, lost);
             let story = settle(&mut world);
             if lossless && policy == RecoveryPolicy::Automatic {
                 world.assert_at_rest();
@@ -153,7 +153,7 @@ fn whatever_makes_the_record_doubtful_makes_half_of_the_disks_no_proof() {
             // It is asked for again, and not yet rolled out.
             edit(world, MembershipMode::Open);
             world.spec.membership = MembershipMode::Managed;
-            let _plan = world.pass(1.0, true);
+            let _plan = world.reconcile(1.0, true);
         }),
         ("manual membership changes", &|world| {
             // Opened after the loss: a majority that comes back for a moment is open, too.
@@ -165,9 +165,9 @@ fn whatever_makes_the_record_doubtful_makes_half_of_the_disks_no_proof() {
             // Asked for and called off; the call may be on its way still.
             world.spec.replicas = 5;
             world.settle_until(|plan| plan.step.kind() == "Start");
-            while !matches!(world.pass(0.0, true).step, Step::AddLearner { .. }) {}
+            while !matches!(world.reconcile(0.0, true).step, Step::AddLearner { .. }) {}
             world.spec.replicas = 4;
-            let _plan = world.pass(1.0, true);
+            let _plan = world.reconcile(1.0, true);
         }),
         ("the recorded membership is stale", &|world| {
             let old = world.status.clone();
@@ -181,7 +181,7 @@ fn whatever_makes_the_record_doubtful_makes_half_of_the_disks_no_proof() {
     for (words, happens) in cases {
         let mut world = World::settled(4);
         happens(&mut world);
-        lose_disks(&mut world, &[0, 2]);
+        lose_volumes(&mut world, &[0, 2]);
         let story = settle(&mut world);
         let planned = world.status.recovery.as_ref().is_some_and(|recovery| recovery.plan.is_some());
         assert!(planned, "{words}: {story:#?}");
@@ -203,7 +203,7 @@ fn a_membership_that_is_managed_again_is_proof_again() {
         world.spec.membership = membership;
         world.settle();
     }
-    lose_disks(&mut world, &[0, 2]);
+    lose_volumes(&mut world, &[0, 2]);
     settle(&mut world);
     world.assert_at_rest();
     assert_eq!(world.epoch.counter(), 1);
@@ -212,18 +212,21 @@ fn a_membership_that_is_managed_again_is_proof_again() {
 #[test]
 fn disks_that_were_put_in_the_place_of_others_are_no_proof() {
     let mut world = World::settled(2);
-    lose_disks(&mut world, &[1]);
+    lose_volumes(&mut world, &[1]);
     world.wait(11);
     world.spec.recovery.policy = RecoveryPolicy::Manual;
-    let _plan = world.pass(1.0, true);
+    let _plan = world.reconcile(1.0, true);
     world.wait(11);
     let why = |volume: &str| {
         let mut observed = world.observe();
-        let recorded = observed.status.recovery.as_mut().and_then(|told| told.membership.as_mut());
+        let recorded = observed.status.recovery.as_mut().and_then(|status| status.membership.as_mut());
         recorded.expect("it is recorded").voters[0].volume = Some("pv-1".to_owned());
-        observed.disks.values_mut().for_each(|disk| disk.volume = Some(volume.to_owned()));
-        let validated = crate::validate(&observed).expect("the spec is valid");
-        match crate::plan(&validated, &observed, &[]).reason {
+        observed
+            .volumes
+            .values_mut()
+            .for_each(|member_volume| member_volume.persistent_volume = Some(volume.to_owned()));
+        let effective = crate::validate(&observed).expect("the spec is valid");
+        match crate::plan(&effective, &observed, &[]).reason {
             Reason::Recover { plan: Some(plan), .. } => plan.verdict.to_string(),
             other => panic!("{other}"),
         }
@@ -235,11 +238,11 @@ fn disks_that_were_put_in_the_place_of_others_are_no_proof() {
 #[test]
 fn no_more_recoveries_are_begun_by_nobodys_leave_than_the_spec_says() {
     let mut world = World::settled(2);
-    lose_disks(&mut world, &[1]);
+    lose_volumes(&mut world, &[1]);
     settle(&mut world);
     world.assert_at_rest();
     // Within the hour it happens again.
-    lose_disks(&mut world, &[2]);
+    lose_volumes(&mut world, &[2]);
     settle(&mut world);
     let plan = plan_of(&world);
     assert!(plan.verdict == RecoveryVerdict::Lossless && plan.begun.is_none(), "{plan:?}");
@@ -266,15 +269,15 @@ fn members_on_nodes_that_are_gone_are_lost() {
     assert_eq!((plan.source.as_str(), plan.verdict), ("db-1", RecoveryVerdict::LossPossible));
     assert_eq!(plan.absent, ["db-0", "db-2"]);
     confirm(&mut world);
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story.iter().any(|line| line.starts_with("stop db-0:")), "{story:?}");
-    told(
+    assert_story(
         &story[story.len() - 1..],
         "waits for manual action: make sure that db-0, db-2 cannot run again, and delete any remaining Pods",
     );
     assert!(plan_of(&world).begun.is_none());
     for name in &away {
-        world.processes.remove(name);
+        world.pods.remove(name);
     }
     world.settle();
     world.assert_at_rest();
@@ -284,7 +287,7 @@ fn members_on_nodes_that_are_gone_are_lost() {
     world.cut_off.clear();
     world.settle();
     world.assert_at_rest();
-    assert!(away.iter().all(|name| !world.processes.contains_key(name)));
+    assert!(away.iter().all(|name| !world.pods.contains_key(name)));
 }
 
 #[test]
@@ -297,7 +300,7 @@ fn a_node_that_is_gone_proves_nothing_against_a_member_that_answers_or_when_it_c
     settle(&mut world);
     assert_eq!((world.serving_voters(), world.epoch.counter()), (3, 0));
     for name in &names[..2] {
-        world.lose_process(name);
+        world.lose_pod(name);
     }
     settle(&mut world);
     assert_eq!(plan_of(&world).absent, ["db-0", "db-1"]);
@@ -332,7 +335,7 @@ fn an_old_majority_that_comes_back_later_decides_nothing() {
     let away = [world.name(0), world.name(2)];
     for name in &away {
         world.cut_off.insert(name.clone());
-        world.processes.remove(name);
+        world.pods.remove(name);
     }
     world.spec.recovery.treat_as_lost = away.iter().map(ToString::to_string).collect();
     settle(&mut world);
@@ -345,8 +348,8 @@ fn an_old_majority_that_comes_back_later_decides_nothing() {
     world.assert_at_rest();
     assert_eq!(voters(&world), ["db-1", "db-3", "db-4"]);
     for name in &away {
-        assert!(!world.processes.contains_key(name));
-        assert!(world.disks[name].mark.quarantined.is_some(), "{name}");
+        assert!(!world.pods.contains_key(name));
+        assert!(world.volumes[name].annotations.quarantined.is_some(), "{name}");
     }
 }
 
@@ -355,10 +358,10 @@ fn the_whole_cluster_stopped_is_a_plain_restart() {
     let mut world = World::settled(3);
     for ordinal in 0..3 {
         let name = world.name(ordinal);
-        world.lose_process(&name);
+        world.lose_pod(&name);
     }
     world.wait(3600);
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story.iter().all(|line| !line.contains("inspect")), "{story:?}");
     world.assert_at_rest();
     assert_eq!(world.status.epoch, None);
@@ -368,24 +371,24 @@ fn the_whole_cluster_stopped_is_a_plain_restart() {
 fn whoever_merely_does_not_answer_is_waited_for_until_a_person_names_it() {
     let mut world = World::settled(3);
     let (away, kept) = (world.name(2), world.name(1));
-    lose_disks(&mut world, &[0]);
+    lose_volumes(&mut world, &[0]);
     world.cut_off.insert(away.clone());
     settle(&mut world);
     world.wait(3600);
-    let story = without_marks(world.settle());
-    told(
+    let story = without_syncs(world.settle());
+    assert_story(
         &story[story.len() - 1..],
         "waits for manual action: bring db-2 back, or list permanently lost members in \
          spec.recovery.treatAsLost",
     );
     holds(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::AwaitingUnknown);
-    assert!(!world.processes[&kept].holds);
+    assert!(!world.pods[&kept].holds);
     // Named, it is stopped where that can be done; nothing is begun before it is gone.
     world.stuck.insert(away.clone());
     world.spec.recovery.treat_as_lost = vec![away.to_string()];
     let _planned = settle(&mut world);
     confirm(&mut world);
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story[0].starts_with("stop db-2:") && story[0].contains("fencing the old members"), "{story:?}");
     world.stuck.clear();
     world.settle();
@@ -398,20 +401,20 @@ fn whoever_merely_does_not_answer_is_waited_for_until_a_person_names_it() {
 fn whoever_is_slow_to_say_where_it_stands_holds_nothing_up() {
     let mut world = World::settled(5);
     let slow = world.name(4);
-    lose_disks(&mut world, &[0, 1, 2]);
+    lose_volumes(&mut world, &[0, 1, 2]);
     world.drain(&slow);
     settle(&mut world);
     world.wait(60);
     settle(&mut world);
     let plan = plan_of(&world);
     assert_eq!((plan.source.as_str(), plan.survivors.len()), ("db-3", 1));
-    assert!(world.processes[&slow].holds && world.processes[&slow].state.is_starting());
+    assert!(world.pods[&slow].holds && world.pods[&slow].state.is_starting());
     confirm(&mut world);
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story[0].starts_with("stop db-3:") && story[0].contains("starting the recovery"), "{story:?}");
     world.assert_at_rest();
     assert_eq!(voters(&world), ["db-3", "db-5", "db-6", "db-7", "db-8"]);
-    assert!(world.disks[&slow].mark.quarantined.is_some());
+    assert!(world.volumes[&slow].annotations.quarantined.is_some());
 }
 
 #[test]
@@ -427,15 +430,15 @@ fn nothing_is_begun_while_old_members_could_be_a_majority() {
     confirm(&mut world);
     world.settle();
     world.wait(3600);
-    let story = without_marks(world.settle());
-    told(
+    let story = without_syncs(world.settle());
+    assert_story(
         &story,
         "waits for manual action: make sure that db-0, db-2 cannot run again, and delete any remaining Pods",
     );
     holds(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::Fencing);
     assert!(plan_of(&world).begun.is_none());
     // One of them is known to be gone: the other cannot decide anything alone, and is met by nobody.
-    world.processes.remove(&away[0]);
+    world.pods.remove(&away[0]);
     world.settle();
     world.cut_off.clear();
     world.stuck.clear();
@@ -451,8 +454,8 @@ fn give_up(world: &mut World, away: &[MemberName; 2]) {
     settle(world);
     holds(world, ConditionType::DataLost, ConditionStatus::True, ConditionReason::DataLost);
     world.confirmed.empty = Some("c1".to_owned());
-    while !world.disks[&away[0]].mark.retired {
-        let _plan = world.pass(1.0, true);
+    while !world.volumes[&away[0]].annotations.retired {
+        let _plan = world.reconcile(1.0, true);
     }
 }
 
@@ -472,7 +475,7 @@ fn whoever_runs_on_a_disk_that_was_given_up_counts_among_old_members() {
     confirm(&mut world);
     world.settle();
     holds(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::Fencing);
-    away.iter().for_each(|away| _ = world.processes.remove(away));
+    away.iter().for_each(|away| _ = world.pods.remove(away));
     world.settle();
     world.assert_at_rest();
     assert_eq!(voters(&world), ["db-1", "db-3", "db-4"]);
@@ -482,13 +485,13 @@ fn whoever_runs_on_a_disk_that_was_given_up_counts_among_old_members() {
 fn a_majority_that_returns_before_it_is_begun_calls_the_plan_off() {
     let mut world = World::settled(5);
     let back = world.name(4);
-    lose_disks(&mut world, &[0, 1]);
+    lose_volumes(&mut world, &[0, 1]);
     world.cut_off.insert(back.clone());
     world.spec.recovery.treat_as_lost = vec![back.to_string()];
     settle(&mut world);
     assert!(plan_of(&world).begun.is_none());
     world.cut_off.clear();
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert_eq!(story[0], "stop db-2: db-2 is in inspect-only mode and can help restore quorum");
     world.spec.recovery.treat_as_lost.clear();
     world.settle();
@@ -502,20 +505,20 @@ fn an_old_member_that_comes_back_later_meets_nobody_and_its_disk_is_kept() {
     let mut world = World::settled(3);
     world.spec.storage.retention.on_scale_in = RetentionPolicy::Delete;
     let away = world.name(2);
-    lose_disks(&mut world, &[0]);
+    lose_volumes(&mut world, &[0]);
     world.cut_off.insert(away.clone());
     world.spec.recovery.treat_as_lost = vec![away.to_string()];
-    world.processes.remove(&away);
+    world.pods.remove(&away);
     settle(&mut world);
     confirm(&mut world);
     world.settle();
     world.assert_at_rest();
-    let mark = &world.disks[&away].mark;
-    assert!(mark.quarantined.is_some() && mark.retired, "{mark:?}");
+    let annotations = &world.volumes[&away].annotations;
+    assert!(annotations.quarantined.is_some() && annotations.retired, "{annotations:?}");
     world.cut_off.clear();
     world.settle();
     world.assert_at_rest();
-    assert!(!world.processes.contains_key(&away));
+    assert!(!world.pods.contains_key(&away));
 }
 
 #[test]
@@ -523,9 +526,9 @@ fn the_longest_log_begins_anew() {
     let mut world = World::settled(5);
     for (ordinal, behind) in [(1, 7), (3, 2)] {
         let name = world.name(ordinal);
-        world.disks.get_mut(&name).expect("it has a disk").log.last -= behind;
+        world.volumes.get_mut(&name).expect("it has a disk").log.last -= behind;
     }
-    lose_disks(&mut world, &[0, 2, 4]);
+    lose_volumes(&mut world, &[0, 2, 4]);
     settle(&mut world);
     let plan = plan_of(&world);
     assert_eq!(plan.source, "db-3");
@@ -534,26 +537,26 @@ fn the_longest_log_begins_anew() {
     world.settle();
     world.assert_at_rest();
     let other = world.name(1);
-    assert!(world.disks[&other].mark.quarantined.is_some());
+    assert!(world.volumes[&other].annotations.quarantined.is_some());
 }
 
 #[test]
 fn a_second_recovery_does_not_go_backwards() {
     let mut world = World::settled(3);
-    lose_disks(&mut world, &[0, 2]);
+    lose_volumes(&mut world, &[0, 2]);
     settle(&mut world);
     confirm(&mut world);
     world.settle();
     world.assert_at_rest();
     let before = world.name(3);
-    world.disks.get_mut(&before).expect("it has a disk").log.last -= 10;
-    lose_disks(&mut world, &[1, 4]);
+    world.volumes.get_mut(&before).expect("it has a disk").log.last -= 10;
+    lose_volumes(&mut world, &[1, 4]);
     settle(&mut world);
     holds(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::RecoveryRefused);
     let said = &world.status.operation.as_ref().expect("it waits").reason;
     assert!(said.contains("db-3, ends at entry 1.49990, but the cluster had already reached"), "{said}");
     // A disk that is not behind is no step back.
-    world.disks.get_mut(&before).expect("it has a disk").log.last += 10;
+    world.volumes.get_mut(&before).expect("it has a disk").log.last += 10;
     settle(&mut world);
     confirm(&mut world);
     world.settle();
@@ -572,10 +575,10 @@ fn the_operator_may_die_at_any_step_of_a_recovery() {
         // By a person's leave, and by nobody's.
         for replicas in [3, 4] {
             let mut world = World::settled(replicas);
-            lose_disks(&mut world, &[0, 2]);
+            lose_volumes(&mut world, &[0, 2]);
             for step in 0..60 {
                 let crashed = step == crash_at;
-                let _plan = world.pass(if crashed { part } else { 1.0 }, !crashed || published);
+                let _plan = world.reconcile(if crashed { part } else { 1.0 }, !crashed || published);
                 world.advance_all();
                 let plan = world.status.recovery.as_ref().and_then(|recovery| recovery.plan.as_ref());
                 world.confirmed.plan = plan.map(|plan| plan.id.clone()).or(world.confirmed.plan.take());
@@ -592,16 +595,16 @@ fn the_operator_may_die_at_any_step_of_a_recovery() {
 #[test]
 fn a_status_that_is_lost_while_the_source_begins_anew_begins_nothing_twice() {
     let mut world = World::settled(3);
-    lose_disks(&mut world, &[0, 2]);
+    lose_volumes(&mut world, &[0, 2]);
     settle(&mut world);
     confirm(&mut world);
     let source = world.name(1);
-    while world.disks[&source].mark.token.is_none() {
-        let _plan = world.pass(1.0, true);
+    while world.volumes[&source].annotations.token.is_none() {
+        let _plan = world.reconcile(1.0, true);
         world.advance_all();
     }
     world.status = Default::default();
-    world.lose_process(&source);
+    world.lose_pod(&source);
     world.settle();
     world.assert_at_rest();
     assert_eq!(voters(&world)[0], "db-1");
@@ -612,13 +615,13 @@ fn a_status_that_is_lost_while_the_source_begins_anew_begins_nothing_twice() {
 fn all_disks_lost_founds_nothing_until_a_person_gives_the_data_up() {
     for replicas in [1, 3] {
         let mut world = World::settled(replicas);
-        let names: Vec<_> = world.disks.keys().cloned().collect();
+        let names: Vec<_> = world.volumes.keys().cloned().collect();
         let corrupt = names.last().expect("there is one").clone();
         for name in &names {
-            world.lose_disk(name);
+            world.lose_volume(name);
         }
         let story = settle(&mut world);
-        told(
+        assert_story(
             &story[story.len() - 1..],
             "waits for manual action: restore a volume, restore a backup with spec.recovery.restore, or discard all data and start an empty cluster \
              by annotating the resource with kvorum.dev/confirm-empty-cluster=c1",
@@ -626,7 +629,7 @@ fn all_disks_lost_founds_nothing_until_a_person_gives_the_data_up() {
         holds(&world, ConditionType::DataLost, ConditionStatus::True, ConditionReason::DataLost);
         holds(&world, ConditionType::Ready, ConditionStatus::False, ConditionReason::DataLost);
         world.confirmed.empty = Some("c2".to_owned());
-        assert_eq!(world.pass(1.0, true).step, Step::Nothing);
+        assert_eq!(world.reconcile(1.0, true).step, Step::Nothing);
         world.confirmed.empty = Some("c1".to_owned());
         settle(&mut world);
         world.assert_at_rest();
@@ -659,10 +662,10 @@ fn a_learner_that_has_yet_to_start_is_nothing_to_wait_for() {
     let mut world = with_a_learner_about_to_start(1);
     let voter = world.name(0);
     world.lose_node(&voter);
-    let _suspected = world.pass(1.0, true);
+    let _suspected = world.reconcile(1.0, true);
     world.wait(11);
-    let story = without_marks(world.settle());
-    told(
+    let story = without_syncs(world.settle());
+    assert_story(
         &story[story.len() - 1..],
         "waits for manual action: restore a volume, restore a backup with spec.recovery.restore, or discard all data and start an empty cluster by \
          annotating the resource with kvorum.dev/confirm-empty-cluster=c1",
@@ -680,8 +683,8 @@ fn a_learner_that_the_status_does_not_list_can_be_the_source() {
         while world.advance(&learner) {}
         let recorded = world.status.recovery.as_ref().unwrap().membership.as_ref().unwrap();
         assert!(recorded.learners.is_empty());
-        lose_disks(&mut world, &[0]);
-        world.lose_process(&learner);
+        lose_volumes(&mut world, &[0]);
+        world.lose_pod(&learner);
         if loses_status {
             world.status = Default::default();
         }
@@ -708,7 +711,7 @@ fn disks_that_cannot_be_read_are_lost_and_kept() {
     world.assert_at_rest();
     for ordinal in [0, 1] {
         let corrupt = world.name(ordinal);
-        assert!(world.disks[&corrupt].mark.quarantined.is_some(), "{corrupt}");
+        assert!(world.volumes[&corrupt].annotations.quarantined.is_some(), "{corrupt}");
     }
 }
 
@@ -719,18 +722,23 @@ fn what_a_person_has_recovered_by_hand_is_the_cluster_from_then_on() {
         for is_slow in [false, true] {
             let mut world = World::settled(3);
             world.spec.recovery.policy = policy;
-            lose_disks(&mut world, &[0, 2]);
+            lose_volumes(&mut world, &[0, 2]);
             settle(&mut world);
             assert!(world.recover_by_hand());
-            let _start = world.pass(1.0, true);
+            let _start = world.reconcile(1.0, true);
             world.wait(if is_slow { 60 } else { 0 });
-            let story = without_marks(world.settle());
+            let story = without_syncs(world.settle());
             world.assert_at_rest();
             assert_eq!(voters(&world), ["db-1", "db-3", "db-4"], "{policy:?}, {is_slow}: {story:#?}");
             assert_eq!(world.status.epoch, Some(world.epoch.to_string()));
-            assert!(world.disks.values().all(|disk| disk.mark.retired || disk.mark.epoch == world.epoch));
+            assert!(
+                world
+                    .volumes
+                    .values()
+                    .all(|volume| volume.annotations.retired || volume.annotations.epoch == world.epoch)
+            );
             // The next loss is judged by what was recorded since.
-            lose_disks(&mut world, &[1, 3]);
+            lose_volumes(&mut world, &[1, 3]);
             settle(&mut world);
             assert_eq!(plan_of(&world).why.len(), 1, "{:?}", plan_of(&world).why);
         }
@@ -742,13 +750,13 @@ fn what_a_person_has_recovered_by_hand_is_the_cluster_from_then_on() {
 fn left_to_people_whoever_is_left_is_kept_running() {
     let mut world = World::settled(3);
     world.spec.recovery.policy = RecoveryPolicy::Manual;
-    lose_disks(&mut world, &[0, 2]);
+    lose_volumes(&mut world, &[0, 2]);
     settle(&mut world);
     let left = world.name(1);
-    world.lose_process(&left);
-    let story = without_marks(world.settle());
+    world.lose_pod(&left);
+    let story = without_syncs(world.settle());
     assert_eq!(story[0], "start db-1: db-1 is not running");
-    assert!(world.processes.contains_key(&left));
+    assert!(world.pods.contains_key(&left));
     assert_eq!(plan_of(&world).source, "db-1");
 }
 
@@ -758,8 +766,8 @@ fn a_damaged_disk_that_reached_further_is_told_as_given_up() {
     let mut world = World::settled(3);
     let (damaged, source) = (world.name(0), world.name(1));
     world.unfit.insert(damaged);
-    world.disks.get_mut(&source).expect("it has a disk").log.last -= 10;
-    lose_disks(&mut world, &[2]);
+    world.volumes.get_mut(&source).expect("it has a disk").log.last -= 10;
+    lose_volumes(&mut world, &[2]);
     settle(&mut world);
     let plan = plan_of(&world);
     assert_eq!((plan.source.as_str(), plan.absent), ("db-1", vec!["db-0".to_owned(), "db-2".to_owned()]));
@@ -776,13 +784,13 @@ fn a_damaged_disk_that_reached_further_is_told_as_given_up() {
 fn a_volume_that_is_gone_is_a_disk_that_is_lost() {
     let lose = |world: &mut World, ordinals: &[u32]| {
         for name in ordinals.iter().map(|ordinal| world.name(*ordinal)).collect::<Vec<_>>() {
-            world.disks.get_mut(&name).expect("it has a disk").state = DiskState::Lost;
-            world.lose_process(&name);
+            world.volumes.get_mut(&name).expect("it has a disk").state = VolumeState::Lost;
+            world.lose_pod(&name);
         }
     };
     let mut world = World::settled(3);
     lose(&mut world, &[1]);
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story[0].starts_with("remove member db-1"), "{story:?}");
     world.assert_at_rest();
     lose(&mut world, &[0, 2]);
@@ -799,11 +807,11 @@ fn a_voter_that_nobody_recorded_counts() {
     let mut world = World::settled(1);
     world.spec.replicas = 2;
     let promoted = (0..60).any(|_| {
-        let promotes = matches!(world.pass(1.0, true).step, Step::Promote { .. });
+        let promotes = matches!(world.reconcile(1.0, true).step, Step::Promote { .. });
         promotes || world.advance_all() > 60
     });
     assert!(promoted);
-    lose_disks(&mut world, &[1]);
+    lose_volumes(&mut world, &[1]);
     settle(&mut world);
     let plan = plan_of(&world);
     assert_eq!((plan.source.as_str(), plan.verdict), ("db-0", RecoveryVerdict::LossPossible));

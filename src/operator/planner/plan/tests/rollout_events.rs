@@ -3,7 +3,7 @@
 use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, Phase};
 
 use super::model::World;
-use crate::observed::Answer;
+use crate::observed::Response;
 use crate::plan::plan;
 use crate::reason::Reason;
 use crate::report::{Event, Outcome, Report, report};
@@ -14,7 +14,7 @@ use crate::validate::as_valid;
 /// Reconciles once, and returns the events.
 fn reconcile(world: &mut World) -> Vec<Event> {
     let previous = world.status.clone();
-    let _ = world.pass(1.0, true);
+    let _ = world.reconcile(1.0, true);
     let report = Report { status: (*world.status).clone(), event: world.event.clone() };
     report.warnings(&previous).into_iter().chain(report.event).collect()
 }
@@ -82,12 +82,12 @@ fn a_new_member_that_does_not_respond_yet_raises_no_warning() {
     world.settle_until(|plan| matches!(plan.step, Step::Start(_)));
     world.advance_all();
     let mut observed = world.observe();
-    observed.answers.insert(world.name(0), Answer::Silent { detail: "connection refused".to_owned() });
-    let validated = as_valid(&observed);
-    let plan = plan(&validated, &observed, &[]);
+    observed.responses.insert(world.name(0), Response::Silent { detail: "connection refused".to_owned() });
+    let effective = as_valid(&observed);
+    let plan = plan(&effective, &observed, &[]);
     let report = report(
         &observed,
-        Outcome::Planned { validated: &validated, plan: &plan, failed: None, refused: false },
+        Outcome::Planned { effective: &effective, plan: &plan, failed: None, refused: false },
     );
     assert_eq!((report.warnings(&observed.status), report.event), (Vec::new(), None));
 }
@@ -145,7 +145,7 @@ fn reasons_until_ready(world: &mut World) -> Vec<ConditionReason> {
 fn edited(replicas: i32, edit: impl FnOnce(&mut World)) -> World {
     let mut world = World::settled(replicas);
     edit(&mut world);
-    world.settle_until(|plan| !plan.is_upkeep());
+    world.settle_until(|plan| !plan.is_sync());
     world
 }
 
@@ -162,7 +162,7 @@ fn the_cleanup_of_a_scale_in_does_not_interrupt_the_next_operation() {
     let mut world = edited(3, |world| world.spec.replicas = 1);
     world.settle_until(|plan| matches!(plan.step, Step::Stop { .. }));
     world.spec.replicas = 3;
-    world.settle_until(|plan| !plan.is_upkeep());
+    world.settle_until(|plan| !plan.is_sync());
     assert_eq!(reasons_until_ready(&mut world), [ConditionReason::ScalingOut]);
 
     let mut world =
@@ -173,7 +173,7 @@ fn the_cleanup_of_a_scale_in_does_not_interrupt_the_next_operation() {
 #[test]
 fn adopting_retained_volumes_raises_no_warning() {
     let mut world = World::settled(3);
-    world.processes.clear();
+    world.pods.clear();
     (world.uid, world.status) = ("uid-2".to_owned(), Default::default());
     assert_eq!(reasons_until_ready(&mut world), [ConditionReason::Maintaining, ConditionReason::Waking]);
 }

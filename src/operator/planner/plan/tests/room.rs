@@ -4,7 +4,7 @@ use kvorum_api::{NextAction, OnDrain, OperationKind, RecoveryVerdict};
 
 use super::model::{Site, World};
 use super::stories::{changes, with_a_learner_about_to_start};
-use crate::observed::{Node, Observed, ProcessState, Topology};
+use crate::observed::{Node, Observed, PodState, Topology};
 use crate::step::Step;
 use crate::validate::as_valid;
 
@@ -37,11 +37,11 @@ fn a_member_is_added_once_its_pod_has_a_node_and_before_it_runs() {
     let mut world = three_nodes(9, 9);
     world.spec.replicas = 4;
     let new = world.name(3);
-    assert_eq!([(); 2].map(|()| world.pass(1.0, true).step.kind()), ["Start", "Nothing"]);
+    assert_eq!([(); 2].map(|()| world.reconcile(1.0, true).step.kind()), ["Start", "Nothing"]);
     assert_eq!(world.asked(), None);
     world.advance(&new);
-    assert_eq!(world.pass(1.0, true).step.kind(), "AddLearner");
-    assert!(world.processes[&new].state.is_starting());
+    assert_eq!(world.reconcile(1.0, true).step.kind(), "AddLearner");
+    assert!(world.pods[&new].state.is_starting());
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn a_sick_voter_gets_its_pod_back_if_the_successor_lacks_a_volume() {
     world.come_back(&sick);
     world.settle();
     world.assert_at_rest();
-    assert_eq!((world.disks.len(), world.status.next_ordinal), (3, 3));
+    assert_eq!((world.volumes.len(), world.status.next_ordinal), (3, 3));
 }
 
 #[test]
@@ -132,12 +132,12 @@ fn a_waiting_pod_is_created_again_only_after_the_whole_update() {
 #[test]
 fn a_slow_restart_does_not_remove_a_voter_that_waits_for_its_successor() {
     let mut world = three_nodes(1, 9);
-    world.asked_to_move = Some(1);
+    world.member_to_replace = Some(1);
     world.spec.snapshot_count += 1;
     world.settle();
     world.wait(60);
     world.settle_until(|plan| plan.step.to_string() == "start db-1");
-    assert!(world.processes[&world.name(1)].state.is_starting());
+    assert!(world.pods[&world.name(1)].state.is_starting());
     assert_eq!(changes(run(&mut world, 3)), [""; 0]);
     world.assert_no_worse();
 }
@@ -149,7 +149,7 @@ fn a_reservation_does_not_spoil_a_lossless_recovery() {
     world.settle_until(|plan| plan.step.kind() == "Start");
     world.set_node(&world.name(2), Node::Cordoned);
     world.settle();
-    world.lose_disk(&world.name(1));
+    world.lose_volume(&world.name(1));
     run(&mut world, 3);
     world.help();
     run(&mut world, 3);
@@ -164,7 +164,7 @@ fn a_reservation_on_a_dead_node_is_abandoned() {
     world.settle_until(|plan| plan.step.kind() == "Start");
     let stuck = world.name(3);
     world.advance(&stuck);
-    world.processes.get_mut(&stuck).unwrap().state = ProcessState::Stopping;
+    world.pods.get_mut(&stuck).unwrap().state = PodState::Stopping;
     world.stuck.insert(stuck);
     run(&mut world, 6);
     assert!(world.votes(&world.name(4)));
@@ -174,7 +174,7 @@ fn a_reservation_on_a_dead_node_is_abandoned() {
 fn a_learner_that_an_older_operator_added_without_room_is_removed() {
     let world = with_a_learner_about_to_start(3);
     let mut observed = world.observe();
-    let pod = observed.processes.get_mut(&world.name(3)).unwrap();
+    let pod = observed.pods.get_mut(&world.name(3)).unwrap();
     pod.node = None;
     pod.created = Some(observed.now);
     assert_eq!(step(&observed), Step::Nothing);
@@ -190,7 +190,7 @@ fn a_scale_in_waits_only_briefly_for_the_list_of_nodes() {
         for _ in 0..9 {
             let mut look = world.look();
             look.seen.topology = Topology::Pending;
-            let _plan = world.pass_seeing(&look);
+            let _plan = world.reconcile_seeing(&look);
         }
         assert_eq!(world.voters(), expected);
     }
@@ -202,5 +202,5 @@ fn the_initial_members_stay_voters_until_the_first_election() {
     world.settle_until(|plan| plan.step.kind() == "Grant");
     world.status.cluster_id = Some("c1".to_owned());
     let observed = world.observe();
-    assert_eq!(crate::surroundings(&as_valid(&observed), &observed).voters.len(), 3);
+    assert_eq!(crate::owned_resources(&as_valid(&observed), &observed).voters.len(), 3);
 }

@@ -16,52 +16,52 @@ const SEEDS: u64 = 400;
 
 const MOVES: usize = 120;
 
-fn any_process(world: &World, random: &mut StdRng) -> Option<MemberName> {
-    world.processes.keys().choose(random).cloned()
+fn any_pod(world: &World, random: &mut StdRng) -> Option<MemberName> {
+    world.pods.keys().choose(random).cloned()
 }
 
 fn disturb(world: &mut World, random: &mut StdRng) {
     match random.random_range(0..100) {
         // The operator passes, whole.
-        0..40 => drop(world.pass(1.0, true)),
+        0..40 => drop(world.reconcile(1.0, true)),
         // It is killed in the middle of performing.
-        40..46 => drop(world.pass(random.random_range(0.0..1.0), true)),
+        40..46 => drop(world.reconcile(random.random_range(0.0..1.0), true)),
         // Its status is not written.
-        46..50 => drop(world.pass(1.0, false)),
+        46..50 => drop(world.reconcile(1.0, false)),
         50..90 => {
-            if let Some(member) = any_process(world, random) {
+            if let Some(member) = any_pod(world, random) {
                 world.advance(&member);
             }
         }
         90..94 => {
-            if let Some(member) = any_process(world, random).filter(|member| world.survives_without(member)) {
+            if let Some(member) = any_pod(world, random).filter(|member| world.survives_without(member)) {
                 world.kill(&member);
             }
         }
         94 => {
-            if let Some(member) = any_process(world, random).filter(|member| world.survives_without(member)) {
+            if let Some(member) = any_pod(world, random).filter(|member| world.survives_without(member)) {
                 world.drain(&member);
             }
         }
         95 => {
-            if let Some(member) = any_process(world, random).filter(|member| world.survives_without(member)) {
-                world.lose_process(&member);
+            if let Some(member) = any_pod(world, random).filter(|member| world.survives_without(member)) {
+                world.lose_pod(&member);
             }
         }
         96 => {
             // Of three or more the others still decide; of fewer the data would be gone.
             let spare = world.voters() > 2;
             if let Some(member) =
-                any_process(world, random).filter(|member| spare && world.survives_without(member))
+                any_pod(world, random).filter(|member| spare && world.survives_without(member))
             {
-                world.lose_disk(&member);
+                world.lose_volume(&member);
             }
         }
         97 if random.random() => world.nodes.clear(),
         97 => world.spec.replicas = *[1, 2, 3, 4, 5].choose(random).unwrap_or(&3),
         98 => world.spec.timing.election_timeout_ms = *[1_000, 2_000, 3_000].choose(random).unwrap_or(&1_000),
         _ if random.random() => world.status = Default::default(),
-        _ => world.asked_to_move = Some(random.random_range(0..6)),
+        _ => world.member_to_replace = Some(random.random_range(0..6)),
     }
 }
 
@@ -106,7 +106,7 @@ fn the_operator_may_die_at_any_step() {
                     if step == 12 {
                         edit(&mut world);
                     }
-                    let _plan = world.pass(if step == crash_at { part } else { 1.0 }, step != crash_at);
+                    let _plan = world.reconcile(if step == crash_at { part } else { 1.0 }, step != crash_at);
                     world.advance_all();
                 }
                 world.settle();

@@ -53,13 +53,13 @@ fn after_way(namespace: &Namespace, way: usize) -> Namespace {
 }
 
 fn volumes(namespace: &Namespace) -> Vec<(u32, bool)> {
-    let disks = namespace.world.disks.iter();
-    disks.map(|(name, disk)| (name.ordinal(), disk.mark.quarantined.is_some())).collect()
+    let volumes = namespace.world.volumes.iter();
+    volumes.map(|(name, volume)| (name.ordinal(), volume.annotations.quarantined.is_some())).collect()
 }
 
 fn recorded_points(namespace: &Namespace) -> Vec<Option<&str>> {
-    let disks = namespace.world.disks.values().filter(|disk| !disk.mark.retired);
-    disks.map(|disk| disk.mark.restore.restored_point()).collect()
+    let volumes = namespace.world.volumes.values().filter(|volume| !volume.annotations.retired);
+    volumes.map(|volume| volume.annotations.restore.restored_point()).collect()
 }
 
 #[test]
@@ -162,7 +162,11 @@ fn volumes_that_wait_for_a_restore_have_not_served() {
         |namespace| namespace.recreate(Value::Null),
         // Kvorum 0.6 has recorded nothing.
         |namespace| {
-            namespace.world.disks.values_mut().for_each(|disk| disk.mark.restore = Default::default());
+            namespace
+                .world
+                .volumes
+                .values_mut()
+                .for_each(|volume| volume.annotations.restore = Default::default());
             namespace.recreate(Value::Null);
         },
     ];
@@ -215,7 +219,7 @@ fn an_optional_source_comes_and_goes_without_effect() {
             assert!(namespace.edit(restore.clone()), "{restore}");
             namespace.rest();
             assert_ready(&namespace, before.data.clone().unwrap());
-            assert!(namespace.world.processes == before.world.processes, "{restore} restarts a member");
+            assert!(namespace.world.pods == before.world.pods, "{restore} restarts a member");
             assert_eq!(namespace.commands, before.commands);
         }
     }
@@ -227,7 +231,7 @@ fn volumes_from_another_point_are_kept_or_discarded_by_the_user() {
     held.recreate(at_revision(8));
     held.rest();
     assert_degraded(&held, RestorePointDiffers);
-    assert!(held.world.processes.is_empty() && held.world.status.cluster_id.is_none());
+    assert!(held.world.pods.is_empty() && held.world.status.cluster_id.is_none());
     assert_ready(&after_way(&held, 0), Data::Restored(Some(7)));
     let discarded = after_way(&held, 1);
     assert_ready(&discarded, Data::Restored(Some(8)));
@@ -260,7 +264,7 @@ fn volumes_are_adopted_unless_a_record_contradicts_a_fixed_point() {
         assert_eq!(recorded_points(&namespace), [Some("toRevision=7")]);
     }
     let mut unrecorded = restored(1, 8);
-    unrecorded.world.disks.values_mut().for_each(|disk| disk.mark.restore = Default::default());
+    unrecorded.world.volumes.values_mut().for_each(|volume| volume.annotations.restore = Default::default());
     unrecorded.recreate(at_revision(8));
     unrecorded.rest();
     assert_ready(&unrecorded, Data::Restored(Some(8)));
@@ -278,11 +282,11 @@ fn the_point_outlives_the_volumes_that_first_recorded_it() {
             namespace.world.wait(10);
         }
     };
-    namespace.world.asked_to_move = Some(0);
+    namespace.world.member_to_replace = Some(0);
     namespace.world.spec.replicas = 5;
     settle(&mut namespace);
     for ordinal in [2, 3, 4] {
-        namespace.world.lose_disk(&namespace.world.name(ordinal));
+        namespace.world.lose_volume(&namespace.world.name(ordinal));
     }
     settle(&mut namespace);
     assert!(namespace.is_ready() && namespace.world.status.epoch.is_some(), "there was no recovery");
@@ -321,7 +325,11 @@ fn only_an_optional_source_with_a_backup_replaces_empty_volumes() {
     served.store = Store::Scheduled;
     served.wipe_volumes();
     let mut copied = on_empty_volumes(3, Store::Scheduled, optional());
-    copied.world.disks.values_mut().for_each(|disk| disk.mark.origin = Some("other/db".to_owned()));
+    copied
+        .world
+        .volumes
+        .values_mut()
+        .for_each(|volume| volume.annotations.origin = Some("other/db".to_owned()));
     let mut damaged = on_empty_volumes(3, Store::Scheduled, optional());
     damaged.world.unfit.insert(damaged.world.name(1));
     let required = on_empty_volumes(3, Store::Scheduled, json!({ "schedule": { "name": "nightly" } }));

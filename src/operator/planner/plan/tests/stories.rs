@@ -4,14 +4,14 @@ use kvorum_api::{Phase, RetentionPolicy};
 use serde_json::json;
 
 use super::model::World;
-use crate::observed::{DiskMark, ProcessState};
-use crate::plan::surroundings;
+use crate::observed::{PodState, VolumeAnnotations};
+use crate::plan::owned_resources;
 use crate::settings::Settings;
 use crate::step::Step;
 use crate::validate::as_valid;
 
 #[track_caller]
-pub(super) fn told(story: &[String], expected: &str) {
+pub(super) fn assert_story(story: &[String], expected: &str) {
     let expected: Vec<_> = expected.trim().lines().map(str::trim).collect();
     assert_eq!(story.join("\n"), expected.join("\n"));
 }
@@ -19,7 +19,7 @@ pub(super) fn told(story: &[String], expected: &str) {
 #[test]
 fn three_members_form_together() {
     let mut world = World::new(3);
-    told(
+    assert_story(
         &world.settle(),
         "
         start initial members db-0, db-1, db-2: bootstrapping a cluster of 3 members
@@ -48,8 +48,8 @@ fn one_member_forms_alone() {
 fn members_join_one_at_a_time_as_learners() {
     let mut world = World::settled(3);
     world.spec.replicas = 5;
-    told(
-        &without_marks(world.settle()),
+    assert_story(
+        &without_syncs(world.settle()),
         "
         start db-3: the cluster has 3 members, spec.replicas is 5
         add db-3 as learner: the cluster has 3 members, spec.replicas is 5
@@ -73,8 +73,8 @@ fn the_newest_leave_first_and_the_leader_hands_over() {
     let newest = world.list[4].id;
     world.leader = Some(newest);
     world.spec.replicas = 3;
-    told(
-        &without_marks(world.settle()),
+    assert_story(
+        &without_syncs(world.settle()),
         "
         update db-3 as leaving, db-4 as leaving: owned resources are out of date
         waits for db-3, db-4 to be removed from the Service endpoints
@@ -98,7 +98,7 @@ fn members_that_were_just_added_are_connected_for_a_while_before_others_leave() 
     let mut world = World::new(5);
     world.settle();
     world.spec.replicas = 3;
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert_eq!(story[0], "waits for db-1, db-2, db-3, db-4 to stay connected to the leader for 5 s");
     world.assert_at_rest();
 }
@@ -108,10 +108,10 @@ fn members_that_were_just_added_are_connected_for_a_while_before_others_leave() 
 fn clients_are_led_back_when_nobody_leaves_after_all() {
     let mut world = World::settled(3);
     world.spec.replicas = 2;
-    let led_away = world.pass(1.0, true);
-    assert_eq!(led_away.step.to_string(), "update db-2 as leaving");
+    let left_service = world.reconcile(1.0, true);
+    assert_eq!(left_service.step.to_string(), "update db-2 as leaving");
     world.spec.replicas = 3;
-    told(
+    assert_story(
         &world.settle(),
         "
         update db-2 as voter: owned resources are out of date
@@ -126,9 +126,9 @@ fn a_member_that_is_down_leaves_first() {
     let mut world = World::settled(5);
     let down = world.name(1);
     world.spec.replicas = 4;
-    world.processes.get_mut(&down).expect("it runs").state =
-        ProcessState::Failing { detail: "CrashLoopBackOff".into() };
-    let story = without_marks(world.settle());
+    world.pods.get_mut(&down).expect("it runs").state =
+        PodState::Failing { detail: "CrashLoopBackOff".into() };
+    let story = without_syncs(world.settle());
     assert_eq!(story[0], "remove member db-1: the cluster has 5 members, spec.replicas is 4");
     world.assert_at_rest();
 }
@@ -152,8 +152,8 @@ fn new_settings_roll_one_member_at_a_time_the_leader_last() {
     let first = world.list[0].id;
     world.leader = Some(first);
     world.spec.timing.election_timeout_ms = 2_000;
-    told(
-        &without_marks(world.settle()),
+    assert_story(
+        &without_syncs(world.settle()),
         "
         stop db-1: rolling update: db-1 has an outdated spec.timing.electionTimeoutMs
         waits for db-1 to stop
@@ -196,7 +196,7 @@ fn a_bad_image_stops_after_one_member_and_can_be_mended() {
         world.status.pending_changes.iter().map(|change| (&*change.field, change.members.len())).collect();
     assert_eq!(pending, [("spec.image", 2)]);
     world.spec.image = Some("kvorum:good".to_owned());
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert_eq!(story[0], "stop db-1: db-1 cannot start (ImagePullBackOff) and the spec has changed");
     world.assert_at_rest();
 }
@@ -221,7 +221,7 @@ fn a_member_whose_process_is_gone_gets_it_again_on_its_disk() {
     world.kill(&one);
     let story = world.settle();
     assert_eq!(story[0], "start db-1: db-1 terminated: exit code 137");
-    world.lose_process(&two);
+    world.lose_pod(&two);
     let story = world.settle();
     assert_eq!(story[0], "start db-2: db-2 is not running");
     world.assert_at_rest();
@@ -231,10 +231,10 @@ fn a_member_whose_process_is_gone_gets_it_again_on_its_disk() {
 #[test]
 fn all_processes_gone_is_a_plain_restart() {
     let mut world = World::settled(3);
-    let names: Vec<_> = world.processes.keys().cloned().collect();
-    names.iter().for_each(|name| world.lose_process(name));
-    let story = without_marks(world.settle());
-    told(
+    let names: Vec<_> = world.pods.keys().cloned().collect();
+    names.iter().for_each(|name| world.lose_pod(name));
+    let story = without_syncs(world.settle());
+    assert_story(
         &story,
         "
         start db-0: db-0 is not running
@@ -251,10 +251,10 @@ fn all_processes_gone_is_a_plain_restart() {
 fn nothing_is_begun_while_a_member_is_away() {
     let mut world = World::settled(3);
     let away = world.name(2);
-    world.processes.get_mut(&away).expect("it runs").state = ProcessState::Stopping;
+    world.pods.get_mut(&away).expect("it runs").state = PodState::Stopping;
     world.spec.replicas = 5;
     world.spec.snapshot_count = 500;
-    let plan = world.pass(1.0, true);
+    let plan = world.reconcile(1.0, true);
     assert_eq!(
         plan.waiting_on.map(|waiting_on| waiting_on.to_string()).as_deref(),
         Some("db-2 to be healthy (healthy voters: 2, required: 3)")
@@ -264,9 +264,9 @@ fn nothing_is_begun_while_a_member_is_away() {
 #[test]
 fn replicas_changed_while_forming_counts_afterwards() {
     let mut world = World::new(3);
-    let _interrupted = world.pass(0.7, false);
+    let _interrupted = world.reconcile(0.7, false);
     world.spec.replicas = 1;
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert!(story[0].starts_with("start initial members db-1, db-2"), "{story:?}");
     world.assert_at_rest();
 }
@@ -275,9 +275,9 @@ fn replicas_changed_while_forming_counts_afterwards() {
 fn replicas_changed_in_the_middle_go_on_from_what_is() {
     let mut world = World::settled(3);
     world.spec.replicas = 5;
-    let _added = world.pass(1.0, true);
+    let _added = world.reconcile(1.0, true);
     world.spec.replicas = 3;
-    let story = without_marks(world.settle());
+    let story = without_syncs(world.settle());
     assert_eq!(story.last().map(String::as_str), Some("rests: the cluster matches the spec"));
     world.assert_at_rest();
 }
@@ -286,8 +286,8 @@ fn replicas_changed_in_the_middle_go_on_from_what_is() {
 fn a_status_that_was_lost_founds_no_second_cluster() {
     let mut world = World::settled(3);
     world.status = Default::default();
-    let names: Vec<_> = world.processes.keys().cloned().collect();
-    names.iter().for_each(|name| world.lose_process(name));
+    let names: Vec<_> = world.pods.keys().cloned().collect();
+    names.iter().for_each(|name| world.lose_pod(name));
     world.settle();
     world.assert_at_rest();
 }
@@ -295,7 +295,7 @@ fn a_status_that_was_lost_founds_no_second_cluster() {
 #[test]
 fn a_cluster_made_again_takes_over_all_its_disks() {
     let mut world = World::settled(3);
-    world.processes.clear();
+    world.pods.clear();
     world.status = Default::default();
     world.uid = "uid-2".to_owned();
     let story = world.settle();
@@ -304,17 +304,17 @@ fn a_cluster_made_again_takes_over_all_its_disks() {
         "{story:?}"
     );
     world.assert_at_rest();
-    assert!(world.disks.values().all(|disk| disk.mark.owner == "uid-2"));
+    assert!(world.volumes.values().all(|volume| volume.annotations.owner == "uid-2"));
 }
 
 #[test]
 fn a_recreated_cluster_adopts_a_quorum_and_replaces_the_missing_member() {
     let mut world = World::settled(3);
-    world.processes.clear();
+    world.pods.clear();
     world.status = Default::default();
     world.uid = "uid-2".to_owned();
     let missing = world.name(1);
-    world.disks.remove(&missing);
+    world.volumes.remove(&missing);
     let story = world.settle();
     assert!(story.iter().any(|line| line.starts_with("remove member db-1")), "{story:?}");
     assert!(world.epoch.is_first());
@@ -324,12 +324,12 @@ fn a_recreated_cluster_adopts_a_quorum_and_replaces_the_missing_member() {
 #[test]
 fn retired_disks_of_an_earlier_cluster_are_left_alone() {
     let mut world = World::settled(3);
-    world.processes.clear();
+    world.pods.clear();
     world.list.clear();
     world.status = Default::default();
     world.uid = "uid-2".to_owned();
-    for disk in world.disks.values_mut() {
-        disk.mark = DiskMark { retired: true, ..disk.mark.clone() };
+    for volume in world.volumes.values_mut() {
+        volume.annotations = VolumeAnnotations { retired: true, ..volume.annotations.clone() };
     }
     world.settle();
     world.assert_at_rest();
@@ -342,12 +342,12 @@ fn paused_leaves_all_as_it_is() {
     let mut world = World::settled(3);
     world.spec.paused = true;
     world.spec.replicas = 5;
-    told(&world.settle(), "rests: reconciliation is paused because spec.paused is true");
+    assert_story(&world.settle(), "rests: reconciliation is paused because spec.paused is true");
     assert_eq!(world.status.phase, Some(Phase::Paused));
 }
 
 /// Marks follow the members; most stories are not about them.
-pub(super) fn without_marks(story: Vec<String>) -> Vec<String> {
+pub(super) fn without_syncs(story: Vec<String>) -> Vec<String> {
     let mut kept: Vec<String> = Vec::new();
     for line in story.into_iter().filter(|line| !line.starts_with("update the mark")) {
         if kept.last() != Some(&line) {
@@ -368,8 +368,8 @@ pub(super) fn with_a_learner_about_to_start(replicas: i32) -> World {
     let mut world = World::settled(replicas);
     world.spec.replicas += 1;
     let learner = world.name(replicas.unsigned_abs());
-    while world.disks.get(&learner).is_none_or(|disk| disk.mark.member_id.is_none()) {
-        let _plan = world.pass(1.0, true);
+    while world.volumes.get(&learner).is_none_or(|volume| volume.annotations.member_id.is_none()) {
+        let _plan = world.reconcile(1.0, true);
     }
     world
 }
@@ -392,13 +392,13 @@ fn each_step_is_told_by_one_event() {
         (|world| world.spec.hibernate = false, 100),
     ];
     let (mut world, mut steps) = (World::new(3), 0);
-    for (edit, passes) in edits {
+    for (edit, reconciles) in edits {
         edit(&mut world);
-        for _ in 0..passes {
-            let plan = world.pass(1.0, true);
+        for _ in 0..reconciles {
+            let plan = world.reconcile(1.0, true);
             if plan.step == Step::Nothing {
                 world.advance_all();
-            } else if !plan.is_upkeep() {
+            } else if !plan.is_sync() {
                 let event = world.event.take().unwrap_or_else(|| panic!("{} is not told", plan.step));
                 assert!(event.note.starts_with(&format!("{}: {}", plan.step, plan.reason)), "{}", event.note);
                 steps += 1;
@@ -413,7 +413,7 @@ fn each_step_is_told_by_one_event() {
 fn no_more_than_one_voter_may_be_evicted_at_once() {
     for (replicas, stay) in [(1, 0), (2, 2), (3, 2), (4, 3), (5, 4), (7, 6)] {
         let seen = World::settled(replicas).look().seen;
-        assert_eq!(surroundings(&as_valid(&seen), &seen).min_available, stay, "of {replicas}");
+        assert_eq!(owned_resources(&as_valid(&seen), &seen).min_available, stay, "of {replicas}");
     }
 }
 
@@ -422,7 +422,7 @@ fn no_more_than_one_voter_may_be_evicted_at_once() {
 fn members_have_names_as_soon_as_somebody_may_ask_for_them() {
     let have_names = |mut world: World| {
         let seen = world.look().seen;
-        surroundings(&as_valid(&seen), &seen).names
+        owned_resources(&as_valid(&seen), &seen).names
     };
     assert!(!have_names(World::new(1)));
     assert!(have_names(World::new(2)));

@@ -11,7 +11,7 @@ use super::model::{Look, World};
 use crate::step::{Plan, Step};
 
 /// More passes than any scenario takes.
-const PASSES_MAX: usize = 600;
+const RECONCILES_MAX: usize = 600;
 
 /// So much is told of a run that does not end as it should.
 const STORY_MAX: usize = 100;
@@ -73,11 +73,11 @@ impl Run {
 
     /// Without any further mishap; `tell` hears every plan.
     fn finish(mut self, scenario: &Scenario, mut tell: impl FnMut(&Plan)) -> World {
-        for _ in 0..PASSES_MAX {
+        for _ in 0..RECONCILES_MAX {
             if self.is_over {
                 return self.world;
             }
-            let plan = self.world.pass(1.0, true);
+            let plan = self.world.reconcile(1.0, true);
             tell(&plan);
             self.go_on(scenario, Some(&plan), false);
         }
@@ -86,7 +86,7 @@ impl Run {
 }
 
 /// A pass of a run in which nothing goes wrong.
-struct Pass {
+struct Reconciliation {
     /// As all was before it.
     run: Run,
     look: Look,
@@ -97,43 +97,43 @@ struct Pass {
 
 /// The run in which nothing goes wrong.
 struct Undisturbed {
-    passes: Vec<Pass>,
+    reconciles: Vec<Reconciliation>,
     end: Run,
     outcome: String,
 }
 
 impl Undisturbed {
     fn of(scenario: &Scenario) -> Undisturbed {
-        let (mut run, mut passes) = (Run::of(scenario), Vec::new());
+        let (mut run, mut reconciles) = (Run::of(scenario), Vec::new());
         while !run.is_over {
-            assert!(passes.len() < PASSES_MAX, "it never comes to rest");
+            assert!(reconciles.len() < RECONCILES_MAX, "it never comes to rest");
             let (before, look) = (run.clone(), run.world.look());
-            let plan = run.world.pass(1.0, true);
+            let plan = run.world.reconcile(1.0, true);
             let after = run.world.look();
             run.go_on(scenario, Some(&plan), false);
-            passes.push(Pass { run: before, look, plan, after });
+            reconciles.push(Reconciliation { run: before, look, plan, after });
         }
         assert_eq!(run.happened, scenario.then.len(), "not all of it takes place");
         let mut world = run.world.clone();
         world.assert_at_rest();
-        Undisturbed { passes, outcome: world.outcome(), end: run }
+        Undisturbed { reconciles, outcome: world.outcome(), end: run }
     }
 
     /// The passes in which something may go wrong: up to the first one after the last step.
     fn counting(&self) -> usize {
-        let last = self.passes.iter().rposition(|pass| pass.plan.step != Step::Nothing);
-        last.map_or(1, |last| (last + 2).min(self.passes.len()))
+        let last = self.reconciles.iter().rposition(|reconcile| reconcile.plan.step != Step::Nothing);
+        last.map_or(1, |last| (last + 2).min(self.reconciles.len()))
     }
 
     /// How it stands after this pass.
     fn after(&self, at: usize) -> &Run {
-        self.passes.get(at + 1).map_or(&self.end, |next| &next.run)
+        self.reconciles.get(at + 1).map_or(&self.end, |next| &next.run)
     }
 
     /// The run after its pass `at` with this mishap; `None` when that would change nothing.
     fn disturbed(&self, scenario: &Scenario, at: usize, mishap: Mishap) -> Option<Run> {
-        let mut run = self.passes[at].run.clone();
-        let plan = mishap.pass(&mut run.world, &self.passes[..=at])?;
+        let mut run = self.reconciles[at].run.clone();
+        let plan = mishap.reconcile(&mut run.world, &self.reconciles[..=at])?;
         run.go_on(scenario, plan.as_ref(), true);
         Some(run)
     }
@@ -204,7 +204,7 @@ fn tell(undisturbed: &Undisturbed, scenario: &Scenario, at: usize, mishap: Misha
         }
     };
     let _told_already = fault(|| {
-        undisturbed.passes[..at].iter().for_each(|pass| tell(&pass.plan));
+        undisturbed.reconciles[..at].iter().for_each(|reconcile| tell(&reconcile.plan));
         let run = undisturbed.disturbed(scenario, at, mishap).expect("it went wrong");
         run.finish(scenario, &mut tell);
     });

@@ -54,7 +54,7 @@ fn auto_raises_elections_first_and_lowers_heartbeats_first() {
     world.wait(HOUR);
     let away = world.name(2);
     world.cut_off.insert(away);
-    let _plan = world.pass(1.0, true);
+    let _plan = world.reconcile(1.0, true);
     assert_eq!(set(&world), Some((450, 4_500)), "only while all are healthy");
     world.cut_off.clear();
     assert_eq!(rolled(&mut world), [""; 0], "only after a long look");
@@ -68,7 +68,7 @@ fn auto_raises_elections_first_and_lowers_heartbeats_first() {
 fn auto_mends_every_timing_that_is_too_short() {
     for round_trip_ms in [101, 130, 149] {
         let mut world = on_a_network(round_trip_ms);
-        let _plan = world.pass(1.0, true);
+        let _plan = world.reconcile(1.0, true);
         assert_eq!(mismatch(&world).status, ConditionStatus::True);
         assert_eq!(rolled(&mut world).len(), 3, "{round_trip_ms} ms");
         assert_eq!(set(&world), Some((150, 1_500)), "{round_trip_ms} ms");

@@ -4,7 +4,7 @@ use kvorum_api::{ConditionReason, ConditionType, OperationKind, Protection, TlsS
 use kvorum_core::feature::FeatureLevel;
 
 use super::model::World;
-use crate::observed::{Answer, Observed};
+use crate::observed::{Observed, Response};
 use crate::plan::plan;
 use crate::reason::Reason;
 use crate::report::{Outcome, report};
@@ -29,10 +29,10 @@ fn set_tls(world: &mut World, tls: bool) {
 /// operator crash or half performed. Each member must serve its peer URL and be able to dial all others.
 fn run(world: &mut World, limit: usize) -> bool {
     (0..limit).any(|_| {
-        let _ = world.pass(0.4, false);
-        let plan = world.pass(1.0, true);
-        for (name, process) in world.processes.iter() {
-            let is_connected = match process.settings.tls().mode {
+        let _ = world.reconcile(0.4, false);
+        let plan = world.reconcile(1.0, true);
+        for (name, pod) in world.pods.iter() {
+            let is_connected = match pod.settings.tls().mode {
                 TlsMode::Off => !world.list.iter().any(is_https),
                 TlsMode::Permissive => true,
                 TlsMode::Strict => {
@@ -49,7 +49,7 @@ fn run(world: &mut World, limit: usize) -> bool {
 fn assert_converges(world: &mut World, tls: bool) {
     assert!(run(world, 300), "{:?}", world.status.operation);
     let mode = if tls { TlsMode::Strict } else { TlsMode::Off };
-    assert!(world.processes.values().all(|process| process.settings.tls().mode == mode));
+    assert!(world.pods.values().all(|pod| pod.settings.tls().mode == mode));
     assert!(world.list.iter().all(|listed| is_https(listed) == tls));
     assert_eq!(world.status.endpoints[0].starts_with("https://db-client.prod.svc"), tls);
     assert_eq!(world.status.tls.is_some(), tls);
@@ -60,7 +60,7 @@ fn a_change_can_be_interrupted_at_any_step() {
     let interruptions: [fn(&mut World); 4] = [
         |world| set_tls(world, world.spec.tls.is_none()),
         |world| world.spec.replicas += 1,
-        |world| world.processes.clear(),
+        |world| world.pods.clear(),
         |world| *world.status = Default::default(),
     ];
     for (replicas, enable) in [1, 2, 3].into_iter().flat_map(|replicas| [(replicas, true), (replicas, false)])
@@ -86,12 +86,12 @@ fn a_change_can_be_interrupted_at_any_step() {
 fn retained_volumes_are_adopted_with_or_without_tls() {
     for (before, after) in [(true, true), (true, false), (false, true)] {
         let mut world = cluster(3, before);
-        world.processes.clear();
+        world.pods.clear();
         (*world.status, world.uid) = (Default::default(), "second".to_owned());
         set_tls(&mut world, after);
         run(&mut world, 4);
         if before && after {
-            assert!(world.processes.values().all(|process| process.settings.tls().mode == TlsMode::Strict));
+            assert!(world.pods.values().all(|pod| pod.settings.tls().mode == TlsMode::Strict));
         }
         assert_converges(&mut world, after);
     }
@@ -102,7 +102,7 @@ fn a_cluster_at_level_zero_waits() {
     let mut world = World::settled(3);
     set_tls(&mut world, true);
     world.settle();
-    assert!(world.processes.values().all(|process| process.settings.tls().mode.is_off()));
+    assert!(world.pods.values().all(|pod| pod.settings.tls().mode.is_off()));
     let condition =
         world.status.conditions.iter().find(|condition| condition.kind == ConditionType::TLSReady);
     assert!(condition.unwrap().message.contains("needs feature level 1"));
@@ -122,13 +122,13 @@ fn expire(observed: &mut Observed) {
 
 fn fail_handshake(observed: &mut Observed) {
     let detail = "received fatal alert: DecryptError".to_owned();
-    observed.answers.insert(observed.member(2), Answer::Silent { detail });
-    observed.tls.handshake_failed.insert(observed.member(2));
+    observed.responses.insert(observed.member_name(2), Response::Silent { detail });
+    observed.tls.handshake_failed.insert(observed.member_name(2));
 }
 
 fn mention_certificate(observed: &mut Observed) {
     let detail = "lookup db-2.certificate-store.svc: no such host".to_owned();
-    observed.answers.insert(observed.member(2), Answer::Silent { detail });
+    observed.responses.insert(observed.member_name(2), Response::Silent { detail });
 }
 
 #[test]
@@ -147,15 +147,15 @@ fn certificate_faults_never_replace_a_member() {
     ] {
         assert!(plan.step == Step::Nothing && plan.operation != Some(OperationKind::Replace), "{plan:?}");
     }
-    world.processes.remove(&member);
+    world.pods.remove(&member);
     assert!(matches!(plan_with(&world, expire).step, Step::Start(_)), "a deleted Pod is still recreated");
 }
 
 #[test]
 fn certificate_faults_block_recovery() {
     let mut world = cluster(3, true);
-    world.processes.retain(|name, _| name.ordinal() == 2);
-    world.disks.retain(|name, _| name.ordinal() == 2);
+    world.pods.retain(|name, _| name.ordinal() == 2);
+    world.volumes.retain(|name, _| name.ordinal() == 2);
     world.settle();
     world.now += jiff::SignedDuration::from_hours(1);
     assert_eq!(plan_with(&world, |_| {}).operation, Some(OperationKind::Recover));
@@ -174,13 +174,13 @@ fn an_outage_is_blamed_on_the_certificates_that_cause_it() {
     let status_with = |fault: fn(&mut Observed)| {
         let mut observed = world.observe();
         observed
-            .answers
+            .responses
             .values_mut()
-            .for_each(|answer| *answer = Answer::Silent { detail: "reset".to_owned() });
+            .for_each(|response| *response = Response::Silent { detail: "reset".to_owned() });
         fault(&mut observed);
-        let validated = as_valid(&observed);
-        let plan = plan(&validated, &observed, &[]);
-        let outcome = Outcome::Planned { validated: &validated, plan: &plan, failed: None, refused: false };
+        let effective = as_valid(&observed);
+        let plan = plan(&effective, &observed, &[]);
+        let outcome = Outcome::Planned { effective: &effective, plan: &plan, failed: None, refused: false };
         format!("{:?}", report(&observed, outcome).status)
     };
     let misleads = |status: &str| ["check the network", "treatAsLost"].map(|advice| status.contains(advice));

@@ -31,7 +31,7 @@ const LATE_MAX: usize = 4;
 fn take(world: &mut World, what: &Action) -> bool {
     let named = |name: &str| MemberName::parse("db", name).expect("traces name members");
     let bears = |world: &World, member: &MemberName| {
-        world.processes.contains_key(member) && world.votes(member) && world.survives_without(member)
+        world.pods.contains_key(member) && world.votes(member) && world.survives_without(member)
     };
     match what {
         Action::Kill(name) | Action::LoseDisk(name) => {
@@ -39,9 +39,9 @@ fn take(world: &mut World, what: &Action) -> bool {
             if !bears(world, &member) || (!whole && world.voters() < 3) {
                 return false;
             }
-            if whole { world.kill(&member) } else { world.lose_disk(&member) }
+            if whole { world.kill(&member) } else { world.lose_volume(&member) }
         }
-        Action::KillOperator => drop(world.pass(0.3, true)),
+        Action::KillOperator => drop(world.reconcile(0.3, true)),
         Action::Replicas(replicas) if world.spec.replicas == *replicas => return false,
         Action::Replicas(replicas) => world.spec.replicas = *replicas,
         Action::ElectionTimeoutMs(millis) if world.spec.timing.election_timeout_ms == *millis => {
@@ -52,7 +52,7 @@ fn take(world: &mut World, what: &Action) -> bool {
             if !bears(world, &named(name)) {
                 return false;
             }
-            world.asked_to_move = Some(named(name).ordinal());
+            world.member_to_replace = Some(named(name).ordinal());
         }
         Action::Sleep => {
             world.spec.hibernate = true;
@@ -76,7 +76,7 @@ fn play(trace: &Trace, late: usize) -> Option<World> {
             });
             for _ in 0..late {
                 world.advance_all();
-                let _plan = world.pass(1.0, true);
+                let _plan = world.reconcile(1.0, true);
             }
             met.then_some(())?;
         }
@@ -88,7 +88,7 @@ fn play(trace: &Trace, late: usize) -> Option<World> {
 }
 
 fn any(world: &World, random: &mut StdRng) -> Action {
-    let member = world.processes.keys().choose(random).map(ToString::to_string).unwrap_or_default();
+    let member = world.pods.keys().choose(random).map(ToString::to_string).unwrap_or_default();
     match random.random_range(0..9) {
         0 | 1 => Action::Kill(member),
         2 | 3 => Action::LoseDisk(member),

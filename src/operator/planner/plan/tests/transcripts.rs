@@ -10,7 +10,7 @@ use kvorum_api::{ConditionType, OnDrain};
 
 use super::model::{VolumeFault, World};
 use crate::names::MemberName;
-use crate::observed::{Answer, Observed, ProcessState};
+use crate::observed::{Observed, PodState, Response};
 use crate::reason::WaitingOn;
 use crate::settings::Settings;
 use crate::step::{Plan, Step};
@@ -44,8 +44,10 @@ impl Transcript {
         for _ in 0..RECONCILES_MAX {
             let status = self.world.status.clone();
             let plan = self.reconcile();
-            let needs_time =
-                matches!(plan.waiting_on, Some(WaitingOn::LedAway { .. } | WaitingOn::Settled { .. }));
+            let needs_time = matches!(
+                plan.waiting_on,
+                Some(WaitingOn::EndpointRemoval { .. } | WaitingOn::Settled { .. })
+            );
             if plan.step == Step::Nothing
                 && self.world.advance_all() == 0
                 && !needs_time
@@ -63,7 +65,7 @@ impl Transcript {
 
     fn reconcile(&mut self) -> Plan {
         let observed = self.world.observe();
-        let plan = self.world.pass(1.0, true);
+        let plan = self.world.reconcile(1.0, true);
         let seen = self.describe_changes(&observed);
         let action = match (&plan.step, &plan.waiting_on) {
             (Step::Nothing, Some(waiting_on)) => format!("wait for {waiting_on}"),
@@ -90,7 +92,7 @@ impl Transcript {
     }
 
     fn describe_changes(&mut self, observed: &Observed) -> Vec<String> {
-        let members = (0..observed.next_ordinal()).map(|ordinal| observed.member(ordinal));
+        let members = (0..observed.next_ordinal()).map(|ordinal| observed.member_name(ordinal));
         members
             .filter_map(|name| {
                 self.keep_if_new(&name.to_string(), format!("{name}: {}", describe_member(observed, &name)))
@@ -132,33 +134,35 @@ impl Transcript {
 }
 
 fn describe_member(observed: &Observed, name: &MemberName) -> String {
-    let pod = match observed.processes.get(name).map(|pod| &pod.state) {
+    let pod = match observed.pods.get(name).map(|pod| &pod.state) {
         None => "no Pod",
-        Some(ProcessState::Starting { .. }) => "Pod pending",
-        Some(ProcessState::Running) => "Pod running",
-        Some(ProcessState::Failing { .. }) => "Pod failing",
-        Some(ProcessState::Ended { .. }) => "Pod terminated",
-        Some(ProcessState::Stopping) => "Pod terminating",
+        Some(PodState::Starting { .. }) => "Pod pending",
+        Some(PodState::Running) => "Pod running",
+        Some(PodState::Failing { .. }) => "Pod failing",
+        Some(PodState::Terminated { .. }) => "Pod terminated",
+        Some(PodState::Stopping) => "Pod terminating",
     };
-    let volume = match observed.disks.get(name) {
+    let volume = match observed.volumes.get(name) {
         None => Some("no volume"),
-        Some(volume) if volume.mark.as_ref().is_some_and(|mark| mark.retired) => Some("volume retired"),
-        Some(volume) if volume.is_leaving() => Some("volume terminating"),
+        Some(volume) if volume.annotations.as_ref().is_some_and(|annotations| annotations.retired) => {
+            Some("volume retired")
+        }
+        Some(volume) if volume.is_terminating() => Some("volume terminating"),
         Some(volume) if observed.gone_with(volume).is_some() => Some("node gone"),
         Some(volume) if observed.closed_node_of(volume).is_some() => Some("node cordoned"),
         Some(_) => None,
     };
-    let response = observed.answers.get(name).map(|response| match response {
-        Answer::Told(status) if status.learner => "learner",
-        Answer::Told(status) if status.leader.is_none() => "has no leader",
-        Answer::Told(status) if !status.healthy => "unhealthy voter",
-        Answer::Told(status) if status.leader == Some(status.member) => "leader",
-        Answer::Told(_) => "follower",
-        Answer::Unfit { .. } => "reports unusable data",
-        Answer::TooOld { .. } => "too old for its data",
-        Answer::Unborn(_) => "in no cluster yet",
-        Answer::Held { .. } => "inspect-only",
-        Answer::Silent { .. } => "no response",
+    let response = observed.responses.get(name).map(|response| match response {
+        Response::Running(status) if status.learner => "learner",
+        Response::Running(status) if status.leader.is_none() => "has no leader",
+        Response::Running(status) if !status.healthy => "unhealthy voter",
+        Response::Running(status) if status.leader == Some(status.member) => "leader",
+        Response::Running(_) => "follower",
+        Response::Unusable { .. } => "reports unusable data",
+        Response::TooOld { .. } => "too old for its data",
+        Response::Uninitialized(_) => "in no cluster yet",
+        Response::Held { .. } => "inspect-only",
+        Response::Silent { .. } => "no response",
     });
     let fault = match observed.volume_health.get(name) {
         Some(health) if health.damage.is_some() => Some("repairing its files"),
@@ -177,8 +181,8 @@ fn member(ordinal: u32) -> MemberName {
 }
 
 fn lose_two_volumes(world: &mut World) {
-    world.lose_disk(&member(0));
-    world.lose_disk(&member(2));
+    world.lose_volume(&member(0));
+    world.lose_volume(&member(2));
 }
 
 #[test]
@@ -204,7 +208,7 @@ fn changes() {
         .when("The user reverts the image.", |world| world.spec.image = None)
         .check("rolling-update-halts", "A bad image stops at the first member");
     running(3)
-        .when("The user asks to replace db-1.", |world| world.asked_to_move = Some(1))
+        .when("The user asks to replace db-1.", |world| world.member_to_replace = Some(1))
         .check("replace-on-request", "A healthy member stays until its successor has a vote");
     running(3)
         .when("The user sets spec.hibernate.", |world| world.spec.hibernate = true)
@@ -212,7 +216,7 @@ fn changes() {
         .check("hibernate", "The leader stops last, and all members wake on their volumes");
     running(3)
         .when("The user deletes the resource, keeps the PVCs, and creates it again.", |world| {
-            world.processes.clear();
+            world.pods.clear();
             world.uid = "uid-2".to_owned();
             world.status = Default::default();
         })
@@ -225,7 +229,7 @@ fn repairs() {
         .when("The server of db-1 is killed.", |world| world.kill(&member(1)))
         .check("pod-ends", "A member restarts on its volume, and keeps its ID");
     running(3)
-        .when("db-1 loses its volume.", |world| world.lose_disk(&member(1)))
+        .when("db-1 loses its volume.", |world| world.lose_volume(&member(1)))
         .check("volume-lost", "A member without its data is replaced at once");
     running(3).when("The network cuts db-2 off.", |world| world.cut_off(&member(2))).after(301).check(
         "member-unreachable",
@@ -242,7 +246,7 @@ fn repairs() {
         .check("operator-partitioned", "A member that the leader still reaches has not failed");
     running(3)
         .when("The disk of db-2 hangs.", |world| {
-            drop(world.volume_faults.insert(member(2), VolumeFault::Hung))
+            world.volume_faults.insert(member(2), VolumeFault::Hung);
         })
         .after(200)
         .when("Its state request fails.", |world| assert!(world.unreadable.insert(member(2))))
@@ -275,16 +279,14 @@ fn repairs() {
 #[test]
 fn recoveries() {
     running(3)
-        .when("All Pods are deleted.", |world| {
-            (0..3).for_each(|ordinal| world.lose_process(&member(ordinal)))
-        })
+        .when("All Pods are deleted.", |world| (0..3).for_each(|ordinal| world.lose_pod(&member(ordinal))))
         .check("all-pods-lost", "Recreating the Pods restores the quorum without a recovery");
     running(3)
         .when("db-0 and db-2 lose their volumes.", lose_two_volumes)
         .after(11)
         .when("The user confirms the recovery plan.", super::recovery::confirm)
         .check("recovery-confirmed", "A recovery that may lose writes waits for the user");
-    running(2).when("db-1 loses its volume.", |world| world.lose_disk(&member(1))).after(11).check(
+    running(2).when("db-1 loses its volume.", |world| world.lose_volume(&member(1))).after(11).check(
         "recovery-automatic",
         "If the survivor provably has every write, the recovery needs no confirmation",
     );

@@ -1,16 +1,16 @@
 //! Volumes that were copied from another namespace.
 
 use super::*;
-use crate::observed::DiskFault;
+use crate::observed::DataFault;
 use crate::step::Step;
 
 /// A cluster in the namespace `prod`, whose first `copies` volumes come from `origin`.
 fn copied(origin: &str, copies: u32) -> Observed {
     let mut observed = look(&[]);
     observed.addressing = Addressing::Service { service: "db-members".into(), namespace: "prod".into() };
-    for (name, disk) in &mut observed.disks {
+    for (name, volume) in &mut observed.volumes {
         let origin = if name.ordinal() < copies { origin } else { "prod/db" };
-        disk.mark.as_mut().unwrap().origin = Some(origin.to_owned());
+        volume.annotations.as_mut().unwrap().origin = Some(origin.to_owned());
     }
     observed
 }
@@ -25,12 +25,12 @@ fn copied_pods_are_stopped_and_only_inspected() {
         let mut observed = copied(origin, 3);
         assert!(matches!(step(&observed), Step::Hibernate { members } if members.len() == 3));
         for kind in [ConditionType::Ready, ConditionType::Available] {
-            holds(&told_of(&observed), kind, ConditionStatus::False, ConditionReason::CopiedVolumes);
+            holds(&report_of(&observed), kind, ConditionStatus::False, ConditionReason::CopiedVolumes);
         }
-        observed.processes.clear();
-        observed.answers.clear();
-        observed.disks.retain(|name, _| name.ordinal() == 0);
-        assert!(matches!(step(&observed), Step::Start(launch) if launch.hold));
+        observed.pods.clear();
+        observed.responses.clear();
+        observed.volumes.retain(|name, _| name.ordinal() == 0);
+        assert!(matches!(step(&observed), Step::Start(start_options) if start_options.hold));
     }
 }
 
@@ -42,10 +42,12 @@ fn one_copied_volume_does_not_stop_a_healthy_cluster() {
 #[test]
 fn the_members_can_reveal_a_copy_that_the_annotations_do_not() {
     let mut observed = copied("prod/db", 3);
-    let copy = Answer::Unfit { fault: DiskFault::Copied, detail: "a copy".into(), position: None };
-    observed.answers.values_mut().for_each(|answer| *answer = copy.clone());
-    for (name, mark) in crate::surroundings(&validate(&observed).unwrap(), &observed).marks {
-        observed.disks.get_mut(&name).unwrap().mark = Some(mark);
+    let copy = Response::Unusable { fault: DataFault::Copied, detail: "a copy".into(), position: None };
+    observed.responses.values_mut().for_each(|response| *response = copy.clone());
+    for (name, annotations) in
+        crate::owned_resources(&validate(&observed).unwrap(), &observed).volume_annotations
+    {
+        observed.volumes.get_mut(&name).unwrap().annotations = Some(annotations);
     }
     assert!(matches!(step(&observed), Step::Hibernate { .. }));
 }
@@ -53,9 +55,9 @@ fn the_members_can_reveal_a_copy_that_the_annotations_do_not() {
 #[test]
 fn one_member_does_not_prove_a_healthy_quorum() {
     let mut observed = look(&[]);
-    observed.answers.retain(|name, _| name.ordinal() == 0);
+    observed.responses.retain(|name, _| name.ordinal() == 0);
     holds(
-        &told_of(&observed),
+        &report_of(&observed),
         ConditionType::Available,
         ConditionStatus::Unknown,
         ConditionReason::StaleView,
@@ -66,9 +68,9 @@ fn one_member_does_not_prove_a_healthy_quorum() {
 fn the_advice_after_a_disaster_names_an_archive_that_lost_its_status() {
     use crate::observed::{BackupSource, Backups, RestorePoint, Schedule};
     let mut observed = look(&[]);
-    observed.answers.clear();
-    observed.processes.clear();
-    observed.disks.values_mut().for_each(|disk| disk.state = crate::DiskState::Lost);
+    observed.responses.clear();
+    observed.pods.clear();
+    observed.volumes.values_mut().for_each(|volume| volume.state = crate::VolumeState::Lost);
     let source = BackupSource::Backup { name: "old".into() };
     observed.backups =
         Backups::Newest(RestorePoint { source, revision: 7, time: observed.now, may_be_newer: false });
@@ -76,7 +78,7 @@ fn the_advice_after_a_disaster_names_an_archive_that_lost_its_status() {
         let schedule =
             Schedule { name: "nightly".into(), has_archive: true, is_unreported, ..Default::default() };
         observed.schedules = Ok(vec![schedule]);
-        let advice = told_of(&observed).status.manual_action.unwrap();
+        let advice = report_of(&observed).status.manual_action.unwrap();
         assert!(advice.contains(&format!("--in-place {expected}")), "{advice}");
     }
 }
@@ -86,16 +88,16 @@ fn pods_that_velero_is_filling_stay_unless_they_could_join_their_original() {
     for (origin, has_strict_peer_urls) in [("staging/db", true), ("staging/db", false), ("prod/db", false)] {
         let mut observed = copied(origin, 3);
         observed.spec.snapshot_count += 1;
-        observed.answers.clear();
-        for pod in observed.processes.values_mut() {
-            pod.state = ProcessState::Starting { detail: String::new() };
+        observed.responses.clear();
+        for pod in observed.pods.values_mut() {
+            pod.state = PodState::Starting { detail: String::new() };
             pod.file_restore = Some(crate::observed::FileRestore { has_strict_peer_urls });
         }
         for _ in 0..3 {
             let plan = plan(&validate(&observed).unwrap(), &observed, &[]);
             assert_eq!(plan.step == Step::Nothing, has_strict_peer_urls || origin == "prod/db", "{plan:?}");
             assert!(plan.reason.to_string().contains("Velero"), "{plan:?}");
-            observed.status = told_of(&observed).status;
+            observed.status = report_of(&observed).status;
             observed.now += jiff::SignedDuration::from_hours(1);
         }
     }

@@ -4,12 +4,12 @@ use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, Replaced};
 
-use super::{holds, look, told_of};
+use super::{holds, look, report_of};
 use crate::names::MemberName;
-use crate::observed::{Answer, DiskState, Observed, ProcessState};
+use crate::observed::{Observed, PodState, Response, VolumeState};
 
 fn degraded(observed: &Observed) -> (ConditionReason, String) {
-    let mut conditions = told_of(observed).status.conditions.into_iter();
+    let mut conditions = report_of(observed).status.conditions.into_iter();
     let condition = conditions.find(|condition| condition.kind == ConditionType::Degraded).unwrap();
     (condition.reason, condition.message)
 }
@@ -17,10 +17,10 @@ fn degraded(observed: &Observed) -> (ConditionReason, String) {
 #[test]
 fn quorum_loss_warns_once_and_names_the_cause() {
     let mut observed = look(&[1, 2]);
-    for process in observed.processes.values_mut().skip(1) {
-        process.state = ProcessState::Failing { detail: "OOMKilled".to_owned() };
+    for pod in observed.pods.values_mut().skip(1) {
+        pod.state = PodState::Failing { detail: "OOMKilled".to_owned() };
     }
-    let report = told_of(&observed);
+    let report = report_of(&observed);
     let events = report.warnings(&observed.status).into_iter().chain(report.event.clone());
     let notes: Vec<_> = events
         .filter(|event| event.warning && event.reason == "QuorumLost")
@@ -33,10 +33,10 @@ fn quorum_loss_warns_once_and_names_the_cause() {
 #[test]
 fn unschedulable_pods_degrade_a_new_cluster_after_30_seconds() {
     let mut observed = look(&[0, 1, 2]);
-    observed.disks.values_mut().for_each(|disk| disk.mark.as_mut().unwrap().cluster_id = None);
-    for process in observed.processes.values_mut() {
-        process.state = ProcessState::Starting { detail: "no node".to_owned() };
-        (process.node, process.created) = (None, Some(observed.now));
+    observed.volumes.values_mut().for_each(|volume| volume.annotations.as_mut().unwrap().cluster_id = None);
+    for pod in observed.pods.values_mut() {
+        pod.state = PodState::Starting { detail: "no node".to_owned() };
+        (pod.node, pod.created) = (None, Some(observed.now));
     }
     assert_eq!(degraded(&observed).0, ConditionReason::Settled);
     observed.now += SignedDuration::from_secs(30);
@@ -49,10 +49,10 @@ fn unschedulable_pods_degrade_a_new_cluster_after_30_seconds() {
 #[test]
 fn a_removed_member_that_has_exited_degrades_nothing() {
     let mut observed = look(&[]);
-    let mut process = observed.processes.values().next().unwrap().clone();
-    process.state = ProcessState::Failing { detail: "the container exited with code 0".to_owned() };
-    process.created = Some(observed.now - SignedDuration::from_hours(1));
-    observed.processes.insert(MemberName::new("db", 7), process);
+    let mut pod = observed.pods.values().next().unwrap().clone();
+    pod.state = PodState::Failing { detail: "the container exited with code 0".to_owned() };
+    pod.created = Some(observed.now - SignedDuration::from_hours(1));
+    observed.pods.insert(MemberName::new("db", 7), pod);
     assert_eq!(degraded(&observed).0, ConditionReason::Settled);
 }
 
@@ -60,7 +60,7 @@ fn a_removed_member_that_has_exited_degrades_nothing() {
 fn a_replacement_is_degraded_but_a_scale_out_is_not() {
     let mut observed = look(&[]);
     observed.spec.replicas = 4;
-    observed.status = told_of(&observed).status;
+    observed.status = report_of(&observed).status;
     for (age, reason) in [(60, ConditionReason::Settled), (0, ConditionReason::VoterMissing)] {
         let at = Time(observed.now - SignedDuration::from_secs(age));
         observed.status.replaced =
@@ -71,7 +71,7 @@ fn a_replacement_is_degraded_but_a_scale_out_is_not() {
 
 #[test]
 fn ready_requires_an_endpoint() {
-    let report = told_of(&Observed { client_endpoint_ready: Some(false), ..look(&[]) });
+    let report = report_of(&Observed { client_endpoint_ready: Some(false), ..look(&[]) });
     holds(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::NoEndpoints);
     assert_eq!((report.warnings(&Default::default()), report.event), (Vec::new(), None));
 }
@@ -79,12 +79,12 @@ fn ready_requires_an_endpoint() {
 #[test]
 fn missing_endpoints_warn_only_after_the_members_have_served_for_30_seconds() {
     let mut observed = Observed { client_endpoint_ready: Some(false), ..look(&[]) };
-    for process in observed.processes.values_mut() {
-        process.created = Some(observed.now - SignedDuration::from_hours(1));
+    for pod in observed.pods.values_mut() {
+        pod.created = Some(observed.now - SignedDuration::from_hours(1));
     }
     for (seconds, is_warned) in [(0, false), (29, false), (1, true)] {
         observed.now += SignedDuration::from_secs(seconds);
-        let report = told_of(&observed);
+        let report = report_of(&observed);
         let warnings = report.warnings(&observed.status);
         assert_eq!(warnings.iter().any(|event| event.reason == "NoEndpoints"), is_warned, "{warnings:?}");
         observed.status = report.status;
@@ -94,7 +94,9 @@ fn missing_endpoints_warn_only_after_the_members_have_served_for_30_seconds() {
 #[test]
 fn the_corrupt_alarm_degrades_the_cluster() {
     let mut observed = look(&[]);
-    let Some(Answer::Told(member)) = observed.answers.values_mut().next() else { panic!("db-0 responds") };
+    let Some(Response::Running(member)) = observed.responses.values_mut().next() else {
+        panic!("db-0 responds")
+    };
     member.corrupt = true;
     assert_eq!(degraded(&observed).0, ConditionReason::CorruptAlarm);
 }
@@ -102,7 +104,7 @@ fn the_corrupt_alarm_degrades_the_cluster() {
 #[test]
 fn all_terminating_pvcs_are_named() {
     let mut observed = look(&[]);
-    observed.disks.values_mut().for_each(|disk| disk.state = DiskState::Leaving);
+    observed.volumes.values_mut().for_each(|volume| volume.state = VolumeState::Terminating);
     let (_, message) = degraded(&observed);
     assert!(message.starts_with("PVCs db-0, db-1, db-2 are Terminating"), "{message}");
 }
@@ -110,7 +112,7 @@ fn all_terminating_pvcs_are_named() {
 #[test]
 fn the_failed_start_of_a_removed_member_is_ignored() {
     let mut observed = look(&[]);
-    observed.start_failures.insert(observed.member(3), "exceeded quota".to_owned());
+    observed.start_failures.insert(observed.member_name(3), "exceeded quota".to_owned());
     assert_eq!(degraded(&observed).0, ConditionReason::Settled);
 }
 
@@ -118,7 +120,7 @@ fn the_failed_start_of_a_removed_member_is_ignored() {
 fn a_blocked_change_warns_once() {
     let mut observed = look(&[]);
     observed.refused.insert("Service db-client".to_owned(), "denied".to_owned());
-    let report = told_of(&observed);
+    let report = report_of(&observed);
     let notes: Vec<_> = report.warnings(&observed.status).into_iter().map(|event| event.note).collect();
     assert_eq!(notes, ["cannot apply Service db-client: denied"]);
     assert_eq!(report.warnings(&report.status), []);
@@ -128,8 +130,8 @@ fn a_blocked_change_warns_once() {
 fn an_initial_member_that_answers_late_degrades_the_cluster_only_after_30_seconds() {
     let mut observed = look(&[2]);
     let now = observed.now;
-    observed.status.history = told_of(&Observed { now, ..Observed::empty() }).status.history;
-    observed.processes.values_mut().for_each(|process| process.created = Some(now));
+    observed.status.history = report_of(&Observed { now, ..Observed::empty() }).status.history;
+    observed.pods.values_mut().for_each(|pod| pod.created = Some(now));
     assert_eq!(degraded(&observed).0, ConditionReason::Settled);
     observed.now += SignedDuration::from_secs(30);
     assert_eq!(degraded(&observed).0, ConditionReason::MemberUnhealthy);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, TimingMode};
 use kvorum_core::types::MemberId;
 
-use super::{holds, look, told_of};
+use super::{holds, look, report_of};
 use crate::Report;
 use crate::observed::{Measured, Observed};
 use crate::timing;
@@ -36,7 +36,7 @@ const MILLI: Duration = Duration::from_millis(1);
 fn a_clock_that_is_off_is_named_with_its_difference() {
     let mut observed = look(&[]);
     measured(&mut observed, MILLI, [0, 3_700, 0]);
-    let report = told_of(&observed);
+    let report = report_of(&observed);
     holds(&report, ConditionType::ClockSkew, ConditionStatus::True, ConditionReason::ClocksDiffer);
     assert_eq!(
         message(&report, ConditionType::ClockSkew),
@@ -53,7 +53,7 @@ fn a_clock_that_drifts_writes_no_status_at_every_look() {
         .step_by(1_000)
         .map(|ahead| {
             measured(&mut observed, MILLI, [0, ahead, 0]);
-            message(&told_of(&observed), ConditionType::ClockSkew)
+            message(&report_of(&observed), ConditionType::ClockSkew)
         })
         .collect();
     assert_eq!(said.len(), 1, "{said:?}");
@@ -63,35 +63,37 @@ fn a_clock_that_drifts_writes_no_status_at_every_look() {
 fn what_the_network_may_have_cost_is_no_difference() {
     let mut observed = look(&[]);
     measured(&mut observed, Duration::from_secs(1), [0, 1_400, 0]);
-    let report = told_of(&observed);
+    let report = report_of(&observed);
     holds(&report, ConditionType::ClockSkew, ConditionStatus::False, ConditionReason::ClocksAgree);
 }
 
 #[test]
 fn clocks_that_come_together_are_told_of_until_they_are_near() {
     let mut observed = look(&[]);
-    for (apart, told) in [(900, false), (1_100, true), (900, true), (600, true), (400, false), (900, false)] {
+    for (apart, reported) in
+        [(900, false), (1_100, true), (900, true), (600, true), (400, false), (900, false)]
+    {
         measured(&mut observed, MILLI, [0, 0, -apart]);
-        let report = told_of(&observed);
-        let status = if told { ConditionStatus::True } else { ConditionStatus::False };
-        let reason = if told { ConditionReason::ClocksDiffer } else { ConditionReason::ClocksAgree };
+        let report = report_of(&observed);
+        let status = if reported { ConditionStatus::True } else { ConditionStatus::False };
+        let reason = if reported { ConditionReason::ClocksDiffer } else { ConditionReason::ClocksAgree };
         holds(&report, ConditionType::ClockSkew, status, reason);
         observed.status = report.status;
     }
     measured(&mut observed, MILLI, [0, 0, 5_000]);
-    observed.status = told_of(&observed).status;
+    observed.status = report_of(&observed).status;
     observed.measured.clear();
-    assert_eq!(told_of(&observed).status, observed.status, "nobody has measured anything else");
+    assert_eq!(report_of(&observed).status, observed.status, "nobody has measured anything else");
 }
 
 #[test]
 fn a_network_that_is_too_slow_for_the_timing_is_told_with_what_would_suit() {
     let mut observed = look(&[]);
     measured(&mut observed, Duration::from_millis(99), [0; 3]);
-    let report = told_of(&observed);
+    let report = report_of(&observed);
     holds(&report, ConditionType::TimingMismatch, ConditionStatus::False, ConditionReason::TimingFits);
     measured(&mut observed, Duration::from_millis(163), [0; 3]);
-    let report = told_of(&observed);
+    let report = report_of(&observed);
     holds(&report, ConditionType::TimingMismatch, ConditionStatus::True, ConditionReason::HeartbeatTooShort);
     assert_eq!(
         message(&report, ConditionType::TimingMismatch),
@@ -100,10 +102,10 @@ fn a_network_that_is_too_slow_for_the_timing_is_told_with_what_would_suit() {
          2000, or mode Auto"
     );
     observed.spec.timing.heartbeat_interval_ms = 200;
-    let report = told_of(&observed);
+    let report = report_of(&observed);
     holds(&report, ConditionType::TimingMismatch, ConditionStatus::True, ConditionReason::ElectionTooShort);
     observed.spec.timing.election_timeout_ms = 2_000;
-    let report = told_of(&observed);
+    let report = report_of(&observed);
     holds(&report, ConditionType::TimingMismatch, ConditionStatus::False, ConditionReason::TimingFits);
 }
 
@@ -113,8 +115,8 @@ fn mode_auto_tells_what_it_is_about_to_do() {
     let mut observed = look(&[]);
     observed.spec.timing.mode = TimingMode::Auto;
     measured(&mut observed, Duration::from_millis(130), [0; 3]);
-    let told = message(&told_of(&observed), ConditionType::TimingMismatch);
-    assert!(told.contains("1000 ms: mode Auto sets 150 and 1500 ms after"), "{told}");
+    let status = message(&report_of(&observed), ConditionType::TimingMismatch);
+    assert!(status.contains("1000 ms: mode Auto sets 150 and 1500 ms after"), "{status}");
 }
 
 /// But for where lines break.
@@ -124,15 +126,15 @@ fn the_page_on_clocks_and_timing_shows_what_is_told() {
     let page = words(include_str!("../../../../../docs/operations/clocks-and-timing.md"));
     let mut observed = look(&[]);
     measured(&mut observed, Duration::from_millis(155), [0, 0, 4_200]);
-    for held in told_of(&observed).status.conditions {
+    for held in report_of(&observed).status.conditions {
         if matches!(held.kind, ConditionType::ClockSkew | ConditionType::TimingMismatch) {
-            let told = format!("{:?}={:?} {:?}: {}", held.kind, held.status, held.reason, held.message);
-            assert!(page.contains(&told), "{told}");
+            let status = format!("{:?}={:?} {:?}: {}", held.kind, held.status, held.reason, held.message);
+            assert!(page.contains(&status), "{status}");
         }
     }
     observed.spec.timing.mode = TimingMode::Auto;
-    let told = message(&told_of(&observed), ConditionType::TimingMismatch);
-    let (_, way_out) = told.rsplit_once(": ").expect("it names a way out");
+    let status = message(&report_of(&observed), ConditionType::TimingMismatch);
+    let (_, way_out) = status.rsplit_once(": ").expect("it names a way out");
     assert!(page.contains(way_out), "{way_out}");
     let suited = timing::suited(Duration::from_millis(155));
     let (heartbeat, election) = (suited.heartbeat_interval_ms, suited.election_timeout_ms);
@@ -143,16 +145,16 @@ fn the_page_on_clocks_and_timing_shows_what_is_told() {
 #[test]
 fn the_first_measurements_are_no_news_where_all_is_well() {
     let mut observed = look(&[]);
-    observed.status = told_of(&observed).status;
+    observed.status = report_of(&observed).status;
     measured(&mut observed, MILLI, [0; 3]);
-    assert_eq!(told_of(&observed).status, observed.status);
+    assert_eq!(report_of(&observed).status, observed.status);
 }
 
 #[test]
 fn members_that_have_just_started_are_not_taken_for_distant_ones() {
     let mut observed = look(&[]);
     measured(&mut observed, Duration::from_millis(500), [0; 3]);
-    let told = |seconds, reason| {
+    let reported = |seconds, reason| {
         let mut observed = observed.clone();
         observed.measured.iter_mut().for_each(|pair| pair.measured_for = Duration::from_secs(seconds));
         let status = if reason == ConditionReason::TimingFits {
@@ -160,17 +162,17 @@ fn members_that_have_just_started_are_not_taken_for_distant_ones() {
         } else {
             ConditionStatus::True
         };
-        holds(&told_of(&observed), ConditionType::TimingMismatch, status, reason);
+        holds(&report_of(&observed), ConditionType::TimingMismatch, status, reason);
     };
-    told(59, ConditionReason::TimingFits);
-    told(60, ConditionReason::HeartbeatTooShort);
+    reported(59, ConditionReason::TimingFits);
+    reported(60, ConditionReason::HeartbeatTooShort);
 }
 
 #[test]
 fn where_nobody_tells_of_others_nothing_is_claimed() {
     let mut observed = look(&[]);
-    observed.answers.clear();
-    let report = told_of(&observed);
+    observed.responses.clear();
+    let report = report_of(&observed);
     holds(&report, ConditionType::ClockSkew, ConditionStatus::Unknown, ConditionReason::StaleView);
     holds(&report, ConditionType::TimingMismatch, ConditionStatus::Unknown, ConditionReason::StaleView);
 }

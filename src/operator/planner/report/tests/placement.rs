@@ -5,16 +5,16 @@ use kvorum_api::ConditionReason::*;
 use kvorum_api::ConditionStatus::{False, True, Unknown};
 use kvorum_api::ConditionType::PlacementSafe;
 
-use super::{holds, look, told_of};
-use crate::observed::{Avoid, Disk, Nodes, Observed, ProcessState, Topology};
+use super::{holds, look, report_of};
+use crate::observed::{Avoid, Nodes, Observed, PodState, Topology, Volume};
 use crate::step::Step;
 use crate::validate::validate;
 
 /// A node's zone is its first letter.
 fn cluster(members: [&str; 3], suitable: &[&str]) -> Observed {
     let mut observed = look(&[]);
-    for (process, node) in observed.processes.values_mut().zip(members) {
-        process.node = Some(node.to_owned());
+    for (pod, node) in observed.pods.values_mut().zip(members) {
+        pod.node = Some(node.to_owned());
     }
     let zones = members.iter().chain(suitable).map(|node| ((*node).to_owned(), node[..1].to_owned()));
     let suitable = suitable.iter().map(|node| (*node).to_owned()).collect();
@@ -40,12 +40,12 @@ fn a_member_moves_only_if_better_placement_is_possible() {
     ] {
         let mut observed = cluster(members, suitable);
         let is_avoidable = matches!(reason, QuorumOnOneNode | QuorumInOneZone);
-        holds(&told_of(&observed), PlacementSafe, status, reason);
+        holds(&report_of(&observed), PlacementSafe, status, reason);
         assert_eq!(matches!(step(&observed), Step::Start(_)), is_avoidable, "{members:?} {suitable:?}");
 
         observed.spec.replacement.rebalance = false;
         assert_eq!(step(&observed), Step::Nothing);
-        assert_eq!(told_of(&observed).warnings(&observed.status).len(), usize::from(is_avoidable));
+        assert_eq!(report_of(&observed).warnings(&observed.status).len(), usize::from(is_avoidable));
     }
 }
 
@@ -53,52 +53,44 @@ fn a_member_moves_only_if_better_placement_is_possible() {
 fn placement_is_not_reported_as_safe_without_the_nodes() {
     let mut observed = cluster(["a1", "a2", "a3"], &[]);
     observed.topology = Topology::Unreadable("forbidden".to_owned());
-    holds(&told_of(&observed), PlacementSafe, Unknown, NodesUnreadable);
-    observed.processes.values_mut().for_each(|process| process.node = Some("a1".to_owned()));
-    holds(&told_of(&observed), PlacementSafe, False, QuorumOnOneNode);
+    holds(&report_of(&observed), PlacementSafe, Unknown, NodesUnreadable);
+    observed.pods.values_mut().for_each(|pod| pod.node = Some("a1".to_owned()));
+    holds(&report_of(&observed), PlacementSafe, False, QuorumOnOneNode);
     assert_eq!(step(&observed), Step::Nothing);
 }
 
 #[test]
 fn no_move_starts_while_a_member_is_unhealthy() {
     let mut observed = cluster(["a1", "a1", "b1"], &["a1", "b1", "c1"]);
-    observed.answers.remove(&observed.member(2));
+    observed.responses.remove(&observed.member_name(2));
     assert_eq!(step(&observed), Step::Nothing);
 }
 
 #[test]
 fn the_new_member_avoids_full_domains_and_is_given_up_if_it_finds_no_node() {
     let mut observed = cluster(["a1", "a1", "b1"], &["a1", "a2", "b1", "c1"]);
-    let Step::Start(launch) = step(&observed) else { panic!("{:?}", step(&observed)) };
+    let Step::Start(start_options) = step(&observed) else { panic!("{:?}", step(&observed)) };
     let names = |names: [&str; 2]| names.map(str::to_owned).to_vec();
-    let neighbors = launch.avoid.neighbors.clone();
+    let neighbors = start_options.avoid.neighbors.clone();
     let node_of = |name: &String| {
-        observed
-            .processes
-            .iter()
-            .find(|(member, _)| member.to_string() == *name)
-            .unwrap()
-            .1
-            .node
-            .clone()
-            .unwrap()
+        observed.pods.iter().find(|(member, _)| member.to_string() == *name).unwrap().1.node.clone().unwrap()
     };
     assert_eq!(neighbors.iter().map(node_of).collect::<Vec<_>>(), ["a1", "b1"]);
     assert_eq!(
-        launch.avoid,
+        start_options.avoid,
         Avoid { nodes: names(["a1", "b1"]), zones: names(["a", "b"]), neighbors, ..Avoid::default() }
     );
 
-    let mut pending = observed.processes[&observed.member(0)].clone();
-    pending.state = ProcessState::Starting { detail: "Insufficient memory".to_owned() };
+    let mut pending = observed.pods[&observed.member_name(0)].clone();
+    pending.state = PodState::Starting { detail: "Insufficient memory".to_owned() };
     (pending.node, pending.created) = (None, Some(observed.now));
-    observed.disks.insert(launch.member.clone(), Disk::usable(Some(launch.mark)));
-    observed.processes.insert(launch.member.clone(), pending);
-    assert_eq!((step(&observed), told_of(&observed).status.rebalance_retry_time), (Step::Nothing, None));
+    observed.volumes.insert(start_options.member.clone(), Volume::usable(Some(start_options.annotations)));
+    observed.pods.insert(start_options.member.clone(), pending);
+    assert_eq!((step(&observed), report_of(&observed).status.rebalance_retry_time), (Step::Nothing, None));
 
     observed.now += SignedDuration::from_mins(2);
-    observed.status = told_of(&observed).status;
-    assert_eq!(step(&observed), Step::Stop { member: launch.member });
+    observed.status = report_of(&observed).status;
+    assert_eq!(step(&observed), Step::Stop { member: start_options.member });
     let mut later =
         Observed { status: observed.status, now: observed.now, ..cluster(["a1", "a1", "b1"], &["c1"]) };
     assert_eq!(step(&later), Step::Nothing);
@@ -109,18 +101,18 @@ fn the_new_member_avoids_full_domains_and_is_given_up_if_it_finds_no_node() {
 #[test]
 fn a_successor_may_take_the_node_of_its_predecessor() {
     let mut observed = cluster(["a1", "b1", "c1"], &["a1", "b1", "c1"]);
-    observed.to_move = Some("db-1".to_owned());
-    let Step::Start(launch) = step(&observed) else { panic!("{:?}", step(&observed)) };
+    observed.replace_annotation = Some("db-1".to_owned());
+    let Step::Start(start_options) = step(&observed) else { panic!("{:?}", step(&observed)) };
     let expected = Avoid {
-        predecessor: Some(observed.member(1)),
+        predecessor: Some(observed.member_name(1)),
         occupied_nodes: vec!["a1".to_owned(), "c1".to_owned()],
         occupied_zones: vec!["a".to_owned(), "c".to_owned()],
         ..Avoid::default()
     };
-    assert_eq!(launch.avoid, expected);
+    assert_eq!(start_options.avoid, expected);
 
     let Topology::Known(nodes) = &mut observed.topology else { panic!("no nodes") };
     nodes.has_karpenter = true;
-    let Step::Start(launch) = step(&observed) else { panic!("{:?}", step(&observed)) };
-    assert_eq!(launch.avoid, Avoid { occupied_nodes: Vec::new(), ..expected });
+    let Step::Start(start_options) = step(&observed) else { panic!("{:?}", step(&observed)) };
+    assert_eq!(start_options.avoid, Avoid { occupied_nodes: Vec::new(), ..expected });
 }

@@ -19,13 +19,13 @@ fn size_and_warning_change_only_beyond_their_margins() {
         (7_500, 7_500, true, 0),
         (7_400, 7_400, false, 0),
     ] {
-        for (name, answer) in &mut observed.answers {
-            if let Answer::Told(member) = answer {
+        for (name, response) in &mut observed.responses {
+            if let Response::Running(member) = response {
                 member.used_bytes = used;
                 member.quota_bytes = if name.ordinal() == 1 { 10_000 } else { 20_000 };
             }
         }
-        let report = told_of(&observed);
+        let report = report_of(&observed);
         assert_eq!(report.status.storage.map(|usage| usage.used_bytes), Some(reported));
         assert_eq!(report.status == observed.status, used != reported, "{used}");
         assert_eq!(report.warnings(&observed.status).len(), warnings, "{used}");
@@ -34,15 +34,15 @@ fn size_and_warning_change_only_beyond_their_margins() {
         holds(&report, ConditionType::Ready, ConditionStatus::True, ConditionReason::AsSpecified);
         observed.status = report.status;
     }
-    observed.answers.clear();
-    assert_eq!(told_of(&observed).status.storage, observed.status.storage);
+    observed.responses.clear();
+    assert_eq!(report_of(&observed).status.storage, observed.status.storage);
 }
 
 fn filled(limit: Limit, used_bytes: u64, history_bytes: u64, forecast: Forecast) -> Observed {
     let mut observed = look(&[]);
     let usage = Usage { limit, limit_bytes: 100, used_bytes, history_bytes, forecast };
     let limits = vec![Usage { limit: Limit::Quota, limit_bytes: 10_000, ..usage }, usage];
-    observed.space.insert(observed.member(1), MemberSpace { limits, quota_alarms: Vec::new() });
+    observed.space.insert(observed.member_name(1), MemberSpace { limits, quota_alarms: Vec::new() });
     observed
 }
 
@@ -59,7 +59,7 @@ fn the_advice_fits_the_tightest_limit_and_what_fills_it() {
     ] {
         let mut observed = filled(limit, used, history, forecast);
         observed.spec.auto_compaction.retention = retention.to_owned();
-        let status = told_of(&observed).status;
+        let status = report_of(&observed).status;
         assert_eq!(status.capacity.unwrap().full_time.is_some(), forecast == soon);
         let message = status.next_step.map(|step| step.message);
         assert_eq!(message.is_some(), advice.is_some(), "{message:?}");
@@ -71,8 +71,8 @@ fn the_advice_fits_the_tightest_limit_and_what_fills_it() {
 fn without_auto_grow_only_the_alarm_of_the_quota_is_disarmed_and_only_with_room() {
     for (is_of_quota, used, disarms) in [(true, 50, true), (true, 95, false), (false, 50, false)] {
         let mut observed = filled(Limit::Memory, used, 0, Forecast::Steady);
-        let name = observed.member(1);
-        let Some(Answer::Told(member)) = observed.answers.get_mut(&name) else { unreachable!() };
+        let name = observed.member_name(1);
+        let Some(Response::Running(member)) = observed.responses.get_mut(&name) else { unreachable!() };
         member.no_space = true;
         observed.space.get_mut(&name).unwrap().quota_alarms.extend(is_of_quota.then_some(member.member));
         assert_eq!(crate::space::decide(&observed).disarm, disarms);
@@ -83,12 +83,12 @@ fn without_auto_grow_only_the_alarm_of_the_quota_is_disarmed_and_only_with_room(
 fn while_puts_fail_the_advice_helps_at_once() {
     for (used, advice) in [(99, "`kubectl kvorum ctl db -n prod -- compaction 7`"), (20, "about to disarm")] {
         let mut observed = filled(Limit::Quota, used, used, Forecast::FullInSeconds(3_000));
-        for answer in observed.answers.values_mut() {
-            let Answer::Told(member) = answer else { unreachable!() };
+        for response in observed.responses.values_mut() {
+            let Response::Running(member) = response else { unreachable!() };
             (member.no_space, member.revision) = (true, 7);
             observed.space.values_mut().for_each(|space| space.quota_alarms.push(member.member));
         }
-        let status = told_of(&observed).status;
+        let status = report_of(&observed).status;
         assert_eq!(status.capacity.unwrap().full_time.unwrap().0 <= observed.now, used == 99);
         let message = status.next_step.unwrap().message;
         assert!(message.contains(advice), "{message}");
@@ -107,10 +107,10 @@ fn a_pending_size_names_the_field_that_requested_it() {
         observed.status.auto_grow =
             grown.map(|size| AutoGrowStatus { size: Some(size.to_owned()), ..AutoGrowStatus::default() });
         crate::space::apply(&mut observed.spec.storage, Some(&observed.status), 0.0, 0.0);
-        let name = observed.member(1);
-        observed.disks.get_mut(&name).unwrap().smaller = Some(Growth::Growing);
+        let name = observed.member_name(1);
+        observed.volumes.get_mut(&name).unwrap().smaller = Some(Growth::Growing);
 
-        let report = told_of(&observed);
+        let report = report_of(&observed);
         holds(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::Maintaining);
         let ready = report.status.conditions.iter().find(|condition| condition.kind == ConditionType::Ready);
         assert_eq!(ready.unwrap().message, format!("{cause} is not yet applied to db-1"));

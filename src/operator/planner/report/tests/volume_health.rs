@@ -3,9 +3,9 @@
 use jiff::SignedDuration;
 
 use super::*;
-use crate::observed::roster::Roster;
-use crate::observed::{DiskFault, Links, Measured, VolumeHealth};
-use crate::plan::surroundings;
+use crate::observed::membership::Membership;
+use crate::observed::{DataFault, Links, Measured, VolumeHealth};
+use crate::plan::owned_resources;
 use crate::reason::WaitingOn;
 use crate::step::{Plan, Step};
 
@@ -19,7 +19,7 @@ fn name(ordinal: u32) -> MemberName {
 fn cluster(silent: &[u32], linked: &[u64]) -> Observed {
     let mut observed = look(silent);
     let settings = validate(&observed).unwrap().settings;
-    observed.processes.values_mut().for_each(|process| process.settings = settings.clone());
+    observed.pods.values_mut().for_each(|pod| pod.settings = settings.clone());
     let up: std::collections::BTreeSet<_> = linked.iter().copied().map(MemberId).collect();
     observed.links = Some(Links { settled: up.clone(), up });
     observed
@@ -36,7 +36,7 @@ fn plan_of(observed: &Observed) -> Plan {
 
 /// Publishes the status, and returns its events about single members.
 fn publish(observed: &mut Observed) -> Vec<String> {
-    let report = told_of(observed);
+    let report = report_of(observed);
     let events = report.warnings(&observed.status).into_iter().map(|event| event.reason);
     let events =
         events.filter(|reason| reason.starts_with("Member") && reason != "MemberUnhealthy").collect();
@@ -64,7 +64,7 @@ fn new_link(from: u64, to: u64) -> Measured {
 }
 
 fn message(observed: &Observed, kind: ConditionType) -> String {
-    told_of(observed).status.conditions.into_iter().find(|found| found.kind == kind).unwrap().message
+    report_of(observed).status.conditions.into_iter().find(|found| found.kind == kind).unwrap().message
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn each_repair_causes_one_event() {
     let mut observed = cluster(&[], &[2, 3]);
     damage(&mut observed, 2, 1);
     holds(
-        &told_of(&observed),
+        &report_of(&observed),
         ConditionType::Degraded,
         ConditionStatus::True,
         ConditionReason::MemberCorrupt,
@@ -88,7 +88,7 @@ fn each_repair_causes_one_event() {
         observed.volume_health = repairs.map(|repairs| (name(2), health(repairs))).into_iter().collect();
         assert_eq!(publish(&mut observed), vec!["MemberRepaired"; expected], "{repairs:?}");
     }
-    holds(&told_of(&observed), ConditionType::Ready, ConditionStatus::True, ConditionReason::AsSpecified);
+    holds(&report_of(&observed), ConditionType::Ready, ConditionStatus::True, ConditionReason::AsSpecified);
 }
 
 #[test]
@@ -149,18 +149,18 @@ fn a_damaged_member_is_replaced_only_if_its_repair_has_stalled() {
 #[test]
 fn a_stalled_member_that_serves_leaves_the_service_first() {
     let mut observed = cluster(&[], &[2, 3]);
-    let before = surroundings(&validate(&observed).unwrap(), &observed);
+    let before = owned_resources(&validate(&observed).unwrap(), &observed);
     damage(&mut observed, 2, 300);
-    assert_eq!(plan_of(&observed).waiting_on, Some(WaitingOn::LedAway { members: vec![name(2)] }));
-    assert_ne!(surroundings(&validate(&observed).unwrap(), &observed), before);
-    observed.processes.get_mut(&name(2)).unwrap().ready = false;
+    assert_eq!(plan_of(&observed).waiting_on, Some(WaitingOn::EndpointRemoval { members: vec![name(2)] }));
+    assert_ne!(owned_resources(&validate(&observed).unwrap(), &observed), before);
+    observed.pods.get_mut(&name(2)).unwrap().ready = false;
     assert_eq!(plan_of(&observed).step, Step::Remove { member: name(2), id: MemberId(3) });
 }
 
 #[test]
 fn a_damaged_member_does_not_become_leader_and_keeps_its_intact_peers() {
     let mut observed = cluster(&[], &[2, 3]);
-    let successor = |observed: &Observed| Some(Roster::of(observed)?.successor(&[])?.name.clone());
+    let successor = |observed: &Observed| Some(Membership::of(observed)?.successor(&[])?.name.clone());
     assert_eq!(successor(&observed), Some(name(1)));
     damage(&mut observed, 1, 0);
     assert_eq!(successor(&observed), Some(name(2)));
@@ -177,41 +177,44 @@ fn a_damaged_member_does_not_become_leader_and_keeps_its_intact_peers() {
 #[test]
 fn a_copied_volume_is_replaced_only_on_request() {
     let mut observed = cluster(&[2], &[2]);
-    let copied =
-        Answer::Unfit { fault: DiskFault::Copied, detail: "its original runs".to_owned(), position: None };
-    observed.answers.insert(name(2), copied.clone());
+    let copied = Response::Unusable {
+        fault: DataFault::Copied,
+        detail: "its original runs".to_owned(),
+        position: None,
+    };
+    observed.responses.insert(name(2), copied.clone());
     assert_eq!(plan_after_an_hour(&mut observed).step, Step::Nothing);
     assert!(message(&observed, ConditionType::Degraded).contains("the volume of db-2 is a copy"));
-    assert!(told_of(&observed).status.manual_action.unwrap().ends_with("kvorum.dev/replace=db-2"));
-    observed.to_move = Some("db-2".to_owned());
-    observed.processes.get_mut(&name(2)).unwrap().ready = false;
+    assert!(report_of(&observed).status.manual_action.unwrap().ends_with("kvorum.dev/replace=db-2"));
+    observed.replace_annotation = Some("db-2".to_owned());
+    observed.pods.get_mut(&name(2)).unwrap().ready = false;
     assert_eq!(plan_of(&observed).step, Step::Remove { member: name(2), id: MemberId(3) });
 
     // Copies of all volumes are not lost data.
     let mut observed = cluster(&[0, 1, 2], &[]);
-    observed.answers.values_mut().for_each(|answer| *answer = copied.clone());
+    observed.responses.values_mut().for_each(|response| *response = copied.clone());
     assert_eq!(plan_after_an_hour(&mut observed).step, Step::Nothing);
-    holds(&told_of(&observed), ConditionType::DataLost, ConditionStatus::False, ConditionReason::Settled);
+    holds(&report_of(&observed), ConditionType::DataLost, ConditionStatus::False, ConditionReason::Settled);
     assert!(message(&observed, ConditionType::Degraded).contains("the volume of db-0 is a copy"));
 }
 
 #[test]
 fn a_volume_with_writes_that_the_cluster_has_lost_is_kept() {
     let mut observed = cluster(&[2], &[2]);
-    observed.answers.insert(
+    observed.responses.insert(
         name(2),
-        Answer::Unfit { fault: DiskFault::Diverged, detail: "why".to_owned(), position: None },
+        Response::Unusable { fault: DataFault::Diverged, detail: "why".to_owned(), position: None },
     );
     assert_eq!(plan_after_an_hour(&mut observed).step, Step::Nothing);
     assert!(message(&observed, ConditionType::Degraded).contains("keeps the volume of db-2: why"));
-    assert!(told_of(&observed).status.manual_action.unwrap().contains("save the writes"));
+    assert!(report_of(&observed).status.manual_action.unwrap().contains("save the writes"));
 }
 
 #[test]
 fn a_voter_without_data_is_shown_and_does_not_count() {
     let mut observed = cluster(&[2], &[2, 3, 9]);
-    for answer in observed.answers.values_mut() {
-        let Answer::Told(Told { list: Some(list), .. }) = answer else { continue };
+    for response in observed.responses.values_mut() {
+        let Response::Running(RunningStatus { list: Some(list), .. }) = response else { continue };
         list.members[2].name.clear();
         let peer_urls = vec!["http://new:2380".to_owned()];
         list.members.push(Listed { id: MemberId(9), name: String::new(), peer_urls, learner: false });
@@ -219,8 +222,8 @@ fn a_voter_without_data_is_shown_and_does_not_count() {
     assert_eq!(message(&observed, ConditionType::Available), "2 of 4 voters are healthy");
     assert!(message(&observed, ConditionType::MembershipDrift).contains("9 (http://new:2380, no vote yet)"));
     // The mark outlasts the leader.
-    let leaderless = Observed { status: told_of(&observed).status, ..cluster(&[0, 2], &[]) };
+    let leaderless = Observed { status: report_of(&observed).status, ..cluster(&[0, 2], &[]) };
     let pending: Vec<_> =
-        told_of(&leaderless).status.members.iter().map(|member| member.vote_pending).collect();
+        report_of(&leaderless).status.members.iter().map(|member| member.vote_pending).collect();
     assert_eq!(pending, [false, false, true]);
 }

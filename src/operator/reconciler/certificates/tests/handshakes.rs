@@ -7,7 +7,7 @@ use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::*;
-use crate::{Answer, Process, ProcessState, Settings};
+use crate::{MemberPod, PodState, Response, Settings};
 
 const RUNNING: &[Protocol] = &[Protocol::Http2, Protocol::Http1];
 /// A member that is starting refuses HTTP/2 before it looks at any certificate.
@@ -70,15 +70,15 @@ fn connector(bundle: &Bundle) -> Connector {
 /// Observes one member in the order of a reconcile. Returns its error if the planner sees a failed handshake.
 async fn handshake_error(members: &Members, url: &str) -> Option<String> {
     let mut cluster = Cluster::new();
-    let member = cluster.observed.member(0);
-    let process = Process {
-        state: ProcessState::Running,
-        tried_again: false,
+    let member = cluster.observed.member_name(0);
+    let pod = MemberPod {
+        state: PodState::Running,
+        has_restarted: false,
         settings: Settings::default(),
         holds: false,
-        ask_at: Some(url.to_owned()),
+        client_url: Some(url.to_owned()),
         ready: true,
-        led_away_since: None,
+        left_service_at: None,
         node: None,
         created: None,
         quota_outdated: false,
@@ -86,9 +86,9 @@ async fn handshake_error(members: &Members, url: &str) -> Option<String> {
         sidecar_failure: None,
         file_restore: None,
     };
-    cluster.observed.processes.insert(member.clone(), process);
+    cluster.observed.pods.insert(member.clone(), pod);
     cluster.observed = members.probe(&cluster.observed).await.complete(cluster.observed.clone());
-    let Answer::Silent { detail } = &cluster.observed.answers[&member] else { panic!("it responded") };
+    let Response::Silent { detail } = &cluster.observed.responses[&member] else { panic!("it responded") };
     cluster.observed.tls.handshake_failed.contains(&member).then(|| detail.clone())
 }
 

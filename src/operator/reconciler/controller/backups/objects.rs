@@ -112,7 +112,7 @@ impl BackupContext {
     /// Creates the object. If validation, admission or a quota rejects it, returns a cause with `reason`.
     pub(super) async fn create<K: Namespaced>(&self, object: &K, reason: &str) -> Result<Option<Cause>> {
         let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
-        self.operator.tenure.require(format!("create {name}"))?;
+        self.operator.leader_lease.require(format!("create {name}"))?;
         match self.api::<K>(&namespace).create(&post_params(), object).await {
             Ok(_) => Ok(None),
             Err(kube::Error::Api(status)) if matches!(status.code, 400 | 403 | 422) => {
@@ -126,7 +126,7 @@ impl BackupContext {
 
     pub(super) async fn delete<K: Namespaced>(&self, namespace: &str, names: &[String]) -> Result<()> {
         for name in names {
-            self.operator.tenure.require(format!("delete {name}"))?;
+            self.operator.leader_lease.require(format!("delete {name}"))?;
             match self.api::<K>(namespace).delete(name, &DeleteParams::background()).await {
                 Ok(_) => {}
                 Err(kube::Error::Api(status)) if status.is_not_found() => {}
@@ -139,7 +139,7 @@ impl BackupContext {
     /// Fails if the object has changed since it was read.
     pub(super) async fn write_status<K: Namespaced>(&self, object: &K) -> Result<()> {
         let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
-        self.operator.tenure.require(format!("update the status of {name}"))?;
+        self.operator.leader_lease.require(format!("update the status of {name}"))?;
         let written = self.api::<K>(&namespace).replace_status(&name, &post_params(), object).await;
         written.map(drop).map_err(|error| failed::<K>("update the status of", &name, error))
     }
@@ -152,7 +152,7 @@ impl BackupContext {
         value: Option<&str>,
     ) -> Result<()> {
         let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
-        self.operator.tenure.require(format!("annotate {name}"))?;
+        self.operator.leader_lease.require(format!("annotate {name}"))?;
         let patch =
             Patch::Merge(json!({ "metadata": { "uid": object.uid(), "annotations": { key: value } } }));
         let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };

@@ -34,9 +34,9 @@ impl World {
         let mut options = Options::from_arg_matches(&command).expect("there are defaults");
         options.identity = identity.to_owned();
         let time_of_day = ServerClock::default();
-        let told = Timestamp::now() + SignedDuration::from_hours(hours_ahead);
-        let told = DateTimePrinter::new().timestamp_to_rfc9110_string(&told).expect("it can be written");
-        time_of_day.heard(told.as_bytes());
+        let status = Timestamp::now() + SignedDuration::from_hours(hours_ahead);
+        let status = DateTimePrinter::new().timestamp_to_rfc9110_string(&status).expect("it can be written");
+        time_of_day.heard(status.as_bytes());
         let server = ApiServer::new(self.client(), time_of_day);
         let metrics = Metrics::new().expect("no name is there twice");
         let clock = Arc::new(self.clock.clone());
@@ -51,12 +51,12 @@ impl World {
                 let (head, body) = request.into_parts();
                 let sent = serde_json::from_slice(&body.collect_bytes().await?).unwrap_or_default();
                 world.clock.advance(world.call_takes / 2);
-                let (code, answer) = match *world.is_away.lock() {
+                let (code, response) = match *world.is_away.lock() {
                     true => refusal(503, "ServiceUnavailable"),
-                    false => answer(&mut world.lease.lock(), &head.method, sent),
+                    false => respond(&mut world.lease.lock(), &head.method, sent),
                 };
                 world.clock.advance(world.call_takes / 2);
-                let body = Body::from(answer.to_string().into_bytes());
+                let body = Body::from(response.to_string().into_bytes());
                 Ok::<_, kube::Error>(Response::builder().status(code).body(body).expect("it is an answer"))
             }
         });
@@ -65,7 +65,7 @@ impl World {
 
     /// Who acts now.
     fn acts(&self, replica: &Election) -> bool {
-        replica.tenure().holds_at(self.clock.now())
+        replica.leader_lease().holds_at(self.clock.now())
     }
 
     fn record(&self, field: &str) -> Value {
@@ -73,7 +73,7 @@ impl World {
     }
 }
 
-fn answer(lease: &mut Value, method: &Method, sent: Value) -> (u16, Value) {
+fn respond(lease: &mut Value, method: &Method, sent: Value) -> (u16, Value) {
     let version = lease["metadata"]["resourceVersion"].as_str().map(ToOwned::to_owned);
     match (method, &version) {
         (&Method::GET, Some(_)) => return (200, lease.clone()),
@@ -148,7 +148,7 @@ async fn who_slept_does_not_act_and_hears_that_the_lease_is_lost() {
     assert!(!world.acts(&first), "before it has looked");
     second.won().await;
     // Even if the other one is gone again: it may have done something.
-    second.leave().await;
+    second.resign().await;
     let woken = world.clock.clone();
     tokio::join!(first.lost(), async { woken.advance(RENEW_EVERY * 2) });
     assert!(!world.acts(&first));
@@ -162,11 +162,11 @@ async fn a_lease_that_is_given_back_is_taken_at_once() {
     let mut second = world.replica("second", 0).await;
     first.won().await;
     second.turn().await;
-    first.leave().await;
+    first.resign().await;
     second.won().await;
     assert!(world.acts(&second));
     // It is not the first one's to give any more.
-    world.replica("first", 0).await.leave().await;
+    world.replica("first", 0).await.resign().await;
     assert_eq!(world.record("holderIdentity"), "second");
 }
 
@@ -193,12 +193,12 @@ async fn without_the_api_server_nobody_acts_and_afterwards_the_holder_goes_on() 
         assert_eq!(first.turn().await, Some(LOOK_EVERY));
     }
     assert!(!world.acts(&first));
-    let told = |replica: &Election| String::from_utf8(replica.metrics.text().unwrap()).unwrap();
-    assert!(told(&first).contains("leader_election_master_status{name=\"kvorum-operator\"} 0"));
+    let metrics = |replica: &Election| String::from_utf8(replica.metrics.text().unwrap()).unwrap();
+    assert!(metrics(&first).contains("leader_election_master_status{name=\"kvorum-operator\"} 0"));
     *world.is_away.lock() = false;
     assert_eq!(first.turn().await, Some(RENEW_EVERY));
     assert!(world.acts(&first));
-    assert!(told(&first).contains("leader_election_master_status{name=\"kvorum-operator\"} 1"));
+    assert!(metrics(&first).contains("leader_election_master_status{name=\"kvorum-operator\"} 1"));
 }
 
 #[tokio::test]

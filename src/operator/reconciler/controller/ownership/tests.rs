@@ -71,7 +71,7 @@ async fn first_write(lease: fn(u64) -> (u16, u64)) -> (u64, Method, Value) {
     let recorder = Recorder::new(client.clone(), Reporter { controller: "test".into(), instance: None });
     let server = ApiServer::new(client, ServerClock::default());
     let ownership =
-        Ownership::new(identity("", true), server, recorder, Tenure::Unbounded, Arc::new(clock.clone()));
+        Ownership::new(identity("", true), server, recorder, LeaderLease::Unbounded, Arc::new(clock.clone()));
     let mut cluster = KvorumCluster::new("db", Default::default());
     (cluster.metadata.namespace, cluster.metadata.resource_version) = (Some("ns".into()), Some("7".into()));
     for _ in 0..12 {

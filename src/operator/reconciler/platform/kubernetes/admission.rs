@@ -14,10 +14,10 @@ use super::{Found, Kubernetes, failed};
 use crate::build::{self, Values};
 use crate::import::{Admission, JobRequest};
 use crate::observed::Observed;
-use crate::plan::new_member_launch;
+use crate::plan::new_member_options;
 use crate::platform::PlatformError;
-use crate::step::Launch;
-use crate::validate::{Validated, bytes, validate};
+use crate::step::StartOptions;
+use crate::validate::{EffectiveSpec, bytes, validate};
 
 impl Kubernetes {
     pub(super) async fn admit_new_members(
@@ -26,36 +26,39 @@ impl Kubernetes {
         observed: &Observed,
         found: &Found,
     ) -> Result<Admission, PlatformError> {
-        let validated =
+        let effective =
             validate(observed).map_err(|error| PlatformError::new("check the new members", error))?;
         let helper = match helper {
             // The start of the job reports a source that cannot be resolved.
             Some(request) => self.build_import_pod(request, observed, found).await.ok(),
             None => None,
         };
-        let launch = new_member_launch(&validated, observed);
-        let rejection = self.reject_new_members(&validated, &launch, helper, found).await?;
-        let size = bytes(&validated.spec.storage.size).unwrap_or_default();
-        let quota = build::quota_bytes(size, Values::of_new_members(&validated.spec));
+        let start_options = new_member_options(&effective, observed);
+        let rejection = self.reject_new_members(&effective, &start_options, helper, found).await?;
+        let size = bytes(&effective.spec.storage.size).unwrap_or_default();
+        let quota = build::quota_bytes(size, Values::of_new_members(&effective.spec));
         Ok(Admission { rejection, quota_bytes: Some(quota.unwrap_or(build::SERVER_DEFAULT)) })
     }
 
     async fn reject_new_members(
         &self,
-        validated: &Validated,
-        launch: &Launch,
+        effective: &EffectiveSpec,
+        start_options: &StartOptions,
         helper: Option<Pod>,
         found: &Found,
     ) -> Result<Option<String>, PlatformError> {
-        let claim = match self.dry_run_create(build::claim(validated, &launch.member, &launch.mark)).await? {
+        let claim = match self
+            .dry_run_create(build::claim(effective, &start_options.member, &start_options.annotations))
+            .await?
+        {
             Ok(claim) => claim,
             Err(rejection) => return Ok(Some(rejection)),
         };
         if let Some(problem) = self.missing_class(&claim, found).await? {
             return Ok(Some(problem));
         }
-        let built = self.build_pod(validated, found, launch);
-        if let Some(problem) = self.missing_secret(validated, &built).await? {
+        let built = self.build_pod(effective, found, start_options);
+        if let Some(problem) = self.missing_secret(effective, &built).await? {
             return Ok(Some(problem));
         }
         let old = found.pods.values().next();
@@ -67,7 +70,7 @@ impl Kubernetes {
         };
         let old = found.pods.values().collect();
         let replacement = Replacement {
-            members: validated.replicas,
+            members: effective.replicas,
             pod: &pod,
             claim: &claim,
             helper: helper.as_ref(),
@@ -99,14 +102,14 @@ impl Kubernetes {
     /// Running members do not notice that a Secret from `spec.pod.volumes` is gone.
     async fn missing_secret(
         &self,
-        validated: &Validated,
+        effective: &EffectiveSpec,
         pod: &Pod,
     ) -> Result<Option<String>, PlatformError> {
         let mut pod = pod.clone();
         let is_required =
             |volume: &&Volume| volume.secret.as_ref().is_some_and(|secret| secret.optional != Some(true));
         pod.spec.get_or_insert_default().volumes =
-            Some(validated.spec.pod.volumes.iter().filter(is_required).cloned().collect());
+            Some(effective.spec.pod.volumes.iter().filter(is_required).cloned().collect());
         let missing = missing_dependency(&self.server, &pod, "spec.pod.volumes").await?;
         Ok(missing.map(|failure| failure.message))
     }

@@ -10,7 +10,7 @@ use kube::ResourceExt;
 use serde_json::{Value, json};
 
 use crate::build::{ALIAS_LABEL, CLUSTER_LABEL, alias_services};
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 /// A change to one alias.
 #[derive(Clone, Debug, PartialEq)]
@@ -39,11 +39,11 @@ pub(super) fn is_alias(service: &Service, cluster: &str, uid: &str) -> bool {
 }
 
 /// `services` are those with the cluster's label.
-pub(super) fn changes(services: &BTreeMap<String, Service>, validated: &Validated) -> Vec<AliasChange> {
+pub(super) fn changes(services: &BTreeMap<String, Service>, effective: &EffectiveSpec) -> Vec<AliasChange> {
     let mut live: BTreeMap<_, _> =
-        services.iter().filter(|(_, service)| is_alias(service, &validated.name, &validated.uid)).collect();
+        services.iter().filter(|(_, service)| is_alias(service, &effective.name, &effective.uid)).collect();
     let (mut changes, mut obsolete) = (Vec::new(), Vec::new());
-    for desired in alias_services(validated) {
+    for desired in alias_services(effective) {
         match live.remove(&desired.name_any()) {
             None => changes.push(AliasChange::Create(Box::new(desired))),
             Some(current) if is_current(current, &desired) => {}
@@ -87,7 +87,7 @@ mod tests {
     use crate::observed::Observed;
     use crate::validate::validate;
 
-    fn cluster(aliases: Value) -> Validated {
+    fn cluster(aliases: Value) -> EffectiveSpec {
         let spec = serde_json::from_value(json!({ "service": { "aliases": aliases } })).unwrap();
         validate(&Observed { spec, ..Observed::empty() }).unwrap()
     }
@@ -98,7 +98,7 @@ mod tests {
             (cluster(json!([{ "name": "etcd" }])), cluster(json!([{ "name": "etcd", "port": 4001 }])));
         let (own, removed) = (alias_services(&before).remove(0), cluster(json!([])));
         let changes =
-            |live: &Service, validated| changes(&[("etcd".to_owned(), live.clone())].into(), validated);
+            |live: &Service, effective| changes(&[("etcd".to_owned(), live.clone())].into(), effective);
         assert_eq!(changes(&own, &before), []);
         assert!(
             matches!(&changes(&own, &moved)[..], [AliasChange::Update { patch, .. }] if patch["spec"]["ports"][0]["port"] == 4001)

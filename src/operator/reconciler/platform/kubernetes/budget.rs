@@ -26,7 +26,7 @@ use super::perform::is_refusal;
 use super::{Found, Kubernetes, failed};
 use crate::names::MemberName;
 use crate::platform::{Evicted, PlatformError};
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 use crate::{build, pod_status};
 
 /// The disruption controller forgets an eviction whose Pod is not deleted within this time.
@@ -39,13 +39,13 @@ impl Kubernetes {
     pub(super) async fn close_budget(
         &self,
         disruption: &Disruption,
-        validated: &Validated,
+        effective: &EffectiveSpec,
         found: &Found,
     ) -> Result<(), PlatformError> {
-        if let Some(live) = found.budgets.get(&validated.name) {
-            self.raise_min_available(live, disruption, validated).await?;
+        if let Some(live) = found.budgets.get(&effective.name) {
+            self.raise_min_available(live, disruption, effective).await?;
         }
-        let budget = self.api::<PodDisruptionBudget>().get_opt(&validated.name).await;
+        let budget = self.api::<PodDisruptionBudget>().get_opt(&effective.name).await;
         let budget = budget.map_err(|error| failed("read the PodDisruptionBudget", error))?;
         self.server.invalidate::<Pod>(self.scope());
         let pods = self.by_member(self.read("list Pods", Freshness::Listed).await?);
@@ -62,13 +62,13 @@ impl Kubernetes {
         &self,
         live: &PodDisruptionBudget,
         disruption: &Disruption,
-        validated: &Validated,
+        effective: &EffectiveSpec,
     ) -> Result<(), PlatformError> {
         let voters = u32::try_from(disruption.voters.len()).unwrap_or(u32::MAX);
-        let closed = build::budget(validated, voters.max(min_available(live)));
+        let closed = build::budget(effective, voters.max(min_available(live)));
         let patch = Patch::Apply(&closed);
         match self
-            .patch::<PodDisruptionBudget>(&validated.name, &patch, "close the PodDisruptionBudget")
+            .patch::<PodDisruptionBudget>(&effective.name, &patch, "close the PodDisruptionBudget")
             .await
         {
             Err(error) if is_refusal(&error) => {

@@ -15,11 +15,11 @@ use kvorum_core::clock::ManualClock;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::tests::{member, now, settled, status, validated};
+use super::tests::{effective, member, now, settled, status};
 use super::*;
+use crate::leader_lease::LeaderLease;
 use crate::plan::plan;
 use crate::reconcile::Reconciler;
-use crate::tenure::Tenure;
 use crate::validate::validate;
 
 const INVALID: &str =
@@ -58,20 +58,20 @@ impl Api {
                 let path = head.uri.path().to_owned();
                 let body = body.collect_bytes().await?;
                 let body: Value = serde_json::from_slice(&body).unwrap_or_default();
-                let answer = match head.method {
+                let response = match head.method {
                     Method::GET if path == "/api/v1/pods" => watched,
                     Method::GET => read(&found, &path),
                     _ if path.ends_with(refuses) => {
                         let refusal = json!({ "status": "Failure", "message": INVALID, "code": 422 });
-                        let answer = Body::from(refusal.to_string().into_bytes());
-                        return Ok(Response::builder().status(422).body(answer).expect("an answer"));
+                        let response = Body::from(refusal.to_string().into_bytes());
+                        return Ok(Response::builder().status(422).body(response).expect("an answer"));
                     }
                     method => {
                         writes.lock().push((method, path, body.clone()));
                         merged(body)
                     }
                 };
-                Ok::<_, kube::Error>(Response::new(Body::from(answer.to_string().into_bytes())))
+                Ok::<_, kube::Error>(Response::new(Body::from(response.to_string().into_bytes())))
             }
         });
         let client = Client::new(service, "prod");
@@ -82,14 +82,14 @@ impl Api {
     }
 
     /// What a pass plans and writes, no member answering.
-    fn pass(&self) -> (Step, Vec<(Method, String, Value)>) {
+    fn reconcile(&self) -> (Step, Vec<(Method, String, Value)>) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         runtime.block_on(async {
             let place = self.place();
             let (observed, found) = place.observe().await.expect("all can be read");
-            let validated = validate(&observed).expect("the spec is valid");
-            let plan = plan(&validated, &observed, &[]);
-            place.perform(&plan.step, &validated, &observed, &found).await.expect("it is performed");
+            let effective = validate(&observed).expect("the spec is valid");
+            let plan = plan(&effective, &observed, &[]);
+            place.perform(&plan.step, &effective, &observed, &found).await.expect("it is performed");
             (plan.step, self.writes.lock().clone())
         })
     }
@@ -100,7 +100,7 @@ impl Api {
         runtime.block_on(async {
             let place = self.place();
             let (observed, found) = place.observe().await.expect("all can be read");
-            place.perform(step, &validated(), &observed, &found).await.expect("it is performed");
+            place.perform(step, &effective(), &observed, &found).await.expect("it is performed");
             self.writes.lock().clone()
         })
     }
@@ -144,7 +144,7 @@ fn formed(mut api: Api) -> Api {
 fn a_pod_that_ended_is_made_again_on_the_same_claim() {
     for phase in ["Failed", "Succeeded"] {
         let api = formed(Api::with(|pod| pod.status = Some(status(phase, None))));
-        let (step, writes) = api.pass();
+        let (step, writes) = api.reconcile();
         assert_eq!(step.to_string(), "start db-1", "{phase}");
         let calls: Vec<_> = writes.iter().map(|(method, path, _)| format!("{method} {path}")).collect();
         let expected = ["DELETE /api/v1/namespaces/prod/pods/db-1", "POST /api/v1/namespaces/prod/pods"];
@@ -169,10 +169,11 @@ async fn a_step_that_was_planned_from_a_hung_watch_is_checked_against_a_list() {
     }
     let place = api.place();
     place.server.watch::<Pod>(None).take(api.watched_pods.len() + 2).count().await;
-    let is_starting = |observed: &Observed| observed.processes[&member(1)].state.is_starting();
+    let is_starting = |observed: &Observed| observed.pods[&member(1)].state.is_starting();
     assert!(!is_starting(&place.observe().await.expect("all can be read").0));
-    let pass = Reconciler::new(place, Tenure::Unbounded).pass().await.expect("it is reconciled");
-    assert!(is_starting(&pass.observed));
+    let reconcile =
+        Reconciler::new(place, LeaderLease::Unbounded).reconcile().await.expect("it is reconciled");
+    assert!(is_starting(&reconcile.observed));
 }
 
 #[test]
@@ -182,7 +183,7 @@ fn a_pod_that_is_stuck_terminating_is_never_forced() {
             pod.metadata.deletion_timestamp = Some(now());
             pod.status = Some(status(phase, None));
         }));
-        let (step, writes) = api.pass();
+        let (step, writes) = api.reconcile();
         assert_eq!((step, writes), (Step::Nothing, Vec::new()), "{phase}");
         for step in [Step::Stop { member: member(1) }, Step::Dismantle { policy: RetentionPolicy::Delete }] {
             let writes = api.perform(&step);
@@ -200,19 +201,19 @@ fn what_kubernetes_refuses_around_the_members_holds_up_nothing_else() {
     let service = api.found.services.get_mut("db-client").expect("it is there");
     service.spec.as_mut().expect("it has one").type_ = Some("LoadBalancer".into());
     api.refuses = "/services/db-client";
-    let (wanted, validated) = (settled().1, validated());
+    let (wanted, effective) = (settled().1, effective());
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     runtime.block_on(async {
         let place = api.place();
         let (observed, found) = place.observe().await.expect("all can be read");
-        assert_eq!(place.drifted(&found, &validated, &wanted), ["Service db-client"]);
-        let form = Step::Form { surroundings: wanted.clone(), launches: Vec::new() };
-        let failed = place.perform(&form, &validated, &observed, &found).await.expect_err("it is needed");
+        assert_eq!(place.drifted(&found, &effective, &wanted), ["Service db-client"]);
+        let form = Step::Form { owned_resources: wanted.clone(), initial_members: Vec::new() };
+        let failed = place.perform(&form, &effective, &observed, &found).await.expect_err("it is needed");
         assert_eq!(failed.source.to_string(), INVALID);
-        let apply = Step::Apply { surroundings: wanted.clone(), drifted: Vec::new() };
-        place.perform(&apply, &validated, &observed, &found).await.expect("it can wait");
+        let apply = Step::Apply { owned_resources: wanted.clone(), drifted: Vec::new() };
+        place.perform(&apply, &effective, &observed, &found).await.expect("it can wait");
         let (observed, found) = place.observe().await.expect("all can be read");
-        assert_eq!(place.drifted(&found, &validated, &wanted), [""; 0]);
+        assert_eq!(place.drifted(&found, &effective, &wanted), [""; 0]);
         assert_eq!(observed.refused.get("Service db-client").map(String::as_str), Some(INVALID));
     });
 
@@ -223,8 +224,8 @@ fn what_kubernetes_refuses_around_the_members_holds_up_nothing_else() {
     runtime.block_on(async {
         let place = api.place();
         let (observed, found) = place.observe().await.expect("all can be read");
-        let apply = Step::Apply { surroundings: wanted, drifted: Vec::new() };
-        place.perform(&apply, &validated, &observed, &found).await.expect_err("nobody could join");
+        let apply = Step::Apply { owned_resources: wanted, drifted: Vec::new() };
+        place.perform(&apply, &effective, &observed, &found).await.expect_err("nobody could join");
     });
 }
 
@@ -234,7 +235,7 @@ fn a_new_mark_leaves_nothing_of_the_one_before() {
     let mut api = formed(Api::with(|_| {}));
     let claim = api.found.claims.get_mut(&member(1)).expect("it is there");
     claim.metadata.resource_version = Some("17".into());
-    let writes = api.perform(&Step::ReleaseDisk { member: member(1), policy: RetentionPolicy::Retain });
+    let writes = api.perform(&Step::ReleaseVolume { member: member(1), policy: RetentionPolicy::Retain });
     let [(Method::PATCH, path, patch)] = writes.as_slice() else { panic!("{writes:?}") };
     assert_eq!(path, "/api/v1/namespaces/prod/persistentvolumeclaims/db-1");
     let metadata = &patch["metadata"];
@@ -269,16 +270,16 @@ fn a_status_is_written_to_the_version_that_was_looked_at() {
 #[test]
 fn what_cannot_be_seen_for_long_is_said_once_and_not_called_ready() {
     let mut api = formed(Api::with(|_| {}));
-    let marked = api.found.claims.get_mut(&member(1)).expect("it is there");
-    let annotations = marked.metadata.annotations.get_or_insert_default();
+    let annotated = api.found.claims.get_mut(&member(1)).expect("it is there");
+    let annotations = annotated.metadata.annotations.get_or_insert_default();
     annotations.insert("kvorum.dev/cluster-id".into(), "mine".into());
     let clock = Arc::new(ManualClock::default());
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     let _here = runtime.enter();
-    let reconciler = Reconciler::by(clock.clone(), api.place(), Tenure::Unbounded);
-    let told_after = |seconds| {
+    let reconciler = Reconciler::by(clock.clone(), api.place(), LeaderLease::Unbounded);
+    let report_after = |seconds| {
         clock.advance(Duration::from_secs(seconds));
-        let failed = runtime.block_on(reconciler.pass()).expect_err("the mark cannot be read");
+        let failed = runtime.block_on(reconciler.reconcile()).expect_err("the mark cannot be read");
         assert_eq!(failed.to_string(), "read annotations of PVC db-1");
         let writes = std::mem::take(&mut *api.writes.lock());
         writes
@@ -286,11 +287,11 @@ fn what_cannot_be_seen_for_long_is_said_once_and_not_called_ready() {
             .filter(|(_, path, _)| path.ends_with("/kvorumclusters/db/status"))
             .collect::<Vec<_>>()
     };
-    assert_eq!(told_after(0), []);
-    assert_eq!(told_after(29), []);
-    let told = told_after(1);
-    assert_eq!(told.len(), 1);
-    let ready = &told[0].2["status"]["conditions"][0];
+    assert_eq!(report_after(0), []);
+    assert_eq!(report_after(29), []);
+    let status = report_after(1);
+    assert_eq!(status.len(), 1);
+    let ready = &status[0].2["status"]["conditions"][0];
     assert_eq!((&ready["type"], &ready["status"]), (&json!("Ready"), &json!("Unknown")));
     let message = ready["message"].as_str().unwrap_or_default();
     assert!(
@@ -298,7 +299,7 @@ fn what_cannot_be_seen_for_long_is_said_once_and_not_called_ready() {
         "{message}"
     );
     assert!(reconciler.is_blind());
-    assert_eq!(told_after(600), []);
+    assert_eq!(report_after(600), []);
 }
 
 #[test]
@@ -321,7 +322,7 @@ fn an_orphaning_deletion_is_recognized_at_every_stage() {
         api.found.cluster.spec.storage.retention.on_delete = RetentionPolicy::Delete;
         api.found.cluster.metadata.deletion_timestamp = Some(now());
         stage(&mut api.found);
-        let (step, writes) = api.pass();
+        let (step, writes) = api.reconcile();
         assert_eq!(writes.len(), deletions, "{step}: {writes:?}");
     }
 }
@@ -331,8 +332,8 @@ async fn a_stale_view_does_not_readopt_orphaned_pods() {
     let mut api = Api::with(|pod| pod.metadata.owner_references = None);
     let (observed, stale) = api.place().observe().await.expect("all can be read");
     api.found.cluster.metadata.deletion_timestamp = Some(now());
-    let apply = Step::Apply { surroundings: settled().1, drifted: Vec::new() };
-    api.place().perform(&apply, &validated(), &observed, &stale).await.expect_err("it is being deleted");
+    let apply = Step::Apply { owned_resources: settled().1, drifted: Vec::new() };
+    api.place().perform(&apply, &effective(), &observed, &stale).await.expect_err("it is being deleted");
     assert_eq!(*api.writes.lock(), []);
 }
 
@@ -342,7 +343,7 @@ fn existing_pvcs_get_prune_protection_and_keep_their_options() {
     let mut api = Api::with(|_| {});
     let claim = api.found.claims.get_mut(&member(1)).expect("it is there");
     claim.metadata.annotations.get_or_insert_default().insert(KEY.into(), "Validate=false".into());
-    let writes = api.perform(&Step::Apply { surroundings: settled().1, drifted: Vec::new() });
+    let writes = api.perform(&Step::Apply { owned_resources: settled().1, drifted: Vec::new() });
     let [(Method::PATCH, _, patch)] = writes.as_slice() else { panic!("{writes:?}") };
     assert_eq!(patch["metadata"]["annotations"], json!({ KEY: "Prune=false,Delete=false,Validate=false" }));
 }
@@ -369,7 +370,7 @@ fn an_old_member_without_spec_image_returns_with_the_image_of_its_peers() {
     let held = json!({ "field": "spec.image", "wanted": "", "members": ["db-0"], "because": "too old" });
     let status = json!({ "clusterId": "c1", "featureLevel": 3, "pendingChanges": [held] });
     api.found.cluster.status = Some(serde_json::from_value(status).expect("a status"));
-    let (step, writes) = api.pass();
+    let (step, writes) = api.reconcile();
     assert_eq!(step.to_string(), "start db-1");
     assert_eq!(writes[1].2["spec"]["containers"][0]["image"], "kvorum:0.4.0");
 }

@@ -4,23 +4,23 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 use serde_json::{Value, from_value, json};
 
-use super::tests::{member, settled, validated};
+use super::tests::{effective, member, settled};
 use super::{Found, drift, observe};
 use crate::build::metadata::{Eviction, patch, update_claim, update_pod};
 use crate::build::{self, SETTINGS};
 use crate::names::PROTECTED_LABEL;
 use crate::settings::Settings;
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 
-fn with_spec(spec: Value) -> Validated {
+fn with_spec(spec: Value) -> EffectiveSpec {
     let spec = from_value(spec).unwrap();
-    Validated { settings: Settings::of(&spec), spec, ..validated() }
+    EffectiveSpec { settings: Settings::of(&spec), spec, ..effective() }
 }
 
-fn drifts(found: &Found, validated: &Validated) -> Vec<String> {
-    drift::drifted(found, validated, &settled().1).iter().map(ToString::to_string).collect()
+fn drifts(found: &Found, effective: &EffectiveSpec) -> Vec<String> {
+    drift::drifted(found, effective, &settled().1).iter().map(ToString::to_string).collect()
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn autoscalers_keep_the_node_of_a_local_volume_and_wait_while_a_voter_is_down() 
         (true, true, json!(["false", "true"])),
         (false, false, json!(["true", null])),
     ] {
-        update_pod(&mut metadata, &validated().spec, Eviction { loses_volume, is_denied });
+        update_pod(&mut metadata, &effective().spec, Eviction { loses_volume, is_denied });
         assert_eq!(json!(hints(&metadata)), expected);
     }
 }
@@ -81,12 +81,12 @@ fn autoscalers_keep_the_node_of_a_local_volume_and_wait_while_a_voter_is_down() 
 #[test]
 fn pvc_annotations_never_replace_the_identity_or_the_prune_protection() {
     let mut claim = settled().0.claims[&member(0)].clone();
-    let identity = build::mark_of(claim.annotations());
+    let identity = build::parse_annotations(claim.annotations());
     let annotations =
         json!({ "kvorum.dev/retired": "true", "argocd.argoproj.io/sync-options": "Replace=false" });
     for (spec, is_set) in [(json!({ "storage": { "annotations": annotations } }), true), (json!({}), false)] {
         update_claim(&mut claim.metadata, &with_spec(spec).spec);
-        assert_eq!(build::mark_of(claim.annotations()), identity);
+        assert_eq!(build::parse_annotations(claim.annotations()), identity);
         assert!(build::prune_protection(claim.annotations()).is_empty());
         assert_eq!(claim.annotations()["argocd.argoproj.io/sync-options"].contains("Replace"), is_set);
     }
@@ -169,7 +169,7 @@ fn policies_admit_only_the_listed_sources() {
     stricter.spec.network_policy = Some(Default::default());
     assert_eq!(drifts(&found, &stricter), ["NetworkPolicy db-members"]);
     found.policies.live.get_mut("db-discovery").unwrap().owner_references_mut().clear();
-    assert_eq!(drifts(&found, &validated()), ["obsolete NetworkPolicy db-members"]);
+    assert_eq!(drifts(&found, &effective()), ["obsolete NetworkPolicy db-members"]);
 }
 
 #[test]
@@ -183,7 +183,7 @@ fn an_empty_security_context_leaves_the_ids_to_the_platform() {
 
 #[test]
 fn a_crashing_sidecar_is_named_but_does_not_fail_a_running_member() {
-    let process = |phase| {
+    let member_pod = |phase| {
         let pod = json!({
             "metadata": settled().0.pods[&member(0)].metadata,
             "spec": { "containers": [], "initContainers": [{ "name": "proxy", "restartPolicy": "Always" }] },
@@ -193,10 +193,10 @@ fn a_crashing_sidecar_is_named_but_does_not_fail_a_running_member() {
                 "initContainerStatuses": [{ "name": "proxy", "lastState": { "terminated": { "exitCode": 3 } } }],
             },
         });
-        observe::process(&from_value(pod).unwrap(), &validated().uid)
+        observe::describe_pod(&from_value(pod).unwrap(), &effective().uid)
     };
     let cause = Some("container proxy exited with code 3 (Error); check its log and spec.pod.sidecars");
-    assert_eq!(process("Pending").down(), cause);
-    let running = process("Running");
+    assert_eq!(member_pod("Pending").down(), cause);
+    let running = member_pod("Running");
     assert_eq!((running.down(), running.sidecar_failure.as_deref()), (None, cause));
 }

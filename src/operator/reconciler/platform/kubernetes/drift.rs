@@ -20,12 +20,12 @@ use super::{Found, network_policy};
 use crate::build::metadata::{Eviction, patch, update_claim, update_pod};
 use crate::build::{
     FINALIZER, LEARNER, LEAVING, ROLE_LABEL, SETTINGS, VOTER, budget, client_service, headless_service,
-    led_away_since, mark_of, prune_protection,
+    left_service_at, parse_annotations, prune_protection,
 };
 use crate::names::{MemberName, SERVICE_ALIAS};
-use crate::observed::DiskMark;
-use crate::step::Surroundings;
-use crate::validate::Validated;
+use crate::observed::VolumeAnnotations;
+use crate::step::OwnedResources;
+use crate::validate::EffectiveSpec;
 
 /// One thing to bring up to date.
 #[derive(Clone, Debug, PartialEq)]
@@ -35,7 +35,7 @@ pub(super) enum Drift {
     Alias(AliasChange),
     Budget(Box<PodDisruptionBudget>),
     Role { member: MemberName, role: &'static str },
-    Mark { member: MemberName, mark: Box<DiskMark> },
+    Annotations { member: MemberName, annotations: Box<VolumeAnnotations> },
     Size { member: MemberName, size: String },
     PruneProtection { member: MemberName },
     Policy(Box<NetworkPolicy>),
@@ -52,7 +52,7 @@ impl fmt::Display for Drift {
             Self::Alias(change) => write!(f, "{SERVICE_ALIAS} {}", change.name()),
             Self::Budget(budget) => write!(f, "PodDisruptionBudget {}", budget.name_any()),
             Self::Role { member, role } => write!(f, "role label of Pod {member} to {role}"),
-            Self::Mark { member, .. } => write!(f, "annotations of PVC {member}"),
+            Self::Annotations { member, .. } => write!(f, "annotations of PVC {member}"),
             Self::PruneProtection { member } => write!(f, "Argo CD annotations of PVC {member}"),
             Self::Policy(policy) => f.write_str(&network_policy::describe(&policy.name_any())),
             Self::ObsoletePolicy(policy) => write!(f, "obsolete NetworkPolicy {}", policy.name_any()),
@@ -64,13 +64,13 @@ impl fmt::Display for Drift {
 }
 
 /// In the order in which they are to be brought up to date.
-pub(super) fn drifted(found: &Found, validated: &Validated, wanted: &Surroundings) -> Vec<Drift> {
+pub(super) fn drifted(found: &Found, effective: &EffectiveSpec, wanted: &OwnedResources) -> Vec<Drift> {
     let mut drifts = Vec::new();
     let has_finalizer = found.cluster.finalizers().iter().any(|held| held == FINALIZER);
     if has_finalizer != wanted.finalizer {
         drifts.push(Drift::Finalizer { wanted: wanted.finalizer });
     }
-    let services = [(headless_service(validated), wanted.names), (client_service(validated), true)];
+    let services = [(headless_service(effective), wanted.names), (client_service(effective), true)];
     for (mut service, needed) in services {
         let live = found.services.get(&service.name_any());
         // Detects that all custom settings were removed from the spec.
@@ -81,40 +81,44 @@ pub(super) fn drifted(found: &Found, validated: &Validated, wanted: &Surrounding
             drifts.push(Drift::Service(Box::new(service)));
         }
     }
-    drifts.extend(aliases::changes(&found.services, validated).into_iter().map(Drift::Alias));
-    let live = found.budgets.get(&validated.name);
+    drifts.extend(aliases::changes(&found.services, effective).into_iter().map(Drift::Alias));
+    let live = found.budgets.get(&effective.name);
     let budget =
-        budget(validated, next_min_available(live, wanted.min_available, &wanted.voters, &found.pods));
+        budget(effective, next_min_available(live, wanted.min_available, &wanted.voters, &found.pods));
     if is_due(live, &budget, wanted.min_available > 0) {
         drifts.push(Drift::Budget(Box::new(budget)));
     }
-    drifts.extend(network_policy::drifted(&found.policies, validated));
-    drifts.extend(pod_metadata(found, validated, wanted));
-    drifts.extend(roles(found, validated, wanted));
-    drifts.extend(marks(found, wanted));
-    drifts.extend(sizes(found, validated, wanted));
+    drifts.extend(network_policy::drifted(&found.policies, effective));
+    drifts.extend(pod_metadata(found, effective, wanted));
+    drifts.extend(roles(found, effective, wanted));
+    drifts.extend(volume_annotations(found, wanted));
+    drifts.extend(sizes(found, effective, wanted));
     // A concurrent patch would make the versioned update of a mark fail with a conflict.
-    if !drifts.iter().any(|drift| matches!(drift, Drift::Mark { .. })) {
+    if !drifts.iter().any(|drift| matches!(drift, Drift::Annotations { .. })) {
         drifts.extend(unprotected_claims(found));
-        drifts.extend(claim_metadata(found, validated));
+        drifts.extend(claim_metadata(found, effective));
     }
     drifts
 }
 
-fn pod_metadata(found: &Found, validated: &Validated, wanted: &Surroundings) -> impl Iterator<Item = Drift> {
-    let pods = found.pods.iter().filter(|(_, pod)| belongs_to(pod, &validated.uid));
+fn pod_metadata(
+    found: &Found,
+    effective: &EffectiveSpec,
+    wanted: &OwnedResources,
+) -> impl Iterator<Item = Drift> {
+    let pods = found.pods.iter().filter(|(_, pod)| belongs_to(pod, &effective.uid));
     pods.filter(|(_, pod)| pod.metadata.deletion_timestamp.is_none()).filter_map(|(member, pod)| {
         let eviction =
             Eviction { loses_volume: found.local_volumes.contains(member), is_denied: wanted.has_voter_down };
-        let patch = patch(&pod.metadata, |metadata| update_pod(metadata, &validated.spec, eviction))?;
+        let patch = patch(&pod.metadata, |metadata| update_pod(metadata, &effective.spec, eviction))?;
         Some(Drift::PodMetadata { member: member.clone(), patch })
     })
 }
 
-fn claim_metadata(found: &Found, validated: &Validated) -> impl Iterator<Item = Drift> {
+fn claim_metadata(found: &Found, effective: &EffectiveSpec) -> impl Iterator<Item = Drift> {
     let claims = found.claims.iter().filter(|(_, claim)| claim.metadata.deletion_timestamp.is_none());
     claims.filter_map(|(member, claim)| {
-        let patch = patch(&claim.metadata, |metadata| update_claim(metadata, &validated.spec))?;
+        let patch = patch(&claim.metadata, |metadata| update_claim(metadata, &effective.spec))?;
         Some(Drift::ClaimMetadata { member: member.clone(), patch })
     })
 }
@@ -129,10 +133,10 @@ fn unprotected_claims(found: &Found) -> impl Iterator<Item = Drift> {
 
 fn roles<'a>(
     found: &'a Found,
-    validated: &'a Validated,
-    wanted: &'a Surroundings,
+    effective: &'a EffectiveSpec,
+    wanted: &'a OwnedResources,
 ) -> impl Iterator<Item = Drift> + 'a {
-    let stays = |pod: &Pod| belongs_to(pod, &validated.uid) && pod.metadata.deletion_timestamp.is_none();
+    let stays = |pod: &Pod| belongs_to(pod, &effective.uid) && pod.metadata.deletion_timestamp.is_none();
     let staying = found.pods.iter().filter(move |(_, pod)| stays(pod));
     staying.filter_map(|(member, pod)| {
         let role = match (wanted.voters.contains(member), wanted.leaving.contains(member)) {
@@ -143,36 +147,39 @@ fn roles<'a>(
         let labelled = pod.labels().get(ROLE_LABEL).is_some_and(|held| held == role);
         let right = labelled
             && !pod.owner_references().is_empty()
-            && (role != LEAVING || led_away_since(pod).is_some());
+            && (role != LEAVING || left_service_at(pod).is_some());
         (!right).then(|| Drift::Role { member: member.clone(), role })
     })
 }
 
-fn marks<'a>(found: &'a Found, wanted: &'a Surroundings) -> impl Iterator<Item = Drift> + 'a {
-    wanted.marks.iter().filter_map(|(member, mark)| {
+fn volume_annotations<'a>(found: &'a Found, wanted: &'a OwnedResources) -> impl Iterator<Item = Drift> + 'a {
+    wanted.volume_annotations.iter().filter_map(|(member, annotations)| {
         let claim = found.claims.get(member)?;
         let stays = claim.metadata.deletion_timestamp.is_none();
-        (stays && !is_marked(claim, mark))
-            .then(|| Drift::Mark { member: member.clone(), mark: Box::new(mark.clone()) })
+        (stays && !is_annotated(claim, annotations)).then(|| Drift::Annotations {
+            member: member.clone(),
+            annotations: Box::new(annotations.clone()),
+        })
     })
 }
 
 /// Only of members: what is kept of others stays as it is.
 fn sizes<'a>(
     found: &'a Found,
-    validated: &'a Validated,
-    wanted: &'a Surroundings,
+    effective: &'a EffectiveSpec,
+    wanted: &'a OwnedResources,
 ) -> impl Iterator<Item = Drift> + 'a {
-    let claims = wanted.marks.keys().filter_map(|member| Some((member, found.claims.get(member)?)));
+    let claims =
+        wanted.volume_annotations.keys().filter_map(|member| Some((member, found.claims.get(member)?)));
     let staying = claims.filter(|(_, claim)| claim.metadata.deletion_timestamp.is_none());
-    let to_ask = staying.filter(|(_, claim)| needs_expansion(&found.classes, claim, &validated.spec));
-    let size = &validated.spec.storage.size;
+    let to_ask = staying.filter(|(_, claim)| needs_expansion(&found.classes, claim, &effective.spec));
+    let size = &effective.spec.storage.size;
     to_ask.map(|(member, _)| Drift::Size { member: member.clone(), size: size.clone() })
 }
 
 /// Whether the claim carries this mark, and nothing of another.
-pub(super) fn is_marked(claim: &PersistentVolumeClaim, mark: &DiskMark) -> bool {
-    mark_of(claim.annotations()).is_ok_and(|held| held.as_ref() == Some(mark))
+pub(super) fn is_annotated(claim: &PersistentVolumeClaim, annotations: &VolumeAnnotations) -> bool {
+    parse_annotations(claim.annotations()).is_ok_and(|held| held.as_ref() == Some(annotations))
 }
 
 /// What nobody needs yet, or any more, is only kept up to date.

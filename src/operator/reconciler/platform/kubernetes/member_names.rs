@@ -33,11 +33,11 @@ use super::{Found, Kubernetes, Object, failed};
 use crate::build::{ALIAS_LABEL, CLUSTER_LABEL, FIELD_MANAGER, labels};
 use crate::names::{CLIENT_PORT, SERVICE_ALIAS};
 use crate::observed::Observed;
-use crate::plan::surroundings;
+use crate::plan::owned_resources;
 use crate::platform::{PlatformError, chain};
 use crate::pod_status;
-use crate::step::Surroundings;
-use crate::validate::Validated;
+use crate::step::OwnedResources;
+use crate::validate::EffectiveSpec;
 
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
@@ -94,7 +94,7 @@ impl Kubernetes {
     /// Applies all changes, and returns the last error. A rejected change is also reported in the status.
     pub(super) async fn sync_slices(
         &self,
-        validated: &Validated,
+        effective: &EffectiveSpec,
         observed: &Observed,
         found: &Found,
     ) -> Result<(), PlatformError> {
@@ -102,7 +102,7 @@ impl Kubernetes {
         if found.slices.is_none() {
             return result;
         }
-        for change in changes(found, validated, &surroundings(validated, observed)) {
+        for change in changes(found, effective, &owned_resources(effective, observed)) {
             let (SliceChange::Create(slice) | SliceChange::Update(slice) | SliceChange::Delete(slice)) =
                 &change;
             let alias = slice.labels().get(SERVICE_NAME).map_or("", String::as_str);
@@ -178,20 +178,20 @@ fn endpoints(alias: &str, change: &SliceChange) -> Value {
 }
 
 /// Compares the live slices with those that the current voters need.
-fn changes(found: &Found, validated: &Validated, wanted: &Surroundings) -> Vec<SliceChange> {
+fn changes(found: &Found, effective: &EffectiveSpec, wanted: &OwnedResources) -> Vec<SliceChange> {
     let Some(slices) = &found.slices else { return Vec::new() };
-    let pods = assign(&voters(found, validated, wanted), validated.replicas);
+    let pods = assign(&voters(found, effective, wanted), effective.replicas);
     let mut changes = Vec::new();
-    for alias in validated.spec.service.iter().flat_map(|settings| &settings.aliases) {
+    for alias in effective.spec.service.iter().flat_map(|settings| &settings.aliases) {
         let service = found.services.get(&alias.name).filter(|service| {
-            is_alias(service, &validated.name, &validated.uid)
+            is_alias(service, &effective.name, &effective.uid)
                 && is_headless(service)
                 && service.metadata.deletion_timestamp.is_none()
         });
         let Some((prefix, service)) = alias.member_prefix.as_ref().zip(service) else { continue };
-        let own = slices.iter().filter(|slice| is_slice_of(slice, service, &validated.name));
+        let own = slices.iter().filter(|slice| is_slice_of(slice, service, &effective.name));
         let mut live: BTreeMap<_, _> = own.map(|slice| (slice.name_any(), slice)).collect();
-        for mut desired in build(service, &validated.name, prefix, &pods) {
+        for mut desired in build(service, &effective.name, prefix, &pods) {
             match live.remove(&desired.name_any()) {
                 None => changes.push(SliceChange::Create(desired)),
                 Some(current) if is_current(current, &desired) => {}
@@ -214,10 +214,10 @@ struct Voter<'a> {
     pod: Option<&'a Pod>,
 }
 
-fn voters<'a>(found: &'a Found, validated: &Validated, wanted: &Surroundings) -> Vec<Voter<'a>> {
+fn voters<'a>(found: &'a Found, effective: &EffectiveSpec, wanted: &OwnedResources) -> Vec<Voter<'a>> {
     // The address of a Pod that has ended may already belong to another Pod.
     let has_address = |pod: &&Pod| {
-        belongs_to(pod, &validated.uid)
+        belongs_to(pod, &effective.uid)
             && pod_status::ip(pod).is_some()
             && !pod_status::is_terminating(pod)
             && !pod_status::has_ended(pod)
@@ -325,30 +325,30 @@ fn is_current(live: &EndpointSlice, desired: &EndpointSlice) -> bool {
 #[cfg(test)]
 mod tests {
 
-    use super::super::tests::{member, settled, validated};
+    use super::super::tests::{effective, member, settled};
     use super::*;
     use crate::build::alias_services;
 
     struct Fixture {
         found: Found,
-        validated: Validated,
-        wanted: Surroundings,
+        effective: EffectiveSpec,
+        wanted: OwnedResources,
     }
 
     impl Fixture {
         /// Three replicas with the alias `etcd-headless`. Member N is a ready voter at 10.0.0.N.
         fn new(ordinals: &[u32]) -> Self {
-            let ((mut found, mut wanted), mut validated) = (settled(), validated());
+            let ((mut found, mut wanted), mut effective) = (settled(), effective());
             let aliases = json!({ "aliases": [{ "name": "etcd-headless", "memberPrefix": "etcd" }] });
-            (validated.replicas, validated.spec.service) = (3, serde_json::from_value(aliases).unwrap());
-            let mut service = alias_services(&validated).remove(0);
+            (effective.replicas, effective.spec.service) = (3, serde_json::from_value(aliases).unwrap());
+            let mut service = alias_services(&effective).remove(0);
             service.metadata.uid = Some("0123456789".to_owned());
             found.services.insert(service.name_any(), service);
             found.slices = Some(Vec::new());
             wanted.voters = ordinals.iter().copied().map(member).collect();
             let template = found.pods[&member(0)].clone();
             found.pods = ordinals.iter().map(|ordinal| (member(*ordinal), template.clone())).collect();
-            let mut fixture = Self { found, validated, wanted };
+            let mut fixture = Self { found, effective, wanted };
             for ordinal in ordinals {
                 fixture.set_status(*ordinal, "Running", &format!("10.0.0.{ordinal}"), "True");
             }
@@ -363,7 +363,7 @@ mod tests {
         }
 
         fn changes(&self) -> Vec<SliceChange> {
-            changes(&self.found, &self.validated, &self.wanted)
+            changes(&self.found, &self.effective, &self.wanted)
         }
 
         fn created(&self) -> EndpointSlice {

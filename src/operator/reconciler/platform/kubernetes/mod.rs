@@ -70,8 +70,8 @@ use crate::build::Image;
 use crate::import::{Admission, JobKind, JobRequest, Jobs};
 use crate::names::MemberName;
 use crate::observed::{Identity, Observed};
-use crate::step::{Launch, Step, Surroundings};
-use crate::validate::Validated;
+use crate::step::{OwnedResources, StartOptions, Step};
+use crate::validate::EffectiveSpec;
 use kvorum_api::{ImportFailure, KvorumCluster, KvorumClusterStatus};
 
 #[cfg(test)]
@@ -210,7 +210,7 @@ impl Platform for Kubernetes {
         observed.client_endpoint_ready = Some(endpoints::is_client_service_ready(&found).await);
         observed.topology = self.server.nodes.topology(self.server.client(), &observed);
         (observed.backups, observed.schedules) = self.read_backups(&found.cluster, &observed).await;
-        observed.disks = Box::pin(self.with_origins(observed.disks, &observed.cluster.uid)).await?;
+        observed.volumes = Box::pin(self.with_origins(observed.volumes, &observed.cluster.uid)).await?;
         Ok((observed, found))
     }
 
@@ -218,8 +218,8 @@ impl Platform for Kubernetes {
         self.matches_api_server(found).await
     }
 
-    fn drifted(&self, found: &Found, validated: &Validated, wanted: &Surroundings) -> Vec<String> {
-        let drifted = drift::drifted(found, validated, wanted);
+    fn drifted(&self, found: &Found, effective: &EffectiveSpec, wanted: &OwnedResources) -> Vec<String> {
+        let drifted = drift::drifted(found, effective, wanted);
         let drifted = drifted.iter().map(ToString::to_string);
         drifted.filter(|drift| !found.refused.contains_key(drift)).collect()
     }
@@ -227,40 +227,44 @@ impl Platform for Kubernetes {
     async fn perform(
         &self,
         step: &Step,
-        validated: &Validated,
+        effective: &EffectiveSpec,
         observed: &Observed,
         found: &Found,
     ) -> Result<(), PlatformError> {
-        perform::perform(self, step, validated, observed, found).await
+        perform::perform(self, step, effective, observed, found).await
     }
 
     async fn exclude_evictions(
         &self,
         disruption: &Disruption,
-        validated: &Validated,
+        effective: &EffectiveSpec,
         found: &Found,
     ) -> Result<(), PlatformError> {
-        self.close_budget(disruption, validated, found).await
+        self.close_budget(disruption, effective, found).await
     }
 
     async fn sync_member_names(
         &self,
-        validated: &Validated,
+        effective: &EffectiveSpec,
         observed: &Observed,
         found: &Found,
     ) -> Result<(), PlatformError> {
         let hints = self.sync_hints(found).await;
         self.resync_missed_hints(observed, found).await;
-        self.sync_slices(validated, observed, found).await.and(hints)
+        self.sync_slices(effective, observed, found).await.and(hints)
     }
 
     async fn dry_run(
         &self,
-        launch: &Launch,
-        validated: &Validated,
+        start_options: &StartOptions,
+        effective: &EffectiveSpec,
         found: &Found,
     ) -> Result<Option<String>, PlatformError> {
-        self.dry_run_pod(self.build_pod(validated, found, launch), found.pods.get(&launch.member)).await
+        self.dry_run_pod(
+            self.build_pod(effective, found, start_options),
+            found.pods.get(&start_options.member),
+        )
+        .await
     }
 
     async fn check_new_members(

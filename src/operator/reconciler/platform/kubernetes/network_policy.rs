@@ -13,7 +13,7 @@ use super::{Kubernetes, Object, failed};
 use crate::build::{headless_name, network_policies};
 use crate::names::discovery_name;
 use crate::platform::chain;
-use crate::validate::Validated;
+use crate::validate::EffectiveSpec;
 
 impl Object for NetworkPolicy {}
 
@@ -68,10 +68,10 @@ pub(super) fn describe(name: &str) -> String {
 }
 
 /// Returns the policies to apply or delete. Ingress rules must match exactly, because an extra one admits traffic.
-pub(super) fn drifted(policies: &Policies, validated: &Validated) -> Vec<Drift> {
+pub(super) fn drifted(policies: &Policies, effective: &EffectiveSpec) -> Vec<Drift> {
     let is_owned =
-        |policy: &&NetworkPolicy| policy.owner_references().iter().any(|owner| owner.uid == validated.uid);
-    let desired = network_policies(validated, &policies.operator_namespace);
+        |policy: &&NetworkPolicy| policy.owner_references().iter().any(|owner| owner.uid == effective.uid);
+    let desired = network_policies(effective, &policies.operator_namespace);
     if desired.is_empty() {
         let obsolete = policies
             .live

@@ -6,27 +6,27 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt;
 
 use super::{observe, volumes};
-use crate::build::{ROLE_LABEL, mark_of};
-use crate::observed::{Process, ProcessState};
+use crate::build::{ROLE_LABEL, parse_annotations};
+use crate::observed::{MemberPod, PodState};
 use crate::pod_status;
 
 /// A Pod as a process. How far it is on its way to run is looked at in any case while that is waited for.
 pub fn of_pod(pod: &Pod) -> impl PartialEq + Send + use<> {
     let owner = pod.owner_references().first().map(|owner| owner.uid.clone()).unwrap_or_default();
-    let process = observe::process(pod, &owner);
-    let process = match process.state {
-        ProcessState::Starting { .. } => {
-            Process { state: ProcessState::Starting { detail: String::new() }, node: None, ..process }
+    let member_pod = observe::describe_pod(pod, &owner);
+    let member_pod = match member_pod.state {
+        PodState::Starting { .. } => {
+            MemberPod { state: PodState::Starting { detail: String::new() }, node: None, ..member_pod }
         }
-        _ => process,
+        _ => member_pod,
     };
-    (pod.uid(), process, pod.labels().get(ROLE_LABEL).cloned(), pod_status::ip(pod).map(str::to_owned))
+    (pod.uid(), member_pod, pod.labels().get(ROLE_LABEL).cloned(), pod_status::ip(pod).map(str::to_owned))
 }
 
 /// A claim as a disk. To whom it is bound is told by the Pod that gets it.
 pub fn of_claim(claim: &PersistentVolumeClaim) -> impl PartialEq + Send + use<> {
-    let mark = mark_of(claim.annotations()).ok().flatten();
-    (claim.uid(), claim.metadata.deletion_timestamp.is_some(), mark, volumes::is_expanding(claim))
+    let annotations = parse_annotations(claim.annotations()).ok().flatten();
+    (claim.uid(), claim.metadata.deletion_timestamp.is_some(), annotations, volumes::is_expanding(claim))
 }
 
 /// Its status is Kubernetes' own.

@@ -61,8 +61,8 @@ pub(super) fn state(node: Option<&KubeNode>, tolerations: &[Toleration]) -> Node
     };
     let is_being_removed = taints.iter().any(|taint| REMOVAL_TAINTS.contains(&taint.key.as_str()));
     match cordoned {
-        _ if is_being_removed => Node::Emptied,
-        true if taints.iter().any(evicts) => Node::Emptied,
+        _ if is_being_removed => Node::Draining,
+        true if taints.iter().any(evicts) => Node::Draining,
         true => Node::Cordoned,
         false => Node::Usable,
     }

@@ -8,14 +8,15 @@ use kube::core::ObjectMeta;
 use super::volumes::OfflineResize;
 use super::{Found, causes, orphan, sidecars, volumes};
 use crate::build::{
-    CLUSTER_LABEL, DISCOVERY, HOLDS, MEMBER, REQUESTED_CLASS, SETTINGS, addressing, led_away_since, mark_of,
+    CLUSTER_LABEL, DISCOVERY, HOLDS, MEMBER, REQUESTED_CLASS, SETTINGS, addressing, left_service_at,
+    parse_annotations,
 };
 use crate::names::{
     CLIENT_PORT, CONFIRM, CONFIRM_EMPTY, CONFIRM_RECOVERY, DISCOVERY_PORT, MemberName, REPLACE, RESTART,
     discovery_name,
 };
 use crate::observed::{
-    Claim, Confirmed, Disk, DiskState, Growth, Identity, Observed, Process, ProcessState, Registry, Service,
+    Claim, Confirmed, Growth, Identity, MemberPod, Observed, PodState, Registry, Service, Volume, VolumeState,
 };
 use crate::platform::{PlatformError, last_error};
 use crate::pod_status::{self, ContainerState};
@@ -33,9 +34,9 @@ pub(super) fn observed(found: &Found) -> Result<Observed, PlatformError> {
         namespace: cluster.namespace().unwrap_or_default(),
         uid: cluster.uid().unwrap_or_default(),
     };
-    let disks = found.claims.iter().map(|(name, claim)| Ok((name.clone(), disk(found, name, claim)?)));
-    let processes =
-        found.pods.iter().map(|(name, pod)| (name.clone(), member_process(found, name, pod, &identity.uid)));
+    let volumes = found.claims.iter().map(|(name, claim)| Ok((name.clone(), volume(found, name, claim)?)));
+    let pods =
+        found.pods.iter().map(|(name, pod)| (name.clone(), member_pod(found, name, pod, &identity.uid)));
     Ok(Observed {
         generation: cluster.metadata.generation.unwrap_or_default(),
         spec: cluster.spec.clone(),
@@ -44,13 +45,13 @@ pub(super) fn observed(found: &Found) -> Result<Observed, PlatformError> {
         status: cluster.status.clone().unwrap_or_default(),
         now: found.now,
         addressing: addressing(&identity.name, &identity.namespace),
-        processes: processes.collect(),
-        disks: disks.collect::<Result<_, PlatformError>>()?,
+        pods: pods.collect(),
+        volumes: volumes.collect::<Result<_, PlatformError>>()?,
         nodes: found.topology.nodes.clone(),
         nodes_hidden: found.topology.forbidden.clone().or_else(|| found.classes.forbidden.clone()),
         refused: found.refused.clone(),
         declared_storage: found.declared_storage,
-        to_move: cluster.annotations().get(REPLACE).map(|member| member.trim().to_owned()),
+        replace_annotation: cluster.annotations().get(REPLACE).map(|member| member.trim().to_owned()),
         restart: restart_value(&cluster.metadata).cloned(),
         registry: registry(found),
         confirmed: Confirmed {
@@ -67,28 +68,28 @@ pub(super) fn observed(found: &Found) -> Result<Observed, PlatformError> {
 fn registry(found: &Found) -> Registry {
     let owner = found.cluster.uid().unwrap_or_default();
     let pod = found.discovery.as_ref().map(|pod| {
-        let process = process_at(found.now, pod, &owner);
-        let running = process.ask_at.as_deref().and_then(|url| Some(url.rsplit_once(':')?.0));
+        let member_pod = pod_at(found.now, pod, &owner);
+        let running = member_pod.client_url.as_deref().and_then(|url| Some(url.rsplit_once(':')?.0));
         Service {
-            settings: process.settings,
-            ask_at: running.map(|host| format!("{host}:{DISCOVERY_PORT}")),
-            state: process.state,
+            settings: member_pod.settings,
+            client_url: running.map(|host| format!("{host}:{DISCOVERY_PORT}")),
+            state: member_pod.state,
         }
     });
     let is_named = found.services.contains_key(&discovery_name(&found.cluster.name_any()));
     Registry { service: pod.or_else(|| is_named.then(Service::only_named)), token: None }
 }
 
-fn disk(found: &Found, name: &MemberName, claim: &PersistentVolumeClaim) -> Result<Disk, PlatformError> {
-    let mark = mark_of(claim.annotations()).map_err(|error| {
+fn volume(found: &Found, name: &MemberName, claim: &PersistentVolumeClaim) -> Result<Volume, PlatformError> {
+    let annotations = parse_annotations(claim.annotations()).map_err(|error| {
         PlatformError::new(format!("read annotations of PVC {}", claim.name_any()), error)
     })?;
     // Kubernetes never binds a PVC again after its volume was deleted.
     let is_lost = claim.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Lost");
     let state = match claim.metadata.deletion_timestamp.is_some() {
-        true => DiskState::Leaving,
-        false if is_lost => DiskState::Lost,
-        false => DiskState::Usable,
+        true => VolumeState::Terminating,
+        false if is_lost => VolumeState::Lost,
+        false => VolumeState::Usable,
     };
     let resize = found.pods.get(name).and_then(|pod| volumes::offline_resize(claim, pod, found.now));
     let smaller = match volumes::growth(&found.classes, claim, &found.cluster.spec) {
@@ -97,12 +98,12 @@ fn disk(found: &Found, name: &MemberName, claim: &PersistentVolumeClaim) -> Resu
         )),
         growth => growth,
     };
-    Ok(Disk {
+    Ok(Volume {
         state,
         // A retired volume is not expanded.
-        smaller: smaller.filter(|_| mark.as_ref().is_some_and(|mark| !mark.retired)),
+        smaller: smaller.filter(|_| annotations.as_ref().is_some_and(|annotations| !annotations.retired)),
         node: found.topology.bound.get(name).cloned(),
-        volume: claim.spec.as_ref().and_then(|spec| spec.volume_name.clone()),
+        persistent_volume: claim.spec.as_ref().and_then(|spec| spec.volume_name.clone()),
         claim: Some(Claim {
             class: volumes::class_of(claim).map(ToOwned::to_owned),
             requested_bytes: volumes::requested(claim)
@@ -116,24 +117,24 @@ fn disk(found: &Found, name: &MemberName, claim: &PersistentVolumeClaim) -> Resu
                 .get(crate::build::SHRUNK_TO)
                 .and_then(|size| Some(bytes(size)? as u64)),
         }),
-        mark,
+        annotations,
     })
 }
 
 /// Describes a member's Pod, including the facts that depend on its PVC.
-fn member_process(found: &Found, name: &MemberName, pod: &Pod, owner: &str) -> Process {
-    let (mut process, claim) = (process_at(found.now, pod, owner), found.claims.get(name));
-    process.quota_outdated = claim.is_some_and(|claim| {
+fn member_pod(found: &Found, name: &MemberName, pod: &Pod, owner: &str) -> MemberPod {
+    let (mut member_pod, claim) = (pod_at(found.now, pod, owner), found.claims.get(name));
+    member_pod.quota_outdated = claim.is_some_and(|claim| {
         volumes::needs_larger_quota(pod, claim, &found.cluster.spec)
             || volumes::offline_resize(claim, pod, found.now) == Some(OfflineResize::NeedsRestart)
     });
-    if process.state.is_starting()
-        && process.node.is_none()
+    if member_pod.state.is_starting()
+        && member_pod.node.is_none()
         && let Some(detail) = causes::unscheduled(pod, claim, &found.classes)
     {
-        process.state = ProcessState::Starting { detail };
+        member_pod.state = PodState::Starting { detail };
     }
-    process
+    member_pod
 }
 
 /// Returns the annotation [`RESTART`] of the resource or of a Pod. An empty value requests nothing.
@@ -146,23 +147,23 @@ pub(super) fn settings_of(pod: &Pod) -> Settings {
     pod.annotations().get(SETTINGS).and_then(|text| Settings::parse(text).ok()).unwrap_or_default()
 }
 
-pub(super) fn process(pod: &Pod, owner: &str) -> Process {
+pub(super) fn describe_pod(pod: &Pod, owner: &str) -> MemberPod {
     let state = state(pod, owner);
     // A terminating member may still respond, and be gone a moment later.
     let is_queried = pod_status::phase(pod) == Some("Running") && !state.is_stopping();
-    Process {
+    MemberPod {
         created: pod.creation_timestamp().map(|created| created.0),
         quota_outdated: false,
         restart: restart_value(&pod.metadata).cloned(),
-        sidecar_failure: sidecars::unready_sidecar(pod).filter(|_| state == ProcessState::Running),
-        file_restore: sidecars::file_restore(pod).filter(|_| !state.is_stopping() && !state.is_over()),
-        tried_again: own_container(pod)
+        sidecar_failure: sidecars::unready_sidecar(pod).filter(|_| state == PodState::Running),
+        file_restore: sidecars::file_restore(pod).filter(|_| !state.is_stopping() && !state.is_terminated()),
+        has_restarted: own_container(pod)
             .is_some_and(|container| pod_status::is_unready_since_restart(pod, container)),
         settings: settings_of(pod),
         holds: pod.annotations().get(HOLDS).is_some_and(|holds| holds == "true"),
-        ask_at: pod_status::ip(pod).filter(|_| is_queried).map(client_url),
+        client_url: pod_status::ip(pod).filter(|_| is_queried).map(client_url),
         ready: pod_status::condition(pod, "Ready", true).is_some(),
-        led_away_since: led_away_since(pod),
+        left_service_at: left_service_at(pod),
         node: pod_status::node(pod).map(str::to_owned),
         state,
     }
@@ -170,14 +171,15 @@ pub(super) fn process(pod: &Pod, owner: &str) -> Process {
 
 /// A Pod that terminates at once was rejected by its node, for example under disk pressure. It counts as failing for a
 /// while, because an immediate replacement would be rejected too.
-fn process_at(now: Timestamp, pod: &Pod, owner: &str) -> Process {
-    let process = process(pod, owner);
-    let is_new = process.created.is_some_and(|created| now.duration_since(created).abs() < REJECTION_BACKOFF);
-    let state = match process.state {
-        ProcessState::Ended { detail } if is_new => ProcessState::Failing { detail },
+fn pod_at(now: Timestamp, pod: &Pod, owner: &str) -> MemberPod {
+    let member_pod = describe_pod(pod, owner);
+    let is_new =
+        member_pod.created.is_some_and(|created| now.duration_since(created).abs() < REJECTION_BACKOFF);
+    let state = match member_pod.state {
+        PodState::Terminated { detail } if is_new => PodState::Failing { detail },
         state => state,
     };
-    Process { state, ..process }
+    MemberPod { state, ..member_pod }
 }
 
 fn client_url(address: &str) -> String {
@@ -190,13 +192,13 @@ fn client_url(address: &str) -> String {
 
 /// A terminating Pod counts as stopping until it is gone, even on a dead node. Only its node can confirm that it no longer
 /// writes to its volume.
-fn state(pod: &Pod, owner: &str) -> ProcessState {
+fn state(pod: &Pod, owner: &str) -> PodState {
     if pod_status::is_terminating(pod) || !belongs_to(pod, owner) {
-        return ProcessState::Stopping;
+        return PodState::Stopping;
     }
     let container = ContainerState::of(own_container(pod));
     match pod_status::phase(pod) {
-        _ if pod_status::has_ended(pod) => ProcessState::Ended { detail: describe_end(pod, container) },
+        _ if pod_status::has_ended(pod) => PodState::Terminated { detail: describe_end(pod, container) },
         Some("Running") => running_state(pod, container),
         _ => sidecars::startup_state(pod).unwrap_or_else(|| pending_state(pod, container)),
     }
@@ -214,27 +216,27 @@ pub(super) fn belongs_to(pod: &Pod, owner: &str) -> bool {
     is_orphan || owners.iter().any(|reference| reference.uid == owner)
 }
 
-fn running_state(pod: &Pod, container: ContainerState<'_>) -> ProcessState {
+fn running_state(pod: &Pod, container: ContainerState<'_>) -> PodState {
     match container {
         ContainerState::Unknown => {
-            ProcessState::Starting { detail: "the container has no status yet".to_owned() }
+            PodState::Starting { detail: "the container has no status yet".to_owned() }
         }
-        ContainerState::Running => ProcessState::Running,
-        ContainerState::Exited(exit) => ProcessState::Failing { detail: describe_exit(pod, exit) },
+        ContainerState::Running => PodState::Running,
+        ContainerState::Exited(exit) => PodState::Failing { detail: describe_exit(pod, exit) },
         ContainerState::Waiting(waiting) => match waiting.crash() {
-            Some(exit) => ProcessState::Failing { detail: describe_exit(pod, exit) },
+            Some(exit) => PodState::Failing { detail: describe_exit(pod, exit) },
             None => pending_state(pod, container),
         },
     }
 }
 
-fn pending_state(pod: &Pod, container: ContainerState<'_>) -> ProcessState {
+fn pending_state(pod: &Pod, container: ContainerState<'_>) -> PodState {
     match container {
         ContainerState::Waiting(waiting) if waiting.is_stuck() => {
-            ProcessState::Failing { detail: waiting.detail() }
+            PodState::Failing { detail: waiting.detail() }
         }
-        ContainerState::Waiting(waiting) => ProcessState::Starting { detail: waiting.detail() },
-        _ => ProcessState::Starting {
+        ContainerState::Waiting(waiting) => PodState::Starting { detail: waiting.detail() },
+        _ => PodState::Starting {
             detail: pod_status::scheduler_message(pod).unwrap_or("the Pod is not scheduled yet").to_owned(),
         },
     }

@@ -11,20 +11,20 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::aliases::{AliasChange, is_alias};
-use super::drift::{Drift, drifted, is_marked};
+use super::drift::{Drift, drifted, is_annotated};
 use super::observe::restart_value;
 use super::refusals::Refusals;
 use super::volumes::{size, was_bound};
 use super::{Found, Kubernetes, Object, Refused, failed};
 use crate::build::metadata::{Eviction, update_pod};
 use crate::build::{
-    self, CLUSTER_LABEL, FINALIZER, LEAVING, LED_AWAY_SINCE, ROLE_LABEL, every_annotation_of,
+    self, CLUSTER_LABEL, FINALIZER, LEAVING, LEFT_SERVICE_AT, ROLE_LABEL, every_annotation_of,
 };
 use crate::names::{MemberName, RESTART, discovery_name};
-use crate::observed::{DiskMark, Observed};
+use crate::observed::{Observed, VolumeAnnotations};
 use crate::platform::PlatformError;
-use crate::step::{Launch, Step, Surroundings};
-use crate::validate::{Validated, bytes};
+use crate::step::{OwnedResources, StartOptions, Step};
+use crate::validate::{EffectiveSpec, bytes};
 
 /// An object of ours stands under a name that somebody else took.
 #[derive(Debug, thiserror::Error)]
@@ -45,33 +45,41 @@ pub(super) fn is_refusal(error: &PlatformError) -> bool {
 pub(super) async fn perform(
     place: &Kubernetes,
     step: &Step,
-    validated: &Validated,
+    effective: &EffectiveSpec,
     observed: &Observed,
     found: &Found,
 ) -> Result<(), PlatformError> {
     match step {
-        Step::Apply { surroundings, .. } => place.apply_all(validated, found, surroundings, false).await,
-        Step::Annotate { marks } => {
-            try_join_all(marks.iter().map(|(member, mark)| place.mark(found, member, mark))).await.map(drop)
+        Step::Apply { owned_resources, .. } => {
+            place.apply_all(effective, found, owned_resources, false).await
         }
-        Step::Form { surroundings, launches } => {
+        Step::Annotate { volume_annotations } => try_join_all(
+            volume_annotations.iter().map(|(member, annotations)| place.annotate(found, member, annotations)),
+        )
+        .await
+        .map(drop),
+        Step::Form { owned_resources, initial_members } => {
             // Names first: members look each other up as soon as they run.
-            place.apply_all(validated, found, surroundings, true).await?;
-            try_join_all(launches.iter().map(|launch| place.start(validated, found, launch))).await?;
+            place.apply_all(effective, found, owned_resources, true).await?;
+            try_join_all(
+                initial_members.iter().map(|start_options| place.start(effective, found, start_options)),
+            )
+            .await?;
             Ok(())
         }
-        Step::ServeDiscovery { token, size } => place.serve_discovery(validated, found, token, *size).await,
-        Step::EndDiscovery => place.end_discovery(validated, found).await,
+        Step::ServeDiscovery { token, size } => place.serve_discovery(effective, found, token, *size).await,
+        Step::EndDiscovery => place.end_discovery(effective, found).await,
         Step::Grant { grants } => {
-            try_join_all(grants.iter().map(|grant| place.mark(found, &grant.member, &grant.mark))).await?;
+            try_join_all(grants.iter().map(|grant| place.annotate(found, &grant.member, &grant.annotations)))
+                .await?;
             Ok(())
         }
-        Step::Start(launch) => place.start(validated, found, launch).await,
+        Step::Start(start_options) => place.start(effective, found, start_options).await,
         Step::Stop { member } => match found.pods.get(member) {
             Some(pod) => place.delete(pod, format!("delete Pod {member}")).await,
             None => Ok(()),
         },
-        Step::ReleaseDisk { member, policy } => place.release(observed, found, member, *policy).await,
+        Step::ReleaseVolume { member, policy } => place.release(observed, found, member, *policy).await,
         Step::Hibernate { members } => {
             let pods = members.iter().filter_map(|member| Some((member, found.pods.get(member)?)));
             let deleted = pods.map(|(member, pod)| place.delete(pod, format!("delete Pod {member}")));
@@ -91,12 +99,12 @@ pub(super) async fn perform(
 impl Kubernetes {
     async fn apply_all(
         &self,
-        validated: &Validated,
+        effective: &EffectiveSpec,
         found: &Found,
-        wanted: &Surroundings,
+        wanted: &OwnedResources,
         forms: bool,
     ) -> Result<(), PlatformError> {
-        let drifts = drifted(found, validated, wanted);
+        let drifts = drifted(found, effective, wanted);
         let sets_owner = |drift: &Drift| match drift {
             Drift::Service(service) => found.services.contains_key(&service.name_any()),
             Drift::Budget(budget) => found.budgets.contains_key(&budget.name_any()),
@@ -124,7 +132,7 @@ impl Kubernetes {
                 refusals.note(asked, why);
                 Ok(())
             }
-            (answer, _) => answer,
+            (response, _) => response,
         }
     }
 
@@ -182,7 +190,9 @@ impl Kubernetes {
                 Some(pod) => self.set_role(found, pod, role, doing).await,
                 None => Ok(()),
             },
-            Drift::Mark { member, mark } => self.mark(found, &member, &mark).await,
+            Drift::Annotations { member, annotations: recorded } => {
+                self.annotate(found, &member, &recorded).await
+            }
             Drift::PruneProtection { member } => {
                 let Some(claim) = found.claims.get(&member) else { return Ok(()) };
                 let annotations = build::prune_protection(claim.annotations());
@@ -205,16 +215,16 @@ impl Kubernetes {
 
     async fn start(
         &self,
-        validated: &Validated,
+        effective: &EffectiveSpec,
         found: &Found,
-        launch: &Launch,
+        start_options: &StartOptions,
     ) -> Result<(), PlatformError> {
-        let member = &launch.member;
+        let member = &start_options.member;
         match found.claims.get(member) {
-            Some(_) if launch.mark_to_write().is_none() => {}
-            Some(_) => self.mark(found, member, &launch.mark).await?,
+            Some(_) if start_options.annotations_to_write().is_none() => {}
+            Some(_) => self.annotate(found, member, &start_options.annotations).await?,
             None => {
-                let claim = build::claim(validated, member, &launch.mark);
+                let claim = build::claim(effective, member, &start_options.annotations);
                 let ours = |held: &PersistentVolumeClaim| held.annotations() == claim.annotations();
                 self.create(&claim, format!("PVC {member}"), ours).await?;
             }
@@ -222,25 +232,30 @@ impl Kubernetes {
         if let Some(ended) = found.pods.get(member) {
             self.delete(ended, format!("delete terminated Pod {member}")).await?;
         }
-        let pod = self.build_pod(validated, found, launch);
+        let pod = self.build_pod(effective, found, start_options);
         let ours =
-            |held: &Pod| held.owner_references().iter().any(|reference| reference.uid == validated.uid);
+            |held: &Pod| held.owner_references().iter().any(|reference| reference.uid == effective.uid);
         self.create(&pod, format!("Pod {member}"), ours).await
     }
 
     /// Builds a member's Pod for the actual size of its volume, which may be smaller than the spec's.
-    pub(super) fn build_pod(&self, validated: &Validated, found: &Found, launch: &Launch) -> Pod {
-        let new_size = bytes(validated.claim_size());
+    pub(super) fn build_pod(
+        &self,
+        effective: &EffectiveSpec,
+        found: &Found,
+        start_options: &StartOptions,
+    ) -> Pod {
+        let new_size = bytes(effective.claim_size());
         let requested =
-            bytes(&validated.spec.storage.size).zip(new_size).map(|(desired, new)| desired.max(new));
-        let capacity = found.claims.get(&launch.member).and_then(size).or(new_size);
-        let disk = capacity.map(|capacity| build::usable_bytes(capacity, requested.unwrap_or(capacity)));
+            bytes(&effective.spec.storage.size).zip(new_size).map(|(desired, new)| desired.max(new));
+        let capacity = found.claims.get(&start_options.member).and_then(size).or(new_size);
+        let volume = capacity.map(|capacity| build::usable_bytes(capacity, requested.unwrap_or(capacity)));
         let values = build::Values::of(&found.cluster);
-        let quota = validated.default_quota(disk.and_then(|disk| build::quota_bytes(disk, values)));
-        let mut pod = build::pod_with_quota(validated, launch, &self.image_of(found), quota);
+        let quota = effective.default_quota(volume.and_then(|volume| build::quota_bytes(volume, values)));
+        let mut pod = build::pod_with_quota(effective, start_options, &self.image_of(found), quota);
         let eviction =
-            Eviction { loses_volume: found.local_volumes.contains(&launch.member), is_denied: false };
-        update_pod(&mut pod.metadata, &validated.spec, eviction);
+            Eviction { loses_volume: found.local_volumes.contains(&start_options.member), is_denied: false };
+        update_pod(&mut pod.metadata, &effective.spec, eviction);
         if let Some(value) = restart_value(&found.cluster.metadata) {
             pod.annotations_mut().insert(RESTART.to_owned(), value.clone());
         }
@@ -250,41 +265,46 @@ impl Kubernetes {
     /// Its name first: members look it up as soon as they run.
     async fn serve_discovery(
         &self,
-        validated: &Validated,
+        effective: &EffectiveSpec,
         found: &Found,
         token: &str,
         size: usize,
     ) -> Result<(), PlatformError> {
-        let service = build::discovery_service(validated);
+        let service = build::discovery_service(effective);
         let doing = "create the discovery Service".to_owned();
         let is_there = found.services.contains_key(&service.name_any());
         self.surround(&service, is_there, doing).await?;
-        let pod = build::discovery_pod(validated, token, size, &self.image_of(found));
+        let pod = build::discovery_pod(effective, token, size, &self.image_of(found));
         let ours =
-            |held: &Pod| held.owner_references().iter().any(|reference| reference.uid == validated.uid);
+            |held: &Pod| held.owner_references().iter().any(|reference| reference.uid == effective.uid);
         self.create(&pod, format!("Pod {}", pod.name_any()), ours).await
     }
 
-    async fn end_discovery(&self, validated: &Validated, found: &Found) -> Result<(), PlatformError> {
+    async fn end_discovery(&self, effective: &EffectiveSpec, found: &Found) -> Result<(), PlatformError> {
         if let Some(pod) = &found.discovery {
             self.delete(pod, "delete the discovery Pod".to_owned()).await?;
         }
-        match found.services.get(&discovery_name(&validated.name)) {
+        match found.services.get(&discovery_name(&effective.name)) {
             Some(service) => self.delete(service, "delete the discovery Service".to_owned()).await,
             None => Ok(()),
         }
     }
 
-    async fn mark(&self, found: &Found, member: &MemberName, mark: &DiskMark) -> Result<(), PlatformError> {
+    async fn annotate(
+        &self,
+        found: &Found,
+        member: &MemberName,
+        annotations: &VolumeAnnotations,
+    ) -> Result<(), PlatformError> {
         let Some(claim) = found.claims.get(member) else { return Ok(()) };
-        if is_marked(claim, mark) {
+        if is_annotated(claim, annotations) {
             return Ok(());
         }
         // Of the version that was looked at: nobody is to put back what another operator has written since.
         let mut patch = json!({ "metadata": {
             "uid": claim.uid(),
             "resourceVersion": claim.resource_version(),
-            "annotations": every_annotation_of(mark),
+            "annotations": every_annotation_of(annotations),
         } });
         if !claim.labels().contains_key(CLUSTER_LABEL) {
             patch["metadata"]["labels"] = json!(build::claim_labels(&self.name, member));
@@ -307,9 +327,9 @@ impl Kubernetes {
             let version = claim.resource_version().filter(|_| is_empty);
             return self.delete_version(claim, version, format!("delete PVC {member}")).await;
         }
-        let mark = observed.disks.get(member).and_then(|disk| disk.mark.clone());
-        let mark = mark.unwrap_or_else(|| DiskMark::unknown(observed));
-        self.mark(found, member, &mark.retired(observed.now)).await
+        let annotations = observed.volumes.get(member).and_then(|volume| volume.annotations.clone());
+        let annotations = annotations.unwrap_or_else(|| VolumeAnnotations::unknown(observed));
+        self.annotate(found, member, &annotations.retired(observed.now)).await
     }
 
     /// Members first, then the disks that were theirs.
@@ -329,8 +349,8 @@ impl Kubernetes {
             return Ok(());
         }
         let ours = found.claims.iter().filter(|(member, _)| {
-            let mark = observed.disks.get(*member).and_then(|disk| disk.mark.as_ref());
-            mark.is_some_and(|mark| mark.owner == observed.cluster.uid)
+            let annotations = observed.volumes.get(*member).and_then(|volume| volume.annotations.as_ref());
+            annotations.is_some_and(|annotations| annotations.owner == observed.cluster.uid)
         });
         let deletions = ours.map(|(member, claim)| self.delete(claim, format!("delete PVC {member}")));
         try_join_all(deletions).await.map(drop)
@@ -339,9 +359,10 @@ impl Kubernetes {
     /// Once nothing is left to wait for, the resource may go.
     pub(super) async fn let_go(&self, observed: &Observed) -> Result<(), PlatformError> {
         let kept = observed.spec.storage.retention.on_delete == RetentionPolicy::Retain;
-        let ours = |mark: &DiskMark| mark.owner == observed.cluster.uid;
-        let held = !kept && observed.disks.values().filter_map(|disk| disk.mark.as_ref()).any(ours);
-        let is_done = observed.orphaning || (!held && observed.processes.is_empty());
+        let ours = |annotations: &VolumeAnnotations| annotations.owner == observed.cluster.uid;
+        let held =
+            !kept && observed.volumes.values().filter_map(|volume| volume.annotations.as_ref()).any(ours);
+        let is_done = observed.orphaning || (!held && observed.pods.is_empty());
         if !observed.deleting || !is_done {
             return Ok(());
         }
@@ -419,8 +440,8 @@ impl Kubernetes {
         patch: &Patch<impl Serialize + Debug>,
         doing: impl Into<String>,
     ) -> Result<(), PlatformError> {
-        let answer = self.server.patch::<K>(self.scope(), name, patch).await;
-        answer.map_err(|error| failed(doing, error))
+        let response = self.server.patch::<K>(self.scope(), name, patch).await;
+        response.map_err(|error| failed(doing, error))
     }
 
     /// With another role the annotation goes by itself, being no longer applied. The identity keeps the patch from
@@ -441,7 +462,7 @@ impl Kubernetes {
             "ownerReferences": [owner],
         });
         if role == LEAVING {
-            metadata["annotations"] = json!({ LED_AWAY_SINCE: self.server.clock.now() });
+            metadata["annotations"] = json!({ LEFT_SERVICE_AT: self.server.clock.now() });
         }
         let patch = json!({ "apiVersion": "v1", "kind": "Pod", "metadata": metadata });
         self.apply::<Pod>(&name, &patch, doing).await
@@ -489,11 +510,11 @@ impl Kubernetes {
             return Ok(());
         }
         let this = Preconditions { uid: object.uid(), resource_version };
-        let answer =
+        let response =
             self.api::<K>().delete(&object.name_any(), &DeleteParams::default().preconditions(this)).await;
         // The response does not say whether the object is gone or only terminating.
         self.server.invalidate::<K>(self.scope());
-        match answer {
+        match response {
             Ok(_) => Ok(()),
             Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => Ok(()),
             Err(error) => Err(failed(doing, error)),

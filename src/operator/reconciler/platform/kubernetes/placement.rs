@@ -18,8 +18,9 @@ const KARPENTER_POOL: &str = "karpenter.sh/nodepool";
 
 /// Summarizes `all` nodes, by name, for one cluster.
 pub(super) fn summarize(all: &BTreeMap<String, Node>, observed: &Observed) -> Nodes {
-    let running = observed.processes.values().filter_map(|process| process.node.as_ref());
-    let used: Vec<_> = running.chain(observed.disks.values().filter_map(|disk| disk.node.as_ref())).collect();
+    let running = observed.pods.values().filter_map(|pod| pod.node.as_ref());
+    let used: Vec<_> =
+        running.chain(observed.volumes.values().filter_map(|volume| volume.node.as_ref())).collect();
     let (mut nodes, mut per_zone) = (Nodes::default(), BTreeMap::<_, i32>::new());
     for (name, node) in all {
         nodes.has_karpenter |= node.labels().contains_key(KARPENTER_POOL);

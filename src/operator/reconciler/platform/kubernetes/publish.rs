@@ -32,8 +32,8 @@ pub(super) async fn make_known(
     if cluster.status.as_ref() != Some(&report.status) {
         // With the identity and the version that were looked at: a resource made again under this name has a history of
         // its own, and an operator that slept while another took its place must not put back what it knew.
-        let told = KvorumCluster { status: Some(report.status.clone()), ..cluster.clone() };
-        let written = place.server.replace_status(place.scope(), &told).await;
+        let reported = KvorumCluster { status: Some(report.status.clone()), ..cluster.clone() };
+        let written = place.server.replace_status(place.scope(), &reported).await;
         written.map_err(|error| failed("write the status", error))?;
     }
     let warnings = report.warnings(cluster.status.as_ref().unwrap_or(&KvorumClusterStatus::default()));

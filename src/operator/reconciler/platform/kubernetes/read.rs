@@ -106,8 +106,9 @@ impl Kubernetes {
         cluster: &KvorumCluster,
         labeled: &BTreeMap<MemberName, PersistentVolumeClaim>,
     ) -> Result<BTreeMap<MemberName, PersistentVolumeClaim>, PlatformError> {
-        let mut marks = labeled.values().filter_map(|claim| build::mark_of(claim.annotations()).ok()?);
-        if marks.any(|mark| Some(&mark.owner) == cluster.metadata.uid.as_ref()) {
+        let mut volume_annotations =
+            labeled.values().filter_map(|claim| build::parse_annotations(claim.annotations()).ok()?);
+        if volume_annotations.any(|annotations| Some(&annotations.owner) == cluster.metadata.uid.as_ref()) {
             return Ok(BTreeMap::new());
         }
         let unlabeled = ListParams::default().labels(&format!("!{CLUSTER_LABEL}"));

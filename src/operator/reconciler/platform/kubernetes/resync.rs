@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::{Found, Kubernetes, failed};
 use crate::build::hints::has_hints_volume;
-use crate::observed::{Answer, Observed};
+use crate::observed::{Observed, Response};
 use crate::platform::chain;
 use crate::pod_status::{self, node, scheduled_at};
 
@@ -51,8 +51,8 @@ impl Kubernetes {
     /// Asks for a resync of each member that has no link to a new Pod, although that Pod's member is healthy.
     pub(super) async fn resync_missed_hints(&self, observed: &Observed, found: &Found) {
         let running = || {
-            found.pods.iter().filter_map(|(name, pod)| match observed.answers.get(name)? {
-                Answer::Told(status) => Some((status, pod)),
+            found.pods.iter().filter_map(|(name, pod)| match observed.responses.get(name)? {
+                Response::Running(status) => Some((status, pod)),
                 _ => None,
             })
         };

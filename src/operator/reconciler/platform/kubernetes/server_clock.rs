@@ -34,9 +34,9 @@ impl ServerClock {
 
     /// An answer came now, with this header `Date` (RFC 9110, section 6.6.1). One that cannot be read says nothing.
     pub fn heard(&self, date: &[u8]) {
-        let told = std::str::from_utf8(date).ok().and_then(|date| rfc2822::parse(date).ok());
-        if let Some(told) = told {
-            self.0.lock().compare(told.timestamp(), Timestamp::now(), Instant::now());
+        let status = std::str::from_utf8(date).ok().and_then(|date| rfc2822::parse(date).ok());
+        if let Some(status) = status {
+            self.0.lock().compare(status.timestamp(), Timestamp::now(), Instant::now());
         }
     }
 }
@@ -130,8 +130,8 @@ mod tests {
     fn a_date_is_read_as_http_writes_it() {
         let clock = ServerClock::default();
         clock.heard(b"Sun, 06 Nov 1994 08:49:37 GMT");
-        let told: Timestamp = "1994-11-06T08:49:37Z".parse().expect("it is a time");
-        assert!((clock.now() - told).get_seconds() < 60, "{}", clock.now());
+        let status: Timestamp = "1994-11-06T08:49:37Z".parse().expect("it is a time");
+        assert!((clock.now() - status).get_seconds() < 60, "{}", clock.now());
         let before = clock.now();
         clock.heard(b"yesterday");
         assert!(clock.now() >= before);

@@ -3,22 +3,20 @@
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use kube::ResourceExt;
 
-use crate::observed::{FileRestore, ProcessState};
+use crate::observed::{FileRestore, PodState};
 use crate::pod_status::{self, ContainerState};
 
 /// Returns the state of a scheduled Pod that waits for one of these before it can start the server.
-pub(super) fn startup_state(pod: &Pod) -> Option<ProcessState> {
+pub(super) fn startup_state(pod: &Pod) -> Option<PodState> {
     if let Some(container) = first_unready(pod) {
         if let Some(problem) = failure(container) {
-            return Some(ProcessState::Failing { detail: describe(pod, container, &problem) });
+            return Some(PodState::Failing { detail: describe(pod, container, &problem) });
         }
         if matches!(ContainerState::of(Some(container)), ContainerState::Running) {
-            return Some(ProcessState::Starting {
-                detail: describe(pod, container, "is still initializing"),
-            });
+            return Some(PodState::Starting { detail: describe(pod, container, "is still initializing") });
         }
     }
-    missing_volumes(pod).map(|detail| ProcessState::Starting { detail })
+    missing_volumes(pod).map(|detail| PodState::Starting { detail })
 }
 
 /// Describes a sidecar that keeps a running Pod out of the client Service.

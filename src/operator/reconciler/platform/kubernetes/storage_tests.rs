@@ -27,11 +27,11 @@ fn a_node_is_emptied_only_when_more_than_a_cordon_says_so() {
             json!({ "unschedulable": true, "taints": [taint("node.kubernetes.io/unreachable", "NoExecute")] }),
             Node::Cordoned,
         ),
-        (json!({ "unschedulable": true, "taints": [taint("upgrade", "NoExecute")] }), Node::Emptied),
+        (json!({ "unschedulable": true, "taints": [taint("upgrade", "NoExecute")] }), Node::Draining),
         // Members may live on nodes that are kept for them.
         (json!({ "unschedulable": true, "taints": [taint("for-members", "NoSchedule")] }), Node::Cordoned),
         (json!({ "taints": [taint("upgrade", "NoExecute")] }), Node::Usable),
-        (json!({ "taints": [taint("ToBeDeletedByClusterAutoscaler", "NoSchedule")] }), Node::Emptied),
+        (json!({ "taints": [taint("ToBeDeletedByClusterAutoscaler", "NoSchedule")] }), Node::Draining),
         (json!({ "taints": [taint("node.kubernetes.io/out-of-service", "NoExecute")] }), Node::Gone),
     ];
     let tolerations = [Toleration {

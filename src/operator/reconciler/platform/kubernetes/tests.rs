@@ -9,15 +9,15 @@ use kvorum_core::types::ClusterId;
 
 use super::*;
 use crate::build;
-use crate::observed::{DiskMark, DiskState, ProcessState};
+use crate::observed::{PodState, VolumeAnnotations, VolumeState};
 use crate::settings::Settings;
-use crate::step::{Birth, Launch, Way};
+use crate::step::{InitialClusterState, PeerDiscovery, StartOptions};
 
 const UID: &str = "0f8c";
 
-pub(super) fn validated() -> Validated {
+pub(super) fn effective() -> EffectiveSpec {
     let spec = KvorumClusterSpec::default();
-    Validated {
+    EffectiveSpec {
         proven_size: None,
         kept_quota_bytes: None,
         name: "db".into(),
@@ -35,8 +35,8 @@ pub(super) fn member(ordinal: u32) -> MemberName {
     MemberName::new("db", ordinal)
 }
 
-fn mark() -> DiskMark {
-    DiskMark {
+fn annotations() -> VolumeAnnotations {
+    VolumeAnnotations {
         origin: None,
         owner: UID.into(),
         cluster_id: None,
@@ -44,7 +44,7 @@ fn mark() -> DiskMark {
         voters: [0, 1].into(),
         next_ordinal: 0,
         attempt: 0,
-        leave: None,
+        grant: None,
         epoch: Epoch::default(),
         token: None,
         quarantined: None,
@@ -56,28 +56,28 @@ fn mark() -> DiskMark {
 }
 
 fn pod(ordinal: u32) -> Pod {
-    let validated = validated();
-    let launch = Launch {
+    let effective = effective();
+    let start_options = StartOptions {
         member: member(ordinal),
-        birth: Birth::Join,
+        initial_cluster_state: InitialClusterState::Existing,
         initial_cluster: Vec::new(),
         token: UID.into(),
-        way: Way::List,
-        settings: validated.settings.clone(),
+        way: PeerDiscovery::List,
+        settings: effective.settings.clone(),
         hold: false,
         avoid: Default::default(),
-        mark: mark(),
+        annotations: annotations(),
     };
     let image = Image { name: "kvorum:1".into(), pull_policy: "Never".into() };
-    build::pod(&validated, &launch, &image, None)
+    build::pod(&effective, &start_options, &image, None)
 }
 
 /// A cluster of two voters and a learner whose objects are all as they should be.
-pub(super) fn settled() -> (Found, Surroundings) {
-    let validated = validated();
-    let claim = |ordinal| (member(ordinal), build::claim(&validated, &member(ordinal), &mark()));
-    let services = [build::headless_service(&validated), build::client_service(&validated)];
-    let budget = build::budget(&validated, 1);
+pub(super) fn settled() -> (Found, OwnedResources) {
+    let effective = effective();
+    let claim = |ordinal| (member(ordinal), build::claim(&effective, &member(ordinal), &annotations()));
+    let services = [build::headless_service(&effective), build::client_service(&effective)];
+    let budget = build::budget(&effective, 1);
     let mut cluster = KvorumCluster::new("db", KvorumClusterSpec::default());
     cluster.metadata.uid = Some(UID.into());
     let found = Found {
@@ -96,22 +96,22 @@ pub(super) fn settled() -> (Found, Surroundings) {
         slices: None,
         refused: Default::default(),
     };
-    let wanted = Surroundings {
+    let wanted = OwnedResources {
         has_voter_down: false,
         finalizer: false,
         names: true,
         voters: [member(0), member(1)].into(),
         leaving: Default::default(),
         min_available: 1,
-        marks: (0..3).map(|ordinal| (member(ordinal), mark())).collect(),
+        volume_annotations: (0..3).map(|ordinal| (member(ordinal), annotations())).collect(),
     };
     (found, wanted)
 }
 
-fn drifts(change: impl FnOnce(&mut Found, &mut Surroundings)) -> Vec<String> {
+fn drifts(change: impl FnOnce(&mut Found, &mut OwnedResources)) -> Vec<String> {
     let (mut found, mut wanted) = settled();
     change(&mut found, &mut wanted);
-    drift::drifted(&found, &validated(), &wanted).iter().map(ToString::to_string).collect()
+    drift::drifted(&found, &effective(), &wanted).iter().map(ToString::to_string).collect()
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn what_others_add_is_no_drift() {
 
 #[test]
 fn each_difference_is_named() {
-    type Spoil = fn(&mut Found, &mut Surroundings);
+    type Spoil = fn(&mut Found, &mut OwnedResources);
     let cases: [(&str, Spoil); 8] = [
         ("the finalizer", |_, wanted| wanted.finalizer = true),
         ("the finalizer", |found, _| found.cluster.metadata.finalizers = Some(vec![build::FINALIZER.into()])),
@@ -150,7 +150,7 @@ fn each_difference_is_named() {
             wanted.voters.remove(&member(1));
         }),
         ("annotations of PVC db-2", |_, wanted| {
-            wanted.marks.get_mut(&member(2)).unwrap().cluster_id = Some(ClusterId(1));
+            wanted.volume_annotations.get_mut(&member(2)).unwrap().cluster_id = Some(ClusterId(1));
         }),
     ];
     for (named, change) in cases {
@@ -189,7 +189,7 @@ fn another_owner_is_drift() {
 /// One that was made when there were more members is made to let the last one go.
 #[test]
 fn a_single_member_needs_no_budget() {
-    let alone = |found: &mut Found, wanted: &mut Surroundings| {
+    let alone = |found: &mut Found, wanted: &mut OwnedResources| {
         wanted.min_available = 0;
         found.budgets.clear();
     };
@@ -199,7 +199,7 @@ fn a_single_member_needs_no_budget() {
 
 #[test]
 fn names_that_nobody_asks_for_yet_are_not_made() {
-    let unnamed = |found: &mut Found, wanted: &mut Surroundings| {
+    let unnamed = |found: &mut Found, wanted: &mut OwnedResources| {
         wanted.names = false;
         found.services.remove("db-members");
     };
@@ -212,12 +212,12 @@ fn names_that_nobody_asks_for_yet_are_not_made() {
 fn a_claim_that_has_lost_its_volume_is_a_lost_disk() {
     let (mut found, _) = settled();
     for (phase, state) in
-        [("Bound", DiskState::Usable), ("Pending", DiskState::Usable), ("Lost", DiskState::Lost)]
+        [("Bound", VolumeState::Usable), ("Pending", VolumeState::Usable), ("Lost", VolumeState::Lost)]
     {
         let status = PersistentVolumeClaimStatus { phase: Some(phase.into()), ..Default::default() };
         found.claims.get_mut(&member(1)).unwrap().status = Some(status);
         let observed = observe::observed(&found).unwrap();
-        assert_eq!(observed.disks[&member(1)].state, state, "{phase}");
+        assert_eq!(observed.volumes[&member(1)].state, state, "{phase}");
     }
 }
 
@@ -228,7 +228,7 @@ fn what_is_going_is_left_alone() {
         found.pods.get_mut(&member(1)).unwrap().metadata.deletion_timestamp = Some(now());
         found.claims.get_mut(&member(1)).unwrap().metadata.deletion_timestamp = Some(now());
         wanted.voters.remove(&member(1));
-        wanted.marks.get_mut(&member(1)).unwrap().retired = true;
+        wanted.volume_annotations.get_mut(&member(1)).unwrap().retired = true;
     });
     assert_eq!(drifts, [""; 0]);
 }
@@ -286,9 +286,9 @@ fn how_far_a_pod_is() {
         }]),
         ..PodStatus::default()
     };
-    let starting = |detail: &str| ProcessState::Starting { detail: detail.into() };
-    let failing = |detail: &str| ProcessState::Failing { detail: detail.into() };
-    let over = |detail: &str| ProcessState::Ended { detail: detail.into() };
+    let starting = |detail: &str| PodState::Starting { detail: detail.into() };
+    let failing = |detail: &str| PodState::Failing { detail: detail.into() };
+    let over = |detail: &str| PodState::Terminated { detail: detail.into() };
     let full = ended_saying(1, "starting\n{\"level\":\"error\",\"error\":\"No space left on device\"}\n");
     let pulled = "Back-off pulling image \"kvorum:1\": ErrImagePull: not found";
     let why = "invalid value \"x\" for flag -heartbeat-interval: parse error";
@@ -303,7 +303,7 @@ fn how_far_a_pod_is() {
         (status("Pending", waits("ErrImagePull", "not found")), failing("ErrImagePull: not found")),
         (status("Pending", waits("ImagePullBackOff", pulled)), failing("ErrImagePull: not found")),
         (status("Pending", waits("ImagePullBackOff", "why")), failing("ImagePullBackOff: why")),
-        (status("Running", Some(ContainerState::default())), ProcessState::Running),
+        (status("Running", Some(ContainerState::default())), PodState::Running),
         (status("Running", crashing), failing("CrashLoopBackOff")),
         (status("Running", ended(1)), failing("the container exited with code 1")),
         (status("Failed", ended(137)), over("the container exited with code 137")),
@@ -315,7 +315,7 @@ fn how_far_a_pod_is() {
     ];
     for (status, state) in cases {
         let pod = Pod { status: Some(status.clone()), ..pod(1) };
-        assert_eq!(observe::process(&pod, UID).state, state, "{status:?}");
+        assert_eq!(observe::describe_pod(&pod, UID).state, state, "{status:?}");
     }
 }
 
@@ -334,7 +334,7 @@ fn a_container_that_was_restarted_has_yet_to_come_up() {
             ..PodCondition::default()
         };
         status.conditions = Some(vec![ready]);
-        observe::process(&Pod { status: Some(status), ..pod(1) }, UID).tried_again
+        observe::describe_pod(&Pod { status: Some(status), ..pod(1) }, UID).has_restarted
     };
     assert!(is_tried_again(3, "False", 100), "unready since it ended");
     assert!(!is_tried_again(0, "False", 90), "it starts for the first time");
@@ -350,11 +350,11 @@ fn a_pod_that_was_told_to_go_is_going() {
     for status in [runs, status("Running", None), status("Failed", None), status("Pending", None)] {
         let mut pod = Pod { status: Some(status), ..pod(1) };
         pod.metadata.deletion_timestamp = Some(now());
-        let process = observe::process(&pod, UID);
-        assert_eq!((process.state, process.ask_at), (ProcessState::Stopping, None));
+        let member_pod = observe::describe_pod(&pod, UID);
+        assert_eq!((member_pod.state, member_pod.client_url), (PodState::Stopping, None));
     }
     let of_earlier = Pod { status: Some(status("Running", Some(ContainerState::default()))), ..pod(1) };
-    assert_eq!(observe::process(&of_earlier, "another").state, ProcessState::Stopping);
+    assert_eq!(observe::describe_pod(&of_earlier, "another").state, PodState::Stopping);
 }
 
 /// A backup brings Pods back without their owner, and a resource can be deleted without them.
@@ -362,7 +362,7 @@ fn a_pod_that_was_told_to_go_is_going() {
 fn a_pod_without_an_owner_is_taken_over() {
     let mut left = Pod { status: Some(status("Running", Some(ContainerState::default()))), ..pod(1) };
     left.metadata.owner_references = None;
-    assert_eq!(observe::process(&left, UID).state, ProcessState::Running);
+    assert_eq!(observe::describe_pod(&left, UID).state, PodState::Running);
     assert_eq!(
         drifts(|found, _| drop(found.pods.insert(member(1), left))),
         ["role label of Pod db-1 to voter"]
@@ -378,10 +378,10 @@ fn a_pod_that_its_node_does_not_take_is_not_made_again_at_once() {
     let mut state_after = |seconds| {
         let made = found.now - jiff::SignedDuration::from_secs(seconds);
         found.pods.get_mut(&member(1)).unwrap().metadata.creation_timestamp = Some(Time(made));
-        observe::observed(&found).unwrap().processes[&member(1)].state.clone()
+        observe::observed(&found).unwrap().pods[&member(1)].state.clone()
     };
-    assert_eq!(state_after(2), ProcessState::Failing { detail: "Evicted".into() });
-    assert_eq!(state_after(10), ProcessState::Ended { detail: "Evicted".into() });
+    assert_eq!(state_after(2), PodState::Failing { detail: "Evicted".into() });
+    assert_eq!(state_after(10), PodState::Terminated { detail: "Evicted".into() });
 }
 
 #[test]
@@ -389,29 +389,29 @@ fn a_running_pod_is_asked_at_its_address() {
     let running = |ip: &str| {
         let status =
             PodStatus { pod_ip: Some(ip.into()), ..status("Running", Some(ContainerState::default())) };
-        observe::process(&Pod { status: Some(status), ..pod(1) }, UID).ask_at
+        observe::describe_pod(&Pod { status: Some(status), ..pod(1) }, UID).client_url
     };
     assert_eq!(running("198.18.1.7").as_deref(), Some("http://198.18.1.7:2379"));
     assert_eq!(running("fd00::7").as_deref(), Some("http://[fd00::7]:2379"));
     let failed = Pod { status: Some(status("Failed", None)), ..pod(1) };
-    assert_eq!(observe::process(&failed, UID).ask_at, None);
+    assert_eq!(observe::describe_pod(&failed, UID).client_url, None);
 }
 
 /// A Pod that clients were led away from says so itself, so that a new operator knows.
 #[test]
 fn a_leaving_voter_is_right_once_it_tells_since_when() {
-    let leave = |since: Option<&str>| {
+    let relabel = |since: Option<&str>| {
         drifts(|found, wanted| {
             wanted.leaving.insert(member(1));
             let metadata = &mut found.pods.get_mut(&member(1)).unwrap().metadata;
             metadata.labels.as_mut().unwrap().insert(build::ROLE_LABEL.into(), build::LEAVING.into());
             let annotations = metadata.annotations.as_mut().unwrap();
-            annotations.extend(since.map(|since| (build::LED_AWAY_SINCE.to_owned(), since.to_owned())));
+            annotations.extend(since.map(|since| (build::LEFT_SERVICE_AT.to_owned(), since.to_owned())));
         })
     };
-    assert_eq!(leave(Some("2026-11-22T21:00:00Z")), [""; 0]);
-    assert_eq!(leave(None), ["role label of Pod db-1 to leaving"]);
-    assert_eq!(leave(Some("a while ago")), ["role label of Pod db-1 to leaving"]);
+    assert_eq!(relabel(Some("2026-11-22T21:00:00Z")), [""; 0]);
+    assert_eq!(relabel(None), ["role label of Pod db-1 to leaving"]);
+    assert_eq!(relabel(Some("a while ago")), ["role label of Pod db-1 to leaving"]);
 }
 
 /// A member that came back in time is no longer one that has failed.

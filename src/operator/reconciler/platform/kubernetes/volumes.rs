@@ -8,7 +8,7 @@ use k8s_openapi::api::storage::v1::StorageClass;
 use kube::ResourceExt;
 use kvorum_api::KvorumClusterSpec;
 
-use crate::build::{is_quota_outdated, mark_of};
+use crate::build::{is_quota_outdated, parse_annotations};
 use crate::names::MemberName;
 use crate::observed::Growth;
 use crate::validate::bytes;
@@ -36,7 +36,8 @@ pub(super) struct Classes {
 /// Returns the PVCs that are not retired.
 pub(super) fn in_use(claims: &BTreeMap<MemberName, PersistentVolumeClaim>) -> Claims<'_> {
     let is_in_use = |claim: &PersistentVolumeClaim| {
-        mark_of(claim.annotations()).is_ok_and(|mark| mark.is_none_or(|mark| !mark.retired))
+        parse_annotations(claim.annotations())
+            .is_ok_and(|annotations| annotations.is_none_or(|annotations| !annotations.retired))
     };
     claims.iter().filter(|(_, claim)| is_in_use(claim)).collect()
 }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::import::JobKind;
 use crate::names::{MemberName, discovery_name};
-use crate::observed::{Disk, DiskMark};
+use crate::observed::{Volume, VolumeAnnotations};
 
 /// The first port that is tried: where clients look for a member when nobody tells them. The next
 /// clusters on this machine come after it.
@@ -146,47 +146,55 @@ impl Folder {
     }
 
     /// Every member's folder that was finished; one without a mark holds nothing yet.
-    pub(super) fn disks(&self) -> io::Result<BTreeMap<MemberName, Disk>> {
+    pub(super) fn volumes(&self) -> io::Result<BTreeMap<MemberName, Volume>> {
         let name = self.cluster.lock().name.clone();
-        let mut disks = BTreeMap::new();
+        let mut volumes = BTreeMap::new();
         for entry in fs::read_dir(self.path.join("members"))? {
             let entry = entry?;
             let Some(member) = entry.file_name().to_str().and_then(|text| MemberName::parse(&name, text))
             else {
                 continue;
             };
-            let mark: Option<DiskMark> = read(&entry.path().join("mark.json"))?;
-            if mark.is_some() || entry.path().join("data").exists() {
+            let annotations: Option<VolumeAnnotations> = read(&entry.path().join("mark.json"))?;
+            if annotations.is_some() || entry.path().join("data").exists() {
                 let volume = volume(&entry.path().join("data"));
-                disks.insert(member, Disk { volume, ..Disk::usable(mark) });
+                volumes.insert(member, Volume { persistent_volume: volume, ..Volume::usable(annotations) });
             }
         }
-        Ok(disks)
+        Ok(volumes)
     }
 
-    pub(super) fn make_disk(&self, member: &MemberName, mark: Option<&DiskMark>) -> io::Result<()> {
+    pub(super) fn make_volume(
+        &self,
+        member: &MemberName,
+        annotations: Option<&VolumeAnnotations>,
+    ) -> io::Result<()> {
         fs::create_dir_all(self.member(member))?;
-        mark.map_or(Ok(()), |mark| self.write_mark(member, mark))
+        annotations.map_or(Ok(()), |annotations| self.write_annotations(member, annotations))
     }
 
-    pub(super) fn write_mark(&self, member: &MemberName, mark: &DiskMark) -> io::Result<()> {
+    pub(super) fn write_annotations(
+        &self,
+        member: &MemberName,
+        annotations: &VolumeAnnotations,
+    ) -> io::Result<()> {
         let path = self.member(member).join("mark.json");
-        match read::<DiskMark>(&path)? {
-            Some(held) if held == *mark => Ok(()),
-            _ => write(&path, mark),
+        match read::<VolumeAnnotations>(&path)? {
+            Some(held) if held == *annotations => Ok(()),
+            _ => write(&path, annotations),
         }
     }
 
-    pub(super) fn retire_disk(&self, member: &MemberName) -> io::Result<()> {
+    pub(super) fn retire_volume(&self, member: &MemberName) -> io::Result<()> {
         let path = self.member(member).join("mark.json");
-        match read::<DiskMark>(&path)? {
-            Some(mark) => write(&path, &mark.retired(jiff::Timestamp::now())),
+        match read::<VolumeAnnotations>(&path)? {
+            Some(annotations) => write(&path, &annotations.retired(jiff::Timestamp::now())),
             None => Ok(()),
         }
     }
 
     /// Out of sight first, so that no half of it is ever taken for a disk.
-    pub(super) fn delete_disk(&self, member: &MemberName) -> io::Result<()> {
+    pub(super) fn delete_volume(&self, member: &MemberName) -> io::Result<()> {
         let going = self.path.join("members").join(format!(".deleted-{member}"));
         if going.exists() {
             fs::remove_dir_all(&going)?;

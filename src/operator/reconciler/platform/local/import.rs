@@ -20,7 +20,7 @@ use crate::build::store::{identity_access, restore_access};
 use crate::helper::{Failure, HelperReason, result_state};
 use crate::import::{Job, JobKind, JobRequest, JobState, Jobs, failure, job_kinds};
 use crate::in_place::job_source;
-use crate::observed::{Observed, ProcessState};
+use crate::observed::{Observed, PodState};
 
 const RECORD_FILE: &str = "job.json";
 const RESULT_FILE: &str = "result.json";
@@ -48,8 +48,8 @@ impl Local {
         let home = self.folder.home(name);
         let Some(record) = folder::read::<JobRecord>(&home.join(RECORD_FILE))? else { return Ok(None) };
         let (state, finished) = match self.processes.state(name) {
-            Some(ProcessState::Running) => (JobState::Running, None),
-            Some(ProcessState::Stopping) => (JobState::Stopping, None),
+            Some(PodState::Running) => (JobState::Running, None),
+            Some(PodState::Stopping) => (JobState::Stopping, None),
             _ => read_result(name, &home),
         };
         let since = finished.unwrap_or(record.created);
@@ -116,9 +116,9 @@ fn read_result(name: &str, home: &Path) -> (JobState, Option<Timestamp>) {
 
 /// Addresses the voters directly, because there is no client Service.
 fn member_access(observed: &Observed) -> Access {
-    let voters = observed.told().filter(|(_, member)| !member.learner);
+    let voters = observed.running().filter(|(_, member)| !member.learner);
     let urls: Vec<_> =
-        voters.filter_map(|(name, _)| observed.processes.get(name)?.ask_at.as_deref()).collect();
+        voters.filter_map(|(name, _)| observed.pods.get(name)?.client_url.as_deref()).collect();
     let mut access = target_access(observed);
     access.args.retain(|argument| !argument.starts_with("--endpoints="));
     access.args.push(format!("--endpoints={}", urls.join(",")));

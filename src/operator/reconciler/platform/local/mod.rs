@@ -41,9 +41,9 @@ use crate::import::{JobKind, JobRequest, Jobs};
 use crate::names::{
     Addressing, CONFIRM_EMPTY, CONFIRM_RECOVERY, MemberName, REPLACE, RESTART, discovery_name,
 };
-use crate::observed::{Confirmed, DiskMark, Identity, Observed, Registry};
-use crate::step::{Launch, Step, Surroundings};
-use crate::validate::Validated;
+use crate::observed::{Confirmed, Identity, Observed, Registry, VolumeAnnotations};
+use crate::step::{OwnedResources, StartOptions, Step};
+use crate::validate::EffectiveSpec;
 
 pub(crate) use folder::FIRST_BASE_PORT;
 pub(crate) use run::run_from_port;
@@ -76,20 +76,20 @@ impl Local {
         self.folder.members().with_file_name("secrets")
     }
 
-    fn start(&self, validated: &Validated, launch: &Launch) -> Result<(), PlatformError> {
-        let member = &launch.member;
+    fn start(&self, effective: &EffectiveSpec, start_options: &StartOptions) -> Result<(), PlatformError> {
+        let member = &start_options.member;
         self.folder
-            .make_disk(member, launch.mark_to_write())
+            .make_volume(member, start_options.annotations_to_write())
             .map_err(|error| failed("create the data directory of", member, error))?;
         let place = Place {
             data: self.folder.data(&member.to_string()).display().to_string(),
             secrets: self.secrets_dir().display().to_string(),
             listen_on: None,
             metrics_url: None,
-            quota_bytes: validated.default_quota(None),
+            quota_bytes: effective.default_quota(None),
         };
-        let arguments = arguments(&self.addressing(), &place, &validated.spec, launch);
-        let env = environment(&validated.spec).into_iter();
+        let arguments = arguments(&self.addressing(), &place, &effective.spec, start_options);
+        let env = environment(&effective.spec).into_iter();
         let env = env.filter_map(|env| Some((env.name, env.value?)));
         let mut command = tokio::process::Command::new(&self.server);
         // What is set for another server here would shadow these arguments, and a member refuses that.
@@ -98,15 +98,15 @@ impl Local {
             command.env_remove(name);
         }
         command.args(arguments).envs(env);
-        if launch.settings.has_credentials() {
-            let secret = self.secrets_dir().join(crate::auth::credentials_secret_name(&validated.name));
+        if start_options.settings.has_credentials() {
+            let secret = self.secrets_dir().join(crate::auth::credentials_secret_name(&effective.name));
             command.env(crate::auth::CREDENTIALS_VARIABLE, secret.join(crate::auth::HASHES_KEY));
         }
-        let source = import::arguments(&forwarding_access(&validated.spec.bootstrap), &self.secrets_dir());
+        let source = import::arguments(&forwarding_access(&effective.spec.bootstrap), &self.secrets_dir());
         command.envs(source.iter().filter_map(|argument| server_variable(argument)));
         let started_with = StartedWith {
-            settings: launch.settings.clone(),
-            holds: launch.hold,
+            settings: start_options.settings.clone(),
+            holds: start_options.hold,
             restart: self.restart_value(),
         };
         let started = self.processes.start(&self.folder, &member.to_string(), command, started_with);
@@ -122,7 +122,12 @@ impl Local {
         Registry { service, token: None }
     }
 
-    fn serve_discovery(&self, validated: &Validated, token: &str, size: usize) -> Result<(), PlatformError> {
+    fn serve_discovery(
+        &self,
+        effective: &EffectiveSpec,
+        token: &str,
+        size: usize,
+    ) -> Result<(), PlatformError> {
         let (name, url) = (self.discovery(), self.addressing().discovery_url(&self.folder.cluster().name));
         let mut command = tokio::process::Command::new(&self.ctl);
         command.args(["discovery", "serve"]);
@@ -130,7 +135,7 @@ impl Local {
         command.arg(format!("--data-dir={}", self.folder.data(&name).display()));
         command.arg(format!("--token={token}={size}"));
         let made = self.folder.make_discovery();
-        let settings = validated.settings.of_discovery(token, size);
+        let settings = effective.settings.of_discovery(token, size);
         let started_with = StartedWith { settings, ..StartedWith::default() };
         let started = made.and_then(|()| self.processes.start(&self.folder, &name, command, started_with));
         started.map_err(|error| PlatformError::new("start the discovery service", error))
@@ -141,10 +146,13 @@ impl Local {
         self.processes.stop(&self.discovery());
     }
 
-    fn mark(&self, marks: &BTreeMap<MemberName, DiskMark>) -> Result<(), PlatformError> {
-        for (member, mark) in marks {
+    fn annotate(
+        &self,
+        volume_annotations: &BTreeMap<MemberName, VolumeAnnotations>,
+    ) -> Result<(), PlatformError> {
+        for (member, annotations) in volume_annotations {
             self.folder
-                .write_mark(member, mark)
+                .write_annotations(member, annotations)
                 .map_err(|error| failed("write the volume metadata of", member, error))?;
         }
         Ok(())
@@ -152,8 +160,8 @@ impl Local {
 
     fn release(&self, member: &MemberName, policy: RetentionPolicy) -> Result<(), PlatformError> {
         let released = match policy {
-            RetentionPolicy::Delete => self.folder.delete_disk(member),
-            RetentionPolicy::Retain => self.folder.retire_disk(member),
+            RetentionPolicy::Delete => self.folder.delete_volume(member),
+            RetentionPolicy::Retain => self.folder.retire_volume(member),
         };
         released.map_err(|error| failed("release the data directory of", member, error))
     }
@@ -180,16 +188,20 @@ fn failed(doing: &str, member: &MemberName, error: std::io::Error) -> PlatformEr
 
 impl Platform for Local {
     /// The marks of the disks.
-    type Found = Vec<(MemberName, DiskMark)>;
+    type Found = Vec<(MemberName, VolumeAnnotations)>;
 
     async fn observe(&self) -> Result<(Observed, Self::Found), PlatformError> {
         let cluster = self.folder.cluster();
         // Processes first: whatever runs then has its disk.
         let processes = self.processes.look(&cluster.name, &self.addressing());
-        let disks =
-            self.folder.disks().map_err(|error| PlatformError::new("read the member directories", error))?;
-        let marks =
-            disks.iter().filter_map(|(name, disk)| Some((name.clone(), disk.mark.clone()?))).collect();
+        let volumes = self
+            .folder
+            .volumes()
+            .map_err(|error| PlatformError::new("read the member directories", error))?;
+        let volume_annotations = volumes
+            .iter()
+            .filter_map(|(name, volume)| Some((name.clone(), volume.annotations.clone()?)))
+            .collect();
         let name = cluster.name;
         let asked = |annotation: &str| cluster.asks.get(annotation).cloned();
         let (mut spec, status) = (cluster.spec, self.status.lock().clone());
@@ -202,47 +214,48 @@ impl Platform for Local {
             status,
             now: Timestamp::now(),
             addressing: self.addressing(),
-            processes,
-            disks,
-            to_move: asked(REPLACE),
+            pods: processes,
+            volumes,
+            replace_annotation: asked(REPLACE),
             restart: self.restart_value(),
             registry: self.registry(),
             confirmed: Confirmed { plan: asked(CONFIRM_RECOVERY), empty: asked(CONFIRM_EMPTY), token: None },
             ..Observed::empty()
         };
-        Ok((observed, marks))
+        Ok((observed, volume_annotations))
     }
 
-    fn drifted(&self, found: &Self::Found, _: &Validated, wanted: &Surroundings) -> Vec<String> {
-        let held =
-            |name: &MemberName, mark: &DiskMark| found.iter().any(|(at, held)| at == name && held == mark);
-        let drifted = wanted.marks.iter().filter(|(name, mark)| !held(name, mark));
+    fn drifted(&self, found: &Self::Found, _: &EffectiveSpec, wanted: &OwnedResources) -> Vec<String> {
+        let held = |name: &MemberName, annotations: &VolumeAnnotations| {
+            found.iter().any(|(at, held)| at == name && held == annotations)
+        };
+        let drifted = wanted.volume_annotations.iter().filter(|(name, annotations)| !held(name, annotations));
         drifted.map(|(name, _)| format!("the volume metadata of {name}")).collect()
     }
 
     async fn perform(
         &self,
         step: &Step,
-        validated: &Validated,
+        effective: &EffectiveSpec,
         observed: &Observed,
         _: &Self::Found,
     ) -> Result<(), PlatformError> {
         match step {
-            Step::Apply { surroundings, .. } => self.mark(&surroundings.marks),
-            Step::Annotate { marks } => self.mark(marks),
-            Step::Form { launches, .. } => {
-                launches.iter().try_for_each(|launch| self.start(validated, launch))
+            Step::Apply { owned_resources, .. } => self.annotate(&owned_resources.volume_annotations),
+            Step::Annotate { volume_annotations } => self.annotate(volume_annotations),
+            Step::Form { initial_members, .. } => {
+                initial_members.iter().try_for_each(|start_options| self.start(effective, start_options))
             }
-            Step::Start(launch) => self.start(validated, launch),
-            Step::ServeDiscovery { token, size } => self.serve_discovery(validated, token, *size),
+            Step::Start(start_options) => self.start(effective, start_options),
+            Step::ServeDiscovery { token, size } => self.serve_discovery(effective, token, *size),
             Step::EndDiscovery => {
                 self.end_discovery();
                 Ok(())
             }
             Step::Grant { grants } => {
-                let written = grants
-                    .iter()
-                    .map(|grant| (&grant.member, self.folder.write_mark(&grant.member, &grant.mark)));
+                let written = grants.iter().map(|grant| {
+                    (&grant.member, self.folder.write_annotations(&grant.member, &grant.annotations))
+                });
                 written.into_iter().try_for_each(|(member, written)| {
                     written.map_err(|error| failed("write the volume metadata of", member, error))
                 })
@@ -251,15 +264,15 @@ impl Platform for Local {
                 self.processes.stop(&member.to_string());
                 Ok(())
             }
-            Step::ReleaseDisk { member, policy } => self.release(member, *policy),
+            Step::ReleaseVolume { member, policy } => self.release(member, *policy),
             Step::Hibernate { members } => {
                 members.iter().for_each(|member| self.processes.stop(&member.to_string()));
                 Ok(())
             }
             Step::Dismantle { policy } => {
-                observed.processes.keys().for_each(|member| self.processes.stop(&member.to_string()));
-                match observed.processes.is_empty() && *policy == RetentionPolicy::Delete {
-                    true => observed.disks.keys().try_for_each(|member| self.release(member, *policy)),
+                observed.pods.keys().for_each(|member| self.processes.stop(&member.to_string()));
+                match observed.pods.is_empty() && *policy == RetentionPolicy::Delete {
+                    true => observed.volumes.keys().try_for_each(|member| self.release(member, *policy)),
                     false => Ok(()),
                 }
             }

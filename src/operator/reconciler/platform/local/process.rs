@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 
 use super::folder::{self, Folder};
 use crate::names::{Addressing, MemberName, discovery_name};
-use crate::observed::{Process, ProcessState, Service};
+use crate::observed::{MemberPod, PodState, Service};
 use crate::platform::last_error;
 use crate::settings::Settings;
 
@@ -102,25 +102,26 @@ impl Processes {
     }
 
     /// The members' processes.
-    pub(super) fn look(&self, cluster: &str, addressing: &Addressing) -> BTreeMap<MemberName, Process> {
+    pub(super) fn look(&self, cluster: &str, addressing: &Addressing) -> BTreeMap<MemberName, MemberPod> {
         let entries = self.entries.lock();
         let members = entries.iter();
         let members = members.filter_map(|(name, entry)| Some((MemberName::parse(cluster, name)?, entry)));
         let processes = members.map(|(name, entry)| {
-            let process = Process {
+            let process = MemberPod {
                 created: entry.created,
                 quota_outdated: false,
                 sidecar_failure: None,
                 file_restore: None,
-                state: entry.told(),
-                tried_again: entry.is_tried_again(),
+                state: entry.pod_state(),
+                has_restarted: entry.is_tried_again(),
                 settings: entry.started_with.settings.clone(),
                 holds: entry.started_with.holds,
                 restart: entry.started_with.restart.clone(),
-                ask_at: matches!(entry.state, State::Running { .. }).then(|| addressing.client_url(&name)),
+                client_url: matches!(entry.state, State::Running { .. })
+                    .then(|| addressing.client_url(&name)),
                 ready: matches!(entry.state, State::Running { .. }),
                 // Clients have the members' addresses; nobody leads them.
-                led_away_since: Some(jiff::Timestamp::MIN),
+                left_service_at: Some(jiff::Timestamp::MIN),
                 node: None,
             };
             (name, process)
@@ -134,15 +135,15 @@ impl Processes {
         let entry = entries.get(&discovery_name(cluster))?;
         let running = matches!(entry.state, State::Running { .. });
         Some(Service {
-            state: entry.told(),
+            state: entry.pod_state(),
             settings: entry.started_with.settings.clone(),
-            ask_at: running.then(|| addressing.discovery_url(cluster)),
+            client_url: running.then(|| addressing.discovery_url(cluster)),
         })
     }
 
     /// Returns `None` if the process was never started or has been stopped.
-    pub(super) fn state(&self, name: &str) -> Option<ProcessState> {
-        self.entries.lock().get(name).map(Entry::told)
+    pub(super) fn state(&self, name: &str) -> Option<PodState> {
+        self.entries.lock().get(name).map(Entry::pod_state)
     }
 
     pub(super) fn pid(&self, name: &str) -> Option<i32> {
@@ -272,14 +273,14 @@ impl Processes {
 }
 
 impl Entry {
-    fn told(&self) -> ProcessState {
+    fn pod_state(&self) -> PodState {
         match &self.state {
-            State::Running { .. } => ProcessState::Running,
-            State::Stopping { .. } => ProcessState::Stopping,
+            State::Running { .. } => PodState::Running,
+            State::Stopping { .. } => PodState::Stopping,
             State::Ended { detail, again_at } if Instant::now() < *again_at => {
-                ProcessState::Failing { detail: detail.clone() }
+                PodState::Failing { detail: detail.clone() }
             }
-            State::Ended { detail, .. } => ProcessState::Ended { detail: detail.clone() },
+            State::Ended { detail, .. } => PodState::Terminated { detail: detail.clone() },
         }
     }
 

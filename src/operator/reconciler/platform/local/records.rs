@@ -48,17 +48,18 @@ impl Records {
             let name = format!("{}.{domain}", if self.uses_tls() { TLS_SERVICE } else { SERVICE });
             // Who is not answered asks again.
             let ports = self.ports().unwrap_or_default();
-            if let Some(answer) = answer(&question[..length], &name, &ports) {
-                let _ = self.socket.send_to(&answer, from).await;
+            if let Some(response) = respond(&question[..length], &name, &ports) {
+                let _ = self.socket.send_to(&response, from).await;
             }
         }
     }
 
     fn uses_tls(&self) -> bool {
         let members = fs::read_dir(&self.members).into_iter().flatten().flatten();
-        let mut marks =
+        let mut volume_annotations =
             members.filter_map(|entry| super::folder::read(&entry.path().join("mark.json")).ok()?);
-        marks.any(|mark: crate::DiskMark| !mark.retired && !mark.tls.is_off())
+        volume_annotations
+            .any(|annotations: crate::VolumeAnnotations| !annotations.retired && !annotations.tls.is_off())
     }
 
     /// The peer ports of the members that were begun.
@@ -72,7 +73,7 @@ impl Records {
 }
 
 /// Builds the response to a query. Returns `None` for any other message.
-fn answer(message: &[u8], name: &str, ports: &[u16]) -> Option<Vec<u8>> {
+fn respond(message: &[u8], name: &str, ports: &[u16]) -> Option<Vec<u8>> {
     let request = Message::from_vec(message).ok()?;
     let (MessageType::Query, [query]) = (request.metadata.message_type, request.queries.as_slice()) else {
         return None;
@@ -122,12 +123,12 @@ mod tests {
     #[test]
     fn what_is_no_question_is_not_answered() {
         let question = b"\x00\x07\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x01a\x00\x00\x21\x00\x01";
-        assert!(answer(question, "a", &[1]).is_some());
+        assert!(response(question, "a", &[1]).is_some());
         for length in 0..question.len() {
-            assert_eq!(answer(&question[..length], "a", &[1]), None, "{length}");
+            assert_eq!(respond(&question[..length], "a", &[1]), None, "{length}");
         }
         let mut answered = question.to_vec();
         answered[2] |= 0x80;
-        assert_eq!(answer(&answered, "a", &[1]), None);
+        assert_eq!(respond(&answered, "a", &[1]), None);
     }
 }

@@ -18,10 +18,10 @@ use super::records::Records;
 use super::screen::{Screen, View};
 use super::{Event, Local, Report, shell};
 use crate::import::JobKind;
+use crate::leader_lease::LeaderLease;
 use crate::names::discovery_name;
 use crate::platform::chain;
 use crate::reconcile::Reconciler;
-use crate::tenure::Tenure;
 use crate::validate::Invalid;
 
 /// How often the document is looked at.
@@ -84,7 +84,7 @@ pub(crate) async fn run_from_port(options: Options, first_port: u16) -> Result<(
     let mut signals = Signals::new().map_err(io_error("listen for signals"))?;
     let mut screen = Screen::new();
     let (mut document, local) = open(&options, first_port)?;
-    let members = local.folder.disks().map_err(io_error("read the member directories"))?;
+    let members = local.folder.volumes().map_err(io_error("read the member directories"))?;
     let (processes, folder) = (local.processes.clone(), &local.folder);
     let names = members.into_keys().map(|member| member.to_string());
     let names = names.chain([discovery_name(&folder.cluster().name)]);
@@ -95,7 +95,7 @@ pub(crate) async fn run_from_port(options: Options, first_port: u16) -> Result<(
         let records = Records::open(local.folder.members(), &held.name, local.addressing());
         tokio::spawn(records.await.map_err(io_error("serve the SRV records"))?.serve());
     }
-    let reconciler = Reconciler::new(local, Tenure::Unbounded);
+    let reconciler = Reconciler::new(local, LeaderLease::Unbounded);
     tell_problem(&mut screen, &document);
     let mut teller = Teller::default();
     loop {
@@ -103,7 +103,7 @@ pub(crate) async fn run_from_port(options: Options, first_port: u16) -> Result<(
         let wait = tokio::select! {
             biased;
             () = signals.next() => break,
-            wait = pass(&reconciler, &document, &mut screen, &mut teller) => wait,
+            wait = reconcile(&reconciler, &document, &mut screen, &mut teller) => wait,
         };
         if wait_for_news(&processes, &document, &mut signals, wait).await {
             break;
@@ -166,14 +166,14 @@ impl Teller {
     }
 }
 
-async fn pass(
+async fn reconcile(
     reconciler: &Reconciler<Local>,
     document: &Document,
     screen: &mut Screen,
     teller: &mut Teller,
 ) -> Duration {
     let local = &reconciler.platform;
-    let mut passing = std::pin::pin!(reconciler.pass());
+    let mut passing = std::pin::pin!(reconciler.reconcile());
     // A step may take long, and is told before it is performed.
     let passed = loop {
         tokio::select! {
@@ -184,11 +184,11 @@ async fn pass(
     };
     show(local, document, screen);
     match passed {
-        Ok(pass) => {
-            let failure = pass.failure.as_ref().map(|failure| chain(failure));
+        Ok(reconcile) => {
+            let failure = reconcile.failure.as_ref().map(|failure| chain(failure));
             let unwritten =
                 shell::update(local).err().map(|error| format!("cannot write env.sh or leader.pid: {error}"));
-            let is_running = pass.report.status.phase == Some(kvorum_api::Phase::Running);
+            let is_running = reconcile.report.status.phase == Some(kvorum_api::Phase::Running);
             let suggestion = (is_running
                 && screen.terminal
                 && !std::mem::replace(&mut teller.has_suggested, true))
@@ -197,9 +197,9 @@ async fn pass(
                 reason: "Try next".to_owned(),
                 note: shell::suggestion(local, document.path()),
             });
-            let news = [teller.at_start(&pass.report), teller.failed(failure.or(unwritten)), suggestion];
+            let news = [teller.at_start(&reconcile.report), teller.failed(failure.or(unwritten)), suggestion];
             news.iter().flatten().for_each(|event| screen.say(event));
-            pass.check_again_after.min(CHECK_AGAIN_MAX)
+            reconcile.check_again_after.min(CHECK_AGAIN_MAX)
         }
         Err(error) => {
             teller.failed(Some(chain(&error))).iter().for_each(|event| screen.say(event));

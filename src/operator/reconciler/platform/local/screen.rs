@@ -125,9 +125,9 @@ fn plain_label(reason: &str) -> &str {
 }
 
 fn size() -> Size {
-    let told = rustix::termios::tcgetwinsize(io::stdout()).ok();
-    let told = told.filter(|size| size.ws_col > 0 && size.ws_row > 0);
-    let size = told.map_or(SIZE, |size| Size { columns: size.ws_col.into(), rows: size.ws_row.into() });
+    let status = rustix::termios::tcgetwinsize(io::stdout()).ok();
+    let status = status.filter(|size| size.ws_col > 0 && size.ws_row > 0);
+    let size = status.map_or(SIZE, |size| Size { columns: size.ws_col.into(), rows: size.ws_row.into() });
     Size { columns: size.columns.max(COLUMNS_MIN), ..size }
 }
 

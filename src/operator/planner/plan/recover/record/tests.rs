@@ -3,13 +3,13 @@ use std::collections::BTreeMap;
 use kvorum_core::types::{LogIndex, MemberId};
 
 use super::*;
-use crate::observed::{Answer, Told};
+use crate::observed::{Response, RunningStatus};
 use crate::validate::validate;
 
 /// Three members that serve and refuse changes by hand, as one pass after another sees them.
 struct Story {
     observed: Observed,
-    told: RecoveryStatus,
+    status: RecoveryStatus,
     step: Step,
     refused: bool,
 }
@@ -17,11 +17,11 @@ struct Story {
 impl Story {
     fn new() -> Story {
         let mut observed = crate::report::tests::look(&[]);
-        let ids: Vec<MemberId> = observed.told().map(|(_, told)| told.member).collect();
+        let ids: Vec<MemberId> = observed.running().map(|(_, status)| status.member).collect();
         observed.guards =
             ids.into_iter().map(|id| (id, Guard { managed: true, synced: true })).collect::<BTreeMap<_, _>>();
         let mut story =
-            Story { observed, told: RecoveryStatus::default(), step: Step::Nothing, refused: false };
+            Story { observed, status: RecoveryStatus::default(), step: Step::Nothing, refused: false };
         story.moved_to(7);
         story
     }
@@ -29,14 +29,14 @@ impl Story {
     /// A cluster of which everything is recorded.
     fn recorded() -> Story {
         let mut story = Story::new();
-        story.pass();
-        story.pass();
+        story.reconcile();
+        story.reconcile();
         story
     }
 
     fn lists(&mut self) -> impl Iterator<Item = &mut crate::observed::MemberList> {
-        self.observed.answers.values_mut().filter_map(|answer| match answer {
-            Answer::Told(Told { list, .. }) => list.as_mut(),
+        self.observed.responses.values_mut().filter_map(|response| match response {
+            Response::Running(RunningStatus { list, .. }) => list.as_mut(),
             _ => None,
         })
     }
@@ -50,64 +50,64 @@ impl Story {
     }
 
     /// One pass, and what it wrote down.
-    fn pass(&mut self) -> RecordedMembership {
+    fn reconcile(&mut self) -> RecordedMembership {
         self.observed.now += jiff::SignedDuration::from_secs(1);
-        let validated = validate(&self.observed).expect("the spec is valid");
-        let roster = Roster::of(&self.observed).expect("a majority serves");
-        record(&validated, &roster, &self.step, self.refused, &mut self.told);
-        self.told.membership.clone().expect("it is recorded")
+        let effective = validate(&self.observed).expect("the spec is valid");
+        let membership = Membership::of(&self.observed).expect("a majority serves");
+        record(&effective, &membership, &self.step, self.refused, &mut self.status);
+        self.status.membership.clone().expect("it is recorded")
     }
 
     fn no_majority(&mut self) -> RecordedMembership {
-        let validated = validate(&self.observed).expect("the spec is valid");
-        take_back(&validated, &mut self.told);
-        self.told.membership.clone().expect("it was recorded")
+        let effective = validate(&self.observed).expect("the spec is valid");
+        take_back(&effective, &mut self.status);
+        self.status.membership.clone().expect("it was recorded")
     }
 }
 
 #[test]
 fn the_list_counts_as_managed_from_the_pass_after_all_members_were_found_to_refuse() {
     let mut story = Story::new();
-    let first = story.pass();
+    let first = story.reconcile();
     assert!(!first.managed && !first.changing && !first.unsynced);
     assert_eq!((first.index, first.voters.len()), (7, 3));
-    let since = story.told.managed_since.clone();
+    let since = story.status.managed_since.clone();
     assert!(since.is_some());
-    assert!(story.pass().managed);
+    assert!(story.reconcile().managed);
     // A steady cluster writes nothing.
-    let before = story.told.clone();
-    story.pass();
-    assert_eq!(story.told, before);
-    assert_eq!(story.told.managed_since, since);
+    let before = story.status.clone();
+    story.reconcile();
+    assert_eq!(story.status, before);
+    assert_eq!(story.status.managed_since, since);
 }
 
 /// As the look before an upkeep, of which nothing is told.
 #[test]
 fn a_look_counts_for_the_next_also_where_no_pass_ends_between_them() {
     let mut story = Story::new();
-    let validated = validate(&story.observed).expect("the spec is valid");
-    let mut told = None;
-    record_guard(&validated, &story.observed, &mut told);
-    story.told = told.expect("all members refuse");
-    assert!(story.pass().managed, "the list is of a later look");
+    let effective = validate(&story.observed).expect("the spec is valid");
+    let mut status = None;
+    record_guard(&effective, &story.observed, &mut status);
+    story.status = status.expect("all members refuse");
+    assert!(story.reconcile().managed, "the list is of a later look");
     story.guards().next().expect("there is one").managed = false;
-    let mut told = Some(story.told.clone());
-    record_guard(&validated, &story.observed, &mut told);
-    story.told = told.expect("it was told before");
+    let mut status = Some(story.status.clone());
+    record_guard(&effective, &story.observed, &mut status);
+    story.status = status.expect("it was told before");
     story.guards().for_each(|guard| guard.managed = true);
-    assert!(!story.pass().managed, "one of them could let others in");
+    assert!(!story.reconcile().managed, "one of them could let others in");
 }
 
 #[test]
 fn one_member_that_was_started_otherwise_is_enough() {
     let mut story = Story::recorded();
     story.guards().next().expect("there is one").managed = false;
-    assert!(!story.pass().managed);
-    assert_eq!(story.told.managed_since, None);
+    assert!(!story.reconcile().managed);
+    assert_eq!(story.status.managed_since, None);
     // Back in effect it counts anew, after a list that is later.
     story.guards().for_each(|guard| guard.managed = true);
-    assert!(!story.pass().managed);
-    assert!(story.pass().managed);
+    assert!(!story.reconcile().managed);
+    assert!(story.reconcile().managed);
 }
 
 #[test]
@@ -115,13 +115,13 @@ fn whoever_does_not_tell_is_not_taken_to_refuse_but_goes_on_to() {
     let mut story = Story::new();
     let silent = *story.observed.guards.keys().next().expect("there is one");
     let guard = story.observed.guards.remove(&silent).expect("it is there");
-    assert!(!story.pass().managed && story.told.managed_since.is_none());
+    assert!(!story.reconcile().managed && story.status.managed_since.is_none());
     story.observed.guards.insert(silent, guard);
-    story.pass();
-    assert!(story.pass().managed);
+    story.reconcile();
+    assert!(story.reconcile().managed);
     // It is the process that told, or one that the operator has made since.
     story.observed.guards.clear();
-    assert!(story.pass().managed);
+    assert!(story.reconcile().managed);
 }
 
 #[test]
@@ -140,18 +140,18 @@ fn a_spec_that_opens_the_membership_takes_it_back_before_any_process_is_made() {
     for edit in edits {
         let mut story = Story::recorded();
         edit(&mut story.observed.spec);
-        assert!(!story.no_majority().managed && story.told.managed_since.is_none());
+        assert!(!story.no_majority().managed && story.status.managed_since.is_none());
         let mut story = Story::recorded();
         edit(&mut story.observed.spec);
         // All members still refuse.
-        assert!(!story.pass().managed && story.told.managed_since.is_none());
+        assert!(!story.reconcile().managed && story.status.managed_since.is_none());
         story.observed.spec = KvorumClusterSpec::default();
-        assert!(!story.pass().managed);
-        assert!(story.pass().managed);
+        assert!(!story.reconcile().managed);
+        assert!(story.reconcile().managed);
     }
     let mut story = Story::recorded();
     story.observed.spec.pod.extra_args = argument("--log-level=debug");
-    assert!(story.no_majority().managed && story.pass().managed);
+    assert!(story.no_majority().managed && story.reconcile().managed);
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn beside_members_that_the_operator_did_not_make_nothing_is_managed() {
     story.lists().for_each(|list| list.members.push(stranger.clone()));
     // Even if it says so itself: nobody knows how it is started the next time.
     story.observed.guards.insert(stranger.id, Guard { managed: true, synced: true });
-    assert!(!story.pass().managed);
+    assert!(!story.reconcile().managed);
 }
 
 #[test]
@@ -175,25 +175,25 @@ fn a_change_that_was_begun_is_open_until_the_membership_has_moved_or_it_was_refu
         let mut story = Story::recorded();
         let member = MemberName::new("db", 3);
         story.step = Step::AddLearner { member, peer_url: "http://db-3:2380".into() };
-        assert!(story.pass().changing);
+        assert!(story.reconcile().changing);
         story.step = Step::Nothing;
         story
     };
     // The spec was edited back, or another thing came first: the call may still take effect.
     let mut story = begun();
-    assert!(story.pass().changing && story.pass().changing);
+    assert!(story.reconcile().changing && story.reconcile().changing);
     story.moved_to(8);
-    assert!(!story.pass().changing);
+    assert!(!story.reconcile().changing);
     let mut story = begun();
     story.refused = true;
-    assert!(!story.pass().changing);
+    assert!(!story.reconcile().changing);
     story.refused = false;
-    assert!(!story.pass().changing);
+    assert!(!story.reconcile().changing);
     // The next one counts for itself.
     let mut story = begun();
     story.step = Step::Promote { member: MemberName::new("db", 3), id: MemberId(9) };
     story.moved_to(8);
-    assert!(story.pass().changing);
+    assert!(story.reconcile().changing);
     // What was open when the majority went stays so.
     let mut story = begun();
     assert!(story.no_majority().changing);
@@ -203,22 +203,22 @@ fn a_change_that_was_begun_is_open_until_the_membership_has_moved_or_it_was_refu
 fn servers_that_do_not_tell_when_the_list_changed_leave_nothing_recorded() {
     let mut story = Story::recorded();
     story.lists().for_each(|list| list.seen = None);
-    let validated = validate(&story.observed).expect("the spec is valid");
-    let roster = Roster::of(&story.observed).expect("a majority serves");
-    record(&validated, &roster, &Step::Nothing, false, &mut story.told);
-    assert_eq!(story.told.membership, None);
+    let effective = validate(&story.observed).expect("the spec is valid");
+    let membership = Membership::of(&story.observed).expect("a majority serves");
+    record(&effective, &membership, &Step::Nothing, false, &mut story.status);
+    assert_eq!(story.status.membership, None);
 }
 
 #[test]
 fn members_that_do_not_sync_are_noted_until_all_tell_that_they_do() {
     let mut story = Story::recorded();
     story.guards().next().expect("there is one").synced = false;
-    assert!(story.pass().unsynced);
+    assert!(story.reconcile().unsynced);
     let guards = std::mem::take(&mut story.observed.guards);
-    assert!(story.pass().unsynced, "nobody told that it ended");
+    assert!(story.reconcile().unsynced, "nobody told that it ended");
     story.observed.guards = guards;
     story.guards().for_each(|guard| guard.synced = true);
-    assert!(!story.pass().unsynced);
+    assert!(!story.reconcile().unsynced);
     story.observed.spec.pod.extra_args = vec!["--unsafe-no-fsync".into()];
-    assert!(story.pass().unsynced, "the next process will not");
+    assert!(story.reconcile().unsynced, "the next process will not");
 }

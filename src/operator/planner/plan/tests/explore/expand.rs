@@ -55,7 +55,7 @@ pub(super) fn expand(
     is_met: &impl Fn(u128, Budget) -> bool,
 ) -> Expansion {
     let mut all = Expansion { next: Vec::new(), onward: Onward::Unknown, wrong: Vec::new() };
-    let decided = all.guarded(Some(&Move::Pass), || world.clone().decide());
+    let decided = all.guarded(Some(&Move::Reconciliation), || world.clone().decide());
     let Some(decision) = decided else { return all };
     let here = Here { world, decision, is_met };
     try_undisturbed(world, &here.decision, bounds.scope, |what| all.go(&here, what, budget));

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use super::super::model::{Decision, World};
 use super::{Bounds, Budget, Scope};
 use crate::names::MemberName;
-use crate::observed::{Node, ProcessState};
+use crate::observed::{Node, PodState};
 use crate::step::Step;
 
 /// One thing that happens.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Move {
     /// The operator passes, whole.
-    Pass,
+    Reconciliation,
     /// These moves in a row, each on a new observation.
     Sequence(Vec<Move>),
     /// A member goes on by one step: it runs, serves, catches up, or is gone.
@@ -57,7 +57,7 @@ pub(super) enum Fault {
     /// Its process ends.
     Kill(MemberName),
     /// Its process vanishes.
-    LoseProcess(MemberName),
+    LosePod(MemberName),
     LoseDisk(MemberName),
     CutOff(MemberName),
     /// As cut off, and nobody can end its process either.
@@ -98,7 +98,7 @@ pub(super) fn take(world: &mut World, what: &Move, decision: &Decision) -> bool 
 
 fn perform(world: &mut World, what: &Move, decision: &Decision) -> bool {
     match what {
-        Move::Pass => {
+        Move::Reconciliation => {
             world.act(decision, 1.0, true);
             true
         }
@@ -123,7 +123,7 @@ fn perform(world: &mut World, what: &Move, decision: &Decision) -> bool {
             match edit {
                 Edit::Replicas(replicas) => world.spec.replicas = *replicas,
                 Edit::Settings => world.spec.timing.election_timeout_ms = 2_000,
-                Edit::Move(ordinal) => world.asked_to_move = Some(*ordinal),
+                Edit::Move(ordinal) => world.member_to_replace = Some(*ordinal),
             }
             true
         }
@@ -146,7 +146,7 @@ pub(super) fn try_undisturbed(
     scope: Scope,
     mut try_move: impl FnMut(Move) -> bool,
 ) {
-    try_move(Move::Pass);
+    try_move(Move::Reconciliation);
     let mut members_go_on = false;
     for what in advances(world) {
         members_go_on |= try_move(what);
@@ -168,8 +168,8 @@ fn times(scope: Scope, is_idle: bool, members_go_on: bool) -> impl Iterator<Item
 fn fail(world: &mut World, fault: &Fault, decision: &Decision) {
     match fault {
         Fault::Kill(member) => world.kill(member),
-        Fault::LoseProcess(member) => world.lose_process(member),
-        Fault::LoseDisk(member) => world.lose_disk(member),
+        Fault::LosePod(member) => world.lose_pod(member),
+        Fault::LoseDisk(member) => world.lose_volume(member),
         Fault::CutOff(member) => world.cut_off(member),
         Fault::Isolate(member) => {
             world.stuck.insert(member.clone());
@@ -178,7 +178,7 @@ fn fail(world: &mut World, fault: &Fault, decision: &Decision) {
         Fault::Corrupt(member) => drop(world.unfit.insert(member.clone())),
         Fault::Cordon(member) => world.set_node(member, Node::Cordoned),
         Fault::Drain(member) => world.drain(member),
-        Fault::Empty(member) => world.set_node(member, Node::Emptied),
+        Fault::Empty(member) => world.set_node(member, Node::Draining),
         Fault::LoseNode(member) => world.lose_node(member),
         Fault::Outage(member) => world.start_outage(member),
         Fault::Together(faults) => faults.iter().for_each(|fault| fail(world, fault, decision)),
@@ -190,7 +190,7 @@ fn fail(world: &mut World, fault: &Fault, decision: &Decision) {
 /// What members do by themselves: in this order when nothing disturbs, after the operator's pass. Time and
 /// people come after it.
 fn advances(world: &World) -> impl Iterator<Item = Move> {
-    world.processes.keys().cloned().map(Move::Advance)
+    world.pods.keys().cloned().map(Move::Advance)
 }
 
 /// What may come in between, with what may come after it.
@@ -200,9 +200,9 @@ pub(super) fn disturbances(world: &World, bounds: Bounds, budget: Budget) -> Vec
     let free = if scope == Scope::Lost { by_themselves(world, budget) } else { Vec::new() };
     if budget.races > 0 {
         let left = Budget { races: budget.races - 1, ..budget };
-        let members = world.processes.keys().cloned().map(Move::Advance);
+        let members = world.pods.keys().cloned().map(Move::Advance);
         // A step that was given up as lost took effect: the one that looked before it does the same again.
-        let meanwhile = members.chain(free.iter().cloned()).chain([Move::Pass]);
+        let meanwhile = members.chain(free.iter().cloned()).chain([Move::Reconciliation]);
         moves.extend(meanwhile.map(|what| (Move::Race(Box::new(what)), left)));
         if scope == Scope::Lost {
             moves.extend(MISHAPS.map(|fault| (Move::Fault(fault), left)));
@@ -227,7 +227,7 @@ const MISHAPS: [Fault; 4] = [Fault::Crash(0), Fault::Crash(30), Fault::Crash(60)
 /// What may happen at any time, as often as it likes.
 fn by_themselves(world: &World, budget: Budget) -> Vec<Move> {
     let away: BTreeSet<_> = world.cut_off.iter().chain(world.nodes.keys()).cloned().collect();
-    let writes = world.processes.keys().cloned().map(Some).chain([None]).map(Move::Write);
+    let writes = world.pods.keys().cloned().map(Some).chain([None]).map(Move::Write);
     let writes = writes.chain([Move::WriteAlone]).filter(|_| budget.faults > 0 || !world.falls_silent);
     away.into_iter().map(Move::Return).chain(writes).collect()
 }
@@ -238,7 +238,7 @@ type Hit = fn(MemberName) -> Fault;
 /// Every majority of a cluster that is whole, hit in one way; of one or two members each alone is one.
 fn majorities(world: &World) -> Vec<Fault> {
     let hits: [Hit; 4] = [Fault::LoseDisk, Fault::LoseNode, Fault::Isolate, Fault::Corrupt];
-    let (voters, members) = (world.voters(), world.processes.keys());
+    let (voters, members) = (world.voters(), world.pods.keys());
     let members: Vec<_> = members.filter(|member| world.votes(member)).collect();
     if voters < 3 || world.serving_voters() < voters {
         return Vec::new();
@@ -256,27 +256,28 @@ fn majorities(world: &World) -> Vec<Fault> {
 fn faults(world: &World, scope: Scope) -> Vec<Fault> {
     let mut faults = if scope == Scope::Lost { majorities(world) } else { Vec::from(MISHAPS) };
     // Of those that the operator spares, only what runs can be hit.
-    let disks = world.disks.iter().filter(|(_, disk)| scope == Scope::Lost && !disk.mark.retired);
-    let members: BTreeSet<_> = world.processes.keys().chain(disks.map(|(name, _)| name)).collect();
+    let volumes =
+        world.volumes.iter().filter(|(_, volume)| scope == Scope::Lost && !volume.annotations.retired);
+    let members: BTreeSet<_> = world.pods.keys().chain(volumes.map(|(name, _)| name)).collect();
     for member in members {
-        let process = world.processes.get(member);
-        let running = process.is_some_and(|process| process.state == ProcessState::Running);
+        let pod = world.pods.get(member);
+        let running = pod.is_some_and(|pod| pod.state == PodState::Running);
         // Of three or more the others still decide; of fewer the data would be gone, once there are any.
         let spared = world.voters() > 2 || world.list.is_empty();
         let hits: &[(bool, &[Hit])] = match scope {
             Scope::Lost => &[
-                (process.is_some(), &[Fault::LoseProcess]),
+                (pod.is_some(), &[Fault::LosePod]),
                 (true, &[Fault::LoseDisk, Fault::LoseNode]),
                 (running, &[Fault::CutOff, Fault::Isolate, Fault::Corrupt]),
             ],
             _ if !world.survives_without(member) => &[],
-            Scope::Site => &[(true, &[Fault::LoseProcess]), (running && spared, &[Fault::Outage])],
+            Scope::Site => &[(true, &[Fault::LosePod]), (running && spared, &[Fault::Outage])],
             Scope::Nodes => &[
                 (spared, &[Fault::LoseNode]),
                 (running, &[Fault::Kill, Fault::Cordon, Fault::Drain, Fault::Empty]),
             ],
             Scope::Spared => &[
-                (true, &[Fault::LoseProcess]),
+                (true, &[Fault::LosePod]),
                 (running, &[Fault::Kill]),
                 (running && spared, &[Fault::LoseDisk, Fault::CutOff, Fault::Corrupt]),
             ],
@@ -290,6 +291,6 @@ fn faults(world: &World, scope: Scope) -> Vec<Fault> {
 fn edits(world: &World) -> Vec<Edit> {
     let wanted = world.spec.replicas;
     let sizes = [wanted - 1, wanted + 1, wanted + 2].into_iter().filter(|size| *size > 0);
-    let oldest = world.processes.keys().next().map(|member| Edit::Move(member.ordinal()));
+    let oldest = world.pods.keys().next().map(|member| Edit::Move(member.ordinal()));
     sizes.map(Edit::Replicas).chain([Edit::Settings]).chain(oldest).collect()
 }

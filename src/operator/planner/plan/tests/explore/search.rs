@@ -108,7 +108,7 @@ impl Exploration {
             wrong: BTreeSet::new(),
         };
         for (at, world) in (0..).zip(worlds) {
-            let (by, key) = (Move::Pass, world.key());
+            let (by, key) = (Move::Reconciliation, world.key());
             let first = Next { by, key, world: Some(Box::new(world)), budget: bounds.most };
             assert_eq!(exploration.meet(first, at), at, "it begins twice with the same");
         }
@@ -194,8 +194,8 @@ impl Exploration {
         for wrong in expansion.wrong {
             let said = wrong.said.replace(|letter: char| letter.is_ascii_digit(), "N");
             if !self.wrong.contains(&said) {
-                let told = self.told(at, wrong.by.as_ref());
-                self.go_wrong(said, &told);
+                let status = self.describe(at, wrong.by.as_ref());
+                self.go_wrong(said, &status);
             }
         }
         let onward = match expansion.onward {
@@ -207,19 +207,19 @@ impl Exploration {
         // The planner goes by the order in which members came, so that it goes on differently where that is not told apart.
         let is_same = before == UNKNOWN || before == onward || self.first[0].has_no_order;
         if !is_same && !self.wrong.contains(NOT_THE_SAME) {
-            let ways = [at, before, onward].map(|at| self.told(at, None)).join("\n--- goes on as ---\n");
-            let first = describe_pass("first", &self.replay(at, None));
+            let ways = [at, before, onward].map(|at| self.describe(at, None)).join("\n--- goes on as ---\n");
+            let first = describe_reconcile("first", &self.replay(at, None));
             self.go_wrong(
                 NOT_THE_SAME.to_owned(),
-                &format!("{ways}\n{first}\n{}", describe_pass("other", world)),
+                &format!("{ways}\n{first}\n{}", describe_reconcile("other", world)),
             );
         }
     }
 
     /// How it first came about is told at once: the end may be hours away.
     #[expect(clippy::print_stdout, reason = "whoever waits for hours can begin to mend it")]
-    fn go_wrong(&mut self, said: String, told: &str) {
-        println!("{said}, after\n{told}\n");
+    fn go_wrong(&mut self, said: String, status: &str) {
+        println!("{said}, after\n{status}\n");
         self.wrong.insert(said);
     }
 
@@ -254,7 +254,7 @@ impl Exploration {
     }
 
     /// Describes the path to a state, and the move `then`.
-    fn told(&self, at: u32, then: Option<&Move>) -> String {
+    fn describe(&self, at: u32, then: Option<&Move>) -> String {
         self.replay(at, then).history.join("\n")
     }
 
@@ -268,7 +268,7 @@ impl Exploration {
             met = &self.met[at as usize];
         }
         let mut world = self.first[at as usize].clone();
-        world.is_told = true;
+        world.is_recorded = true;
         for what in moves.into_iter().rev() {
             world.history.push(format!("{what:?}"));
             // What must not be is where it ends.
@@ -310,7 +310,7 @@ impl Exploration {
         let mut at = start;
         while around.is_empty() || at != start {
             let to = self.met[at].onward as usize;
-            around.push(self.told(u32::try_from(to).unwrap_or_default(), None));
+            around.push(self.describe(u32::try_from(to).unwrap_or_default(), None));
             at = to;
         }
         around.join("\n\n")
@@ -318,9 +318,9 @@ impl Exploration {
 }
 
 /// Shows the status before and after a reconcile. A path leads only to the first state with a key.
-fn describe_pass(which: &str, world: &World) -> String {
+fn describe_reconcile(which: &str, world: &World) -> String {
     let mut next = world.clone();
-    let _plan = next.pass(1.0, true);
+    let _plan = next.reconcile(1.0, true);
     let [before, after] = [world, &next].map(|world| serde_json::to_string(&*world.status).unwrap());
     format!("--- the {which} state at {} has the status ---\n{before}\n--- and then ---\n{after}", world.now)
 }

@@ -18,7 +18,7 @@ pub(super) fn without_a_spare_node() -> World {
 
 pub(super) fn with_a_waiting_successor() -> World {
     let mut world = without_a_spare_node();
-    world.asked_to_move = Some(1);
+    world.member_to_replace = Some(1);
     world
 }
 
@@ -33,7 +33,7 @@ fn a_scale_in_keeps_all_zones() {
 #[test]
 fn a_replacement_keeps_all_zones() {
     let mut world = World::on_site(Site::new(THREE_ZONES, 9, 9), THREE_ZONES);
-    world.asked_to_move = Some(1);
+    world.member_to_replace = Some(1);
     explore_from(world, Scope::Site, Budget { races: 1, ..Budget::NONE });
 }
 

@@ -50,7 +50,7 @@ fn assert_converges_after_swap(mut world: World, moves: Vec<Move>, swap: &str) {
 
     let mut next = world.clone();
     let decision = next.decide();
-    take(&mut next, &Move::Pass, &decision);
+    take(&mut next, &Move::Reconciliation, &decision);
     assert_eq!(decision.plan.step.to_string(), swap);
     assert_eq!(next.key(), world.key());
 
@@ -61,10 +61,15 @@ fn assert_converges_after_swap(mut world: World, moves: Vec<Move>, swap: &str) {
 fn a_scale_in_that_switches_to_another_unreachable_member_completes() {
     let world = coarse(World::new(5));
     let [first, last] = [0, 4].map(|ordinal| world.name(ordinal));
-    let mut moves = vec![Move::Pass];
+    let mut moves = vec![Move::Reconciliation];
     moves.extend((0..5).map(|ordinal| Move::Advance(world.name(ordinal))));
-    moves.extend([Move::Pass, Move::Time(Span::Minute), Move::Advance(first.clone()), Move::Pass]);
-    moves.extend([Move::Edit(Edit::Replicas(4)), Move::Fault(Fault::CutOff(first)), Move::Pass]);
+    moves.extend([
+        Move::Reconciliation,
+        Move::Time(Span::Minute),
+        Move::Advance(first.clone()),
+        Move::Reconciliation,
+    ]);
+    moves.extend([Move::Edit(Edit::Replicas(4)), Move::Fault(Fault::CutOff(first)), Move::Reconciliation]);
     moves.push(Move::Fault(Fault::CutOff(last)));
     assert_converges_after_swap(world, moves, "update db-0 as voter, db-4 as leaving");
 }
@@ -74,7 +79,7 @@ fn a_scale_in_that_switches_to_another_unreachable_member_completes() {
 fn a_scale_in_that_switches_to_another_damaged_member_completes() {
     let world = coarse(settled(5));
     let [first, second] = [1, 2].map(|ordinal| Move::Fault(Fault::Corrupt(world.name(ordinal))));
-    let moves = vec![Move::Edit(Edit::Replicas(4)), first, Move::Pass, second];
+    let moves = vec![Move::Edit(Edit::Replicas(4)), first, Move::Reconciliation, second];
     assert_converges_after_swap(world, moves, "update db-1 as voter, db-2 as leaving");
 }
 
@@ -82,6 +87,6 @@ fn a_scale_in_that_switches_to_another_damaged_member_completes() {
 fn a_settled_cluster_has_no_path_to_progress() {
     let mut world = coarse(settled(5));
     world.stand_still();
-    assert_eq!(world.pass(1.0, true).step, Step::Nothing);
+    assert_eq!(world.reconcile(1.0, true).step, Step::Nothing);
     assert_eq!(path_to_progress(&world, Scope::Spared), None);
 }

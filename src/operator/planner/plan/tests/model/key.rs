@@ -12,7 +12,7 @@ use kvorum_core::recovery::{Epoch, LogId, Token};
 use kvorum_core::types::{LogIndex, MemberId, Term};
 
 use super::logs::Log;
-use super::{World, WorldDisk, WorldProcess};
+use super::{World, WorldPod, WorldVolume};
 use crate::names::MemberName;
 use crate::observed::Listed;
 
@@ -62,7 +62,7 @@ impl World {
         let given_up = self.confirmed.empty.as_ref().map(|given_up| *given_up == self.cluster.to_string());
         key.put((given_up, self.confirmed.plan.is_some()));
         // Founders that are made again have the same names; nobody else has.
-        let asked = self.asked_to_move.map(|ordinal| ranks.ordinal(ordinal));
+        let asked = self.member_to_replace.map(|ordinal| ranks.ordinal(ordinal));
         key.put(asked.filter(|asked| asked.is_some() || self.list.is_empty()));
         // Strangers stand behind those that the operator made.
         let place = |listed: &&Listed| self.name_of(listed).and_then(|name| ranks.name(&name));
@@ -70,15 +70,15 @@ impl World {
             key.put(self.listed_key(&ranks, listed));
         }
         let next = self.next_ordinal();
-        for (name, disk) in ranks.in_order(self.disks_in_use(), |(name, _)| ranks.name(name)) {
-            self.put_disk(&ranks, name, disk, next, &mut key);
+        for (name, volume) in ranks.in_order(self.volumes_in_use(), |(name, _)| ranks.name(name)) {
+            self.put_volume(&ranks, name, volume, next, &mut key);
         }
-        for (name, process) in ranks.in_order(self.processes.iter(), |(name, _)| ranks.name(name)) {
-            self.put_process(&ranks, name, process, &mut key);
+        for (name, pod) in ranks.in_order(self.pods.iter(), |(name, _)| ranks.name(name)) {
+            self.put_pod(&ranks, name, pod, &mut key);
         }
         let refused = self.refused.keys().map(|name| ranks.name(name));
         key.put(ranks.in_order(refused, |rank| *rank));
-        self.put_old_lives(&ranks, &mut key);
+        self.put_old_epochs(&ranks, &mut key);
         self.put_status(&ranks, &mut key);
         self.put_site(&ranks, &mut key);
         if self.is_written() {
@@ -93,27 +93,29 @@ impl World {
     /// As the operator makes it out from all that it sees.
     fn next_ordinal(&self) -> u32 {
         let objects = self
-            .processes
+            .pods
             .keys()
-            .chain(self.disks.keys())
+            .chain(self.volumes.keys())
             .filter(|name| !self.is_reserved(name))
             .map(MemberName::ordinal);
         let listed = self.list.iter().filter_map(|listed| self.name_of(listed)).map(|name| name.ordinal());
-        let voters = self.disks.values().flat_map(|disk| disk.mark.voters.iter().copied());
+        let voters = self.volumes.values().flat_map(|volume| volume.annotations.voters.iter().copied());
         let above = objects.chain(listed).chain(voters).max().map_or(0, |ordinal| ordinal + 1);
-        let latched = self.disks.values().map(|disk| disk.mark.next_ordinal).max().unwrap_or(0);
+        let latched = self.volumes.values().map(|volume| volume.annotations.next_ordinal).max().unwrap_or(0);
         above.max(latched).max(u32::try_from(self.status.next_ordinal).unwrap_or(0))
     }
 
     fn is_reserved(&self, name: &MemberName) -> bool {
-        self.disks.get(name).is_some_and(|WorldDisk { mark, .. }| {
-            mark.member_id.is_none() && !mark.retired && !mark.voters.contains(&name.ordinal())
+        self.volumes.get(name).is_some_and(|WorldVolume { annotations, .. }| {
+            annotations.member_id.is_none()
+                && !annotations.retired
+                && !annotations.voters.contains(&name.ordinal())
         })
     }
 
     /// Nobody uses a retired disk again.
-    fn disks_in_use(&self) -> impl Iterator<Item = (&MemberName, &WorldDisk)> {
-        self.disks.iter().filter(|(_, disk)| !disk.mark.retired)
+    fn volumes_in_use(&self) -> impl Iterator<Item = (&MemberName, &WorldVolume)> {
+        self.volumes.iter().filter(|(_, volume)| !volume.annotations.retired)
     }
 
     /// All that is to be told apart of one member but its name, and whom others mean by it.
@@ -123,19 +125,19 @@ impl World {
         if let Some(listed) = self.listed(&name) {
             key.put(self.listed_key(&nobody, listed));
         }
-        if let Some(disk) = self.disks.get(&name) {
-            self.put_disk(&nobody, &name, disk, 0, &mut key);
+        if let Some(volume) = self.volumes.get(&name) {
+            self.put_volume(&nobody, &name, volume, 0, &mut key);
         }
-        if let Some(process) = self.processes.get(&name) {
-            self.put_process(&nobody, &name, process, &mut key);
+        if let Some(pod) = self.pods.get(&name) {
+            self.put_pod(&nobody, &name, pod, &mut key);
         }
         let text = name.to_string();
-        let told = self.status.members.iter().find(|told| told.name == text);
-        key.put(told.map(|told| self.told_key(told, true)));
+        let status = self.status.members.iter().find(|status| status.name == text);
+        key.put(status.map(|status| self.status_key(status, true)));
         // The newest leave first.
         let stay = usize::try_from(self.spec.replicas).unwrap_or_default();
-        let older = self.processes.keys().filter(|other| other.ordinal() < ordinal).count();
-        key.put((self.asked_to_move == Some(ordinal), self.refused.contains_key(&name), older >= stay));
+        let older = self.pods.keys().filter(|other| other.ordinal() < ordinal).count();
+        key.put((self.member_to_replace == Some(ordinal), self.refused.contains_key(&name), older >= stay));
         let plan = self.status.recovery.as_ref().and_then(|recovery| recovery.plan.as_ref());
         key.put((
             plan.is_some_and(|plan| plan.source == text),
@@ -146,8 +148,8 @@ impl World {
 
     /// How much of the cluster's log is on its disk, and where its own ends.
     fn held(&self, ordinal: u32) -> Option<(u64, LogId)> {
-        let disk = self.disks.get(&self.name(ordinal))?;
-        Some((disk.log.common(&self.log), disk.log.end()))
+        let volume = self.volumes.get(&self.name(ordinal))?;
+        Some((volume.log.common(&self.log), volume.log.end()))
     }
 
     fn listed_key(&self, ranks: &Ranks, listed: &Listed) -> impl Hash + use<> {
@@ -161,45 +163,51 @@ impl World {
         )
     }
 
-    fn put_disk(&self, ranks: &Ranks, name: &MemberName, disk: &WorldDisk, next: u32, key: &mut Key) {
-        let mark = &disk.mark;
+    fn put_volume(&self, ranks: &Ranks, name: &MemberName, volume: &WorldVolume, next: u32, key: &mut Key) {
+        let annotations = &volume.annotations;
         key.put((
-            disk.is_marked,
-            mark.owner == self.uid,
-            mark.owner == crate::observed::previous::UNKNOWN_OWNER,
+            volume.is_annotated,
+            annotations.owner == self.uid,
+            annotations.owner == crate::observed::previous::UNKNOWN_OWNER,
         ));
         // With those that are gone: as long as they stand there, there is something to do.
-        let mut voters: Vec<_> = mark.voters.iter().map(|ordinal| ranks.ordinal(*ordinal)).collect();
+        let mut voters: Vec<_> = annotations.voters.iter().map(|ordinal| ranks.ordinal(*ordinal)).collect();
         voters.sort_unstable();
         key.put((
             ranks.name(name),
-            disk.data.map(|id| ranks.id(id)),
-            mark.cluster_id.is_some(),
-            mark.member_id.map(|id| ranks.id(id)),
+            volume.data.map(|id| ranks.id(id)),
+            annotations.cluster_id.is_some(),
+            annotations.member_id.map(|id| ranks.id(id)),
             voters,
-            mark.next_ordinal.cmp(&next),
-            mark.leave.as_ref().map(|life| *life == disk.life),
-            mark.quarantined.is_some(),
-            self.leave.contains(&disk.life),
+            annotations.next_ordinal.cmp(&next),
+            annotations.grant.as_ref().map(|life| *life == volume.life),
+            annotations.quarantined.is_some(),
+            self.grant.contains(&volume.life),
         ));
         if self.is_reserved(name) {
             key.put(name.ordinal() >= next);
         }
-        key.put((disk.epoch == self.epoch, mark.epoch == disk.epoch, mark.epoch == self.epoch));
-        key.put(mark.epoch.counter().cmp(&self.epoch.counter()));
-        key.put((mark.token.is_some(), self.nodes.get(name).map(discriminant), self.afflicted(name)));
-        key.put((discriminant(&disk.state), self.readable.get(name)));
+        key.put((
+            volume.epoch == self.epoch,
+            annotations.epoch == volume.epoch,
+            annotations.epoch == self.epoch,
+        ));
+        key.put(annotations.epoch.counter().cmp(&self.epoch.counter()));
+        key.put((annotations.token.is_some(), self.nodes.get(name).map(discriminant), self.afflicted(name)));
+        key.put((discriminant(&volume.state), self.readable.get(name)));
     }
 
-    fn put_process(&self, ranks: &Ranks, name: &MemberName, process: &WorldProcess, key: &mut Key) {
+    fn put_pod(&self, ranks: &Ranks, name: &MemberName, pod: &WorldPod, key: &mut Key) {
         key.put((
             ranks.name(name),
-            discriminant(&process.state),
-            &process.settings,
-            self.data(name).is_none().then_some((discriminant(&process.birth), process.founders)),
-            process.led_away_since.map(|since| self.over(since, SHORT)),
+            discriminant(&pod.state),
+            &pod.settings,
+            self.data(name)
+                .is_none()
+                .then_some((discriminant(&pod.initial_cluster_state), pod.initial_members)),
+            pod.left_service_at.map(|since| self.over(since, SHORT)),
             self.afflicted(name),
-            (process.holds, process.refuses, process.token.is_some()),
+            (pod.holds, pod.refuses, pod.token.is_some()),
         ));
     }
 
@@ -208,28 +216,28 @@ impl World {
         let named_claims = self.status.next_step.as_ref().map(|step| step.message.matches("PVC db-").count());
         key.put((&site.down, site.had_outage, named_claims));
         site.nodes.iter().for_each(|node| key.put(self.volumes_on(node)));
-        self.disks_in_use().for_each(|(_, disk)| key.put(disk.node));
-        for (name, pod) in self.processes.iter() {
+        self.volumes_in_use().for_each(|(_, volume)| key.put(volume.node));
+        for (name, pod) in self.pods.iter() {
             // The age of a serving member's Pod can only delay a step.
             let created = pod.created.filter(|_| self.listed(name).is_none_or(|listed| !self.serves(listed)));
             key.put((pod.node, created.map(|created| [MEDIUM, LONG].map(|span| self.over(created, span)))));
         }
         for name in self.pending_pods() {
-            key.put((ranks.name(name), &self.processes[name].avoid.occupied_nodes));
+            key.put((ranks.name(name), &self.pods[name].avoid.occupied_nodes));
         }
         key.put(self.events_since_request());
     }
 
     /// What has happened to a member since the user asked to replace it. That decides how long it may be down.
     fn events_since_request(&self) -> Option<impl Hash + use<>> {
-        let name = self.name(self.asked_to_move?);
+        let name = self.name(self.member_to_replace?);
         self.listed(&name)?;
-        let requested = self.disks.get(&name)?.mark.quarantined?;
+        let requested = self.volumes.get(&name)?.annotations.quarantined?;
         let reported = self.status.members.iter().find(|member| member.name == name.to_string());
         let unhealthy_since = reported.and_then(|member| member.unhealthy_since.as_ref());
         let fell_ill =
             unhealthy_since.filter(|since| since.0 > requested).map(|since| self.over(since.0, LONG));
-        let has_restarted = self.processes.get(&name).is_some_and(|pod| pod.created > Some(requested));
+        let has_restarted = self.pods.get(&name).is_some_and(|pod| pod.created > Some(requested));
         Some((self.now > requested, fell_ill, has_restarted))
     }
 
@@ -244,12 +252,15 @@ impl World {
     }
 
     /// Lives that are over, as far as anybody could still go on with them.
-    fn put_old_lives(&self, ranks: &Ranks, key: &mut Key) {
+    fn put_old_epochs(&self, ranks: &Ranks, key: &mut Key) {
         for (epoch, list) in self.old_lists.iter() {
             let left = list.iter().filter_map(|listed| {
                 let name = self.name_of(listed)?;
-                let disk = self.disks.get(&name).filter(|disk| !disk.mark.retired && disk.epoch == *epoch)?;
-                (disk.data == Some(listed.id)).then(|| (ranks.name(&name), listed.learner))
+                let volume = self
+                    .volumes
+                    .get(&name)
+                    .filter(|volume| !volume.annotations.retired && volume.epoch == *epoch)?;
+                (volume.data == Some(listed.id)).then(|| (ranks.name(&name), listed.learner))
             });
             let mut left: Vec<_> = left.collect();
             left.sort_unstable();
@@ -268,11 +279,12 @@ impl World {
         key.put((status.cluster_id.is_some(), kind.map(|kind| discriminant(&kind))));
         // A member that does not return halts an update even if no other member is outdated.
         key.put(self.is_rolling());
-        let told = status.epoch.as_ref().and_then(|told| told.parse::<Epoch>().ok());
-        let told = told.map(|told| (told == self.epoch, told.counter().cmp(&self.epoch.counter())));
+        let reported = status.epoch.as_ref().and_then(|reported| reported.parse::<Epoch>().ok());
+        let reported =
+            reported.map(|reported| (reported == self.epoch, reported.counter().cmp(&self.epoch.counter())));
         // The user can fix a Pod only by reverting a broken spec.
         key.put((
-            told,
+            reported,
             self.asked().filter(|action| *action != kvorum_api::NextAction::FixPod || self.broken.is_some()),
         ));
         // An outdated message may not name the member that is unreachable now.
@@ -282,21 +294,25 @@ impl World {
         // A removed member stays cut off, and must not change the key.
         let away = named.iter().flatten().filter(|name| self.cut_off.contains(*name));
         key.put(ranks.in_order(away.filter_map(|name| ranks.name(name)), |rank| Some(*rank)));
-        let leave = status.founding.iter().flat_map(|founding| &founding.leave).map(|leave| {
-            let disk = MemberName::parse("db", &leave.member).and_then(|name| self.disks.get(&name));
-            (ranks.named(&leave.member), disk.map(|disk| disk.life == leave.disk))
+        let grant = status.founding.iter().flat_map(|founding| &founding.leave).map(|grant| {
+            let volume = MemberName::parse("db", &grant.member).and_then(|name| self.volumes.get(&name));
+            (ranks.named(&grant.member), volume.map(|volume| volume.life == grant.disk))
         });
-        let mut leave: Vec<_> = leave.collect();
-        leave.sort_unstable();
-        key.put(leave);
+        let mut grant: Vec<_> = grant.collect();
+        grant.sort_unstable();
+        key.put(grant);
         if let Some(recovery) = &status.recovery {
             self.put_recovery(ranks, recovery, key);
         }
         for member in ranks.in_order(status.members.iter(), |member| ranks.named(&member.name)) {
             let rank = ranks.named(&member.name);
             // Of those that have left it is asked no more, unless they are founders: these are made again by their names.
-            let founder = self.list.is_empty().then_some(&member.name).filter(|_| rank.is_none());
-            key.put((rank, founder, self.told_key(member, rank.is_some() || founder.is_some())));
+            let initial_member = self.list.is_empty().then_some(&member.name).filter(|_| rank.is_none());
+            key.put((
+                rank,
+                initial_member,
+                self.status_key(member, rank.is_some() || initial_member.is_some()),
+            ));
         }
         let counted = status.replaced.iter().filter(|replaced| !self.over(replaced.at.0, LONG));
         let (learners, voters): (Vec<_>, Vec<_>) = counted.partition(|replaced| replaced.learner);
@@ -305,7 +321,7 @@ impl World {
     }
 
     /// What the status tells of a member, who may still be asked for.
-    fn told_key(&self, member: &MemberStatus, asked: bool) -> impl Hash + use<> {
+    fn status_key(&self, member: &MemberStatus, asked: bool) -> impl Hash + use<> {
         let counts = |is_over: &bool| *is_over || !self.is_watched;
         let since = member.unreachable_since.as_ref().map(|since| self.over(since.0, LONG));
         let sick = member.unhealthy_since.as_ref().filter(|_| asked);
@@ -347,8 +363,8 @@ impl World {
     fn plan_key(&self, ranks: &Ranks, plan: &RecoveryPlan) -> impl Hash + use<> {
         let confirmed = self.confirmed.plan.as_ref() == Some(&plan.id);
         let unmoved = plan.survivors.iter().map(|survivor| {
-            let disk = MemberName::parse("db", &survivor.member).and_then(|name| self.disks.get(&name));
-            let last = disk.map(|disk| i64::try_from(disk.log.last));
+            let volume = MemberName::parse("db", &survivor.member).and_then(|name| self.volumes.get(&name));
+            let last = volume.map(|volume| i64::try_from(volume.log.last));
             (ranks.named(&survivor.member), last == Some(Ok(survivor.last.index)))
         });
         let token = plan.token.parse::<Token>().map(|token| token.epoch == self.epoch).ok();
@@ -365,9 +381,10 @@ impl World {
 
     /// Which log holds what of which, and in which order they end.
     fn put_logs(&self, ranks: &Ranks, key: &mut Key) {
-        let disks = self.disks_in_use().filter(|(_, disk)| disk.data.is_some() && disk.epoch == self.epoch);
-        let disks = ranks.in_order(disks, |(name, _)| ranks.name(name));
-        let logs: Vec<_> = disks.into_iter().map(|(_, disk)| &disk.log).chain([&self.log]).collect();
+        let volumes =
+            self.volumes_in_use().filter(|(_, volume)| volume.data.is_some() && volume.epoch == self.epoch);
+        let volumes = ranks.in_order(volumes, |(name, _)| ranks.name(name));
+        let logs: Vec<_> = volumes.into_iter().map(|(_, volume)| &volume.log).chain([&self.log]).collect();
         let last = self.status.recovery.as_ref().and_then(|recovery| recovery.last_position);
         let last = last.map(|last| LogId {
             term: Term(u64::try_from(last.term).unwrap_or_default()),
@@ -422,11 +439,11 @@ struct Ranks {
 impl Ranks {
     fn of(world: &World) -> Ranks {
         let objects =
-            world.processes.keys().chain(world.disks_in_use().map(|(name, _)| name)).map(MemberName::ordinal);
+            world.pods.keys().chain(world.volumes_in_use().map(|(name, _)| name)).map(MemberName::ordinal);
         let listed = world.list.iter().filter_map(|listed| world.name_of(listed));
         let mut ordinals: Vec<_> = objects.chain(listed.map(|name| name.ordinal())).collect();
-        let on_disks = world.disks_in_use().filter_map(|(_, disk)| disk.data);
-        let mut ids: Vec<_> = world.list.iter().map(|listed| listed.id).chain(on_disks).collect();
+        let on_volumes = world.volumes_in_use().filter_map(|(_, volume)| volume.data);
+        let mut ids: Vec<_> = world.list.iter().map(|listed| listed.id).chain(on_volumes).collect();
         ordinals.sort_unstable();
         ordinals.dedup();
         ids.sort_unstable();

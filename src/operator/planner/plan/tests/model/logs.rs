@@ -78,7 +78,7 @@ impl World {
     pub(in crate::plan::tests) fn begin_to_write(&mut self) {
         self.log.config = Some(Arc::new(self.config()));
         let log = self.log.clone();
-        self.disks.values_mut().for_each(|disk| disk.log = log.clone());
+        self.volumes.values_mut().for_each(|volume| volume.log = log.clone());
     }
 
     pub(super) fn is_written(&self) -> bool {
@@ -113,7 +113,7 @@ impl World {
             return false;
         }
         let lacks = lacks.and_then(|lacks| self.name_of(lacks));
-        let mut log = self.disks[&leader].log.clone();
+        let mut log = self.volumes[&leader].log.clone();
         log.append(self.term);
         log.config = Some(Arc::new(self.config()));
         self.acknowledge(log, lacks.as_ref());
@@ -125,8 +125,8 @@ impl World {
         let has = |listed: &&Listed| self.serves(listed);
         let names: Vec<_> = self.list.iter().filter(has).filter_map(|listed| self.name_of(listed)).collect();
         for name in names.iter().filter(|name| Some(*name) != lacks) {
-            if let Some(disk) = self.disks.get_mut(name) {
-                disk.log = log.clone();
+            if let Some(volume) = self.volumes.get_mut(name) {
+                volume.log = log.clone();
             }
         }
         self.log = log;
@@ -135,10 +135,10 @@ impl World {
     /// Its log ends with the entry that makes it the only member, before it runs.
     pub(super) fn begin_log(&mut self, member: &MemberName) {
         let (term, config) = (self.term, self.config());
-        if let Some(disk) = self.disks.get_mut(member).filter(|disk| disk.log.config.is_some()) {
-            disk.log.append(term);
-            disk.log.config = Some(Arc::new(config));
-            self.log = disk.log.clone();
+        if let Some(volume) = self.volumes.get_mut(member).filter(|volume| volume.log.config.is_some()) {
+            volume.log.append(term);
+            volume.log.config = Some(Arc::new(config));
+            self.log = volume.log.clone();
         }
     }
 
@@ -146,8 +146,8 @@ impl World {
     pub(in crate::plan::tests) fn write_alone(&mut self) -> bool {
         let Some(leader) = self.leading() else { return false };
         let (term, sent) = (self.term, self.log.last);
-        let disk = self.disks.get_mut(&leader).filter(|disk| disk.log.last == sent);
-        disk.map(|disk| disk.log.append(term)).is_some()
+        let volume = self.volumes.get_mut(&leader).filter(|volume| volume.log.last == sent);
+        volume.map(|volume| volume.log.append(term)).is_some()
     }
 
     /// The leader of a majority, where clients write.
@@ -160,15 +160,15 @@ impl World {
     /// A member that serves has what the leader has; what only the leader had is acknowledged then.
     /// `false` when nothing was missing.
     pub(super) fn catch_up(&mut self, member: &MemberName, id: MemberId) -> bool {
-        let Some(disk) = self.disks.get_mut(member) else { return false };
-        if disk.log == self.log {
+        let Some(volume) = self.volumes.get_mut(member) else { return false };
+        if volume.log == self.log {
             return false;
         }
-        if Some(id) == self.leader && disk.log.holds_all_of(&self.log) {
-            let log = disk.log.clone();
+        if Some(id) == self.leader && volume.log.holds_all_of(&self.log) {
+            let log = volume.log.clone();
             self.acknowledge(log, None);
         } else {
-            disk.log = self.log.clone();
+            volume.log = self.log.clone();
         }
         true
     }

@@ -12,13 +12,14 @@ use kvorum_core::types::{LogIndex, MemberId, Release};
 use kvorum_core::verdict::Cause;
 
 use super::shared::Shared;
-use super::{LAST, SETTLED_AFTER, VolumeFault, World, WorldDisk, WorldProcess, node_of};
+use super::{LAST, SETTLED_AFTER, VolumeFault, World, WorldPod, WorldVolume, node_of};
 use crate::names::MemberName;
 use crate::observed::{
-    Answer, Disk, DiskFault, DiskMark, DiskState, Guard, Identity, Links, Listed, Measured, MemberList, Node,
-    Observed, Process, ProcessState, Registry, Stand, TokenState, Told, Unborn, VolumeHealth,
+    BootstrapStage, DataFault, Guard, Identity, Links, Listed, Measured, MemberList, MemberPod, Node,
+    Observed, PodState, Registry, Response, RunningStatus, TokenState, Uninitialized, Volume,
+    VolumeAnnotations, VolumeHealth, VolumeState,
 };
-use crate::step::{Birth, Surroundings, Way};
+use crate::step::{InitialClusterState, OwnedResources, PeerDiscovery};
 
 /// What a member says of a disk that is not to be trusted.
 const DAMAGE: &str = "a checksum of the log does not fit";
@@ -33,15 +34,15 @@ pub(in crate::plan::tests) struct Look {
 /// The very objects that were found.
 #[derive(Clone)]
 pub(in crate::plan::tests) struct Found {
-    pub(in crate::plan::tests) processes: Shared<BTreeMap<MemberName, WorldProcess>>,
-    pub(in crate::plan::tests) disks: Shared<BTreeMap<MemberName, WorldDisk>>,
+    pub(in crate::plan::tests) pods: Shared<BTreeMap<MemberName, WorldPod>>,
+    pub(in crate::plan::tests) volumes: Shared<BTreeMap<MemberName, WorldVolume>>,
     pub(super) service_made: u32,
 }
 
 /// What is not as it should be around the members.
 pub(super) enum Drift<'a> {
     Role { member: &'a MemberName, leaving: bool },
-    Mark { member: &'a MemberName, mark: &'a DiskMark },
+    Annotations { member: &'a MemberName, annotations: &'a VolumeAnnotations },
 }
 
 impl fmt::Display for Drift<'_> {
@@ -49,24 +50,28 @@ impl fmt::Display for Drift<'_> {
         match self {
             Self::Role { member, leaving: true } => write!(f, "{member} as leaving"),
             Self::Role { member, leaving: false } => write!(f, "{member} as voter"),
-            Self::Mark { member, .. } => write!(f, "the annotations of {member}"),
+            Self::Annotations { member, .. } => write!(f, "the annotations of {member}"),
         }
     }
 }
 
 impl Found {
     /// Where clients are led first, then what disks carry.
-    pub(super) fn drifts<'a>(&'a self, wanted: &'a Surroundings) -> Vec<Drift<'a>> {
-        let stay = self.processes.iter().filter(|(_, process)| !process.state.is_stopping());
-        let roles = stay.filter_map(|(member, process)| {
+    pub(super) fn drifts<'a>(&'a self, wanted: &'a OwnedResources) -> Vec<Drift<'a>> {
+        let stay = self.pods.iter().filter(|(_, pod)| !pod.state.is_stopping());
+        let roles = stay.filter_map(|(member, pod)| {
             let leaving = wanted.leaving.contains(member);
-            let differs = leaving != process.led_away_since.is_some() && wanted.voters.contains(member);
+            let differs = leaving != pod.left_service_at.is_some() && wanted.voters.contains(member);
             differs.then_some(Drift::Role { member, leaving })
         });
-        let marks = wanted.marks.iter().filter(|(member, mark)| {
-            self.disks.get(member).is_some_and(|disk| disk.state != DiskState::Leaving && disk.mark != **mark)
+        let volume_annotations = wanted.volume_annotations.iter().filter(|(member, annotations)| {
+            self.volumes.get(member).is_some_and(|volume| {
+                volume.state != VolumeState::Terminating && volume.annotations != **annotations
+            })
         });
-        roles.chain(marks.map(|(member, mark)| Drift::Mark { member, mark })).collect()
+        roles
+            .chain(volume_annotations.map(|(member, annotations)| Drift::Annotations { member, annotations }))
+            .collect()
     }
 }
 
@@ -74,43 +79,43 @@ impl World {
     /// What the operator would see now.
     pub(in crate::plan::tests) fn look(&mut self) -> Look {
         self.connect();
-        let (processes, disks) = (self.processes.clone(), self.disks.clone());
-        Look { seen: self.observe(), found: Found { processes, disks, service_made: self.service_made } }
+        let (pods, volumes) = (self.pods.clone(), self.volumes.clone());
+        Look { seen: self.observe(), found: Found { pods, volumes, service_made: self.service_made } }
     }
 
     pub(in crate::plan::tests) fn observe(&self) -> Observed {
-        let processes = self.processes.iter().map(|(name, process)| {
-            let running = process.state == ProcessState::Running;
+        let pods = self.pods.iter().map(|(name, pod)| {
+            let running = pod.state == PodState::Running;
             // Without a site, a new member gets its node at once if there is one.
-            let is_new =
-                process.state.is_starting() && process.birth == Birth::Join && self.data(name).is_none();
-            let is_placed =
-                is_new && self.has_place(name) && !(self.is_unschedulable && self.is_broken(process));
-            let process = Process {
-                created: process.created,
+            let is_new = pod.state.is_starting()
+                && pod.initial_cluster_state == InitialClusterState::Existing
+                && self.data(name).is_none();
+            let is_placed = is_new && self.has_place(name) && !(self.is_unschedulable && self.is_broken(pod));
+            let pod = MemberPod {
+                created: pod.created,
                 quota_outdated: false,
-                restart: process.restart.clone(),
+                restart: pod.restart.clone(),
                 sidecar_failure: None,
                 file_restore: None,
-                state: process.state.clone(),
-                tried_again: process.tried_again,
-                settings: process.settings.clone(),
-                holds: process.holds,
-                ask_at: running.then(|| Self::addressing().client_url(name)),
+                state: pod.state.clone(),
+                has_restarted: pod.has_restarted,
+                settings: pod.settings.clone(),
+                holds: pod.holds,
+                client_url: running.then(|| Self::addressing().client_url(name)),
                 ready: running,
-                led_away_since: process.led_away_since,
+                left_service_at: pod.left_service_at,
                 node: (running || is_placed).then(|| node_of(name)),
             };
-            (name.clone(), process)
+            (name.clone(), pod)
         });
         let sees = self.nodes_hidden.is_none();
-        let disks = self.disks.iter().map(|(name, disk)| {
-            let usable = Disk::usable(disk.is_marked.then(|| disk.mark.clone()));
-            (name.clone(), Disk { node: sees.then(|| node_of(name)), state: disk.state, ..usable })
+        let volumes = self.volumes.iter().map(|(name, volume)| {
+            let usable = Volume::usable(volume.is_annotated.then(|| volume.annotations.clone()));
+            (name.clone(), Volume { node: sees.then(|| node_of(name)), state: volume.state, ..usable })
         });
-        let nodes = self.disks.keys().filter(|_| sees).map(|name| (node_of(name), self.node(name)));
-        let serving = self.processes.iter().filter(|(_, process)| process.state == ProcessState::Running);
-        let answers = serving.map(|(name, _)| (name.clone(), self.answer(name)));
+        let nodes = self.volumes.keys().filter(|_| sees).map(|name| (node_of(name), self.node(name)));
+        let serving = self.pods.iter().filter(|(_, pod)| pod.state == PodState::Running);
+        let responses = serving.map(|(name, _)| (name.clone(), self.response(name)));
         let mut observed = Observed {
             schedules: Ok(Vec::new()),
             declared_storage: None,
@@ -121,7 +126,7 @@ impl World {
             largest_prefixes: None,
             tenants: Default::default(),
             backups: Default::default(),
-            replaced_disks: Default::default(),
+            replaced_volumes: Default::default(),
             ignored_restore: None,
             topology: Default::default(),
             orphaning: false,
@@ -134,15 +139,15 @@ impl World {
             status: (*self.status).clone(),
             now: self.now,
             addressing: Self::addressing(),
-            processes: processes.collect(),
-            disks: disks.collect(),
+            pods: pods.collect(),
+            volumes: volumes.collect(),
             nodes: nodes.collect(),
             nodes_hidden: self.nodes_hidden.clone(),
             refused: Default::default(),
-            to_move: self.asked_to_move.map(|ordinal| self.name(ordinal).to_string()),
+            replace_annotation: self.member_to_replace.map(|ordinal| self.name(ordinal).to_string()),
             registry: self.registry(),
             confirmed: self.confirmed.clone(),
-            answers: answers.collect(),
+            responses: responses.collect(),
             links: self.leader.filter(|_| self.quorate()).map(|_| self.links()),
             measured: self.measured(),
             releases: self.releases(),
@@ -165,7 +170,7 @@ impl World {
 
     /// Adds what the state requests have returned.
     fn observe_states(&self, observed: &mut Observed) {
-        for name in observed.answers.keys() {
+        for name in observed.responses.keys() {
             if self.unreadable.contains(name) || self.out_of_sight.contains(name) {
                 observed.state_errors.insert(name.clone(), "request timed out".to_owned());
             } else if let Some(fault) = self.volume_faults.get(name) {
@@ -183,27 +188,26 @@ impl World {
     }
 
     fn releases(&self) -> BTreeMap<MemberName, Release> {
-        let tells =
-            |process: &WorldProcess| process.state == ProcessState::Running && !self.is_too_old(process);
-        let told = self.processes.iter().filter(|(_, process)| tells(process));
-        told.map(|(name, process)| (name.clone(), self.release_of(process))).collect()
+        let tells = |pod: &WorldPod| pod.state == PodState::Running && !self.is_too_old(pod);
+        let status = self.pods.iter().filter(|(_, pod)| tells(pod));
+        status.map(|(name, pod)| (name.clone(), self.release_of(pod))).collect()
     }
 
     /// Whoever runs with the settings by which it was started tells them.
     fn guards(&self) -> BTreeMap<MemberId, Guard> {
-        let told = self.processes.iter().filter(|(name, process)| {
+        let status = self.pods.iter().filter(|(name, pod)| {
             let hidden = self.cut_off.contains(*name) || self.out_of_sight.contains(*name);
-            process.state == ProcessState::Running && !process.holds && !hidden
+            pod.state == PodState::Running && !pod.holds && !hidden
         });
-        let guard = |process: &WorldProcess| {
-            let managed = process.settings.membership() == MembershipMode::Managed;
+        let guard = |pod: &WorldPod| {
+            let managed = pod.settings.membership() == MembershipMode::Managed;
             Guard { managed, synced: true }
         };
-        told.filter_map(|(name, process)| Some((self.data(name)?, guard(process)))).collect()
+        status.filter_map(|(name, pod)| Some((self.data(name)?, guard(pod)))).collect()
     }
 
     pub(super) fn registry(&self) -> Registry {
-        let serving = self.service.as_ref().filter(|service| service.state == ProcessState::Running);
+        let serving = self.service.as_ref().filter(|service| service.state == PodState::Running);
         let held = serving.and_then(|service| service.settings.token());
         let own = held.map(|(_, size)| TokenState::Size(size));
         Registry { service: self.service.clone(), token: own.or_else(|| self.token.clone()) }
@@ -258,44 +262,49 @@ impl World {
         }
     }
 
-    fn answer(&self, name: &MemberName) -> Answer {
+    fn response(&self, name: &MemberName) -> Response {
         if self.cut_off.contains(name) || self.out_of_sight.contains(name) {
-            return Answer::Silent { detail: "timed out".to_owned() };
+            return Response::Silent { detail: "timed out".to_owned() };
         }
-        if self.processes.get(name).is_some_and(|process| self.is_broken(process)) {
-            return Answer::Silent { detail: "connection refused".to_owned() };
+        if self.pods.get(name).is_some_and(|pod| self.is_broken(pod)) {
+            return Response::Silent { detail: "connection refused".to_owned() };
         }
         if self.unfit.contains(name) {
             let position = Some(Box::new(self.position(name))).filter(|_| self.data(name).is_some());
-            return Answer::Unfit { fault: DiskFault::Corrupt, detail: DAMAGE.to_owned(), position };
+            return Response::Unusable { fault: DataFault::Corrupt, detail: DAMAGE.to_owned(), position };
         }
-        let process = &self.processes[name];
-        if self.is_too_old(process) && self.data(name).is_some() {
-            return Answer::TooOld { needs: self.needs.to_string() };
+        let pod = &self.pods[name];
+        if self.is_too_old(pod) && self.data(name).is_some() {
+            return Response::TooOld { needs: self.needs.to_string() };
         }
-        if process.refuses && self.data(name).is_none() {
+        if pod.refuses && self.data(name).is_none() {
             let reason = "no member has started on this disk".to_owned();
-            return Answer::Unborn(Unborn { disk: None, stand: Stand::Refused, reason, reason_code: None });
+            return Response::Uninitialized(Uninitialized {
+                directory_id: None,
+                stage: BootstrapStage::Refused,
+                reason,
+                reason_code: None,
+            });
         }
-        if process.holds || process.refuses {
-            let refused = process.refuses.then(|| "the token is for another disk".to_owned());
-            return Answer::Held { position: Box::new(self.position(name)), refused };
+        if pod.holds || pod.refuses {
+            let refused = pod.refuses.then(|| "the token is for another disk".to_owned());
+            return Response::Held { position: Box::new(self.position(name)), refused };
         }
         // By its disk it knows who it is, whatever it is called.
         let id = self.data(name);
         let Some(listed) = self.list.iter().find(|listed| Some(listed.id) == id) else {
             return match id {
                 // It hears that it was removed, and ends.
-                Some(_) => Answer::Silent { detail: "connection refused".to_owned() },
-                None => Answer::Unborn(self.unborn(name)),
+                Some(_) => Response::Silent { detail: "connection refused".to_owned() },
+                None => Response::Uninitialized(self.uninitialized(name)),
             };
         };
         let quorate = self.quorate();
-        let leader = self.leader.filter(|_| quorate && !self.is_refused_by_peers(process));
-        let supported = FeatureLevel::supported_by(self.release_of(process));
+        let leader = self.leader.filter(|_| quorate && !self.is_refused_by_peers(pod));
+        let supported = FeatureLevel::supported_by(self.release_of(pod));
         let stored = self.feature_level.min(supported);
         let lag = if self.in_step.contains(&listed.id) { 0 } else { LAST / 2 };
-        Answer::Told(Told {
+        Response::Running(RunningStatus {
             cluster: self.cluster,
             member: listed.id,
             learner: listed.learner,
@@ -319,34 +328,38 @@ impl World {
     }
 
     /// What a member says whose disk holds nothing of a cluster.
-    pub(super) fn unborn(&self, name: &MemberName) -> Unborn {
-        let process = &self.processes[name];
-        let life = self.disks.get(name).map(|disk| disk.life.clone());
-        let says =
-            |stand, disk, reason: &str| Unborn { disk, stand, reason: reason.to_owned(), reason_code: None };
+    pub(super) fn uninitialized(&self, name: &MemberName) -> Uninitialized {
+        let pod = &self.pods[name];
+        let life = self.volumes.get(name).map(|volume| volume.life.clone());
+        let says = |stage, volume, reason: &str| Uninitialized {
+            directory_id: volume,
+            stage,
+            reason: reason.to_owned(),
+            reason_code: None,
+        };
         if let Some((code, reason)) = self.refused.get(name) {
-            return Unborn { reason_code: Some(*code), ..says(Stand::Refused, life, reason) };
+            return Uninitialized { reason_code: Some(*code), ..says(BootstrapStage::Refused, life, reason) };
         }
-        if process.birth == Birth::Join {
-            return says(Stand::Searching, None, "waits for the member list");
+        if pod.initial_cluster_state == InitialClusterState::Existing {
+            return says(BootstrapStage::Searching, None, "waits for the member list");
         }
-        if let Way::Token { url } = &process.way {
+        if let PeerDiscovery::Token { url } = &pod.way {
             let entries = self.registered.get(url);
             match entries.and_then(|entries| entries.get(name)) {
-                None => return says(Stand::Searching, None, "it has yet to register"),
+                None => return says(BootstrapStage::Searching, None, "it has yet to register"),
                 Some(held) if Some(held) != life.as_ref() => {
-                    let refused = says(Stand::Refused, None, "(discovery: found duplicate id)");
-                    return Unborn { reason_code: Some(ReasonCode::DiscoveryDuplicateId), ..refused };
+                    let refused = says(BootstrapStage::Refused, None, "(discovery: found duplicate id)");
+                    return Uninitialized { reason_code: Some(ReasonCode::DiscoveryDuplicateId), ..refused };
                 }
-                Some(_) if entries.map_or(0, BTreeMap::len) < process.founders => {
-                    return says(Stand::Searching, life, "waits until all are registered");
+                Some(_) if entries.map_or(0, BTreeMap::len) < pod.initial_members => {
+                    return says(BootstrapStage::Searching, life, "waits until all are registered");
                 }
                 Some(_) => {}
             }
         }
-        let has_leave = life.as_ref().is_some_and(|life| self.leave.contains(life));
-        let stand = if has_leave { Stand::Meeting } else { Stand::AwaitsLeave };
-        says(stand, life, "waits for leave, or for the others")
+        let has_grant = life.as_ref().is_some_and(|life| self.grant.contains(life));
+        let stage = if has_grant { BootstrapStage::Meeting } else { BootstrapStage::AwaitsGrant };
+        says(stage, life, "waits for leave, or for the others")
     }
 
     pub(super) fn node(&self, name: &MemberName) -> Node {
@@ -355,16 +368,17 @@ impl World {
 
     /// Where its disk stands.
     pub(super) fn position(&self, name: &MemberName) -> Position {
-        let Some((disk, id)) = self.disks.get(name).and_then(|disk| Some((disk, disk.data?))) else {
+        let Some((volume, id)) = self.volumes.get(name).and_then(|volume| Some((volume, volume.data?)))
+        else {
             return Position { checksum: CHECKSUM_OK.to_owned(), ..Position::default() };
         };
         let readable = self.readable.get(name).copied();
-        let log = disk.log.up_to(readable.unwrap_or(disk.log.last));
+        let log = volume.log.up_to(readable.unwrap_or(volume.log.last));
         // What is committed a member learns with the next entry.
         let (last, committed) = (log.end(), log.at(log.common(&self.log) - 1));
         Position {
             cluster_id: self.cluster.to_string(),
-            epoch: disk.epoch.clone(),
+            epoch: volume.epoch.clone(),
             member_id: id.to_string(),
             disk: format!("d{id}"),
             last_term: last.term.0,

@@ -5,9 +5,9 @@
 use kvorum_api::RecoveryVerdict;
 use kvorum_core::recovery::{self, CHECKSUM_OK, Epoch, Evidence, Survivor, Token};
 
-use super::{World, WorldDisk};
+use super::{World, WorldVolume};
 use crate::names::MemberName;
-use crate::observed::{DiskState, Listed, Node, Observed};
+use crate::observed::{Listed, Node, Observed, VolumeState};
 use crate::plan::safety::quorum;
 
 impl World {
@@ -39,8 +39,8 @@ impl World {
 
     /// What cannot be read of its disk is gone.
     fn mend(&mut self, member: &MemberName) {
-        if let Some((last, disk)) = self.readable.remove(member).zip(self.disks.get_mut(member)) {
-            disk.log = disk.log.up_to(last);
+        if let Some((last, volume)) = self.readable.remove(member).zip(self.volumes.get_mut(member)) {
+            volume.log = volume.log.up_to(last);
             self.unfit.remove(member);
         }
     }
@@ -55,9 +55,9 @@ impl World {
         self.list.set(vec![Listed { id: token.member, name: member.to_string(), peer_urls, learner: false }]);
         self.epoch = token.epoch.clone();
         self.changes += 1;
-        if let Some(disk) = self.disks.get_mut(member) {
-            disk.epoch = token.epoch;
-            self.log = disk.log.clone();
+        if let Some(volume) = self.volumes.get_mut(member) {
+            volume.epoch = token.epoch;
+            self.log = volume.log.clone();
         }
         self.in_step = [token.member].into();
         self.lead(token.member);
@@ -67,11 +67,11 @@ impl World {
     /// be had come to a plan, the other disks are taken away, and the operator goes on. `false` when there is nothing
     /// to begin anew with.
     pub(in crate::plan::tests) fn recover_by_hand(&mut self) -> bool {
-        let can_be_had = |(name, disk): &(&MemberName, &WorldDisk)| {
-            let is_there = disk.state == DiskState::Usable && self.node(name) != Node::Gone;
-            is_there && disk.data.is_some() && !disk.mark.retired && !self.cut_off.contains(*name)
+        let can_be_had = |(name, volume): &(&MemberName, &WorldVolume)| {
+            let is_there = volume.state == VolumeState::Usable && self.node(name) != Node::Gone;
+            is_there && volume.data.is_some() && !volume.annotations.retired && !self.cut_off.contains(*name)
         };
-        let survivors = self.disks.iter().filter(can_be_had).filter(|(name, _)| self.can_be_source(name));
+        let survivors = self.volumes.iter().filter(can_be_had).filter(|(name, _)| self.can_be_source(name));
         let survivors =
             survivors.map(|(name, _)| Survivor { name: name.to_string(), position: self.position(name) });
         let mut survivors: Vec<_> = survivors.collect();
@@ -84,9 +84,9 @@ impl World {
         };
         let source = MemberName::parse("db", &plan.source.name).expect("it is one of ours");
         self.spec.paused = true;
-        let _paused = self.pass(1.0, true);
-        self.processes.clear();
-        self.disks.retain(|name, disk| *name == source || disk.mark.retired);
+        let _paused = self.reconcile(1.0, true);
+        self.pods.clear();
+        self.volumes.retain(|name, volume| *name == source || volume.annotations.retired);
         self.mend(&source);
         self.live_on(&source, plan.token().expect("it says who it is"));
         self.begin_log(&source);
@@ -100,11 +100,12 @@ impl World {
         let is_lost = |listed: &&Listed| {
             let treated_as_lost = seen.spec.recovery.treat_as_lost.contains(&listed.name);
             let Some(name) = self.name_of(listed) else { return treated_as_lost };
-            let disk = self.disks.get(&name).filter(|disk| disk.data == Some(listed.id));
+            let volume = self.volumes.get(&name).filter(|volume| volume.data == Some(listed.id));
             // A member's disk is retired by a person's word only, see `release`.
-            let disk = disk.filter(|disk| disk.state != DiskState::Lost && !disk.mark.retired);
-            let node_gone = seen.disks.get(&name).is_some_and(|disk| seen.gone_with(disk).is_some());
-            disk.is_none() || self.unfit.contains(&name) || node_gone || treated_as_lost
+            let volume =
+                volume.filter(|volume| volume.state != VolumeState::Lost && !volume.annotations.retired);
+            let node_gone = seen.volumes.get(&name).is_some_and(|volume| seen.gone_with(volume).is_some());
+            volume.is_none() || self.unfit.contains(&name) || node_gone || treated_as_lost
         };
         let lost: Vec<_> = self.list.iter().filter(|listed| !listed.learner).filter(is_lost).collect();
         // A life that was begun on one disk may have been, for all that anybody knows, and is over with that disk.
@@ -131,7 +132,7 @@ impl World {
         let recovery = self.status.recovery.as_ref();
         let recorded = recovery.and_then(|status| status.history.last());
         let unsaid = recorded.is_some_and(|last| last.verdict == RecoveryVerdict::Lossless);
-        let log = &self.disks[source].log;
+        let log = &self.volumes[source].log;
         assert!(
             log.holds_all_of(&self.log) || !unsaid,
             "{source} ends with {}, {} was acknowledged, and nothing is said to be lost",
@@ -141,8 +142,8 @@ impl World {
         let plan = recovery.and_then(|status| status.plan.as_ref());
         let whole = plan.iter().flat_map(|plan| &plan.survivors).filter(|left| left.checksum == CHECKSUM_OK);
         for survivor in whole {
-            let disk = MemberName::parse("db", &survivor.member).and_then(|name| self.disks.get(&name));
-            let held = disk.map_or(0, |disk| disk.log.common(&self.log));
+            let volume = MemberName::parse("db", &survivor.member).and_then(|name| self.volumes.get(&name));
+            let held = volume.map_or(0, |volume| volume.log.common(&self.log));
             let kept = log.common(&self.log);
             assert!(kept >= held, "{source} begins anew with {kept}, and {} has {held}", survivor.member);
         }
@@ -151,12 +152,12 @@ impl World {
     /// Its process is there, or cut off where nobody sees it, on data of the life that is about to end.
     fn may_take_part(&self, listed: &Listed, except: &MemberName) -> bool {
         let Some(name) = self.name_of(listed) else { return self.strangers.contains(&listed.id) };
-        let process = self.processes.get(&name).filter(|process| !process.holds && !process.refuses);
-        name != *except && self.data(&name).is_some() && process.is_some() && !self.unfit.contains(&name)
+        let pod = self.pods.get(&name).filter(|pod| !pod.holds && !pod.refuses);
+        name != *except && self.data(&name).is_some() && pod.is_some() && !self.unfit.contains(&name)
     }
 
     /// Of no life that has ended there are so many processes that they could decide.
-    pub(super) fn assert_old_lives_are_over(&self) {
+    pub(super) fn assert_old_epochs_are_over(&self) {
         for (epoch, list) in self.old_lists.iter() {
             let voters = || list.iter().filter(|listed| !listed.learner);
             let up = voters().filter(|listed| self.is_up_in(listed, epoch)).count();
@@ -166,8 +167,9 @@ impl World {
 
     fn is_up_in(&self, listed: &Listed, epoch: &Epoch) -> bool {
         let Some(name) = self.name_of(listed) else { return self.strangers.contains(&listed.id) };
-        let old = self.disks.get(&name).filter(|disk| disk.data == Some(listed.id) && disk.epoch == *epoch);
-        let process = self.processes.get(&name).filter(|process| !process.holds && !process.refuses);
-        old.is_some() && process.is_some() && !self.unfit.contains(&name)
+        let old =
+            self.volumes.get(&name).filter(|volume| volume.data == Some(listed.id) && volume.epoch == *epoch);
+        let pod = self.pods.get(&name).filter(|pod| !pod.holds && !pod.refuses);
+        old.is_some() && pod.is_some() && !self.unfit.contains(&name)
     }
 }

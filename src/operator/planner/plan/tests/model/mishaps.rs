@@ -4,42 +4,42 @@ use jiff::SignedDuration;
 
 use super::World;
 use crate::names::MemberName;
-use crate::observed::{Node, ProcessState};
-use crate::plan::surroundings;
+use crate::observed::{Node, PodState};
+use crate::plan::owned_resources;
 use crate::validate::as_valid;
 
 impl World {
     /// Its process is gone, its disk stays.
     pub(in crate::plan::tests) fn kill(&mut self, member: &MemberName) {
         self.tell(|| format!("{member} is killed"));
-        if let Some(disk) = self.disks.get(member) {
-            self.leave.remove(&disk.life);
+        if let Some(volume) = self.volumes.get(member) {
+            self.grant.remove(&volume.life);
         }
-        if let Some(process) = self.processes.get_mut(member) {
-            process.state = ProcessState::Ended { detail: "exit code 137".to_owned() };
+        if let Some(pod) = self.pods.get_mut(member) {
+            pod.state = PodState::Terminated { detail: "exit code 137".to_owned() };
         }
         self.elect();
     }
 
     /// What ends again and again runs for a moment.
     pub(in crate::plan::tests) fn try_again(&mut self, member: &MemberName) {
-        if let Some(process) = self.processes.get_mut(member) {
-            (process.state, process.tried_again) = (ProcessState::Running, true);
+        if let Some(pod) = self.pods.get_mut(member) {
+            (pod.state, pod.has_restarted) = (PodState::Running, true);
         }
     }
 
     /// In place of its disk it is given a copy of another member's.
-    pub(in crate::plan::tests) fn mistake_disk(&mut self, member: &MemberName, others: &MemberName) {
+    pub(in crate::plan::tests) fn mistake_volume(&mut self, member: &MemberName, others: &MemberName) {
         let data = self.data(others);
-        if let Some(disk) = self.disks.get_mut(member) {
-            disk.data = data;
+        if let Some(volume) = self.volumes.get_mut(member) {
+            volume.data = data;
         }
         self.elect();
     }
 
     /// Its process and its disk are gone.
-    pub(in crate::plan::tests) fn lose_disk(&mut self, member: &MemberName) {
-        self.disks.remove(member);
+    pub(in crate::plan::tests) fn lose_volume(&mut self, member: &MemberName) {
+        self.volumes.remove(member);
         self.kill(member);
     }
 
@@ -67,29 +67,29 @@ impl World {
     }
 
     /// Its process is gone, and nothing tells that it was ever there.
-    pub(in crate::plan::tests) fn lose_process(&mut self, member: &MemberName) {
+    pub(in crate::plan::tests) fn lose_pod(&mut self, member: &MemberName) {
         self.tell(|| format!("the process of {member} vanishes"));
-        self.processes.remove(member);
+        self.pods.remove(member);
         self.elect();
     }
 
     /// Its node is gone, and its process with it.
     pub(in crate::plan::tests) fn lose_node(&mut self, member: &MemberName) {
         self.set_node(member, Node::Gone);
-        self.lose_process(member);
+        self.lose_pod(member);
     }
 
     /// Evicts a voter if the PodDisruptionBudget allows it, and returns whether it did.
     pub(in crate::plan::tests) fn evict(&mut self, voter: &MemberName) -> bool {
         let observed = self.observe();
-        let budget = surroundings(&as_valid(&observed), &observed);
-        let is_ready = |name: &&MemberName| observed.processes.get(*name).is_some_and(|pod| pod.ready);
+        let budget = owned_resources(&as_valid(&observed), &observed);
+        let is_ready = |name: &&MemberName| observed.pods.get(*name).is_some_and(|pod| pod.ready);
         let ready: Vec<_> = budget.voters.iter().filter(is_ready).collect();
         if !ready.contains(&voter) || ready.len() <= budget.min_available as usize {
             return false;
         }
         self.tell(|| format!("{voter} is evicted"));
-        self.processes.get_mut(voter).unwrap().state = ProcessState::Stopping;
+        self.pods.get_mut(voter).unwrap().state = PodState::Stopping;
         self.elect();
         true
     }
@@ -98,8 +98,8 @@ impl World {
     pub(in crate::plan::tests) fn drain(&mut self, name: &MemberName) {
         self.tell(|| format!("the node of {name} is drained"));
         self.nodes.insert(name.clone(), Node::Cordoned);
-        if let Some(process) = self.processes.get_mut(name) {
-            process.state = ProcessState::Stopping;
+        if let Some(pod) = self.pods.get_mut(name) {
+            pod.state = PodState::Stopping;
         }
         self.elect();
     }

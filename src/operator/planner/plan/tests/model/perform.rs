@@ -7,14 +7,14 @@ use kvorum_api::RetentionPolicy;
 use kvorum_core::types::{LogIndex, MemberId};
 
 use super::look::{Drift, Found, Look};
-use super::{World, WorldDisk, WorldProcess};
+use super::{World, WorldPod, WorldVolume};
 use crate::disruption::Disruption;
 use crate::names::MemberName;
-use crate::observed::{DiskMark, DiskState, Listed, ProcessState, Service};
+use crate::observed::{Listed, PodState, Service, VolumeAnnotations, VolumeState};
 use crate::plan::claims;
 use crate::plan::safety::quorum;
 use crate::settings::Settings;
-use crate::step::{Grant, Launch, Plan, Step};
+use crate::step::{Grant, Plan, StartOptions, Step};
 
 /// `false` when it failed. That ends the step.
 type Call<'a> = Box<dyn FnOnce(&mut World) -> bool + 'a>;
@@ -52,9 +52,9 @@ impl World {
     /// The check that the platform makes after it has closed the budget.
     fn has_missed_eviction(&self, disruption: &Disruption, look: &Look) -> bool {
         disruption.others().any(|voter| {
-            let before = look.found.processes.get(voter).filter(|pod| !pod.state.is_stopping());
+            let before = look.found.pods.get(voter).filter(|pod| !pod.state.is_stopping());
             before.is_some_and(|before| {
-                self.processes.get(voter).is_none_or(|pod| pod.made != before.made || pod.state.is_stopping())
+                self.pods.get(voter).is_none_or(|pod| pod.made != before.made || pod.state.is_stopping())
             })
         })
     }
@@ -63,22 +63,23 @@ impl World {
         let found = &look.found;
         match step {
             Step::Nothing => Vec::new(),
-            Step::Apply { surroundings, .. } => {
-                let drifts = found.drifts(surroundings).into_iter();
+            Step::Apply { owned_resources, .. } => {
+                let drifts = found.drifts(owned_resources).into_iter();
                 drifts.map(|drift| call(move |world| world.bring_up(&drift, found))).collect()
             }
-            Step::Annotate { marks } => marks
+            Step::Annotate { volume_annotations } => volume_annotations
                 .iter()
-                .map(|(member, mark)| call(move |world| world.mark(member, mark, found)))
+                .map(|(member, annotations)| call(move |world| world.annotate(member, annotations, found)))
                 .collect(),
-            Step::Form { launches, .. } => self.launches(launches, found),
-            Step::Start(launch) => self.launches(std::slice::from_ref(launch), found),
+            Step::Form { initial_members, .. } => self.initial_members(initial_members, found),
+            Step::Start(start_options) => self.initial_members(std::slice::from_ref(start_options), found),
             // Whoever comes after must know all that had leave.
             Step::Grant { grants } => {
-                let mark =
-                    |grant: &'a Grant| call(move |world| world.mark(&grant.member, &grant.mark, found));
-                let leave = |grant: &'a Grant| call(move |world| world.give_leave(grant, found));
-                grants.iter().map(mark).chain(grants.iter().map(leave)).collect()
+                let annotations = |grant: &'a Grant| {
+                    call(move |world| world.annotate(&grant.member, &grant.annotations, found))
+                };
+                let granted = |grant: &'a Grant| call(move |world| world.issue_grant(grant, found));
+                grants.iter().map(annotations).chain(grants.iter().map(granted)).collect()
             }
             Step::Stop { member } => vec![call(move |world| world.stop(member, found))],
             // On purpose, however many are left.
@@ -96,7 +97,7 @@ impl World {
                     call(move |world| world.forget_discovery(found)),
                 ]
             }
-            Step::ReleaseDisk { member, policy } => {
+            Step::ReleaseVolume { member, policy } => {
                 vec![call(move |world| world.release(member, *policy, look))]
             }
             Step::AddLearner { .. }
@@ -109,72 +110,80 @@ impl World {
 
     /// Of each its disk and its process. Kubernetes is asked for all at once, and most likely has all disks first; on
     /// one machine each member is begun before the next.
-    fn launches<'a>(&self, launches: &'a [Launch], found: &'a Found) -> Vec<Call<'a>> {
-        let disk = |launch: &'a Launch| call(move |world| world.make_disk(launch, found));
-        let process = |launch: &'a Launch| call(move |world| world.make_process(launch, found));
+    fn initial_members<'a>(&self, initial_members: &'a [StartOptions], found: &'a Found) -> Vec<Call<'a>> {
+        let volume =
+            |start_options: &'a StartOptions| call(move |world| world.make_volume(start_options, found));
+        let pod = |start_options: &'a StartOptions| call(move |world| world.make_pod(start_options, found));
         match self.on_one_machine {
-            true => launches.iter().flat_map(|launch| [disk(launch), process(launch)]).collect(),
-            false => launches.iter().map(disk).chain(launches.iter().map(process)).collect(),
+            true => initial_members
+                .iter()
+                .flat_map(|start_options| [volume(start_options), pod(start_options)])
+                .collect(),
+            false => initial_members.iter().map(volume).chain(initial_members.iter().map(pod)).collect(),
         }
     }
 
     // --- on the platform ---
 
     /// The process that stands under this name, if it is the one that was found.
-    fn process(&mut self, member: &MemberName, found: &Found) -> Option<&mut WorldProcess> {
-        let made = found.processes.get(member)?.made;
+    fn pod(&mut self, member: &MemberName, found: &Found) -> Option<&mut WorldPod> {
+        let made = found.pods.get(member)?.made;
         // To look for it first leaves what is shared as it is.
-        self.processes.get(member).filter(|process| process.made == made)?;
-        self.processes.get_mut(member)
+        self.pods.get(member).filter(|pod| pod.made == made)?;
+        self.pods.get_mut(member)
     }
 
-    fn has_disk(&self, member: &MemberName, found: &Found) -> bool {
-        let made = |disks: &BTreeMap<MemberName, WorldDisk>| disks.get(member).map(|disk| disk.made);
-        made(&found.disks).is_some() && made(&found.disks) == made(&self.disks)
+    fn has_volume(&self, member: &MemberName, found: &Found) -> bool {
+        let made =
+            |volumes: &BTreeMap<MemberName, WorldVolume>| volumes.get(member).map(|volume| volume.made);
+        made(&found.volumes).is_some() && made(&found.volumes) == made(&self.volumes)
     }
 
     fn bring_up(&mut self, drift: &Drift<'_>, found: &Found) -> bool {
         match drift {
             Drift::Role { member, leaving } => {
-                let led_away_since = leaving.then_some(self.now);
-                let process = self.process(member, found);
-                process.map(|process| process.led_away_since = led_away_since).is_some()
+                let left_service_at = leaving.then_some(self.now);
+                let pod = self.pod(member, found);
+                pod.map(|pod| pod.left_service_at = left_service_at).is_some()
             }
-            Drift::Mark { member, mark } => self.mark(member, mark, found),
+            Drift::Annotations { member, annotations } => self.annotate(member, annotations, found),
         }
     }
 
     /// `false` when the disk that was found is gone, or somebody else has marked it since.
-    fn mark(&mut self, member: &MemberName, mark: &DiskMark, found: &Found) -> bool {
-        let Some(seen) = found.disks.get(member) else { return true };
-        if seen.is_marked && seen.mark == *mark {
+    fn annotate(&mut self, member: &MemberName, annotations: &VolumeAnnotations, found: &Found) -> bool {
+        let Some(seen) = found.volumes.get(member) else { return true };
+        if seen.is_annotated && seen.annotations == *annotations {
             return true;
         }
-        let is_as_seen = self.has_disk(member, found) && self.disks[member].mark == seen.mark;
-        let disk = self.disks.get_mut(member).filter(|_| is_as_seen);
-        disk.map(|disk| (disk.mark, disk.is_marked) = (mark.clone(), true)).is_some()
+        let is_as_seen =
+            self.has_volume(member, found) && self.volumes[member].annotations == seen.annotations;
+        let volume = self.volumes.get_mut(member).filter(|_| is_as_seen);
+        volume.map(|volume| (volume.annotations, volume.is_annotated) = (annotations.clone(), true)).is_some()
     }
 
     /// Marks the one that was found, even if it has gone since, and makes one where none was.
-    fn make_disk(&mut self, launch: &Launch, found: &Found) -> bool {
-        let member = &launch.member;
-        if found.disks.contains_key(member) {
-            return launch.mark_to_write().is_none_or(|mark| self.mark(member, mark, found));
+    fn make_volume(&mut self, start_options: &StartOptions, found: &Found) -> bool {
+        let member = &start_options.member;
+        if found.volumes.contains_key(member) {
+            return start_options
+                .annotations_to_write()
+                .is_none_or(|annotations| self.annotate(member, annotations, found));
         }
-        if let Some(held) = self.disks.get(member) {
-            return held.mark == launch.mark;
+        if let Some(held) = self.volumes.get(member) {
+            return held.annotations == start_options.annotations;
         }
-        let (made, life, mark) = (self.count(), self.fresh_life(), launch.mark.clone());
-        let (log, epoch, state) = (self.log.clone(), self.epoch.clone(), DiskState::Usable);
+        let (made, life, annotations) = (self.count(), self.fresh_life(), start_options.annotations.clone());
+        let (log, epoch, state) = (self.log.clone(), self.epoch.clone(), VolumeState::Usable);
         let requested_bytes = self.new_claim_bytes();
         // It is made where there is room.
         self.nodes.remove(member);
-        self.disks.insert(
+        self.volumes.insert(
             member.clone(),
-            WorldDisk {
+            WorldVolume {
                 made,
-                mark,
-                is_marked: true,
+                annotations,
+                is_annotated: true,
                 requested_bytes,
                 data: None,
                 life,
@@ -188,56 +197,60 @@ impl World {
     }
 
     /// The one that was found is over, and cleared away first.
-    fn make_process(&mut self, launch: &Launch, found: &Found) -> bool {
-        let member = &launch.member;
-        let is_over = |process: &mut WorldProcess| process.state.is_over();
-        if self.processes.contains_key(member) && !self.process(member, found).is_some_and(is_over) {
+    fn make_pod(&mut self, start_options: &StartOptions, found: &Found) -> bool {
+        let member = &start_options.member;
+        let is_over = |pod: &mut WorldPod| pod.state.is_terminated();
+        if self.pods.contains_key(member) && !self.pod(member, found).is_some_and(is_over) {
             return true;
         }
-        let process = WorldProcess {
+        let pod = WorldPod {
             made: self.count(),
-            state: ProcessState::Starting { detail: "it has no node yet".to_owned() },
-            tried_again: false,
+            state: PodState::Starting { detail: "it has no node yet".to_owned() },
+            has_restarted: false,
             // The state keys of the explorations cover the age of a Pod only on a site.
             created: (self.volume_bytes_max.is_some() || self.site.is_some()).then_some(self.now),
             node: None,
-            avoid: launch.avoid.clone().into(),
-            settings: launch.settings.clone(),
-            holds: launch.hold,
-            token: launch.mark.token.clone().filter(|_| !launch.hold),
+            avoid: start_options.avoid.clone().into(),
+            settings: start_options.settings.clone(),
+            holds: start_options.hold,
+            token: start_options.annotations.token.clone().filter(|_| !start_options.hold),
             refuses: false,
-            birth: launch.birth,
-            way: launch.way.clone(),
-            founders: launch.initial_cluster.len(),
-            led_away_since: None,
+            initial_cluster_state: start_options.initial_cluster_state,
+            way: start_options.way.clone(),
+            initial_members: start_options.initial_cluster.len(),
+            left_service_at: None,
             restart: self.restart.clone(),
         };
-        self.processes.insert(member.clone(), process);
+        self.pods.insert(member.clone(), pod);
         true
     }
 
     /// Whoever has another disk by now, or another process, does not take it; the others do.
-    fn give_leave(&mut self, grant: &Grant, found: &Found) -> bool {
-        let hears =
-            self.process(&grant.member, found).is_some_and(|process| process.state == ProcessState::Running);
-        let disk = self.disks.get(&grant.member).filter(|disk| hears && disk.life == grant.disk);
-        if let Some(disk) = disk {
-            assert_eq!(disk.mark.leave.as_ref(), Some(&grant.disk), "leave is not written down");
-            self.leave.insert(grant.disk.clone());
+    fn issue_grant(&mut self, grant: &Grant, found: &Found) -> bool {
+        let hears = self.pod(&grant.member, found).is_some_and(|pod| pod.state == PodState::Running);
+        let volume =
+            self.volumes.get(&grant.member).filter(|volume| hears && volume.life == grant.directory_id);
+        if let Some(volume) = volume {
+            assert_eq!(
+                volume.annotations.grant.as_ref(),
+                Some(&grant.directory_id),
+                "leave is not written down"
+            );
+            self.grant.insert(grant.directory_id.clone());
         }
         true
     }
 
     fn end(&mut self, member: &MemberName, found: &Found) -> bool {
-        if let Some(process) = self.process(member, found) {
-            process.state = ProcessState::Stopping;
+        if let Some(pod) = self.pod(member, found) {
+            pod.state = PodState::Stopping;
         }
         true
     }
 
     fn stop(&mut self, member: &MemberName, found: &Found) -> bool {
         let voter = self.listed(member).is_some_and(|listed| !listed.learner && self.serves(listed));
-        let is_found = self.process(member, found).is_some();
+        let is_found = self.pod(member, found).is_some();
         if is_found && voter && self.voters() > 2 && self.quorate() {
             let left = self.serving_voters() - 1;
             assert!(left >= quorum(self.voters()), "stopping {member} leaves {left} of {}", self.voters());
@@ -246,31 +259,32 @@ impl World {
     }
 
     fn release(&mut self, member: &MemberName, policy: RetentionPolicy, look: &Look) -> bool {
-        let Some(seen) = look.found.disks.get(member).filter(|_| self.has_disk(member, &look.found)) else {
+        let Some(seen) = look.found.volumes.get(member).filter(|_| self.has_volume(member, &look.found))
+        else {
             return false;
         };
-        if look.seen.is_reservation(member) && self.disks[member].mark != seen.mark {
+        if look.seen.is_reservation(member) && self.volumes[member].annotations != seen.annotations {
             return false;
         }
         let given_up = self.confirmed.empty.is_some();
-        let is_unbound = look.seen.disks.get(member).is_some_and(claims::is_unbound) && seen.data.is_none();
+        let is_unbound = look.seen.volumes.get(member).is_some_and(claims::is_unbound) && seen.data.is_none();
         assert!(
             self.listed(member).is_none() || given_up || is_unbound,
             "the disk of member {member} was released"
         );
         if policy == RetentionPolicy::Retain {
-            return self.mark(member, &seen.mark.clone().retired(look.seen.now), &look.found);
+            return self.annotate(member, &seen.annotations.clone().retired(look.seen.now), &look.found);
         }
-        let kept = seen.mark.quarantined;
+        let kept = seen.annotations.quarantined;
         let well = self.serving_voters() == self.voters();
         assert!(kept.is_none() || well, "the disk of {member} is deleted while not all is well");
         assert!(kept != Some(self.now), "the disk of {member}, which has just failed, is deleted");
-        self.delete_disk(member, &look.found)
+        self.delete_volume(member, &look.found)
     }
 
-    fn delete_disk(&mut self, member: &MemberName, found: &Found) -> bool {
-        if self.has_disk(member, found) {
-            self.disks.remove(member);
+    fn delete_volume(&mut self, member: &MemberName, found: &Found) -> bool {
+        if self.has_volume(member, found) {
+            self.volumes.remove(member);
         }
         true
     }
@@ -283,8 +297,8 @@ impl World {
 
     fn run_discovery(&mut self, settings: Settings) -> bool {
         if self.service.as_ref().is_none_or(|service| service.settings.token().is_none()) {
-            let ask_at = Some("http://10.0.0.1:8087".to_owned());
-            self.service = Some(Service { state: ProcessState::Running, settings, ask_at });
+            let client_url = Some("http://10.0.0.1:8087".to_owned());
+            self.service = Some(Service { state: PodState::Running, settings, client_url });
             self.service_made = self.count();
         }
         true
@@ -339,8 +353,10 @@ impl World {
 
     /// The one that led is asked to.
     fn hand_over(&mut self, to: MemberId, look: &Look) {
-        let led =
-            look.seen.told().any(|(_, told)| Some(told.member) == self.leader && told.leader == self.leader);
+        let led = look
+            .seen
+            .running()
+            .any(|(_, status)| Some(status.member) == self.leader && status.leader == self.leader);
         let fit = self.list.iter().any(|listed| listed.id == to && !listed.learner && self.serves(listed));
         if self.grants(led && fit, || format!("{to} cannot lead")) {
             self.lead(to);
@@ -399,8 +415,8 @@ impl World {
         };
         let gone = self.list.remove(gone);
         let name = self.name_of(&gone);
-        let process = name.and_then(|name| self.processes.get(&name));
-        let led = process.is_some_and(|process| process.led_away_since.is_none() && !gone.learner);
+        let pod = name.and_then(|name| self.pods.get(&name));
+        let led = pod.is_some_and(|pod| pod.left_service_at.is_none() && !gone.learner);
         assert!(!(led && self.serves(&gone)) || self.overtaken, "clients are led to {id} while it leaves");
         let (serving, voters) = (self.serving_voters(), self.voters());
         assert!(gone.learner || serving >= quorum(voters), "removing {id} leaves {serving} of {voters}");
@@ -413,10 +429,10 @@ impl World {
 /// Members first, then the disks that were theirs.
 fn dismantle(policy: RetentionPolicy, look: &Look) -> Vec<Call<'_>> {
     let found = &look.found;
-    if !found.processes.is_empty() {
-        return found.processes.keys().map(|member| call(move |world| world.end(member, found))).collect();
+    if !found.pods.is_empty() {
+        return found.pods.keys().map(|member| call(move |world| world.end(member, found))).collect();
     }
-    let ours = found.disks.iter().filter(|(_, disk)| disk.mark.owner == look.seen.cluster.uid);
+    let ours = found.volumes.iter().filter(|(_, volume)| volume.annotations.owner == look.seen.cluster.uid);
     let ours = ours.filter(|_| policy == RetentionPolicy::Delete);
-    ours.map(|(member, _)| call(move |world| world.delete_disk(member, found))).collect()
+    ours.map(|(member, _)| call(move |world| world.delete_volume(member, found))).collect()
 }

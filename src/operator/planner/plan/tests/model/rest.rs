@@ -2,7 +2,7 @@
 
 use kvorum_api::RetentionPolicy;
 
-use super::{World, WorldDisk};
+use super::{World, WorldVolume};
 use crate::reason::WaitingOn;
 use crate::step::{Plan, Step};
 use crate::validate::as_valid;
@@ -25,7 +25,7 @@ impl World {
         let mut story: Vec<String> = Vec::new();
         for _ in 0..MOVES_MAX {
             let before = self.status.clone();
-            let plan = self.pass(1.0, true);
+            let plan = self.reconcile(1.0, true);
             let line = match (&plan.step, &plan.waiting_on) {
                 (Step::Nothing, Some(waiting_on)) => format!("waits for {waiting_on}"),
                 (Step::Nothing, None) => format!("rests: {}", plan.reason),
@@ -41,8 +41,10 @@ impl World {
                 continue;
             }
             let moved = self.advance_all();
-            let time_passes =
-                matches!(plan.waiting_on, Some(WaitingOn::LedAway { .. } | WaitingOn::Settled { .. }));
+            let time_passes = matches!(
+                plan.waiting_on,
+                Some(WaitingOn::EndpointRemoval { .. } | WaitingOn::Settled { .. })
+            );
             // What was seen in one pass may count from the next one on.
             if moved == 0 && !time_passes && self.status == before {
                 return story;
@@ -54,7 +56,7 @@ impl World {
     /// As the spec says, and quiet: another pass plans nothing and changes no status.
     pub(in crate::plan::tests) fn assert_at_rest(&mut self) {
         let status = self.status.clone();
-        let plan = self.pass(1.0, true);
+        let plan = self.reconcile(1.0, true);
         assert_eq!(plan.step, Step::Nothing, "{}", plan.reason);
         assert_eq!(self.status, status, "a steady cluster writes its status");
         self.assert_as_specified();
@@ -70,14 +72,14 @@ impl World {
         if self.deleting || self.spec.hibernate {
             let is_deleted =
                 self.deleting && self.spec.storage.retention.on_delete == RetentionPolicy::Delete;
-            assert!(self.processes.is_empty() && self.disks.is_empty() == is_deleted);
+            assert!(self.pods.is_empty() && self.volumes.is_empty() == is_deleted);
             return;
         }
         assert_eq!(self.voters(), usize::try_from(self.spec.replicas).unwrap_or_default());
         assert_eq!(self.serving_voters(), self.voters());
         // With the timing that mode Auto has set.
         let wanted = as_valid(&self.observe()).settings;
-        let settings: Vec<_> = self.processes.values().map(|process| process.settings.clone()).collect();
+        let settings: Vec<_> = self.pods.values().map(|pod| pod.settings.clone()).collect();
         assert!(settings.iter().all(|settings| *settings == wanted), "settings are not everywhere");
         // But for what never comes, as a move of a member that never was.
         assert!(self.status.pending_changes.iter().all(|change| change.because.is_some()));
@@ -87,30 +89,30 @@ impl World {
     pub(in crate::plan::tests) fn outcome(&self) -> String {
         let members: Vec<_> = self.list.iter().map(|listed| (listed.started(), listed.learner)).collect();
         // What an operator that slept makes for a member that has left is empty, and goes after a while.
-        let goes =
-            |disk: &&WorldDisk| disk.data.is_none() && disk.mark.retired && disk.mark.quarantined.is_some();
-        let mut disks: Vec<_> = self.disks.values().filter(|disk| !goes(disk)).collect();
-        disks.sort_by_key(|disk| (disk.mark.retired, disk.data));
-        let disks: Vec<_> = disks
+        let goes = |volume: &&WorldVolume| {
+            volume.data.is_none() && volume.annotations.retired && volume.annotations.quarantined.is_some()
+        };
+        let mut volumes: Vec<_> = self.volumes.values().filter(|volume| !goes(volume)).collect();
+        volumes.sort_by_key(|volume| (volume.annotations.retired, volume.data));
+        let volumes: Vec<_> = volumes
             .iter()
-            .map(|disk| {
+            .map(|volume| {
                 (
-                    disk.data.is_some(),
-                    disk.mark.retired,
-                    disk.mark.quarantined.is_some(),
-                    disk.mark.token.is_some(),
+                    volume.data.is_some(),
+                    volume.annotations.retired,
+                    volume.annotations.quarantined.is_some(),
+                    volume.annotations.token.is_some(),
                 )
             })
             .collect();
-        let processes: Vec<_> =
-            self.processes.values().map(|process| (&process.state, process.holds)).collect();
+        let pods: Vec<_> = self.pods.values().map(|pod| (&pod.state, pod.holds)).collect();
         let status = &self.status;
         let conditions: Vec<_> =
             status.conditions.iter().map(|held| (held.kind, held.status, held.reason)).collect();
         let recoveries = status.recovery.iter().flat_map(|recovery| &recovery.history);
         let recoveries: Vec<_> = recoveries.map(|done| (done.verdict, done.automatic)).collect();
         format!(
-            "members {members:?}\ndisks {disks:?}\nprocesses {processes:?}\nphase {:?}, replaced {}, recoveries {recoveries:?}, life {}\n{conditions:?}",
+            "members {members:?}\ndisks {volumes:?}\nprocesses {pods:?}\nphase {:?}, replaced {}, recoveries {recoveries:?}, life {}\n{conditions:?}",
             status.phase,
             status.replaced.len(),
             self.epoch.counter(),

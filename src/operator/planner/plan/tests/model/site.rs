@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::World;
 use crate::names::MemberName;
-use crate::observed::{Node, Nodes, Observed, ProcessState, Topology};
+use crate::observed::{Node, Nodes, Observed, PodState, Topology};
 use crate::validate::as_valid;
 
 /// A node's zone is the first letter of its name.
@@ -42,10 +42,10 @@ impl World {
     /// Returns a settled cluster with one member for each entry of `members`.
     pub(in crate::plan::tests) fn on_site(site: Site, members: &[NodeName]) -> Self {
         let mut world = Self::settled(members.len().try_into().unwrap());
-        for (disk, node) in world.disks.values_mut().zip(members) {
-            disk.node = Some(node);
+        for (volume, node) in world.volumes.values_mut().zip(members) {
+            volume.node = Some(node);
         }
-        for (pod, node) in world.processes.values_mut().zip(members) {
+        for (pod, node) in world.pods.values_mut().zip(members) {
             pod.node = Some(node);
             pod.created = Some(jiff::Timestamp::UNIX_EPOCH);
         }
@@ -59,13 +59,13 @@ impl World {
     /// The member's Pod is evicted, and its node accepts no Pods until the user repairs it.
     pub(in crate::plan::tests) fn start_outage(&mut self, member: &MemberName) {
         let site = self.site.as_mut().unwrap();
-        site.down.extend(self.disks[member].node);
+        site.down.extend(self.volumes[member].node);
         site.had_outage = true;
-        self.lose_process(member);
+        self.lose_pod(member);
     }
 
     pub(super) fn pending_pods(&self) -> Vec<&MemberName> {
-        let pending = self.processes.iter().filter(|(_, pod)| pod.state.is_starting() && pod.node.is_none());
+        let pending = self.pods.iter().filter(|(_, pod)| pod.state.is_starting() && pod.node.is_none());
         let mut pending: Vec<_> = pending.collect();
         pending.sort_by_key(|(_, pod)| pod.made);
         pending.into_iter().map(|(name, _)| name).collect()
@@ -75,17 +75,17 @@ impl World {
     pub(super) fn schedule(&mut self, member: &MemberName) -> bool {
         let next = self.pending_pods().into_iter().find_map(|name| Some((name, self.best_node(name)?)));
         let Some((_, node)) = next.filter(|(name, _)| *name == member) else { return false };
-        self.disks.get_mut(member).unwrap().node = Some(node);
-        self.processes.get_mut(member).unwrap().node = Some(node);
+        self.volumes.get_mut(member).unwrap().node = Some(node);
+        self.pods.get_mut(member).unwrap().node = Some(node);
         true
     }
 
     fn best_node(&self, member: &MemberName) -> Option<NodeName> {
-        let avoid = &self.processes[member].avoid;
-        let bound = self.disks.get(member)?.node;
+        let avoid = &self.pods[member].avoid;
+        let bound = self.volumes.get(member)?.node;
         self.fitting_nodes(bound).min_by_key(|node| {
             // The user's spread constraint counts a predecessor too, but no terminating Pod.
-            let pods = self.processes.values().filter(|pod| !pod.state.is_stopping());
+            let pods = self.pods.values().filter(|pod| !pod.state.is_stopping());
             let spread = pods.filter(|pod| pod.node.map(zone) == Some(zone(node))).count();
             let on_node = avoid.occupied_nodes.iter().filter(|occupied| occupied == node).count();
             let in_zone = avoid.occupied_zones.iter().filter(|occupied| *occupied == zone(node)).count();
@@ -96,7 +96,7 @@ impl World {
     fn fitting_nodes(&self, bound: Option<NodeName>) -> impl Iterator<Item = NodeName> {
         let site = self.site.as_ref().unwrap();
         site.nodes.iter().copied().filter(move |node| {
-            let pods = self.processes.values().filter(|pod| pod.node == Some(node)).count();
+            let pods = self.pods.values().filter(|pod| pod.node == Some(node)).count();
             let has_volume =
                 bound.map_or_else(|| self.volumes_on(node) < site.volumes_per_node, |bound| bound == *node);
             !site.down.contains(node) && pods < site.pods_per_node && has_volume
@@ -104,7 +104,7 @@ impl World {
     }
 
     pub(super) fn volumes_on(&self, node: NodeName) -> usize {
-        self.disks.values().filter(|disk| disk.node == Some(node)).count()
+        self.volumes.values().filter(|volume| volume.node == Some(node)).count()
     }
 
     pub(super) fn observe_site(&self, observed: &mut Observed) {
@@ -116,15 +116,15 @@ impl World {
             suitable: nodes.filter(|node| !site.down.contains(node.as_str())).collect(),
             has_karpenter: false,
         });
-        for (name, disk) in &mut observed.disks {
-            disk.node = self.disks[name].node.map(str::to_owned);
+        for (name, volume) in &mut observed.volumes {
+            volume.node = self.volumes[name].node.map(str::to_owned);
         }
         let lacks_volumes = site.nodes.iter().all(|node| self.volumes_on(node) >= site.volumes_per_node);
-        for (name, pod) in &mut observed.processes {
-            pod.node = self.processes[name].node.map(str::to_owned);
-            let is_unbound = self.disks.get(name).is_some_and(|disk| disk.node.is_none());
+        for (name, pod) in &mut observed.pods {
+            pod.node = self.pods[name].node.map(str::to_owned);
+            let is_unbound = self.volumes.get(name).is_some_and(|volume| volume.node.is_none());
             if pod.state.is_starting() && is_unbound && lacks_volumes {
-                pod.state = ProcessState::Starting { detail: "the PVC is unbound".to_owned() };
+                pod.state = PodState::Starting { detail: "the PVC is unbound".to_owned() };
             }
         }
     }
@@ -136,7 +136,7 @@ impl World {
         assert_eq!(self.serving_voters(), self.voters(), "a voter stays down");
         let wanted = as_valid(&self.observe()).settings;
         let mut per_zone = BTreeMap::<_, usize>::new();
-        for (name, pod) in self.processes.iter().filter(|(name, _)| self.votes(name)) {
+        for (name, pod) in self.pods.iter().filter(|(name, _)| self.votes(name)) {
             assert!(pod.settings == wanted, "the update never reaches {name}");
             *per_zone.entry(pod.node.map(zone)).or_default() += 1;
         }
@@ -147,10 +147,10 @@ impl World {
                 "the voters are not spread: {per_zone:?}"
             );
         }
-        let is_moving = self.asked_to_move.is_some_and(|ordinal| self.votes(&self.name(ordinal)));
+        let is_moving = self.member_to_replace.is_some_and(|ordinal| self.votes(&self.name(ordinal)));
         if self.voters() == replicas && !is_moving {
-            let in_use = self.disks.values().filter(|disk| !disk.mark.retired).count();
-            assert_eq!([self.processes.len(), in_use], [replicas; 2], "a Pod or a PVC is left over");
+            let in_use = self.volumes.values().filter(|volume| !volume.annotations.retired).count();
+            assert_eq!([self.pods.len(), in_use], [replicas; 2], "a Pod or a PVC is left over");
         } else {
             assert_eq!(self.fitting_nodes(None).next(), None, "the change waits although there is room");
             assert!(self.asked().is_some(), "the user is not told what is missing");

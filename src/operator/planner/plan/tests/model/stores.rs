@@ -15,7 +15,7 @@ use crate::helper::{Failure, HelperReason};
 use crate::import::{Action, Job, JobKind, JobRequest, JobState, Jobs, Standby, StandbyPhase, job_kinds};
 use crate::job::tests::Model;
 use crate::names::{CONFIRM, CONFIRM_EMPTY, MemberName};
-use crate::observed::{ProcessState, Schedule};
+use crate::observed::{PodState, Schedule};
 use crate::report::Transfers;
 use crate::step::Step;
 use crate::validate::document_with_status;
@@ -114,7 +114,7 @@ impl Namespace {
 
     /// Keeps the PVCs with their annotations, as a restore without volume data does.
     pub(in crate::plan::tests) fn wipe_volumes(&mut self) {
-        let names: Vec<_> = self.world.disks.keys().cloned().collect();
+        let names: Vec<_> = self.world.volumes.keys().cloned().collect();
         names.iter().for_each(|name| self.world.wipe(name));
         self.forget_cluster();
     }
@@ -162,7 +162,7 @@ impl Namespace {
         // It would make every path a state of its own.
         self.world.status.history.clear();
         let mut actions = Vec::new();
-        if acts && !decision.plan.is_upkeep() {
+        if acts && !decision.plan.is_sync() {
             for name in decision.plan.step.starts() {
                 self.standby.remove(name);
                 self.standby.extend(look.seen.spec.bootstrap.imports_data().then(|| name.clone()));
@@ -170,7 +170,7 @@ impl Namespace {
             actions = Transfers::decide(&look.seen).actions(&look.seen);
             actions.iter().for_each(|action| self.run(action));
         }
-        if !decision.plan.is_upkeep() {
+        if !decision.plan.is_sync() {
             self.check_status(&look);
         }
         self.check_volumes();
@@ -200,13 +200,13 @@ impl Namespace {
     fn check_volumes(&mut self) {
         let world = &self.world;
         let members: Vec<_> = world.list.iter().filter_map(|listed| world.name_of(listed)).collect();
-        let is_retired = |name| world.disks.get(name).is_some_and(|disk| disk.mark.retired);
+        let is_retired = |name| world.volumes.get(name).is_some_and(|volume| volume.annotations.retired);
         if !members.iter().any(is_retired) {
             return;
         }
         let is_given_up = self.data == Some(Data::Waiting) || world.confirmed.empty.is_some();
         assert!(is_given_up, "volumes with {:?} were discarded", self.data);
-        if members.iter().all(|name| is_retired(name) && !world.processes.contains_key(name)) {
+        if members.iter().all(|name| is_retired(name) && !world.pods.contains_key(name)) {
             self.forget_cluster();
         }
     }
@@ -215,8 +215,8 @@ impl Namespace {
         let is_formed = !self.world.list.is_empty();
         let has_moved = self.world.advance_all() > 0;
         if !is_formed && !self.world.list.is_empty() {
-            let mut founders = self.world.list.iter().filter_map(|listed| self.world.name_of(listed));
-            let is_standby = founders.any(|name| self.standby.contains(&name));
+            let mut initial_members = self.world.list.iter().filter_map(|listed| self.world.name_of(listed));
+            let is_standby = initial_members.any(|name| self.standby.contains(&name));
             self.data = Some(if is_standby { Data::Waiting } else { Data::Empty });
             let is_acknowledged = self.schedule.as_ref().is_none_or(|ids| ids.contains(&HISTORY.to_owned()));
             let may_be_empty = self.store == Store::Empty || is_acknowledged || self.has_confirmed;
@@ -399,7 +399,7 @@ impl Model for Namespace {
                 assert!(self.paste(&command), "the API server rejects {command}");
             }
             Event::KillMember => {
-                let running = self.world.processes.iter().find(|(_, pod)| pod.state == ProcessState::Running);
+                let running = self.world.pods.iter().find(|(_, pod)| pod.state == PodState::Running);
                 running.map(|(name, _)| name.clone()).inspect(|name| self.world.kill(name));
             }
             Event::EvictJob(kind) => {
@@ -409,7 +409,7 @@ impl Model for Namespace {
             Event::LoseStatus => self.world.status = Default::default(),
             Event::Recreate => {
                 self.world.recreate("");
-                self.world.leave.clear();
+                self.world.grant.clear();
                 self.world.confirmed.token = None;
                 *self.world.spec = self.manifest.clone();
                 self.jobs.clear();
@@ -422,12 +422,15 @@ impl Model for Namespace {
 
     fn key(&self) -> String {
         let world = &self.world;
-        let disks: Vec<_> =
-            world.disks.iter().map(|(name, disk)| (name, &disk.mark, disk.data, disk.state)).collect();
+        let volumes: Vec<_> = world
+            .volumes
+            .iter()
+            .map(|(name, volume)| (name, &volume.annotations, volume.data, volume.state))
+            .collect();
         let pods: Vec<_> =
-            world.processes.iter().map(|(name, pod)| (name, &pod.state, pod.holds, &pod.settings)).collect();
+            world.pods.iter().map(|(name, pod)| (name, &pod.state, pod.holds, &pod.settings)).collect();
         let resource = serde_json::to_string(&(&world.uid, &world.spec.bootstrap, &*world.status)).unwrap();
-        let members = (disks, pods, &*world.leave, &self.standby, &self.data, self.is_loaded, world.leader);
+        let members = (volumes, pods, &*world.grant, &self.standby, &self.data, self.is_loaded, world.leader);
         let rest =
             (&self.jobs, &self.schedule, self.is_readable, &world.confirmed, self.has_confirmed, world.now);
         format!("{resource}{members:?}{rest:?}")

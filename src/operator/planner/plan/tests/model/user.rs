@@ -6,7 +6,7 @@ use super::World;
 use crate::helper::{Job, JobState};
 use crate::import::JobKind;
 use crate::names::MemberName;
-use crate::observed::{DiskState, Node, Observed};
+use crate::observed::{Node, Observed, VolumeState};
 use crate::reason::{Reason, WaitingOn};
 use crate::settings::Settings;
 use crate::step::Plan;
@@ -20,7 +20,7 @@ impl World {
     /// anything has changed.
     pub(in crate::plan::tests) fn help(&mut self) -> bool {
         let before = self.clone();
-        self.nodes.retain(|_, node| !matches!(node, Node::Cordoned | Node::Emptied));
+        self.nodes.retain(|_, node| !matches!(node, Node::Cordoned | Node::Draining));
         self.site.iter_mut().for_each(|site| site.down.clear());
         self.follow_advice();
         // The search does not track the age of a bootstrap, which decides when this advice appears.
@@ -30,8 +30,7 @@ impl World {
             before.cut_off.iter().for_each(|member| _ = self.come_back(member));
         }
         if *self == before {
-            self.processes
-                .retain(|name, process| !(process.state.is_stopping() && before.stuck.contains(name)));
+            self.pods.retain(|name, pod| !(pod.state.is_stopping() && before.stuck.contains(name)));
         }
         *self != before
     }
@@ -53,29 +52,29 @@ impl World {
             NextAction::ReturnMembers => self.return_or_declare_lost(&named),
             NextAction::FenceMembers => {
                 let away = self.cut_off.clone();
-                self.processes.retain(|name, _| !(named.contains(name) && away.contains(name)));
+                self.pods.retain(|name, _| !(named.contains(name) && away.contains(name)));
             }
             NextAction::RecoverManually => _ = self.recover_by_hand(),
             NextAction::ReturnSource => {
                 let source = plan.and_then(|plan| MemberName::parse("db", &plan.source));
                 match source {
-                    Some(source) if self.node(&source) == Node::Gone => _ = self.disks.remove(&source),
+                    Some(source) if self.node(&source) == Node::Gone => _ = self.volumes.remove(&source),
                     Some(source) => _ = self.come_back(&source),
                     None => {}
                 }
                 self.revert_broken_spec();
             }
             NextAction::RemoveVolume => {
-                self.disks.retain(|name, _| !named.contains(name));
-                self.processes.retain(|name, _| !named.contains(name));
+                self.volumes.retain(|name, _| !named.contains(name));
+                self.pods.retain(|name, _| !named.contains(name));
             }
-            NextAction::ReplaceMember => self.asked_to_move = named.first().map(MemberName::ordinal),
+            NextAction::ReplaceMember => self.member_to_replace = named.first().map(MemberName::ordinal),
             NextAction::FixPod if self.site.is_some() => {
                 // The user reads the advice again before deleting anything.
                 let is_stale = !matches!(self.decide().plan.waiting_on, Some(WaitingOn::Room { .. }));
                 let stays = |name: &MemberName| is_stale || !step.message.contains(&format!("PVC {name} "));
-                self.disks.retain(|name, _| stays(name));
-                self.processes.retain(|name, _| stays(name));
+                self.volumes.retain(|name, _| stays(name));
+                self.pods.retain(|name, _| stays(name));
             }
             NextAction::FixUpdate | NextAction::FixPod => self.revert_broken_spec(),
             NextAction::RestoreElection => {
@@ -122,12 +121,12 @@ impl World {
             );
         }
         let Some(WaitingOn::Person { advice, .. }) = &plan.waiting_on else { return };
-        let mut intact = self.disks.iter().filter(|(name, disk)| {
+        let mut intact = self.volumes.iter().filter(|(name, volume)| {
             let is_reachable = self.node(name) != Node::Gone
                 && !self.spec.recovery.treat_as_lost.contains(&name.to_string());
-            disk.data.is_some()
-                && disk.state == DiskState::Usable
-                && !disk.mark.retired
+            volume.data.is_some()
+                && volume.state == VolumeState::Usable
+                && !volume.annotations.retired
                 && !self.unfit.contains(name)
                 && is_reachable
         });

@@ -1,7 +1,7 @@
 //! PVCs on volumes that cannot be expanded, and a resource that is created again on some of them.
 
-use super::{World, WorldDisk};
-use crate::observed::{Answer, Claim, DeclaredStorage, Growth, Observed};
+use super::{World, WorldVolume};
+use crate::observed::{Claim, DeclaredStorage, Growth, Observed, Response};
 use crate::validate::{as_valid, bytes};
 
 fn parse(size: &str) -> u64 {
@@ -9,8 +9,8 @@ fn parse(size: &str) -> u64 {
 }
 
 impl World {
-    pub(super) fn is_bound(&self, disk: &WorldDisk) -> bool {
-        self.volume_bytes_max.is_none_or(|max| disk.requested_bytes <= max)
+    pub(super) fn is_bound(&self, volume: &WorldVolume) -> bool {
+        self.volume_bytes_max.is_none_or(|max| volume.requested_bytes <= max)
     }
 
     pub(super) fn new_claim_bytes(&self) -> u64 {
@@ -24,14 +24,15 @@ impl World {
         }
         let size_bytes = parse(&self.spec.storage.size);
         observed.declared_storage = Some(DeclaredStorage { size_bytes, default_quota_bytes: size_bytes / 4 });
-        let bound = self.disks.values().filter(|disk| self.is_bound(disk) && !disk.mark.retired);
-        let largest = bound.map(|disk| disk.requested_bytes).max().unwrap_or(0) as f64;
+        let bound =
+            self.volumes.values().filter(|volume| self.is_bound(volume) && !volume.annotations.retired);
+        let largest = bound.map(|volume| volume.requested_bytes).max().unwrap_or(0) as f64;
         crate::space::apply(&mut observed.spec.storage, Some(&self.status), largest, largest);
-        for (name, disk) in &mut observed.disks {
+        for (name, volume) in &mut observed.volumes {
             let (requested_bytes, ever_bound) =
-                (self.disks[name].requested_bytes, self.is_bound(&self.disks[name]));
+                (self.volumes[name].requested_bytes, self.is_bound(&self.volumes[name]));
             let capacity_bytes = ever_bound.then_some(requested_bytes);
-            disk.claim = Some(Claim {
+            volume.claim = Some(Claim {
                 class: None,
                 requested_class: None,
                 requested_bytes,
@@ -39,13 +40,13 @@ impl World {
                 capacity_bytes,
                 shrunk_to_bytes: None,
             });
-            let is_smaller =
-                requested_bytes < parse(&observed.spec.storage.size) && !self.disks[name].mark.retired;
-            disk.smaller =
+            let is_smaller = requested_bytes < parse(&observed.spec.storage.size)
+                && !self.volumes[name].annotations.retired;
+            volume.smaller =
                 is_smaller.then(|| Growth::Refused("the class does not allow expansion".to_owned()));
-            if let Some(Answer::Told(member)) = observed.answers.get_mut(name) {
+            if let Some(Response::Running(member)) = observed.responses.get_mut(name) {
                 let quota =
-                    self.processes[name].settings.quota().map_or(requested_bytes / 4, |quota| parse(&quota));
+                    self.pods[name].settings.quota().map_or(requested_bytes / 4, |quota| parse(&quota));
                 (member.used_bytes, member.quota_bytes) = (self.used_bytes, quota.cast_signed());
                 assert!(member.used_bytes < member.quota_bytes, "{name} got a quota that stops all puts");
             }
@@ -55,16 +56,16 @@ impl World {
     /// Deletes the resource and creates it again. Each letter is the fate of one PVC: kept, lost, or hand-made.
     pub(in crate::plan::tests) fn recreate(&mut self, fates: &str) {
         (self.uid, self.status) = (format!("{}+", self.uid), Default::default());
-        self.processes.clear();
+        self.pods.clear();
         let mut fates = fates.chars();
-        self.disks.retain(|_, disk| {
+        self.volumes.retain(|_, volume| {
             let fate = fates.next();
-            disk.is_marked = fate != Some('h');
+            volume.is_annotated = fate != Some('h');
             fate != Some('l')
         });
-        if !self.disks.values().any(|disk| disk.is_marked) {
+        if !self.volumes.values().any(|volume| volume.is_annotated) {
             // Nothing records the names of the lost members. The new epoch keeps them apart from their successors.
-            let last = self.disks.keys().map(|name| name.ordinal()).max();
+            let last = self.volumes.keys().map(|name| name.ordinal()).max();
             self.used.retain(|ordinal| Some(*ordinal) <= last);
         }
         self.connect();

@@ -1,7 +1,7 @@
 //! What befalls the operator once, in one of its passes.
 
-use super::Pass;
-use crate::observed::{Answer, Observed, Service};
+use super::Reconciliation;
+use crate::observed::{Observed, Response, Service};
 use crate::plan::tests::model::{Look, World};
 use crate::step::{Plan, Step};
 
@@ -25,7 +25,7 @@ pub(super) enum Mishap {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Stale {
     Processes,
-    Disks,
+    Volumes,
     Nodes,
     Services,
 }
@@ -46,8 +46,8 @@ pub(super) const MISHAPS: [Mishap; 22] = [
     Mishap::Sleeps,
     Mishap::Sees(Stale::Processes, 1),
     Mishap::Sees(Stale::Processes, 3),
-    Mishap::Sees(Stale::Disks, 1),
-    Mishap::Sees(Stale::Disks, 3),
+    Mishap::Sees(Stale::Volumes, 1),
+    Mishap::Sees(Stale::Volumes, 3),
     Mishap::Sees(Stale::Nodes, 1),
     Mishap::Sees(Stale::Nodes, 3),
     Mishap::Sees(Stale::Services, 1),
@@ -59,24 +59,24 @@ pub(super) const MISHAPS: [Mishap; 22] = [
 impl Mishap {
     /// The last of these passes, in which it happens: its plan, if there was one. `None` when the mishap would change
     /// nothing.
-    pub(super) fn pass(self, world: &mut World, passes: &[Pass]) -> Option<Option<Plan>> {
-        let (now, before) = passes.split_last()?;
+    pub(super) fn reconcile(self, world: &mut World, reconciles: &[Reconciliation]) -> Option<Option<Plan>> {
+        let (now, before) = reconciles.split_last()?;
         let since = |ago: usize| before.len().checked_sub(ago).map(|at| &before[at..]);
-        let acts = |pass: &&Pass| pass.plan.step != Step::Nothing;
+        let acts = |reconcile: &&Reconciliation| reconcile.plan.step != Step::Nothing;
         let plan = match self {
             Mishap::Dies(_) | Mishap::AsksAgain if !acts(&now) => return None,
-            Mishap::Dies(hundredths) => world.pass(f64::from(hundredths) / 100.0, true),
+            Mishap::Dies(hundredths) => world.reconcile(f64::from(hundredths) / 100.0, true),
             Mishap::AsksAgain => {
-                let plan = world.pass(1.0, true);
+                let plan = world.reconcile(1.0, true);
                 world.perform_late(&plan, &now.look);
                 plan
             }
             Mishap::Sleeps => return Some(None),
-            Mishap::Sees(stale, ago) => world.pass_seeing(&stale.mixed(&now.look, since(ago)?)?),
+            Mishap::Sees(stale, ago) => world.reconcile_seeing(&stale.mixed(&now.look, since(ago)?)?),
             Mishap::Wakes(ago) => {
                 let then = since(ago)?.first().filter(acts)?;
                 world.perform_late(&then.plan, &then.look);
-                world.pass(1.0, true)
+                world.reconcile(1.0, true)
             }
         };
         Some(Some(plan))
@@ -86,21 +86,24 @@ impl Mishap {
 impl Stale {
     /// What is seen now, but for this, which is as it was after the first of these passes. `None` when that is no
     /// different, or the operator has written something of the kind in a later one.
-    fn mixed(self, now: &Look, since: &[Pass]) -> Option<Look> {
+    fn mixed(self, now: &Look, since: &[Reconciliation]) -> Option<Look> {
         let (first, later) = since.split_first()?;
         let (then, mut mixed) = (&first.after, now.clone());
         let differs = match self {
             Stale::Processes => {
-                let written = |pass: &Pass| pass.look.found.processes != pass.after.found.processes;
-                mixed.seen.processes.clone_from(&then.seen.processes);
-                mixed.found.processes = then.found.processes.clone();
-                mixed.seen.processes != now.seen.processes && !later.iter().any(written)
+                let written =
+                    |reconcile: &Reconciliation| reconcile.look.found.pods != reconcile.after.found.pods;
+                mixed.seen.pods.clone_from(&then.seen.pods);
+                mixed.found.pods = then.found.pods.clone();
+                mixed.seen.pods != now.seen.pods && !later.iter().any(written)
             }
-            Stale::Disks => {
-                let written = |pass: &Pass| pass.look.found.disks != pass.after.found.disks;
-                mixed.seen.disks.clone_from(&then.seen.disks);
-                mixed.found.disks = then.found.disks.clone();
-                mixed.seen.disks != now.seen.disks && !later.iter().any(written)
+            Stale::Volumes => {
+                let written = |reconcile: &Reconciliation| {
+                    reconcile.look.found.volumes != reconcile.after.found.volumes
+                };
+                mixed.seen.volumes.clone_from(&then.seen.volumes);
+                mixed.found.volumes = then.found.volumes.clone();
+                mixed.seen.volumes != now.seen.volumes && !later.iter().any(written)
             }
             Stale::Nodes => {
                 mixed.seen.nodes.clone_from(&then.seen.nodes);
@@ -121,17 +124,17 @@ impl Stale {
 /// Nobody asks a member whose process is not listed, nor does one answer that is listed and gone. What is told of
 /// others is told by members that were asked.
 fn ask_who_is_seen(seen: &mut Observed) {
-    let asked = seen.processes.iter().filter(|(_, process)| process.ask_at.is_some());
-    let silent = || Answer::Silent { detail: "connection refused".to_owned() };
-    let answers =
-        asked.map(|(name, _)| (name.clone(), seen.answers.get(name).cloned().unwrap_or_else(silent)));
-    seen.answers = answers.collect();
-    let told: Vec<_> = seen.told().map(|(_, told)| (told.member, told.leader)).collect();
-    let tells = |id| told.iter().any(|(member, _)| *member == id);
+    let asked = seen.pods.iter().filter(|(_, pod)| pod.client_url.is_some());
+    let silent = || Response::Silent { detail: "connection refused".to_owned() };
+    let responses =
+        asked.map(|(name, _)| (name.clone(), seen.responses.get(name).cloned().unwrap_or_else(silent)));
+    seen.responses = responses.collect();
+    let status: Vec<_> = seen.running().map(|(_, status)| (status.member, status.leader)).collect();
+    let tells = |id| status.iter().any(|(member, _)| *member == id);
     seen.guards.retain(|id, _| tells(*id));
     seen.measured.retain(|measured| tells(measured.from));
-    seen.releases.retain(|name, _| seen.answers.contains_key(name));
-    if !told.iter().any(|(member, leader)| *leader == Some(*member)) {
+    seen.releases.retain(|name, _| seen.responses.contains_key(name));
+    if !status.iter().any(|(member, leader)| *leader == Some(*member)) {
         (seen.links, seen.compared) = (None, None);
     }
 }

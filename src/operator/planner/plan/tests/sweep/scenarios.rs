@@ -10,7 +10,7 @@ use kvorum_core::types::Release;
 use serde_json::{Value, json};
 
 use crate::names::MemberName;
-use crate::observed::{Agreement, Compared, DiskState, Node, ProcessState, TokenState};
+use crate::observed::{Agreement, Compared, Node, PodState, TokenState, VolumeState};
 use crate::plan::tests::by_hand::{a_member_leaves, a_stranger_joins, a_stranger_leaves};
 use crate::plan::tests::model::World;
 use crate::settings::Settings;
@@ -96,8 +96,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         "a discovery service ends too early",
         0,
         |world| born_by(world, 3, json!({ "discovery": { "service": {} } })),
-        &[(When::Once(are_founding), |world| {
-            let over = ProcessState::Ended { detail: "exit code 137".to_owned() };
+        &[(When::Once(are_bootstrapping), |world| {
+            let over = PodState::Terminated { detail: "exit code 137".to_owned() };
             world.service.iter_mut().for_each(|service| service.state = over.clone());
         })],
     ),
@@ -113,13 +113,13 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         "a founder's disk is emptied",
         0,
         |world| world.spec.replicas = 3,
-        &[(When::Once(are_founding), |world| hit(world, 1, World::wipe))],
+        &[(When::Once(are_bootstrapping), |world| hit(world, 1, World::wipe))],
     ),
     story(
         "a founder's node is gone",
         0,
         |world| world.spec.replicas = 3,
-        &[(When::Once(are_founding), |world| hit(world, 0, World::lose_node))],
+        &[(When::Once(are_bootstrapping), |world| hit(world, 0, World::lose_node))],
     ),
     story(
         "a bad image is corrected before there is a cluster",
@@ -131,7 +131,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         "another size is wanted while three are born",
         0,
         |world| world.spec.replicas = 3,
-        &[(When::Once(|world| !world.disks.is_empty()), |world| world.spec.replicas = 1)],
+        &[(When::Once(|world| !world.volumes.is_empty()), |world| world.spec.replicas = 1)],
     ),
     // --- its size ---
     once("1 to 3", 1, |world| world.spec.replicas = 3),
@@ -148,7 +148,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         "3 to 5 and back on the way",
         3,
         |world| world.spec.replicas = 5,
-        &[(When::Once(has_learner_on_a_disk), |world| {
+        &[(When::Once(has_learner_on_a_volume), |world| {
             world.spec.replicas = 3;
         })],
     ),
@@ -156,19 +156,19 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         "a member fails while another comes",
         3,
         |world| world.spec.replicas = 4,
-        &[(When::Once(has_learner), |world| hit(world, 1, World::lose_disk))],
+        &[(When::Once(has_learner), |world| hit(world, 1, World::lose_volume))],
     ),
     story(
         "a learner loses its disk",
         3,
         |world| world.spec.replicas = 4,
-        &[(When::Once(has_learner_on_a_disk), |world| hit_learner(world, World::lose_disk))],
+        &[(When::Once(has_learner_on_a_volume), |world| hit_learner(world, World::lose_volume))],
     ),
     story(
         "a learner is cut off",
         3,
         |world| world.spec.replicas = 4,
-        &[(When::Once(has_learner_on_a_disk), |world| hit_learner(world, World::cut_off))],
+        &[(When::Once(has_learner_on_a_volume), |world| hit_learner(world, World::cut_off))],
     ),
     story("a learner takes long", 3, slow_learner, &[(When::Late, |world| world.slow.clear())]),
     story(
@@ -183,7 +183,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         slow_learner,
         &[(When::Soon, |world| {
             world.slow.clear();
-            hit_learner(world, |world, learner| world.asked_to_move = Some(learner.ordinal()));
+            hit_learner(world, |world, learner| world.member_to_replace = Some(learner.ordinal()));
         })],
     ),
     // --- its settings ---
@@ -277,30 +277,30 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         ],
     ),
     // --- its members ---
-    once("one is asked to move", 3, |world| world.asked_to_move = Some(0)),
+    once("one is asked to move", 3, |world| world.member_to_replace = Some(0)),
     story(
         "a member fails while another moves",
         3,
-        |world| world.asked_to_move = Some(1),
-        &[(When::Once(|world| world.voters() == 4), |world| hit(world, 2, World::lose_disk))],
+        |world| world.member_to_replace = Some(1),
+        &[(When::Once(|world| world.voters() == 4), |world| hit(world, 2, World::lose_volume))],
     ),
     once("the only process is over", 1, |world| hit(world, 0, World::kill)),
-    once("a process is gone", 3, |world| hit(world, 1, World::lose_process)),
-    once("two processes are gone", 3, |world| hit_all(world, &[0, 2], World::lose_process)),
+    once("a process is gone", 3, |world| hit(world, 1, World::lose_pod)),
+    once("two processes are gone", 3, |world| hit_all(world, &[0, 2], World::lose_pod)),
     once("all processes are over", 3, |world| hit_all(world, &[0, 1, 2], World::kill)),
-    once("a disk is lost", 3, |world| hit(world, 1, World::lose_disk)),
+    once("a disk is lost", 3, |world| hit(world, 1, World::lose_volume)),
     once("the leader's disk is lost", 3, |world| {
         world.leader = Some(world.list[1].id);
-        hit(world, 1, World::lose_disk);
+        hit(world, 1, World::lose_volume);
     }),
     once("a disk is emptied", 3, |world| hit(world, 1, World::wipe)),
     once("a disk is that of another member", 3, |world| {
         let other = world.name(2);
-        hit(world, 1, |world, name| world.mistake_disk(name, &other));
+        hit(world, 1, |world, name| world.mistake_volume(name, &other));
     }),
     once("a volume is gone", 3, |world| hit(world, 1, lose_volume)),
     once("a disk is deleted while its member runs, and new settings come", 3, |world| {
-        hit(world, 1, |world, name| set_disk(world, name, DiskState::Leaving));
+        hit(world, 1, |world, name| set_volume(world, name, VolumeState::Terminating));
         world.spec.timing.election_timeout_ms = 2_000;
     }),
     once("a disk cannot be read", 3, |world| hit(world, 2, corrupt)),
@@ -327,24 +327,24 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             world.spec.replicas = 4;
         },
         &[
-            (When::Late, |world| world.asked_to_move = Some(1)),
+            (When::Late, |world| world.member_to_replace = Some(1)),
             (When::Once(|world| !world.votes(&world.name(1))), |world| found(world, Agreement::Agree)),
         ],
     ),
     story(
         "one disk is lost after the other",
         3,
-        |world| hit(world, 1, World::lose_disk),
-        &[(When::Late, |world| hit(world, 0, World::lose_disk))],
+        |world| hit(world, 1, World::lose_volume),
+        &[(When::Late, |world| hit(world, 0, World::lose_volume))],
     ),
     story(
         "a second one has to wait for its hour",
         3,
         |world| {
             world.spec.replacement.max_per_hour = 1;
-            hit(world, 1, World::lose_disk);
+            hit(world, 1, World::lose_volume);
         },
-        &[(When::Once(is_one_replaced), |world| hit(world, 0, World::lose_disk))],
+        &[(When::Once(is_one_replaced), |world| hit(world, 0, World::lose_volume))],
     ),
     once("a member is cut off", 3, |world| hit(world, 2, World::cut_off)),
     story(
@@ -374,7 +374,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         3,
         |world| {
             world.spec.paused = true;
-            hit(world, 1, World::lose_process);
+            hit(world, 1, World::lose_pod);
         },
         &[(When::Late, |world| world.spec.paused = false)],
     ),
@@ -386,7 +386,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     once("a node is drained and used again", 3, |world| hit(world, 1, World::drain)),
     once("a node is emptied", 3, |world| {
         world.spec.replacement.on_drain = OnDrain::Migrate;
-        hit(world, 1, |world, name| world.set_node(name, Node::Emptied));
+        hit(world, 1, |world, name| world.set_node(name, Node::Draining));
     }),
     once("a node is gone", 3, |world| hit(world, 2, World::lose_node)),
     once("a zone is gone", 5, |world| hit_all(world, &[1, 3], World::lose_node)),
@@ -399,27 +399,27 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         })],
     ),
     // --- its majority ---
-    once("one of two disks is lost", 2, |world| hit(world, 1, World::lose_disk)),
-    once("two of four disks are lost", 4, |world| hit_all(world, &[0, 2], World::lose_disk)),
-    once("two of three disks are lost", 3, |world| hit_all(world, &[0, 2], World::lose_disk)),
+    once("one of two disks is lost", 2, |world| hit(world, 1, World::lose_volume)),
+    once("two of four disks are lost", 4, |world| hit_all(world, &[0, 2], World::lose_volume)),
+    once("two of three disks are lost", 3, |world| hit_all(world, &[0, 2], World::lose_volume)),
     once("one of two disks is lost, and people decide", 2, |world| {
         world.spec.recovery.policy = RecoveryPolicy::Confirm;
-        hit(world, 1, World::lose_disk);
+        hit(world, 1, World::lose_volume);
     }),
     once("two of three disks are lost, and people do all of it", 3, |world| {
         world.spec.recovery.policy = RecoveryPolicy::Manual;
-        hit_all(world, &[0, 2], World::lose_disk);
+        hit_all(world, &[0, 2], World::lose_volume);
     }),
     once("a disk is lost and another member cut off", 3, |world| {
-        hit(world, 0, World::lose_disk);
+        hit(world, 0, World::lose_volume);
         hit(world, 2, isolate);
     }),
     once("a disk is lost and another cannot be read", 3, |world| {
-        hit(world, 0, World::lose_disk);
+        hit(world, 0, World::lose_volume);
         hit(world, 2, corrupt);
     }),
     once("two of three disks are lost, and of the third a part can be read", 3, |world| {
-        hit_all(world, &[0, 2], World::lose_disk);
+        hit_all(world, &[0, 2], World::lose_volume);
         hit(world, 1, damage);
     }),
     once("of the only disk a part can be read", 1, |world| hit(world, 0, damage)),
@@ -427,22 +427,20 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         world.begin_to_write();
         let behind = world.name(1);
         world.write(Some(&behind));
-        hit_all(world, &[0, 2, 4], World::lose_disk);
+        hit_all(world, &[0, 2, 4], World::lose_volume);
     }),
     story(
         "a majority comes back while it is judged",
         3,
         |world| hit_all(world, &[0, 2], World::lose_node),
-        &[(When::Once(|world| world.processes.values().any(|process| process.holds)), |world| {
-            world.nodes.clear()
-        })],
+        &[(When::Once(|world| world.pods.values().any(|pod| pod.holds)), |world| world.nodes.clear())],
     ),
     story(
         "an old majority comes back when its time is over",
         3,
         |world| {
             hit_all(world, &[0, 2], World::cut_off);
-            hit_all(world, &[0, 2], World::lose_process);
+            hit_all(world, &[0, 2], World::lose_pod);
             world.spec.recovery.treat_as_lost = vec!["db-0".to_owned(), "db-2".to_owned()];
         },
         &[(When::Late, |world| {
@@ -453,16 +451,16 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     story(
         "who begins anew is killed on the way",
         3,
-        |world| hit_all(world, &[0, 2], World::lose_disk),
+        |world| hit_all(world, &[0, 2], World::lose_volume),
         &[(When::Once(has_begun_anew), |world| hit(world, 1, World::kill))],
     ),
     story(
         "a second majority is lost after the first",
         2,
-        |world| hit(world, 1, World::lose_disk),
-        &[(When::Late, |world| hit(world, 0, World::lose_disk))],
+        |world| hit(world, 1, World::lose_volume),
+        &[(When::Late, |world| hit(world, 0, World::lose_volume))],
     ),
-    once("all disks are lost", 3, |world| hit_all(world, &[0, 1, 2], World::lose_disk)),
+    once("all disks are lost", 3, |world| hit_all(world, &[0, 1, 2], World::lose_volume)),
     once("the only disk is emptied", 1, |world| hit(world, 0, World::wipe)),
     // --- it sleeps ---
     once("it falls asleep", 3, |world| world.spec.hibernate = true),
@@ -479,7 +477,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         3,
         |world| world.spec.replicas = 5,
         &[
-            (When::Once(has_learner_on_a_disk), |world| world.spec.hibernate = true),
+            (When::Once(has_learner_on_a_volume), |world| world.spec.hibernate = true),
             (When::Late, |world| world.spec.hibernate = false),
         ],
     ),
@@ -518,13 +516,13 @@ fn has_learner(world: &World) -> bool {
     world.list.iter().any(|listed| listed.learner)
 }
 
-fn has_learner_on_a_disk(world: &World) -> bool {
+fn has_learner_on_a_volume(world: &World) -> bool {
     world.list.iter().any(|listed| listed.learner && listed.started())
 }
 
 /// All first members run, and there is no cluster yet.
-fn are_founding(world: &World) -> bool {
-    let run = world.processes.values().filter(|process| process.state == ProcessState::Running).count();
+fn are_bootstrapping(world: &World) -> bool {
+    let run = world.pods.values().filter(|pod| pod.state == PodState::Running).count();
     run == 3 && world.list.is_empty()
 }
 
@@ -589,11 +587,11 @@ fn isolate(world: &mut World, name: &MemberName) {
     world.cut_off(name);
 }
 
-fn set_disk(world: &mut World, name: &MemberName, state: DiskState) {
-    world.disks.get_mut(name).into_iter().for_each(|disk| disk.state = state);
+fn set_volume(world: &mut World, name: &MemberName, state: VolumeState) {
+    world.volumes.get_mut(name).into_iter().for_each(|volume| volume.state = state);
 }
 
 fn lose_volume(world: &mut World, name: &MemberName) {
-    set_disk(world, name, DiskState::Lost);
-    world.lose_process(name);
+    set_volume(world, name, VolumeState::Lost);
+    world.lose_pod(name);
 }

@@ -6,7 +6,7 @@ use kvorum_api::KvorumClusterStatus;
 use super::World;
 use super::look::{Drift, Look};
 use super::shared::Shared;
-use crate::plan::{plan, record_guard, surroundings};
+use crate::plan::{owned_resources, plan, record_guard};
 use crate::reason::{Reason, RecoveryStage};
 use crate::report::{Event, Report};
 use crate::report::{Outcome, report};
@@ -18,25 +18,25 @@ use crate::validate::{as_valid, validate};
 pub(in crate::plan::tests) struct Decision {
     look: Look,
     pub(in crate::plan::tests) plan: Plan,
-    told: (Shared<KvorumClusterStatus>, Option<Event>),
+    status: (Shared<KvorumClusterStatus>, Option<Event>),
 }
 
 impl World {
     /// From now on time passes only when it is told to, and nobody takes down what happens.
     pub(in crate::plan::tests) fn stand_still(&mut self) {
-        (self.seconds_per_pass, self.is_told) = (0, false);
+        (self.seconds_per_reconcile, self.is_recorded) = (0, false);
     }
 
     /// One pass of the operator. `part` below 1.0 stops it in the middle of performing, as a crash
     /// does; `published` tells whether it came to write its status.
-    pub(in crate::plan::tests) fn pass(&mut self, part: f64, published: bool) -> Plan {
+    pub(in crate::plan::tests) fn reconcile(&mut self, part: f64, published: bool) -> Plan {
         let decision = self.decide();
         self.act(&decision, part, published);
         decision.plan
     }
 
     /// A whole pass that acts on what was seen, which may be over.
-    pub(in crate::plan::tests) fn pass_seeing(&mut self, look: &Look) -> Plan {
+    pub(in crate::plan::tests) fn reconcile_seeing(&mut self, look: &Look) -> Plan {
         let decision = self.decide_on(look.clone());
         self.act_late(&decision);
         decision.plan
@@ -51,40 +51,40 @@ impl World {
 
     pub(super) fn decide_on(&self, look: Look) -> Decision {
         let observed = &look.seen;
-        let validated = match self.seconds_per_pass {
+        let effective = match self.seconds_per_reconcile {
             // Explored a hundred thousand times, each edit was validated when it was made.
             0 => as_valid(observed),
             _ => validate(observed).expect("the spec is valid"),
         };
-        let wanted = surroundings(&validated, observed);
+        let wanted = owned_resources(&effective, observed);
         let drifted: Vec<_> = look.found.drifts(&wanted).iter().map(Drift::to_string).collect();
-        let plan = plan(&validated, observed, &drifted);
-        let report = match plan.is_upkeep() {
+        let plan = plan(&effective, observed, &drifted);
+        let report = match plan.is_sync() {
             // Nobody is told of it, but the next look goes on from this one, see `reconcile`.
             true => {
                 let mut status = observed.status.clone();
-                record_guard(&validated, observed, &mut status.recovery);
+                record_guard(&effective, observed, &mut status.recovery);
                 Report { status, event: None }
             }
             false => {
                 let outcome =
-                    Outcome::Planned { validated: &validated, plan: &plan, failed: None, refused: false };
+                    Outcome::Planned { effective: &effective, plan: &plan, failed: None, refused: false };
                 report(observed, outcome)
             }
         };
         let mut status = self.status.clone();
         status.set(report.status);
-        let told = (status, report.event.filter(|_| self.is_told));
-        Decision { look, plan, told }
+        let reported = (status, report.event.filter(|_| self.is_recorded));
+        Decision { look, plan, status: reported }
     }
 
     /// Performs what was decided on this very world.
     pub(in crate::plan::tests) fn act(&mut self, decision: &Decision, part: f64, published: bool) {
-        let Decision { look, plan, told } = decision;
-        self.now += SignedDuration::from_secs(self.seconds_per_pass);
+        let Decision { look, plan, status } = decision;
+        self.now += SignedDuration::from_secs(self.seconds_per_reconcile);
         self.event = None;
         if published {
-            (self.status, self.event) = told.clone();
+            (self.status, self.event) = status.clone();
         }
         self.tell(|| format!("pass, {part:.1} of: {}: {}", plan.step, plan.reason));
         // A status that cannot be written ends a pass. Most steps do no harm all the same; whose disks have

@@ -9,7 +9,7 @@ use super::platform::PlatformError;
 
 /// How long this operator may act; asked before every step. Clones share it.
 #[derive(Clone, Debug)]
-pub enum Tenure {
+pub enum LeaderLease {
     /// As long as it runs: there is no other.
     Unbounded,
     /// Until then. It ends by itself, so that one who slept meanwhile finds it over.
@@ -20,14 +20,14 @@ pub enum Tenure {
 #[error("the leader election Lease was not renewed in time; another replica may take over")]
 struct Over;
 
-impl Tenure {
+impl LeaderLease {
     /// One that is over until it is extended.
-    pub fn over(now: Instant) -> Tenure {
-        Tenure::Until(Arc::new(Mutex::new(now)))
+    pub fn over(now: Instant) -> LeaderLease {
+        LeaderLease::Until(Arc::new(Mutex::new(now)))
     }
 
     pub fn extend(&self, end: Instant) {
-        if let Tenure::Until(until) = self {
+        if let LeaderLease::Until(until) = self {
             *until.lock() = end;
         }
     }
@@ -40,8 +40,8 @@ impl Tenure {
 
     pub fn holds_at(&self, now: Instant) -> bool {
         match self {
-            Tenure::Unbounded => true,
-            Tenure::Until(until) => now < *until.lock(),
+            LeaderLease::Unbounded => true,
+            LeaderLease::Until(until) => now < *until.lock(),
         }
     }
 }
@@ -53,14 +53,14 @@ mod tests {
     use jiff::Timestamp;
 
     use super::*;
-    use crate::{Observed, Platform, Reconciler, Report, Step, Surroundings, Validated};
+    use crate::{EffectiveSpec, Observed, OwnedResources, Platform, Reconciler, Report, Step};
     use kvorum_api::KvorumClusterStatus;
 
     /// Where no member is yet, and some sleep while they write.
     struct Place {
-        tenure: Tenure,
+        leader_lease: LeaderLease,
         sleeps: bool,
-        told: Mutex<usize>,
+        status: Mutex<usize>,
         performed: Mutex<Vec<Step>>,
     }
 
@@ -73,14 +73,14 @@ mod tests {
             Ok((observed, ()))
         }
 
-        fn drifted(&self, (): &(), _: &Validated, _: &Surroundings) -> Vec<String> {
+        fn drifted(&self, (): &(), _: &EffectiveSpec, _: &OwnedResources) -> Vec<String> {
             Vec::new()
         }
 
         async fn perform(
             &self,
             step: &Step,
-            _: &Validated,
+            _: &EffectiveSpec,
             _: &Observed,
             (): &(),
         ) -> Result<(), PlatformError> {
@@ -89,9 +89,9 @@ mod tests {
         }
 
         async fn publish(&self, _: &Report, _: &Observed, (): &()) -> Result<(), PlatformError> {
-            *self.told.lock() += 1;
+            *self.status.lock() += 1;
             if self.sleeps {
-                self.tenure.extend(Instant::now());
+                self.leader_lease.extend(Instant::now());
             }
             Ok(())
         }
@@ -105,29 +105,32 @@ mod tests {
     }
 
     /// How often a status was written in one pass, which steps were performed, and what failed.
-    async fn pass(tenure: Tenure, sleeps: bool) -> (usize, Vec<String>, Option<String>) {
-        let (told, performed) = (Mutex::default(), Mutex::default());
-        let place = Place { tenure: tenure.clone(), sleeps, told, performed };
-        let reconciler = Reconciler::new(place, tenure);
-        let failure = reconciler.pass().await.map_or_else(Some, |pass| pass.failure);
-        let Place { told, performed, .. } = &reconciler.platform;
+    async fn reconcile(leader_lease: LeaderLease, sleeps: bool) -> (usize, Vec<String>, Option<String>) {
+        let (status, performed) = (Mutex::default(), Mutex::default());
+        let place = Place { leader_lease: leader_lease.clone(), sleeps, status, performed };
+        let reconciler = Reconciler::new(place, leader_lease);
+        let failure = reconciler.reconcile().await.map_or_else(Some, |reconcile| reconcile.failure);
+        let Place { status, performed, .. } = &reconciler.platform;
         let performed = performed.lock().iter().map(ToString::to_string).collect();
-        (*told.lock(), performed, failure.map(|failure| failure.to_string()))
+        (*status.lock(), performed, failure.map(|failure| failure.to_string()))
     }
 
     #[tokio::test]
     async fn whose_tenure_is_over_performs_no_step() {
         let held = || {
-            let tenure = Tenure::over(Instant::now());
-            tenure.extend(Instant::now() + Duration::from_secs(3_600));
-            tenure
+            let leader_lease = LeaderLease::over(Instant::now());
+            leader_lease.extend(Instant::now() + Duration::from_secs(3_600));
+            leader_lease
         };
-        let (told, performed, failure) = pass(held(), false).await;
-        assert_eq!((told, performed.len(), failure), (1, 1, None));
+        let (status, performed, failure) = reconcile(held(), false).await;
+        assert_eq!((status, performed.len(), failure), (1, 1, None));
         let step = performed[0].clone();
-        assert_eq!(pass(held(), true).await, (1, Vec::new(), Some(step)));
-        assert_eq!(pass(Tenure::Unbounded, true).await, (1, performed, None));
-        let over = Tenure::over(Instant::now());
-        assert_eq!(pass(over, false).await, (0, Vec::new(), Some("act on the observed state".to_owned())));
+        assert_eq!(reconcile(held(), true).await, (1, Vec::new(), Some(step)));
+        assert_eq!(reconcile(LeaderLease::Unbounded, true).await, (1, performed, None));
+        let over = LeaderLease::over(Instant::now());
+        assert_eq!(
+            reconcile(over, false).await,
+            (0, Vec::new(), Some("act on the observed state".to_owned()))
+        );
     }
 }

@@ -1,11 +1,11 @@
 //! What is written on a claim, so that it can be understood when nothing else is left: each part
-//! of a [`DiskMark`] as an annotation that people can read.
+//! of a [`VolumeAnnotations`] as an annotation that people can read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvorum_api::{DefaultTls, Protection};
 
-use crate::observed::{DiskMark, Protections, RestoreRecord};
+use crate::observed::{Protections, RestoreRecord, VolumeAnnotations};
 use crate::tls::TlsMode;
 
 const OWNER: &str = "kvorum.dev/owner-uid";
@@ -14,7 +14,7 @@ const MEMBER_ID: &str = "kvorum.dev/member-id";
 const VOTERS: &str = "kvorum.dev/voters";
 const NEXT_ORDINAL: &str = "kvorum.dev/next-ordinal";
 const ATTEMPT: &str = "kvorum.dev/founding-attempt";
-const LEAVE: &str = "kvorum.dev/founding-leave";
+const GRANT: &str = "kvorum.dev/founding-leave";
 const EPOCH: &str = "kvorum.dev/epoch";
 const TOKEN: &str = "kvorum.dev/recovery-token";
 const QUARANTINED: &str = "kvorum.dev/quarantined";
@@ -29,39 +29,39 @@ const RETIRED: &str = "kvorum.dev/retired";
 /// read may be the only one that knows to which cluster it belongs.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("annotation {annotation} is {value:?}: must be {right}")]
-pub struct MarkError {
+pub struct AnnotationError {
     pub annotation: &'static str,
     pub value: String,
     pub right: &'static str,
 }
 
 /// The mark as annotations.
-pub fn annotations_of(mark: &DiskMark) -> BTreeMap<String, String> {
-    let all = every_annotation_of(mark).into_iter();
+pub fn annotations_of(annotations: &VolumeAnnotations) -> BTreeMap<String, String> {
+    let all = every_annotation_of(annotations).into_iter();
     all.filter_map(|(annotation, value)| Some((annotation.to_owned(), value?))).collect()
 }
 
 /// All that may be in a mark, so that nothing of an earlier one stays; `None` is not in this one.
-pub fn every_annotation_of(mark: &DiskMark) -> BTreeMap<&'static str, Option<String>> {
-    let voters: Vec<_> = mark.voters.iter().map(u32::to_string).collect();
-    let sections: Vec<_> = mark.protections.sections.iter().map(|section| section.name()).collect();
+pub fn every_annotation_of(annotations: &VolumeAnnotations) -> BTreeMap<&'static str, Option<String>> {
+    let voters: Vec<_> = annotations.voters.iter().map(u32::to_string).collect();
+    let sections: Vec<_> = annotations.protections.sections.iter().map(|section| section.name()).collect();
     BTreeMap::from([
-        (OWNER, Some(mark.owner.clone())),
-        (CLUSTER_ID, mark.cluster_id.map(|id| id.to_string())),
-        (MEMBER_ID, mark.member_id.map(|id| id.to_string())),
+        (OWNER, Some(annotations.owner.clone())),
+        (CLUSTER_ID, annotations.cluster_id.map(|id| id.to_string())),
+        (MEMBER_ID, annotations.member_id.map(|id| id.to_string())),
         (VOTERS, Some(voters.join(","))),
-        (NEXT_ORDINAL, (mark.next_ordinal > 0).then(|| mark.next_ordinal.to_string())),
-        (ATTEMPT, (mark.attempt > 0).then(|| mark.attempt.to_string())),
-        (LEAVE, mark.leave.clone()),
-        (EPOCH, (!mark.epoch.is_first()).then(|| mark.epoch.to_string())),
-        (TOKEN, mark.token.clone()),
-        (QUARANTINED, mark.quarantined.map(|since| since.to_string())),
-        (TLS, format_tls(mark)),
+        (NEXT_ORDINAL, (annotations.next_ordinal > 0).then(|| annotations.next_ordinal.to_string())),
+        (ATTEMPT, (annotations.attempt > 0).then(|| annotations.attempt.to_string())),
+        (GRANT, annotations.grant.clone()),
+        (EPOCH, (!annotations.epoch.is_first()).then(|| annotations.epoch.to_string())),
+        (TOKEN, annotations.token.clone()),
+        (QUARANTINED, annotations.quarantined.map(|since| since.to_string())),
+        (TLS, format_tls(annotations)),
         (PROTECTIONS, (!sections.is_empty()).then(|| sections.join(","))),
-        (ORIGIN, mark.origin.clone()),
-        (RESTORE_POINT, mark.restore.point.clone()),
-        (AWAITS_RESTORE, mark.restore.is_pending.then(|| "true".to_owned())),
-        (RETIRED, mark.retired.then(|| "true".to_owned())),
+        (ORIGIN, annotations.origin.clone()),
+        (RESTORE_POINT, annotations.restore.point.clone()),
+        (AWAITS_RESTORE, annotations.restore.is_pending.then(|| "true".to_owned())),
+        (RETIRED, annotations.retired.then(|| "true".to_owned())),
     ])
 }
 
@@ -69,7 +69,9 @@ pub fn every_annotation_of(mark: &DiskMark) -> BTreeMap<&'static str, Option<Str
 ///
 /// # Errors
 /// When one of ours holds something that we never write.
-pub fn mark_of(annotations: &BTreeMap<String, String>) -> Result<Option<DiskMark>, MarkError> {
+pub fn parse_annotations(
+    annotations: &BTreeMap<String, String>,
+) -> Result<Option<VolumeAnnotations>, AnnotationError> {
     let Some(owner) = annotations.get(OWNER) else { return Ok(None) };
     let right =
         "Strict or Permissive, optionally followed by a comma and Mutual, Peers or Omitted; or absent";
@@ -78,7 +80,7 @@ pub fn mark_of(annotations: &BTreeMap<String, String>) -> Result<Option<DiskMark
         read(annotations, PROTECTIONS, "a comma-separated list of auth, tls and networkPolicy", |text| {
             text.split(',').map(Protection::named).collect()
         })?;
-    Ok(Some(DiskMark {
+    Ok(Some(VolumeAnnotations {
         owner: owner.clone(),
         cluster_id: read(annotations, CLUSTER_ID, "a hexadecimal ID", |text| text.parse().ok())?,
         member_id: read(annotations, MEMBER_ID, "a hexadecimal ID", |text| text.parse().ok())?,
@@ -88,7 +90,7 @@ pub fn mark_of(annotations: &BTreeMap<String, String>) -> Result<Option<DiskMark
             .unwrap_or_default(),
         attempt: read(annotations, ATTEMPT, "a number of attempts", |text| text.parse().ok())?
             .unwrap_or_default(),
-        leave: annotations.get(LEAVE).cloned(),
+        grant: annotations.get(GRANT).cloned(),
         epoch: read(annotations, EPOCH, "an epoch such as 1-7f3c09", |text| text.parse().ok())?
             .unwrap_or_default(),
         token: annotations.get(TOKEN).cloned(),
@@ -109,21 +111,21 @@ fn read<T>(
     annotation: &'static str,
     right: &'static str,
     parse: impl FnOnce(&str) -> Option<T>,
-) -> Result<Option<T>, MarkError> {
+) -> Result<Option<T>, AnnotationError> {
     let Some(value) = annotations.get(annotation) else { return Ok(None) };
     match parse(value) {
         Some(parsed) => Ok(Some(parsed)),
-        None => Err(MarkError { annotation, value: value.clone(), right }),
+        None => Err(AnnotationError { annotation, value: value.clone(), right }),
     }
 }
 
 /// Follows the TLS mode with the protections that the spec does not show, as in `Strict,Mutual`. The operator of Kvorum
 /// 0.6 cannot parse that. It therefore leaves the cluster alone, and does not take the omission for a request.
-fn format_tls(mark: &DiskMark) -> Option<String> {
-    let mut words = vec![format!("{:?}", mark.tls)];
-    words.extend(mark.protections.default_tls.map(|default| format!("{default:?}")));
-    words.extend(mark.protections.is_omitted.then(|| "Omitted".to_owned()));
-    (!mark.tls.is_off() || words.len() > 1).then(|| words.join(","))
+fn format_tls(annotations: &VolumeAnnotations) -> Option<String> {
+    let mut words = vec![format!("{:?}", annotations.tls)];
+    words.extend(annotations.protections.default_tls.map(|default| format!("{default:?}")));
+    words.extend(annotations.protections.is_omitted.then(|| "Omitted".to_owned()));
+    (!annotations.tls.is_off() || words.len() > 1).then(|| words.join(","))
 }
 
 fn parse_tls(text: &str) -> Option<(TlsMode, Protections)> {

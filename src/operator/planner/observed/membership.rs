@@ -6,7 +6,7 @@ use kvorum_core::types::MemberId;
 use kvorum_core::verdict::Cause;
 
 use crate::names::{MemberName, RESTART};
-use crate::observed::{Disk, Listed, Observed, Process, ProcessState, Told, VolumeHealth};
+use crate::observed::{Listed, MemberPod, Observed, PodState, RunningStatus, Volume, VolumeHealth};
 use crate::settings::Settings;
 
 /// A member is in sync if it lacks at most this many entries. A busy cluster writes that many between the queries of
@@ -14,47 +14,47 @@ use crate::settings::Settings;
 const IN_SYNC_ENTRIES_MAX: u64 = 1_000;
 
 /// The members of a cluster that has a quorum.
-pub(crate) struct Roster<'a> {
+pub(crate) struct Membership<'a> {
     pub(crate) observed: &'a Observed,
     /// The members that the operator created, by ordinal.
-    pub(crate) seats: Vec<Seat<'a>>,
+    pub(crate) members: Vec<ListedMember<'a>>,
     /// The members that the operator did not create.
     pub(crate) foreign: Vec<&'a Listed>,
 }
 
 /// One member.
-pub(crate) struct Seat<'a> {
+pub(crate) struct ListedMember<'a> {
     pub(crate) name: MemberName,
     pub(crate) listed: &'a Listed,
-    pub(crate) process: Option<&'a Process>,
+    pub(crate) pod: Option<&'a MemberPod>,
     /// `None` if the volume is missing or lost.
-    pub(crate) disk: Option<&'a Disk>,
+    pub(crate) volume: Option<&'a Volume>,
     /// Its status, if that has the listed member ID.
-    pub(crate) told: Option<&'a Told>,
+    pub(crate) status: Option<&'a RunningStatus>,
     pub(crate) volume_health: Option<&'a VolumeHealth>,
     /// Why its state request failed. Its volume may then be damaged or hung.
     pub(crate) state_error: Option<&'a str>,
     needs_restart: bool,
 }
 
-impl<'a> Roster<'a> {
+impl<'a> Membership<'a> {
     /// Returns `None` without a linearizable member list.
     pub(crate) fn of(observed: &'a Observed) -> Option<Self> {
         let list = observed.list()?;
-        let mut roster = Roster { observed, seats: Vec::new(), foreign: Vec::new() };
+        let mut membership = Membership { observed, members: Vec::new(), foreign: Vec::new() };
         for listed in &list.members {
             match observed.name_of(listed) {
-                Some(name) => roster.seats.push(Seat::of(observed, name, listed)),
-                None => roster.foreign.push(listed),
+                Some(name) => membership.members.push(ListedMember::of(observed, name, listed)),
+                None => membership.foreign.push(listed),
             }
         }
-        roster.seats.sort_by(|a, b| a.name.cmp(&b.name));
-        Some(roster)
+        membership.members.sort_by(|a, b| a.name.cmp(&b.name));
+        Some(membership)
     }
 
     /// Counts the voters, including unmanaged ones.
     pub(crate) fn voters(&self) -> usize {
-        self.voting_seats().count() + self.foreign_voters().count()
+        self.managed_voters().count() + self.foreign_voters().count()
     }
 
     /// Returns the unmanaged members with their peer URLs.
@@ -72,7 +72,7 @@ impl<'a> Roster<'a> {
 
     /// Counts the unmanaged voters, and those of them that are known to serve.
     pub(crate) fn foreign_votes(&self) -> (usize, usize) {
-        let leads = |id| self.observed.told().any(|(_, told)| told.leader == Some(id));
+        let leads = |id| self.observed.running().any(|(_, status)| status.leader == Some(id));
         let serves = |listed: &&Listed| self.is_foreign_voter_healthy(listed) || leads(listed.id);
         (self.foreign_voters().count(), self.foreign_voters().filter(serves).count())
     }
@@ -90,37 +90,37 @@ impl<'a> Roster<'a> {
     /// Returns the voters that count in a strict reconfiguration check, if the leader reported its connections.
     pub(crate) fn settled_voters(&self) -> Option<BTreeSet<MemberId>> {
         let links = self.observed.links.as_ref()?;
-        let voters = self.voting_seats().map(|seat| seat.listed).chain(self.foreign_voters());
+        let voters = self.managed_voters().map(|member| member.listed).chain(self.foreign_voters());
         let counts = |id: &MemberId| self.is_leader(*id) || links.settled.contains(id);
         Some(voters.map(|listed| listed.id).filter(counts).collect())
     }
 
-    pub(crate) fn voting_seats(&self) -> impl Iterator<Item = &Seat<'a>> {
-        self.seats.iter().filter(|seat| !seat.listed.learner)
+    pub(crate) fn managed_voters(&self) -> impl Iterator<Item = &ListedMember<'a>> {
+        self.members.iter().filter(|member| !member.listed.learner)
     }
 
-    pub(crate) fn learners(&self) -> impl Iterator<Item = &Seat<'a>> {
-        self.seats.iter().filter(|seat| seat.listed.learner)
+    pub(crate) fn learners(&self) -> impl Iterator<Item = &ListedMember<'a>> {
+        self.members.iter().filter(|member| member.listed.learner)
     }
 
     /// Counts the healthy voters, including unmanaged ones.
     pub(crate) fn healthy_voters(&self) -> usize {
         let foreign = self.foreign_voters().filter(|listed| self.is_foreign_voter_healthy(listed));
-        self.voting_seats().filter(|seat| seat.healthy()).count() + foreign.count()
+        self.managed_voters().filter(|member| member.healthy()).count() + foreign.count()
     }
 
     pub(crate) fn unhealthy_voters(&self) -> Vec<MemberName> {
-        self.voting_seats().filter(|seat| !seat.healthy()).map(|seat| seat.name.clone()).collect()
+        self.managed_voters().filter(|member| !member.healthy()).map(|member| member.name.clone()).collect()
     }
 
-    pub(crate) fn seat(&self, name: &MemberName) -> Option<&Seat<'a>> {
-        self.seats.iter().find(|seat| seat.name == *name)
+    pub(crate) fn member(&self, name: &MemberName) -> Option<&ListedMember<'a>> {
+        self.members.iter().find(|member| member.name == *name)
     }
 
     /// Returns the leader. If two members claim to lead, the longer log wins.
-    pub(crate) fn leader(&self) -> Option<&Seat<'a>> {
-        let leading = self.voting_seats().filter(|seat| seat.leads());
-        leading.max_by_key(|seat| seat.told.map(|told| told.last))
+    pub(crate) fn leader(&self) -> Option<&ListedMember<'a>> {
+        let leading = self.managed_voters().filter(|member| member.leads());
+        leading.max_by_key(|member| member.status.map(|status| status.last))
     }
 
     pub(crate) fn is_leader(&self, id: MemberId) -> bool {
@@ -128,44 +128,56 @@ impl<'a> Roster<'a> {
     }
 
     /// Returns whether the member is in sync. The server's own rule, 90% of the leader's log, is too lax for a long log.
-    pub(crate) fn in_step(&self, seat: &Seat<'_>) -> bool {
-        let (Some(told), Some(leader)) = (seat.told, self.leader().and_then(|leader| leader.told)) else {
+    pub(crate) fn in_step(&self, member: &ListedMember<'_>) -> bool {
+        let (Some(status), Some(leader)) = (member.status, self.leader().and_then(|leader| leader.status))
+        else {
             return false;
         };
-        let (has, needs) = (told.applied.0, leader.applied.0);
+        let (has, needs) = (status.applied.0, leader.applied.0);
         has + IN_SYNC_ENTRIES_MAX >= needs && has * 10 >= needs * 9
     }
 
     /// Returns the best target for a leadership transfer: a healthy voter that is in sync, has no volume fault and is
     /// not in `except`. It prefers the longest log, and then the lowest ordinal.
-    pub(crate) fn successor(&self, except: &[MemberName]) -> Option<&Seat<'a>> {
-        let fit = |seat: &&Seat<'a>| {
-            seat.healthy()
-                && !seat.has_volume_fault()
-                && self.in_step(seat)
-                && !except.contains(&seat.name)
-                && !self.is_leader(seat.listed.id)
+    pub(crate) fn successor(&self, except: &[MemberName]) -> Option<&ListedMember<'a>> {
+        let fit = |member: &&ListedMember<'a>| {
+            member.healthy()
+                && !member.has_volume_fault()
+                && self.in_step(member)
+                && !except.contains(&member.name)
+                && !self.is_leader(member.listed.id)
         };
-        let mut fit: Vec<_> = self.voting_seats().filter(fit).collect();
-        fit.sort_by_key(|seat| (std::cmp::Reverse(seat.told.map(|told| told.last)), seat.name.ordinal()));
+        let mut fit: Vec<_> = self.managed_voters().filter(fit).collect();
+        fit.sort_by_key(|member| {
+            (std::cmp::Reverse(member.status.map(|status| status.last)), member.name.ordinal())
+        });
         fit.first().copied()
     }
 }
 
-impl<'a> Seat<'a> {
+impl<'a> ListedMember<'a> {
     fn of(observed: &'a Observed, name: MemberName, listed: &'a Listed) -> Self {
-        let told = observed.told_by(&name).filter(|told| told.member == listed.id);
-        let disk = observed.disks.get(&name).filter(|disk| !disk.is_lost());
+        let status = observed.status_of(&name).filter(|status| status.member == listed.id);
+        let volume = observed.volumes.get(&name).filter(|volume| !volume.is_lost());
         let volume_health = observed.volume_health.get(&name);
         let state_error = observed.state_errors.get(&name).map(String::as_str);
-        let process = observed.processes.get(&name);
-        let needs_restart = process.is_some_and(|pod| observed.requests_restart_of(pod));
-        Seat { process, disk, told, volume_health, state_error, needs_restart, listed, name }
+        let member_pod = observed.pods.get(&name);
+        let needs_restart = member_pod.is_some_and(|pod| observed.requests_restart_of(pod));
+        ListedMember {
+            pod: member_pod,
+            volume,
+            status,
+            volume_health,
+            state_error,
+            needs_restart,
+            listed,
+            name,
+        }
     }
 
     /// Returns whether it serves, or follows the leader as a learner.
     pub(crate) fn healthy(&self) -> bool {
-        self.told.is_some_and(|told| told.healthy)
+        self.status.is_some_and(|status| status.healthy)
     }
 
     /// Returns whether it is repairing its files. It may serve meanwhile.
@@ -184,45 +196,47 @@ impl<'a> Seat<'a> {
     }
 
     /// Returns the ID of the data directory that received a bootstrap grant.
-    pub(crate) fn leave(&self) -> Option<String> {
-        self.disk?.mark.as_ref()?.leave.clone()
+    pub(crate) fn grant(&self) -> Option<String> {
+        self.volume?.annotations.as_ref()?.grant.clone()
     }
 
     /// Returns the bootstrap attempt that its volume was created for, or 0.
     pub(crate) fn attempt(&self) -> u32 {
-        self.disk.and_then(|disk| disk.mark.as_ref()).map_or(0, |mark| mark.attempt)
+        self.volume
+            .and_then(|volume| volume.annotations.as_ref())
+            .map_or(0, |annotations| annotations.attempt)
     }
 
     fn leads(&self) -> bool {
-        self.told.is_some_and(|told| told.leader == Some(told.member))
+        self.status.is_some_and(|status| status.leader == Some(status.member))
     }
 
     /// Returns the spec fields that its Pod does not have yet.
     pub(crate) fn outdated(&self, wanted: &Settings) -> Vec<String> {
-        let Some(process) = self.process else { return Vec::new() };
-        let mut fields = outdated(process, wanted);
-        fields.extend(process.quota_outdated.then(|| "spec.storage.size".to_owned()));
+        let Some(pod) = self.pod else { return Vec::new() };
+        let mut fields = outdated(pod, wanted);
+        fields.extend(pod.quota_outdated.then(|| "spec.storage.size".to_owned()));
         fields.extend(self.needs_restart.then(|| RESTART.to_owned()));
         fields
     }
 
     /// Returns whether its Pod has a node and is not leaving it.
     pub(crate) fn is_scheduled(&self) -> bool {
-        self.process.is_some_and(Process::is_scheduled)
+        self.pod.is_some_and(MemberPod::is_scheduled)
     }
 
     /// Returns the node of its Pod, or else the node that its volume is bound to.
     pub(crate) fn node(&self) -> Option<&'a str> {
-        self.process.and_then(|process| process.node.as_deref()).or_else(|| self.disk?.node.as_deref())
+        self.pod.and_then(|pod| pod.node.as_deref()).or_else(|| self.volume?.node.as_deref())
     }
 
     /// Returns whether its Pod runs, even if the member does not respond.
     pub(crate) fn running(&self) -> bool {
-        self.process.is_some_and(|process| process.state == ProcessState::Running)
+        self.pod.is_some_and(|pod| pod.state == PodState::Running)
     }
 }
 
 /// Returns the fields in which a Pod differs from the desired settings.
-pub(crate) fn outdated(process: &Process, wanted: &Settings) -> Vec<String> {
-    wanted.differences(&process.settings).into_keys().map(str::to_owned).collect()
+pub(crate) fn outdated(pod: &MemberPod, wanted: &Settings) -> Vec<String> {
+    wanted.differences(&pod.settings).into_keys().map(str::to_owned).collect()
 }
