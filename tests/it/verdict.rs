@@ -5,7 +5,7 @@ use kvorum_core::verdict::{Cause, Verdict};
 use kvorum_ctl::StatusState;
 use kvorum_daemon::rpc::{readiness_failure, serving_status};
 use kvorum_plugin::StatusProbe;
-use kvorum_reconciler::observed::{RunningStatus, VolumeHealth};
+use kvorum_reconciler::observed::{self, Member, Probe, RunningStatus};
 use kvorum_telemetry::metrics::Metrics;
 use serde_json::{Value, json};
 
@@ -38,6 +38,12 @@ fn classify(state: Value) -> Verdict {
     Observation { state: Some(&state), ..Observation::default() }.classify()
 }
 
+/// Returns the operator's record of a running member.
+fn member_with(verdict: Verdict) -> Member {
+    let value = observed::MemberState { verdict, is_running: true, ..Default::default() };
+    Member { state: Probe::Ok { value, at: jiff::Timestamp::now() }, ..Member::default() }
+}
+
 /// The tools get the verdict as they do from a member: through `/kvorum/state` or `/metrics`.
 fn read(verdict: Verdict) -> String {
     let metrics = Metrics::new(false);
@@ -49,7 +55,7 @@ fn read(verdict: Verdict) -> String {
     let readiness =
         readiness_failure(verdict).map_or(if verdict.may_serve() { "passes" } else { "waits" }, |_| "fails");
     let health = if RunningStatus::is_healthy(reported, false, false) { "healthy" } else { "unhealthy" };
-    let operator = VolumeHealth::of(reported).hung_disk.map_or(health, |_| "replaces");
+    let operator = member_with(reported).hung_disk().map_or(health, |_| "replaces");
     let grpc = serving_status(verdict);
     let ctl = StatusState::of(reported);
     let plugin = StatusProbe::of(Some(&metrics.render()), &Ok(None));
@@ -75,7 +81,7 @@ fn every_reader_knows_every_cause() {
 #[test]
 fn a_stall_that_ends_by_itself_replaces_no_member() {
     for cause in [Cause::VolumeFull, Cause::MemoryFull, Cause::Repairing, Cause::FetchingFiles] {
-        assert_eq!(VolumeHealth::of(Verdict::from(Cause::ApplyStalled).with(cause, true)).hung_disk, None);
+        assert_eq!(member_with(Verdict::from(Cause::ApplyStalled).with(cause, true)).hung_disk(), None);
     }
 }
 

@@ -8,7 +8,7 @@ use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::Release;
 
 use crate::names::MemberName;
-use crate::observed::Observed;
+use crate::observed::{Member, Observed};
 
 /// The level that a running cluster needs to turn TLS on.
 pub(crate) const TLS_LEVEL: FeatureLevel = FeatureLevel(1);
@@ -54,7 +54,7 @@ pub(crate) fn is_audit_log_active(observed: &Observed) -> bool {
     }
     let level = cluster_level(observed);
     let can_reach_level = requested_level(&observed.spec).is_none_or(|limit| limit >= AUDIT_LOG_LEVEL);
-    let is_on = observed.pods.values().any(|pod| pod.settings.has_audit_log());
+    let is_on = observed.pods().any(|(_, pod)| pod.settings.has_audit_log());
     level >= Some(AUDIT_LOG_LEVEL) || can_reach_level && (level.is_none() || is_on)
 }
 
@@ -94,7 +94,7 @@ pub(crate) fn members_below(
     level: FeatureLevel,
 ) -> impl Iterator<Item = (&MemberName, Release)> {
     let minimum = minimum_release(level);
-    observed.releases.iter().map(|(name, runs)| (name, *runs)).filter(move |(_, runs)| *runs < minimum)
+    observed.select(Member::release).filter(move |(_, runs)| *runs < minimum)
 }
 
 /// Returns the members that cannot take part because their release is too old for their data or their peers.

@@ -41,7 +41,7 @@ pub(crate) struct OldMembers<'a> {
 
 /// Returns the old members while the guard holds.
 pub(crate) fn guard(observed: &Observed) -> Option<OldMembers<'_>> {
-    let pods = || observed.pods.iter().filter(|(_, pod)| may_run(pod));
+    let pods = || observed.pods().filter(|(_, pod)| may_run(pod));
     let old = pods().filter(|(name, _)| is_old(observed, name).unwrap_or_else(|| is_listed(observed, name)));
     // An update between two old releases may finish.
     let image = old.map(|(_, pod)| pod.settings.image()).min_by_key(|image| *image != observed.spec.image)?;
@@ -135,12 +135,12 @@ fn may_run(pod: &MemberPod) -> bool {
 /// Returns `None` if the member has not reported its levels. A member that is too old even for the cluster's level
 /// does not count: it comes from a rollback that `halt` refuses.
 fn is_old(observed: &Observed, name: &MemberName) -> Option<bool> {
-    let supported = observed.status_of(name)?.levels?.supported;
+    let supported = observed.member(name).running()?.levels?.supported;
     Some(supported < SUPPORTED_LEVEL_MIN && supported >= required_level(observed))
 }
 
 fn refuses_old(observed: &Observed, name: &MemberName) -> bool {
-    observed.releases.get(name).is_some_and(|release| *release >= FIRST_REFUSING_RELEASE)
+    observed.member(name).release().is_some_and(|release| release >= FIRST_REFUSING_RELEASE)
 }
 
 fn is_listed(observed: &Observed, name: &MemberName) -> bool {

@@ -238,7 +238,7 @@ pub enum WaitingOn {
     /// So long a majority may come back before members are judged.
     Judgement { at: Timestamp },
     /// The process has to come to run; it says why it does not.
-    MemberPod { member: MemberName, detail: String },
+    Pod { member: MemberName, detail: String },
     /// A founder that does not know yet who the others are.
     Search { member: MemberName, detail: String },
     /// The cluster has to be formed by those who have leave.
@@ -448,7 +448,7 @@ impl WaitingOn {
     /// Returns a short form for `status.operation.step`, which kubectl shows in a column.
     pub(crate) fn summary(&self) -> &'static str {
         match self {
-            Self::Starting { .. } | Self::MemberPod { .. } => "wait for members to start",
+            Self::Starting { .. } | Self::Pod { .. } => "wait for members to start",
             Self::Stopping { .. } => "wait for members to stop",
             Self::EndpointRemoval { .. } => "wait for Service endpoints",
             Self::CatchUp { .. } => "wait for the learner",
@@ -534,7 +534,7 @@ impl fmt::Display for WaitingOn {
             Self::Judgement { at } => {
                 write!(f, "quorum to be restored; recovery planning starts at {}", at.strftime(TO_THE_SECOND))
             }
-            Self::MemberPod { member, detail } => write!(f, "{member} to run: {detail}"),
+            Self::Pod { member, detail } => write!(f, "{member} to run: {detail}"),
             Self::Search { member, detail } => write!(f, "{member} to discover its peers: {detail}"),
             Self::Formation { members } => write!(f, "{} to complete bootstrap", listing(members)),
             Self::Discovery { detail } => write!(f, "the discovery service: {detail}"),

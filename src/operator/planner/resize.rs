@@ -8,7 +8,7 @@ use crate::observed::{Claim, Observed};
 use crate::validate::formats::quantity as bytes;
 
 fn claims(observed: &Observed) -> impl Iterator<Item = &Claim> {
-    let volumes = observed.volumes.values().chain(observed.replaced_volumes.values());
+    let volumes = observed.volumes().map(|(_, volume)| volume).chain(observed.replaced_volumes.values());
     let in_use =
         volumes.filter(|volume| volume.annotations.as_ref().is_some_and(|annotations| !annotations.retired));
     in_use.filter_map(|volume| volume.claim.as_ref()).filter(|claim| claim.ever_bound)
@@ -77,7 +77,8 @@ pub(crate) fn staged(observed: &Observed) -> Staged {
     let mut staged = limits::stage(observed);
     // Adopted volumes have no status. Until they are measured, they get the quota of their own size.
     if is_shrinking(observed) && limits::used(observed, Kind::Quota).is_none() {
-        staged.spec.storage.quota = observed.pods.values().next().and_then(|pod| pod.settings.quota());
+        staged.spec.storage.quota =
+            observed.pods().map(|(_, pod)| pod).next().and_then(|pod| pod.settings.quota());
     }
     staged
 }

@@ -93,7 +93,7 @@ pub fn wanted_by(spec: &KvorumClusterSpec, status: &KvorumClusterStatus) -> Timi
 /// half: on the way up elections go first, on the way down heartbeats.
 pub fn staged(observed: &Observed) -> Timing {
     let wanted = wanted(observed);
-    let running = || observed.pods.values().map(timing_of);
+    let running = || observed.pods().map(|(_, pod)| pod).map(timing_of);
     let longest_heartbeat = running().map(|timing| timing.heartbeat_interval_ms).max();
     let shortest_election = running().map(|timing| timing.election_timeout_ms).min();
     let longest_election = running().map(|timing| timing.election_timeout_ms).max();

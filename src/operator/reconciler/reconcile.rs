@@ -32,7 +32,7 @@ use super::auth_sync::{AuthCache, AuthSync};
 use super::certificates::Certificates;
 use super::importer::Importer;
 use super::leader_lease::LeaderLease;
-use super::members::{Members, is_refusal};
+use super::members::{Members, PlanChanged, is_refusal};
 use super::observed::Observed;
 use super::plan::{halt_on_rejection, owned_resources, plan_after_failures, record_guard, start_to_check};
 #[doc(no_inline)]
@@ -345,6 +345,23 @@ impl<P: Platform> Reconciler<P> {
         }
     }
 
+    /// Queries the members again, and fails unless the planner still chooses `step`.
+    async fn confirm_step(
+        &self,
+        step: &Step,
+        effective: &EffectiveSpec,
+        observed: &Observed,
+        found: &P::Found,
+    ) -> Result<(), PlatformError> {
+        let mut current = Box::new(observed.clone());
+        self.members.probe(&mut current).await;
+        self.leader_lease.require(step.to_string())?;
+        if self.choose_step(effective, &current, found).step != *step {
+            return Err(PlatformError::new(step.to_string(), PlanChanged));
+        }
+        Ok(())
+    }
+
     async fn perform(
         &self,
         step: &Step,
@@ -353,9 +370,13 @@ impl<P: Platform> Reconciler<P> {
         found: &P::Found,
     ) -> Result<(), PlatformError> {
         self.leader_lease.require(step.to_string())?;
+        let confirm = || self.confirm_step(step, effective, observed, found);
         if let Some(disruption) = Disruption::of(step, observed) {
             Box::pin(self.platform.exclude_evictions(&disruption, effective, found)).await?;
             self.leader_lease.require(step.to_string())?;
+            if disruption.is_outdated(jiff::Timestamp::now()) {
+                Box::pin(confirm()).await?;
+            }
         }
         match step {
             Step::Nothing => Ok(()),
@@ -364,11 +385,7 @@ impl<P: Platform> Reconciler<P> {
             | Step::UpdatePeerUrl { .. }
             | Step::MoveLeader { .. } => self.members.change(step, observed).await,
             Step::Remove { id, .. } => {
-                let replan = |current: &Observed| {
-                    self.leader_lease.require(step.to_string())?;
-                    Ok(self.choose_step(effective, current, found).step)
-                };
-                Box::pin(self.members.drain_and_remove(*id, step, observed, replan)).await
+                Box::pin(self.members.drain_and_remove(*id, step, observed, confirm())).await
             }
             Step::Start(start_options)
                 if let Some(older) = effective.with_settings(&start_options.settings).map(Box::new) =>

@@ -18,8 +18,8 @@ pub use self::diff::{Change, diff};
 pub use self::status::obsolete_secrets;
 pub(crate) use self::status::{condition, rejection_message, status};
 use crate::feature::{AUTH_LEVEL, cluster_level};
-use crate::observed::Observed;
 pub use crate::observed::auth::{AuthView, KeyRange, Login, Store, StoredUser};
+use crate::observed::{Member, Observed};
 use crate::protection::is_disabling_auth;
 pub use crate::settings::spec_needs_credentials;
 
@@ -90,7 +90,7 @@ pub fn uses_credentials(observed: &Observed) -> bool {
 /// Secret, because a Pod cannot start without it.
 pub(crate) fn members_need_credentials(observed: &Observed) -> bool {
     let awaits_secret = observed.auth.credential_error.is_some()
-        && !observed.pods.is_empty()
+        && observed.has_pods()
         && !any_member_has_credentials(observed);
     observed.status.auth.is_some()
         || is_disabling_auth(observed)
@@ -104,14 +104,14 @@ fn has_imported_data(observed: &Observed) -> bool {
 }
 
 fn any_member_has_credentials(observed: &Observed) -> bool {
-    observed.pods.values().any(|pod| pod.settings.has_credentials())
+    observed.pods().any(|(_, pod)| pod.settings.has_credentials())
 }
 
 /// Returns whether `spec.auth` is set or its removal is unfinished.
 pub fn is_managed(observed: &Observed) -> bool {
     observed.spec.auth.is_some()
         || observed.status.auth.is_some()
-        || !observed.auth.required_by.is_empty()
+        || observed.members.values().any(Member::requires_auth)
         || is_disabling_auth(observed)
 }
 
@@ -132,8 +132,7 @@ pub fn is_required(observed: &Observed, stored: Option<bool>) -> bool {
     }
     let was_required = stored.unwrap_or_else(|| any_member_has_credentials(observed));
     let is_enabled = observed.status.auth.as_ref().is_some_and(|auth| auth.enabled);
-    let is_serving =
-        observed.cluster_id().is_some() && !observed.pods.is_empty() && !observed.awaits_import();
+    let is_serving = observed.cluster_id().is_some() && observed.has_pods() && !observed.awaits_import();
     observed.spec.auth.is_some() && (was_required || is_enabled || !is_serving)
 }
 
@@ -155,7 +154,8 @@ pub fn users_to_admit(observed: &Observed, was_listed: bool, is_synced: bool) ->
 
 /// Returns whether members deny the operator's requests and no leader reports on their health.
 pub(crate) fn is_locked_out(observed: &Observed) -> bool {
-    !observed.auth.rejected_by.is_empty() && (observed.links.is_none() || observed.list().is_none())
+    observed.members.values().any(Member::denies_operator)
+        && (observed.links.is_none() || observed.list().is_none())
 }
 
 /// Returns whether the operator may change the auth store now.
@@ -174,7 +174,7 @@ pub fn needs_polling(observed: &Observed) -> bool {
     let mut levels = observed.running().filter_map(|(_, member)| member.levels);
     let is_pending = match observed.spec.auth {
         Some(_) => observed.auth.enabled == Some(false),
-        None => !observed.auth.required_by.is_empty(),
+        None => observed.members.values().any(Member::requires_auth),
     };
     is_pending
         && observed.auth.credential_error.is_none()
@@ -203,14 +203,15 @@ fn blocker(observed: &Observed) -> Option<String> {
     }
     if observed.spec.auth.is_none() {
         // A member that still requires auth would refuse all clients once it is disabled.
-        let names: Vec<_> = observed.auth.required_by.iter().map(ToString::to_string).collect();
+        let names: Vec<_> =
+            observed.names_of(Member::requires_auth).iter().map(ToString::to_string).collect();
         return (!names.is_empty()).then(|| format!("{} to stop requiring authentication", names.join(", ")));
     }
     if observed.auth.enabled != Some(false) {
         return None;
     }
-    let unprepared = observed.member_pods().filter(|(name, pod)| match observed.status_of(name) {
-        Some(_) => !observed.auth.accepted_by.contains(name),
+    let unprepared = observed.member_pods().filter(|(name, pod)| match observed.member(name).running() {
+        Some(_) => !observed.member(name).state.value().is_some_and(|state| state.accepts_operator),
         None => !pod.settings.has_credentials() && !pod.state.is_stopping(),
     });
     let names: Vec<_> = unprepared.map(|(name, _)| name.to_string()).collect();

@@ -12,7 +12,7 @@ use super::{
     password_ref, root_user, spec_needs_credentials, user_secret_name,
 };
 use crate::condition::Verdict;
-use crate::observed::Observed;
+use crate::observed::{Member, Observed};
 
 /// The schema's limit on the users and on the roles in `status.auth`.
 const ENTRIES_MAX: usize = 1024;
@@ -87,7 +87,7 @@ pub(crate) fn condition(observed: &Observed) -> Option<Verdict> {
     if let Some(error) = &view.credential_error {
         return Some(Verdict::new(False, AuthFailed, error.clone()));
     }
-    if !view.rejected_by.is_empty() {
+    if observed.members.values().any(Member::denies_operator) {
         return Some(Verdict::new(False, CredentialRejected, rejection_message(observed)));
     }
     if !is_managed(observed) {
@@ -112,7 +112,7 @@ fn exposure(observed: &Observed) -> &'static str {
     if observed.spec.auth.is_none() || observed.auth.enabled != Some(false) {
         return "";
     }
-    match observed.running().all(|(name, _)| observed.auth.required_by.contains(name)) {
+    match observed.running().all(|(name, _)| observed.member(name).requires_auth()) {
         true => "; until then, members refuse all clients",
         false => "; until then, anonymous clients are not refused",
     }
@@ -190,9 +190,9 @@ fn unmanaged_users(observed: &Observed, store: &Store) -> String {
 
 /// Explains why members deny the operator's requests, and how to fix it.
 pub(crate) fn rejection_message(observed: &Observed) -> String {
-    let rejecting = &observed.auth.rejected_by;
+    let rejecting = observed.names_of(Member::denies_operator);
     let members = rejecting.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let mut pods = rejecting.iter().filter_map(|name| observed.pods.get(name));
+    let mut pods = rejecting.iter().filter_map(|name| observed.pod(name));
     if pods.all(|pod| pod.settings.has_credentials()) {
         let secret = credentials_secret_name(&observed.cluster.name);
         return format!(

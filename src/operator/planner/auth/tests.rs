@@ -10,6 +10,7 @@ use rand::{Rng, SeedableRng};
 use serde_json::json;
 
 use super::*;
+use crate::observed::{Probe, ProbeErrorKind};
 use crate::report::tests::look;
 use crate::report::{Outcome, report};
 use crate::validate::{Invalid, document};
@@ -63,10 +64,11 @@ fn changes(spec: Option<&AuthSpec>, store: &Store) -> String {
 fn cluster() -> Observed {
     let mut observed = look(&[]);
     observed.spec.auth = Some(parse(APP).unwrap());
-    for (name, pod) in &mut observed.pods {
-        pod.settings = Settings::of(&observed.spec);
-        observed.auth.accepted_by.insert(name.clone());
-        if let Some(Response::Running(member)) = observed.responses.get_mut(name) {
+    for ordinal in 0..3 {
+        let name = &observed.member_name(ordinal);
+        observed.pod_mut(name).unwrap().settings = Settings::of(&observed.spec);
+        observed.state_mut(name).accepts_operator = true;
+        if let Some(Response::Running(member)) = observed.response_mut(name) {
             member.feature_level = Some(AUTH_LEVEL);
         }
     }
@@ -267,11 +269,12 @@ fn ready_waits_for_auth_and_auth_waits_for_every_member() {
     let mut observed = cluster();
     assert_eq!(ready_reason(&mut observed), StaleView);
     observed.auth.enabled = Some(false);
-    let lagging = observed.auth.accepted_by.pop_last().unwrap();
+    let lagging = observed.member_name(2);
+    observed.state_mut(&lagging).accepts_operator = false;
     assert_eq!(ready_reason(&mut observed), AuthPending);
     assert!(!may_sync(&observed) && needs_polling(&observed) && observed.status.auth.is_none());
 
-    observed.auth.accepted_by.insert(lagging);
+    observed.state_mut(&lagging).accepts_operator = true;
     assert_eq!(ready_reason(&mut observed), AuthPending);
     assert_eq!(observed.status.auth, Some(AuthStatus { enabled: false, ..managed() }));
 
@@ -328,10 +331,10 @@ fn auth_is_required_at_once_unless_the_cluster_is_serving_without_it() {
 fn auth_is_disabled_only_after_no_member_requires_it() {
     let mut observed = cluster();
     (observed.spec.auth, observed.auth.enabled) = (None, Some(true));
-    observed.auth.required_by = observed.auth.accepted_by.clone();
+    observed.states_mut().for_each(|state| state.requires_auth = true);
     assert!(!may_sync(&observed) && needs_polling(&observed));
     assert!(condition(&observed).unwrap().message.contains("to stop requiring authentication"));
-    observed.auth.required_by.clear();
+    observed.states_mut().for_each(|state| state.requires_auth = false);
     assert!(!may_sync(&observed), "an omission turns auth off");
     observed.spec.disable = vec![Protection::Auth];
     assert!(may_sync(&observed));
@@ -371,8 +374,10 @@ fn no_member_restarts_for_a_secret_that_cannot_be_created() {
 fn a_rejected_credential_allows_only_restarts() {
     let mut observed = cluster();
     reconcile(&mut observed);
-    observed.auth.rejected_by = std::mem::take(&mut observed.auth.accepted_by);
-    observed.responses = look(&[0, 1, 2]).responses;
+    observed.clear_states();
+    for member in observed.members.values_mut() {
+        member.status = Probe::failed(ProbeErrorKind::Denied, "permission denied");
+    }
     observed.spec.snapshot_count += 1;
     observed.spec.recovery.treat_as_lost = vec!["db-0".to_owned(), "db-1".to_owned()];
     for _ in 0..3 {
@@ -381,7 +386,7 @@ fn a_rejected_credential_allows_only_restarts() {
         assert_eq!(ready_reason(&mut observed), CredentialRejected);
     }
     assert_eq!(observed.status.recovery.as_ref().and_then(|recovery| recovery.since.as_ref()), None);
-    observed.pods.pop_last();
+    observed.member_mut(&observed.member_name(2)).pod = None;
     assert!(matches!(reconcile(&mut observed).0, Step::Start(start_options) if !start_options.hold));
 }
 

@@ -34,7 +34,7 @@ pub(super) fn decide(observed: &Observed, decision: &mut Decision) {
         Run::Starting(cause) => cause.map(|cause| job_failure(cause).message),
         Run::Absent if is_needed && blocker(observed).is_none() && !jobs.contains_key(&JobKind::Promote) => {
             let is_prepared = standby.phase == StandbyPhase::Following
-                && observed.pods.values().all(|pod| pod.settings.knows_source());
+                && observed.pods().all(|(_, pod)| pod.settings.knows_source());
             decision.actions.extend((is_prepared || !migrate.forward).then_some(Action::Start(request)));
             observed.import.start_failures.get(&JobKind::Forward).map(|cause| cause.message.clone())
         }

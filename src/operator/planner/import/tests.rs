@@ -21,7 +21,7 @@ fn cluster(bootstrap: Value, phase: StandbyPhase) -> Observed {
     let mut observed = look(&[]);
     observed.spec.bootstrap = crate::fixtures::bootstrap(bootstrap);
     let settings = validate(&observed).unwrap().settings;
-    observed.pods.values_mut().for_each(|pod| pod.settings = settings.clone());
+    observed.pods_mut().for_each(|(_, pod)| pod.settings = settings.clone());
     observed.import.jobs = Some(Jobs::new());
     set_phase(&mut observed, phase);
     observed
@@ -220,7 +220,7 @@ fn nothing_starts_while_the_state_is_unknown_or_the_operator_is_paused() {
     let changes: [fn(&mut Observed); 5] = [
         |observed| observed.import.standby = None,
         |observed| observed.import.jobs = None,
-        |observed| observed.responses = look(&[1, 2]).responses,
+        |observed| _ = observed.copy_part(&look(&[1, 2]), |member| &mut member.status),
         |observed| observed.spec.paused = true,
         |observed| observed.spec.hibernate = true,
     ];

@@ -51,7 +51,7 @@ pub(super) fn blocker(observed: &Observed) -> Option<String> {
     }
     let (name, _) = observed
         .running()
-        .find(|(name, _)| observed.volumes.get(name).is_some_and(|volume| volume.is_terminating()))?;
+        .find(|(name, _)| observed.volume(name).is_some_and(|volume| volume.is_terminating()))?;
     Some(format!(
         "PVC {name} is Terminating, so stopping its member would delete it; replace that member first"
     ))

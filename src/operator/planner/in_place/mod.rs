@@ -149,7 +149,7 @@ fn advance(observed: &Observed, current: &CurrentRestore, actions: &mut Vec<Acti
         InPlacePhase::Stopping if let Some(cause) = crate::plan::unproven_settings(observed) => {
             Next::End(InPlaceResult::Refused, cause)
         }
-        InPlacePhase::Stopping if observed.pods.is_empty() && has_no_jobs(observed) => {
+        InPlacePhase::Stopping if !observed.has_pods() && has_no_jobs(observed) => {
             Next::Continue(CurrentRestore {
                 phase: InPlacePhase::Restoring,
                 replaced: Some(replaced_cluster(observed)),
@@ -174,7 +174,7 @@ fn advance(observed: &Observed, current: &CurrentRestore, actions: &mut Vec<Acti
             Next::Continue(CurrentRestore { phase: InPlacePhase::Reverting, failure, ..current })
         }
         InPlacePhase::Reverting
-            if observed.pods.is_empty() && observed.volumes.values().all(view::is_retired) =>
+            if !observed.has_pods() && observed.volumes().map(|(_, volume)| volume).all(view::is_retired) =>
         {
             current.failure.map_or_else(canceled, |cause| Next::End(InPlaceResult::Refused, cause))
         }
@@ -263,8 +263,7 @@ fn has_never_served(observed: &Observed) -> bool {
     let has_started = observed.status.restore.as_ref().is_some_and(|import| import.start_time.is_some());
     let is_standby =
         observed.import.standby.as_ref().is_some_and(|standby| standby.phase != StandbyPhase::Promoted);
-    let is_lost =
-        observed.volumes.values().all(|volume| view::is_retired(volume) || observed.is_gone(volume));
+    let is_lost = observed.volumes().all(|(_, volume)| view::is_retired(volume) || observed.is_gone(volume));
     has_no_jobs(observed) && (!has_started || is_standby || is_lost)
 }
 

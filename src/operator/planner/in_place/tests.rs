@@ -49,20 +49,20 @@ impl Cluster {
         );
         assert_eq!(cluster.reconcile(), Step::Nothing, "the phase is published first");
         assert!(matches!(cluster.reconcile(), Step::Hibernate { members } if members.len() == 3));
-        cluster.0.responses.clear();
-        cluster.0.pods.values_mut().for_each(|pod| pod.state = PodState::Stopping);
+        cluster.0.clear_responses();
+        cluster.0.pods_mut().for_each(|(_, pod)| pod.state = PodState::Stopping);
         cluster
     }
 
     /// The new members db-3 to db-5 run in standby, and the restore job has started.
     fn restoring() -> Self {
         let mut cluster = Self::stopping();
-        cluster.0.pods.clear();
+        cluster.0.clear_pods();
         cluster.reconcile();
         let Step::Form { initial_members, .. } = cluster.reconcile() else { panic!("no bootstrap") };
         let template = look(&[]);
-        for (start_options, (old, pod)) in initial_members.iter().zip(&template.pods) {
-            let mut status = template.status_of(old).unwrap().clone();
+        for (start_options, (old, pod)) in initial_members.iter().zip(template.pods()) {
+            let mut status = template.member(old).running().unwrap().clone();
             status.cluster = ClusterId(0xc2);
             for (listed, start_options) in
                 status.list.as_mut().unwrap().members.iter_mut().zip(&initial_members)
@@ -75,12 +75,12 @@ impl Cluster {
             let annotations =
                 VolumeAnnotations { cluster_id: Some(status.cluster), ..start_options.annotations.clone() };
             let name = &start_options.member;
-            cluster.0.volumes.insert(name.clone(), crate::Volume::usable(Some(annotations)));
-            cluster.0.pods.insert(
+            cluster.0.set_volume(name.clone(), crate::Volume::usable(Some(annotations)));
+            cluster.0.set_pod(
                 name.clone(),
                 crate::MemberPod { settings: start_options.settings.clone(), ..pod.clone() },
             );
-            cluster.0.responses.insert(name.clone(), Response::Running(status));
+            cluster.0.set_response(name.clone(), Response::Running(status));
         }
         cluster.0.import.standby = Some(Standby { phase: StandbyPhase::Loading, revision: 0 });
         cluster.reconcile();
@@ -217,7 +217,7 @@ fn a_confirmation_does_not_wait_for_a_paused_cluster_or_a_stuck_job() {
 #[test]
 fn new_members_start_only_after_all_old_pods_are_gone() {
     let mut cluster = Cluster::stopping();
-    cluster.0.pods.retain(|name, _| name.ordinal() == 2);
+    cluster.0.members.values_mut().take(2).for_each(|member| member.pod = None);
     cluster.reconcile();
     cluster.0.now += SignedDuration::from_mins(10);
     assert_eq!([cluster.reconcile(), cluster.reconcile()], [Step::Nothing, Step::Nothing]);
@@ -245,7 +245,7 @@ fn old_volumes_are_retired_only_after_the_restore_and_the_confirmation_never_mat
     );
     assert_eq!(cluster.status().confirmation, None);
 
-    cluster.0.volumes.retain(|name, _| name.ordinal() >= 3);
+    cluster.0.members.retain(|name, _| name.ordinal() >= 3);
     cluster.0.status = KvorumClusterStatus::default();
     for _ in 0..3 {
         cluster.reconcile();
@@ -259,11 +259,10 @@ fn the_new_volumes_keep_the_restore_point_of_the_old_ones() {
     let point = Some("toRevision=7".to_owned());
     cluster
         .0
-        .volumes
-        .values_mut()
-        .flat_map(|volume| &mut volume.annotations)
+        .volumes_mut()
+        .flat_map(|(_, volume)| &mut volume.annotations)
         .for_each(|annotations| annotations.restore.point = point.clone());
-    cluster.0.pods.clear();
+    cluster.0.clear_pods();
     cluster.reconcile();
     let Step::Form { initial_members, .. } = cluster.reconcile() else { panic!("no bootstrap") };
     assert_eq!(
@@ -278,16 +277,16 @@ fn a_cancellation_returns_to_the_old_volumes() {
     cluster.0.spec.recovery.restore = None;
     let started = (0..20).find_map(|_| match cluster.reconcile() {
         Step::Stop { member } => {
-            cluster.0.responses.remove(&member);
+            cluster.0.member_mut(&member).status = Default::default();
             cluster.0.import.standby = None;
-            cluster.0.pods.remove(&member).and(None)
+            cluster.0.member_mut(&member).pod.take().and(None)
         }
-        Step::ReleaseVolume { member, .. } => cluster.0.volumes.remove(&member).and(None),
+        Step::ReleaseVolume { member, .. } => cluster.0.member_mut(&member).volume.take().and(None),
         Step::Start(start_options) => Some(start_options.member.ordinal()),
         step => Some(u32::MAX).filter(|_| step != Step::Nothing),
     });
     assert_eq!((started, cluster.result()), (Some(0), InPlaceResult::Canceled));
-    assert_eq!(cluster.0.volumes, look(&[]).volumes);
+    assert!(cluster.0.volumes().eq(look(&[]).volumes()));
     assert_eq!(cluster.0.status.cluster_id.as_deref(), Some("c1"));
 }
 
@@ -331,7 +330,7 @@ fn lower_revisions_need_their_own_confirmation_and_feature_level() {
     cluster.reconcile();
     assert_eq!(cluster.status().current, None);
     assert!(json!(cluster.0.status).to_string().contains("fencing tokens fall"));
-    cluster.0.responses.clear();
+    cluster.0.clear_responses();
     for (level, is_blocked) in [(3, true), (4, false)] {
         cluster.0.status.feature_level = Some(level);
         assert_eq!(blocker(&cluster.0).is_some(), is_blocked);
@@ -349,8 +348,8 @@ fn a_lost_status_during_the_restore_starts_neither_cluster() {
         let mut cluster = Cluster::restoring();
         cluster.0.status = KvorumClusterStatus::default();
         if !are_running {
-            cluster.0.pods.clear();
-            cluster.0.responses.clear();
+            cluster.0.clear_pods();
+            cluster.0.clear_responses();
         }
         assert_eq!([(); 3].map(|()| cluster.reconcile()), [Step::Nothing, Step::Nothing, Step::Nothing]);
         assert_eq!((cluster.ready().0, &cluster.0.status.cluster_id), (ConditionStatus::False, &None));
@@ -380,7 +379,7 @@ fn no_member_stops_if_the_new_ones_could_not_start_or_hold_the_data() {
 #[test]
 fn the_old_members_return_if_the_new_ones_never_start() {
     let mut cluster = Cluster::stopping();
-    cluster.0.pods.clear();
+    cluster.0.clear_pods();
     cluster.reconcile();
     assert!(matches!(cluster.reconcile(), Step::Form { .. }));
     cluster.0.now += BOOTSTRAP_TIMEOUT;

@@ -5,7 +5,7 @@ use kvorum_api::{Bootstrap, InPlaceRestore, RestoreBootstrap};
 use crate::import::{JobKind, JobRequest};
 use crate::observed::{Observed, Volume};
 
-/// Moves the replaced volumes out of `disks`. Until the restore ends, it also replaces `spec.bootstrap`.
+/// Moves the replaced volumes out of `members`. Until the restore ends, it also replaces `spec.bootstrap`.
 pub fn view(mut observed: Observed) -> Observed {
     let Some(status) = observed.status.in_place_restore.as_ref().filter(|_| !observed.deleting) else {
         return observed;
@@ -17,10 +17,11 @@ pub fn view(mut observed: Observed) -> Observed {
     }
     observed.status.next_ordinal = observed.status.next_ordinal.max(first);
     let is_old = |ordinal: u32| i64::from(ordinal) < i64::from(first);
-    observed.replaced_volumes = observed
-        .volumes
-        .extract_if(.., |name, volume| is_old(name.ordinal()) && !is_retired(volume))
-        .collect();
+    for (name, member) in observed.members.iter_mut().filter(|(name, _)| is_old(name.ordinal())) {
+        if let Some(volume) = member.volume.take_if(|volume| !is_retired(volume)) {
+            observed.replaced_volumes.insert(name.clone(), volume);
+        }
+    }
     observed
 }
 

@@ -70,12 +70,16 @@ fn reported(observed: &Observed, kind: Kind) -> Vec<Reading<'_>> {
                 (member.quota_bytes.try_into().unwrap_or(UNLIMITED), member.used_bytes.unsigned_abs())
             }
             Kind::Memory => {
-                let usage =
-                    observed.space.get(name)?.limits.iter().find(|usage| usage.limit == Limit::Memory)?;
+                let usage = observed
+                    .member(name)
+                    .space()?
+                    .limits
+                    .iter()
+                    .find(|usage| usage.limit == Limit::Memory)?;
                 (usage.limit_bytes, usage.used_bytes)
             }
         };
-        Some(Reading { allowed, used: Some(used), source: Source::Pod(&observed.pods.get(name)?.settings) })
+        Some(Reading { allowed, used: Some(used), source: Source::Pod(&observed.pod(name)?.settings) })
     });
     readings.collect()
 }
@@ -92,7 +96,7 @@ fn recorded(observed: &Observed, kind: Kind) -> Option<Reading<'_>> {
     };
     let value = value.map(i64::unsigned_abs);
     // A silent Pod must not look outdated only because it spells the same limit differently.
-    let mut pods = observed.pods.values().map(|member_pod| &member_pod.settings);
+    let mut pods = observed.pods().map(|(_, member_pod)| &member_pod.settings);
     let pod =
         pods.find(|settings| configured(observed, kind, settings).is_none_or(|bytes| Some(bytes) == value));
     Some(Reading {
@@ -104,11 +108,11 @@ fn recorded(observed: &Observed, kind: Kind) -> Option<Reading<'_>> {
 
 /// Returns the memory limits of the voters that respond, but whose `/kvorum/state` could not be read.
 fn unmeasured(observed: &Observed, kind: Kind) -> Vec<Reading<'_>> {
-    if kind == Kind::Quota || !observed.space.is_empty() {
+    if kind == Kind::Quota || observed.members.values().any(|member| member.space().is_some()) {
         return Vec::new();
     }
     let voters = observed.running().filter(|(_, member)| !member.learner);
-    let readings = voters.filter_map(|(name, _)| observed.pods.get(name)).map(|pod| {
+    let readings = voters.filter_map(|(name, _)| observed.pod(name)).map(|pod| {
         let bytes = configured(observed, kind, &pod.settings).unwrap_or(UNLIMITED);
         Reading { allowed: allowed(observed, kind, bytes), used: None, source: Source::Pod(&pod.settings) }
     });

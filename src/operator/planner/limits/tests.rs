@@ -29,8 +29,9 @@ fn memory(mib: u64) -> String {
 fn cluster(running: [&str; 3], desired: &str) -> Observed {
     let mut observed = look(&[]);
     observed.declared_storage = Some(DeclaredStorage { size_bytes: 5 << 30, default_quota_bytes: 2 << 30 });
-    for ((name, response), running) in observed.responses.iter_mut().zip(running.map(spec)) {
-        let Response::Running(member) = response else { unreachable!() };
+    for (ordinal, running) in (0..).zip(running.map(spec)) {
+        let name = &observed.member_name(ordinal);
+        let Some(Response::Running(member)) = observed.response_mut(name) else { unreachable!() };
         let limit = |kind: Kind| kind.read(&running).map_or(2 << 30, |setting| setting.bytes);
         member.used_bytes = 12 << 20;
         member.quota_bytes = limit(Kind::Quota).cast_signed();
@@ -41,8 +42,8 @@ fn cluster(running: [&str; 3], desired: &str) -> Observed {
             history_bytes: 0,
             forecast: Forecast::Steady,
         };
-        observed.space.insert(name.clone(), MemberSpace { limits: vec![usage], ..Default::default() });
-        observed.pods.get_mut(name).unwrap().settings = Settings::of(&running);
+        observed.state_mut(name).space = Some(MemberSpace { limits: vec![usage], ..Default::default() });
+        observed.pod_mut(name).unwrap().settings = Settings::of(&running);
     }
     observed.status = report_of(&observed).status;
     observed.spec = spec(desired);
@@ -54,8 +55,8 @@ fn edited(running: &str, desired: &str) -> Observed {
 }
 
 fn silence(observed: &mut Observed) {
-    observed.responses.clear();
-    observed.space.clear();
+    observed.clear_responses();
+    observed.clear_states();
 }
 
 #[track_caller]
@@ -119,7 +120,10 @@ fn a_limit_that_fits_applies_and_a_full_cluster_keeps_or_raises_its_limit() {
 #[test]
 fn a_memory_limit_that_no_member_runs_with_is_held_even_without_data() {
     let mut observed = edited(&memory(512), &memory(16));
-    observed.space.values_mut().for_each(|space| space.limits[0].used_bytes = 0);
+    observed
+        .states_mut()
+        .filter_map(|state| state.space.as_mut())
+        .for_each(|space| space.limits[0].used_bytes = 0);
     assert_starts_with(&observed, &memory(512));
     assert!(stage(&observed).held[0].message.contains("use at least 32Mi,"));
 }
@@ -149,7 +153,7 @@ fn a_half_finished_update_continues_until_the_data_nearly_fills_the_limit() {
 #[test]
 fn a_raise_that_no_member_has_run_with_can_be_reverted_in_a_full_cluster() {
     let mut observed = cluster([&memory(999_999), &memory(128), &memory(128)], &memory(128));
-    observed.responses.pop_first();
+    observed.member_mut(&observed.member_name(0)).status = Default::default();
     assert_starts_with(&observed, &memory(128));
     silence(&mut observed);
     assert_starts_with(&observed, &memory(128));
@@ -161,7 +165,7 @@ fn the_limits_are_held_while_members_are_silent_or_have_no_pods() {
     let mut observed = edited(running, &format!("{}, {}", quota(8), memory(128)));
     silence(&mut observed);
     assert_starts_with(&observed, running);
-    observed.pods.clear();
+    observed.clear_pods();
     observed.spec.hibernate = true;
     observed.status = report_of(&observed).status;
     assert_starts_with(&observed, &running.replace("1Gi", "1024Mi"));
@@ -169,18 +173,18 @@ fn the_limits_are_held_while_members_are_silent_or_have_no_pods() {
 
     let mut unlimited = edited("", &memory(128));
     silence(&mut unlimited);
-    unlimited.pods.clear();
+    unlimited.clear_pods();
     assert_starts_with(&unlimited, "pod: {resources: {}}");
 }
 
 #[test]
 fn a_lower_limit_waits_for_a_measurement_unless_the_members_make_none() {
     let mut observed = edited(&memory(512), &memory(256));
-    observed.space.clear();
+    observed.clear_states();
     observed.status.memory = None;
     assert_starts_with(&observed, &memory(512));
     assert_eq!(stage(&observed).held[0].message, UNKNOWN_USE);
-    observed.space.insert(observed.member_name(0), MemberSpace::default());
+    observed.state_mut(&observed.member_name(0)).space = Some(MemberSpace::default());
     assert_starts_with(&observed, &memory(256));
 }
 
@@ -203,7 +207,7 @@ fn a_smaller_volume_or_its_default_quota_is_held_too() {
     assert!(stage(&observed).held.is_empty());
 
     observed.spec.storage.allow_shrink = true;
-    observed.volumes.first_entry().unwrap().get_mut().claim = Some(Claim {
+    observed.volume_mut(&observed.member_name(0)).unwrap().claim = Some(Claim {
         class: None,
         requested_class: None,
         requested_bytes: 5 << 30,

@@ -4,19 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kvorum_api::KeyAccess;
 
-use crate::names::MemberName;
-
 /// What a reconcile observed about credentials and the auth store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuthView {
     /// Why the credentials Secret cannot be read or written.
     pub credential_error: Option<String>,
-    /// Members that confirmed the operator's credential.
-    pub accepted_by: BTreeSet<MemberName>,
-    /// Members that enforce auth and deny the operator's requests.
-    pub rejected_by: BTreeSet<MemberName>,
-    /// Members that refuse clients unless auth is enabled.
-    pub required_by: BTreeSet<MemberName>,
     /// One message for each password that cannot be used.
     pub password_errors: Vec<String>,
     /// Whether auth is enabled, if the leader responded.

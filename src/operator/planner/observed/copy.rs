@@ -26,7 +26,7 @@ impl Observed {
 
     /// Returns where the volume was copied from. The recovery token on a copy makes it independent before it starts.
     pub(crate) fn foreign_origin(&self, member: &MemberName) -> Option<&str> {
-        let member_volume = self.volumes.get(member)?;
+        let member_volume = self.volume(member)?;
         let origin = member_volume
             .annotations
             .as_ref()
@@ -44,8 +44,7 @@ impl Observed {
     /// Returns where the cluster was copied from, if all volumes of its latest epoch are copies.
     pub(crate) fn copy_origin(&self) -> Option<&str> {
         let cluster = self.cluster_id()?;
-        let volume_annotations =
-            || self.volumes.iter().filter_map(|(name, volume)| Some((name, volume.annotations.as_ref()?)));
+        let volume_annotations = || self.annotations();
         let volume_annotations = || {
             volume_annotations()
                 .filter(|(_, annotations)| !annotations.retired && annotations.cluster_id == Some(cluster))
@@ -57,7 +56,7 @@ impl Observed {
 
     /// Returns the origin to record if so many members report copies that the others can never have a quorum.
     pub(crate) fn reported_origin(&self, annotations: &VolumeAnnotations) -> Option<String> {
-        let copies = self.responses.keys().filter(|name| self.copied_volume(name).is_some()).count();
+        let copies = self.select(|member| member.explain(super::DataFault::Copied)).count();
         (copies > 0 && copies * 2 >= annotations.voters.len() && self.copy_origin().is_none())
             .then(|| UNKNOWN_ORIGIN.to_owned())
     }

@@ -1,265 +1,227 @@
-//! What members report about themselves and their peers.
+//! One record for each member: its Pod, its volume, and the results of the operator's requests to it.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
+use std::collections::BTreeMap;
 
-use kvorum_core::feature::{FeatureLevel, MemberLevels};
-use kvorum_core::reason::ReasonCode;
-use kvorum_core::recovery::{Epoch, Position};
-use kvorum_core::types::{ClusterId, LogIndex, MemberId};
-use kvorum_core::verdict::{Cause, Verdict};
+use kvorum_core::recovery::Position;
+use kvorum_core::types::Release;
+use kvorum_core::verdict::Cause;
 
-/// The result of querying a member.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Response {
-    /// It runs as a member of a cluster.
-    Running(RunningStatus),
-    /// It runs but does not serve, because its data is lost or corrupt.
-    Unusable {
-        fault: DataFault,
-        detail: String,
-        /// The end of the readable part of its log. `None` if the data belongs to no cluster.
-        position: Option<Box<Position>>,
-    },
-    /// Its data needs this later release. It has not changed the data.
-    TooOld { needs: String },
-    /// It is bootstrapping or joining, and has never belonged to a cluster.
-    Uninitialized(Uninitialized),
-    /// It runs in inspect-only mode.
-    Held {
-        position: Box<Position>,
-        /// Its message, if it entered that mode because it refused to start.
-        refused: Option<String>,
-    },
-    /// It did not respond. It may be down, or only unreachable from the operator.
-    Silent { detail: String },
+use super::{
+    DataFault, Guard, MemberPod, MemberSpace, MemberState, Observed, Probe, ProbeErrorKind, Response,
+    RunningStatus, Uninitialized, Volume, VolumeAnnotations,
+};
+use crate::names::MemberName;
+
+/// Everything that is known under one member name. The name need not be in the member list: it may be reserved for a
+/// new member, or belong to a removed one whose volume is kept.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Member {
+    /// Its Pod, or its child process on the local platform.
+    pub pod: Option<MemberPod>,
+    /// Its PVC, or its data directory on the local platform.
+    pub volume: Option<Volume>,
+    /// Why the last attempt to create its Pod or its PVC failed.
+    pub start_failure: Option<String>,
+    /// The result of etcd's `Status` request.
+    pub status: Probe<Response>,
+    /// The result of the request for `/kvorum/state`. A member whose disk hangs may respond only to this one.
+    pub state: Probe<MemberState>,
 }
 
-/// The status of a running member.
-#[derive(Clone, Debug, PartialEq)]
-pub struct RunningStatus {
-    pub cluster: ClusterId,
-    pub member: MemberId,
-    pub learner: bool,
-    /// The leader, which may be the member itself.
-    pub leader: Option<MemberId>,
-    /// It has just served a linearizable request. Learners serve none, so a learner is healthy if it has a leader.
-    pub healthy: bool,
-    pub version: String,
-    /// The index of its last log entry.
-    pub last: LogIndex,
-    pub applied: LogIndex,
-    /// The revision of its store.
-    pub revision: i64,
-    /// The NOSPACE alarm is active, so the cluster rejects puts.
-    pub no_space: bool,
-    /// Size of the keys and their history, which counts against the space quota.
-    pub used_bytes: i64,
-    /// The space quota. Zero or negative if it is unknown or disabled.
-    pub quota_bytes: i64,
-    /// The CORRUPT alarm is active, so the cluster rejects writes.
-    pub corrupt: bool,
-    /// The position of its log. It is queried only while the member has no leader.
-    pub position: Option<Box<Position>>,
-    /// Its recovery epoch, if known.
-    pub epoch: Option<Epoch>,
-    /// The cluster's feature level as this member has applied it, if known.
-    pub feature_level: Option<FeatureLevel>,
-    /// The member's own levels, if known.
-    pub levels: Option<MemberLevels>,
-    /// The member list from a linearizable read.
-    pub list: Option<MemberList>,
-}
+/// The record of a name under which nothing exists.
+static ABSENT: Member =
+    Member { pod: None, volume: None, start_failure: None, status: Probe::NotAsked, state: Probe::NotAsked };
 
-/// The status of a member whose data directory has never belonged to a cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Uninitialized {
-    /// The ID of its data directory. `None` until it knows its peers.
-    pub directory_id: Option<String>,
-    pub stage: BootstrapStage,
-    /// Its message about what it waits for, or why it cannot continue.
-    pub reason: String,
-    /// The machine-readable form of `reason`.
-    pub reason_code: Option<ReasonCode>,
-}
+impl Member {
+    /// Joins a platform's Pods and volumes by name.
+    pub fn join(
+        pods: impl IntoIterator<Item = (MemberName, MemberPod)>,
+        volumes: impl IntoIterator<Item = (MemberName, Volume)>,
+    ) -> BTreeMap<MemberName, Member> {
+        let mut members = BTreeMap::<MemberName, Member>::new();
+        for (name, pod) in pods {
+            members.entry(name).or_default().pod = Some(pod);
+        }
+        for (name, volume) in volumes {
+            members.entry(name).or_default().volume = Some(volume);
+        }
+        members
+    }
 
-/// The progress of a member that bootstraps or joins a cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BootstrapStage {
-    /// It does not know its peers yet.
-    Searching,
-    /// It is contacting its peers.
-    Meeting,
-    /// It has reached all peers, and waits for a bootstrap grant.
-    AwaitsGrant,
-    /// It cannot continue.
-    Refused,
-}
+    pub fn annotations(&self) -> Option<&VolumeAnnotations> {
+        self.volume.as_ref()?.annotations.as_ref()
+    }
 
-/// What is wrong with the data on an existing volume.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DataFault {
-    /// The data directory is empty, or is not the one that the member's peers know.
-    Lost,
-    /// The data failed a checksum or a comparison.
-    Corrupt,
-    /// The data directory is a copy, and the member has seen its original running. The data itself is intact.
-    Copied,
-    /// The data directory is intact, and holds committed writes that the cluster has lost.
-    Diverged,
-}
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.pod.as_ref().is_some_and(|pod| pod.state.is_stopping())
+    }
 
-/// What a running member reports about the faults of its volume that it handles itself.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct VolumeHealth {
-    /// The damage that waits for its repair.
-    pub damage: Option<String>,
-    /// How long it has been damaged without repairing anything.
-    pub stalled_for: Duration,
-    /// The number of repairs since it started.
-    pub repairs: u64,
-    pub last_repaired: String,
-    /// Another program has filled the volume.
-    pub stepped_aside: bool,
-    /// The member has stalled on its own disk, for no reason that ends by itself.
-    pub hung_disk: Option<Cause>,
-    /// Why the member cannot serve, and what to do, in its own words.
-    pub blocked: Option<String>,
-}
+    /// Returns the URL at which the operator reaches it.
+    pub fn client_url(&self) -> Option<&str> {
+        self.pod.as_ref()?.client_url.as_deref()
+    }
 
-impl VolumeHealth {
-    pub fn of(verdict: Verdict) -> Self {
-        Self {
-            stepped_aside: verdict.has(Cause::VolumeFull),
-            hung_disk: verdict.hung_disk(),
-            ..Self::default()
+    /// Returns its status if it runs as a member of a cluster.
+    pub fn running(&self) -> Option<&RunningStatus> {
+        match self.status.value()? {
+            Response::Running(status) => Some(status),
+            _ => None,
         }
     }
-}
 
-impl RunningStatus {
-    /// Returns whether a running member with this verdict counts as healthy.
-    pub fn is_healthy(verdict: Verdict, is_learner: bool, is_leader: bool) -> bool {
-        // A learner is there to catch up. A leader with a full volume leads only because no other voter can.
-        let excused: &[Cause] = match is_learner {
-            true => &[Cause::CatchingUp, Cause::ReplicationStalled],
-            false if is_leader => &[Cause::VolumeFull, Cause::MemoryFull],
-            false => &[],
-        };
-        excused.iter().fold(verdict, |verdict, cause| verdict.with(*cause, false)).may_serve()
-    }
-}
-
-/// The cluster's member list.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MemberList {
-    pub members: Vec<Listed>,
-    /// The log index of its last change. The servers reject a request that was planned on an older list.
-    pub seen: Option<LogIndex>,
-}
-
-/// An entry of the member list.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listed {
-    pub id: MemberId,
-    /// Empty until the member has started for the first time.
-    pub name: String,
-    pub peer_urls: Vec<String>,
-    pub learner: bool,
-}
-
-impl Listed {
-    /// Returns whether the member has ever started.
-    pub fn started(&self) -> bool {
-        !self.name.is_empty()
-    }
-
-    /// Returns whether it counts towards the quorum size, although it has not received its data.
-    pub(crate) fn is_vote_pending(&self) -> bool {
-        !self.learner && !self.started()
-    }
-
-    /// Returns its name, or its ID if it has no name yet.
-    pub fn called(&self) -> String {
-        if self.started() { self.name.clone() } else { self.id.to_string() }
-    }
-}
-
-/// The settings of a member that a lossless recovery depends on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Guard {
-    /// It accepts membership changes only from the operator.
-    pub managed: bool,
-    /// It syncs entries before it acknowledges them.
-    pub synced: bool,
-}
-
-/// The result of the leader's last corruption check.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Compared {
-    pub agreement: Agreement,
-    /// Each member's hash and revision, as a message.
-    pub detail: String,
-}
-
-/// Whether the members hold the same data.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Agreement {
-    Agree,
-    /// A minority differs. Those members quarantine themselves.
-    Differ,
-    /// Members differ, and no majority agrees.
-    NoMajority,
-}
-
-/// The leader's connections to its peers.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Links {
-    pub up: BTreeSet<MemberId>,
-    /// The peers that have been connected for some seconds. Only they count in a strict reconfiguration check.
-    pub settled: BTreeSet<MemberId>,
-}
-
-/// One member's measurement of a peer's latency and clock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Measured {
-    pub from: MemberId,
-    pub to: MemberId,
-    /// The typical round-trip time.
-    pub round_trip: Duration,
-    /// How long the measurement has run.
-    pub measured_for: Duration,
-    /// How far the clock of `to` is ahead of that of `from`, in microseconds.
-    pub clock_ahead_micros: i64,
-    /// The largest possible error of that offset.
-    pub clock_error: Duration,
-}
-
-impl Measured {
-    /// Returns a lower bound on the clock skew.
-    pub fn certainly_apart(&self) -> Duration {
-        Duration::from_micros(self.clock_ahead_micros.unsigned_abs()).saturating_sub(self.clock_error)
-    }
-
-    /// Returns the same measurement, ordered so that `to` has the later clock.
-    #[must_use]
-    pub fn with_the_later_clock_last(&self) -> Measured {
-        match self.clock_ahead_micros < 0 {
-            true => Measured {
-                from: self.to,
-                to: self.from,
-                clock_ahead_micros: self.clock_ahead_micros.saturating_neg(),
-                ..*self
-            },
-            false => *self,
+    /// Returns its status if it has never belonged to a cluster.
+    pub fn uninitialized(&self) -> Option<&Uninitialized> {
+        match self.status.value()? {
+            Response::Uninitialized(uninitialized) => Some(uninitialized),
+            _ => None,
         }
     }
+
+    /// Returns the position of its log. Members report it only while there is no quorum.
+    pub fn position(&self) -> Option<&Position> {
+        match self.status.value()? {
+            Response::Held { position, .. } => Some(position),
+            Response::Running(status) => status.position.as_deref(),
+            Response::Unusable { .. } | Response::TooOld { .. } | Response::Uninitialized(_) => None,
+        }
+    }
+
+    /// Returns whether it enforces auth and denies the operator's requests.
+    pub(crate) fn denies_operator(&self) -> bool {
+        self.status.failure(ProbeErrorKind::Denied).is_some()
+    }
+
+    pub fn release(&self) -> Option<Release> {
+        self.state.value()?.release
+    }
+
+    /// Returns whether it is known to refuse clients unless auth is enabled.
+    pub(crate) fn requires_auth(&self) -> bool {
+        self.state.value().is_some_and(|state| state.requires_auth)
+    }
+
+    pub(crate) fn guard(&self) -> Option<Guard> {
+        self.state.value()?.guard
+    }
+
+    /// Returns its quota, disk and memory limits.
+    pub(crate) fn space(&self) -> Option<&MemberSpace> {
+        self.state.value()?.space.as_ref()
+    }
+
+    /// Classifies its data by its response. Returns what is wrong with the data, and the member's explanation.
+    ///
+    /// An empty data directory counts as lost. The exception is the directory that received a bootstrap grant, because
+    /// that member may not have heard of the bootstrap yet.
+    pub(crate) fn data_fault(&self) -> Option<(DataFault, &str)> {
+        match self.status.value()? {
+            Response::Unusable { fault, detail, .. } => Some((*fault, detail)),
+            Response::Uninitialized(Uninitialized { directory_id, .. }) => {
+                let grant = self.annotations().and_then(|annotations| annotations.grant.as_ref());
+                let has_grant = grant.is_some() && grant == directory_id.as_ref();
+                if has_grant { None } else { Some((DataFault::Lost, "its volume is empty")) }
+            }
+            Response::Running(_) | Response::TooOld { .. } | Response::Held { .. } => None,
+        }
+    }
+
+    /// Returns its explanation if its data has this fault.
+    pub(crate) fn explain(&self, fault: DataFault) -> Option<&str> {
+        self.data_fault().filter(|(found, _)| *found == fault).map(|(_, detail)| detail)
+    }
+
+    /// Returns whether it stays out of the cluster with intact data, which only the user may discard.
+    pub(crate) fn is_set_aside(&self) -> bool {
+        matches!(self.data_fault(), Some((DataFault::Copied | DataFault::Diverged, _)))
+    }
+
+    /// Returns whether its PVC is terminating and no Pod keeps it alive. No new Pod can mount such a PVC.
+    pub(crate) fn is_volume_being_deleted(&self) -> bool {
+        self.volume.as_ref().is_some_and(Volume::is_terminating)
+            && self.pod.as_ref().is_none_or(|pod| pod.state.is_terminated())
+    }
+
+    /// Returns its state if that shows the health of its volume.
+    pub(crate) fn running_state(&self) -> Option<&MemberState> {
+        self.state.value().filter(|state| state.is_running)
+    }
+
+    /// Returns whether it is known to be repairing its files. It may serve meanwhile.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.running_state().is_some_and(|state| state.repair.damage.is_some())
+    }
+
+    /// Returns whether it is known to have stepped aside, because another program has filled its volume.
+    pub(crate) fn has_full_volume(&self) -> bool {
+        self.running_state().is_some_and(|state| state.verdict.has(Cause::VolumeFull))
+    }
+
+    /// Returns the cause if it is known to have stalled on its own disk, for no reason that ends by itself.
+    pub fn hung_disk(&self) -> Option<Cause> {
+        self.running_state()?.verdict.hung_disk()
+    }
 }
 
-/// What a member reports about its quota, disk and memory.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MemberSpace {
-    pub limits: Vec<kvorum_core::space::Usage>,
-    /// The members whose NOSPACE alarm the quota has raised.
-    pub quota_alarms: Vec<MemberId>,
+/// Views of [`Observed::members`]. Each iterator is in order of ordinals.
+impl Observed {
+    /// Returns the record of a name. It is empty if nothing exists under that name.
+    pub fn member(&self, name: &MemberName) -> &Member {
+        self.members.get(name).unwrap_or(&ABSENT)
+    }
+
+    pub fn member_mut(&mut self, name: &MemberName) -> &mut Member {
+        self.members.entry(name.clone()).or_default()
+    }
+
+    pub fn pod(&self, name: &MemberName) -> Option<&MemberPod> {
+        self.member(name).pod.as_ref()
+    }
+
+    pub fn volume(&self, name: &MemberName) -> Option<&Volume> {
+        self.member(name).volume.as_ref()
+    }
+
+    /// Returns the member's response to the status request, or `None` if the request failed or was not made.
+    pub fn response(&self, name: &MemberName) -> Option<&Response> {
+        self.member(name).status.value()
+    }
+
+    pub fn has_pods(&self) -> bool {
+        self.pods().next().is_some()
+    }
+
+    pub fn pods(&self) -> impl Iterator<Item = (&MemberName, &MemberPod)> + Clone {
+        self.select(|member| member.pod.as_ref())
+    }
+
+    pub fn volumes(&self) -> impl Iterator<Item = (&MemberName, &Volume)> + Clone {
+        self.select(|member| member.volume.as_ref())
+    }
+
+    /// Returns the annotations of the volumes that have any.
+    pub fn annotations(&self) -> impl Iterator<Item = (&MemberName, &VolumeAnnotations)> + Clone {
+        self.select(Member::annotations)
+    }
+
+    pub fn responses(&self) -> impl Iterator<Item = (&MemberName, &Response)> + Clone {
+        self.select(|member| member.status.value())
+    }
+
+    /// Returns the running members with their status.
+    pub fn running(&self) -> impl Iterator<Item = (&MemberName, &RunningStatus)> + Clone {
+        self.select(Member::running)
+    }
+
+    /// Returns the members for which `part` returns a value, each with that value.
+    pub(crate) fn select<'a, T>(
+        &'a self,
+        part: impl Fn(&'a Member) -> Option<T> + Clone,
+    ) -> impl Iterator<Item = (&'a MemberName, T)> + Clone {
+        self.members.iter().filter_map(move |(name, member)| Some((name, part(member)?)))
+    }
+
+    /// Returns the names of the members that meet a condition.
+    pub(crate) fn names_of(&self, is_wanted: impl Fn(&Member) -> bool) -> Vec<MemberName> {
+        self.members.iter().filter(|(_, member)| is_wanted(member)).map(|(name, _)| name.clone()).collect()
+    }
 }

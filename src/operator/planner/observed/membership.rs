@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 
 use kvorum_core::types::MemberId;
-use kvorum_core::verdict::Cause;
 
 use crate::names::{MemberName, RESTART};
-use crate::observed::{Listed, MemberPod, Observed, PodState, RunningStatus, Volume, VolumeHealth};
+use crate::observed::{Listed, Member, MemberPod, Observed, PodState, RunningStatus, Volume};
 use crate::settings::Settings;
 
 /// A member is in sync if it lacks at most this many entries. A busy cluster writes that many between the queries of
@@ -31,9 +30,8 @@ pub(crate) struct ListedMember<'a> {
     pub(crate) volume: Option<&'a Volume>,
     /// Its status, if that has the listed member ID.
     pub(crate) status: Option<&'a RunningStatus>,
-    pub(crate) volume_health: Option<&'a VolumeHealth>,
-    /// Why its state request failed. Its volume may then be damaged or hung.
-    pub(crate) state_error: Option<&'a str>,
+    /// Everything that was observed under its name.
+    pub(crate) record: &'a Member,
     needs_restart: bool,
 }
 
@@ -157,22 +155,12 @@ impl<'a> Membership<'a> {
 
 impl<'a> ListedMember<'a> {
     fn of(observed: &'a Observed, name: MemberName, listed: &'a Listed) -> Self {
-        let status = observed.status_of(&name).filter(|status| status.member == listed.id);
-        let volume = observed.volumes.get(&name).filter(|volume| !volume.is_lost());
-        let volume_health = observed.volume_health.get(&name);
-        let state_error = observed.state_errors.get(&name).map(String::as_str);
-        let member_pod = observed.pods.get(&name);
-        let needs_restart = member_pod.is_some_and(|pod| observed.requests_restart_of(pod));
-        ListedMember {
-            pod: member_pod,
-            volume,
-            status,
-            volume_health,
-            state_error,
-            needs_restart,
-            listed,
-            name,
-        }
+        let record = observed.member(&name);
+        let status = record.running().filter(|status| status.member == listed.id);
+        let volume = record.volume.as_ref().filter(|volume| !volume.is_lost());
+        let pod = record.pod.as_ref();
+        let needs_restart = pod.is_some_and(|pod| observed.requests_restart_of(pod));
+        ListedMember { name, listed, pod, volume, status, record, needs_restart }
     }
 
     /// Returns whether it serves, or follows the leader as a learner.
@@ -180,19 +168,9 @@ impl<'a> ListedMember<'a> {
         self.status.is_some_and(|status| status.healthy)
     }
 
-    /// Returns whether it is repairing its files. It may serve meanwhile.
-    pub(crate) fn is_damaged(&self) -> bool {
-        self.volume_health.is_some_and(|health| health.damage.is_some())
-    }
-
-    /// Returns how it has stalled, if its disk hangs.
-    pub(crate) fn hung_disk(&self) -> Option<Cause> {
-        self.volume_health?.hung_disk
-    }
-
-    /// Returns whether it is repairing its files or has stepped aside.
+    /// Returns whether it is repairing its files, or has stepped aside because its volume is full.
     pub(crate) fn has_volume_fault(&self) -> bool {
-        self.is_damaged() || self.volume_health.is_some_and(|health| health.stepped_aside)
+        self.record.is_damaged() || self.record.has_full_volume()
     }
 
     /// Returns the ID of the data directory that received a bootstrap grant.

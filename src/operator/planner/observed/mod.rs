@@ -1,15 +1,21 @@
 //! The planner's input: the facts about one cluster, gathered in each reconcile. Nothing here makes a decision.
 //!
 //! An error is never recorded as absence. If the platform cannot list its Pods or PVCs, there is no [`Observed`].
-//! A member that does not respond is [`Response::Silent`], which does not mean that it is gone.
+//! A request that a member does not answer is a failed [`Probe`], which does not mean that the member is gone.
 
 pub(crate) mod auth;
 mod backups;
 pub(crate) mod connection;
 mod copy;
 mod discovery;
+#[cfg(test)]
+mod edit;
 pub(crate) mod import;
 mod member;
+mod peers;
+mod probe;
+mod response;
+mod state;
 mod pod;
 pub(crate) mod previous;
 mod reservation;
@@ -29,21 +35,23 @@ use kvorum_api::{
     KvorumClusterSpec, KvorumClusterStatus, OperationKind, PrefixUsage, Protection, RestoreBootstrap,
 };
 use kvorum_core::read_time::read_time;
-use kvorum_core::recovery::{Epoch, Position};
-use kvorum_core::types::{ClusterId, MemberId, Release};
+use kvorum_core::recovery::Epoch;
+use kvorum_core::types::{ClusterId, MemberId};
 
 use self::auth::AuthView;
 pub use self::backups::{BackupSource, Backups, RestorePoint, Schedule};
 use self::connection::ConnectionView;
 pub use self::discovery::{Registry, Service, TokenState};
 use self::import::ImportView;
-pub use self::member::{
-    Agreement, BootstrapStage, Compared, DataFault, Guard, Links, Listed, Measured, MemberList, Response,
-    RunningStatus, Uninitialized,
-};
-pub use self::member::{MemberSpace, VolumeHealth};
+pub use self::member::Member;
+pub use self::peers::{Agreement, Compared, Links, Measured};
 pub use self::pod::{FileRestore, MemberPod, PodState};
+pub use self::probe::{Probe, ProbeError, ProbeErrorKind};
+pub use self::response::{
+    BootstrapStage, DataFault, Listed, MemberList, Response, RunningStatus, Uninitialized,
+};
 pub use self::restore::RestoreRecord;
+pub use self::state::{Guard, MemberSpace, MemberState, Repair};
 use self::tls::TlsView;
 pub use self::topology::{Avoid, Nodes, Topology};
 pub use self::volume::DeclaredStorage;
@@ -72,10 +80,8 @@ pub struct Observed {
     /// The time of the observation.
     pub now: jiff::Timestamp,
     pub addressing: Addressing,
-    /// Pods or child processes, by member.
-    pub pods: BTreeMap<MemberName, MemberPod>,
-    /// PVCs or data directories, by member.
-    pub volumes: BTreeMap<MemberName, Volume>,
+    /// The Pod, the volume and the probes of each member.
+    pub members: BTreeMap<MemberName, Member>,
     /// The nodes that volumes are bound to, if they were read.
     pub nodes: BTreeMap<String, Node>,
     /// Why nodes were needed but could not be read.
@@ -96,7 +102,7 @@ pub struct Observed {
     pub backups: Backups,
     /// The cluster's schedules by name, while it has no quorum or no data yet. An error says what failed.
     pub schedules: Result<Vec<Schedule>, String>,
-    /// The volumes of the cluster that a restore in place replaces, until they are retired. They are not in `disks`.
+    /// The volumes of the cluster that a restore in place replaces, until they are retired. They are not in `members`.
     pub replaced_volumes: BTreeMap<MemberName, Volume>,
     /// The stored `spec.bootstrap.restore` while it has no effect. `spec` then lacks it.
     pub ignored_restore: Option<Box<RestoreBootstrap>>,
@@ -112,23 +118,10 @@ pub struct Observed {
     pub declared_storage: Option<DeclaredStorage>,
 
     // From the members.
-    /// The response of each member that has an address.
-    pub responses: BTreeMap<MemberName, Response>,
     /// The leader's connections, if it reported them.
     pub links: Option<Links>,
     /// The members' measurements of each other.
     pub measured: Vec<Measured>,
-    /// The release of each member that reported one.
-    pub releases: BTreeMap<MemberName, Release>,
-    /// The recovery-related settings of each member that reported them.
-    pub guards: BTreeMap<MemberId, Guard>,
-    /// The volume health of each running member that reported it. Such a member may be silent over gRPC.
-    pub volume_health: BTreeMap<MemberName, VolumeHealth>,
-    /// The error of each member whose state request failed. What only its state shows, such as the health of its
-    /// volume, is then unknown.
-    pub state_errors: BTreeMap<MemberName, String>,
-    /// The limits of each member that reported them.
-    pub space: BTreeMap<MemberName, MemberSpace>,
     /// The result of the leader's last corruption check, if it has run one.
     pub compared: Option<Compared>,
     /// The prefixes that take the most space, if the cluster is at its storage limit and they were read.
@@ -136,8 +129,6 @@ pub struct Observed {
     pub tenants: tenants::TenantsView,
 
     // From the reconciler.
-    /// The error of each member whose last start failed.
-    pub start_failures: BTreeMap<MemberName, String>,
     /// The state of the certificates.
     pub tls: TlsView,
     /// The state of the service credentials and the auth store.
@@ -190,11 +181,9 @@ impl Observed {
             deleting: Default::default(),
             orphaning: Default::default(),
             client_endpoint_ready: Default::default(),
-            start_failures: Default::default(),
             status: Default::default(),
             now: Default::default(),
-            pods: Default::default(),
-            volumes: Default::default(),
+            members: Default::default(),
             nodes: Default::default(),
             nodes_hidden: Default::default(),
             refused: Default::default(),
@@ -212,14 +201,8 @@ impl Observed {
             protections: BTreeSet::new(),
             omitted_protections: BTreeSet::new(),
             declared_storage: None,
-            space: Default::default(),
-            responses: Default::default(),
             links: Default::default(),
             measured: Default::default(),
-            releases: Default::default(),
-            guards: Default::default(),
-            volume_health: Default::default(),
-            state_errors: Default::default(),
             restart: None,
             import: Default::default(),
             compared: Default::default(),
@@ -350,12 +333,12 @@ impl Observed {
         let last = self.status.history.first();
         last.is_some_and(|last| {
             matches!(last.kind, OperationKind::Form | OperationKind::Wake) && last.ended.is_none()
-        }) && self.pods.values().all(|pod| pod.created.is_some() && !pod.is_older(self.now, age))
+        }) && self.pods().all(|(_, pod)| pod.created.is_some() && !pod.is_older(self.now, age))
     }
 
     /// Returns whether a ResourceQuota has rejected the member's last start. The API server has no reason code for it.
     pub(crate) fn lacks_quota(&self, name: &MemberName) -> bool {
-        self.start_failures.get(name).is_some_and(|error| error.contains("exceeded quota"))
+        self.member(name).start_failure.as_ref().is_some_and(|error| error.contains("exceeded quota"))
     }
 
     /// Returns the name of the member with this ordinal.
@@ -388,10 +371,7 @@ impl Observed {
     }
 
     fn active_annotations(&self) -> impl Iterator<Item = &VolumeAnnotations> {
-        self.volumes
-            .values()
-            .filter_map(|volume| volume.annotations.as_ref())
-            .filter(|annotations| !annotations.retired)
+        self.annotations().map(|(_, annotations)| annotations).filter(|annotations| !annotations.retired)
     }
 
     /// Returns whether the volume belongs to this cluster in its current epoch. A volume without a cluster ID belongs
@@ -403,27 +383,6 @@ impl Observed {
             None => annotations.owner == self.cluster.uid,
         };
         belongs && !annotations.retired && annotations.epoch == self.epoch()
-    }
-
-    /// Returns the member's explanation if its volume holds writes that the cluster has lost.
-    pub(crate) fn diverged_volume(&self, member: &MemberName) -> Option<&str> {
-        match self.responses.get(member)? {
-            Response::Unusable { fault: DataFault::Diverged, detail, .. } => Some(detail),
-            _ => None,
-        }
-    }
-
-    /// Returns whether the member stays out with intact data, which only the user may discard.
-    pub(crate) fn is_set_aside(&self, member: &MemberName) -> bool {
-        self.copied_volume(member).or(self.diverged_volume(member)).is_some()
-    }
-
-    /// Returns the member's explanation if it has found that its volume is a copy.
-    pub(crate) fn copied_volume(&self, member: &MemberName) -> Option<&str> {
-        match self.responses.get(member)? {
-            Response::Unusable { fault: DataFault::Copied, detail, .. } => Some(detail),
-            _ => None,
-        }
     }
 
     /// Returns whether the volume belongs to this cluster, but to an epoch before its last recovery.
@@ -456,42 +415,9 @@ impl Observed {
         all.max_by_key(Epoch::counter).unwrap_or_default()
     }
 
-    /// Returns the position of a member's log. Members report it only while there is no quorum.
-    pub fn position_of(&self, name: &MemberName) -> Option<&Position> {
-        match self.responses.get(name)? {
-            Response::Held { position, .. } => Some(position),
-            Response::Running(status) => status.position.as_deref(),
-            Response::Unusable { .. }
-            | Response::TooOld { .. }
-            | Response::Uninitialized(_)
-            | Response::Silent { .. } => None,
-        }
-    }
-
-    /// Returns the running members with their status.
-    pub fn running(&self) -> impl Iterator<Item = (&MemberName, &RunningStatus)> {
-        self.responses.keys().filter_map(|name| Some((name, self.status_of(name)?)))
-    }
-
-    /// Returns the status of a running member.
-    pub fn status_of(&self, name: &MemberName) -> Option<&RunningStatus> {
-        match self.responses.get(name)? {
-            Response::Running(status) => Some(status),
-            _ => None,
-        }
-    }
-
-    /// Returns the status of a member that has never belonged to a cluster.
-    pub fn uninitialized(&self, name: &MemberName) -> Option<&Uninitialized> {
-        match self.responses.get(name)? {
-            Response::Uninitialized(uninitialized) => Some(uninitialized),
-            _ => None,
-        }
-    }
-
     /// Returns the members that are too old for their data, each with the release that it needs.
     pub fn too_old(&self) -> impl Iterator<Item = (&MemberName, &str)> {
-        self.responses.iter().filter_map(|(name, response)| match response {
+        self.responses().filter_map(|(name, response)| match response {
             Response::TooOld { needs } => Some((name, needs.as_str())),
             _ => None,
         })
@@ -514,21 +440,21 @@ impl Observed {
 
     /// Returns an ordinal above that of every current or former member, Pod and PVC.
     pub fn next_ordinal(&self) -> u32 {
-        self.volumes.keys().map(|name| name.ordinal() + 1).fold(self.first_unused_ordinal(), u32::max)
+        self.volumes().map(|(name, _)| name.ordinal() + 1).fold(self.first_unused_ordinal(), u32::max)
     }
 
     /// Like [`Self::next_ordinal`], but a reservation does not use up its name.
     pub(crate) fn first_unused_ordinal(&self) -> u32 {
         let objects = self
-            .pods
-            .keys()
-            .chain(self.volumes.keys())
+            .pods()
+            .map(|(name, _)| name)
+            .chain(self.volumes().map(|(name, _)| name))
             .filter(|name| !self.awaits_member_id(name))
             .chain(self.replaced_volumes.keys())
             .map(MemberName::ordinal);
         let listed = self.list().into_iter().flat_map(|list| &list.members);
         let listed = listed.filter_map(|member| self.name_of(member)).map(|name| name.ordinal());
-        let volume_annotations = self.volumes.values().filter_map(|volume| volume.annotations.as_ref());
+        let volume_annotations = self.annotations().map(|(_, annotations)| annotations);
         let recorded =
             volume_annotations.clone().map(|annotations| annotations.next_ordinal).max().unwrap_or(0);
         let voters = volume_annotations.flat_map(|annotations| annotations.voters.iter().copied());
@@ -554,8 +480,7 @@ impl Observed {
         let has_id = |volume: &Volume| {
             volume.annotations.as_ref().is_some_and(|annotations| annotations.member_id == Some(id))
         };
-        let annotated =
-            || self.volumes.iter().find(|(_, volume)| has_id(volume)).map(|(name, _)| name.clone());
+        let annotated = || self.volumes().find(|(_, volume)| has_id(volume)).map(|(name, _)| name.clone());
         let published = || {
             let id = id.to_string();
             let member = self.status.members.iter().find(|member| member.id.as_ref() == Some(&id))?;

@@ -59,8 +59,7 @@ impl Observed {
         if self.owns_data() {
             return Vec::new();
         }
-        let volume_annotations =
-            self.volumes.iter().filter_map(|(name, volume)| Some((name, volume.annotations.as_ref()?)));
+        let volume_annotations = self.annotations();
         volume_annotations
             .filter(|(_, annotations)| !annotations.retired && annotations.cluster_id.is_some())
             .collect()
@@ -103,7 +102,9 @@ impl Observed {
             return Some(Obstacle::Unverified((*name).clone()));
         }
         let is_present = |member: &MemberName| {
-            volumes.iter().any(|(name, _)| *name == member && !self.volumes[member].is_lost())
+            volumes.iter().any(|(name, _)| {
+                *name == member && self.volume(member).is_some_and(|volume| !volume.is_lost())
+            })
         };
         self.previous_memberships().into_iter().find_map(|voters| {
             let missing =

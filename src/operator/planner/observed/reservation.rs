@@ -8,7 +8,7 @@ use crate::names::MemberName;
 impl Observed {
     /// Returns whether the PVC was created as a reservation, and no member ID has been written on it.
     pub(crate) fn awaits_member_id(&self, name: &MemberName) -> bool {
-        self.volumes.get(name).and_then(|volume| volume.annotations.as_ref()).is_some_and(|annotations| {
+        self.member(name).annotations().is_some_and(|annotations| {
             annotations.member_id.is_none()
                 && annotations.cluster_id.is_some()
                 && !annotations.voters.contains(&name.ordinal())
@@ -29,18 +29,18 @@ impl Observed {
         recorded.is_some_and(|recorded| {
             let mut members = recorded.voters.iter().chain(&recorded.learners);
             !recorded.changing
-                && self.status_of(name).is_none()
+                && self.member(name).running().is_none()
                 && members.all(|member| member.name != name.to_string())
         })
     }
 
     /// Returns the reservations, by ordinal.
     pub(crate) fn reservations(&self) -> impl Iterator<Item = (&MemberName, &Volume)> {
-        self.volumes.iter().filter(|(name, _)| self.is_reservation(name))
+        self.volumes().filter(|(name, _)| self.is_reservation(name))
     }
 
     /// Returns all Pods except those of reservations. Use it to wait for every member.
     pub fn member_pods(&self) -> impl Iterator<Item = (&MemberName, &MemberPod)> {
-        self.pods.iter().filter(|(name, _)| !self.is_reservation(name))
+        self.pods().filter(|(name, _)| !self.is_reservation(name))
     }
 }

@@ -32,7 +32,7 @@ impl RestoreRecord {
 impl Observed {
     /// Returns what the cluster's volumes record. A restore is pending only if they all say so.
     pub fn recorded_restore(&self) -> RestoreRecord {
-        let annotated = self.volumes.values().filter_map(|member_volume| member_volume.annotations.as_ref());
+        let annotated = self.annotations().map(|(_, annotations)| annotations);
         let has_record = annotated.clone().any(|volume| !volume.restore.is_empty());
         let in_use: Vec<_> = annotated.filter(|volume| has_record && self.is_in_use(volume)).collect();
         let replaced =

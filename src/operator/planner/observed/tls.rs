@@ -20,8 +20,6 @@ pub struct TlsView {
     pub is_deployed: bool,
     /// Members that reported other certificates than those in the member Secret.
     pub outdated: BTreeSet<MemberName>,
-    /// Members that did not respond because they rejected the operator's certificate, or it rejected theirs.
-    pub handshake_failed: BTreeSet<MemberName>,
     /// What a CA rotation is waiting for.
     pub rotation: Option<String>,
     /// The common name of the shared client certificate, if it is valid.

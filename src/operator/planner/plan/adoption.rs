@@ -39,7 +39,7 @@ pub(super) fn inspect(effective: &EffectiveSpec, observed: &Observed) -> Option<
             && annotations.cluster_id.is_none()
             && annotations.grant.is_some()
     };
-    let volumes = observed.volumes.iter();
+    let volumes = observed.volumes();
     let volumes = volumes.filter(|(_, volume)| {
         volume.annotations.as_ref().is_none_or(is_unidentified) || seems_unused(observed, volume)
     });
@@ -78,8 +78,8 @@ fn seems_unused(observed: &Observed, volume: &Volume) -> bool {
 /// Takes over a volume that was found empty, so that `claims` deletes it. One that cannot be read keeps its owner.
 fn retire_unused(observed: &Observed, name: &MemberName, volume: &Volume) -> Option<VolumeAnnotations> {
     let annotations = volume.annotations.clone().filter(|_| seems_unused(observed, volume))?;
-    let pod = observed.pods.get(name).filter(|pod| pod.holds);
-    let is_empty = match observed.responses.get(name) {
+    let pod = observed.pod(name).filter(|pod| pod.holds);
+    let is_empty = match observed.response(name) {
         Some(Response::Held { position, .. }) => position.is_whole(),
         response => matches!(response, Some(Response::Uninitialized(_))),
     };
@@ -87,14 +87,15 @@ fn retire_unused(observed: &Observed, name: &MemberName, volume: &Volume) -> Opt
         return Some(VolumeAnnotations { owner: observed.cluster.uid.clone(), retired: true, ..annotations });
     }
     let is_late = pod.is_some_and(|pod| pod.is_older(observed.now, UNUSED_TIMEOUT));
-    (is_late || observed.start_failures.contains_key(name))
+    (is_late || observed.member(name).start_failure.is_some())
         .then_some(VolumeAnnotations { retired: true, ..annotations })
 }
 
 fn read(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> Plan {
-    let (member, is_terminating) = (name.clone(), observed.volumes[name].is_terminating());
+    let member = name.clone();
+    let is_terminating = observed.volume(name).is_some_and(Volume::is_terminating);
     let reason = Reason::InspectingVolume { member: member.clone() };
-    let waiting_on = match observed.pods.get(name) {
+    let waiting_on = match observed.pod(name) {
         Some(pod) if pod.state.is_stopping() => WaitingOn::Stopping { members: vec![member] },
         Some(pod)
             if is_terminating
@@ -111,7 +112,7 @@ fn read(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> Pl
                 StartOptions { hold: true, ..start_options::resume(effective, observed, name, &annotations) };
             return act(Step::Start(start_options), reason, OPERATION, Some(name));
         }
-        Some(_) => match observed.responses.get(name) {
+        Some(_) => match observed.response(name) {
             Some(Response::Held { position, .. }) if position.is_whole() => return refuse_empty(member),
             Some(Response::Uninitialized(_)) => return refuse_empty(member),
             Some(Response::Held { position, .. }) => report_unreadable(name, &position.checksum),
@@ -142,9 +143,9 @@ fn report_unreadable(member: &MemberName, cause: &str) -> WaitingOn {
 }
 
 fn position<'a>(observed: &'a Observed, name: &MemberName) -> Option<&'a Position> {
-    match observed.responses.get(name)? {
+    match observed.response(name)? {
         Response::Unusable { position, .. } => position.as_deref(),
-        _ => observed.position_of(name),
+        _ => observed.member(name).position(),
     }
 }
 
@@ -158,9 +159,9 @@ fn identify(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -
         voters: [name.ordinal()].into(),
         epoch: position.epoch.clone(),
         tls: effective.settings.tls().mode,
-        restore: observed.volumes[name]
-            .annotations
-            .as_ref()
+        restore: observed
+            .member(name)
+            .annotations()
             .map(|annotations| annotations.restore.clone())
             .unwrap_or_default(),
         ..VolumeAnnotations::unknown(observed)

@@ -42,9 +42,9 @@ pub(super) fn discard_outdated(
     member: &MemberName,
     operation: OperationKind,
 ) -> Option<Plan> {
-    let volume = observed.volumes.get(member).filter(|volume| is_unbound(volume))?;
+    let volume = observed.volume(member).filter(|volume| is_unbound(volume))?;
     // An admission webhook may have changed the request, so a new PVC gets time to bind.
-    let is_new = observed.pods.get(member).is_some_and(|pod| health::is_new(observed, pod));
+    let is_new = observed.pod(member).is_some_and(|pod| health::is_new(observed, pod));
     let discards = volume.is_terminating() || (!is_new && is_outdated(effective, volume.claim.as_ref()?));
     let reason = Reason::UnboundClaim { member: member.clone() };
     discards.then(|| discard(observed, member, reason, operation))?
@@ -58,10 +58,10 @@ pub(super) fn discard(
     operation: OperationKind,
 ) -> Option<Plan> {
     let member = name.clone();
-    let waiting_on = match observed.pods.get(name) {
+    let waiting_on = match observed.pod(name) {
         Some(pod) if pod.state.is_stopping() => WaitingOn::Stopping { members: vec![member] },
         Some(_) => return Some(act(Step::Stop { member }, reason, operation, Some(name))),
-        None if observed.volumes.get(name)?.is_terminating() => WaitingOn::VolumeTerminating { member },
+        None if observed.volume(name)?.is_terminating() => WaitingOn::VolumeTerminating { member },
         None => {
             let step = Step::ReleaseVolume { member, policy: RetentionPolicy::Delete };
             return Some(act(step, reason, operation, Some(name)));
@@ -78,7 +78,7 @@ pub(super) fn discard_abandoned(observed: &Observed) -> Option<Plan> {
             && annotations.cluster_id.is_none()
             && annotations.grant.is_none()
     };
-    let empty = observed.volumes.iter().filter(|(_, volume)| {
+    let empty = observed.volumes().filter(|(_, volume)| {
         !volume.is_terminating() && volume.annotations.as_ref().is_some_and(is_found_empty)
     });
     let plans = empty.filter_map(|(name, _)| {
@@ -92,8 +92,8 @@ pub(super) fn discard_abandoned(observed: &Observed) -> Option<Plan> {
             && annotations.cluster_id.is_none()
             && annotations.grant.is_none()
     };
-    let (member, _) = observed.volumes.iter().find(|(name, volume)| {
-        let is_unused = !volume.is_terminating() && !observed.pods.contains_key(name);
+    let (member, _) = observed.volumes().find(|(name, volume)| {
+        let is_unused = !volume.is_terminating() && observed.pod(name).is_none();
         is_unused && is_unbound(volume) && volume.annotations.as_ref().is_some_and(is_abandoned)
     })?;
     discard(observed, member, Reason::UnboundClaim { member: member.clone() }, OperationKind::Form)

@@ -15,17 +15,18 @@ use crate::validate::EffectiveSpec;
 /// Stops the Pods that were copied with the volumes. One that Velero is filling may stay if it cannot join its original.
 pub(super) fn stop_members(observed: &Observed) -> Option<Plan> {
     let origin = observed.copy_origin()?.to_owned();
-    let running = observed.pods.iter().filter(|(name, pod)| {
+    let running = observed.pods().filter(|(name, pod)| {
         !pod.holds
             && !pod.file_restore.is_some_and(|restore| restore.has_strict_peer_urls)
             && !pod.state.is_stopping()
             && observed.foreign_origin(name).is_some()
     });
     let members: Vec<_> = running.map(|(name, _)| name.clone()).collect();
-    let reason = match members.iter().any(|name| observed.pods[name].file_restore.is_some()) {
-        true => Reason::UnsafeFileRestore { origin },
-        false => Reason::Copied { origin },
-    };
+    let reason =
+        match members.iter().any(|name| observed.pod(name).is_some_and(|pod| pod.file_restore.is_some())) {
+            true => Reason::UnsafeFileRestore { origin },
+            false => Reason::Copied { origin },
+        };
     (!members.is_empty()).then(|| act(Step::Hibernate { members }, reason, OperationKind::Recover, None))
 }
 

@@ -68,7 +68,7 @@ fn discard(observed: &Observed) -> Option<Plan> {
     let reason = Reason::BeginEmpty { cluster: observed.cluster_id()?, is_lost: false };
     let operation = OperationKind::Recover;
     let mut volume_annotations = BTreeMap::new();
-    for (name, volume) in &observed.volumes {
+    for (name, volume) in observed.volumes() {
         let is_discarded = |annotations: &&VolumeAnnotations| {
             observed.is_in_use(annotations) || observed.is_of_earlier_epoch(annotations)
         };
@@ -85,7 +85,7 @@ fn discard(observed: &Observed) -> Option<Plan> {
         return Some(act(Step::Annotate { volume_annotations }, reason, operation, None));
     }
     let (stopping, running): (Vec<_>, Vec<_>) =
-        observed.pods.keys().cloned().partition(|name| observed.pods[name].state.is_stopping());
+        observed.pods().map(|(name, _)| name).cloned().partition(|name| observed.member(name).is_stopping());
     if !running.is_empty() {
         return Some(act(Step::Hibernate { members: running }, reason, operation, None));
     }

@@ -100,8 +100,7 @@ fn desired_annotations(
             observed.is_in_use(annotations)
                 || (given_up.is_some() && observed.is_of_earlier_epoch(annotations))
         };
-        let kept =
-            observed.volumes.iter().filter_map(|(name, volume)| Some((name, volume.annotations.as_ref()?)));
+        let kept = observed.annotations();
         let kept = kept.filter_map(|(name, annotations)| {
             let in_its_epoch = in_its_epoch(observed, name, annotations);
             in_its_epoch
@@ -156,7 +155,7 @@ fn update_unused_volumes(
     volume_annotations: &mut BTreeMap<MemberName, VolumeAnnotations>,
 ) {
     let current = observed.protections_to_record();
-    for (name, volume) in &observed.volumes {
+    for (name, volume) in observed.volumes() {
         let Some(annotations) = volume_annotations.get(name).or(volume.annotations.as_ref()) else {
             continue;
         };
@@ -176,7 +175,7 @@ fn in_its_epoch(
     name: &MemberName,
     annotations: &VolumeAnnotations,
 ) -> Option<VolumeAnnotations> {
-    let position = observed.position_of(name).filter(|position| position.epoch != annotations.epoch)?;
+    let position = observed.member(name).position().filter(|position| position.epoch != annotations.epoch)?;
     let plan = observed.status.recovery.as_ref().and_then(|recovery| recovery.plan.as_ref());
     if plan.is_some_and(|plan| plan.begun.is_some() && plan.source == name.to_string()) {
         return None;
@@ -199,10 +198,8 @@ fn in_its_epoch(
 /// Disks that are kept, whatever becomes of others: those of the cluster's lives before its last recovery, and those of
 /// members that were replaced, found again where they were away meanwhile.
 fn kept(observed: &Observed) -> impl Iterator<Item = (MemberName, VolumeAnnotations)> {
-    let volume_annotations = observed
-        .volumes
-        .iter()
-        .filter_map(|(name, volume)| Some((name.clone(), volume.annotations.clone()?)));
+    let volume_annotations =
+        observed.volumes().filter_map(|(name, volume)| Some((name.clone(), volume.annotations.clone()?)));
     let replaced = |name: &MemberName| {
         let name = name.to_string();
         observed.status.replaced.iter().any(|replaced| replaced.member == name)

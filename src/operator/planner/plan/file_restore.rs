@@ -12,7 +12,7 @@ use crate::step::{Plan, Step};
 
 /// Replaces a plan that would disturb the restore. Work on other members goes on.
 pub(super) fn guard(observed: &Observed, plan: Plan) -> Plan {
-    let filling = observed.pods.iter().filter(|(_, pod)| pod.file_restore.is_some());
+    let filling = observed.pods().filter(|(_, pod)| pod.file_restore.is_some());
     let filling = Vec::from_iter(filling.map(|(name, _)| name));
     let Some(&member) = filling.first() else { return plan };
     let is_for_other = plan.member.as_ref().is_some_and(|other| !filling.contains(&other));
@@ -31,7 +31,7 @@ pub(super) fn guard(observed: &Observed, plan: Plan) -> Plan {
     }
     let detail =
         "it waits in the container restore-wait; if Velero's restore has failed, run it again".to_owned();
-    let waiting_on = WaitingOn::MemberPod { member: member.clone(), detail };
+    let waiting_on = WaitingOn::Pod { member: member.clone(), detail };
     wait(
         Reason::FileRestore { member: member.clone() },
         Some(waiting_on),

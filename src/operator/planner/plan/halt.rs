@@ -55,7 +55,7 @@ pub(super) fn explain(effective: &EffectiveSpec, observed: &Observed, plan: Plan
 /// Returns a member that runs the spec's image, which is too old for its data or for the feature level.
 fn too_old(effective: &EffectiveSpec, observed: &Observed) -> Option<(MemberName, Halt)> {
     let is_updated =
-        |name: &MemberName| observed.pods.get(name).is_some_and(|pod| pod.settings == effective.settings);
+        |name: &MemberName| observed.pod(name).is_some_and(|pod| pod.settings == effective.settings);
     if let Some((name, needs)) = observed.too_old().find(|(name, _)| is_updated(name)) {
         return Some((name.clone(), Halt::TooOld { needs: needs.to_owned() }));
     }
@@ -74,13 +74,13 @@ pub(super) fn restart_too_old(effective: &EffectiveSpec, observed: &Observed) ->
     let by_data =
         observed.too_old().map(|(name, needs)| (name, format!("its data requires Kvorum {needs} or later")));
     let by_level = members_below(observed, level)
-        .filter(|(name, _)| observed.status_of(name).is_none_or(|member| !member.healthy))
+        .filter(|(name, _)| observed.member(name).running().is_none_or(|member| !member.healthy))
         .map(|(name, runs)| (name, format!("Kvorum {runs} does not support feature level {level}")));
     let by_peers = old_members::cut_off(observed)
         .map(|name| (name, "its release cannot run beside that of the other members".to_owned()));
     by_data.chain(by_level).chain(by_peers).find_map(|(name, detail)| {
-        let is_outdated = observed.pods.get(name)?.settings != effective.settings;
-        let keeps_volume = observed.volumes.get(name).is_some_and(|volume| !volume.is_terminating());
+        let is_outdated = observed.pod(name)?.settings != effective.settings;
+        let keeps_volume = observed.volume(name).is_some_and(|volume| !volume.is_terminating());
         let reason = Reason::PodOutdated { member: name.clone(), detail };
         let stop = || act(Step::Stop { member: name.clone() }, reason, OperationKind::Roll, Some(name));
         (is_outdated && keeps_volume).then(stop)
@@ -125,7 +125,7 @@ pub(super) fn check_versions(effective: &EffectiveSpec, membership: &Membership<
 
 /// Returns an updated member that is more than one minor release ahead of the oldest member.
 fn version_skew(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<(MemberName, Halt)> {
-    let release = |name: &MemberName| membership.observed.releases.get(name).copied();
+    let release = |name: &MemberName| membership.observed.member(name).release();
     let oldest = membership.members.iter().filter_map(|member| release(&member.name)).min()?;
     membership.members.iter().find_map(|member| {
         let runs = release(&member.name)?;

@@ -1,7 +1,14 @@
-//! Failure detection for single members.
+//! The failure detector: classifies each member of a cluster that has a quorum.
 //!
-//! A member that the operator cannot reach has not necessarily failed, because the operator may be partitioned.
-//! Failure is inferred from the leader's connection to the member, and from the state of its volume and node.
+//! The operator may be partitioned from a healthy member, so a failed request of its own is no evidence. A member
+//! fails in one of two ways:
+//!
+//! - **At once**, if its data is gone: its volume is missing, empty or corrupt, or is bound to a deleted node.
+//! - **After a timeout**, if the leader cannot replicate to it. The timer starts at `unreachableSince` in the member's
+//!   status, and runs for `spec.replacement.unhealthyAfterSeconds`. [`unreachable_since`] lists what resets it.
+//!
+//! For example, if the network cuts db-2 off at 10:00, db-2 is [`Health::Unreachable`] since 10:00, and fails at 10:05
+//! by default. `membership::failure` decides whether and when a failed member is replaced.
 
 use std::time::Duration;
 
@@ -10,7 +17,7 @@ use jiff::{SignedDuration, Timestamp};
 use crate::feature::incompatible_members;
 use crate::names::MemberName;
 use crate::observed::membership::{ListedMember, Membership};
-use crate::observed::{DataFault, MemberPod, Node, Observed, PodState, Response, Uninitialized, Volume};
+use crate::observed::{DataFault, MemberPod, Node, Observed, PodState, Volume};
 use crate::reason::WaitingOn;
 
 /// A member that is down for a shorter time may only be restarting.
@@ -19,38 +26,100 @@ pub(super) const RESTARTED_WITHIN: SignedDuration = SignedDuration::from_secs(30
 /// The usual time for a Pod to be scheduled and for its PVC to bind.
 const SCHEDULED_WITHIN: SignedDuration = SignedDuration::from_secs(10);
 
-/// Members tell for how long they have measured each other, up to ten minutes; so much they surely remember, ...
-const REMEMBERED: Duration = Duration::from_secs(300);
+/// Members report the age of each peer connection, but only up to a limit. They always report at least this age.
+const CONNECTION_AGE_MAX: Duration = Duration::from_secs(300);
 
-/// ... and so long it may take until two that are connected have begun to.
-const MEASURED_WITHIN: Duration = Duration::from_secs(30);
+/// The reported age of a connection can be lower than its real age by this much.
+const CONNECTION_AGE_ERROR: Duration = Duration::from_secs(30);
 
-/// How a member stands.
+/// The health of a listed member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Health {
-    /// It serves, or as a learner follows.
+    /// It serves, or follows the leader as a learner.
     Running,
-    /// It does not serve and may do so soon: the leader has contact with it; or it does not come up with
-    /// settings that nobody serves with; or it is too old for its disk; or it is new and waits for a node.
+    /// It does not serve, but its timer does not run, because it is expected to return.
     Restarting,
-    /// The leader has had no contact with it since then.
+    /// The leader has been unable to replicate to it since this time.
     Unreachable { since: Timestamp },
-    /// Its disk is gone, or another one stands in its place.
+    /// Its volume is missing, empty or being deleted, or holds another member's data.
     VolumeLost { detail: String },
-    /// Its disk cannot be read as it was written.
+    /// Its data has failed a checksum or a comparison.
     Corrupt { detail: String },
     /// Its volume is a copy, or has diverged. Only the user can decide which data is wanted.
     Copied,
-    /// Its disk can be used on this node only, and the node is gone.
+    /// Its volume is bound to this node, which is gone.
     NodeGone { node: String },
-    /// Its disk can be used on this node only, which takes no new processes, and its own is gone
-    /// or on its way.
+    /// Its volume is bound to this node, which has evicted its Pod and accepts no new one.
     Drained { node: String },
-    /// Nobody has told.
+    /// It does not serve, and the operator does not know whether the leader can replicate to it.
     Unknown,
 }
 
-/// Returns how long a member may be out of contact. It contacts no leader before it has read its data.
+/// Classifies a member by the first of these that shows a fault: its volume, its response, its node, its connection.
+pub(crate) fn classify(membership: &Membership<'_>, member: &ListedMember<'_>) -> Health {
+    if member.healthy() {
+        return Health::Running;
+    }
+    classify_volume(member)
+        .or_else(|| classify_response(member))
+        .or_else(|| classify_node(membership, member))
+        .unwrap_or_else(|| classify_connection(membership, member))
+}
+
+fn classify_volume(member: &ListedMember<'_>) -> Option<Health> {
+    let has_started = member.listed.started();
+    // A new member has no data to lose, so its missing or unbound PVC is simply created again.
+    let may_have_data =
+        |volume: &Volume| has_started || volume.claim.as_ref().is_none_or(|claim| claim.ever_bound);
+    let detail = match member.volume {
+        None if has_started => "its volume is missing",
+        Some(volume) if may_have_data(volume) && member.record.is_volume_being_deleted() => {
+            "its volume is being deleted"
+        }
+        _ => return None,
+    };
+    Some(Health::VolumeLost { detail: detail.to_owned() })
+}
+
+fn classify_response(member: &ListedMember<'_>) -> Option<Health> {
+    if let Some(status) = member.record.running()
+        && status.member != member.listed.id
+    {
+        return Some(Health::VolumeLost {
+            detail: format!("its volume contains the data of member {}", status.member),
+        });
+    }
+    // A new member is empty until it has joined.
+    if member.record.uninitialized().is_some() && !member.listed.started() {
+        return None;
+    }
+    Some(match member.record.data_fault()? {
+        (DataFault::Lost, detail) => Health::VolumeLost { detail: detail.to_owned() },
+        (DataFault::Corrupt, detail) => Health::Corrupt { detail: detail.to_owned() },
+        (DataFault::Copied | DataFault::Diverged, _) => Health::Copied,
+    })
+}
+
+fn classify_node(membership: &Membership<'_>, member: &ListedMember<'_>) -> Option<Health> {
+    match bound_node(membership, member)? {
+        (node, Node::Gone) => Some(Health::NodeGone { node: node.to_owned() }),
+        (node, Node::Cordoned | Node::Draining) if !member.is_scheduled() => {
+            Some(Health::Drained { node: node.to_owned() })
+        }
+        (_, Node::Usable | Node::Cordoned | Node::Draining) => None,
+    }
+}
+
+fn classify_connection(membership: &Membership<'_>, member: &ListedMember<'_>) -> Health {
+    match (replication(membership, member), unreachable_since(membership, member)) {
+        (Replication::Unknown, _) => Health::Unknown,
+        (Replication::Broken, Some(since)) => Health::Unreachable { since },
+        (Replication::Broken | Replication::Works, _) => Health::Restarting,
+    }
+}
+
+/// Returns how long a member may be unreachable. A large store extends the timeout, because a starting member
+/// contacts no leader before it has read its data.
 pub(super) fn timeout(observed: &Observed) -> SignedDuration {
     SignedDuration::from_secs(observed.spec.replacement.unhealthy_after_seconds.into())
         .max(observed.read_time())
@@ -61,65 +130,124 @@ pub(super) fn failure_time(observed: &Observed, since: Timestamp) -> Timestamp {
     since.saturating_add(timeout(observed)).unwrap_or(Timestamp::MAX)
 }
 
-/// Classifies the health of a listed member.
-pub(crate) fn classify(membership: &Membership<'_>, member: &ListedMember<'_>) -> Health {
-    if member.healthy() {
-        return Health::Running;
+/// Returns when the member's timer started, or `None` if it does not run. The status stores the result.
+///
+/// The timer starts in the first reconcile in which replication is broken, and continues while that is unknown. It
+/// starts again from zero after any time in which the member had no fair chance to connect:
+///
+/// - It had one of the excuses in [`is_excused`] or [`cannot_start`].
+/// - The cluster had no leader. `report::members` resets the timer then. If the operator was down too, the age of the
+///   other members' connections shows the outage.
+pub(crate) fn unreachable_since(membership: &Membership<'_>, member: &ListedMember<'_>) -> Option<Timestamp> {
+    let observed = membership.observed;
+    if member.healthy() || is_excused(membership, member) {
+        return None;
     }
-    if member.volume.is_none() && member.listed.started() {
-        return Health::VolumeLost { detail: "its volume is missing".to_owned() };
+    let previous = published_unreachable_since(observed, &member.name);
+    match replication(membership, member) {
+        Replication::Works => None,
+        Replication::Unknown => previous,
+        Replication::Broken if cannot_start(membership, member, previous) => None,
+        Replication::Broken => match previous {
+            Some(since) if has_had_leader_since(observed, since) => Some(since),
+            _ => Some(observed.now),
+        },
     }
-    // The unbound PVC of a new member is recreated.
-    let has_data = |volume: &&Volume| {
-        member.listed.started() || volume.claim.as_ref().is_none_or(|claim| claim.ever_bound)
+}
+
+/// Returns whether the member is down for a known reason that is no failure of its own.
+fn is_excused(membership: &Membership<'_>, member: &ListedMember<'_>) -> bool {
+    // `spec.replacement.onDrain` decides what happens after a drain.
+    draining_node(membership, member).is_some()
+        // It returns once it has repaired its files, or once its volume has space.
+        || member.has_volume_fault()
+        // It waits for the user.
+        || member.record.is_set_aside()
+        // A new member would get the same bad certificates.
+        || crate::tls::may_cause_outage(membership.observed, &member.name)
+}
+
+/// Returns whether something outside the member keeps it from starting, which would also stop its replacement.
+fn cannot_start(membership: &Membership<'_>, member: &ListedMember<'_>, previous: Option<Timestamp>) -> bool {
+    let observed = membership.observed;
+    // Once a replacement has begun, a new Pod for the failed member must not reset the timer and cancel it.
+    let is_being_replaced = member.volume.is_some_and(Volume::is_quarantined)
+        && previous.is_some_and(|since| observed.now >= failure_time(observed, since));
+    let has_no_working_pod = member.pod.is_none_or(|pod| fails_with_untried_settings(observed, pod));
+    observed.spec.paused
+        || waits_for_first_node(member)
+        || (has_no_working_pod && !is_being_replaced)
+        || incompatible_members(observed).any(|name| *name == member.name)
+}
+
+/// Returns whether a new member's Pod has not been scheduled yet.
+fn waits_for_first_node(member: &ListedMember<'_>) -> bool {
+    !member.listed.started() && member.pod.is_some_and(|pod| pod.state.is_starting() && pod.node.is_none())
+}
+
+/// Returns whether the Pod does not stay up, and its settings may be the cause.
+fn fails_with_untried_settings(observed: &Observed, pod: &MemberPod) -> bool {
+    let stays_up = match pod.state {
+        PodState::Running => !pod.has_restarted,
+        PodState::Stopping => true,
+        PodState::Starting { .. } | PodState::Failing { .. } | PodState::Terminated { .. } => false,
     };
-    if member.volume.filter(has_data).is_some_and(Volume::is_terminating)
-        && member.pod.is_none_or(|pod| pod.state.is_terminated())
-    {
-        return Health::VolumeLost { detail: "its volume is being deleted".to_owned() };
+    !stays_up && is_untried(observed, pod)
+}
+
+/// Returns whether no healthy member runs with the settings of `pod`.
+pub(super) fn is_untried(observed: &Observed, pod: &MemberPod) -> bool {
+    !observed.members.values().any(|other| {
+        other.pod.as_ref().is_some_and(|other| other.settings == pod.settings && !other.holds)
+            && other.running().is_some_and(|status| status.healthy)
+    })
+}
+
+/// Whether the leader can replicate to a member.
+#[derive(Clone, Copy)]
+enum Replication {
+    Works,
+    /// The member is not connected to the leader, or its disk hangs.
+    Broken,
+    /// The leader's state request has failed, or the member's has while its disk may still hang.
+    Unknown,
+}
+
+fn replication(membership: &Membership<'_>, member: &ListedMember<'_>) -> Replication {
+    let Some(links) = &membership.observed.links else { return Replication::Unknown };
+    // A member whose disk hangs stays connected, and only its own state shows that it takes no entries.
+    if !links.up.contains(&member.listed.id) || member.record.hung_disk().is_some() {
+        Replication::Broken
+    } else if member.record.state.error().is_some() && may_still_hang(membership.observed, member) {
+        Replication::Unknown
+    } else {
+        Replication::Works
     }
-    match membership.observed.responses.get(&member.name) {
-        Some(Response::Unusable { fault: DataFault::Lost, detail, .. }) => {
-            return Health::VolumeLost { detail: detail.clone() };
-        }
-        Some(Response::Unusable { fault: DataFault::Corrupt, detail, .. }) => {
-            return Health::Corrupt { detail: detail.clone() };
-        }
-        Some(Response::Unusable { fault: DataFault::Copied | DataFault::Diverged, .. }) => {
-            return Health::Copied;
-        }
-        // A founder that has yet to hear that the cluster is formed is no other disk.
-        Some(Response::Uninitialized(uninitialized))
-            if member.listed.started() && !is_initial_member_on(member, uninitialized) =>
-        {
-            return Health::VolumeLost { detail: "its volume is empty".to_owned() };
-        }
-        // By its disk it knows who it is.
-        Some(Response::Running(status)) if status.member != member.listed.id => {
-            let detail = format!("its volume contains the data of member {}", status.member);
-            return Health::VolumeLost { detail };
-        }
-        Some(
-            Response::Running(_)
-            | Response::TooOld { .. }
-            | Response::Uninitialized(_)
-            | Response::Held { .. }
-            | Response::Silent { .. },
-        )
-        | None => {}
-    }
-    match node_of(membership, member) {
-        Some((node, Node::Gone)) => return Health::NodeGone { node: node.to_owned() },
-        Some((node, Node::Cordoned | Node::Draining)) if !member.is_scheduled() => {
-            return Health::Drained { node: node.to_owned() };
-        }
-        Some((_, Node::Usable | Node::Cordoned | Node::Draining)) | None => {}
-    }
-    match (is_linked(membership, member), unreachable_since(membership, member)) {
-        (Some(false), Some(since)) => Health::Unreachable { since },
-        (Some(_), _) => Health::Restarting,
-        (None, _) => Health::Unknown,
-    }
+}
+
+/// Returns whether the member's timer started while its current connection was already up. Only a hung disk does that.
+fn may_still_hang(observed: &Observed, member: &ListedMember<'_>) -> bool {
+    let Some(since) = published_unreachable_since(observed, &member.name) else { return false };
+    let links = observed.measured.iter().filter(|link| link.to == member.listed.id);
+    was_connected_at(observed, links.map(|link| link.measured_for).max().unwrap_or_default(), since)
+}
+
+/// Returns whether any two members have been connected ever since that time. A leader without peers needs no connection.
+fn has_had_leader_since(observed: &Observed, since: Timestamp) -> bool {
+    let is_alone = observed.links.as_ref().is_none_or(|links| links.up.is_empty());
+    let oldest = observed.measured.iter().map(|link| link.measured_for).max().unwrap_or_default();
+    is_alone || was_connected_at(observed, oldest, since)
+}
+
+/// Returns whether a connection of this reported age was already up at `time`.
+fn was_connected_at(observed: &Observed, age: Duration, time: Timestamp) -> bool {
+    age + CONNECTION_AGE_ERROR >= observed.now.duration_since(time).unsigned_abs().min(CONNECTION_AGE_MAX)
+}
+
+fn published_unreachable_since(observed: &Observed, name: &MemberName) -> Option<Timestamp> {
+    let name = name.to_string();
+    let member = observed.status.members.iter().find(|member| member.name == name)?;
+    member.unreachable_since.as_ref().map(|since| since.0)
 }
 
 /// Returns the member's damage if its repair has made no progress for `timeout`, and a new member could get intact
@@ -129,125 +257,33 @@ pub(super) fn stalled_repair<'o>(
     member: &ListedMember<'o>,
     timeout: SignedDuration,
 ) -> Option<&'o str> {
-    let health = member.volume_health.filter(|health| health.stalled_for >= timeout.unsigned_abs())?;
-    let has_source = membership.managed_voters().any(|other| other.healthy() && !other.is_damaged());
+    let repair = &member.record.running_state()?.repair;
+    let has_source = membership.managed_voters().any(|other| other.healthy() && !other.record.is_damaged());
     let mut links = membership.observed.measured.iter().filter(|link| link.from == member.listed.id);
-    let has_new_peer = links.any(|link| link.measured_for < MEASURED_WITHIN);
-    health.damage.as_deref().filter(|_| has_source && !has_new_peer)
+    let has_new_peer = links.any(|link| link.measured_for < CONNECTION_AGE_ERROR);
+    if repair.stalled_for < timeout.unsigned_abs() || !has_source || has_new_peer {
+        return None;
+    }
+    repair.damage.as_deref()
 }
 
-/// Whether this very disk had leave to found the cluster.
-fn is_initial_member_on(member: &ListedMember<'_>, uninitialized: &Uninitialized) -> bool {
-    let grant = member.volume.and_then(|volume| volume.annotations.as_ref()?.grant.as_ref());
-    grant.is_some() && uninitialized.directory_id.as_ref() == grant
-}
-
-/// The node that a member which still runs is being driven from, with its disk staying behind.
-pub(crate) fn driven_from<'o>(membership: &Membership<'o>, member: &ListedMember<'o>) -> Option<&'o str> {
-    match node_of(membership, member)? {
+/// Returns the node that the member's volume is bound to, if a drain is evicting the member or has evicted it.
+pub(crate) fn draining_node<'o>(membership: &Membership<'o>, member: &ListedMember<'o>) -> Option<&'o str> {
+    match bound_node(membership, member)? {
         (node, Node::Draining) => Some(node),
         (node, Node::Cordoned) if !member.is_scheduled() => Some(node),
         (_, Node::Usable | Node::Cordoned | Node::Gone) => None,
     }
 }
 
-/// The only node on which its disk can be used, as far as nodes were looked at.
-fn node_of<'o>(membership: &Membership<'o>, member: &ListedMember<'o>) -> Option<(&'o str, Node)> {
-    membership.observed.node_of(member.volume?)
-}
-
-/// The node to which the member could not come back if it were started again now.
-pub(crate) fn kept_on<'o>(membership: &Membership<'o>, member: &ListedMember<'o>) -> Option<&'o str> {
+/// Returns the node that the member's volume is bound to, if that node would not accept the member's next Pod.
+pub(crate) fn cordoned_node<'o>(membership: &Membership<'o>, member: &ListedMember<'o>) -> Option<&'o str> {
     membership.observed.closed_node_of(member.volume?)
 }
 
-/// Since when a leader has had no contact with the member: from this look on if the last status
-/// did not know of it. A look that tells nothing changes nothing.
-///
-/// Time in which it could not come does not count, so that it then gets as long as any other: while nobody makes its
-/// process, or the spec forbids it; while it waits for a node, its own or the first; while its settings are on trial, or
-/// its release is too old for its disk; and while no majority served and there was no leader to miss it, as `report`
-/// tells, or the members themselves if the operator was away as well.
-pub(crate) fn unreachable_since(membership: &Membership<'_>, member: &ListedMember<'_>) -> Option<Timestamp> {
-    let observed = membership.observed;
-    let before = published_unreachable_since(observed, &member.name);
-    // A new Pod does not reset the clock of a failed member, or its successor would be given up.
-    let has_failed = member.volume.is_some_and(Volume::is_quarantined)
-        && before.is_some_and(|since| observed.now >= failure_time(observed, since));
-    match is_linked(membership, member) {
-        _ if member.healthy() || driven_from(membership, member).is_some() => None,
-        Some(true) => None,
-        // Neither has failed: one returns by itself, and the other waits for the user.
-        _ if member.has_volume_fault() || observed.is_set_aside(&member.name) => None,
-        _ if crate::tls::may_cause_outage(observed, &member.name) => None,
-        Some(false) if observed.spec.paused || has_yet_no_node(member) => None,
-        Some(false) if !has_failed && (member.pod.is_none() || is_on_trial(membership, member)) => None,
-        Some(false) if incompatible_members(observed).any(|name| *name == member.name) => None,
-        Some(false) => Some(before.filter(|since| were_together(observed, *since)).unwrap_or(observed.now)),
-        None => before,
-    }
-}
-
-/// Whether any two members have been connected since then, as far as they remember. A leader that has nobody to be
-/// connected to was there.
-fn were_together(observed: &Observed, since: Timestamp) -> bool {
-    let alone = observed.links.as_ref().is_none_or(|links| links.up.is_empty());
-    let longest = observed.measured.iter().map(|measured| measured.measured_for).max().unwrap_or_default();
-    alone || covers(observed, longest, since)
-}
-
-/// Returns whether the leader can replicate to the member, or `None` if that is unknown. A member whose disk hangs
-/// stays connected, and only its own state shows that it takes no entries.
-fn is_linked(membership: &Membership<'_>, member: &ListedMember<'_>) -> Option<bool> {
-    let is_connected = membership.observed.links.as_ref()?.up.contains(&member.listed.id);
-    if is_connected && member.state_error.is_some() && may_still_hang(membership, member) {
-        return None;
-    }
-    Some(is_connected && member.hung_disk().is_none())
-}
-
-/// Returns whether the member has counted as unreachable although its current connection was already up.
-fn may_still_hang(membership: &Membership<'_>, member: &ListedMember<'_>) -> bool {
-    let observed = membership.observed;
-    let Some(since) = published_unreachable_since(observed, &member.name) else { return false };
-    let links = observed.measured.iter().filter(|link| link.to == member.listed.id);
-    covers(observed, links.map(|link| link.measured_for).max().unwrap_or_default(), since)
-}
-
-/// Returns whether a connection that has been measured for this long was up at `since`.
-fn covers(observed: &Observed, measured_for: Duration, since: Timestamp) -> bool {
-    measured_for + MEASURED_WITHIN >= observed.now.duration_since(since).unsigned_abs().min(REMEMBERED)
-}
-
-fn published_unreachable_since(observed: &Observed, name: &MemberName) -> Option<Timestamp> {
-    let name = name.to_string();
-    let member = observed.status.members.iter().find(|member| member.name == name)?;
-    member.unreachable_since.as_ref().map(|since| since.0)
-}
-
-/// There is no room for it. There would be none for another in its place either.
-fn has_yet_no_node(member: &ListedMember<'_>) -> bool {
-    let waits = |pod: &MemberPod| pod.state.is_starting() && pod.node.is_none();
-    !member.listed.started() && member.pod.is_some_and(waits)
-}
-
-/// It does not come up, or only for a moment each time, and nobody serves with its settings: they may be to
-/// blame, and a new member would do no better.
-fn is_on_trial(membership: &Membership<'_>, member: &ListedMember<'_>) -> bool {
-    let Some(pod) = member.pod else { return false };
-    let comes_up = match pod.state {
-        PodState::Running => !pod.has_restarted,
-        PodState::Stopping => true,
-        PodState::Starting { .. } | PodState::Failing { .. } | PodState::Terminated { .. } => false,
-    };
-    !comes_up && is_untried(membership.observed, pod)
-}
-
-/// Returns whether no healthy member runs with the settings of `process`.
-pub(super) fn is_untried(observed: &Observed, pod: &MemberPod) -> bool {
-    let serves = |name: &MemberName| observed.status_of(name).is_some_and(|status| status.healthy);
-    let mut same = observed.pods.iter().filter(|(_, other)| other.settings == pod.settings);
-    !same.any(|(name, other)| !other.holds && serves(name))
+/// Returns the only node that can mount the member's volume, if there is one and nodes were read.
+fn bound_node<'o>(membership: &Membership<'o>, member: &ListedMember<'o>) -> Option<(&'o str, Node)> {
+    membership.observed.node_of(member.volume?)
 }
 
 /// Returns whether the Pod was created moments ago.
@@ -257,10 +293,13 @@ pub(super) fn is_new(observed: &Observed, pod: &MemberPod) -> bool {
 
 /// Returns the platform's explanation if the member's Pod has been pending for longer than usual.
 pub(super) fn slow_start(observed: &Observed, member: &MemberName) -> Option<WaitingOn> {
-    let pod = observed.pods.get(member)?;
-    let PodState::Starting { detail } = &pod.state else { return None };
-    (observed.now.duration_since(pod.created?) >= SCHEDULED_WITHIN)
-        .then(|| WaitingOn::MemberPod { member: member.clone(), detail: detail.clone() })
+    let pod = observed.pod(member)?;
+    match &pod.state {
+        PodState::Starting { detail } if pod.is_older(observed.now, SCHEDULED_WITHIN) => {
+            Some(WaitingOn::Pod { member: member.clone(), detail: detail.clone() })
+        }
+        _ => None,
+    }
 }
 
 /// Returns when the member became unhealthy, according to the last status.
@@ -277,24 +316,22 @@ pub(super) fn is_down_for(observed: &Observed, member: &ListedMember<'_>, time: 
             .is_some_and(|since| observed.now.duration_since(since) >= time)
 }
 
-/// Returns what the first of these unhealthy `members` is known to wait for.
-pub(super) fn unhealthy_waits(membership: &Membership<'_>, members: &[MemberName]) -> Option<WaitingOn> {
-    let mut listed_members = members.iter().filter_map(|name| membership.member(name));
-    listed_members.find_map(|listed_member| {
-        let member = listed_member.name.clone();
-        match &listed_member.pod?.state {
+/// Returns what the first of these unhealthy members is known to wait for.
+pub(super) fn unhealthy_waits(membership: &Membership<'_>, names: &[MemberName]) -> Option<WaitingOn> {
+    names.iter().filter_map(|name| membership.member(name)).find_map(|unhealthy| {
+        let pod = unhealthy.pod?;
+        let member = unhealthy.name.clone();
+        match &pod.state {
             PodState::Starting { detail } | PodState::Failing { detail } => {
-                Some(WaitingOn::MemberPod { member, detail: detail.clone() })
+                Some(WaitingOn::Pod { member, detail: detail.clone() })
             }
             PodState::Stopping => Some(WaitingOn::Stopping { members: vec![member] }),
-            PodState::Running if listed_member.is_damaged() => Some(WaitingOn::Repair { member }),
-            PodState::Running if listed_member.has_volume_fault() => Some(WaitingOn::FreeSpace { member }),
-            PodState::Running if listed_member.status.is_none() => {
+            PodState::Running if unhealthy.record.is_damaged() => Some(WaitingOn::Repair { member }),
+            PodState::Running if unhealthy.record.has_full_volume() => Some(WaitingOn::FreeSpace { member }),
+            PodState::Running if unhealthy.status.is_none() => {
                 Some(WaitingOn::Starting { members: vec![member] })
             }
-            PodState::Running => {
-                Some(WaitingOn::MemberPod { member, detail: listed_member.pod?.sidecar_failure.clone()? })
-            }
+            PodState::Running => Some(WaitingOn::Pod { member, detail: pod.sidecar_failure.clone()? }),
             PodState::Terminated { .. } => None,
         }
     })

@@ -24,8 +24,7 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Option<Pla
         return None;
     }
     let kind = OperationKind::Hibernate;
-    let (stopping, run): (Vec<_>, Vec<_>) =
-        observed.pods.iter().partition(|(_, pod)| pod.state.is_stopping());
+    let (stopping, run): (Vec<_>, Vec<_>) = observed.pods().partition(|(_, pod)| pod.state.is_stopping());
     let run: Vec<_> = run.into_iter().map(|(name, _)| name.clone()).collect();
     let membership = Membership::of(observed);
     let leader = leader(observed, membership.as_ref());
@@ -53,13 +52,13 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Option<Pla
 fn leader<'o>(observed: &'o Observed, membership: Option<&Membership<'_>>) -> Option<&'o MemberName> {
     let listed = membership.and_then(Membership::leader).map(|member| member.listed.id);
     let says = |name: &&MemberName| {
-        observed.status_of(name).is_some_and(|status| match listed {
+        observed.member(name).running().is_some_and(|status| match listed {
             Some(leader) => status.member == leader,
             None => status.leader == Some(status.member),
         })
     };
     let was = |name: &&MemberName| observed.status.leader == Some(name.to_string());
-    let names = || observed.pods.keys();
+    let names = || observed.pods().map(|(name, _)| name);
     names().find(says).or_else(|| names().find(was))
 }
 

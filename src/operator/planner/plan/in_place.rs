@@ -22,8 +22,12 @@ const OPERATION: OperationKind = OperationKind::Recover;
 pub(super) fn plan(observed: &Observed) -> Option<Plan> {
     let current = observed.current_restore()?;
     let first = current.replaced.as_ref().map_or(i64::MAX, |replaced| replaced.next_ordinal.into());
-    let old: Vec<_> =
-        observed.pods.keys().filter(|name| i64::from(name.ordinal()) < first).cloned().collect();
+    let old: Vec<_> = observed
+        .pods()
+        .map(|(name, _)| name)
+        .filter(|name| i64::from(name.ordinal()) < first)
+        .cloned()
+        .collect();
     match current.phase {
         InPlacePhase::Verifying => None,
         InPlacePhase::Stopping
@@ -48,7 +52,7 @@ pub fn new_member_options(effective: &EffectiveSpec, observed: &Observed) -> Sta
 fn fence(observed: &Observed, old: Vec<MemberName>) -> Plan {
     let reason = Reason::RestoringInPlace;
     let (stopping, running): (Vec<_>, Vec<_>) =
-        old.into_iter().partition(|name| observed.pods[name].state.is_stopping());
+        old.into_iter().partition(|name| observed.member(name).is_stopping());
     if !running.is_empty() {
         return act(Step::Hibernate { members: running }, reason, OPERATION, None);
     }
@@ -66,10 +70,9 @@ fn fence(observed: &Observed, old: Vec<MemberName>) -> Plan {
 
 fn revert(observed: &Observed) -> Plan {
     let volumes = observed
-        .volumes
-        .iter()
+        .volumes()
         .filter(|(_, volume)| volume.annotations.as_ref().is_none_or(|annotations| !annotations.retired));
-    let members = observed.pods.keys().chain(volumes.map(|(name, _)| name));
+    let members = observed.pods().map(|(name, _)| name).chain(volumes.map(|(name, _)| name));
     let plans =
         members.filter_map(|name| claims::discard(observed, name, Reason::RevertingRestore, OPERATION));
     let next = plans.min_by_key(|plan| plan.step == Step::Nothing);

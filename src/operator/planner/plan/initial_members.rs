@@ -10,7 +10,7 @@ use crate::validate::EffectiveSpec;
 
 /// Returns the recorded ordinals of the initial members, or unused ordinals if none are recorded.
 pub(super) fn ordinals(effective: &EffectiveSpec, observed: &Observed) -> BTreeSet<u32> {
-    let ours = observed.volumes.values().filter_map(|volume| volume.annotations.as_ref());
+    let ours = observed.annotations().map(|(_, annotations)| annotations);
     let mut ours =
         ours.filter(|annotations| annotations.owner == observed.cluster.uid && !annotations.retired);
     if let Some(annotations) = ours.next() {

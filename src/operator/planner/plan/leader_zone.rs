@@ -64,10 +64,10 @@ pub(crate) fn leader_zone_problem(observed: &Observed) -> Option<String> {
     if let Topology::Unreadable(cause) = &observed.topology {
         return Some(cause.clone());
     }
-    let placed = observed.pods.values().filter(|pod| pod.node.is_some());
+    let placed = observed.pods().filter(|(_, pod)| pod.node.is_some());
     let is_complete = observed.topology != Topology::Pending
         && placed.clone().count() >= observed.spec.replicas.try_into().ok()?;
-    let zones: BTreeSet<_> = placed.filter_map(|pod| zone_of(observed, pod)).collect();
+    let zones: BTreeSet<_> = placed.filter_map(|(_, pod)| zone_of(observed, pod)).collect();
     (is_complete && !zones.iter().any(|zone| preferred.contains(zone))).then(|| match zones.is_empty() {
         true => "the members' nodes have no label topology.kubernetes.io/zone; add it, or remove spec.leader"
             .to_owned(),
@@ -96,7 +96,7 @@ mod tests {
     fn in_zones(mut observed: Observed, preferred: &str) -> Observed {
         observed.spec.leader = serde_yaml::from_str(&format!("preferredZones: {preferred}")).unwrap();
         let mut nodes = Nodes::default();
-        for (name, pod) in &mut observed.pods {
+        for (name, pod) in observed.pods_mut() {
             pod.node = Some(name.to_string());
             nodes.zones.insert(name.to_string(), format!("z{}", name.ordinal()));
         }

@@ -167,7 +167,7 @@ fn overtake(effective: &EffectiveSpec, membership: &Membership<'_>, stalled: &Pl
     let needs_quota = stalled
         .member
         .as_ref()
-        .is_some_and(|new| observed.volumes.contains_key(new) && observed.lacks_quota(new));
+        .is_some_and(|new| observed.volume(new).is_some() && observed.lacks_quota(new));
     let may_restart = needs_quota || !safety::lacks_spare_voter(membership, effective.replicas);
     // A blocked update must not hold back the new member in turn.
     let is_advancing = |update: &Plan| {
@@ -202,18 +202,17 @@ fn deletion(effective: &EffectiveSpec, observed: &Observed) -> Option<Plan> {
     }
     let policy = effective.retention.on_delete;
     let ours = |owner: &str| owner == observed.cluster.uid;
-    let pods = &observed.pods;
-    let running = pods.values().any(|pod| !pod.state.is_stopping());
+    let running = observed.pods().any(|(_, pod)| !pod.state.is_stopping());
     let volumes = policy == RetentionPolicy::Delete
-        && pods.is_empty()
-        && observed.volumes.values().any(|volume| {
+        && !observed.has_pods()
+        && observed.volumes().any(|(_, volume)| {
             !volume.is_terminating()
                 && volume.annotations.as_ref().is_some_and(|annotations| ours(&annotations.owner))
         });
     if running || volumes {
         return Some(act(Step::Dismantle { policy }, Reason::Deleting, OperationKind::Delete, None));
     }
-    let stopping: Vec<_> = pods.keys().cloned().collect();
+    let stopping: Vec<_> = observed.names_of(|member| member.pod.is_some());
     let waiting_on = (!stopping.is_empty()).then_some(WaitingOn::Stopping { members: stopping });
     Some(wait(Reason::Deleting, waiting_on, Some(OperationKind::Delete), None))
 }

@@ -15,7 +15,7 @@ use crate::step::{Plan, Step};
 pub(super) fn plan(observed: &Observed) -> Option<Plan> {
     let reason = Reason::ProtectionOmitted { detail: describe_omission(observed)? };
     let mut volume_annotations = BTreeMap::new();
-    for (name, volume) in observed.volumes.iter().filter(|(_, volume)| !volume.is_terminating()) {
+    for (name, volume) in observed.volumes().filter(|(_, volume)| !volume.is_terminating()) {
         if let Some(annotations) = volume
             .annotations
             .as_ref()

@@ -25,7 +25,7 @@ pub(crate) struct Kept<'a> {
 /// The disks of this cluster that are kept, and of one that was given up for it, the oldest first.
 pub(crate) fn kept<'a>(retention: &Retention, observed: &'a Observed) -> Vec<Kept<'a>> {
     let span = SignedDuration::from_hours(retention.quarantine_hours.into());
-    let volumes = observed.volumes.iter().filter(|(_, volume)| !volume.is_terminating());
+    let volumes = observed.volumes().filter(|(_, volume)| !volume.is_terminating());
     let volume_annotations = volumes.filter_map(|(name, volume)| Some((name, volume.annotations.as_ref()?)));
     let is_ours = |annotations: &VolumeAnnotations| {
         annotations.cluster_id == observed.cluster_id() || annotations.owner == observed.cluster.uid
@@ -48,7 +48,7 @@ pub(super) fn plan(effective: &EffectiveSpec, membership: &Membership<'_>) -> Op
     let retention = &effective.retention;
     // On a dead node a process may still have its disk.
     let mut kept = kept(retention, observed);
-    kept.retain(|kept| !observed.pods.contains_key(kept.name));
+    kept.retain(|kept| observed.pod(kept.name).is_none());
     let over = kept.len().saturating_sub(usize::try_from(retention.quarantine_max).unwrap_or_default());
     let first = kept.first()?;
     let why = match (first.until <= observed.now, over > 0) {

@@ -12,7 +12,7 @@ use super::start_options::{join, resume};
 use super::{claims, safety};
 use crate::names::MemberName;
 use crate::observed::membership::{Membership, outdated};
-use crate::observed::{MemberPod, Observed, PodState, Response, Volume, VolumeAnnotations};
+use crate::observed::{MemberPod, Observed, PodState, Volume, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, StartOptions, Step};
 use crate::validate::EffectiveSpec;
@@ -32,14 +32,14 @@ fn prioritize(
     plans: impl Iterator<Item = Plan>,
     learner: Option<&MemberName>,
 ) -> Restarts {
-    let error = |plan: &Plan| observed.start_failures.get(*plan.step.starts().first()?);
+    let error = |plan: &Plan| observed.member(*plan.step.starts().first()?).start_failure.as_ref();
     let (for_learner, mut plans): (Vec<_>, Vec<_>) = plans.partition(|plan| plan.member.as_ref() == learner);
     let starved = plans.iter().find(|plan| plan.step.starts().iter().any(|name| observed.lacks_quota(name)));
     match starved.and_then(|plan| plan.member.clone()).zip(learner) {
         Some((voter, learner)) => plans.extend(free_quota(observed, learner, voter)),
         None => {
             // A retry could take the quota of a voter that is being restarted.
-            let is_restarting = observed.pods.values().any(|pod| pod.state.is_stopping());
+            let is_restarting = observed.pods().any(|(_, pod)| pod.state.is_stopping());
             plans.extend(for_learner.into_iter().filter(|plan| !is_restarting || error(plan).is_none()));
         }
     }
@@ -48,7 +48,7 @@ fn prioritize(
 }
 
 fn free_quota(observed: &Observed, learner: &MemberName, voter: MemberName) -> Option<Plan> {
-    observed.pods.get(learner).filter(|pod| !pod.state.is_stopping())?;
+    observed.pod(learner).filter(|pod| !pod.state.is_stopping())?;
     let reason = Reason::VoterNeedsQuota { learner: learner.clone(), voter };
     Some(act(Step::Stop { member: learner.clone() }, reason, OperationKind::Restore, Some(learner)))
 }
@@ -57,17 +57,15 @@ fn free_quota(observed: &Observed, learner: &MemberName, voter: MemberName) -> O
 /// process that a disk of the cluster calls for is made again; that alone ends nearly every such
 /// incident.
 pub(super) fn without_list(effective: &EffectiveSpec, observed: &Observed) -> Plan {
-    let volumes = observed
-        .volumes
-        .iter()
-        .filter_map(|(name, volume)| Some((name, volume, volume.annotations.as_ref()?)));
+    let volumes =
+        observed.volumes().filter_map(|(name, volume)| Some((name, volume, volume.annotations.as_ref()?)));
     let members: Vec<_> = volumes
         .filter(|(name, volume, annotations)| {
             is_there(observed, volume) && observed.is_in_use(annotations) && !observed.is_reservation(name)
         })
         .collect();
-    let lacks_node = |name| !observed.pods.get(name).is_some_and(MemberPod::is_scheduled);
-    let has_pod = |name| observed.pods.get(name).is_some_and(|pod| !pod.state.is_stopping());
+    let lacks_node = |name| !observed.pod(name).is_some_and(MemberPod::is_scheduled);
+    let has_pod = |name| observed.pod(name).is_some_and(|pod| !pod.state.is_stopping());
     if let Some((reserved, _)) = observed.reservations().find(|(name, _)| has_pod(*name))
         && members.iter().any(|(name, ..)| lacks_node(*name))
     {
@@ -75,7 +73,7 @@ pub(super) fn without_list(effective: &EffectiveSpec, observed: &Observed) -> Pl
         return act(Step::Stop { member: reserved.clone() }, reason, OperationKind::Restore, Some(reserved));
     }
     let plans = members.iter().filter_map(|(name, _, annotations)| {
-        let member_pod = observed.pods.get(*name);
+        let member_pod = observed.pod(*name);
         let start_options = || resume(effective, observed, name, annotations);
         let hangs = || hangs(effective, observed, name, annotations.voters.len());
         recreate(effective, name, member_pod, start_options).or_else(hangs)
@@ -83,7 +81,7 @@ pub(super) fn without_list(effective: &EffectiveSpec, observed: &Observed) -> Pl
     // The annotations can predate a promotion, so a member that reports itself as a voter is one.
     let learner = members.iter().find(|(name, _, annotations)| {
         !annotations.voters.contains(&name.ordinal())
-            && observed.status_of(name).is_none_or(|status| status.learner)
+            && observed.member(name).running().is_none_or(|status| status.learner)
     });
     let Restarts { due, retry } = prioritize(observed, plans, learner.map(|(name, ..)| *name));
     if let Some(plan) = due.or(retry) {
@@ -103,18 +101,17 @@ pub(super) fn without_list(effective: &EffectiveSpec, observed: &Observed) -> Pl
 /// hangs by. Of one or two members none can be spared, so that each is stopped for new settings in any case, the second
 /// when the first has come back with them; of more, one that is merely not heard from here may serve with the others.
 fn hangs(effective: &EffectiveSpec, observed: &Observed, name: &MemberName, voters: usize) -> Option<Plan> {
-    let pod = observed.pods.get(name)?;
+    let pod = observed.pod(name)?;
     let fields = outdated(pod, &effective.settings);
     let runs = pod.state == PodState::Running && !pod.holds;
-    let silent = matches!(observed.responses.get(name), None | Some(Response::Silent { .. }));
+    let silent = observed.response(name).is_none();
     let since = health::unhealthy_since(observed, name)?;
     let for_long = observed.now.duration_since(since) >= health::RESTARTED_WITHIN;
     let changing = observed.member_pods().any(|(other, pod)| {
         let changed = pod.state != PodState::Running || pod.settings == effective.settings;
-        other != name && changed && observed.status_of(other).is_none()
+        other != name && changed && observed.member(other).running().is_none()
     });
-    let comes_back =
-        observed.volumes.get(name).is_none_or(|volume| observed.closed_node_of(volume).is_none());
+    let comes_back = observed.volume(name).is_none_or(|volume| observed.closed_node_of(volume).is_none());
     let hangs = voters <= 2 && runs && silent && for_long && !changing && comes_back && !fields.is_empty();
     let reason = Reason::SettingsDiffer { member: name.clone(), fields };
     hangs.then(|| act(Step::Stop { member: name.clone() }, reason, OperationKind::Roll, Some(name)))
@@ -135,14 +132,15 @@ fn without_list_waits(
     observed: &Observed,
     members: &[(&MemberName, &Volume, &VolumeAnnotations)],
 ) -> WaitingOn {
-    let failing = members.iter().find_map(|(name, _, _)| Some((name, observed.pods.get(*name)?.down()?)));
+    let failing = members.iter().find_map(|(name, _, _)| Some((name, observed.pod(*name)?.down()?)));
     if let Some((name, detail)) = failing {
-        return WaitingOn::MemberPod { member: (*name).clone(), detail: detail.to_owned() };
+        return WaitingOn::Pod { member: (*name).clone(), detail: detail.to_owned() };
     }
     if let Some(waiting_on) = members.iter().find_map(|(name, ..)| health::slow_start(observed, name)) {
         return waiting_on;
     }
-    let silent = members.iter().map(|(name, _, _)| *name).filter(|name| observed.status_of(name).is_none());
+    let silent =
+        members.iter().map(|(name, _, _)| *name).filter(|name| observed.member(name).running().is_none());
     let silent: Vec<_> = silent.cloned().collect();
     match silent.is_empty() {
         true => WaitingOn::Quorum,

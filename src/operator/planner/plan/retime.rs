@@ -36,7 +36,7 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Option<Pla
     let voters = recovery.membership.as_ref()?.voters.iter();
     let voters: Vec<_> =
         voters.map(|voter| MemberName::parse(&observed.cluster.name, &voter.name)).collect::<Option<_>>()?;
-    let silent: Vec<_> = voters.iter().filter(|name| observed.status_of(name).is_none()).collect();
+    let silent: Vec<_> = voters.iter().filter(|name| observed.member(name).running().is_none()).collect();
     // An ordinary rolling update has the same kind, and restarts its member with all new settings.
     let restarting = observed
         .status
@@ -53,13 +53,13 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Option<Pla
 fn stop_next(effective: &EffectiveSpec, observed: &Observed, voters: &[MemberName]) -> Option<Plan> {
     let timing = effective.settings.timing();
     let is_outdated =
-        |name: &&MemberName| observed.pods.get(name).is_some_and(|pod| pod.settings.timing() != timing);
+        |name: &&MemberName| observed.pod(name).is_some_and(|pod| pod.settings.timing() != timing);
     let member = voters.iter().filter(is_outdated).find(|name| restartable(observed, name).is_some())?;
     let grace = SignedDuration::from_millis(ELECTIONS * i64::from(timing.election_timeout_ms));
     let is_campaigning = |pod: &MemberPod| {
         pod.settings.timing() == timing && pod.created.is_some_and(|time| observed.now < time + grace)
     };
-    Some(match observed.pods.values().any(is_campaigning) {
+    Some(match observed.pods().map(|(_, pod)| pod).any(is_campaigning) {
         // Another kind of operation gives the next restart its own start time.
         true => wait(REASON, Some(WaitingOn::Leader), Some(OperationKind::Restore), None),
         false => act(Step::Stop { member: member.clone() }, REASON, OPERATION, Some(member)),
@@ -68,14 +68,14 @@ fn stop_next(effective: &EffectiveSpec, observed: &Observed, voters: &[MemberNam
 
 fn start(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> Option<Plan> {
     let (annotations, members) = (restartable(observed, name)?, vec![name.clone()]);
-    let Some(pod) = observed.pods.get(name) else {
+    let Some(pod) = observed.pod(name) else {
         // If an earlier update stopped halfway, the older settings are those that have served.
-        let peers = observed.running().filter_map(|(peer, _)| observed.pods.get(peer));
+        let peers = observed.running().filter_map(|(peer, _)| observed.pod(peer));
         let settings = peers.map(|peer| peer.settings.clone().with_timing_of(&effective.settings));
         let settings = settings.min_by_key(|settings| *settings == effective.settings)?;
         let start_options =
             StartOptions { settings, ..start_options::resume(effective, observed, name, annotations) };
-        return (!observed.start_failures.contains_key(name))
+        return (!observed.member(name).start_failure.is_some())
             .then(|| act(Step::Start(start_options), REASON, OPERATION, Some(name)));
     };
     let is_in_time = |time| observed.now.duration_since(time) < RESTART_TIMEOUT + observed.read_time();
@@ -93,7 +93,7 @@ fn start(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> O
 
 /// Returns the annotations of the member's volume, if a new Pod could mount it.
 fn restartable<'a>(observed: &'a Observed, name: &MemberName) -> Option<&'a VolumeAnnotations> {
-    let volume = observed.volumes.get(name)?;
+    let volume = observed.volume(name)?;
     let is_usable =
         !volume.is_terminating() && !observed.is_gone(volume) && observed.closed_node_of(volume).is_none();
     volume.annotations.as_ref().filter(|annotations| is_usable && observed.is_in_use(annotations))

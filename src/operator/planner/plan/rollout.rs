@@ -15,7 +15,7 @@ use crate::validate::EffectiveSpec;
 
 pub(super) fn plan(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<Plan> {
     let mut behind: Vec<_> = behind(effective, membership)
-        .filter(|listed_member| health::kept_on(membership, listed_member).is_none())
+        .filter(|listed_member| health::cordoned_node(membership, listed_member).is_none())
         .collect();
     // Those that are of no use as they are first, the leader last.
     behind.sort_by_key(|listed_member| {
@@ -57,9 +57,9 @@ pub(super) fn later(effective: &EffectiveSpec, membership: &Membership<'_>) -> O
     if membership.healthy_voters() < membership.voters() {
         return None;
     }
-    let kept_on =
-        |listed_member| Some((listed_member, health::kept_on(membership, listed_member)?.to_owned()));
-    let (listed_member, node) = behind(effective, membership).find_map(kept_on)?;
+    let cordoned_node =
+        |listed_member| Some((listed_member, health::cordoned_node(membership, listed_member)?.to_owned()));
+    let (listed_member, node) = behind(effective, membership).find_map(cordoned_node)?;
     let member = listed_member.name.clone();
     let reason = Reason::SettingsDiffer {
         member: member.clone(),
@@ -89,7 +89,7 @@ fn last_one_back(effective: &EffectiveSpec, membership: &Membership<'_>) -> Opti
     // One that clients are not led to yet: if all were restarted meanwhile, clients would find none.
     let ready = |member: &ListedMember<'_>| member.pod.is_none_or(|pod| pod.ready);
     // One that has not said which release it runs may run one that does not go with the others'.
-    let known = |member: &ListedMember<'_>| membership.observed.releases.contains_key(&member.name);
+    let known = |member: &ListedMember<'_>| membership.observed.member(&member.name).release().is_some();
     let back = move |member: &ListedMember<'_>| {
         member.healthy() && membership.in_step(member) && ready(member) && known(member)
     };

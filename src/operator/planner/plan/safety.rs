@@ -143,8 +143,9 @@ pub(super) fn corrupt_alarm(membership: &Membership<'_>) -> Option<WaitingOn> {
 
 /// An intact member stays while a voter is damaged, because that voter repairs itself from it.
 fn needed_for_repair(membership: &Membership<'_>, member: &ListedMember<'_>) -> Option<WaitingOn> {
-    let damaged = membership.managed_voters().find(|listed_member| listed_member.is_damaged())?;
-    (member.healthy() && !member.is_damaged()).then(|| WaitingOn::Repair { member: damaged.name.clone() })
+    let damaged = membership.managed_voters().find(|voter| voter.record.is_damaged())?;
+    (member.healthy() && !member.record.is_damaged())
+        .then(|| WaitingOn::Repair { member: damaged.name.clone() })
 }
 
 /// The user ends this wait by asking for a replacement, which it therefore never delays.
@@ -154,7 +155,10 @@ fn require_known_states(membership: &Membership<'_>, member: &ListedMember<'_>) 
     }
     let mut others = membership.managed_voters().filter(|other| other.name != member.name && other.healthy());
     others.find_map(|other| {
-        Some(WaitingOn::State { member: other.name.clone(), error: other.state_error?.to_owned() })
+        Some(WaitingOn::State {
+            member: other.name.clone(),
+            error: other.record.state.error()?.message.clone(),
+        })
     })
 }
 

@@ -37,7 +37,7 @@ pub(super) fn check_health(effective: &EffectiveSpec, membership: &Membership<'_
         let operation = under_way(membership, &members);
         return wait(Reason::MemberUnhealthy { members }, Some(waiting_on), operation, None);
     }
-    let stopping = membership.observed.pods.iter().filter(|(_, pod)| pod.state.is_stopping());
+    let stopping = membership.observed.pods().filter(|(_, pod)| pod.state.is_stopping());
     let stopping: Vec<_> = stopping.map(|(name, _)| name.clone()).collect();
     if let Some(first) = stopping.first() {
         let reason = Reason::PodWithoutMember { member: first.clone() };
@@ -54,7 +54,7 @@ fn under_way(membership: &Membership<'_>, members: &[MemberName]) -> Option<Oper
     let observed = membership.observed;
     let is_recent = |time| observed.now.duration_since(time) < RESTARTED_WITHIN;
     // The last member of a long rolling update gets as much time as the first.
-    let is_new = |name| observed.pods.get(name).and_then(|pod| pod.created).is_some_and(is_recent);
+    let is_new = |name| observed.pod(name).and_then(|pod| pod.created).is_some_and(is_recent);
     let last = observed.status.operation.as_ref().filter(|last| {
         last.started_at.as_ref().is_some_and(|Time(time)| is_recent(*time)) || members.iter().all(is_new)
     });
@@ -65,7 +65,7 @@ fn under_way(membership: &Membership<'_>, members: &[MemberName]) -> Option<Oper
     let faulty = |name: &MemberName| {
         membership.member(name).is_some_and(|member| {
             let responds =
-                member.status.is_some() || member.has_volume_fault() || observed.is_set_aside(name);
+                member.status.is_some() || member.has_volume_fault() || observed.member(name).is_set_aside();
             member.running() && responds
         })
     };

@@ -53,7 +53,7 @@ pub(super) fn guard(effective: &EffectiveSpec, observed: &Observed, plan: Plan) 
         // If only the client certificate has expired, members still serve and their Pods must be recreated.
         Step::Start(_) if view.is_deployed && !is_recovery => None,
         _ if view.is_unusable => view.fault.as_ref().map(|fault| fault.message.clone()),
-        _ if is_recovery || suspects_members => observed.responses.keys().find_map(|member| {
+        _ if is_recovery || suspects_members => observed.responses().find_map(|(member, _)| {
             Some(format!("the TLS handshake with {member} failed: {}", handshake_error(observed, member)?))
         }),
         _ => None,

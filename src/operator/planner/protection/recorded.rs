@@ -36,7 +36,7 @@ impl Recorded {
         // Kvorum 0.6 recorded only the mode. TLS that no default explains came from a section.
         let is_known_off = is_established && status.default_tls == Some(DefaultTls::Plaintext);
         let has_strict_volume = !is_known_off && volumes.iter().any(|volume| volume.tls == TlsMode::Strict);
-        let has_strict_pod = observed.pods.values().any(|pod| pod.settings.tls().mode == TlsMode::Strict);
+        let has_strict_pod = observed.pods().any(|(_, pod)| pod.settings.tls().mode == TlsMode::Strict);
         if (has_strict_volume || has_strict_pod) && default_tls <= Some(DefaultTls::Plaintext) {
             sections.insert(Protection::Tls);
         }
@@ -62,7 +62,7 @@ fn default_tls(
 
 /// Returns the annotations of the volumes that hold the cluster's data, or that it is bootstrapping on.
 fn current_volumes(observed: &Observed) -> Vec<&VolumeAnnotations> {
-    let annotated = observed.volumes.values().filter_map(|member_volume| member_volume.annotations.as_ref());
+    let annotated = observed.annotations().map(|(_, annotations)| annotations);
     // A volume with a bootstrap grant may hold data, although its cluster ID was never recorded.
     let is_unidentified = |volume: &VolumeAnnotations| volume.cluster_id.is_none() && volume.grant.is_some();
     let in_use = annotated.filter(|volume| {

@@ -21,7 +21,7 @@ fn with_volume(mut observed: Observed, tls: TlsMode, protections: &str) -> Obser
         protections: serde_yaml::from_str::<Protections>(protections).unwrap(),
         ..VolumeAnnotations::unknown(&observed)
     };
-    observed.volumes.insert(observed.member_name(0), Volume::usable(Some(annotations)));
+    observed.set_volume(observed.member_name(0), Volume::usable(Some(annotations)));
     observed
 }
 

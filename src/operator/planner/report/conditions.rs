@@ -12,7 +12,7 @@ use crate::condition::{Verdict, transition_time};
 use crate::names::REPLACE;
 use crate::names::SERVICE_ALIAS;
 use crate::observed::membership::{ListedMember, Membership};
-use crate::observed::{Observed, PodState, Response, Volume, reported_dispute};
+use crate::observed::{Observed, PodState, Volume, reported_dispute};
 use crate::reason::{Reason, RecoveryStage, WaitingOn};
 use crate::step::Plan;
 
@@ -128,7 +128,7 @@ pub(super) fn unseen(before: &KvorumClusterStatus, now: Timestamp, message: &str
 /// Returns whether the members are stopped or stopping for hibernation.
 fn is_hibernated(observed: &Observed, outcome: Outcome<'_>) -> bool {
     let stops = outcome.plan().is_some_and(|plan| plan.reason == Reason::Hibernated);
-    stops || observed.spec.hibernate && observed.pods.is_empty()
+    stops || observed.spec.hibernate && !observed.has_pods()
 }
 
 fn condition(
@@ -194,8 +194,8 @@ fn available(observed: &Observed, membership: Option<&Membership<'_>>, outcome: 
     if outcome.plan().is_some_and(|plan| plan.operation == Some(OperationKind::Form)) {
         return Verdict::new(ConditionStatus::False, NotFormed, "waiting for the first leader election");
     }
-    let running = observed.pods.values().any(|pod| pod.state == PodState::Running);
-    let responses = observed.responses.values().any(|response| !matches!(response, Response::Silent { .. }));
+    let running = observed.pods().any(|(_, pod)| pod.state == PodState::Running);
+    let responses = observed.responses().next().is_some();
     // A recovery restarts the survivors, so their silence says nothing about the network.
     let is_recovering = observed
         .status

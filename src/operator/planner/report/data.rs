@@ -8,7 +8,7 @@ use crate::observed::{Agreement, DataFault, Observed, Response, reported_dispute
 /// Which members hold something else than the rest.
 pub(super) fn data_differs(observed: &Observed) -> Verdict {
     let differs = |reason, message: String| Verdict::new(ConditionStatus::True, reason, message);
-    let unfit = observed.responses.iter().find_map(|(member, response)| match response {
+    let unfit = observed.responses().find_map(|(member, response)| match response {
         Response::Unusable { fault: DataFault::Corrupt, detail, .. } => Some(format!("{member}: {detail}")),
         _ => None,
     });

@@ -62,7 +62,7 @@ fn member_causes<'a>(
     let is_member = |name| {
         membership.is_none_or(|membership| membership.member(name).is_some() || observed.is_reservation(name))
     };
-    let stuck = observed.pods.iter().filter(|(name, _)| is_member(*name)).filter_map(|(name, pod)| {
+    let stuck = observed.pods().filter(|(name, _)| is_member(*name)).filter_map(|(name, pod)| {
         let cause = match &pod.state {
             PodState::Starting { detail } => {
                 let grace = if pod.node.is_some() { CREATION_GRACE } else { STARTUP_GRACE };
@@ -76,9 +76,8 @@ fn member_causes<'a>(
         Some((name, cause?))
     });
     let rejected = observed
-        .start_failures
-        .iter()
-        .filter(|(name, _)| !observed.pods.contains_key(*name) && is_member(*name));
+        .select(|member| member.start_failure.as_ref())
+        .filter(|(name, _)| observed.pod(*name).is_none() && is_member(*name));
     let mut causes = BTreeMap::<_, Vec<_>>::new();
     for (name, cause) in stuck.chain(rejected.map(|(name, error)| (name, error.as_str()))) {
         causes.entry(cause).or_default().push(name.to_string());
@@ -107,8 +106,7 @@ fn broken_service(observed: &Observed) -> Option<Verdict> {
             && condition.status == ConditionStatus::True
             && observed.now.duration_since(condition.last_transition_time.0) >= STARTUP_GRACE
     });
-    let is_overdue =
-        has_served && observed.pods.values().all(|pod| pod.is_older(observed.now, STARTUP_GRACE));
+    let is_overdue = has_served && observed.pods().all(|(_, pod)| pod.is_older(observed.now, STARTUP_GRACE));
     let message = no_endpoints(observed).filter(|_| is_overdue)?;
     let message = format!("{message}; check its selector and the readiness of the Pods");
     Some(Verdict::new(ConditionStatus::True, ConditionReason::NoEndpoints, message))

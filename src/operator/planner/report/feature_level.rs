@@ -12,7 +12,7 @@ use crate::feature::{
     cluster_level, incompatible_members, minimum_release, requested_level, required_level, waiting_fields,
 };
 use crate::names::MemberName;
-use crate::observed::Observed;
+use crate::observed::{Member, Observed};
 use crate::old_members;
 
 /// Returns `None` if the cluster is at level 0 and nothing asks for a level.
@@ -68,8 +68,8 @@ fn pending(observed: &Observed, field: &str, needs: FeatureLevel) -> Verdict {
 fn reached(observed: &Observed, level: FeatureLevel, requested: Option<FeatureLevel>) -> Verdict {
     let release = minimum_release(level);
     // Members that still run the level's own release have nothing to defer. Without members, assume the latest.
-    let newest = observed.releases.values().max();
-    let supported = newest.map_or(FeatureLevel::LATEST, |newest| FeatureLevel::supported_by(*newest));
+    let newest = observed.members.values().filter_map(Member::release).max();
+    let supported = newest.map_or(FeatureLevel::LATEST, FeatureLevel::supported_by);
     if requested == Some(level) && level < supported {
         let message =
             format!("spec.featureLevel keeps the level at {level}; rollback to Kvorum {release} is possible");

@@ -93,7 +93,7 @@ pub(super) fn pending(observed: &Observed, restore: &InPlaceRestoreStatus) -> Op
 }
 
 pub(super) fn revision_floor(observed: &Observed) -> Option<i64> {
-    let positions = observed.responses.keys().filter_map(|name| observed.position_of(name)?.revision);
+    let positions = observed.responses().filter_map(|(name, _)| observed.member(name).position()?.revision);
     let highest = observed.running().map(|(_, member)| member.revision).chain(positions).max();
     let floor = highest.map(|revision| revision - revision % REVISION_FLOOR_STEP).filter(|floor| *floor > 0);
     floor.max(observed.status.revision_floor)

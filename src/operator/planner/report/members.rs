@@ -36,9 +36,9 @@ pub(super) fn members(
     let counts = |volume: &Volume| {
         volume.annotations.as_ref().is_some_and(|annotations| !annotations.retired && ours(annotations))
     };
-    let kept = observed.volumes.iter().filter(|(_, volume)| counts(volume));
+    let kept = observed.volumes().filter(|(_, volume)| counts(volume));
     let mut names: BTreeSet<_> = kept.map(|(name, _)| name.clone()).collect();
-    names.extend(observed.pods.keys().cloned());
+    names.extend(observed.pods().map(|(name, _)| name).cloned());
     names.extend(started.iter().copied().cloned());
     names.extend(
         membership
@@ -70,13 +70,13 @@ fn member(
             before.and_then(|before| before.id.clone()),
         ),
     };
-    let status = observed.status_of(name);
-    let pod = observed.pods.get(name).filter(|_| !is_started);
+    let status = observed.member(name).running();
+    let pod = observed.pod(name).filter(|_| !is_started);
     let state = match is_started {
         true => MemberState::Starting,
         false => state(pod.map(|pod| &pod.state), status, membership.zip(member)),
     };
-    let volume = volume_health::reported(observed, name, before);
+    let volume = volume_health::reported(observed.member(name), before);
     MemberStatus {
         vote_pending: match membership {
             Some(_) => member.is_some_and(|member| member.listed.is_vote_pending() && !member.healthy()),
@@ -109,7 +109,7 @@ fn member(
             true => None,
             false => before.and_then(|before| before.unhealthy_since.clone()).or(Some(Time(observed.now))),
         },
-        claim: (is_started || observed.volumes.contains_key(name)).then(|| text.clone()),
+        claim: (is_started || observed.volume(name).is_some()).then(|| text.clone()),
         name: text,
     }
 }
@@ -179,7 +179,7 @@ pub(super) fn common_version(observed: &Observed) -> Option<String> {
 /// Returns the oldest release among the members, but none that the feature level rules out. The last value
 /// stands until every member has reported its release.
 pub(super) fn release(observed: &Observed, membership: Option<&Membership<'_>>) -> Option<String> {
-    let runs = |member: &ListedMember<'_>| observed.releases.get(&member.name).copied();
+    let runs = |member: &ListedMember<'_>| observed.member(&member.name).release();
     let membership = membership.filter(|membership| membership.foreign.is_empty());
     let releases: Option<Vec<Release>> =
         membership.and_then(|membership| membership.members.iter().map(runs).collect());
@@ -212,7 +212,7 @@ fn volume(kept: &Kept<'_>) -> Quarantined {
 pub(super) fn provisioned_size(observed: &Observed) -> Option<String> {
     observed.cluster_id()?;
     let size = &observed.spec.storage.size;
-    let volumes = observed.pods.keys().filter_map(|name| observed.volumes.get(name));
+    let volumes = observed.pods().filter_map(|(name, _)| observed.volume(name));
     let reached = volumes.filter_map(|volume| {
         let claim = volume.claim.as_ref().filter(|claim| claim.ever_bound)?;
         Some(
@@ -241,11 +241,11 @@ fn outdated_storage<'a>(
     observed: &'a Observed,
     name: &MemberName,
 ) -> impl Iterator<Item = (&'static str, &'a String)> {
-    let (storage, volume) = (&observed.spec.storage, observed.volumes.get(name));
+    let (storage, volume) = (&observed.spec.storage, observed.volume(name));
     let claim = volume.and_then(|volume| volume.claim.as_ref());
     let class =
         storage.class_name.as_ref().filter(|_| claim.is_some_and(|claim| claim.class != storage.class_name));
-    let needs_restart = observed.pods.get(name).is_some_and(|pod| pod.quota_outdated)
+    let needs_restart = observed.pod(name).is_some_and(|pod| pod.quota_outdated)
         && volume.is_some_and(|volume| volume.smaller.is_none());
     let size = needs_restart.then_some(("spec.storage.size", &storage.size));
     class.map(|class| ("spec.storage.className", class)).into_iter().chain(size)
@@ -263,7 +263,7 @@ pub(super) fn pending_changes(effective: &EffectiveSpec, observed: &Observed) ->
     let in_the_end = Settings::of(&in_the_end)
         .with_tls(crate::tls::desired(&observed.spec, observed.default_tls))
         .with_credentials(effective.settings.has_credentials());
-    for (name, pod) in &observed.pods {
+    for (name, pod) in observed.pods() {
         if pod.state.is_stopping() {
             continue;
         }
@@ -279,9 +279,9 @@ pub(super) fn pending_changes(effective: &EffectiveSpec, observed: &Observed) ->
             changes.entry((field, wanted.to_owned(), None)).or_default().push(name.to_string());
         }
     }
-    for (name, volume) in &observed.volumes {
+    for (name, volume) in observed.volumes() {
         let is_too_large = |claim| crate::resize::is_too_large(observed, claim);
-        if observed.pods.contains_key(name) && volume.claim.as_ref().is_some_and(is_too_large) {
+        if observed.pod(name).is_some() && volume.claim.as_ref().is_some_and(is_too_large) {
             let (size, because) =
                 (format!("{:?}", effective.spec.storage.size), crate::resize::shrink_blocker(observed));
             changes.entry(("spec.storage.size", size, because)).or_default().push(name.to_string());
@@ -346,7 +346,7 @@ fn mistaken_move(observed: &Observed) -> Option<(&str, String)> {
     if observed.member_to_replace().is_some_and(|member| member.ordinal() < observed.next_ordinal()) {
         return None;
     }
-    let members: Vec<_> = observed.pods.keys().map(ToString::to_string).collect();
+    let members: Vec<_> = observed.pods().map(|(name, _)| name).map(ToString::to_string).collect();
     Some((asked, format!("no such member; the members are {}", members.join(", "))))
 }
 

@@ -11,8 +11,9 @@ const INDEX_BYTES_MIN: i64 = 1 << 20;
 /// The last status stays if the index is within 10% or 1 MiB of it, or if no voter has returned its state.
 pub(super) fn status(observed: &Observed) -> Option<MemoryStatus> {
     let Some(current) = reported_memory(observed) else {
-        let has_state =
-            observed.running().any(|(name, member)| !member.learner && observed.space.contains_key(name));
+        let has_state = observed
+            .running()
+            .any(|(name, member)| !member.learner && observed.member(name).space().is_some());
         return observed.status.memory.filter(|_| !has_state);
     };
     let is_close = |last: &MemoryStatus| {

@@ -31,12 +31,11 @@ pub(super) fn is_restarting(
     if let Some(membership) = membership {
         return matches!(&membership.unhealthy_voters()[..], [member] if is_updating(member));
     }
-    let members = observed.volumes.iter().filter(|(name, _)| !observed.is_reservation(name)).filter_map(
-        |(name, volume)| {
+    let members =
+        observed.volumes().filter(|(name, _)| !observed.is_reservation(name)).filter_map(|(name, volume)| {
             Some((name, volume.annotations.as_ref().filter(|annotations| observed.is_in_use(annotations))?))
-        },
-    );
-    let silent = members.clone().filter(|(name, _)| observed.status_of(name).is_none());
+        });
+    let silent = members.clone().filter(|(name, _)| observed.member(name).running().is_none());
     // A larger cluster keeps its quorum during a restart.
     members.clone().all(|(_, annotations)| annotations.voters.len() <= 2)
         && match silent.map(|(name, _)| name).collect::<Vec<_>>()[..] {
@@ -91,7 +90,7 @@ fn is_routine(plan: &Plan) -> bool {
 /// An outage that has been reported stays one, even if an update then restarts the member.
 fn has_failure(observed: &Observed) -> bool {
     use ConditionReason::{MemberUnhealthy, QuorumLost, StaleView};
-    !observed.start_failures.is_empty()
+    observed.members.values().any(|member| member.start_failure.is_some())
         || observed.status.conditions.iter().any(|condition| {
             (condition.kind, condition.status) == (ConditionType::Degraded, ConditionStatus::True)
                 && matches!(condition.reason, MemberUnhealthy | QuorumLost | StaleView)
@@ -103,7 +102,7 @@ fn is_updating(effective: &EffectiveSpec, observed: &Observed, name: &MemberName
     let is_recent = |time: Timestamp| observed.now.duration_since(time) < RESTART_GRACE;
     let status = observed.status.members.iter().find(|member| member.name == name.to_string());
     status.and_then(|member| member.unhealthy_since.as_ref()).is_none_or(|since| is_recent(since.0))
-        && observed.pods.get(name).is_none_or(|pod| match pod.state {
+        && observed.pod(name).is_none_or(|pod| match pod.state {
             PodState::Stopping => true,
             PodState::Starting { .. } | PodState::Running => {
                 pod.settings == effective.settings && !pod.has_restarted && pod.created.is_none_or(is_recent)

@@ -9,7 +9,6 @@ mod protections;
 mod storage;
 mod volume_health;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, KvorumClusterStatus, Phase};
@@ -19,7 +18,8 @@ use kvorum_core::types::{ClusterId, LogIndex, MemberId};
 use super::{Outcome, report, unseen};
 use crate::names::{Addressing, MemberName};
 use crate::observed::{
-    Agreement, Compared, Listed, MemberList, MemberPod, Observed, PodState, Response, RunningStatus,
+    Agreement, Compared, Listed, Member, MemberList, MemberPod, Observed, PodState, Probe, Response,
+    RunningStatus,
 };
 use crate::plan::plan;
 use crate::settings::Settings;
@@ -59,13 +59,10 @@ pub(crate) fn look(silent: &[u32]) -> Observed {
         levels: None,
         list: healthy.then(|| list.clone()),
     };
-    let responses = names.iter().map(|name| {
-        let response = match silent.contains(&name.ordinal()) {
-            true => Response::Silent { detail: "connection refused".to_owned() },
-            false => Response::Running(status(name)),
-        };
-        (name.clone(), response)
-    });
+    let probe = |name: &MemberName| match silent.contains(&name.ordinal()) {
+        true => Probe::no_response("connection refused"),
+        false => Probe::Ok { value: Response::Running(status(name)), at: jiff::Timestamp::default() },
+    };
     let pod = |name: &MemberName| MemberPod {
         state: PodState::Running,
         has_restarted: false,
@@ -98,13 +95,13 @@ pub(crate) fn look(silent: &[u32]) -> Observed {
         origin: None,
         restore: Default::default(),
     };
-    let volume = |name: &MemberName| crate::Volume::usable(Some(annotations(name)));
-    Observed {
-        pods: names.iter().map(|name| (name.clone(), pod(name))).collect(),
-        volumes: names.iter().map(|name| (name.clone(), volume(name))).collect::<BTreeMap<_, _>>(),
-        responses: responses.collect(),
-        ..Observed::empty()
-    }
+    let member = |name: &MemberName| Member {
+        pod: Some(pod(name)),
+        volume: Some(crate::Volume::usable(Some(annotations(name)))),
+        status: probe(name),
+        ..Member::default()
+    };
+    Observed { members: names.iter().map(|name| (name.clone(), member(name))).collect(), ..Observed::empty() }
 }
 
 pub(crate) fn report_of(observed: &Observed) -> Report {
@@ -124,7 +121,7 @@ fn holds(report: &Report, kind: ConditionType, status: ConditionStatus, reason: 
 #[test]
 fn a_cluster_that_refuses_writes_is_not_ready() {
     let mut observed = look(&[]);
-    for response in observed.responses.values_mut() {
+    for (_, response) in observed.responses_mut() {
         let Response::Running(status) = response else { continue };
         status.no_space = true;
     }
@@ -139,7 +136,7 @@ fn the_status_names_a_manual_action_even_without_an_operation() {
     let mut observed = look(&[2]);
     assert_eq!(report_of(&observed).status.manual_action, None);
     observed.spec.replacement.enabled = false;
-    observed.volumes.remove(&observed.member_name(2));
+    observed.member_mut(&observed.member_name(2)).volume = None;
     let status = report_of(&observed).status;
     let expected = "restore the volume of db-2, or annotate the resource with kvorum.dev/replace=db-2";
     assert_eq!((status.manual_action.as_deref(), status.operation), (Some(expected), None));
@@ -199,7 +196,7 @@ fn the_last_member_of_a_long_rolling_update_has_time_to_start() {
         let ago = |seconds| observed.now - jiff::SignedDuration::from_secs(seconds);
         let operation = serde_json::json!({ "kind": "Roll", "step": "", "reason": "", "startedAt": ago(300).to_string() });
         observed.status.operation = serde_json::from_value(operation).unwrap();
-        observed.pods.values_mut().last().unwrap().created = Some(ago(age));
+        observed.pods_mut().map(|(_, pod)| pod).last().unwrap().created = Some(ago(age));
         holds(&report_of(&observed), ConditionType::Ready, ConditionStatus::False, expected);
     }
 }
@@ -209,7 +206,7 @@ fn the_last_member_of_a_long_rolling_update_has_time_to_start() {
 fn members_are_ours_by_their_identities_too() {
     for silent in [&[][..], &[2]] {
         let mut observed = look(silent);
-        for response in observed.responses.values_mut() {
+        for (_, response) in observed.responses_mut() {
             let Response::Running(RunningStatus { list: Some(list), .. }) = response else { continue };
             for (at, listed) in list.members.iter_mut().enumerate() {
                 listed.peer_urls = vec![format!("http://m{at}.example.com:2380")];

@@ -32,7 +32,7 @@ pub(super) fn endpoints(observed: &Observed, members: &[MemberStatus]) -> Vec<St
 
 /// Returns the modes of the existing Pods and of the next one.
 fn modes(observed: &Observed) -> impl Iterator<Item = TlsMode> {
-    observed.pods.values().map(|pod| pod.settings.tls().mode).chain([staged(observed).mode])
+    observed.pods().map(|(_, pod)| pod.settings.tls().mode).chain([staged(observed).mode])
 }
 
 pub(super) fn status(observed: &Observed) -> Option<TlsStatus> {
@@ -101,7 +101,10 @@ pub(super) fn is_warning(reason: ConditionReason) -> bool {
 }
 
 fn failed_handshake(observed: &Observed) -> Option<(ConditionReason, String)> {
-    let member = observed.responses.keys().find(|member| handshake_error(observed, member).is_some())?;
+    let member = observed
+        .responses()
+        .map(|(name, _)| name)
+        .find(|member| handshake_error(observed, member).is_some())?;
     let message =
         format!("{member} has not loaded the current certificates; if this lasts, check its kubelet");
     Some((ConditionReason::CertificatePending, message))
@@ -113,7 +116,7 @@ fn transition(observed: &Observed) -> Option<(ConditionReason, String)> {
     }
     let wanted = staged(observed);
     let message = match wanted.mode {
-        TlsMode::Strict if observed.pods.values().all(|pod| pod.settings.tls() == wanted) => {
+        TlsMode::Strict if observed.pods().all(|(_, pod)| pod.settings.tls() == wanted) => {
             return None;
         }
         _ if modes(observed).all(|mode| mode == TlsMode::Strict) => {

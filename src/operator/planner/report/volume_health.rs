@@ -5,49 +5,63 @@ use kvorum_api::{ConditionReason, ConditionStatus, KvorumClusterStatus, MemberSt
 use crate::condition::bounded;
 use crate::condition::{Event, Verdict};
 use crate::names::MemberName;
-use crate::observed::{Observed, Response, VolumeHealth};
+use crate::observed::{DataFault, Member, Observed, Response};
 
-/// Returns what the status shows of a member's volume. A silent member keeps its last values, so that no event repeats.
-pub(super) fn reported(
-    observed: &Observed,
-    name: &MemberName,
-    before: Option<&MemberStatus>,
-) -> VolumeHealth {
-    if let Some(health) = observed.volume_health.get(name).cloned() {
-        let (damage, last_repaired) = (health.damage.map(bounded), bounded(health.last_repaired));
-        return VolumeHealth { damage, last_repaired, ..health };
+/// What the status shows of a member's volume.
+#[derive(Default)]
+pub(super) struct VolumeReport {
+    pub(super) damage: Option<String>,
+    pub(super) repairs: u64,
+    pub(super) last_repaired: String,
+    pub(super) stepped_aside: bool,
+}
+
+/// A member whose state is unknown keeps its last values, so that no event repeats.
+pub(super) fn reported(member: &Member, before: Option<&MemberStatus>) -> VolumeReport {
+    if let Some(state) = member.running_state() {
+        return VolumeReport {
+            damage: state.repair.damage.clone().map(bounded),
+            repairs: state.repair.count,
+            last_repaired: bounded(state.repair.last_repaired.clone()),
+            stepped_aside: member.has_full_volume(),
+        };
     }
     let has_left =
-        matches!(observed.responses.get(name), Some(Response::Unusable { .. } | Response::Uninitialized(_)));
-    before.filter(|_| !has_left).map_or_else(VolumeHealth::default, |before| VolumeHealth {
-        damage: before.damage.clone(),
-        repairs: before.repairs.unwrap_or_default().unsigned_abs(),
-        last_repaired: before.last_repaired.clone().unwrap_or_default(),
-        stepped_aside: before.stepped_aside,
-        ..VolumeHealth::default()
-    })
+        matches!(member.status.value(), Some(Response::Unusable { .. } | Response::Uninitialized(_)));
+    match before {
+        Some(before) if !has_left => VolumeReport {
+            damage: before.damage.clone(),
+            repairs: before.repairs.unwrap_or_default().unsigned_abs(),
+            last_repaired: before.last_repaired.clone().unwrap_or_default(),
+            stepped_aside: before.stepped_aside,
+        },
+        _ => VolumeReport::default(),
+    }
 }
 
 /// Adds each faulty volume to the Degraded condition, and makes it true.
 pub(super) fn explain(observed: &Observed, degraded: Verdict) -> Verdict {
     let (mut causes, mut reason) = (Vec::new(), ConditionReason::MemberUnhealthy);
-    for (name, health) in &observed.volume_health {
-        if let Some(damage) = &health.damage {
+    for (name, member) in &observed.members {
+        let Some(state) = member.running_state() else { continue };
+        if let Some(damage) = &state.repair.damage {
             reason = ConditionReason::MemberCorrupt;
             causes.push(describe_damage(name, damage));
         }
-        if health.stepped_aside {
+        if member.has_full_volume() {
             causes.push(describe_full_volume(name));
-        } else if let Some(blocked) = health.blocked.as_ref().filter(|_| health.damage.is_none()) {
+        } else if !member.is_damaged()
+            && let Some(blocked) = &state.blocked
+        {
             causes.push(format!("{name} cannot serve: {blocked}"));
         }
     }
-    causes.extend(observed.responses.keys().filter_map(|name| {
-        if let Some(detail) = observed.diverged_volume(name) {
-            return Some(format!("the operator keeps the volume of {name}: {detail}"));
-        }
-        let detail = observed.copied_volume(name)?;
-        Some(format!("the volume of {name} is a copy, which the operator neither uses nor deletes: {detail}"))
+    causes.extend(observed.members.iter().filter_map(|(name, member)| match member.data_fault()? {
+        (DataFault::Diverged, detail) => Some(format!("the operator keeps the volume of {name}: {detail}")),
+        (DataFault::Copied, detail) => Some(format!(
+            "the volume of {name} is a copy, which the operator neither uses nor deletes: {detail}"
+        )),
+        (DataFault::Lost | DataFault::Corrupt, _) => None,
     }));
     match (causes.is_empty(), degraded.is_true()) {
         (true, _) => degraded,

@@ -16,7 +16,7 @@ use kvorum_core::types::MemberId;
 use crate::arguments::names;
 use crate::helper::{HelperReason, JobState};
 use crate::import::JobKind;
-use crate::observed::{Growth, Observed, RunningStatus};
+use crate::observed::{Growth, Member, Observed, RunningStatus};
 use crate::validate::bytes;
 
 /// Growth starts below the 80% of the QuotaPressure condition, so that the condition means that it has not helped.
@@ -113,7 +113,7 @@ pub fn decide(observed: &Observed) -> Decision {
         .as_ref()
         .is_none_or(|time| observed.now.duration_since(time.0).abs() >= DISARM_INTERVAL);
     // A member that is restarting may still have the old quota.
-    let all_respond = observed.member_pods().all(|(name, _)| observed.status_of(name).is_some());
+    let all_respond = observed.member_pods().all(|(name, _)| observed.member(name).running().is_some());
     let has_alarm = members(observed).any(|member| member.no_space) && manages_alarm(observed);
     let disarm = has_alarm && !is_full && is_due && (all_respond || has_settled(observed));
     if disarm {
@@ -125,26 +125,22 @@ pub fn decide(observed: &Observed) -> Decision {
 /// Returns whether the operator disarms an active NOSPACE alarm once there is room.
 pub(crate) fn manages_alarm(observed: &Observed) -> bool {
     observed.spec.storage.auto_grow.is_some()
-        || observed.space.values().any(|space| !space.quota_alarms.is_empty())
+        || observed.select(Member::space).any(|(_, space)| !space.quota_alarms.is_empty())
 }
 
 /// Returns whether the operator may disarm this member's alarm. Without `autoGrow`, the quota must have raised it.
 pub fn may_disarm(observed: &Observed, member: MemberId) -> bool {
     observed.spec.storage.auto_grow.is_some()
-        || observed.space.values().any(|space| space.quota_alarms.contains(&member))
+        || observed.select(Member::space).any(|(_, space)| space.quota_alarms.contains(&member))
 }
 
 /// Returns the limits of the members that can stop the cluster's writes. A local shortage is reported elsewhere.
 pub(crate) fn limits(observed: &Observed) -> impl Iterator<Item = Usage> {
-    let counts = |name| {
-        observed.status_of(name).is_some_and(|member| !member.learner)
-            && observed.volume_health.get(name).is_none_or(|health| !health.stepped_aside)
+    let counts = |member: &&Member| {
+        member.running().is_some_and(|status| !status.learner) && !member.has_full_volume()
     };
-    observed
-        .space
-        .iter()
-        .filter(move |(name, _)| counts(*name))
-        .flat_map(|(_, space)| space.limits.iter().copied())
+    let spaces = observed.members.values().filter(counts).filter_map(Member::space);
+    spaces.flat_map(|space| space.limits.iter().copied())
 }
 
 fn members(observed: &Observed) -> impl Iterator<Item = &RunningStatus> {
@@ -175,7 +171,7 @@ pub(crate) fn pending_size(observed: &Observed) -> Option<&str> {
 fn have_volumes_grown(observed: &Observed) -> bool {
     observed
         .member_pods()
-        .filter_map(|(name, _)| observed.volumes.get(name))
+        .filter_map(|(name, _)| observed.volume(name))
         .all(|volume| volume.smaller.is_none())
 }
 
@@ -211,11 +207,11 @@ fn next_step(observed: &Observed) -> Result<(f64, f64), String> {
 
 /// Returns why a volume cannot be expanded. An unbound one can be once it is bound.
 fn refusal(observed: &Observed) -> Option<&str> {
-    observed.member_pods().filter_map(|(name, _)| observed.volumes.get(name)).find_map(|volume| match &volume
-        .smaller
-    {
-        Some(Growth::Refused(why)) if volume.claim.as_ref()?.ever_bound => Some(why.as_str()),
-        _ => None,
+    observed.member_pods().filter_map(|(name, _)| observed.volume(name)).find_map(|volume| {
+        match &volume.smaller {
+            Some(Growth::Refused(why)) if volume.claim.as_ref()?.ever_bound => Some(why.as_str()),
+            _ => None,
+        }
     })
 }
 

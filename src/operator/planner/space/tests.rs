@@ -24,7 +24,7 @@ fn growing() -> Observed {
 }
 
 fn set(observed: &mut Observed, change: impl Fn(&mut RunningStatus)) {
-    for response in observed.responses.values_mut() {
+    for (_, response) in observed.responses_mut() {
         if let Response::Running(member) = response {
             change(member);
         }
@@ -41,9 +41,8 @@ fn set_volumes(observed: &mut Observed, growth: Option<Growth>) {
         ever_bound: true,
     };
     observed
-        .volumes
-        .values_mut()
-        .for_each(|volume| (volume.smaller, volume.claim) = (growth.clone(), Some(claim.clone())));
+        .volumes_mut()
+        .for_each(|(_, volume)| (volume.smaller, volume.claim) = (growth.clone(), Some(claim.clone())));
 }
 
 fn effective(observed: &Observed) -> Observed {

@@ -111,9 +111,9 @@ fn rolled(mut running: Vec<Timing>, to: &Timing) -> Vec<Vec<(i32, i32)>> {
     observed.spec.timing = to.clone();
     let mut steps = vec![running.iter().map(pair).collect::<Vec<_>>()];
     loop {
-        for (pod, timing) in observed.pods.values_mut().zip(&running) {
+        for (member, timing) in observed.members.values_mut().zip(&running) {
             let spec = kvorum_api::KvorumClusterSpec { timing: timing.clone(), ..observed.spec.clone() };
-            pod.settings = Settings::of(&spec);
+            member.pod.as_mut().unwrap().settings = Settings::of(&spec);
         }
         let next = staged(&observed);
         let Some(behind) = running.iter_mut().find(|timing| pair(timing) != pair(&next)) else {

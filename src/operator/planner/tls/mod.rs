@@ -9,7 +9,7 @@ pub(crate) use self::mode::{desired, is_https, staged};
 use crate::names::MemberName;
 pub use crate::names::member_secret_name;
 pub use crate::observed::tls::{TlsFault, TlsView};
-use crate::observed::{Observed, Response};
+use crate::observed::{Observed, ProbeErrorKind};
 pub use crate::settings::{TlsMode, TlsSettings};
 
 /// Returns the name of the Secret that applications mount.
@@ -24,13 +24,12 @@ pub fn gateway_secret_name(cluster: &str) -> String {
 
 /// Returns the error if the operator's handshake with `member` failed because of a certificate.
 pub(crate) fn handshake_error<'o>(observed: &'o Observed, member: &MemberName) -> Option<&'o str> {
-    let Response::Silent { detail } = observed.responses.get(member)? else { return None };
-    observed.tls.handshake_failed.contains(member).then_some(detail)
+    observed.member(member).status.failure(ProbeErrorKind::HandshakeFailed)
 }
 
 /// Returns whether certificates may be the reason that `member` is unreachable.
 pub(crate) fn may_cause_outage(observed: &Observed, member: &MemberName) -> bool {
-    let has_tls = || observed.pods.values().any(|pod| pod.settings.tls().mode != TlsMode::Off);
+    let has_tls = || observed.pods().any(|(_, pod)| pod.settings.tls().mode != TlsMode::Off);
     (observed.tls.is_unusable && has_tls())
         || observed.tls.outdated.contains(member)
         || handshake_error(observed, member).is_some()

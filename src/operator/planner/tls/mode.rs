@@ -21,10 +21,10 @@ pub(crate) fn is_https(member: &Listed) -> bool {
 
 /// Returns whether the cluster needs certificates. It still does while TLS is being turned off.
 pub fn is_in_use(observed: &Observed) -> bool {
-    let mut volume_annotations = observed.volumes.values().filter_map(|volume| volume.annotations.as_ref());
+    let mut volume_annotations = observed.annotations().map(|(_, annotations)| annotations);
     observed.spec.tls.is_some()
         || volume_annotations.any(|annotations| !annotations.tls.is_off() && observed.is_in_use(annotations))
-        || observed.pods.values().any(|pod| !pod.settings.tls().mode.is_off())
+        || observed.pods().any(|(_, pod)| !pod.settings.tls().mode.is_off())
 }
 
 /// Returns the settings that members have once the spec is fully applied.
@@ -40,7 +40,7 @@ pub(crate) fn staged(observed: &Observed) -> TlsSettings {
         return TlsSettings::default();
     }
     // While TLS is being turned off, clients keep the identity in their certificates.
-    let running = || observed.pods.values().map(|pod| pod.settings.tls()).find(|tls| !tls.mode.is_off());
+    let running = || observed.pods().map(|(_, pod)| pod.settings.tls()).find(|tls| !tls.mode.is_off());
     let settings = match &observed.spec.tls {
         Some(_) => desired(&observed.spec, observed.default_tls),
         None => running().unwrap_or_default(),
@@ -75,13 +75,12 @@ fn recorded_mode(observed: &Observed, membership: Option<&Membership<'_>>) -> Op
             .map_or_else(|| !observed.is_reservation(name), |membership| membership.member(name).is_some())
     };
     let volumes = observed
-        .volumes
-        .iter()
+        .volumes()
         .filter(|(name, volume)| is_member(name) && !volume.is_terminating() && !volume.is_lost());
     let volume_annotations = volumes
         .filter_map(|(_, volume)| volume.annotations.as_ref())
         .filter(|annotations| observed.is_in_use(annotations));
-    let running = || observed.pods.values().map(|pod| pod.settings.tls().mode);
+    let running = || observed.pods().map(|(_, pod)| pod.settings.tls().mode);
     match volume_annotations.map(|annotations| annotations.tls).max() {
         None => running().max(),
         // A change of the mode passes through neither of these states, so the annotations were erased or reverted.

@@ -111,7 +111,7 @@ impl Certificates {
         {
             deployment = Some(next);
             for (member, is_loaded) in &mut delivery {
-                *is_loaded = observed.status_of(member).map(|_| false);
+                *is_loaded = observed.member(member).running().map(|_| false);
             }
         }
         context.view(deployment.as_ref(), &delivery, faults)
@@ -130,7 +130,7 @@ impl Certificates {
                 continue;
             }
             let probe = async move {
-                let is_healthy = observed.status_of(member)?.healthy;
+                let is_healthy = observed.member(member).running()?.healthy;
                 let deployment = deployment.filter(|deployment| deployment.is_rotating() || !is_healthy)?;
                 // With auth on, this route needs the operator's credential.
                 let client = members.client(pod.client_url.as_ref()?).ok()?;

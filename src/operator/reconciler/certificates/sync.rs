@@ -147,7 +147,11 @@ impl<P: Platform> Context<'_, P> {
         let bundle = |role| desired.roles.get(&role).or(current.map(|current| current.bundle(role)));
         let Some((client, peer)) = bundle(Role::Client).zip(bundle(Role::Peer)) else { return Ok(()) };
         let observed = self.observed;
-        let members = observed.volumes.keys().cloned().chain([observed.member_name(observed.next_ordinal())]);
+        let members = observed
+            .volumes()
+            .map(|(name, _)| name)
+            .cloned()
+            .chain([observed.member_name(observed.next_ordinal())]);
         let mut hosts = members.map(|member| observed.addressing.host(&member));
         // The check against the peer CA usually fails, and failures are not cached. Harmless names make it unnecessary.
         let own = verify_cached(client, Role::Client.usages(), self.now);

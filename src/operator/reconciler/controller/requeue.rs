@@ -41,7 +41,7 @@ pub(super) fn next_reconcile(reconcile: &Reconciliation, queued: Duration, now: 
         && status.conditions.iter().any(|condition| condition.reason == ConditionReason::NoEndpoints);
     // Nor does one report that a learner has caught up.
     let awaits_member = reconcile.plan.as_ref().is_some_and(|plan| plan.operation.is_some())
-        && reconcile.observed.pods.values().any(|pod| is_about_to_serve(pod, now));
+        && reconcile.observed.pods().any(|(_, pod)| is_about_to_serve(pod, now));
     let delay = match reconcile.check_again_after {
         _ if awaits_member => MIN_INTERVAL,
         _ if awaits_route => ENDPOINT_POLL_INTERVAL,

@@ -15,21 +15,21 @@ use crate::step::{Grant, Step};
 /// A membership change waits for a quorum.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A removal was not requested, because the planner no longer chose it after the drain.
+/// A member was not stopped or removed, because the planner no longer chose that after a second probe.
 #[derive(Debug, thiserror::Error)]
-#[error("the cluster changed while the member's clients were drained, so the member stays for now")]
-struct PlanChanged;
+#[error("the cluster has changed since this step was planned, so the member stays for now")]
+pub(crate) struct PlanChanged;
 
 /// Returns the URL of member `id` if it may have requests that can still finish. A busy member can miss the operator's
 /// probe, so a connection to the leader is enough.
 fn url_to_drain(id: MemberId, observed: &Observed) -> Option<&str> {
     let name = observed.name_by_id(id)?;
     let is_connected = observed.links.as_ref().is_some_and(|links| links.up.contains(&id));
-    let may_serve = match observed.status_of(&name) {
+    let may_serve = match observed.member(&name).running() {
         Some(status) => !status.learner && (status.healthy || is_connected),
         None => is_connected,
     };
-    observed.pods.get(&name).filter(|_| may_serve)?.client_url.as_deref()
+    observed.pod(&name).filter(|_| may_serve)?.client_url.as_deref()
 }
 
 /// Returns whether the membership change failed because it had already been made.
@@ -64,7 +64,7 @@ impl Members {
         let requests = grants.iter().map(|grant| async move {
             let fail =
                 |error| PlatformError::new(format!("issue a bootstrap grant to {}", grant.member), error);
-            let url = observed.pods.get(&grant.member).and_then(|pod| pod.client_url.as_deref());
+            let url = observed.pod(&grant.member).and_then(|pod| pod.client_url.as_deref());
             let client = self.client(url.ok_or(Error::NoEndpoint).map_err(fail)?).map_err(fail)?;
             client.give_leave(&grant.directory_id).await.map_err(fail)
         });
@@ -73,21 +73,18 @@ impl Members {
 
     /// Drains the clients of member `id`, and then performs `step`, which removes that member.
     ///
-    /// A drain can take seconds, so the members are queried again after it, and `replan` must choose the same step.
+    /// A drain can take seconds, so `confirm` must then find that the step is still right.
     /// If the removal fails, the member serves again at once. A failed drain never blocks the removal.
     pub(crate) async fn drain_and_remove(
         &self,
         id: MemberId,
         step: &Step,
         observed: &Observed,
-        replan: impl FnOnce(&Observed) -> Result<Step, PlatformError>,
+        confirm: impl Future<Output = Result<(), PlatformError>>,
     ) -> Result<(), PlatformError> {
         let Some(url) = self.drain(id, observed).await else { return self.change(step, observed).await };
-        let probe = self.probe(observed).await;
-        let planned = replan(&probe.complete(observed.clone()));
-        let result = match planned {
-            Ok(planned) if planned == *step => self.change(step, observed).await,
-            Ok(_) => Err(PlatformError::new(step.to_string(), PlanChanged)),
+        let result = match confirm.await {
+            Ok(()) => self.change(step, observed).await,
             Err(error) => Err(error),
         };
         if result.is_err()
@@ -152,7 +149,7 @@ impl Members {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::observed::{Links, MemberPod, PodState, Volume, VolumeAnnotations};
+    use crate::observed::{Links, Member, MemberPod, PodState, Volume, VolumeAnnotations};
 
     #[test]
     fn a_member_that_misses_a_probe_is_drained_if_the_leader_reaches_it() {
@@ -174,8 +171,9 @@ mod tests {
             sidecar_failure: None,
             file_restore: None,
         };
-        observed.volumes.insert(observed.member_name(0), Volume::usable(Some(annotations)));
-        observed.pods.insert(observed.member_name(0), pod);
+        let volume = Volume::usable(Some(annotations));
+        observed.members =
+            Member::join([(observed.member_name(0), pod)], [(observed.member_name(0), volume)]);
         assert_eq!(url_to_drain(id, &observed), None);
         observed.links = Some(Links { up: [id].into(), settled: [id].into() });
         assert_eq!(url_to_drain(id, &observed), Some("http://db-0"));

@@ -6,5 +6,6 @@ mod discovery;
 mod probe;
 mod state;
 
+pub(crate) use self::change::PlanChanged;
 pub use self::change::is_refusal;
 pub use self::clients::Members;

@@ -1,237 +1,156 @@
-//! Queries all members at once, and returns the results as one value.
+//! Queries all members at once, and stores the results in their records.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
+use jiff::Timestamp;
 use kvorum_client::{Client, Consistency, Error, ErrorKind, MemberState, Observation, ServerState};
 use kvorum_core::reason::ReasonCode;
-use kvorum_core::types::{ClusterId, LogIndex, MemberId, Release};
+use kvorum_core::types::{ClusterId, LogIndex, MemberId};
 use tokio::time::timeout;
 
 use super::clients::{Members, QUERY_TIMEOUT};
 use super::state;
-use crate::auth::AuthView;
 use crate::names::MemberName;
 use crate::observed::{
-    Compared, Guard, Links, Measured, MemberSpace, Observed, Response, RunningStatus, VolumeHealth,
+    Guard, Member, MemberSpace, Observed, Probe, ProbeError, ProbeErrorKind, Response, RunningStatus,
 };
-use crate::tls::TlsView;
 
-/// Timeout for asking a member that is not serving for its release and volume health. It is short because the member may hang.
+/// Timeout for the state request to a member that is not serving. It is short because the member may hang.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What the members reported.
-#[derive(Default)]
-pub(crate) struct Probe {
-    pub(crate) responses: BTreeMap<MemberName, Response>,
-    links: Option<Links>,
-    compared: Option<Compared>,
-    measured: Vec<Measured>,
-    releases: BTreeMap<MemberName, Release>,
-    guards: BTreeMap<MemberId, Guard>,
-    volume_health: BTreeMap<MemberName, VolumeHealth>,
-    state_errors: BTreeMap<MemberName, String>,
-    space: BTreeMap<MemberName, MemberSpace>,
-    /// The members that confirmed the operator's credential.
-    accepted_by: BTreeSet<MemberName>,
-    /// The members that require auth.
-    required_by: BTreeSet<MemberName>,
-    /// The members that denied the status request.
-    denied_by: BTreeSet<MemberName>,
-    /// The members that did not respond because one side rejected the other's certificate.
-    handshake_failed: BTreeSet<MemberName>,
-}
-
-impl Probe {
-    /// Adds these results to what the platform observed.
-    pub(crate) fn complete(self, observed: Observed) -> Observed {
-        Observed {
-            responses: self.responses,
-            links: self.links,
-            compared: self.compared,
-            measured: self.measured,
-            releases: self.releases,
-            guards: self.guards,
-            volume_health: self.volume_health,
-            state_errors: self.state_errors,
-            space: self.space,
-            auth: AuthView {
-                accepted_by: self.accepted_by,
-                required_by: self.required_by,
-                rejected_by: self.denied_by,
-                ..observed.auth
-            },
-            tls: TlsView { handshake_failed: self.handshake_failed, ..observed.tls },
-            ..observed
-        }
-    }
-
-    fn record(&mut self, name: MemberName, result: Result<MemberState, String>) {
-        match result {
-            Ok(state) => self.record_state(&name, &state),
-            Err(error) => drop(self.state_errors.insert(name, error)),
-        }
-    }
-
-    fn record_state(&mut self, name: &MemberName, state: &MemberState) {
-        self.volume_health.extend(state::volume_health(state).map(|health| (name.clone(), health)));
-        self.releases.extend(state.version.parse().ok().map(|release| (name.clone(), release)));
-        let Some(Response::Running(status)) = self.responses.get_mut(name) else {
-            // A read can hang while the member waits for a repair. Its links show whether a peer has just returned.
-            if let Ok(id) = state.position.member_id.parse()
-                && state.repair.is_some()
-            {
-                self.measured.extend(state.links.iter().filter_map(|link| state::measured(id, link)));
-            }
-            return;
-        };
-        status.epoch = Some(state.position.epoch.clone());
-        status.feature_level = state::applied_level(state);
-        status.levels = Some(state.member_levels);
-        let quota_alarms = state.quota_alarms.iter().filter_map(|id| id.parse().ok()).collect();
-        self.space.insert(name.clone(), MemberSpace { limits: state.limits.clone(), quota_alarms });
-        let id = status.member;
-        let observation = Observation {
-            state: Some(state),
-            metrics: None,
-            has_leader: Some(status.leader.is_some()),
-            has_read: (!status.learner).then_some(status.healthy),
-        };
-        if !RunningStatus::is_healthy(observation.classify(), status.learner, status.leader == Some(id)) {
-            status.healthy = false;
-            status.list = None;
-        }
-        if status.leader == Some(id) && self.links.is_none() {
-            self.links = Some(state::links(&state.links));
-            self.compared = state.compared.as_ref().and_then(state::compared);
-        }
-        self.measured.extend(state.links.iter().filter_map(|link| state::measured(id, link)));
-        self.guards.insert(id, Guard { managed: state.managed_membership, synced: !state.unsafe_no_fsync });
-        self.accepted_by.extend((state.operator_authorized == Some(true)).then(|| name.clone()));
-        self.required_by.extend(state.auth_required.then(|| name.clone()));
-    }
-
-    /// Returns whether the feature level may be keeping members of an older release out.
-    fn has_raised_level(&self) -> bool {
-        self.responses.values().any(|response| {
-            matches!(response, Response::Running(RunningStatus { levels: Some(levels), .. }) if !levels.stored.is_base())
-        })
-    }
-}
-
-/// The result of one member's status request.
-enum QueryResult {
-    Response(Box<Response>),
-    Denied(String),
-    HandshakeFailed(String),
-}
+const TIMED_OUT: &str = "request timed out";
 
 impl Members {
-    /// Queries every member that has an address. It changes nothing.
-    pub(crate) async fn probe(&self, observed: &Observed) -> Probe {
-        let pods = observed.pods.iter();
-        let urls: BTreeMap<_, _> =
-            pods.filter_map(|(name, pod)| Some((name, pod.client_url.as_deref()?))).collect();
-        self.retain(&urls.values().copied().collect::<Vec<_>>());
-
-        let mut probe = Probe::default();
-        for (name, response) in
-            urls.keys().copied().zip(join_all(urls.values().map(|url| self.query(url))).await)
-        {
-            let (member_response, failures) = match response {
-                QueryResult::Response(member_response) => (*member_response, None),
-                QueryResult::Denied(detail) => (Response::Silent { detail }, Some(&mut probe.denied_by)),
-                QueryResult::HandshakeFailed(detail) => {
-                    (Response::Silent { detail }, Some(&mut probe.handshake_failed))
-                }
+    /// Queries every member that has an address, and replaces all earlier results in `observed`.
+    pub(crate) async fn probe(&self, observed: &mut Observed) {
+        self.retain(&observed.members.values().filter_map(Member::client_url).collect::<Vec<_>>());
+        (observed.links, observed.compared) = (None, None);
+        observed.measured.clear();
+        join_all(observed.members.values_mut().map(async |member| {
+            member.state = Probe::NotAsked;
+            member.status = match member.client_url() {
+                Some(url) => Probe::of(self.query(url).await, Timestamp::now()),
+                None => Probe::NotAsked,
             };
-            if let Some(failures) = failures {
-                failures.insert(name.clone());
-            }
-            probe.responses.insert(name.clone(), member_response);
-        }
+        }))
+        .await;
 
         // The states are read after all statuses, so the leader's connections are the most recent fact.
-        let is_running = |member_response: &Response| matches!(member_response, Response::Running(_));
-        for (name, state) in self.read_states(&urls, &probe, is_running, QUERY_TIMEOUT).await {
-            probe.record(name, state);
+        self.read_states(observed, |member| member.running().is_some(), QUERY_TIMEOUT).await;
+        // A raised feature level may be keeping members of an older release out.
+        if observed.running().any(|(_, status)| status.levels.is_some_and(|levels| !levels.stored.is_base()))
+        {
+            let is_unjoined =
+                |member: &Member| member.status.error().is_some() || member.uninitialized().is_some();
+            self.read_states(observed, is_unjoined, RELEASE_TIMEOUT).await;
         }
-        if probe.has_raised_level() {
-            let is_unjoined = |member_response: &Response| {
-                matches!(member_response, Response::Silent { .. } | Response::Uninitialized(_))
-            };
-            for (name, state) in self.read_states(&urls, &probe, is_unjoined, RELEASE_TIMEOUT).await {
-                probe.record(name, state);
-            }
-        }
-        probe
     }
 
-    /// Reads `/kvorum/state` from the members whose response is `selected`.
-    async fn read_states(
-        &self,
-        urls: &BTreeMap<&MemberName, &str>,
-        probe: &Probe,
-        selected: fn(&Response) -> bool,
-        limit: Duration,
-    ) -> Vec<(MemberName, Result<MemberState, String>)> {
+    /// Reads `/kvorum/state` from the selected members.
+    async fn read_states(&self, observed: &mut Observed, is_selected: fn(&Member) -> bool, limit: Duration) {
         let mut requests = Vec::new();
-        for (name, response) in &probe.responses {
-            if selected(response)
-                && let Some(Ok(client)) = urls.get(name).map(|url| self.client(url))
+        for (name, member) in &observed.members {
+            if is_selected(member)
+                && let Some(Ok(client)) = member.client_url().map(|url| self.client(url))
             {
                 requests.push(async move {
-                    let state = match response {
-                        Response::Running(_) => timeout(limit, client.state_while_connected()).await,
-                        _ => timeout(limit, client.state()).await,
+                    let state = match member.running() {
+                        Some(_) => timeout(limit, client.state_while_connected()).await,
+                        None => timeout(limit, client.state()).await,
                     };
-                    let state = match state {
-                        Ok(result) => result.map_err(|error| error.to_string()),
-                        Err(_) => Err("request timed out".to_owned()),
-                    };
-                    (name.clone(), state)
+                    let state = state
+                        .map_err(|_| no_response(TIMED_OUT))
+                        .and_then(|state| state.map_err(no_response));
+                    (name.clone(), state, Timestamp::now())
                 });
             }
         }
-        join_all(requests).await
+        for (name, state, at) in join_all(requests).await {
+            let state = state.map(|state| absorb_state(observed, &name, &state));
+            observed.member_mut(&name).state = Probe::of(state, at);
+        }
     }
 
-    async fn query(&self, url: &str) -> QueryResult {
-        let client = match self.client(url) {
-            Ok(client) => client,
-            Err(error) => return QueryResult::Response(Box::new(silent(error))),
-        };
+    async fn query(&self, url: &str) -> Result<Response, ProbeError> {
+        let client = self.client(url).map_err(no_response)?;
         let take_rejection = || self.connection(url).ok()?.take_certificate_rejection();
         // An error from an earlier request says nothing about this one.
         take_rejection();
         let result = timeout(QUERY_TIMEOUT, query(&client, url)).await;
-        match (result.unwrap_or_else(|_| Ok(silent("request timed out"))), take_rejection()) {
-            (Ok(Response::Silent { .. }), Some(rejection)) => {
-                QueryResult::HandshakeFailed(rejection.to_string())
+        match (result.unwrap_or_else(|_| Err(no_response(TIMED_OUT))), take_rejection()) {
+            (Err(ProbeError { kind: ProbeErrorKind::NoResponse, .. }), Some(rejection)) => {
+                Err(ProbeError { kind: ProbeErrorKind::HandshakeFailed, message: rejection.to_string() })
             }
-            (Ok(response), _) => QueryResult::Response(Box::new(response)),
-            (Err(denial), _) => QueryResult::Denied(denial.to_string()),
+            (result, _) => result,
         }
+    }
+}
+
+/// Converts a member's state. It also completes the member's status, and stores what the state says about its peers.
+fn absorb_state(
+    observed: &mut Observed,
+    name: &MemberName,
+    state: &MemberState,
+) -> crate::observed::MemberState {
+    let converted = state::member_state(state);
+    let measured_by = |id| state.links.iter().filter_map(move |link| state::measured(id, link));
+    let response = observed.members.get_mut(name).and_then(|member| member.status.value_mut());
+    let Some(Response::Running(status)) = response else {
+        // A read can hang while the member waits for a repair. Its links show whether a peer has just returned.
+        if let Ok(id) = state.position.member_id.parse()
+            && state.repair.is_some()
+        {
+            observed.measured.extend(measured_by(id));
+        }
+        return converted;
+    };
+    let id = status.member;
+    let is_leader = status.leader == Some(id);
+    let observation = Observation {
+        state: Some(state),
+        metrics: None,
+        has_leader: Some(status.leader.is_some()),
+        has_read: (!status.learner).then_some(status.healthy),
+    };
+    if !RunningStatus::is_healthy(observation.classify(), status.learner, is_leader) {
+        status.healthy = false;
+        status.list = None;
+    }
+    status.epoch = Some(state.position.epoch.clone());
+    status.feature_level = state::applied_level(state);
+    status.levels = Some(state.member_levels);
+    if is_leader && observed.links.is_none() {
+        observed.links = Some(state::links(&state.links));
+        observed.compared = state.compared.as_ref().and_then(state::compared);
+    }
+    observed.measured.extend(measured_by(id));
+    let quota_alarms = state.quota_alarms.iter().filter_map(|id| id.parse().ok()).collect();
+    crate::observed::MemberState {
+        guard: Some(Guard { member: id, managed: state.managed_membership, synced: !state.unsafe_no_fsync }),
+        space: Some(MemberSpace { limits: state.limits.clone(), quota_alarms }),
+        accepts_operator: state.operator_authorized == Some(true),
+        requires_auth: state.auth_required,
+        ..converted
     }
 }
 
 /// Queries a member over gRPC, and reads `/kvorum/state` over HTTP/1 if it is up but not running. Such a member
 /// refuses HTTP/2, which the client reports as Unavailable. Kvorum 0.1 returns an error or an empty status.
-///
-/// Fails only if the member denies the request.
-async fn query(client: &Client, url: &str) -> Result<Response, Error> {
+async fn query(client: &Client, url: &str) -> Result<Response, ProbeError> {
     let detail = match read_status(client).await {
         Ok(status) if status.cluster == ClusterId(0) => "it has not joined a cluster yet".to_owned(),
         Ok(status) => return Ok(Response::Running(status)),
-        Err(error) if is_unauthenticated(&error) => return Err(error),
+        Err(error) if is_unauthenticated(&error) => {
+            return Err(ProbeError { kind: ProbeErrorKind::Denied, message: error.to_string() });
+        }
         // With TLS, HTTP/2 is refused in the handshake, which looks like an unreachable member.
         Err(error) if !error.is_unsent() || url.starts_with("https://") => error.to_string(),
-        Err(error) => return Ok(silent(error)),
+        Err(error) => return Err(no_response(error)),
     };
-    let Ok(state) = client.state().await else { return Ok(silent(detail)) };
+    let Ok(state) = client.state().await else { return Err(no_response(detail)) };
     let detail = if state.state == ServerState::Starting { state.reason.clone() } else { detail };
-    Ok(state::not_serving(state).unwrap_or_else(|| silent(detail)))
+    state::not_serving(state).ok_or_else(|| no_response(detail))
 }
 
 async fn read_status(client: &Client) -> Result<RunningStatus, Error> {
@@ -269,8 +188,8 @@ async fn read_status(client: &Client) -> Result<RunningStatus, Error> {
     })
 }
 
-fn silent(detail: impl ToString) -> Response {
-    Response::Silent { detail: detail.to_string() }
+fn no_response(message: impl ToString) -> ProbeError {
+    ProbeError { kind: ProbeErrorKind::NoResponse, message: message.to_string() }
 }
 
 /// Returns whether the member enforces auth and has either other service credentials or none.

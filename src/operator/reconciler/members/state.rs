@@ -8,8 +8,8 @@ use kvorum_core::types::MemberId;
 use kvorum_core::verdict::{Cause, Verdict};
 
 use crate::observed::{
-    Agreement, BootstrapStage, Compared, DataFault, Links, Listed, Measured, MemberList, Response,
-    Uninitialized, VolumeHealth,
+    self, Agreement, BootstrapStage, Compared, DataFault, Links, Listed, Measured, MemberList, Repair,
+    Response, Uninitialized,
 };
 
 /// Returns the level that the member has applied. Kvorum 0.1 reports none and is always at level 0.
@@ -51,18 +51,22 @@ fn classify(state: &MemberState) -> Verdict {
     Observation { state: Some(state), ..Observation::default() }.classify()
 }
 
-/// Returns `None` unless the member runs, because it knows nothing about its volume before that.
-pub(super) fn volume_health(state: &MemberState) -> Option<VolumeHealth> {
-    let verdict = classify(state);
+/// Converts what every member reports. The probe adds the parts that need the member's status.
+pub(super) fn member_state(state: &MemberState) -> observed::MemberState {
     let repair = state.repair.clone().unwrap_or_default();
-    matches!(state.state, ServerState::Voter | ServerState::Learner).then(|| VolumeHealth {
-        damage: Some(repair.damage).filter(|damage| !damage.is_empty()),
-        stalled_for: Duration::from_secs(repair.stalled_seconds),
-        repairs: repair.repairs,
-        last_repaired: repair.last_repaired,
+    observed::MemberState {
+        release: state.version.parse().ok(),
+        verdict: classify(state),
         blocked: state.blocked.clone(),
-        ..VolumeHealth::of(verdict)
-    })
+        is_running: matches!(state.state, ServerState::Voter | ServerState::Learner),
+        repair: Repair {
+            damage: Some(repair.damage).filter(|damage| !damage.is_empty()),
+            stalled_for: Duration::from_secs(repair.stalled_seconds),
+            count: repair.repairs,
+            last_repaired: repair.last_repaired,
+        },
+        ..Default::default()
+    }
 }
 
 /// Classifies a member that runs but does not serve. Returns `None` if its state does not explain that.
@@ -239,11 +243,12 @@ mod tests {
 
     #[test]
     fn only_a_running_member_reports_its_volume_health() {
-        let health = |json| volume_health(&serde_json::from_str(json).unwrap());
-        assert_eq!(health(r#"{"state":"starting"}"#), None);
-        assert_eq!(health(r#"{"state":"voter","repair":{}}"#), Some(VolumeHealth::default()));
-        let damaged = health(r#"{"state":"voter","repair":{"damage":"a","stalledSeconds":7}}"#).unwrap();
-        assert_eq!((damaged.damage.as_deref(), damaged.stalled_for.as_secs()), (Some("a"), 7));
+        let convert = |json| super::member_state(&serde_json::from_str(json).unwrap());
+        assert!(!convert(r#"{"state":"starting"}"#).is_running);
+        let intact = convert(r#"{"state":"voter","repair":{}}"#);
+        assert!(intact.is_running && intact.repair == Repair::default());
+        let repair = convert(r#"{"state":"voter","repair":{"damage":"a","stalledSeconds":7}}"#).repair;
+        assert_eq!((repair.damage.as_deref(), repair.stalled_for.as_secs()), (Some("a"), 7));
     }
 
     #[test]

@@ -45,18 +45,20 @@ impl<P: Platform> Observer<'_, P> {
     ) -> Result<Box<Observation<P::Found>>, PlatformError> {
         let (platform, members) = (self.auth.platform, self.auth.members);
         let (observed, found) = Box::pin(platform.observe()).await?;
-        let observed = with_https(protection::view(crate::import::view(in_place::view(observed))));
+        let mut observed = with_https(protection::view(crate::import::view(in_place::view(observed))));
         members.set_tls(self.certificates.connector(platform, &observed).await);
         self.auth.load_credential(&observed).await;
-        let probe = self.notify_if_slow(members.probe(&observed)).await;
-        let observed = probe.complete(observed);
+        self.notify_if_slow(members.probe(&mut observed)).await;
+        for (name, error) in start_failures {
+            observed.member_mut(&name).start_failure = Some(error);
+        }
         let import = Box::pin(self.importer.observe(platform, members, &observed, &found)).await;
         let largest_prefixes = self.prefixes.refresh(members, &observed);
         let token = members.token(&observed).await;
         let auth_status = self.auth.read_status(&observed).await;
         let tenants = Box::pin(self.tenants.observe(members, &observed, auth_status.as_ref())).await;
         let registry = Registry { token, ..observed.registry };
-        let observed = Observed { start_failures, import, registry, largest_prefixes, tenants, ..observed };
+        let observed = Observed { import, registry, largest_prefixes, tenants, ..observed };
         Ok(Box::new(Observation { observed, found, auth_status }))
     }
 
@@ -74,7 +76,8 @@ impl<P: Platform> Observer<'_, P> {
 
 /// Switches the addresses of members with TLS to `https`.
 fn with_https(mut observed: Observed) -> Observed {
-    for pod in observed.pods.values_mut().filter(|pod| !pod.settings.tls().mode.is_off()) {
+    let pods = observed.members.values_mut().filter_map(|member| member.pod.as_mut());
+    for pod in pods.filter(|pod| !pod.settings.tls().mode.is_off()) {
         pod.client_url = pod.client_url.as_ref().map(|url| url.replacen("http://", "https://", 1));
     }
     observed

@@ -89,11 +89,8 @@ impl Secrets {
         let store =
             status.filter(|_| self.password_errors.is_some()).map(|status| auth.view(&status, &observed));
         Observed {
-            tls: TlsView { handshake_failed: observed.tls.handshake_failed, ..self.tls.clone() },
+            tls: self.tls.clone(),
             auth: AuthView {
-                accepted_by: observed.auth.accepted_by,
-                required_by: observed.auth.required_by,
-                rejected_by: observed.auth.rejected_by,
                 credential_error: self.credential_error.clone(),
                 password_errors: self.password_errors.clone().unwrap_or_default(),
                 ..store.unwrap_or_default()

@@ -57,22 +57,16 @@ fn has_only_empty_volumes(observed: &Observed) -> bool {
         return false;
     }
     let volumes = observed
-        .volumes
-        .iter()
+        .volumes()
         .filter(|(_, volume)| volume.annotations.as_ref().is_none_or(|annotations| !annotations.retired));
     let mut volumes = volumes.filter(|(name, _)| !observed.awaits_member_id(name));
-    volumes.all(|(name, volume)| {
-        let granted = volume.annotations.as_ref().and_then(|annotations| annotations.grant.as_ref());
-        let is_empty = match observed.responses.get(name) {
-            // An initial member on the directory that got its grant is about to bootstrap.
-            Some(Response::Uninitialized(uninitialized)) => {
-                granted.is_none() || uninitialized.directory_id.as_ref() != granted
-            }
+    volumes.all(|(name, _)| {
+        let member = observed.member(name);
+        let is_empty = match member.status.value() {
             Some(Response::Held { position, .. }) => position.is_whole() && position.member_id.is_empty(),
-            Some(Response::Unusable { fault: DataFault::Lost, .. }) => true,
-            _ => false,
+            _ => member.explain(DataFault::Lost).is_some(),
         };
-        let is_filling = observed.pods.get(name).is_some_and(|pod| pod.file_restore.is_some());
+        let is_filling = observed.pod(name).is_some_and(|pod| pod.file_restore.is_some());
         is_empty && !is_filling && observed.foreign_origin(name).is_none()
     })
 }

@@ -132,15 +132,16 @@ impl World {
 
     /// Returns the newest generation that has all of its members.
     fn serving(&self) -> Option<u32> {
-        let count = |wanted| self.platform.pods.keys().filter(|name| generation(name) == wanted).count();
+        let count = |wanted| self.platform.pods().filter(|(name, _)| generation(name) == wanted).count();
         self.phases.keys().copied().rfind(|generation| count(*generation) == 3)
     }
 
     fn observe(&self) -> Observed {
         let (mut observed, template) = (self.platform.clone(), look(&[]));
-        observed.responses.clear();
-        for name in observed.pods.keys().filter(|name| Some(generation(name)) == self.serving()) {
-            let mut member = template.status_of(&template.member_name(name.ordinal() % 3)).unwrap().clone();
+        observed.clear_responses();
+        for (name, _) in self.platform.pods().filter(|(name, _)| Some(generation(name)) == self.serving()) {
+            let mut member =
+                template.member(&template.member_name(name.ordinal() % 3)).running().unwrap().clone();
             member.cluster = ClusterId(0xc1 + u64::from(generation(name)));
             for (listed, ordinal) in
                 member.list.as_mut().unwrap().members.iter_mut().zip(generation(name) * 3..)
@@ -149,7 +150,7 @@ impl World {
                 (listed.name, listed.peer_urls) =
                     (name.to_string(), vec![template.addressing.peer_url(&name)]);
             }
-            observed.responses.insert(name.clone(), Response::Running(member));
+            observed.set_response(name.clone(), Response::Running(member));
         }
         let mut observed = crate::in_place::view(observed);
         let phase = self.serving().map(|generation| self.phases[&generation]);
@@ -166,7 +167,7 @@ impl World {
             view.follower = Some(FollowerStatus { phase, lag_revisions: Some(0), ..Default::default() });
         }
         let settings = validate(&observed).unwrap().settings;
-        observed.pods.values_mut().for_each(|pod| pod.settings = settings.clone());
+        observed.pods_mut().for_each(|(_, pod)| pod.settings = settings.clone());
         observed
     }
 
@@ -175,9 +176,9 @@ impl World {
         let observed = self.observe();
         let effective = validate(&observed).unwrap();
         let volume_annotations = crate::owned_resources(&effective, &observed).volume_annotations;
-        let drifted = volume_annotations.iter().filter(|(name, annotations)| {
-            self.platform.volumes[name].annotations.as_ref() != Some(annotations)
-        });
+        let drifted = volume_annotations
+            .iter()
+            .filter(|(name, annotations)| self.platform.member(name).annotations() != Some(annotations));
         let drifted: Vec<_> = drifted.map(|(name, _)| name.to_string()).collect();
         let (plan, transfers) = (crate::plan(&effective, &observed, &drifted), Transfers::decide(&observed));
         let outcome = Outcome::Planned { effective: &effective, plan: &plan, failed: None, refused: false };
@@ -225,7 +226,7 @@ impl World {
             Step::Nothing => {}
             Step::Apply { owned_resources, .. } => {
                 for (name, annotations) in &owned_resources.volume_annotations {
-                    self.platform.volumes.get_mut(name).unwrap().annotations = Some(annotations.clone());
+                    self.platform.volume_mut(name).unwrap().annotations = Some(annotations.clone());
                 }
             }
             Step::Form { initial_members, .. } => {
@@ -234,13 +235,13 @@ impl World {
                 initial_members.iter().for_each(|start_options| self.start(start_options));
             }
             Step::Start(start_options) => self.start(start_options),
-            Step::Stop { member } => drop(self.platform.pods.remove(member)),
+            Step::Stop { member } => self.platform.member_mut(member).pod = None,
             Step::Hibernate { members } => {
                 assert!(
                     self.verified.contains(&self.restore_token().unwrap()),
                     "stopped without a verification"
                 );
-                self.platform.pods.retain(|name, _| !members.contains(name));
+                members.iter().for_each(|name| self.platform.member_mut(name).pod = None);
             }
             Step::ReleaseVolume { member, .. } => {
                 assert_eq!(
@@ -248,17 +249,16 @@ impl World {
                     StandbyPhase::Empty,
                     "released data that has served"
                 );
-                self.platform.volumes.remove(member);
+                self.platform.member_mut(member).volume = None;
             }
             step => panic!("unexpected step: {step}"),
         }
     }
 
     fn start(&mut self, start_options: &StartOptions) {
-        self.platform
-            .volumes
-            .insert(start_options.member.clone(), Volume::usable(Some(start_options.annotations.clone())));
-        self.platform.pods.insert(start_options.member.clone(), look(&[]).pods.into_values().next().unwrap());
+        let member = self.platform.member_mut(&start_options.member);
+        member.volume = Some(Volume::usable(Some(start_options.annotations.clone())));
+        member.pod = look(&[]).members.into_values().next().unwrap().pod;
     }
 
     fn run(&mut self, action: &Action) {
@@ -438,15 +438,25 @@ impl Model for World {
     }
 
     fn key(&self) -> String {
-        let Observed { spec, status, confirmed, now, pods, volumes, import, .. } = &self.platform;
+        let Observed { spec, status, confirmed, now, import, .. } = &self.platform;
         let resource = serde_json::to_string(&(&spec.bootstrap, &spec.recovery, status)).unwrap();
-        let volume_annotations: Vec<_> =
-            volumes.values().map(|volume| serde_json::to_string(&volume.annotations).unwrap()).collect();
+        let volume_annotations: Vec<_> = self
+            .platform
+            .volumes()
+            .map(|(_, volume)| serde_json::to_string(&volume.annotations).unwrap())
+            .collect();
         let acted: Vec<_> = self.commands.values().map(|(_, has_acted)| has_acted).collect();
         let ghosts = (&self.phases, acted, &self.confirmed, &self.started, &self.verified, &self.done);
         format!(
             "{resource}{:?}",
-            (&confirmed.token, now, pods.keys(), volume_annotations, &import.jobs, ghosts)
+            (
+                &confirmed.token,
+                now,
+                self.platform.names_of(|member| member.pod.is_some()),
+                volume_annotations,
+                &import.jobs,
+                ghosts
+            )
         )
     }
 

@@ -53,7 +53,7 @@ impl Attempt {
 
     /// Its process, if there is one, was made for an attempt that was given up.
     pub(super) fn is_of_earlier_attempt(&self, observed: &Observed, name: &MemberName) -> bool {
-        observed.pods.contains_key(name) && is_of_earlier_attempt(observed, name, self.number)
+        observed.pod(name).is_some() && is_of_earlier_attempt(observed, name, self.number)
     }
 }
 
@@ -63,13 +63,13 @@ fn has_own_service(bootstrap: &Bootstrap) -> bool {
 
 /// A disk is marked before its process is made, and marked anew only when that is gone.
 fn is_of_earlier_attempt(observed: &Observed, name: &MemberName, attempt: u32) -> bool {
-    let annotations = observed.volumes.get(name).and_then(|volume| volume.annotations.as_ref());
+    let annotations = observed.member(name).annotations();
     annotations.is_some_and(|annotations| annotations.attempt < attempt)
 }
 
 /// The attempt that was begun last, by the status and by the disks.
 fn latched(observed: &Observed) -> u32 {
-    let volume_annotations = observed.volumes.values().filter_map(|volume| volume.annotations.as_ref());
+    let volume_annotations = observed.annotations().map(|(_, annotations)| annotations);
     let annotated = volume_annotations
         .filter(|annotations| annotations.owner == observed.cluster.uid)
         .map(|annotations| annotations.attempt)
@@ -83,7 +83,8 @@ fn latched(observed: &Observed) -> u32 {
 fn to_begin_again(observed: &Observed, names: &[MemberName], attempt: u32) -> Option<MemberName> {
     let lost = |name: &&MemberName| {
         let refused = observed
-            .uninitialized(name)
+            .member(name)
+            .uninitialized()
             .filter(|uninitialized| uninitialized.stage == BootstrapStage::Refused);
         refused
             .is_some_and(|uninitialized| Refusal::classify(uninitialized.reason_code) == Refusal::VolumeLost)
@@ -91,7 +92,7 @@ fn to_begin_again(observed: &Observed, names: &[MemberName], attempt: u32) -> Op
     };
     let lost = names.iter().find(lost)?;
     let has_no_grant = names.iter().all(|name| granted_directory(observed, name).is_none());
-    let nobody_has_formed = names.iter().all(|name| observed.uninitialized(name).is_some())
+    let nobody_has_formed = names.iter().all(|name| observed.member(name).uninitialized().is_some())
         && lost_after_grant(observed, names).len() < safety::quorum(names.len());
     (has_no_grant || nobody_has_formed).then(|| lost.clone())
 }
@@ -152,7 +153,7 @@ pub(crate) fn founding(effective: &EffectiveSpec, observed: &Observed, plan: &Pl
 
 /// Returns the ID of the member's data directory that last got a grant, from its volume or the status.
 pub(super) fn granted_directory(observed: &Observed, name: &MemberName) -> Option<String> {
-    let annotated = observed.volumes.get(name).and_then(|volume| volume.annotations.as_ref()?.grant.clone());
+    let annotated = observed.volume(name).and_then(|volume| volume.annotations.as_ref()?.grant.clone());
     let text = name.to_string();
     let recorded = || {
         let founding = observed.status.founding.as_ref()?;
@@ -166,9 +167,10 @@ pub(super) fn lost_after_grant(observed: &Observed, initial_members: &[MemberNam
     let lost = |name: &&MemberName| {
         let Some(given) = granted_directory(observed, name) else { return false };
         let shows_another = observed
-            .uninitialized(name)
+            .member(name)
+            .uninitialized()
             .is_some_and(|uninitialized| uninitialized.directory_id.as_ref() != Some(&given));
-        shows_another || observed.volumes.get(name).is_none_or(|volume| observed.is_gone(volume))
+        shows_another || observed.volume(name).is_none_or(|volume| observed.is_gone(volume))
     };
     initial_members.iter().filter(lost).cloned().collect()
 }

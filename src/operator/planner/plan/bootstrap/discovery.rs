@@ -17,7 +17,8 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed, attempt: &Att
     // The members go on without any service once they know each other.
     let knows = |name| {
         observed
-            .uninitialized(name)
+            .member(name)
+            .uninitialized()
             .is_some_and(|uninitialized| uninitialized.stage != BootstrapStage::Searching)
     };
     let all_know = attempt.names.iter().all(knows);

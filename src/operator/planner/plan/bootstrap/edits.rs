@@ -17,7 +17,7 @@ pub(super) fn recreate_claims(
     attempt: &Attempt,
 ) -> Option<Plan> {
     // The PVCs record the member names, so each is recreated before the next is deleted, if possible.
-    let is_due = |name| !observed.volumes.contains_key(name) && !observed.start_failures.contains_key(name);
+    let is_due = |name| observed.volume(name).is_none() && !observed.member(name).start_failure.is_some();
     if attempt.names.iter().any(is_due) {
         return None;
     }
@@ -29,10 +29,10 @@ pub(super) fn recreate_claims(
 /// starts over. Discovery is excluded, because a token or the DNS records fix the cluster size.
 pub(super) fn shrink(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let names = &attempt.names;
-    let runs = |name: &MemberName| observed.pods.get(name).is_some_and(|pod| pod.state == PodState::Running);
+    let runs = |name: &MemberName| observed.pod(name).is_some_and(|pod| pod.state == PodState::Running);
     let starts_over = effective.replicas < names.len()
         && attempt.way == PeerDiscovery::List
-        && observed.volumes.values().any(|volume| volume.claim.is_some())
+        && observed.volumes().any(|(_, volume)| volume.claim.is_some())
         && !names.iter().all(runs)
         && names.iter().all(|name| granted_directory(observed, name).is_none());
     if !starts_over {

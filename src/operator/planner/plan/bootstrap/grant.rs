@@ -24,7 +24,7 @@ pub(super) fn plan(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
                 || granted_directory(observed, name).as_ref() != Some(volume)
         })
         .filter_map(|(name, volume, _)| {
-            let annotations = observed.volumes.get(name)?.annotations.clone()?;
+            let annotations = observed.volume(name)?.annotations.clone()?;
             let annotations = VolumeAnnotations { grant: Some(volume.clone()), ..annotations };
             Some(Grant { member: name.clone(), directory_id: volume, annotations })
         })
@@ -36,7 +36,7 @@ pub(super) fn plan(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
 }
 
 fn heard<'a>(observed: &Observed, name: &'a MemberName) -> Option<(&'a MemberName, String, BootstrapStage)> {
-    let uninitialized = observed.uninitialized(name)?;
+    let uninitialized = observed.member(name).uninitialized()?;
     let knows = matches!(uninitialized.stage, BootstrapStage::Meeting | BootstrapStage::AwaitsGrant);
     uninitialized.directory_id.clone().filter(|_| knows).map(|volume| (name, volume, uninitialized.stage))
 }

@@ -76,7 +76,7 @@ fn form(effective: &EffectiveSpec, observed: &Observed, drifted: &[String]) -> P
             let runs = |pod: &MemberPod| !pod.state.is_starting();
             let check_again_after = match attempt.names.iter().any(|name| is_coming(observed, name)) {
                 true if begun_lately(observed) => CHECK_COMING_AFTER,
-                _ if !observed.pods.values().any(runs) => CHECK_STARTING_AFTER,
+                _ if !observed.pods().map(|(_, pod)| pod).any(runs) => CHECK_STARTING_AFTER,
                 _ => plan.check_again_after,
             };
             Plan { check_again_after, ..plan }
@@ -111,10 +111,9 @@ fn bootstrap_hindered(effective: &EffectiveSpec, observed: &Observed, attempt: &
 /// Founders run and no disk tells who the founders are: the disks are gone, or were looked at too early. Others
 /// under new names would be a second set of founders, so the processes go first; nothing is lost by that.
 fn without_volumes(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
-    let known = attempt.names.iter().any(|name| observed.volumes.contains_key(name));
-    let mut running = observed.pods.iter().filter(|(_, pod)| !pod.state.is_terminated()).peekable();
-    if known || running.peek().is_none() || attempt.names.iter().any(|name| observed.pods.contains_key(name))
-    {
+    let known = attempt.names.iter().any(|name| observed.volume(name).is_some());
+    let mut running = observed.pods().filter(|(_, pod)| !pod.state.is_terminated()).peekable();
+    if known || running.peek().is_none() || attempt.names.iter().any(|name| observed.pod(name).is_some()) {
         return None;
     }
     let kind = OperationKind::Form;
@@ -133,7 +132,7 @@ fn obsolete(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -
             || attempt.is_of_earlier_attempt(observed, name)
             || has_wrong_mode(observed, name)
     };
-    let stops = |name: &MemberName| observed.pods.get(name).is_some_and(|pod| pod.state.is_stopping());
+    let stops = |name: &MemberName| observed.pod(name).is_some_and(|pod| pod.state.is_stopping());
     let (stopping, stuck): (Vec<_>, Vec<_>) = attempt.names.iter().filter(obsolete).cloned().partition(stops);
     let reason = attempt.reason();
     match stuck.first() {
@@ -151,17 +150,16 @@ fn obsolete(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -
 /// Returns whether the member runs in standby without a restore in the spec, or the reverse. Until its grant, a restart
 /// changes that.
 fn has_wrong_mode(observed: &Observed, name: &MemberName) -> bool {
-    let annotations = observed.volumes.get(name).and_then(|volume| volume.annotations.as_ref());
+    let annotations = observed.member(name).annotations();
     let is_wrong = annotations.is_some_and(|annotations| {
         annotations.restore.is_pending != observed.spec.bootstrap.restore.is_some()
     });
-    is_wrong && observed.pods.contains_key(name) && !observed.has_granted()
+    is_wrong && observed.pod(name).is_some() && !observed.has_granted()
 }
 
 fn start(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let absent = |name: &&MemberName| {
-        observed.pods.get(name).is_none_or(|pod| pod.state.is_terminated())
-            || !observed.volumes.contains_key(name)
+        observed.pod(name).is_none_or(|pod| pod.state.is_terminated()) || observed.volume(name).is_none()
     };
     let initial_members: Vec<_> = attempt.names.iter().filter(absent).collect();
     if initial_members.is_empty() {
@@ -191,7 +189,7 @@ fn surround(effective: &EffectiveSpec, observed: &Observed, drifted: &[String]) 
 /// It was made from an earlier spec and does not run, or has given up: nothing is lost by making it again.
 fn stuck_outdated(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> bool {
     let refused = refused::why(observed, name).is_some();
-    observed.pods.get(name).is_some_and(|pod| {
+    observed.pod(name).is_some_and(|pod| {
         let stuck = matches!(pod.state, PodState::Starting { .. } | PodState::Failing { .. });
         (stuck || refused) && pod.settings != effective.settings
     })
@@ -205,9 +203,10 @@ fn begun_lately(observed: &Observed) -> bool {
 
 /// Its process runs, and what comes next of it comes in moments and is told by nobody.
 fn is_coming(observed: &Observed, name: &MemberName) -> bool {
-    let runs = observed.pods.get(name).is_some_and(|pod| pod.state == PodState::Running);
+    let runs = observed.pod(name).is_some_and(|pod| pod.state == PodState::Running);
     let waits = observed
-        .uninitialized(name)
+        .member(name)
+        .uninitialized()
         .is_some_and(|uninitialized| uninitialized.stage == BootstrapStage::Searching);
     runs && !waits
 }
@@ -215,26 +214,21 @@ fn is_coming(observed: &Observed, name: &MemberName) -> bool {
 /// At first all are waited for together: that one of them has come a moment before the others is no news, and each
 /// news is written down.
 fn waits_for(observed: &Observed, names: &[MemberName]) -> WaitingOn {
-    let failing = names.iter().find_map(|name| match &observed.pods.get(name)?.state {
-        PodState::Failing { detail } => {
-            Some(WaitingOn::MemberPod { member: name.clone(), detail: detail.clone() })
-        }
+    let failing = names.iter().find_map(|name| match &observed.pod(name)?.state {
+        PodState::Failing { detail } => Some(WaitingOn::Pod { member: name.clone(), detail: detail.clone() }),
         _ => None,
     });
     let pending = || names.iter().find_map(|name| health::slow_start(observed, name));
     failing.or_else(pending).unwrap_or_else(|| {
         let has_grant = |name| {
-            observed
-                .volumes
-                .get(name)
-                .and_then(|volume| volume.annotations.as_ref()?.grant.as_ref())
-                .is_some()
+            observed.volume(name).and_then(|volume| volume.annotations.as_ref()?.grant.as_ref()).is_some()
         };
         let silent: Vec<_> =
-            names.iter().filter(|name| observed.uninitialized(name).is_none()).cloned().collect();
+            names.iter().filter(|name| observed.member(name).uninitialized().is_none()).cloned().collect();
         let searching = names.iter().find_map(|name| {
             let uninitialized = observed
-                .uninitialized(name)
+                .member(name)
+                .uninitialized()
                 .filter(|uninitialized| uninitialized.stage == BootstrapStage::Searching)?;
             Some(WaitingOn::Search { member: name.clone(), detail: uninitialized.reason.clone() })
         });
@@ -255,7 +249,7 @@ fn start_options(
     attempt: &Attempt,
 ) -> StartOptions {
     let all = attempt.names.iter();
-    let held = observed.volumes.get(name).and_then(|volume| volume.annotations.as_ref());
+    let held = observed.member(name).annotations();
     let held = held.filter(|annotations| annotations.attempt == attempt.number);
     // After the grant, other members may have bootstrapped in the mode that they were started in.
     let restore = match held.filter(|annotations| annotations.restore.is_pending && observed.has_granted()) {
@@ -327,13 +321,13 @@ fn split_identity(observed: &Observed) -> Option<String> {
 /// Only the status says which volumes a restore in place replaces. Without it, either cluster may be the wrong one.
 fn two_clusters(observed: &Observed) -> Option<String> {
     let volumes =
-        observed.volumes.iter().filter(|(_, volume)| !observed.is_gone(volume) && !volume.is_terminating());
+        observed.volumes().filter(|(_, volume)| !observed.is_gone(volume) && !volume.is_terminating());
     let mut ids = volumes.filter_map(|(name, volume)| {
         let annotations = volume
             .annotations
             .as_ref()
             .filter(|annotations| !annotations.retired && annotations.owner == observed.cluster.uid)?;
-        Some((name, annotations.cluster_id.or_else(|| Some(observed.status_of(name)?.cluster))?))
+        Some((name, annotations.cluster_id.or_else(|| Some(observed.member(name).running()?.cluster))?))
     });
     let (old, old_id) = ids.next().filter(|_| observed.status.cluster_id.is_none())?;
     let (new, new_id) = ids.find(|(_, id)| *id != old_id)?;

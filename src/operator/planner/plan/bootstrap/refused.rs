@@ -20,7 +20,7 @@ const RETRY_AFTER: SignedDuration = SignedDuration::from_secs(60);
 
 /// Why the member is out: in its own words.
 pub(super) fn why(observed: &Observed, name: &MemberName) -> Option<(Refusal, String)> {
-    match observed.responses.get(name)? {
+    match observed.response(name)? {
         Response::Uninitialized(Uninitialized {
             stage: BootstrapStage::Refused,
             reason,
@@ -31,10 +31,7 @@ pub(super) fn why(observed: &Observed, name: &MemberName) -> Option<(Refusal, St
         Response::TooOld { needs } => {
             Some((Refusal::TooOld, format!("its data requires Kvorum {needs} or later")))
         }
-        Response::Uninitialized(_)
-        | Response::Running(_)
-        | Response::Held { .. }
-        | Response::Silent { .. } => None,
+        Response::Uninitialized(_) | Response::Running(_) | Response::Held { .. } => None,
     }
 }
 
@@ -45,7 +42,7 @@ const CHECK_REFUSED_AFTER: Duration = Duration::from_secs(5);
 pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let refused = |name: &&MemberName| {
         let given_up = why(observed, name).is_some();
-        let pod = observed.pods.get(name);
+        let pod = observed.pod(name);
         let mended = pod.is_none_or(|pod| pod.state.is_stopping() || pod.settings != effective.settings);
         given_up && !mended && !attempt.is_of_earlier_attempt(observed, name)
     };

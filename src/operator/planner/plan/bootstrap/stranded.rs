@@ -17,18 +17,19 @@ pub(super) fn plan(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let (name, reason) = attempt.names.iter().find_map(|name| Some((name, gone(observed, name)?)))?;
     let kind = OperationKind::Form;
     let waits = |on| Some(wait(reason.clone(), Some(on), Some(kind), Some(name)));
-    if let Some(pod) = observed.pods.get(name).filter(|pod| !pod.state.is_terminated()) {
+    if let Some(pod) = observed.pod(name).filter(|pod| !pod.state.is_terminated()) {
         if pod.state.is_stopping() {
             return waits(WaitingOn::Stopping { members: vec![name.clone()] });
         }
         return Some(act(Step::Stop { member: name.clone() }, reason, kind, Some(name)));
     }
-    if observed.volumes.get(name)?.is_terminating() {
+    if observed.volume(name)?.is_terminating() {
         return waits(WaitingOn::VolumeTerminating { member: name.clone() });
     }
     // Whoever had leave may have formed the cluster with the others, unless these say that they have not.
     let others = attempt.names.iter().filter(|other| *other != name);
-    let silent: Vec<_> = others.filter(|other| observed.uninitialized(other).is_none()).cloned().collect();
+    let silent: Vec<_> =
+        others.filter(|other| observed.member(other).uninitialized().is_none()).cloned().collect();
     if granted_directory(observed, name).is_some() && !silent.is_empty() {
         return waits(WaitingOn::Starting { members: silent });
     }
@@ -37,7 +38,7 @@ pub(super) fn plan(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
 }
 
 fn gone(observed: &Observed, name: &MemberName) -> Option<Reason> {
-    let volume = observed.volumes.get(name)?;
+    let volume = observed.volume(name)?;
     if volume.is_lost() {
         return Some(Reason::DiskMissing { member: name.clone() });
     }

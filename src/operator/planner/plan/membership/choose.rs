@@ -173,8 +173,9 @@ fn surplus_members(
             let others = staying.iter().copied().filter(|other| Some(&other.name) != moving);
             let neighbors = placement::neighbors(membership.observed, member, others);
             // No other voter may leave before a member whose state is unknown.
-            let blocks_others = member.state_error.is_some() && Some(&member.name) == moving;
-            let fitness = (member.healthy(), !member.listed.learner, !member.is_damaged() && !blocks_others);
+            let blocks_others = member.record.state.error().is_some() && Some(&member.name) == moving;
+            let fitness =
+                (member.healthy(), !member.listed.learner, !member.record.is_damaged() && !blocks_others);
             (fitness, Reverse(neighbors), Reverse(member.name.ordinal()))
         });
         let Some(next) = next else { break };

@@ -23,7 +23,7 @@ pub(crate) fn clean_up(
 ) -> Option<Plan> {
     let observed = membership.observed;
     let operation = |removed: &MemberName| operation(observed, removed, change);
-    for (name, pod) in &observed.pods {
+    for (name, pod) in observed.pods() {
         if is_removed(membership, name) && !pod.state.is_stopping() {
             let reason = Reason::PodWithoutMember { member: name.clone() };
             return Some(act(Step::Stop { member: name.clone() }, reason, operation(name), Some(name)));
@@ -32,8 +32,8 @@ pub(crate) fn clean_up(
     // A deleted local volume may not become available again, so a reservation stays while a voter could still fail.
     let may_need_room = change.is_some() || membership.healthy_voters() < membership.voters();
     let reserved = room::reservation(observed).filter(|_| may_need_room);
-    let mut unused = observed.volumes.iter().filter(|(name, volume)| {
-        !observed.pods.contains_key(name) && !volume.is_terminating() && Some(*name) != reserved
+    let mut unused = observed.volumes().filter(|(name, volume)| {
+        observed.pod(name).is_none() && !volume.is_terminating() && Some(*name) != reserved
     });
     unused.find_map(|(name, volume)| {
         let release = |policy, reason, operation| {
@@ -54,7 +54,7 @@ pub(crate) fn clean_up(
 
 fn is_removed(membership: &Membership<'_>, name: &MemberName) -> bool {
     // SRV records can give an initial member any URL. Until its ID is known, it looks like an unmanaged member.
-    let annotations = membership.observed.volumes.get(name).and_then(|volume| volume.annotations.as_ref());
+    let annotations = membership.observed.member(name).annotations();
     let may_be_listed = !membership.foreign.is_empty()
         && annotations.is_some_and(|annotations| annotations.member_id.is_none());
     membership.member(name).is_none() && !may_be_listed && !membership.observed.is_reservation(name)
@@ -86,7 +86,7 @@ fn retention(
 /// operation, which it must not appear to interrupt.
 fn operation(observed: &Observed, removed: &MemberName, change: Option<&Change<'_, '_>>) -> OperationKind {
     let was_replaced = observed.last_operation() == Some(OperationKind::Replace)
-        || observed.volumes.get(removed).is_some_and(Volume::is_quarantined);
+        || observed.volume(removed).is_some_and(Volume::is_quarantined);
     if was_replaced {
         OperationKind::Replace
     } else if change.is_some_and(Change::is_scale_out) {

@@ -5,6 +5,7 @@ use kvorum_api::{OnDrain, OperationKind};
 
 use super::migration;
 use crate::advice::{Advice, VolumeProblem};
+use crate::observed::DataFault;
 use crate::observed::membership::{ListedMember, Membership};
 use crate::plan::action::wait;
 use crate::plan::health::{self, Health};
@@ -56,7 +57,7 @@ impl Failure<'_, '_> {
             Cause::Data { detail } => Reason::MemberFailed { member, why: detail.clone() },
             Cause::Unreachable { since } => {
                 let since = since.strftime(TO_THE_SECOND);
-                let why = match self.member.hung_disk() {
+                let why = match self.member.record.hung_disk() {
                     Some(cause) => format!("stalled since {since}: {cause}"),
                     None => format!("unreachable from the leader since {since}"),
                 };
@@ -187,7 +188,8 @@ pub(crate) fn wait_for_return(effective: &EffectiveSpec, membership: &Membership
             Health::Drained { node } => Some(WaitingOn::Node { member, node }),
             Health::Copied => {
                 let volume = observed
-                    .diverged_volume(&member)
+                    .member(&member)
+                    .explain(DataFault::Diverged)
                     .map_or(VolumeProblem::Copied, |_| VolumeProblem::Diverged);
                 Some(Advice::ReplaceMember { member, volume }.into())
             }

@@ -57,7 +57,7 @@ fn on_drained_node<'r, 'o>(
 ) -> Option<(&'r ListedMember<'o>, Reason)> {
     let migrates = effective.spec.replacement.on_drain == OnDrain::Migrate;
     membership.managed_voters().filter(|voter| migrates && voter.healthy()).find_map(|voter| {
-        let node = health::driven_from(membership, voter)?.to_owned();
+        let node = health::draining_node(membership, voter)?.to_owned();
         Some((voter, Reason::NodeDrained { member: voter.name.clone(), node }))
     })
 }
@@ -131,7 +131,7 @@ pub(crate) fn misplaced_member<'r, 'o>(
 /// Returns whether the successor of a misplaced member finds no node, for example because none has enough memory.
 pub(crate) fn is_move_stuck(effective: &EffectiveSpec, membership: &Membership<'_>) -> bool {
     let observed = membership.observed;
-    let mut pods = observed.reservations().filter_map(|(name, _)| observed.pods.get(name));
+    let mut pods = observed.reservations().filter_map(|(name, _)| observed.pod(name));
     pods.any(|pod| pod.node.is_none() && pod.is_older(observed.now, SCHEDULING_TIMEOUT))
         && misplaced_member(effective, membership).is_some()
 }

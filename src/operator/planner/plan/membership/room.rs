@@ -64,7 +64,7 @@ pub(super) fn find(effective: &EffectiveSpec, membership: &Membership<'_>, new: 
             delete_failed_pod(membership, &name, new).unwrap_or(Plan { waiting_on: advice, ..plan }),
         )
     };
-    let Some(pod) = observed.pods.get(&name).filter(|pod| !pod.state.is_terminated()) else {
+    let Some(pod) = observed.pod(&name).filter(|pod| !pod.state.is_terminated()) else {
         let start_options = start_options::reserve(effective, membership, &name, new.replaces.as_ref());
         let step = Step::Start(StartOptions { avoid: new.avoid.clone(), ..start_options });
         let start = act(step, new.reason.clone(), new.operation, subject);
@@ -86,7 +86,7 @@ pub(super) fn find(effective: &EffectiveSpec, membership: &Membership<'_>, new: 
     }
     let starting = wait_for(WaitingOn::Starting { members: vec![name.clone()] });
     match health::slow_start(observed, &name) {
-        Some(WaitingOn::MemberPod { detail, .. }) if is_overdue(observed, &name) => lack(starting, detail),
+        Some(WaitingOn::Pod { detail, .. }) if is_overdue(observed, &name) => lack(starting, detail),
         Some(waiting_on) => Room::Missing(wait_for(waiting_on)),
         None => Room::Pending(starting),
     }
@@ -103,7 +103,7 @@ pub(super) fn reservation(observed: &Observed) -> Option<&MemberName> {
 
 fn is_usable(observed: &Observed, name: &MemberName, volume: &Volume) -> bool {
     // On a dead node, a Pod never finishes terminating.
-    let is_stuck = observed.pods.get(name).is_some_and(|pod| {
+    let is_stuck = observed.pod(name).is_some_and(|pod| {
         pod.state.is_stopping() && pod.node.is_some() && pod.is_older(observed.now, health::timeout(observed))
     });
     let is_unavailable = observed.is_gone(volume) || (volume.is_terminating() && !claims::is_unbound(volume));
@@ -111,19 +111,19 @@ fn is_usable(observed: &Observed, name: &MemberName, volume: &Volume) -> bool {
 }
 
 fn is_placed(observed: &Observed, name: &MemberName) -> bool {
-    observed.pods.get(name).is_some_and(|pod| pod.is_scheduled())
-        && observed.volumes.get(name).is_some_and(|volume| !claims::is_unbound(volume))
+    observed.pod(name).is_some_and(|pod| pod.is_scheduled())
+        && observed.volume(name).is_some_and(|volume| !claims::is_unbound(volume))
 }
 
 /// Returns whether the Pod has waited for a node or a volume for longer than usual.
 pub(super) fn is_overdue(observed: &Observed, name: &MemberName) -> bool {
-    let pod = observed.pods.get(name).filter(|pod| pod.state.is_starting());
+    let pod = observed.pod(name).filter(|pod| pod.state.is_starting());
     pod.is_some_and(|pod| pod.is_older(observed.now, PLACED_WITHIN)) && !is_placed(observed, name)
 }
 
 /// Returns why the member's Pod or PVC could not be created.
 pub(super) fn rejection<'o>(observed: &'o Observed, name: &MemberName) -> Option<&'o str> {
-    observed.start_failures.get(name).filter(|_| !observed.pods.contains_key(name)).map(String::as_str)
+    observed.member(name).start_failure.as_ref().filter(|_| observed.pod(name).is_none()).map(String::as_str)
 }
 
 /// Returns a voter whose node or ResourceQuota the `reserved` Pod could take, or has taken.
@@ -133,7 +133,7 @@ fn voter_without_room<'r>(
     new: &NewMember,
 ) -> Option<&'r MemberName> {
     let observed = membership.observed;
-    let is_being_placed = observed.pods.contains_key(reserved) && !is_overdue(observed, reserved);
+    let is_being_placed = observed.pod(reserved).is_some() && !is_overdue(observed, reserved);
     let needs_room = |voter: &&ListedMember<'_>| match new.replaces.as_ref() == Some(&voter.name) {
         true => observed.lacks_quota(&voter.name) && !is_being_placed,
         false => observed.lacks_quota(&voter.name) || is_restarting(membership, voter, reserved),
@@ -157,7 +157,7 @@ fn is_restarting(membership: &Membership<'_>, voter: &ListedMember<'_>, reserved
         Some(pod) => pod.created.is_some_and(is_recent),
         None => rejection(observed, &voter.name).is_none(),
     };
-    let node = observed.volumes.get(reserved).and_then(|volume| volume.node.as_deref());
+    let node = observed.volume(reserved).and_then(|volume| volume.node.as_deref());
     is_new
         || health::unhealthy_since(observed, &voter.name).is_none_or(is_recent)
         || (node.is_some() && node == voter.node())
@@ -167,7 +167,7 @@ fn is_restarting(membership: &Membership<'_>, voter: &ListedMember<'_>, reserved
 pub(crate) fn release_pod(membership: &Membership<'_>, new: Option<&NewMember>) -> Option<Plan> {
     let observed = membership.observed;
     observed.reservations().find_map(|(name, _)| {
-        let pod = observed.pods.get(name).filter(|pod| !pod.state.is_stopping())?;
+        let pod = observed.pod(name).filter(|pod| !pod.state.is_stopping())?;
         let member = name.clone();
         let reason = match new.filter(|_| reservation(observed) == Some(name) && !pod.holds) {
             Some(new) => {
@@ -182,7 +182,7 @@ pub(crate) fn release_pod(membership: &Membership<'_>, new: Option<&NewMember>) 
 /// Deletes the Pod of a reservation that has no node yet.
 pub(crate) fn delete_waiting_pod(observed: &Observed, operation: OperationKind) -> Option<Plan> {
     let is_waiting = |name: &&MemberName| {
-        observed.pods.get(name).is_some_and(|pod| pod.state.is_starting()) && !is_placed(observed, name)
+        observed.pod(name).is_some_and(|pod| pod.state.is_starting()) && !is_placed(observed, name)
     };
     let name = observed.reservations().map(|(name, _)| name).find(is_waiting)?;
     let reason = Reason::VotersGoFirst { member: name.clone() };
@@ -191,7 +191,7 @@ pub(crate) fn delete_waiting_pod(observed: &Observed, operation: OperationKind) 
 
 /// Returns whether the reservation has given up its Pod for the rolling update in progress.
 pub(super) fn has_yielded_to_update(observed: &Observed) -> bool {
-    let has_no_pod = |name| observed.pods.get(name).is_none_or(|pod| pod.state.is_stopping());
+    let has_no_pod = |name| observed.pod(name).is_none_or(|pod| pod.state.is_stopping());
     observed.is_rolling() && reservation(observed).is_some_and(has_no_pod)
 }
 
@@ -200,7 +200,7 @@ pub(super) fn has_yielded_to_update(observed: &Observed) -> bool {
 fn delete_failed_pod(membership: &Membership<'_>, successor: &MemberName, new: &NewMember) -> Option<Plan> {
     let observed = membership.observed;
     let failed = new.replaces.as_ref()?;
-    let pod = observed.pods.get(failed).filter(|pod| !pod.state.is_stopping())?;
+    let pod = observed.pod(failed).filter(|pod| !pod.state.is_stopping())?;
     let holds_node = pod.node.as_ref().is_some_and(|node| match &observed.topology {
         Topology::Known(nodes) => nodes.suitable.contains(node),
         _ => true,
@@ -230,7 +230,7 @@ fn describe_lack(
     let observed = membership.observed;
     let lacks_volume = cause.contains("PVC");
     let mut parts = vec![cause];
-    for (former, volume) in observed.volumes.iter().filter(|_| lacks_volume) {
+    for (former, volume) in observed.volumes().filter(|_| lacks_volume) {
         if former != name && membership.member(former).is_none() && !volume.is_terminating() {
             let state = if volume.is_quarantined() { "quarantined" } else { "retained" };
             parts.push(format!(
@@ -238,8 +238,8 @@ fn describe_lack(
             ));
         }
     }
-    let node = observed.volumes.get(name).and_then(|volume| volume.node.as_ref());
-    if let Some(node) = node.filter(|_| observed.pods.contains_key(name)) {
+    let node = observed.volume(name).and_then(|volume| volume.node.as_ref());
+    if let Some(node) = node.filter(|_| observed.pod(name).is_some()) {
         parts.push(format!(
             "the empty PVC {name} is bound to node {node}, so delete it to allow another node"
         ));

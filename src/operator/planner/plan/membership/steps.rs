@@ -42,7 +42,7 @@ pub(super) fn promote(
     let name = &learner.name;
     // Old settings may keep it from catching up, and the leader refuses a learner whose limits are too low.
     let fields = learner.outdated(&effective.settings);
-    if learner.running() && !fields.is_empty() && health::kept_on(membership, learner).is_none() {
+    if learner.running() && !fields.is_empty() && health::cordoned_node(membership, learner).is_none() {
         let reason = Reason::SettingsDiffer { member: name.clone(), fields };
         return act(Step::Stop { member: name.clone() }, reason, operation, Some(name));
     }
@@ -65,7 +65,7 @@ fn wait_for_sync(membership: &Membership<'_>, learner: &ListedMember<'_>) -> Opt
     let member = learner.name.clone();
     match learner.pod.map(|pod| &pod.state) {
         Some(PodState::Failing { detail } | PodState::Terminated { detail }) => {
-            Some(WaitingOn::MemberPod { member, detail: detail.clone() })
+            Some(WaitingOn::Pod { member, detail: detail.clone() })
         }
         Some(PodState::Stopping) => Some(WaitingOn::Stopping { members: vec![member] }),
         Some(PodState::Running) if learner.status.is_some() => {

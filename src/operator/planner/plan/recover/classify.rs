@@ -13,7 +13,7 @@ use kvorum_core::types::{LogIndex, Term};
 use super::super::safety::quorum;
 use super::record::{has_epoch_changed, is_managed, may_not_sync};
 use crate::names::MemberName;
-use crate::observed::{DataFault, Observed, PodState, Response, VolumeAnnotations};
+use crate::observed::{DataFault, Member, Observed, PodState, Response, VolumeAnnotations};
 use crate::validate::EffectiveSpec;
 
 /// Returns how long after the detection window the operator waits for members that do not respond. A member verifies
@@ -172,7 +172,7 @@ impl<'a> Members<'a> {
     pub(super) fn are_of_earlier_epoch(&self, observed: &Observed) -> bool {
         let left = self.all.iter().filter(|member| !member.fate.is_lost());
         let volume_annotations =
-            left.filter_map(|member| observed.volumes.get(member.name.as_ref()?)?.annotations.as_ref());
+            left.filter_map(|member| observed.member(member.name.as_ref()?).annotations());
         let mut volume_annotations = volume_annotations.peekable();
         volume_annotations.peek().is_some()
             && volume_annotations.all(|annotations| observed.is_of_earlier_epoch(annotations))
@@ -204,7 +204,7 @@ impl<'a> Members<'a> {
     /// Returns the errors of the sources that refused their token.
     fn refused(&self, observed: &Observed) -> BTreeSet<String> {
         let refused =
-            self.all.iter().filter_map(|member| match observed.responses.get(member.name.as_ref()?)? {
+            self.all.iter().filter_map(|member| match observed.response(member.name.as_ref()?)? {
                 Response::Held { refused: Some(why), .. } => {
                     Some(format!("{} refused to rebuild the cluster: {why}", member.display_name))
                 }
@@ -256,7 +256,7 @@ impl<'a> Members<'a> {
 /// Returns the damaged volumes of a later epoch than the survivors', which the user may prefer.
 fn later(survivors: &[Survivor], observed: &Observed) -> Vec<Survivor> {
     let Some(Survivor { position: left, .. }) = survivors.first() else { return Vec::new() };
-    let damaged = observed.responses.iter().filter_map(|(name, response)| match response {
+    let damaged = observed.responses().filter_map(|(name, response)| match response {
         Response::Unusable { position: Some(position), .. } | Response::Held { position, .. }
             if position.salvageable =>
         {
@@ -274,7 +274,7 @@ fn later(survivors: &[Survivor], observed: &Observed) -> Vec<Survivor> {
 fn unrecorded(recorded: &RecordedMembership, observed: &Observed) -> BTreeSet<String> {
     let known: BTreeSet<_> =
         recorded.voters.iter().chain(&recorded.learners).map(|member| &*member.name).collect();
-    let in_use = observed.volumes.iter().filter(|(name, volume)| {
+    let in_use = observed.volumes().filter(|(name, volume)| {
         let annotations = volume.annotations.as_ref().filter(|_| !observed.awaits_member_id(name));
         annotations
             .is_some_and(|annotations| annotations.cluster_id.is_some() && observed.is_in_use(annotations))
@@ -284,7 +284,7 @@ fn unrecorded(recorded: &RecordedMembership, observed: &Observed) -> BTreeSet<St
 
 /// PVCs are annotated after the status is written. If one knows of later members, the status comes from a backup.
 fn is_outdated(recorded: &RecordedMembership, observed: &Observed) -> bool {
-    let volume_annotations = observed.volumes.values().filter_map(|volume| volume.annotations.as_ref());
+    let volume_annotations = observed.annotations().map(|(_, annotations)| annotations);
     let latest = volume_annotations
         .filter(|annotations| observed.is_in_use(annotations))
         .map(|annotations| annotations.next_ordinal)
@@ -296,7 +296,7 @@ fn is_outdated(recorded: &RecordedMembership, observed: &Observed) -> bool {
 fn other_volumes(recorded: &RecordedMembership, observed: &Observed) -> BTreeSet<String> {
     let held = recorded.voters.iter().filter_map(|member| {
         let name = MemberName::parse(&observed.cluster.name, &member.name)?;
-        let volume = observed.volumes.get(&name)?;
+        let volume = observed.volume(&name)?;
         (volume.persistent_volume != member.volume).then(|| member.name.clone())
     });
     held.collect()
@@ -325,7 +325,7 @@ fn recorded_members(recorded: &RecordedMembership, observed: &Observed) -> Vec<R
 
 /// Returns the annotations of all PVCs except those of reservations.
 fn member_volumes(observed: &Observed) -> impl Iterator<Item = (&MemberName, &VolumeAnnotations)> {
-    let volumes = observed.volumes.iter().filter(|(name, _)| !observed.is_reservation(name));
+    let volumes = observed.volumes().filter(|(name, _)| !observed.is_reservation(name));
     volumes.filter_map(|(name, volume)| Some((name, volume.annotations.as_ref()?)))
 }
 
@@ -394,58 +394,52 @@ fn fate<'a>(effective: &EffectiveSpec, observed: &'a Observed, name: &MemberName
 }
 
 fn classify_by_evidence<'a>(observed: &'a Observed, name: &MemberName, id: &str) -> Fate<'a> {
-    let same = |position: &Position| id.is_empty() || position.member_id == id;
-    let volume = observed.volumes.get(name);
-    if volume.and_then(|volume| volume.annotations.as_ref()).is_some_and(|annotations| annotations.retired) {
+    let member = observed.member(name);
+    if member.annotations().is_some_and(|annotations| annotations.retired) {
         return Fate::Retired;
     }
-    match observed.responses.get(name) {
-        // The volume of a learner that never received the log is empty.
-        Some(Response::Held { position, .. })
-            if position.member_id.is_empty() || (position.is_whole() && position.last_index == 0) =>
-        {
-            return Fate::Lost;
-        }
-        Some(Response::Held { position, .. }) if same(position) && position.is_whole() => {
-            return Fate::Held(position);
-        }
-        Some(Response::Held { position, .. }) if same(position) => return Fate::Damaged(position),
-        Some(Response::Running(status)) => return Fate::Running(status.position.as_deref()),
-        Some(Response::TooOld { .. }) => return Fate::Running(None),
-        Some(Response::Unusable { position: Some(position), .. }) if same(position) => {
-            return Fate::Damaged(position);
-        }
-        Some(Response::Unusable { fault: DataFault::Lost | DataFault::Corrupt, .. }) => return Fate::Lost,
-        // An initial member on the volume that got its grant may not have heard of the bootstrap yet.
-        Some(Response::Uninitialized(uninitialized)) => {
-            let grant = volume.and_then(|volume| volume.annotations.as_ref()?.grant.as_ref());
-            if grant.is_none() || uninitialized.directory_id.as_ref() != grant {
-                return Fate::Lost;
-            }
-        }
-        // The original of a copy may still run, so only the user can declare that member lost.
-        Some(
-            Response::Unusable { fault: DataFault::Copied | DataFault::Diverged, .. }
-            | Response::Held { .. }
-            | Response::Silent { .. },
-        )
-        | None => {}
+    if let Some(fate) = classify_by_response(member, id) {
+        return fate;
     }
-    let Some(volume) = volume.filter(|volume| !volume.is_lost()) else { return Fate::Lost };
+    let Some(volume) = member.volume.as_ref().filter(|volume| !volume.is_lost()) else { return Fate::Lost };
     if observed.gone_with(volume).is_some() {
         return Fate::NodeGone;
     }
-    let state = observed.pods.get(name).map(|pod| &pod.state);
-    if volume.is_terminating() {
-        // No new Pod can mount a terminating PVC.
-        return if state.is_none_or(PodState::is_terminated) { Fate::Lost } else { Fate::Unknown };
+    if member.is_volume_being_deleted() {
+        return Fate::Lost;
     }
-    match state {
+    match member.pod.as_ref().map(|pod| &pod.state) {
+        _ if volume.is_terminating() => Fate::Unknown,
         None | Some(PodState::Terminated { .. } | PodState::Starting { .. } | PodState::Stopping) => {
             Fate::Starting
         }
         Some(PodState::Running | PodState::Failing { .. }) => Fate::Unknown,
     }
+}
+
+/// Returns `None` if the member's response proves nothing. `id` is empty if the member ID is unknown.
+fn classify_by_response<'a>(member: &'a Member, id: &str) -> Option<Fate<'a>> {
+    let has_id = |position: &Position| id.is_empty() || position.member_id == id;
+    // The volume of a learner that never received the log is empty.
+    let is_empty = |position: &Position| {
+        position.member_id.is_empty() || (position.is_whole() && position.last_index == 0)
+    };
+    Some(match member.status.value()? {
+        Response::Running(status) => Fate::Running(status.position.as_deref()),
+        Response::TooOld { .. } => Fate::Running(None),
+        Response::Held { position, .. } if is_empty(position) => Fate::Lost,
+        Response::Held { position, .. } if has_id(position) && position.is_whole() => Fate::Held(position),
+        Response::Held { position, .. } | Response::Unusable { position: Some(position), .. }
+            if has_id(position) =>
+        {
+            Fate::Damaged(position)
+        }
+        _ => match member.data_fault()? {
+            (DataFault::Lost | DataFault::Corrupt, _) => Fate::Lost,
+            // The original of a copy may still run, so only the user can declare that member lost.
+            (DataFault::Copied | DataFault::Diverged, _) => return None,
+        },
+    })
 }
 
 /// The middle and the end of `spec.recovery.detectionWindowSeconds`.

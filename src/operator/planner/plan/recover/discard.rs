@@ -23,19 +23,18 @@ pub(super) fn discard_if_confirmed(observed: &Observed, members: &Members<'_>) -
     let reason = Reason::BeginEmpty { cluster, is_lost: true };
     let kind = OperationKind::Recover;
     let left = observed
-        .volumes
-        .iter()
+        .volumes()
         .find(|(_, volume)| volume.annotations.as_ref().is_some_and(|annotations| !annotations.retired));
     if let Some((name, _)) = left {
         let policy = RetentionPolicy::Retain;
         return act(Step::ReleaseVolume { member: name.clone(), policy }, reason, kind, Some(name));
     }
-    let running = observed.pods.iter().find(|(_, pod)| !pod.state.is_stopping());
+    let running = observed.pods().find(|(_, pod)| !pod.state.is_stopping());
     if let Some((name, _)) = running {
         return act(Step::Stop { member: name.clone() }, reason, kind, Some(name));
     }
-    if !observed.pods.is_empty() {
-        let members = observed.pods.keys().cloned().collect();
+    if observed.has_pods() {
+        let members = observed.pods().map(|(name, _)| name).cloned().collect();
         return wait(reason, Some(WaitingOn::Stopping { members }), Some(kind), None);
     }
     wait(reason, None, Some(kind), None)

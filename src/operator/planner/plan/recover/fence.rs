@@ -32,7 +32,7 @@ pub(super) fn fence(
     let unfenced: Vec<_> = members.voters().filter(|voter| may_vote(observed, voter)).collect();
     let stoppable = |voter: &&&Classified<'_>| {
         let name = voter.name.as_ref().filter(|name| !is_terminating(observed, name));
-        let pod = name.and_then(|name| observed.pods.get(name));
+        let pod = name.and_then(|name| observed.pod(name));
         pod.is_some_and(|pod| !pod.state.is_stopping())
     };
     let fencing = |plan| recovery_reason(members, RecoveryStage::Fencing, Some(plan));
@@ -54,13 +54,13 @@ fn may_vote(observed: &Observed, voter: &Classified<'_>) -> bool {
     // Only the user can know that an unmanaged member is gone.
     let Some(name) = &voter.name else { return voter.fate != Fate::TreatedAsLost };
     // These members report that they do not vote.
-    let steps_out = match observed.responses.get(name) {
+    let steps_out = match observed.response(name) {
         Some(Response::Held { .. } | Response::Unusable { .. }) => true,
         Some(Response::Uninitialized(_)) => voter.fate == Fate::Lost,
-        Some(Response::Running(_) | Response::TooOld { .. } | Response::Silent { .. }) | None => false,
+        Some(Response::Running(_) | Response::TooOld { .. }) | None => false,
     };
     // A Pod on a lost node may still run until Kubernetes removes it. Without a Pod, only the operator could start
     // the member again.
     let may_run = |pod: &MemberPod| !pod.holds && !pod.state.is_terminated();
-    !steps_out && observed.pods.get(name).is_some_and(may_run)
+    !steps_out && observed.pod(name).is_some_and(may_run)
 }

@@ -35,7 +35,7 @@ pub(super) fn inspect(
         if has_reported {
             continue;
         }
-        let Some(volume) = observed.volumes.get(name).filter(|volume| !volume.is_terminating()) else {
+        let Some(volume) = observed.volume(name).filter(|volume| !volume.is_terminating()) else {
             continue;
         };
         let Some(annotations) = volume.annotations.as_ref() else { continue };
@@ -44,7 +44,7 @@ pub(super) fn inspect(
         let is_in_the_way = |pod: &MemberPod| {
             if pod.holds { pod.settings != effective.settings } else { !is_manual }
         };
-        match observed.pods.get(name) {
+        match observed.pod(name) {
             Some(pod) if pod.state.is_stopping() => coming.push(name.clone()),
             None | Some(MemberPod { state: PodState::Terminated { .. }, .. }) => {
                 let start_options = StartOptions {
@@ -52,7 +52,7 @@ pub(super) fn inspect(
                     ..start_options::resume(effective, observed, name, annotations)
                 };
                 let start = act(Step::Start(start_options), reason(), OperationKind::Recover, Some(name));
-                if !observed.start_failures.contains_key(name) {
+                if !observed.member(name).start_failure.is_some() {
                     return Some(start);
                 }
                 retry.get_or_insert(start);

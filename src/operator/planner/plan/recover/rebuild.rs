@@ -17,8 +17,8 @@ use crate::validate::EffectiveSpec;
 pub(super) fn started_plan(observed: &Observed) -> Option<(&RecoveryPlan, MemberName)> {
     let plan = observed.status.recovery.as_ref()?.plan.as_ref()?;
     let source = MemberName::parse(&observed.cluster.name, &plan.source)?;
-    let volume = observed.volumes.get(&source).filter(|volume| !volume.is_lost())?;
-    let refuses = match observed.responses.get(&source) {
+    let volume = observed.volume(&source).filter(|volume| !volume.is_lost())?;
+    let refuses = match observed.response(&source) {
         // A damaged source reports its damage until it gets the token.
         Some(Response::Unusable { position: Some(position), .. }) if position.salvageable => {
             has_token(volume, plan)
@@ -28,12 +28,7 @@ pub(super) fn started_plan(observed: &Observed) -> Option<(&RecoveryPlan, Member
         Some(Response::Uninitialized(uninitialized)) => {
             uninitialized.stage == BootstrapStage::Refused && has_token(volume, plan)
         }
-        Some(
-            Response::Held { refused: None, .. }
-            | Response::TooOld { .. }
-            | Response::Running(_)
-            | Response::Silent { .. },
-        )
+        Some(Response::Held { refused: None, .. } | Response::TooOld { .. } | Response::Running(_))
         | None => false,
     };
     (plan.begun.is_some() && !refuses).then_some((plan, source))
@@ -53,26 +48,24 @@ pub(super) fn rebuild(
         true => wait(reason, Some(wait_for_saved_source(source)), Some(kind), Some(source)),
         false => act(Step::Stop { member: source.clone() }, reason, kind, Some(source)),
     };
-    let runs = observed.pods.get(source).is_some_and(|pod| pod.state == PodState::Running);
-    let by_plan = observed.volumes.get(source).is_some_and(|volume| has_token(volume, begun));
+    let runs = observed.pod(source).is_some_and(|pod| pod.state == PodState::Running);
+    let by_plan = observed.volume(source).is_some_and(|volume| has_token(volume, begun));
     if let Some(node) =
-        observed.volumes.get(source).and_then(|volume| observed.gone_with(volume)).filter(|_| !runs)
+        observed.volume(source).and_then(|volume| observed.gone_with(volume)).filter(|_| !runs)
     {
         let advice = Advice::ReturnSource { member: source.clone(), node: node.to_owned() };
         return wait(reason, Some(advice.into()), Some(kind), Some(source));
     }
-    match observed.pods.get(source) {
+    match observed.pod(source) {
         Some(pod) if pod.state.is_stopping() => {
             let waiting_on = WaitingOn::Stopping { members: vec![source.clone()] };
             wait(reason, Some(waiting_on), Some(kind), Some(source))
         }
         Some(pod) if pod.holds || !by_plan => stop(reason),
         Some(pod) if matches!(pod.state, PodState::Running) => {
-            let waiting_on = match observed.responses.get(source) {
+            let waiting_on = match observed.response(source) {
                 // The old settings may be the cause.
-                None | Some(Response::TooOld { .. } | Response::Silent { .. })
-                    if pod.settings != effective.settings =>
-                {
+                None | Some(Response::TooOld { .. }) if pod.settings != effective.settings => {
                     return stop(reason);
                 }
                 Some(Response::TooOld { needs }) => Halt::TooOld { needs: needs.clone() }.manual_action(),
@@ -88,7 +81,7 @@ pub(super) fn rebuild(
                 PodState::Starting { detail } | PodState::Failing { detail } => detail.clone(),
                 state => format!("{state:?}"),
             };
-            let waiting_on = WaitingOn::MemberPod { member: source.clone(), detail };
+            let waiting_on = WaitingOn::Pod { member: source.clone(), detail };
             wait(reason, Some(waiting_on), Some(kind), Some(source))
         }
         _ => match start_options(effective, observed, begun, source) {
@@ -113,7 +106,7 @@ fn start_options(
     source: &MemberName,
 ) -> Option<StartOptions> {
     let token: Token = begun.token.parse().ok()?;
-    let previous = observed.volumes.get(source).and_then(|volume| volume.annotations.as_ref());
+    let previous = observed.member(source).annotations();
     let annotations = VolumeAnnotations {
         owner: previous
             .map_or_else(|| effective.uid.clone(), |annotations| observed.owner_to_record(annotations)),

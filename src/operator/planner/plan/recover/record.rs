@@ -17,7 +17,7 @@ use kvorum_api::{KvorumClusterSpec, MembershipMode, RecordedMember, RecordedMemb
 use crate::arguments::names;
 use crate::names::MemberName;
 use crate::observed::membership::Membership;
-use crate::observed::{Guard, Listed, Observed};
+use crate::observed::{Guard, Listed, Member, Observed};
 use crate::step::Step;
 use crate::validate::EffectiveSpec;
 
@@ -76,7 +76,7 @@ pub fn record_guard(effective: &EffectiveSpec, observed: &Observed, status: &mut
 pub(crate) fn record_change(observed: &Observed, status: &mut RecoveryStatus) {
     let epoch = observed.epoch();
     let is_later = has_epoch_changed(observed);
-    let positions = observed.responses.keys().filter_map(|name| observed.position_of(name));
+    let positions = observed.responses().filter_map(|(name, _)| observed.member(name).position());
     let configs = positions.filter(|position| position.epoch == epoch).map(|position| &position.config);
     let newest = configs.max_by_key(|config| (config.term, config.index));
     let Some((newest, recorded)) = newest.zip(status.membership.as_mut()) else { return };
@@ -89,7 +89,7 @@ pub(crate) fn record_change(observed: &Observed, status: &mut RecoveryStatus) {
         let known = before.iter().find(|member| member.id == *id).cloned();
         known.unwrap_or_else(|| {
             let name = id.parse().ok().and_then(|id| observed.name_by_id(id));
-            let volume = name.as_ref().and_then(|name| observed.volumes.get(name)?.persistent_volume.clone());
+            let volume = name.as_ref().and_then(|name| observed.volume(name)?.persistent_volume.clone());
             let name = name.map_or_else(String::new, |name| name.to_string());
             RecordedMember { name, id: id.clone(), volume }
         })
@@ -127,7 +127,7 @@ fn managed_since(
     before: Option<Timestamp>,
 ) -> Option<Timestamp> {
     let observed = membership.observed;
-    let guard = |listed: &Listed| observed.guards.get(&listed.id);
+    let guard = |listed: &Listed| guard_of(observed, listed);
     let is_open = |listed: &Listed| guard(listed).is_some_and(|guard| !guard.managed);
     let refuses = |listed: &Listed| guard(listed).is_some_and(|guard| guard.managed);
     let open = membership.members.iter().any(|member| is_open(member.listed));
@@ -139,14 +139,17 @@ fn managed_since(
     before.or_else(|| all.then_some(observed.now))
 }
 
+fn guard_of(observed: &Observed, listed: &Listed) -> Option<Guard> {
+    observed.members.values().filter_map(Member::guard).find(|guard| guard.member == listed.id)
+}
+
 /// Returns whether a member skips fsync, or did so and not all voters have reported since.
 fn unsynced(effective: &EffectiveSpec, observed: &Observed, before: Option<&RecordedMembership>) -> bool {
-    let guards = observed.guards.values();
-    let one_does_not = guards.clone().any(|guard: &Guard| !guard.synced);
-    let all_told = observed.list().is_some_and(|list| {
-        list.members.iter().all(|listed| listed.learner || observed.guards.contains_key(&listed.id))
+    let one_does_not = observed.members.values().filter_map(Member::guard).any(|guard| !guard.synced);
+    let have_all_reported = observed.list().is_some_and(|list| {
+        list.members.iter().all(|listed| listed.learner || guard_of(observed, listed).is_some())
     });
-    let did_not = before.is_some_and(|before| before.unsynced) && !all_told;
+    let did_not = before.is_some_and(|before| before.unsynced) && !have_all_reported;
     may_not_sync(&effective.spec) || one_does_not || did_not
 }
 
@@ -156,7 +159,7 @@ fn listed(observed: &Observed) -> Option<RecordedMembership> {
     let member = |listed: &Listed| {
         let ours = observed.name_of(listed);
         let volume =
-            ours.as_ref().and_then(|name: &MemberName| observed.volumes.get(name)?.persistent_volume.clone());
+            ours.as_ref().and_then(|name: &MemberName| observed.volume(name)?.persistent_volume.clone());
         let name = ours.map(|name| name.to_string()).unwrap_or_else(|| listed.name.clone());
         RecordedMember { name, id: listed.id.to_string(), volume }
     };

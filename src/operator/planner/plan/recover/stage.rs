@@ -13,7 +13,7 @@ use crate::step::Plan;
 
 /// Returns whether only its Pod keeps the PVC from being deleted.
 pub(super) fn is_terminating(observed: &Observed, member: &MemberName) -> bool {
-    observed.volumes.get(member).is_some_and(Volume::is_terminating)
+    observed.volume(member).is_some_and(Volume::is_terminating)
 }
 
 pub(super) fn wait_for_saved_source(member: &MemberName) -> WaitingOn {

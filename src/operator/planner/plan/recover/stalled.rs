@@ -2,7 +2,7 @@
 
 use super::classify::{Members, Window, response_timeout};
 use crate::advice::Advice;
-use crate::observed::{Observed, Response};
+use crate::observed::Observed;
 use crate::reason::{Reason, RecoveryStage, WaitingOn};
 use crate::step::{Plan, Step};
 use crate::validate::EffectiveSpec;
@@ -28,15 +28,15 @@ pub(crate) fn explain(effective: &EffectiveSpec, observed: &Observed, plan: Plan
 fn for_source(observed: &Observed, plan: &Plan) -> Option<Advice> {
     let member =
         plan.member.as_ref().filter(|_| matches!(plan.waiting_on, Some(WaitingOn::Starting { .. })))?;
-    let created = observed.pods.get(member)?.created;
+    let created = observed.pod(member)?.created;
     let is_new = created.is_some_and(|time| observed.now.duration_since(time) < response_timeout(observed));
-    let is_silent = matches!(observed.responses.get(member), None | Some(Response::Silent { .. }));
+    let is_silent = observed.response(member).is_none();
     (is_silent && !is_new).then(|| Advice::ReachSource { member: member.clone() })
 }
 
 fn for_members(effective: &EffectiveSpec, observed: &Observed, plan: &Plan) -> Option<Advice> {
     let cause = match &plan.waiting_on {
-        Some(WaitingOn::MemberPod { member, detail }) => format!(" ({member}: {detail})"),
+        Some(WaitingOn::Pod { member, detail }) => format!(" ({member}: {detail})"),
         Some(WaitingOn::Starting { .. } | WaitingOn::Quorum) => String::new(),
         _ => return None,
     };

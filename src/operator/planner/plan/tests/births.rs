@@ -64,8 +64,13 @@ fn a_founder_that_has_yet_to_hear_of_its_cluster_has_not_failed() {
     for _ in 0..3 {
         world.wait(60);
         let mut look = world.look();
-        let volume =
-            look.seen.volumes[&late].annotations.as_ref().and_then(|annotations| annotations.grant.clone());
+        let volume = look
+            .seen
+            .volume(&late)
+            .unwrap()
+            .annotations
+            .as_ref()
+            .and_then(|annotations| annotations.grant.clone());
         assert!(volume.is_some());
         let uninitialized = Uninitialized {
             directory_id: volume,
@@ -73,7 +78,7 @@ fn a_founder_that_has_yet_to_hear_of_its_cluster_has_not_failed() {
             reason: "meets the others".to_owned(),
             reason_code: None,
         };
-        look.seen.responses.insert(late.clone(), Response::Uninitialized(uninitialized));
+        look.seen.set_response(late.clone(), Response::Uninitialized(uninitialized));
         let plan = world.reconcile_seeing(&look);
         assert!(!plan.step.changes_membership(), "{}: {}", plan.step, plan.reason);
     }

@@ -58,11 +58,13 @@ impl Namespace {
     }
 
     fn observe(&self, observed: &mut Observed) {
-        observed.start_failures.clone_from(&self.start_failures);
-        for (name, volume) in &mut observed.volumes {
+        for (name, error) in &self.start_failures {
+            observed.member_mut(name).start_failure = Some(error.clone());
+        }
+        for (name, volume) in observed.volumes_mut() {
             volume.claim = self.claims.get(name).cloned();
         }
-        for (name, pod) in &mut observed.pods {
+        for (name, pod) in observed.pods_mut() {
             pod.created = Some(self.created.get(name).copied().unwrap_or_default());
         }
     }
@@ -232,7 +234,7 @@ fn a_storage_typo_is_corrected_during_bootstrap_or_scale_up() {
             namespace.world.spec.storage.size = size.to_owned();
             let stuck = namespace.run();
             assert!(
-                matches!(stuck.waiting_on, Some(WaitingOn::MemberPod { .. } | WaitingOn::Room { .. })),
+                matches!(stuck.waiting_on, Some(WaitingOn::Pod { .. } | WaitingOn::Room { .. })),
                 "{stuck:?}"
             );
             namespace.world.spec.storage = good;
@@ -312,7 +314,7 @@ fn an_orphaning_deletion_touches_nothing() {
     (observed.deleting, observed.orphaning) = (true, true);
     observed.spec.storage.retention.on_delete = RetentionPolicy::Delete;
     assert_eq!(plan(&observed).step, Step::Nothing);
-    observed.pods.clear();
+    observed.clear_pods();
     assert_eq!(plan(&observed).step, Step::Nothing);
 }
 
@@ -352,7 +354,7 @@ fn a_new_pod_is_not_blamed_for_an_earlier_outage() {
     world.wait(3_600);
     let mut observed = world.observe();
     let Reason::Halted { member, .. } = plan(&observed).reason else { panic!("not halted") };
-    observed.pods.get_mut(&member).unwrap().created = Some(observed.now);
+    observed.pod_mut(&member).unwrap().created = Some(observed.now);
     assert!(matches!(plan(&observed).reason, Reason::SettingsDiffer { .. }));
 }
 
@@ -360,7 +362,7 @@ fn a_new_pod_is_not_blamed_for_an_earlier_outage() {
 fn a_grown_volume_restarts_its_member() {
     let world = World::settled(3);
     let (mut observed, member) = (world.observe(), world.name(1));
-    observed.pods.get_mut(&member).unwrap().quota_outdated = true;
+    observed.pod_mut(&member).unwrap().quota_outdated = true;
     let plan = plan(&observed);
     assert_eq!(plan.step, Step::Stop { member });
     assert!(plan.reason.to_string().ends_with("spec.storage.size"), "{}", plan.reason);
@@ -369,7 +371,7 @@ fn a_grown_volume_restarts_its_member() {
 #[test]
 fn the_corrupt_alarm_asks_for_manual_action_and_holds_a_rolling_update() {
     let mut observed = World::settled(3).observe();
-    for response in observed.responses.values_mut() {
+    for (_, response) in observed.responses_mut() {
         let Response::Running(status) = response else { panic!("{response:?}") };
         status.corrupt = true;
     }

@@ -107,7 +107,7 @@ fn ending_a_deferral_is_a_rolling_update() {
     apply(&mut world, 7, Some(0));
     edit(&mut world, 7, Some(1));
     let mut look = world.look();
-    let Some(Response::Running(member)) = look.seen.responses.get_mut(&world.name(2)) else {
+    let Some(Response::Running(member)) = look.seen.response_mut(&world.name(2)) else {
         panic!("db-2 is down")
     };
     member.levels.as_mut().unwrap().allowed = FeatureLevel::BASE;
@@ -135,10 +135,14 @@ fn a_stored_level_halts_a_rollback_before_the_cluster_level_rises() {
     world.settle_until(|plan| matches!(plan.step, Step::Start(_)));
     while world.advance_all() > 0 {}
     let mut look = world.look();
-    let newer = look.seen.releases.iter().find(|(_, release)| release.minor == 7).unwrap().0;
-    let Some(Response::Running(member)) = look.seen.responses.get_mut(newer) else {
-        panic!("{newer} is down")
-    };
+    let newer = &look
+        .seen
+        .select(|member| member.release())
+        .find(|(_, release)| release.minor == 7)
+        .unwrap()
+        .0
+        .clone();
+    let Some(Response::Running(member)) = look.seen.response_mut(newer) else { panic!("{newer} is down") };
     member.levels.as_mut().unwrap().stored = FeatureLevel(4);
     let plan = world.reconcile_seeing(&look);
     assert!(matches!(plan.reason, Reason::Halted { why: Halt::Older { .. }, .. }), "{}", plan.reason);

@@ -247,7 +247,7 @@ fn no_other_member_is_rolled_until_the_first_has_said_what_it_runs() {
     let first = world.name(1);
     for _ in 0..20 {
         let mut look = world.look();
-        look.seen.releases.remove(&first);
+        look.seen.state_mut(&first).release = None;
         let plan = world.reconcile_seeing(&look);
         assert!(!matches!(&plan.step, Step::Stop { member } if *member != first), "{}", plan.reason);
         world.advance_all();
@@ -359,7 +359,7 @@ fn a_founder_that_is_too_old_for_its_disk_is_told_of_as_such() {
     let _form = world.reconcile(1.0, true);
     world.advance_all();
     let mut look = world.look();
-    look.seen.responses.insert(world.name(0), Response::TooOld { needs: "0.7".to_owned() });
+    look.seen.set_response(world.name(0), Response::TooOld { needs: "0.7".to_owned() });
     let plan = world.reconcile_seeing(&look);
     assert_eq!(plan.reason.to_string(), "db-0 cannot bootstrap: its data requires Kvorum 0.7 or later");
     assert_eq!(held(&world, ConditionType::Degraded).reason, ConditionReason::DowngradeRefused);

@@ -42,8 +42,8 @@ fn hibernate(world: &mut World, is_hibernated: bool) {
 /// Returns what the operator sees if it cannot read `/kvorum/state`.
 fn look_without_states(world: &mut World) -> Look {
     let mut look = world.look();
-    look.seen.releases.clear();
-    for response in look.seen.responses.values_mut() {
+    look.seen.states_mut().for_each(|state| state.release = None);
+    for (_, response) in look.seen.responses_mut() {
         if let Response::Running(member) = response {
             (member.levels, member.feature_level) = (None, None);
         }
@@ -232,7 +232,7 @@ fn members_that_got_the_new_image_too_early_follow_the_side_with_the_quorum() {
 fn the_guard_holds_while_an_old_member_is_healthy_beside_a_new_one() {
     let mut world = held(3);
     let mut look = world.look();
-    look.seen.releases.insert(world.name(1), Release::own());
+    look.seen.state_mut(&world.name(1)).release = Some(Release::own());
     assert_eq!(world.reconcile_seeing(&look).step, Step::Nothing);
     assert!(is_reported(&world));
 }

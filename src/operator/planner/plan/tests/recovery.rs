@@ -222,9 +222,8 @@ fn disks_that_were_put_in_the_place_of_others_are_no_proof() {
         let recorded = observed.status.recovery.as_mut().and_then(|status| status.membership.as_mut());
         recorded.expect("it is recorded").voters[0].volume = Some("pv-1".to_owned());
         observed
-            .volumes
-            .values_mut()
-            .for_each(|member_volume| member_volume.persistent_volume = Some(volume.to_owned()));
+            .volumes_mut()
+            .for_each(|(_, member_volume)| member_volume.persistent_volume = Some(volume.to_owned()));
         let effective = crate::validate(&observed).expect("the spec is valid");
         match crate::plan(&effective, &observed, &[]).reason {
             Reason::Recover { plan: Some(plan), .. } => plan.verdict.to_string(),

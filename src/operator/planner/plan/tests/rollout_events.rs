@@ -3,7 +3,7 @@
 use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, Phase};
 
 use super::model::World;
-use crate::observed::Response;
+use crate::observed::Probe;
 use crate::plan::plan;
 use crate::reason::Reason;
 use crate::report::{Event, Outcome, Report, report};
@@ -82,7 +82,7 @@ fn a_new_member_that_does_not_respond_yet_raises_no_warning() {
     world.settle_until(|plan| matches!(plan.step, Step::Start(_)));
     world.advance_all();
     let mut observed = world.observe();
-    observed.responses.insert(world.name(0), Response::Silent { detail: "connection refused".to_owned() });
+    observed.member_mut(&world.name(0)).status = Probe::no_response("connection refused");
     let effective = as_valid(&observed);
     let plan = plan(&effective, &observed, &[]);
     let report = report(

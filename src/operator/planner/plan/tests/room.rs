@@ -174,9 +174,9 @@ fn a_reservation_on_a_dead_node_is_abandoned() {
 fn a_learner_that_an_older_operator_added_without_room_is_removed() {
     let world = with_a_learner_about_to_start(3);
     let mut observed = world.observe();
-    let pod = observed.pods.get_mut(&world.name(3)).unwrap();
+    let pod = observed.pod_mut(&world.name(3)).unwrap();
     pod.node = None;
-    pod.created = Some(observed.now);
+    pod.created = Some(world.now);
     assert_eq!(step(&observed), Step::Nothing);
     observed.now += jiff::SignedDuration::from_secs(30);
     assert_eq!(step(&observed).to_string(), "remove member db-3");

@@ -4,7 +4,7 @@ use kvorum_api::{ConditionReason, ConditionType, OperationKind, Protection, TlsS
 use kvorum_core::feature::FeatureLevel;
 
 use super::model::World;
-use crate::observed::{Observed, Response};
+use crate::observed::{Observed, Probe, ProbeErrorKind};
 use crate::plan::plan;
 use crate::reason::Reason;
 use crate::report::{Outcome, report};
@@ -121,14 +121,13 @@ fn expire(observed: &mut Observed) {
 }
 
 fn fail_handshake(observed: &mut Observed) {
-    let detail = "received fatal alert: DecryptError".to_owned();
-    observed.responses.insert(observed.member_name(2), Response::Silent { detail });
-    observed.tls.handshake_failed.insert(observed.member_name(2));
+    let error = Probe::failed(ProbeErrorKind::HandshakeFailed, "received fatal alert: DecryptError");
+    observed.member_mut(&observed.member_name(2)).status = error;
 }
 
 fn mention_certificate(observed: &mut Observed) {
-    let detail = "lookup db-2.certificate-store.svc: no such host".to_owned();
-    observed.responses.insert(observed.member_name(2), Response::Silent { detail });
+    let error = Probe::no_response("lookup db-2.certificate-store.svc: no such host");
+    observed.member_mut(&observed.member_name(2)).status = error;
 }
 
 #[test]
@@ -173,10 +172,7 @@ fn an_outage_is_blamed_on_the_certificates_that_cause_it() {
     world.now += jiff::SignedDuration::from_hours(1);
     let status_with = |fault: fn(&mut Observed)| {
         let mut observed = world.observe();
-        observed
-            .responses
-            .values_mut()
-            .for_each(|response| *response = Response::Silent { detail: "reset".to_owned() });
+        observed.members.values_mut().for_each(|member| member.status = Probe::no_response("reset"));
         fault(&mut observed);
         let effective = as_valid(&observed);
         let plan = plan(&effective, &observed, &[]);

@@ -134,7 +134,7 @@ impl Transcript {
 }
 
 fn describe_member(observed: &Observed, name: &MemberName) -> String {
-    let pod = match observed.pods.get(name).map(|pod| &pod.state) {
+    let pod = match observed.pod(name).map(|pod| &pod.state) {
         None => "no Pod",
         Some(PodState::Starting { .. }) => "Pod pending",
         Some(PodState::Running) => "Pod running",
@@ -142,7 +142,7 @@ fn describe_member(observed: &Observed, name: &MemberName) -> String {
         Some(PodState::Terminated { .. }) => "Pod terminated",
         Some(PodState::Stopping) => "Pod terminating",
     };
-    let volume = match observed.volumes.get(name) {
+    let volume = match observed.volume(name) {
         None => Some("no volume"),
         Some(volume) if volume.annotations.as_ref().is_some_and(|annotations| annotations.retired) => {
             Some("volume retired")
@@ -152,7 +152,8 @@ fn describe_member(observed: &Observed, name: &MemberName) -> String {
         Some(volume) if observed.closed_node_of(volume).is_some() => Some("node cordoned"),
         Some(_) => None,
     };
-    let response = observed.responses.get(name).map(|response| match response {
+    let member = observed.member(name);
+    let response = observed.response(name).map(|response| match response {
         Response::Running(status) if status.learner => "learner",
         Response::Running(status) if status.leader.is_none() => "has no leader",
         Response::Running(status) if !status.healthy => "unhealthy voter",
@@ -162,12 +163,12 @@ fn describe_member(observed: &Observed, name: &MemberName) -> String {
         Response::TooOld { .. } => "too old for its data",
         Response::Uninitialized(_) => "in no cluster yet",
         Response::Held { .. } => "inspect-only",
-        Response::Silent { .. } => "no response",
     });
-    let fault = match observed.volume_health.get(name) {
-        Some(health) if health.damage.is_some() => Some("repairing its files"),
-        Some(health) if health.hung_disk.is_some() => Some("disk hangs"),
-        _ => observed.state_errors.contains_key(name).then_some("state request failed"),
+    let response = response.or(member.status.error().map(|_| "no response"));
+    let fault = match member.hung_disk() {
+        _ if member.is_damaged() => Some("repairing its files"),
+        Some(_) => Some("disk hangs"),
+        None => member.state.error().map(|_| "state request failed"),
     };
     [Some(pod), volume, response, fault].into_iter().flatten().collect::<Vec<_>>().join(", ")
 }

@@ -8,7 +8,7 @@ use crate::step::Step;
 fn copied(origin: &str, copies: u32) -> Observed {
     let mut observed = look(&[]);
     observed.addressing = Addressing::Service { service: "db-members".into(), namespace: "prod".into() };
-    for (name, volume) in &mut observed.volumes {
+    for (name, volume) in observed.volumes_mut() {
         let origin = if name.ordinal() < copies { origin } else { "prod/db" };
         volume.annotations.as_mut().unwrap().origin = Some(origin.to_owned());
     }
@@ -27,9 +27,9 @@ fn copied_pods_are_stopped_and_only_inspected() {
         for kind in [ConditionType::Ready, ConditionType::Available] {
             holds(&report_of(&observed), kind, ConditionStatus::False, ConditionReason::CopiedVolumes);
         }
-        observed.pods.clear();
-        observed.responses.clear();
-        observed.volumes.retain(|name, _| name.ordinal() == 0);
+        observed.clear_pods();
+        observed.clear_responses();
+        observed.members.retain(|name, _| name.ordinal() == 0);
         assert!(matches!(step(&observed), Step::Start(start_options) if start_options.hold));
     }
 }
@@ -43,11 +43,11 @@ fn one_copied_volume_does_not_stop_a_healthy_cluster() {
 fn the_members_can_reveal_a_copy_that_the_annotations_do_not() {
     let mut observed = copied("prod/db", 3);
     let copy = Response::Unusable { fault: DataFault::Copied, detail: "a copy".into(), position: None };
-    observed.responses.values_mut().for_each(|response| *response = copy.clone());
+    observed.responses_mut().for_each(|(_, response)| *response = copy.clone());
     for (name, annotations) in
         crate::owned_resources(&validate(&observed).unwrap(), &observed).volume_annotations
     {
-        observed.volumes.get_mut(&name).unwrap().annotations = Some(annotations);
+        observed.volume_mut(&name).unwrap().annotations = Some(annotations);
     }
     assert!(matches!(step(&observed), Step::Hibernate { .. }));
 }
@@ -55,7 +55,7 @@ fn the_members_can_reveal_a_copy_that_the_annotations_do_not() {
 #[test]
 fn one_member_does_not_prove_a_healthy_quorum() {
     let mut observed = look(&[]);
-    observed.responses.retain(|name, _| name.ordinal() == 0);
+    observed.members.values_mut().skip(1).for_each(|member| member.status = Default::default());
     holds(
         &report_of(&observed),
         ConditionType::Available,
@@ -68,9 +68,9 @@ fn one_member_does_not_prove_a_healthy_quorum() {
 fn the_advice_after_a_disaster_names_an_archive_that_lost_its_status() {
     use crate::observed::{BackupSource, Backups, RestorePoint, Schedule};
     let mut observed = look(&[]);
-    observed.responses.clear();
-    observed.pods.clear();
-    observed.volumes.values_mut().for_each(|volume| volume.state = crate::VolumeState::Lost);
+    observed.clear_responses();
+    observed.clear_pods();
+    observed.volumes_mut().for_each(|(_, volume)| volume.state = crate::VolumeState::Lost);
     let source = BackupSource::Backup { name: "old".into() };
     observed.backups =
         Backups::Newest(RestorePoint { source, revision: 7, time: observed.now, may_be_newer: false });
@@ -88,8 +88,8 @@ fn pods_that_velero_is_filling_stay_unless_they_could_join_their_original() {
     for (origin, has_strict_peer_urls) in [("staging/db", true), ("staging/db", false), ("prod/db", false)] {
         let mut observed = copied(origin, 3);
         observed.spec.snapshot_count += 1;
-        observed.responses.clear();
-        for pod in observed.pods.values_mut() {
+        observed.clear_responses();
+        for (_, pod) in observed.pods_mut() {
             pod.state = PodState::Starting { detail: String::new() };
             pod.file_restore = Some(crate::observed::FileRestore { has_strict_peer_urls });
         }

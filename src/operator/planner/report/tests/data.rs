@@ -12,7 +12,7 @@ fn a_member_that_steps_out_for_its_data_is_named_with_what_it_says() {
     let mut observed = look(&[]);
     let name = crate::MemberName::new("db", 2);
     let detail = "its data differ from what a majority holds: at revision 17".to_owned();
-    observed.responses.insert(name, Response::Unusable { fault: DataFault::Corrupt, detail, position: None });
+    observed.set_response(name, Response::Unusable { fault: DataFault::Corrupt, detail, position: None });
     let report = report_of(&observed);
     holds(&report, ConditionType::DataDiffers, ConditionStatus::True, ConditionReason::MemberCorrupt);
     let status = report.status.conditions.iter().find(|held| held.kind == ConditionType::DataDiffers);

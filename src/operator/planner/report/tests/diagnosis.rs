@@ -17,7 +17,7 @@ fn degraded(observed: &Observed) -> (ConditionReason, String) {
 #[test]
 fn quorum_loss_warns_once_and_names_the_cause() {
     let mut observed = look(&[1, 2]);
-    for pod in observed.pods.values_mut().skip(1) {
+    for pod in observed.pods_mut().map(|(_, pod)| pod).skip(1) {
         pod.state = PodState::Failing { detail: "OOMKilled".to_owned() };
     }
     let report = report_of(&observed);
@@ -33,10 +33,11 @@ fn quorum_loss_warns_once_and_names_the_cause() {
 #[test]
 fn unschedulable_pods_degrade_a_new_cluster_after_30_seconds() {
     let mut observed = look(&[0, 1, 2]);
-    observed.volumes.values_mut().for_each(|volume| volume.annotations.as_mut().unwrap().cluster_id = None);
-    for pod in observed.pods.values_mut() {
+    observed.volumes_mut().for_each(|(_, volume)| volume.annotations.as_mut().unwrap().cluster_id = None);
+    let now = observed.now;
+    for (_, pod) in observed.pods_mut() {
         pod.state = PodState::Starting { detail: "no node".to_owned() };
-        (pod.node, pod.created) = (None, Some(observed.now));
+        (pod.node, pod.created) = (None, Some(now));
     }
     assert_eq!(degraded(&observed).0, ConditionReason::Settled);
     observed.now += SignedDuration::from_secs(30);
@@ -49,10 +50,10 @@ fn unschedulable_pods_degrade_a_new_cluster_after_30_seconds() {
 #[test]
 fn a_removed_member_that_has_exited_degrades_nothing() {
     let mut observed = look(&[]);
-    let mut pod = observed.pods.values().next().unwrap().clone();
+    let mut pod = observed.pods().map(|(_, pod)| pod).next().unwrap().clone();
     pod.state = PodState::Failing { detail: "the container exited with code 0".to_owned() };
     pod.created = Some(observed.now - SignedDuration::from_hours(1));
-    observed.pods.insert(MemberName::new("db", 7), pod);
+    observed.set_pod(MemberName::new("db", 7), pod);
     assert_eq!(degraded(&observed).0, ConditionReason::Settled);
 }
 
@@ -79,8 +80,9 @@ fn ready_requires_an_endpoint() {
 #[test]
 fn missing_endpoints_warn_only_after_the_members_have_served_for_30_seconds() {
     let mut observed = Observed { client_endpoint_ready: Some(false), ..look(&[]) };
-    for pod in observed.pods.values_mut() {
-        pod.created = Some(observed.now - SignedDuration::from_hours(1));
+    let now = observed.now;
+    for (_, pod) in observed.pods_mut() {
+        pod.created = Some(now - SignedDuration::from_hours(1));
     }
     for (seconds, is_warned) in [(0, false), (29, false), (1, true)] {
         observed.now += SignedDuration::from_secs(seconds);
@@ -94,7 +96,8 @@ fn missing_endpoints_warn_only_after_the_members_have_served_for_30_seconds() {
 #[test]
 fn the_corrupt_alarm_degrades_the_cluster() {
     let mut observed = look(&[]);
-    let Some(Response::Running(member)) = observed.responses.values_mut().next() else {
+    let Some(Response::Running(member)) = observed.responses_mut().map(|(_, response)| response).next()
+    else {
         panic!("db-0 responds")
     };
     member.corrupt = true;
@@ -104,7 +107,7 @@ fn the_corrupt_alarm_degrades_the_cluster() {
 #[test]
 fn all_terminating_pvcs_are_named() {
     let mut observed = look(&[]);
-    observed.volumes.values_mut().for_each(|volume| volume.state = VolumeState::Terminating);
+    observed.volumes_mut().for_each(|(_, volume)| volume.state = VolumeState::Terminating);
     let (_, message) = degraded(&observed);
     assert!(message.starts_with("PVCs db-0, db-1, db-2 are Terminating"), "{message}");
 }
@@ -112,7 +115,7 @@ fn all_terminating_pvcs_are_named() {
 #[test]
 fn the_failed_start_of_a_removed_member_is_ignored() {
     let mut observed = look(&[]);
-    observed.start_failures.insert(observed.member_name(3), "exceeded quota".to_owned());
+    observed.member_mut(&observed.member_name(3)).start_failure = Some("exceeded quota".to_owned());
     assert_eq!(degraded(&observed).0, ConditionReason::Settled);
 }
 
@@ -131,7 +134,7 @@ fn an_initial_member_that_answers_late_degrades_the_cluster_only_after_30_second
     let mut observed = look(&[2]);
     let now = observed.now;
     observed.status.history = report_of(&Observed { now, ..Observed::empty() }).status.history;
-    observed.pods.values_mut().for_each(|pod| pod.created = Some(now));
+    observed.pods_mut().for_each(|(_, pod)| pod.created = Some(now));
     assert_eq!(degraded(&observed).0, ConditionReason::Settled);
     observed.now += SignedDuration::from_secs(30);
     assert_eq!(degraded(&observed).0, ConditionReason::MemberUnhealthy);

@@ -171,7 +171,7 @@ fn members_that_have_just_started_are_not_taken_for_distant_ones() {
 #[test]
 fn where_nobody_tells_of_others_nothing_is_claimed() {
     let mut observed = look(&[]);
-    observed.responses.clear();
+    observed.clear_responses();
     let report = report_of(&observed);
     holds(&report, ConditionType::ClockSkew, ConditionStatus::Unknown, ConditionReason::StaleView);
     holds(&report, ConditionType::TimingMismatch, ConditionStatus::Unknown, ConditionReason::StaleView);

@@ -13,7 +13,7 @@ use crate::validate::validate;
 /// A node's zone is its first letter.
 fn cluster(members: [&str; 3], suitable: &[&str]) -> Observed {
     let mut observed = look(&[]);
-    for (pod, node) in observed.pods.values_mut().zip(members) {
+    for (pod, node) in observed.pods_mut().map(|(_, pod)| pod).zip(members) {
         pod.node = Some(node.to_owned());
     }
     let zones = members.iter().chain(suitable).map(|node| ((*node).to_owned(), node[..1].to_owned()));
@@ -54,7 +54,7 @@ fn placement_is_not_reported_as_safe_without_the_nodes() {
     let mut observed = cluster(["a1", "a2", "a3"], &[]);
     observed.topology = Topology::Unreadable("forbidden".to_owned());
     holds(&report_of(&observed), PlacementSafe, Unknown, NodesUnreadable);
-    observed.pods.values_mut().for_each(|pod| pod.node = Some("a1".to_owned()));
+    observed.pods_mut().for_each(|(_, pod)| pod.node = Some("a1".to_owned()));
     holds(&report_of(&observed), PlacementSafe, False, QuorumOnOneNode);
     assert_eq!(step(&observed), Step::Nothing);
 }
@@ -62,7 +62,7 @@ fn placement_is_not_reported_as_safe_without_the_nodes() {
 #[test]
 fn no_move_starts_while_a_member_is_unhealthy() {
     let mut observed = cluster(["a1", "a1", "b1"], &["a1", "b1", "c1"]);
-    observed.responses.remove(&observed.member_name(2));
+    observed.member_mut(&observed.member_name(2)).status = Default::default();
     assert_eq!(step(&observed), Step::Nothing);
 }
 
@@ -73,7 +73,7 @@ fn the_new_member_avoids_full_domains_and_is_given_up_if_it_finds_no_node() {
     let names = |names: [&str; 2]| names.map(str::to_owned).to_vec();
     let neighbors = start_options.avoid.neighbors.clone();
     let node_of = |name: &String| {
-        observed.pods.iter().find(|(member, _)| member.to_string() == *name).unwrap().1.node.clone().unwrap()
+        observed.pods().find(|(member, _)| member.to_string() == *name).unwrap().1.node.clone().unwrap()
     };
     assert_eq!(neighbors.iter().map(node_of).collect::<Vec<_>>(), ["a1", "b1"]);
     assert_eq!(
@@ -81,11 +81,11 @@ fn the_new_member_avoids_full_domains_and_is_given_up_if_it_finds_no_node() {
         Avoid { nodes: names(["a1", "b1"]), zones: names(["a", "b"]), neighbors, ..Avoid::default() }
     );
 
-    let mut pending = observed.pods[&observed.member_name(0)].clone();
+    let mut pending = observed.pod(&observed.member_name(0)).unwrap().clone();
     pending.state = PodState::Starting { detail: "Insufficient memory".to_owned() };
     (pending.node, pending.created) = (None, Some(observed.now));
-    observed.volumes.insert(start_options.member.clone(), Volume::usable(Some(start_options.annotations)));
-    observed.pods.insert(start_options.member.clone(), pending);
+    observed.set_volume(start_options.member.clone(), Volume::usable(Some(start_options.annotations)));
+    observed.set_pod(start_options.member.clone(), pending);
     assert_eq!((step(&observed), report_of(&observed).status.rebalance_retry_time), (Step::Nothing, None));
 
     observed.now += SignedDuration::from_mins(2);

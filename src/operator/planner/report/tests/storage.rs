@@ -19,7 +19,7 @@ fn size_and_warning_change_only_beyond_their_margins() {
         (7_500, 7_500, true, 0),
         (7_400, 7_400, false, 0),
     ] {
-        for (name, response) in &mut observed.responses {
+        for (name, response) in observed.responses_mut() {
             if let Response::Running(member) = response {
                 member.used_bytes = used;
                 member.quota_bytes = if name.ordinal() == 1 { 10_000 } else { 20_000 };
@@ -34,7 +34,7 @@ fn size_and_warning_change_only_beyond_their_margins() {
         holds(&report, ConditionType::Ready, ConditionStatus::True, ConditionReason::AsSpecified);
         observed.status = report.status;
     }
-    observed.responses.clear();
+    observed.clear_responses();
     assert_eq!(report_of(&observed).status.storage, observed.status.storage);
 }
 
@@ -42,7 +42,8 @@ fn filled(limit: Limit, used_bytes: u64, history_bytes: u64, forecast: Forecast)
     let mut observed = look(&[]);
     let usage = Usage { limit, limit_bytes: 100, used_bytes, history_bytes, forecast };
     let limits = vec![Usage { limit: Limit::Quota, limit_bytes: 10_000, ..usage }, usage];
-    observed.space.insert(observed.member_name(1), MemberSpace { limits, quota_alarms: Vec::new() });
+    observed.state_mut(&observed.member_name(1)).space =
+        Some(MemberSpace { limits, quota_alarms: Vec::new() });
     observed
 }
 
@@ -72,9 +73,10 @@ fn without_auto_grow_only_the_alarm_of_the_quota_is_disarmed_and_only_with_room(
     for (is_of_quota, used, disarms) in [(true, 50, true), (true, 95, false), (false, 50, false)] {
         let mut observed = filled(Limit::Memory, used, 0, Forecast::Steady);
         let name = observed.member_name(1);
-        let Some(Response::Running(member)) = observed.responses.get_mut(&name) else { unreachable!() };
+        let Some(Response::Running(member)) = observed.response_mut(&name) else { unreachable!() };
         member.no_space = true;
-        observed.space.get_mut(&name).unwrap().quota_alarms.extend(is_of_quota.then_some(member.member));
+        let id = member.member;
+        observed.state_mut(&name).space.as_mut().unwrap().quota_alarms.extend(is_of_quota.then_some(id));
         assert_eq!(crate::space::decide(&observed).disarm, disarms);
     }
 }
@@ -83,11 +85,15 @@ fn without_auto_grow_only_the_alarm_of_the_quota_is_disarmed_and_only_with_room(
 fn while_puts_fail_the_advice_helps_at_once() {
     for (used, advice) in [(99, "`kubectl kvorum ctl db -n prod -- compaction 7`"), (20, "about to disarm")] {
         let mut observed = filled(Limit::Quota, used, used, Forecast::FullInSeconds(3_000));
-        for response in observed.responses.values_mut() {
+        for (_, response) in observed.responses_mut() {
             let Response::Running(member) = response else { unreachable!() };
             (member.no_space, member.revision) = (true, 7);
-            observed.space.values_mut().for_each(|space| space.quota_alarms.push(member.member));
         }
+        let ids: Vec<_> = observed.running().map(|(_, status)| status.member).collect();
+        observed
+            .states_mut()
+            .filter_map(|state| state.space.as_mut())
+            .for_each(|space| space.quota_alarms.extend(&ids));
         let status = report_of(&observed).status;
         assert_eq!(status.capacity.unwrap().full_time.unwrap().0 <= observed.now, used == 99);
         let message = status.next_step.unwrap().message;
@@ -108,7 +114,7 @@ fn a_pending_size_names_the_field_that_requested_it() {
             grown.map(|size| AutoGrowStatus { size: Some(size.to_owned()), ..AutoGrowStatus::default() });
         crate::space::apply(&mut observed.spec.storage, Some(&observed.status), 0.0, 0.0);
         let name = observed.member_name(1);
-        observed.volumes.get_mut(&name).unwrap().smaller = Some(Growth::Growing);
+        observed.volume_mut(&name).unwrap().smaller = Some(Growth::Growing);
 
         let report = report_of(&observed);
         holds(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::Maintaining);

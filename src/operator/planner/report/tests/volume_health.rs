@@ -1,10 +1,11 @@
 //! Members with a damaged, full or copied volume, and voters that have no data yet.
 
 use jiff::SignedDuration;
+use kvorum_core::verdict::Cause;
 
 use super::*;
 use crate::observed::membership::Membership;
-use crate::observed::{DataFault, Links, Measured, VolumeHealth};
+use crate::observed::{DataFault, Links, Measured, MemberState, Repair};
 use crate::plan::owned_resources;
 use crate::reason::WaitingOn;
 use crate::step::{Plan, Step};
@@ -19,7 +20,7 @@ fn name(ordinal: u32) -> MemberName {
 fn cluster(silent: &[u32], linked: &[u64]) -> Observed {
     let mut observed = look(silent);
     let settings = validate(&observed).unwrap().settings;
-    observed.pods.values_mut().for_each(|pod| pod.settings = settings.clone());
+    observed.pods_mut().for_each(|(_, pod)| pod.settings = settings.clone());
     let up: std::collections::BTreeSet<_> = linked.iter().copied().map(MemberId).collect();
     observed.links = Some(Links { settled: up.clone(), up });
     observed
@@ -27,7 +28,14 @@ fn cluster(silent: &[u32], linked: &[u64]) -> Observed {
 
 fn damage(observed: &mut Observed, ordinal: u32, stalled_seconds: u64) {
     let (damage, stalled_for) = (Some(DAMAGE.to_owned()), Duration::from_secs(stalled_seconds));
-    observed.volume_health.insert(name(ordinal), VolumeHealth { damage, stalled_for, ..Default::default() });
+    run(observed, ordinal).repair = Repair { damage, stalled_for, ..Default::default() };
+}
+
+/// Lets the member report that it runs on an intact volume, and returns that state.
+fn run(observed: &mut Observed, ordinal: u32) -> &mut MemberState {
+    let state = observed.state_mut(&name(ordinal));
+    *state = MemberState { is_running: true, ..Default::default() };
+    state
 }
 
 fn plan_of(observed: &Observed) -> Plan {
@@ -83,9 +91,11 @@ fn each_repair_causes_one_event() {
     for (repairs, expected) in
         [(Some(1), 1), (Some(1), 0), (None, 0), (Some(1), 0), (Some(2), 1), (Some(0), 0), (Some(1), 1)]
     {
-        let health =
-            |repairs| VolumeHealth { repairs, last_repaired: DAMAGE.to_owned(), ..Default::default() };
-        observed.volume_health = repairs.map(|repairs| (name(2), health(repairs))).into_iter().collect();
+        observed.clear_states();
+        if let Some(count) = repairs {
+            run(&mut observed, 2).repair =
+                Repair { count, last_repaired: DAMAGE.to_owned(), ..Default::default() };
+        }
         assert_eq!(publish(&mut observed), vec!["MemberRepaired"; expected], "{repairs:?}");
     }
     holds(&report_of(&observed), ConditionType::Ready, ConditionStatus::True, ConditionReason::AsSpecified);
@@ -96,14 +106,14 @@ fn a_member_that_has_stepped_aside_is_reported_and_not_replaced() {
     assert_eq!(plan_after_an_hour(&mut cluster(&[2], &[2])).step.to_string(), "start db-3");
 
     let mut observed = cluster(&[2], &[2]);
-    observed.volume_health.insert(name(2), VolumeHealth { stepped_aside: true, ..Default::default() });
+    run(&mut observed, 2).verdict = Cause::VolumeFull.into();
     assert_eq!(publish(&mut observed), ["MemberSteppedAside"]);
     let plan = plan_after_an_hour(&mut observed);
     assert_eq!((plan.step, plan.waiting_on), (Step::Nothing, Some(WaitingOn::FreeSpace { member: name(2) })));
     assert!(message(&observed, ConditionType::Degraded).contains("db-2 has stepped aside"));
 
     let mut returned = Observed { status: observed.status, ..cluster(&[], &[2, 3]) };
-    returned.volume_health.insert(name(2), VolumeHealth::default());
+    run(&mut returned, 2);
     assert_eq!(publish(&mut returned), ["MemberReturned"]);
     assert!(publish(&mut returned).is_empty());
 }
@@ -112,10 +122,9 @@ fn a_member_that_has_stepped_aside_is_reported_and_not_replaced() {
 fn a_member_whose_disk_hangs_is_named_and_replaced_even_if_it_responds_to_pings() {
     for linked in [&[2][..], &[2, 3]] {
         let mut observed = cluster(&[2], linked);
-        let hung = VolumeHealth::of(kvorum_core::verdict::Cause::WalStalled.into());
-        observed
-            .volume_health
-            .insert(name(2), VolumeHealth { blocked: Some("it has stalled".into()), ..hung });
+        let state = run(&mut observed, 2);
+        state.verdict = Cause::WalStalled.into();
+        state.blocked = Some("it has stalled".into());
         assert_eq!(plan_of(&observed).step, Step::Nothing);
         assert_eq!(plan_after_an_hour(&mut observed).step.to_string(), "start db-3");
         assert!(message(&observed, ConditionType::Degraded).contains("db-2 cannot serve: it has stalled"));
@@ -153,7 +162,7 @@ fn a_stalled_member_that_serves_leaves_the_service_first() {
     damage(&mut observed, 2, 300);
     assert_eq!(plan_of(&observed).waiting_on, Some(WaitingOn::EndpointRemoval { members: vec![name(2)] }));
     assert_ne!(owned_resources(&validate(&observed).unwrap(), &observed), before);
-    observed.pods.get_mut(&name(2)).unwrap().ready = false;
+    observed.pod_mut(&name(2)).unwrap().ready = false;
     assert_eq!(plan_of(&observed).step, Step::Remove { member: name(2), id: MemberId(3) });
 }
 
@@ -164,10 +173,10 @@ fn a_damaged_member_does_not_become_leader_and_keeps_its_intact_peers() {
     assert_eq!(successor(&observed), Some(name(1)));
     damage(&mut observed, 1, 0);
     assert_eq!(successor(&observed), Some(name(2)));
-    observed.volume_health.insert(name(2), VolumeHealth { stepped_aside: true, ..Default::default() });
+    run(&mut observed, 2).verdict = Cause::VolumeFull.into();
     assert_eq!(successor(&observed), None);
 
-    observed.volume_health.clear();
+    observed.clear_states();
     observed.spec.snapshot_count += 1;
     assert_eq!(plan_of(&observed).step, Step::Stop { member: name(1) });
     damage(&mut observed, 2, 0);
@@ -182,17 +191,17 @@ fn a_copied_volume_is_replaced_only_on_request() {
         detail: "its original runs".to_owned(),
         position: None,
     };
-    observed.responses.insert(name(2), copied.clone());
+    observed.set_response(name(2), copied.clone());
     assert_eq!(plan_after_an_hour(&mut observed).step, Step::Nothing);
     assert!(message(&observed, ConditionType::Degraded).contains("the volume of db-2 is a copy"));
     assert!(report_of(&observed).status.manual_action.unwrap().ends_with("kvorum.dev/replace=db-2"));
     observed.replace_annotation = Some("db-2".to_owned());
-    observed.pods.get_mut(&name(2)).unwrap().ready = false;
+    observed.pod_mut(&name(2)).unwrap().ready = false;
     assert_eq!(plan_of(&observed).step, Step::Remove { member: name(2), id: MemberId(3) });
 
     // Copies of all volumes are not lost data.
     let mut observed = cluster(&[0, 1, 2], &[]);
-    observed.responses.values_mut().for_each(|response| *response = copied.clone());
+    observed.responses_mut().for_each(|(_, response)| *response = copied.clone());
     assert_eq!(plan_after_an_hour(&mut observed).step, Step::Nothing);
     holds(&report_of(&observed), ConditionType::DataLost, ConditionStatus::False, ConditionReason::Settled);
     assert!(message(&observed, ConditionType::Degraded).contains("the volume of db-0 is a copy"));
@@ -201,7 +210,7 @@ fn a_copied_volume_is_replaced_only_on_request() {
 #[test]
 fn a_volume_with_writes_that_the_cluster_has_lost_is_kept() {
     let mut observed = cluster(&[2], &[2]);
-    observed.responses.insert(
+    observed.set_response(
         name(2),
         Response::Unusable { fault: DataFault::Diverged, detail: "why".to_owned(), position: None },
     );
@@ -213,7 +222,7 @@ fn a_volume_with_writes_that_the_cluster_has_lost_is_kept() {
 #[test]
 fn a_voter_without_data_is_shown_and_does_not_count() {
     let mut observed = cluster(&[2], &[2, 3, 9]);
-    for response in observed.responses.values_mut() {
+    for (_, response) in observed.responses_mut() {
         let Response::Running(RunningStatus { list: Some(list), .. }) = response else { continue };
         list.members[2].name.clear();
         let peer_urls = vec!["http://new:2380".to_owned()];

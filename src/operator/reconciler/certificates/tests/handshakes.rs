@@ -7,7 +7,8 @@ use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::*;
-use crate::{MemberPod, PodState, Response, Settings};
+use crate::observed::ProbeErrorKind;
+use crate::{MemberPod, PodState, Settings};
 
 const RUNNING: &[Protocol] = &[Protocol::Http2, Protocol::Http1];
 /// A member that is starting refuses HTTP/2 before it looks at any certificate.
@@ -86,10 +87,11 @@ async fn handshake_error(members: &Members, url: &str) -> Option<String> {
         sidecar_failure: None,
         file_restore: None,
     };
-    cluster.observed.pods.insert(member.clone(), pod);
-    cluster.observed = members.probe(&cluster.observed).await.complete(cluster.observed.clone());
-    let Response::Silent { detail } = &cluster.observed.responses[&member] else { panic!("it responded") };
-    cluster.observed.tls.handshake_failed.contains(&member).then(|| detail.clone())
+    cluster.observed.member_mut(&member).pod = Some(pod);
+    members.probe(&mut cluster.observed).await;
+    let status = &cluster.observed.member(&member).status;
+    assert!(status.error().is_some(), "it responded");
+    status.failure(ProbeErrorKind::HandshakeFailed).map(str::to_owned)
 }
 
 #[tokio::test]

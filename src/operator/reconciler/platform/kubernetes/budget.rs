@@ -172,7 +172,11 @@ mod tests {
     }
 
     fn evicted(planned: &Pods, current: &Pods, disrupted: &Value) -> Option<u32> {
-        let disruption = Disruption { member: member(0), voters: (0..3).map(member).collect() };
+        let disruption = Disruption {
+            member: member(0),
+            voters: (0..3).map(member).collect(),
+            probed_at: Default::default(),
+        };
         let now = "2026-01-01T01:00:00Z".parse().unwrap();
         find_evicted(&disruption, planned, current, Some(&closed(1, 3, disrupted)), now)
             .map(MemberName::ordinal)

@@ -169,7 +169,7 @@ async fn a_step_that_was_planned_from_a_hung_watch_is_checked_against_a_list() {
     }
     let place = api.place();
     place.server.watch::<Pod>(None).take(api.watched_pods.len() + 2).count().await;
-    let is_starting = |observed: &Observed| observed.pods[&member(1)].state.is_starting();
+    let is_starting = |observed: &Observed| observed.pod(&member(1)).unwrap().state.is_starting();
     assert!(!is_starting(&place.observe().await.expect("all can be read").0));
     let reconcile =
         Reconciler::new(place, LeaderLease::Unbounded).reconcile().await.expect("it is reconciled");

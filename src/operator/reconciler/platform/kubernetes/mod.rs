@@ -210,7 +210,7 @@ impl Platform for Kubernetes {
         observed.client_endpoint_ready = Some(endpoints::is_client_service_ready(&found).await);
         observed.topology = self.server.nodes.topology(self.server.client(), &observed);
         (observed.backups, observed.schedules) = self.read_backups(&found.cluster, &observed).await;
-        observed.volumes = Box::pin(self.with_origins(observed.volumes, &observed.cluster.uid)).await?;
+        Box::pin(self.add_origins(&mut observed)).await?;
         Ok((observed, found))
     }
 

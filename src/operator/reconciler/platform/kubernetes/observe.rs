@@ -16,7 +16,8 @@ use crate::names::{
     discovery_name,
 };
 use crate::observed::{
-    Claim, Confirmed, Growth, Identity, MemberPod, Observed, PodState, Registry, Service, Volume, VolumeState,
+    Claim, Confirmed, Growth, Identity, Member, MemberPod, Observed, PodState, Registry, Service, Volume,
+    VolumeState,
 };
 use crate::platform::{PlatformError, last_error};
 use crate::pod_status::{self, ContainerState};
@@ -45,8 +46,7 @@ pub(super) fn observed(found: &Found) -> Result<Observed, PlatformError> {
         status: cluster.status.clone().unwrap_or_default(),
         now: found.now,
         addressing: addressing(&identity.name, &identity.namespace),
-        pods: pods.collect(),
-        volumes: volumes.collect::<Result<_, PlatformError>>()?,
+        members: Member::join(pods, volumes.collect::<Result<Vec<_>, PlatformError>>()?),
         nodes: found.topology.nodes.clone(),
         nodes_hidden: found.topology.forbidden.clone().or_else(|| found.classes.forbidden.clone()),
         refused: found.refused.clone(),

@@ -1,40 +1,33 @@
 //! Finds the origin of copied PVCs that do not record one, because they were backed up under Kvorum 0.3.
 
-use std::collections::BTreeMap;
-
 use kube::ResourceExt;
 use kube::api::ListParams;
 use kvorum_api::KvorumCluster;
 
 use super::{Kubernetes, failed};
-use crate::names::MemberName;
-use crate::observed::Volume;
+use crate::observed::Observed;
 use crate::platform::PlatformError;
 
-type Volumes = BTreeMap<MemberName, Volume>;
-
 impl Kubernetes {
-    /// Returns the volumes, with the origin of those whose owner is in another namespace. It makes a request only until
+    /// Adds the origin to the volumes whose owner is in another namespace. It makes a request only until
     /// the PVCs are adopted.
-    pub(super) async fn with_origins(
-        &self,
-        mut volumes: Volumes,
-        uid: &str,
-    ) -> Result<Volumes, PlatformError> {
-        let volume_annotations = volumes.values_mut().filter_map(|volume| volume.annotations.as_mut());
+    pub(super) async fn add_origins(&self, observed: &mut Observed) -> Result<(), PlatformError> {
+        let uid = observed.cluster.uid.as_str();
+        let volumes = observed.members.values_mut().filter_map(|member| member.volume.as_mut());
+        let volume_annotations = volumes.filter_map(|volume| volume.annotations.as_mut());
         let volume_annotations = volume_annotations.filter(|annotations| {
             annotations.origin.is_none() && annotations.cluster_id.is_some() && !annotations.retired
         });
         let volume_annotations: Vec<_> =
             volume_annotations.filter(|annotations| annotations.owner != uid).collect();
         if volume_annotations.is_empty() {
-            return Ok(volumes);
+            return Ok(());
         }
         let namesakes = ListParams::default().fields(&format!("metadata.name={}", self.name));
         let clusters = match self.server.api::<KvorumCluster>(None).list_metadata(&namesakes).await {
             Ok(clusters) => clusters.items,
             // An operator for one namespace must rely on the members, which refuse a peer at another address.
-            Err(kube::Error::Api(status)) if status.code == 403 => return Ok(volumes),
+            Err(kube::Error::Api(status)) if status.code == 403 => return Ok(()),
             Err(error) => return Err(failed("list KvorumClusters", error)),
         };
         for annotations in volume_annotations {
@@ -42,6 +35,6 @@ impl Kubernetes {
             annotations.origin =
                 owner.and_then(|owner| Some(format!("{}/{}", owner.namespace()?, self.name)));
         }
-        Ok(volumes)
+        Ok(())
     }
 }

@@ -327,7 +327,7 @@ impl Kubernetes {
             let version = claim.resource_version().filter(|_| is_empty);
             return self.delete_version(claim, version, format!("delete PVC {member}")).await;
         }
-        let annotations = observed.volumes.get(member).and_then(|volume| volume.annotations.clone());
+        let annotations = observed.member(member).annotations().cloned();
         let annotations = annotations.unwrap_or_else(|| VolumeAnnotations::unknown(observed));
         self.annotate(found, member, &annotations.retired(observed.now)).await
     }
@@ -349,7 +349,7 @@ impl Kubernetes {
             return Ok(());
         }
         let ours = found.claims.iter().filter(|(member, _)| {
-            let annotations = observed.volumes.get(*member).and_then(|volume| volume.annotations.as_ref());
+            let annotations = observed.member(*member).annotations();
             annotations.is_some_and(|annotations| annotations.owner == observed.cluster.uid)
         });
         let deletions = ours.map(|(member, claim)| self.delete(claim, format!("delete PVC {member}")));
@@ -360,9 +360,8 @@ impl Kubernetes {
     pub(super) async fn let_go(&self, observed: &Observed) -> Result<(), PlatformError> {
         let kept = observed.spec.storage.retention.on_delete == RetentionPolicy::Retain;
         let ours = |annotations: &VolumeAnnotations| annotations.owner == observed.cluster.uid;
-        let held =
-            !kept && observed.volumes.values().filter_map(|volume| volume.annotations.as_ref()).any(ours);
-        let is_done = observed.orphaning || (!held && observed.pods.is_empty());
+        let held = !kept && observed.annotations().map(|(_, annotations)| annotations).any(ours);
+        let is_done = observed.orphaning || (!held && !observed.has_pods());
         if !observed.deleting || !is_done {
             return Ok(());
         }

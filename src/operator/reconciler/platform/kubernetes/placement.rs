@@ -18,9 +18,9 @@ const KARPENTER_POOL: &str = "karpenter.sh/nodepool";
 
 /// Summarizes `all` nodes, by name, for one cluster.
 pub(super) fn summarize(all: &BTreeMap<String, Node>, observed: &Observed) -> Nodes {
-    let running = observed.pods.values().filter_map(|pod| pod.node.as_ref());
+    let running = observed.pods().filter_map(|(_, pod)| pod.node.as_ref());
     let used: Vec<_> =
-        running.chain(observed.volumes.values().filter_map(|volume| volume.node.as_ref())).collect();
+        running.chain(observed.volumes().filter_map(|(_, volume)| volume.node.as_ref())).collect();
     let (mut nodes, mut per_zone) = (Nodes::default(), BTreeMap::<_, i32>::new());
     for (name, node) in all {
         nodes.has_karpenter |= node.labels().contains_key(KARPENTER_POOL);

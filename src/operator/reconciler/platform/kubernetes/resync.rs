@@ -51,7 +51,7 @@ impl Kubernetes {
     /// Asks for a resync of each member that has no link to a new Pod, although that Pod's member is healthy.
     pub(super) async fn resync_missed_hints(&self, observed: &Observed, found: &Found) {
         let running = || {
-            found.pods.iter().filter_map(|(name, pod)| match observed.responses.get(name)? {
+            found.pods.iter().filter_map(|(name, pod)| match observed.response(name)? {
                 Response::Running(status) => Some((status, pod)),
                 _ => None,
             })

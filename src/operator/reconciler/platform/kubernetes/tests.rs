@@ -217,7 +217,7 @@ fn a_claim_that_has_lost_its_volume_is_a_lost_disk() {
         let status = PersistentVolumeClaimStatus { phase: Some(phase.into()), ..Default::default() };
         found.claims.get_mut(&member(1)).unwrap().status = Some(status);
         let observed = observe::observed(&found).unwrap();
-        assert_eq!(observed.volumes[&member(1)].state, state, "{phase}");
+        assert_eq!(observed.volume(&member(1)).unwrap().state, state, "{phase}");
     }
 }
 
@@ -378,7 +378,7 @@ fn a_pod_that_its_node_does_not_take_is_not_made_again_at_once() {
     let mut state_after = |seconds| {
         let made = found.now - jiff::SignedDuration::from_secs(seconds);
         found.pods.get_mut(&member(1)).unwrap().metadata.creation_timestamp = Some(Time(made));
-        observe::observed(&found).unwrap().pods[&member(1)].state.clone()
+        observe::observed(&found).unwrap().pod(&member(1)).unwrap().state.clone()
     };
     assert_eq!(state_after(2), PodState::Failing { detail: "Evicted".into() });
     assert_eq!(state_after(10), PodState::Terminated { detail: "Evicted".into() });

@@ -117,8 +117,7 @@ fn read_result(name: &str, home: &Path) -> (JobState, Option<Timestamp>) {
 /// Addresses the voters directly, because there is no client Service.
 fn member_access(observed: &Observed) -> Access {
     let voters = observed.running().filter(|(_, member)| !member.learner);
-    let urls: Vec<_> =
-        voters.filter_map(|(name, _)| observed.pods.get(name)?.client_url.as_deref()).collect();
+    let urls: Vec<_> = voters.filter_map(|(name, _)| observed.member(name).client_url()).collect();
     let mut access = target_access(observed);
     access.args.retain(|argument| !argument.starts_with("--endpoints="));
     access.args.push(format!("--endpoints={}", urls.join(",")));

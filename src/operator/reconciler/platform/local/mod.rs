@@ -41,7 +41,7 @@ use crate::import::{JobKind, JobRequest, Jobs};
 use crate::names::{
     Addressing, CONFIRM_EMPTY, CONFIRM_RECOVERY, MemberName, REPLACE, RESTART, discovery_name,
 };
-use crate::observed::{Confirmed, Identity, Observed, Registry, VolumeAnnotations};
+use crate::observed::{Confirmed, Identity, Member, Observed, Registry, VolumeAnnotations};
 use crate::step::{OwnedResources, StartOptions, Step};
 use crate::validate::EffectiveSpec;
 
@@ -214,8 +214,7 @@ impl Platform for Local {
             status,
             now: Timestamp::now(),
             addressing: self.addressing(),
-            pods: processes,
-            volumes,
+            members: Member::join(processes, volumes),
             replace_annotation: asked(REPLACE),
             restart: self.restart_value(),
             registry: self.registry(),
@@ -270,9 +269,15 @@ impl Platform for Local {
                 Ok(())
             }
             Step::Dismantle { policy } => {
-                observed.pods.keys().for_each(|member| self.processes.stop(&member.to_string()));
-                match observed.pods.is_empty() && *policy == RetentionPolicy::Delete {
-                    true => observed.volumes.keys().try_for_each(|member| self.release(member, *policy)),
+                observed
+                    .pods()
+                    .map(|(name, _)| name)
+                    .for_each(|member| self.processes.stop(&member.to_string()));
+                match !observed.has_pods() && *policy == RetentionPolicy::Delete {
+                    true => observed
+                        .volumes()
+                        .map(|(name, _)| name)
+                        .try_for_each(|member| self.release(member, *policy)),
                     false => Ok(()),
                 }
             }

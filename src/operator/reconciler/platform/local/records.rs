@@ -123,7 +123,7 @@ mod tests {
     #[test]
     fn what_is_no_question_is_not_answered() {
         let question = b"\x00\x07\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x01a\x00\x00\x21\x00\x01";
-        assert!(response(question, "a", &[1]).is_some());
+        assert!(respond(question, "a", &[1]).is_some());
         for length in 0..question.len() {
             assert_eq!(respond(&question[..length], "a", &[1]), None, "{length}");
         }

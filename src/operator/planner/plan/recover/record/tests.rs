@@ -1,5 +1,3 @@
-use std::collections::BTreeMap;
-
 use kvorum_core::types::{LogIndex, MemberId};
 
 use super::*;
@@ -17,9 +15,10 @@ struct Story {
 impl Story {
     fn new() -> Story {
         let mut observed = crate::report::tests::look(&[]);
-        let ids: Vec<MemberId> = observed.running().map(|(_, status)| status.member).collect();
-        observed.guards =
-            ids.into_iter().map(|id| (id, Guard { managed: true, synced: true })).collect::<BTreeMap<_, _>>();
+        for member in 1..=3_u32 {
+            let guard = Guard { member: MemberId(member.into()), managed: true, synced: true };
+            observed.state_mut(&observed.member_name(member - 1)).guard = Some(guard);
+        }
         let mut story =
             Story { observed, status: RecoveryStatus::default(), step: Step::Nothing, refused: false };
         story.moved_to(7);
@@ -35,7 +34,7 @@ impl Story {
     }
 
     fn lists(&mut self) -> impl Iterator<Item = &mut crate::observed::MemberList> {
-        self.observed.responses.values_mut().filter_map(|response| match response {
+        self.observed.responses_mut().filter_map(|(_, response)| match response {
             Response::Running(RunningStatus { list, .. }) => list.as_mut(),
             _ => None,
         })
@@ -46,7 +45,7 @@ impl Story {
     }
 
     fn guards(&mut self) -> impl Iterator<Item = &mut Guard> {
-        self.observed.guards.values_mut()
+        self.observed.states_mut().filter_map(|state| state.guard.as_mut())
     }
 
     /// One pass, and what it wrote down.
@@ -113,14 +112,14 @@ fn one_member_that_was_started_otherwise_is_enough() {
 #[test]
 fn whoever_does_not_tell_is_not_taken_to_refuse_but_goes_on_to() {
     let mut story = Story::new();
-    let silent = *story.observed.guards.keys().next().expect("there is one");
-    let guard = story.observed.guards.remove(&silent).expect("it is there");
+    let silent = story.observed.member_name(0);
+    let guard = story.observed.state_mut(&silent).guard.take();
     assert!(!story.reconcile().managed && story.status.managed_since.is_none());
-    story.observed.guards.insert(silent, guard);
+    story.observed.state_mut(&silent).guard = guard;
     story.reconcile();
     assert!(story.reconcile().managed);
     // It is the process that told, or one that the operator has made since.
-    story.observed.guards.clear();
+    story.observed.clear_states();
     assert!(story.reconcile().managed);
 }
 
@@ -164,8 +163,6 @@ fn beside_members_that_the_operator_did_not_make_nothing_is_managed() {
         learner: false,
     };
     story.lists().for_each(|list| list.members.push(stranger.clone()));
-    // Even if it says so itself: nobody knows how it is started the next time.
-    story.observed.guards.insert(stranger.id, Guard { managed: true, synced: true });
     assert!(!story.reconcile().managed);
 }
 
@@ -214,9 +211,10 @@ fn members_that_do_not_sync_are_noted_until_all_tell_that_they_do() {
     let mut story = Story::recorded();
     story.guards().next().expect("there is one").synced = false;
     assert!(story.reconcile().unsynced);
-    let guards = std::mem::take(&mut story.observed.guards);
+    let members = story.observed.members.clone();
+    story.observed.clear_states();
     assert!(story.reconcile().unsynced, "nobody told that it ended");
-    story.observed.guards = guards;
+    story.observed.members = members;
     story.guards().for_each(|guard| guard.synced = true);
     assert!(!story.reconcile().unsynced);
     story.observed.spec.pod.extra_args = vec!["--unsafe-no-fsync".into()];

@@ -8,16 +8,16 @@ use kvorum_api::MembershipMode;
 use kvorum_core::feature::{FeatureLevel, MemberLevels};
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::recovery::{CHECKSUM_OK, Position};
-use kvorum_core::types::{LogIndex, MemberId, Release};
+use kvorum_core::types::LogIndex;
 use kvorum_core::verdict::Cause;
 
 use super::shared::Shared;
 use super::{LAST, SETTLED_AFTER, VolumeFault, World, WorldPod, WorldVolume, node_of};
 use crate::names::MemberName;
 use crate::observed::{
-    BootstrapStage, DataFault, Guard, Identity, Links, Listed, Measured, MemberList, MemberPod, Node,
-    Observed, PodState, Registry, Response, RunningStatus, TokenState, Uninitialized, Volume,
-    VolumeAnnotations, VolumeHealth, VolumeState,
+    BootstrapStage, DataFault, Guard, Identity, Links, Listed, Measured, Member, MemberList, MemberPod,
+    MemberState, Node, Observed, PodState, Probe, Registry, Response, RunningStatus, TokenState,
+    Uninitialized, Volume, VolumeAnnotations, VolumeState,
 };
 use crate::step::{InitialClusterState, OwnedResources, PeerDiscovery};
 
@@ -114,15 +114,12 @@ impl World {
             (name.clone(), Volume { node: sees.then(|| node_of(name)), state: volume.state, ..usable })
         });
         let nodes = self.volumes.keys().filter(|_| sees).map(|name| (node_of(name), self.node(name)));
-        let serving = self.pods.iter().filter(|(_, pod)| pod.state == PodState::Running);
-        let responses = serving.map(|(name, _)| (name.clone(), self.response(name)));
         let mut observed = Observed {
             schedules: Ok(Vec::new()),
             declared_storage: None,
             default_tls: None,
             protections: Default::default(),
             omitted_protections: Default::default(),
-            space: Default::default(),
             largest_prefixes: None,
             tenants: Default::default(),
             backups: Default::default(),
@@ -131,7 +128,6 @@ impl World {
             topology: Default::default(),
             orphaning: false,
             client_endpoint_ready: None,
-            start_failures: Default::default(),
             cluster: Identity { name: "db".to_owned(), namespace: "prod".to_owned(), uid: self.uid.clone() },
             generation: 1,
             spec: (*self.spec).clone(),
@@ -139,21 +135,15 @@ impl World {
             status: (*self.status).clone(),
             now: self.now,
             addressing: Self::addressing(),
-            pods: pods.collect(),
-            volumes: volumes.collect(),
+            members: Member::join(pods, volumes),
             nodes: nodes.collect(),
             nodes_hidden: self.nodes_hidden.clone(),
             refused: Default::default(),
             replace_annotation: self.member_to_replace.map(|ordinal| self.name(ordinal).to_string()),
             registry: self.registry(),
             confirmed: self.confirmed.clone(),
-            responses: responses.collect(),
             links: self.leader.filter(|_| self.quorate()).map(|_| self.links()),
             measured: self.measured(),
-            releases: self.releases(),
-            guards: self.guards(),
-            volume_health: Default::default(),
-            state_errors: Default::default(),
             restart: self.restart.clone(),
             import: Default::default(),
             compared: self.compared.clone(),
@@ -161,49 +151,43 @@ impl World {
             auth: Default::default(),
             connection_secrets: Default::default(),
         };
-        self.observe_states(&mut observed);
+        for (name, pod) in self.pods.iter().filter(|(_, pod)| pod.state == PodState::Running) {
+            let member = observed.member_mut(name);
+            member.status = self.probe_status(name);
+            member.state = self.probe_state(name, pod);
+        }
         self.observe_volumes(&mut observed);
         self.observe_site(&mut observed);
         self.observe_verification(&mut observed);
         crate::protection::view(observed)
     }
 
-    /// Adds what the state requests have returned.
-    fn observe_states(&self, observed: &mut Observed) {
-        for name in observed.responses.keys() {
-            if self.unreadable.contains(name) || self.out_of_sight.contains(name) {
-                observed.state_errors.insert(name.clone(), "request timed out".to_owned());
-            } else if let Some(fault) = self.volume_faults.get(name) {
-                let health = match fault {
-                    VolumeFault::Damaged => {
-                        VolumeHealth { damage: Some(DAMAGE.to_owned()), ..Default::default() }
-                    }
-                    VolumeFault::Hung => {
-                        VolumeHealth { hung_disk: Some(Cause::WalStalled), ..Default::default() }
-                    }
-                };
-                observed.volume_health.insert(name.clone(), health);
-            }
+    fn probe_status(&self, name: &MemberName) -> Probe<Response> {
+        match self.response(name) {
+            Ok(value) => Probe::Ok { value, at: self.now },
+            Err(message) => Probe::no_response(message),
         }
     }
 
-    fn releases(&self) -> BTreeMap<MemberName, Release> {
-        let tells = |pod: &WorldPod| pod.state == PodState::Running && !self.is_too_old(pod);
-        let status = self.pods.iter().filter(|(_, pod)| tells(pod));
-        status.map(|(name, pod)| (name.clone(), self.release_of(pod))).collect()
-    }
-
-    /// Whoever runs with the settings by which it was started tells them.
-    fn guards(&self) -> BTreeMap<MemberId, Guard> {
-        let status = self.pods.iter().filter(|(name, pod)| {
-            let hidden = self.cut_off.contains(*name) || self.out_of_sight.contains(*name);
-            pod.state == PodState::Running && !pod.holds && !hidden
-        });
-        let guard = |pod: &WorldPod| {
+    fn probe_state(&self, name: &MemberName, pod: &WorldPod) -> Probe<MemberState> {
+        if self.unreadable.contains(name) || self.out_of_sight.contains(name) {
+            return Probe::no_response("request timed out");
+        }
+        let mut state = MemberState::default();
+        if !self.is_too_old(pod) {
+            state.release = Some(self.release_of(pod));
+        }
+        if !pod.holds && !self.cut_off.contains(name) {
             let managed = pod.settings.membership() == MembershipMode::Managed;
-            Guard { managed, synced: true }
-        };
-        status.filter_map(|(name, pod)| Some((self.data(name)?, guard(pod)))).collect()
+            state.guard = self.data(name).map(|member| Guard { member, managed, synced: true });
+        }
+        state.is_running = self.volume_faults.contains_key(name);
+        match self.volume_faults.get(name) {
+            Some(VolumeFault::Damaged) => state.repair.damage = Some(DAMAGE.to_owned()),
+            Some(VolumeFault::Hung) => state.verdict = Cause::WalStalled.into(),
+            None => {}
+        }
+        Probe::Ok { value: state, at: self.now }
     }
 
     pub(super) fn registry(&self) -> Registry {
@@ -262,41 +246,41 @@ impl World {
         }
     }
 
-    fn response(&self, name: &MemberName) -> Response {
+    fn response(&self, name: &MemberName) -> Result<Response, &'static str> {
         if self.cut_off.contains(name) || self.out_of_sight.contains(name) {
-            return Response::Silent { detail: "timed out".to_owned() };
+            return Err("timed out");
         }
         if self.pods.get(name).is_some_and(|pod| self.is_broken(pod)) {
-            return Response::Silent { detail: "connection refused".to_owned() };
+            return Err("connection refused");
         }
         if self.unfit.contains(name) {
             let position = Some(Box::new(self.position(name))).filter(|_| self.data(name).is_some());
-            return Response::Unusable { fault: DataFault::Corrupt, detail: DAMAGE.to_owned(), position };
+            return Ok(Response::Unusable { fault: DataFault::Corrupt, detail: DAMAGE.to_owned(), position });
         }
         let pod = &self.pods[name];
         if self.is_too_old(pod) && self.data(name).is_some() {
-            return Response::TooOld { needs: self.needs.to_string() };
+            return Ok(Response::TooOld { needs: self.needs.to_string() });
         }
         if pod.refuses && self.data(name).is_none() {
             let reason = "no member has started on this disk".to_owned();
-            return Response::Uninitialized(Uninitialized {
+            return Ok(Response::Uninitialized(Uninitialized {
                 directory_id: None,
                 stage: BootstrapStage::Refused,
                 reason,
                 reason_code: None,
-            });
+            }));
         }
         if pod.holds || pod.refuses {
             let refused = pod.refuses.then(|| "the token is for another disk".to_owned());
-            return Response::Held { position: Box::new(self.position(name)), refused };
+            return Ok(Response::Held { position: Box::new(self.position(name)), refused });
         }
         // By its disk it knows who it is, whatever it is called.
         let id = self.data(name);
         let Some(listed) = self.list.iter().find(|listed| Some(listed.id) == id) else {
             return match id {
                 // It hears that it was removed, and ends.
-                Some(_) => Response::Silent { detail: "connection refused".to_owned() },
-                None => Response::Uninitialized(self.uninitialized(name)),
+                Some(_) => Err("connection refused"),
+                None => Ok(Response::Uninitialized(self.uninitialized(name))),
             };
         };
         let quorate = self.quorate();
@@ -304,7 +288,7 @@ impl World {
         let supported = FeatureLevel::supported_by(self.release_of(pod));
         let stored = self.feature_level.min(supported);
         let lag = if self.in_step.contains(&listed.id) { 0 } else { LAST / 2 };
-        Response::Running(RunningStatus {
+        Ok(Response::Running(RunningStatus {
             cluster: self.cluster,
             member: listed.id,
             learner: listed.learner,
@@ -324,7 +308,7 @@ impl World {
             epoch: Some(self.epoch.clone()),
             feature_level: Some(stored),
             levels: Some(MemberLevels { stored, allowed: supported, supported }),
-        })
+        }))
     }
 
     /// What a member says whose disk holds nothing of a cluster.

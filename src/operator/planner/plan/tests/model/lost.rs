@@ -104,7 +104,7 @@ impl World {
             // A member's disk is retired by a person's word only, see `release`.
             let volume =
                 volume.filter(|volume| volume.state != VolumeState::Lost && !volume.annotations.retired);
-            let node_gone = seen.volumes.get(&name).is_some_and(|volume| seen.gone_with(volume).is_some());
+            let node_gone = seen.volume(&name).is_some_and(|volume| seen.gone_with(volume).is_some());
             volume.is_none() || self.unfit.contains(&name) || node_gone || treated_as_lost
         };
         let lost: Vec<_> = self.list.iter().filter(|listed| !listed.learner).filter(is_lost).collect();

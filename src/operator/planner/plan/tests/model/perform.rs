@@ -267,7 +267,7 @@ impl World {
             return false;
         }
         let given_up = self.confirmed.empty.is_some();
-        let is_unbound = look.seen.volumes.get(member).is_some_and(claims::is_unbound) && seen.data.is_none();
+        let is_unbound = look.seen.volume(member).is_some_and(claims::is_unbound) && seen.data.is_none();
         assert!(
             self.listed(member).is_none() || given_up || is_unbound,
             "the disk of member {member} was released"

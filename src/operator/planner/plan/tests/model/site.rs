@@ -116,11 +116,11 @@ impl World {
             suitable: nodes.filter(|node| !site.down.contains(node.as_str())).collect(),
             has_karpenter: false,
         });
-        for (name, volume) in &mut observed.volumes {
+        for (name, volume) in observed.volumes_mut() {
             volume.node = self.volumes[name].node.map(str::to_owned);
         }
         let lacks_volumes = site.nodes.iter().all(|node| self.volumes_on(node) >= site.volumes_per_node);
-        for (name, pod) in &mut observed.pods {
+        for (name, pod) in observed.pods_mut() {
             pod.node = self.pods[name].node.map(str::to_owned);
             let is_unbound = self.volumes.get(name).is_some_and(|volume| volume.node.is_none());
             if pod.state.is_starting() && is_unbound && lacks_volumes {

@@ -28,7 +28,8 @@ impl World {
             self.volumes.values().filter(|volume| self.is_bound(volume) && !volume.annotations.retired);
         let largest = bound.map(|volume| volume.requested_bytes).max().unwrap_or(0) as f64;
         crate::space::apply(&mut observed.spec.storage, Some(&self.status), largest, largest);
-        for (name, volume) in &mut observed.volumes {
+        for (name, member) in &mut observed.members {
+            let Some(volume) = &mut member.volume else { continue };
             let (requested_bytes, ever_bound) =
                 (self.volumes[name].requested_bytes, self.is_bound(&self.volumes[name]));
             let capacity_bytes = ever_bound.then_some(requested_bytes);
@@ -44,7 +45,7 @@ impl World {
                 && !self.volumes[name].annotations.retired;
             volume.smaller =
                 is_smaller.then(|| Growth::Refused("the class does not allow expansion".to_owned()));
-            if let Some(Response::Running(member)) = observed.responses.get_mut(name) {
+            if let Some(Response::Running(member)) = member.status.value_mut() {
                 let quota =
                     self.pods[name].settings.quota().map_or(requested_bytes / 4, |quota| parse(&quota));
                 (member.used_bytes, member.quota_bytes) = (self.used_bytes, quota.cast_signed());

@@ -1,7 +1,7 @@
 //! What befalls the operator once, in one of its passes.
 
 use super::Reconciliation;
-use crate::observed::{Observed, Response, Service};
+use crate::observed::{Observed, Probe, Service};
 use crate::plan::tests::model::{Look, World};
 use crate::step::{Plan, Step};
 
@@ -93,17 +93,17 @@ impl Stale {
             Stale::Processes => {
                 let written =
                     |reconcile: &Reconciliation| reconcile.look.found.pods != reconcile.after.found.pods;
-                mixed.seen.pods.clone_from(&then.seen.pods);
+                let differs = mixed.seen.copy_part(&then.seen, |member| &mut member.pod);
                 mixed.found.pods = then.found.pods.clone();
-                mixed.seen.pods != now.seen.pods && !later.iter().any(written)
+                differs && !later.iter().any(written)
             }
             Stale::Volumes => {
                 let written = |reconcile: &Reconciliation| {
                     reconcile.look.found.volumes != reconcile.after.found.volumes
                 };
-                mixed.seen.volumes.clone_from(&then.seen.volumes);
+                let differs = mixed.seen.copy_part(&then.seen, |member| &mut member.volume);
                 mixed.found.volumes = then.found.volumes.clone();
-                mixed.seen.volumes != now.seen.volumes && !later.iter().any(written)
+                differs && !later.iter().any(written)
             }
             Stale::Nodes => {
                 mixed.seen.nodes.clone_from(&then.seen.nodes);
@@ -124,16 +124,21 @@ impl Stale {
 /// Nobody asks a member whose process is not listed, nor does one answer that is listed and gone. What is told of
 /// others is told by members that were asked.
 fn ask_who_is_seen(seen: &mut Observed) {
-    let asked = seen.pods.iter().filter(|(_, pod)| pod.client_url.is_some());
-    let silent = || Response::Silent { detail: "connection refused".to_owned() };
-    let responses =
-        asked.map(|(name, _)| (name.clone(), seen.responses.get(name).cloned().unwrap_or_else(silent)));
-    seen.responses = responses.collect();
+    for member in seen.members.values_mut() {
+        if member.client_url().is_none() {
+            (member.status, member.state) = (Probe::NotAsked, Probe::NotAsked);
+        } else if member.status == Probe::NotAsked {
+            member.status = Probe::no_response("connection refused");
+        }
+        if member.running().is_none()
+            && let Some(state) = member.state.value_mut()
+        {
+            state.guard = None;
+        }
+    }
     let status: Vec<_> = seen.running().map(|(_, status)| (status.member, status.leader)).collect();
     let tells = |id| status.iter().any(|(member, _)| *member == id);
-    seen.guards.retain(|id, _| tells(*id));
     seen.measured.retain(|measured| tells(measured.from));
-    seen.releases.retain(|name, _| seen.responses.contains_key(name));
     if !status.iter().any(|(member, leader)| *leader == Some(*member)) {
         (seen.links, seen.compared) = (None, None);
     }
