@@ -89,6 +89,21 @@ const BACKUP_LAYERS: &[&str] = &[
     "past",
 ];
 
+#[test]
+fn decisions_read_the_last_status_only_through_the_memory() {
+    let mut readers = Vec::new();
+    for file in source::all() {
+        let Some(path) = file.path.strip_prefix(PLANNER) else { continue };
+        // `report` derives the next status from the last one.
+        let may_read = path == "observed/memory.rs" || path.starts_with("report/");
+        let is_read = |line: &String| line.contains("last_status") && !line.contains("last_status: ");
+        if !may_read && file.code.iter().any(is_read) {
+            readers.push(file.path);
+        }
+    }
+    assert!(readers.is_empty(), "{readers:?} read Observed::last_status: add what they need to Memory");
+}
+
 /// A module path below the crate root, such as `["log", "store"]`.
 type Module = Vec<String>;
 type Graph = BTreeMap<Module, BTreeSet<Module>>;

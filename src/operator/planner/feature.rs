@@ -72,7 +72,7 @@ pub(crate) fn cluster_level(observed: &Observed) -> Option<FeatureLevel> {
     let reported = members().filter_map(|member| member.feature_level).max();
     match members().any(|member| member.healthy && !member.learner && member.feature_level.is_some()) {
         true => reported,
-        false => reported.max(from_api(observed.status.feature_level)),
+        false => reported.max(from_api(observed.memory().feature_level)),
     }
 }
 

@@ -144,7 +144,7 @@ fn refuses_old(observed: &Observed, name: &MemberName) -> bool {
 }
 
 fn is_listed(observed: &Observed, name: &MemberName) -> bool {
-    let mut changes = observed.status.pending_changes.iter();
+    let mut changes = observed.memory().pending_changes.iter();
     changes.any(|change| {
         change.field == FIELD && change.because.is_some() && change.members.contains(&name.to_string())
     })

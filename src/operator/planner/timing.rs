@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kvorum_api::{KvorumClusterSpec, KvorumClusterStatus, Timing, TimingMode, TimingStatus};
+use kvorum_api::{KvorumClusterSpec, Timing, TimingMode, TimingStatus};
 
 use super::observed::{MemberPod, Observed};
+use crate::observed::Memory;
 
 /// etcd's defaults; on a quicker network shorter ones only make elections of stalls.
 const HEARTBEAT_LEAST: i32 = 100;
@@ -71,13 +72,13 @@ pub fn mismatch(timing: &Timing, observed: &Observed) -> Option<Mismatch> {
 
 /// The timing that all members are to have in the end.
 pub fn wanted(observed: &Observed) -> Timing {
-    wanted_by(&observed.spec, &observed.status)
+    wanted_by(&observed.spec, observed.memory())
 }
 
 /// The same, by the resource alone.
-pub fn wanted_by(spec: &KvorumClusterSpec, status: &KvorumClusterStatus) -> Timing {
+pub fn wanted_by(spec: &KvorumClusterSpec, memory: Memory<'_>) -> Timing {
     let spec = &spec.timing;
-    match (&status.timing, spec.mode) {
+    match (memory.timing, spec.mode) {
         (Some(decided), TimingMode::Auto) => Timing {
             heartbeat_interval_ms: decided.heartbeat_interval_ms,
             election_timeout_ms: decided.election_timeout_ms,
@@ -126,7 +127,7 @@ pub fn decided(observed: &Observed, settled: bool) -> Option<TimingStatus> {
     if observed.spec.timing.mode != TimingMode::Auto {
         return None;
     }
-    let before = observed.status.timing.clone();
+    let before = observed.memory().timing.cloned();
     let is_due = before
         .as_ref()
         .is_none_or(|before| observed.now.duration_since(decided_at(before)) >= CHANGE_AT_MOST_EVERY);

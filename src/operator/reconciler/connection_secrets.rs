@@ -26,7 +26,7 @@ pub(crate) struct ConnectionSync<'a, P> {
 
 impl<P: Platform> ConnectionSync<'_, P> {
     pub(crate) async fn sync(&self) -> ConnectionView {
-        let Observed { spec, status, deleting, .. } = self.observed;
+        let Observed { spec, last_status: status, deleting, .. } = self.observed;
         let filled = status.connection_secrets.iter().cloned().collect();
         let mut view = ConnectionView { filled, ..ConnectionView::default() };
         if *deleting || spec.connection_secrets.is_empty() && view.filled.is_empty() {

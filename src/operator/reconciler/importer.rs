@@ -124,7 +124,7 @@ impl Importer {
             && !is_restoring
             && (!is_migrating || observed.spec.hibernate);
         let mut delay = if is_idle { Duration::MAX } else { POLL_INTERVAL };
-        if observed.status.in_place_restore.clone().unwrap_or_default() != in_place.status
+        if observed.last_status.in_place_restore.clone().unwrap_or_default() != in_place.status
             || observed.store_check() != transfers.stores.status.as_ref()
         {
             delay = POLL_AFTER_ACTION;

@@ -199,7 +199,7 @@ impl<P: Platform> Reconciler<P> {
         let mut next = self.plan_from_current_state(secrets).await?;
         // A resource that was recreated meanwhile has its own history.
         if next.observed.cluster == planned.observed.cluster {
-            record_guard(effective, &planned.observed, &mut next.observed.status.recovery);
+            record_guard(effective, &planned.observed, &mut next.observed.last_status.recovery);
         }
         Ok((next, Some(result.is_ok())))
     }
@@ -305,7 +305,8 @@ impl<P: Platform> Reconciler<P> {
             let (namespace, name) = (&observed.cluster.namespace, &observed.cluster.name);
             tracing::warn!(namespace, name, %error, "failed to disarm the NOSPACE alarm");
         }
-        let is_unchanged = observed.status.auto_grow.clone().unwrap_or_default() == transfers.space.status;
+        let is_unchanged =
+            observed.last_status.auto_grow.clone().unwrap_or_default() == transfers.space.status;
         if is_unchanged { Duration::MAX } else { RETRY_DELAY }
     }
 
@@ -413,6 +414,6 @@ impl<P: Platform> Reconciler<P> {
 
 /// Returns whether the last status records a membership change whose outcome is unknown.
 fn is_changing_membership(observed: &Observed) -> bool {
-    let recovery = observed.status.recovery.as_ref();
+    let recovery = observed.memory().recovery;
     recovery.and_then(|recovery| recovery.membership.as_ref()).is_some_and(|recorded| recorded.changing)
 }

@@ -92,7 +92,7 @@ pub(crate) fn members_need_credentials(observed: &Observed) -> bool {
     let awaits_secret = observed.auth.credential_error.is_some()
         && observed.has_pods()
         && !any_member_has_credentials(observed);
-    observed.status.auth.is_some()
+    observed.memory().auth.is_some()
         || is_disabling_auth(observed)
         || has_imported_data(observed)
         || spec_needs_credentials(&observed.spec) && !awaits_secret
@@ -110,7 +110,7 @@ fn any_member_has_credentials(observed: &Observed) -> bool {
 /// Returns whether `spec.auth` is set or its removal is unfinished.
 pub fn is_managed(observed: &Observed) -> bool {
     observed.spec.auth.is_some()
-        || observed.status.auth.is_some()
+        || observed.memory().auth.is_some()
         || observed.members.values().any(Member::requires_auth)
         || is_disabling_auth(observed)
 }
@@ -118,7 +118,7 @@ pub fn is_managed(observed: &Observed) -> bool {
 /// Returns whether the status says that auth was turned off, although a restore may have enabled it again.
 pub fn may_be_back_on(observed: &Observed) -> bool {
     observed.was_restored_in_place()
-        && observed.status.disabled_protections.iter().any(|disabled| disabled.name == "auth")
+        && observed.memory().disabled_protections.iter().any(|disabled| disabled.name == "auth")
 }
 
 /// Returns whether members must refuse clients unless auth is enabled. `stored` is what the credentials Secret says, or
@@ -131,7 +131,7 @@ pub fn is_required(observed: &Observed, stored: Option<bool>) -> bool {
         return stored == Some(true);
     }
     let was_required = stored.unwrap_or_else(|| any_member_has_credentials(observed));
-    let is_enabled = observed.status.auth.as_ref().is_some_and(|auth| auth.enabled);
+    let is_enabled = observed.memory().auth.is_some_and(|auth| auth.enabled);
     let is_serving = observed.cluster_id().is_some() && observed.has_pods() && !observed.awaits_import();
     observed.spec.auth.is_some() && (was_required || is_enabled || !is_serving)
 }
@@ -147,7 +147,7 @@ pub fn users_to_admit(observed: &Observed, was_listed: bool, is_synced: bool) ->
     let spec = observed.spec.auth.as_ref().filter(|_| !is_migrating)?;
     let may_rewind = observed.awaits_import()
         || !observed.previous_volumes().is_empty()
-        || observed.status.recovery.as_ref().is_some_and(|recovery| recovery.plan.is_some());
+        || observed.memory().recovery.is_some_and(|recovery| recovery.plan.is_some());
     (may_rewind || was_listed && !is_synced)
         .then(|| spec.users.iter().map(|user| user.name.as_str()).collect())
 }

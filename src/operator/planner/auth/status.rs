@@ -22,7 +22,7 @@ const NAMES_MAX: usize = 10;
 
 /// Returns `status.auth`. A user or role becomes managed in the first reconcile that may create it.
 pub(crate) fn status(observed: &Observed) -> Option<AuthStatus> {
-    let (previous, store) = (observed.status.auth.as_ref(), observed.auth.store.as_ref());
+    let (previous, store) = (observed.memory().auth, observed.auth.store.as_ref());
     let Some(enabled) = observed.auth.enabled else { return previous.cloned() };
     let Some(spec) = observed.spec.auth.as_ref().filter(|_| may_sync(observed)) else {
         let is_removed =
@@ -71,7 +71,9 @@ fn secret_name(observed: &Observed, user: &AuthUser) -> Option<String> {
 /// Returns the generated Secrets that the spec no longer uses. Removing all of `spec.auth` keeps them, because
 /// applications may still mount them.
 pub fn obsolete_secrets(observed: &Observed) -> Vec<String> {
-    let (Some(spec), Some(managed)) = (&observed.spec.auth, &observed.status.auth) else { return Vec::new() };
+    let (Some(spec), Some(managed)) = (&observed.spec.auth, observed.memory().auth) else {
+        return Vec::new();
+    };
     let in_use: Vec<_> = declared_users(spec).filter_map(|user| secret_name(observed, &user)).collect();
     let generated = managed.users.iter().filter_map(|user| {
         let name = user.secret_name.as_ref()?;
@@ -125,16 +127,14 @@ fn progress(observed: &Observed) -> Verdict {
     };
     let Some(spec) = &observed.spec.auth else { return pending("disable authentication") };
     if let Some(store) = &observed.auth.store {
-        let changes = diff(Some(spec), observed.status.auth.as_ref(), store);
+        let changes = diff(Some(spec), observed.memory().auth, store);
         return changes
             .first()
             .map_or_else(|| enforced(observed, store), |change| pending(&change.to_string()));
     }
     // An operator restart or a leader election does not disable auth, so the last result stands.
-    let previous = observed.status.conditions.iter().find(|condition| {
-        (condition.kind, condition.status) == (ConditionType::AuthReady, True)
-            && condition.observed_generation == observed.generation
-    });
+    let previous = observed.memory().conditions.if_true(ConditionType::AuthReady);
+    let previous = previous.filter(|condition| condition.observed_generation == observed.generation);
     match (observed.auth.enabled, previous) {
         (Some(false), _) => pending("enable authentication"),
         (_, Some(previous)) => previous.into(),

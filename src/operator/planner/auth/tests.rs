@@ -83,13 +83,19 @@ fn reconcile(observed: &mut Observed) -> (Step, Report) {
         observed,
         Outcome::Planned { effective: &effective, plan: &plan, failed: None, refused: false },
     );
-    observed.status = report.status.clone();
+    observed.last_status = report.status.clone();
     (plan.step, report)
 }
 
 fn ready_reason(observed: &mut Observed) -> ConditionReason {
     reconcile(observed);
-    observed.status.conditions.iter().find(|condition| condition.kind == ConditionType::Ready).unwrap().reason
+    observed
+        .last_status
+        .conditions
+        .iter()
+        .find(|condition| condition.kind == ConditionType::Ready)
+        .unwrap()
+        .reason
 }
 
 #[test]
@@ -272,22 +278,22 @@ fn ready_waits_for_auth_and_auth_waits_for_every_member() {
     let lagging = observed.member_name(2);
     observed.state_mut(&lagging).accepts_operator = false;
     assert_eq!(ready_reason(&mut observed), AuthPending);
-    assert!(!may_sync(&observed) && needs_polling(&observed) && observed.status.auth.is_none());
+    assert!(!may_sync(&observed) && needs_polling(&observed) && observed.last_status.auth.is_none());
 
     observed.state_mut(&lagging).accepts_operator = true;
     assert_eq!(ready_reason(&mut observed), AuthPending);
-    assert_eq!(observed.status.auth, Some(AuthStatus { enabled: false, ..managed() }));
+    assert_eq!(observed.last_status.auth, Some(AuthStatus { enabled: false, ..managed() }));
 
-    let pending = observed.status.clone();
+    let pending = observed.last_status.clone();
     (observed.auth.enabled, observed.auth.store) = (Some(true), Some(synced()));
     assert_eq!(reconcile(&mut observed).1.warnings(&pending)[0].reason, "AuthWithoutTLS");
     assert_eq!(ready_reason(&mut observed), AsSpecified);
 
     // A restarted operator has not read the store yet.
-    let ready = observed.status.clone();
+    let ready = observed.last_status.clone();
     observed.auth.store = None;
     assert_eq!(reconcile(&mut observed).1.warnings(&ready), []);
-    assert_eq!(observed.status.conditions, ready.conditions);
+    assert_eq!(observed.last_status.conditions, ready.conditions);
     observed.auth.enabled = Some(false);
     assert_eq!(ready_reason(&mut observed), AuthPending);
 }
@@ -295,7 +301,7 @@ fn ready_waits_for_auth_and_auth_waits_for_every_member() {
 #[test]
 fn members_keep_the_credential_until_auth_is_disabled() {
     let mut observed = cluster();
-    (observed.status.auth, observed.auth.enabled) = (Some(managed()), Some(true));
+    (observed.last_status.auth, observed.auth.enabled) = (Some(managed()), Some(true));
     observed.spec.auth = Some(AuthSpec::default());
     assert_eq!(obsolete_secrets(&observed), ["db-user-app"]);
     assert_eq!(status(&observed), Some(managed()));
@@ -321,7 +327,7 @@ fn auth_is_required_at_once_unless_the_cluster_is_serving_without_it() {
     let mut observed = cluster();
     assert!(!is_required(&observed, Some(false)) && is_required(&observed, Some(true)));
     assert!(is_required(&observed, None), "a lost Secret must not open the cluster");
-    observed.status.auth = Some(AuthStatus { enabled: true, ..managed() });
+    observed.last_status.auth = Some(AuthStatus { enabled: true, ..managed() });
     assert!(is_required(&observed, Some(false)));
     observed.spec.paused = true;
     assert!(!is_required(&observed, Some(false)) && is_required(&observed, Some(true)));
@@ -385,7 +391,7 @@ fn a_rejected_credential_allows_only_restarts() {
         assert_eq!(reconcile(&mut observed).0, Step::Nothing);
         assert_eq!(ready_reason(&mut observed), CredentialRejected);
     }
-    assert_eq!(observed.status.recovery.as_ref().and_then(|recovery| recovery.since.as_ref()), None);
+    assert_eq!(observed.last_status.recovery.as_ref().and_then(|recovery| recovery.since.as_ref()), None);
     observed.member_mut(&observed.member_name(2)).pod = None;
     assert!(matches!(reconcile(&mut observed).0, Step::Start(start_options) if !start_options.hold));
 }

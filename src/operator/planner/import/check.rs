@@ -191,7 +191,7 @@ fn doubt(observed: &Observed, check: &SourceCheck, is_complete: bool) -> Option<
 fn is_confirmed(observed: &Observed, key: &str, doubt: &str, decision: &mut Decision) -> bool {
     let offer =
         Offer { observed, prefix: &format!("source-{key}-"), given: observed.confirmed.token.as_deref() };
-    let mut token = observed.status.pending_confirmation.as_ref().map(|pending| pending.token.clone());
+    let mut token = observed.memory().pending_confirmation.map(|pending| pending.token.clone());
     if offer.take(&mut token).is_some() {
         return true;
     }

@@ -128,7 +128,8 @@ fn restore_args(observed: &Observed, restore: &RestoreBootstrap) -> Vec<String> 
     let lowers = observed.may_lower_revisions()
         && observed.restore_request().is_some_and(|request| request.lower_revisions);
     // With --lower-revisions, kvorumctl ignores a floor of more than 14 digits.
-    let floor = observed.status.revision_floor.filter(|_| observed.current_restore().is_some() && is_default);
+    let floor =
+        observed.memory().revision_floor.filter(|_| observed.current_restore().is_some() && is_default);
     let flags = [
         restore.backup_id.as_ref().map(|id| format!("--backup={id}")),
         restore.snapshot.as_ref().map(|path| format!("--snapshot={path}")),

@@ -29,8 +29,8 @@ mod view;
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{
-    Bootstrap, ConditionReason, ConditionStatus, ConditionType, ImportPhase, ImportStatus, MemberRole,
-    MigrateBootstrap, MigrationAction, MigrationStatus, MigrationStep, PendingConfirmation,
+    Bootstrap, ConditionReason, ConditionType, ImportPhase, ImportStatus, MigrateBootstrap, MigrationAction,
+    MigrationStatus, MigrationStep, PendingConfirmation,
 };
 use kvorum_core::transfer::RestoreResult;
 use kvorum_core::transfer::migration::MigrationPhase;
@@ -64,9 +64,7 @@ impl Observed {
 
     /// Returns whether the members may be in standby. Without a source or a record, that is only known once they serve.
     pub fn may_be_standby(&self) -> bool {
-        let mut conditions = self.status.conditions.iter();
-        let has_served = conditions
-            .any(|found| found.kind == ConditionType::Available && found.status == ConditionStatus::True);
+        let has_served = self.memory().conditions.if_true(ConditionType::Available).is_some();
         self.spec.bootstrap.imports_data() || !has_served || self.recorded_restore().is_pending
     }
 
@@ -134,18 +132,17 @@ impl Observed {
         let is_asked =
             |migrate: &MigrateBootstrap| migrate.forward || migrate.step.as_ref().is_some_and(checks);
         let forwards = self.spec.bootstrap.migrate.as_ref().is_some_and(is_asked) || self.may_be_unready();
-        let voters = self.status.members.iter().filter(|member| member.role == MemberRole::Voter);
-        voters.filter(|_| forwards).map(|member| member.name.as_str()).collect()
+        if forwards { self.memory().members.voter_names().collect() } else { Default::default() }
     }
 }
 
 /// Returns the jobs that the cluster can have.
 pub fn job_kinds(observed: &Observed) -> Vec<JobKind> {
     let Bootstrap { restore, migrate, .. } = &observed.spec.bootstrap;
-    let in_place = observed.status.in_place_restore.as_ref();
+    let in_place = observed.memory().in_place_restore;
     // The status remembers a source that was removed from the spec while it still had a job.
-    let restores = restore.is_some() || observed.status.restore.is_some() || observed.may_need_jobs();
-    let migrates = migrate.is_some() || observed.status.migration.is_some();
+    let restores = restore.is_some() || observed.memory().restore.is_some() || observed.may_need_jobs();
+    let migrates = migrate.is_some() || observed.memory().migration.is_some();
     let exists = |kind: &JobKind| match kind {
         JobKind::Restore => restores,
         JobKind::Follow | JobKind::Promote | JobKind::Forward => migrates,
@@ -239,10 +236,12 @@ fn is_available(observed: &Observed, decision: &mut Decision) -> bool {
 
 /// Returns the last status, unless it describes another cluster, such as one that lost all its volumes.
 fn previous_status(observed: &Observed) -> MigrationStatus {
-    let status = &observed.status;
-    let restore = || status.restore.clone().map(|import| MigrationStatus { import, ..Default::default() });
-    let is_same = observed.cluster_id().is_some_and(|id| status.cluster_id == Some(id.to_string()));
-    status.migration.clone().or_else(restore).filter(|_| is_same).unwrap_or_default()
+    let memory = observed.memory();
+    if observed.cluster_id().is_none_or(|id| memory.cluster_id != Some(&id.to_string())) {
+        return MigrationStatus::default();
+    }
+    let restore = || memory.restore.cloned().map(|import| MigrationStatus { import, ..Default::default() });
+    memory.migration.cloned().or_else(restore).unwrap_or_default()
 }
 
 /// Returns the members' phase. If they do not respond, a final phase is taken from the last status.

@@ -71,7 +71,7 @@ fn reconcile(observed: &mut Observed) -> Vec<Action> {
     let plan = crate::plan(&effective, observed, &[]);
     let actions = Transfers::decide(observed).actions(observed);
     let outcome = Outcome::Planned { effective: &effective, plan: &plan, failed: None, refused: false };
-    observed.status = report(observed, outcome).status;
+    observed.last_status = report(observed, outcome).status;
     for action in actions.clone() {
         let jobs = observed.import.jobs.as_mut().unwrap();
         match action {
@@ -102,12 +102,12 @@ fn assert_idle(observed: &mut Observed) {
 }
 
 fn condition(observed: &Observed, kind: ConditionType) -> (ConditionStatus, ConditionReason) {
-    let condition = observed.status.conditions.iter().find(|condition| condition.kind == kind).unwrap();
+    let condition = observed.last_status.conditions.iter().find(|condition| condition.kind == kind).unwrap();
     (condition.status, condition.reason)
 }
 
 fn migration(observed: &Observed) -> MigrationStatus {
-    observed.status.migration.clone().unwrap()
+    observed.last_status.migration.clone().unwrap()
 }
 
 fn result(observed: &Observed) -> PromotionResult {
@@ -127,7 +127,7 @@ fn only_the_members_complete_a_restore() {
     assert_eq!(condition(observed, ConditionType::Ready), (False, LoadingData));
     assert_eq!(condition(observed, ConditionType::Available), (False, LoadingData));
     assert_eq!(condition(observed, ConditionType::QuorumLost), (False, QuorumHealthy));
-    assert_eq!(observed.status.phase, Some(Phase::Restoring));
+    assert_eq!(observed.last_status.phase, Some(Phase::Restoring));
     set_state(observed, JobKind::Restore, JobState::Succeeded(String::new()));
     assert_idle(observed);
     assert_eq!(condition(observed, ConditionType::Ready), (False, ImportPending));
@@ -136,12 +136,12 @@ fn only_the_members_complete_a_restore() {
     assert_eq!(reconcile(observed), [Action::Remove(JobKind::Restore)]);
     assert_eq!(condition(observed, ConditionType::DataImported), (True, ImportCompleted));
     assert_eq!(condition(observed, ConditionType::Ready), (True, AsSpecified));
-    let status = observed.status.restore.clone();
+    let status = observed.last_status.restore.clone();
     assert_eq!(status.clone().unwrap().source.unwrap(), "s3://backups/db");
     observed.import.standby = None;
     observed.spec.bootstrap.restore.as_mut().unwrap().to_revision = Some(3);
     assert_idle(observed);
-    assert_eq!(observed.status.restore, status);
+    assert_eq!(observed.last_status.restore, status);
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn a_promoted_cluster_waits_briefly_for_the_point_that_the_restore_reached() {
     job.state = JobState::Succeeded(json!(transfer::Outcome::Succeeded(result)).to_string());
     assert_eq!(reconcile(observed), [Action::Remove(JobKind::Restore)]);
     assert_idle(observed);
-    let status = observed.status.restore.clone().unwrap();
+    let status = observed.last_status.restore.clone().unwrap();
     assert_eq!((status.revision, status.history.as_deref()), (Some(40), Some("h")));
     assert_eq!(json!(status.time), "2026-03-01T09:29:58Z");
     assert_eq!(condition(observed, ConditionType::Ready).0, True);
@@ -265,7 +265,7 @@ fn a_refused_restore_gives_the_edit_that_answers_it() {
     );
     reconcile(observed);
     assert_eq!(condition(observed, ConditionType::Ready), (False, RiskNotAccepted));
-    let message = observed.status.restore.clone().unwrap().last_failure.unwrap().message;
+    let message = observed.last_status.restore.clone().unwrap().last_failure.unwrap().message;
     assert!(message.contains(r#"set spec.bootstrap.restore.accept to ["LostLimits"]"#), "{message}");
     assert_eq!(super::accept::asked_risks(&message).to_string(), "LostLimits");
 
@@ -363,13 +363,13 @@ fn a_refused_promotion_needs_a_new_token() {
     assert_eq!(reconcile(observed), [Action::Remove(JobKind::Promote)]);
     assert_idle(observed);
     assert_eq!(condition(observed, ConditionType::Ready), (False, PromotionRefused));
-    observed.status = Default::default();
+    observed.last_status = Default::default();
     assert_idle(observed);
     assert_eq!(result(observed), PromotionResult::Refused);
 
     request_promotion(observed);
     started(observed);
-    observed.status = Default::default();
+    observed.last_status = Default::default();
     assert_idle(observed);
     assert_eq!(result(observed), PromotionResult::Running);
     set_phase(observed, StandbyPhase::Promoted);
@@ -474,7 +474,7 @@ fn forwarding_follows_the_spec_and_is_available_only_while_the_source_responds()
     let observed = &mut forwarding();
     assert_eq!(condition(observed, ConditionType::Available), (True, Forwarding));
     assert_eq!(condition(observed, ConditionType::Ready), (False, Forwarding));
-    assert_eq!(observed.status.phase, Some(Phase::Migrating));
+    assert_eq!(observed.last_status.phase, Some(Phase::Migrating));
     observed.import.follower.as_mut().unwrap().error = Some("unreachable".to_owned());
     reconcile(observed);
     assert_eq!(condition(observed, ConditionType::Available).0, ConditionStatus::Unknown);
@@ -576,7 +576,7 @@ fn a_used_token_does_not_repeat_a_return() {
     assert_eq!(condition(observed, ConditionType::DataImported), (False, Forwarding));
 
     set_mode(observed, Mode::Mirroring);
-    observed.status.migration = None;
+    observed.last_status.migration = None;
     assert_idle(observed);
     assert_eq!(result(observed), PromotionResult::Refused);
 }
@@ -679,10 +679,10 @@ fn a_recreated_cluster_copies_its_old_source_only_after_a_confirmation() {
     let observed = &mut cluster(bootstrap, StandbyPhase::Empty);
     assert!(!reconciles(observed, &[point(90, "a", "10:00")]));
     assert_eq!(condition(observed, ConditionType::Available), (False, NewerBackupExists));
-    assert!(observed.status.manual_action.as_ref().unwrap().contains("--in-place --schedule=nightly"));
-    observed.confirmed.token = Some(observed.status.pending_confirmation.clone().unwrap().token);
+    assert!(observed.last_status.manual_action.as_ref().unwrap().contains("--in-place --schedule=nightly"));
+    observed.confirmed.token = Some(observed.last_status.pending_confirmation.clone().unwrap().token);
     assert!(started(observed).starts_with("migrate follow"));
-    assert_eq!(observed.status.pending_confirmation, None);
+    assert_eq!(observed.last_status.pending_confirmation, None);
 }
 
 #[test]
@@ -690,7 +690,7 @@ fn a_used_source_can_be_removed_and_added_again() {
     let head = "apiVersion: kvorum.dev/v1alpha1\nkind: KvorumCluster\nmetadata: {name: db}";
     let edit = |observed: &mut Observed, bootstrap: &str| {
         let text = format!("{head}\nspec: {{bootstrap: {bootstrap}}}");
-        let cluster = document_with_status(&text, Some(&observed.spec), &observed.status);
+        let cluster = document_with_status(&text, Some(&observed.spec), &observed.last_status);
         cluster.map(|cluster| observed.spec = cluster.spec).is_ok()
     };
     let observed = &mut following();

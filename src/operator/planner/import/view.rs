@@ -15,7 +15,7 @@ pub fn view(mut observed: Observed) -> Observed {
     let replaces_empty_volumes = observed
         .store_check()
         .is_some_and(|check| check.discarded_cluster_id.is_some() && check.has_backup == Some(true));
-    if replaces_empty_volumes && observed.status.default_tls == Some(DefaultTls::Plaintext) {
+    if replaces_empty_volumes && observed.memory().default_tls == Some(DefaultTls::Plaintext) {
         observed.spec.bootstrap.plaintext = true;
     }
     if is_ignored(&observed) {
@@ -32,7 +32,7 @@ pub fn view(mut observed: Observed) -> Observed {
 pub(super) fn is_ignored(observed: &Observed) -> bool {
     let Some(restore) = &observed.spec.bootstrap.restore else { return false };
     let recorded = observed.recorded_restore();
-    let result = observed.status.restore.as_ref();
+    let result = observed.memory().restore;
     let is_restored = recorded.restored_point().is_some()
         || result.is_some_and(|result| result.phase == ImportPhase::Completed);
     if is_restored {
@@ -40,7 +40,7 @@ pub(super) fn is_ignored(observed: &Observed) -> bool {
     }
     if !restore.if_available {
         // The cluster has served while the section had `ifAvailable`. A restore in place resets the status.
-        let has_served = observed.has_had_quorum() && observed.status.in_place_restore.is_none();
+        let has_served = observed.has_had_quorum() && observed.memory().in_place_restore.is_none();
         return has_served && result.is_none() && !recorded.is_pending;
     }
     match has_backup(observed, restore) {

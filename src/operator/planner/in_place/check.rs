@@ -15,12 +15,15 @@ const LOWERING_FEATURE_LEVEL: FeatureLevel = FeatureLevel(4);
 /// Returns why the old members must not be stopped.
 pub(super) fn blocker(observed: &Observed) -> Option<String> {
     let level = [cluster_level(observed), requested_level(&observed.spec)];
-    let is_halted = observed.status.phase == Some(Phase::Halted) && observed.list().is_some();
+    let is_halted = observed.memory().phase == Some(Phase::Halted) && observed.list().is_some();
     let lowers = observed.spec.recovery.restore.as_ref().is_some_and(|request| request.lower_revisions);
     let blockers = [
         (observed.spec.paused, "spec.paused is true; set it to false"),
         (observed.spec.hibernate, "spec.hibernate is true; set it to false"),
-        (observed.status.cluster_id.is_none(), "the cluster is not bootstrapped; use spec.bootstrap.restore"),
+        (
+            observed.memory().cluster_id.is_none(),
+            "the cluster is not bootstrapped; use spec.bootstrap.restore",
+        ),
         (
             observed.is_forwarding(),
             "the cluster forwards to the source in spec.bootstrap.migrate; stop that first",
@@ -82,7 +85,7 @@ pub(super) fn exceeds_quota(
     let Some(needed) = verified.store_bytes else {
         return Some("the verification reported no size, because its image is older than Kvorum 0.4; update spec.image".to_owned());
     };
-    let reported = observed.status.storage.map(|storage| storage.quota_bytes);
+    let reported = observed.memory().storage.map(|storage| storage.quota_bytes);
     let declared = observed.spec.storage.quota.as_deref().and_then(bytes).map(|quota| quota as i64);
     let quota = match names(&observed.spec, &["quota-backend-bytes"]) {
         true => reported,

@@ -55,7 +55,7 @@ pub struct Decision {
 
 pub fn decide(observed: &Observed) -> Decision {
     let mut decision = Decision {
-        status: observed.status.in_place_restore.clone().unwrap_or_default(),
+        status: observed.memory().in_place_restore.cloned().unwrap_or_default(),
         actions: Vec::new(),
     };
     match observed.current_restore() {
@@ -168,7 +168,7 @@ fn advance(observed: &Observed, current: &CurrentRestore, actions: &mut Vec<Acti
             Next::Continue(CurrentRestore { revert_time: None, ..current })
         }
         InPlacePhase::Restoring if is_late && !observed.spec.paused && has_never_served(observed) => {
-            let wait = observed.status.operation.as_ref().and_then(|operation| operation.waiting_on.as_ref());
+            let wait = observed.memory().operation.and_then(|operation| operation.waiting_on.as_ref());
             let cause = wait.map(|event| format!(", and waited for {event}")).unwrap_or_default();
             let failure = Some(bounded(format!("the new members did not start in time{cause}")));
             Next::Continue(CurrentRestore { phase: InPlacePhase::Reverting, failure, ..current })
@@ -184,7 +184,7 @@ fn advance(observed: &Observed, current: &CurrentRestore, actions: &mut Vec<Acti
 
 /// Returns `None` until the status shows the import complete, and its jobs are gone.
 fn describe_success(observed: &Observed) -> Option<String> {
-    let import = observed.status.restore.as_ref().filter(|_| has_no_jobs(observed));
+    let import = observed.memory().restore.filter(|_| has_no_jobs(observed));
     let import = import.filter(|import| import.phase == ImportPhase::Completed)?;
     let mut message = format!("restored revision {}", import.revision.unwrap_or_default());
     message.extend(import.source.as_ref().map(|source| format!(" from {source}")));
@@ -218,11 +218,7 @@ fn verify(observed: &Observed, current: CurrentRestore, actions: &mut Vec<Action
                 .map_or(Ok(()), Err)?;
             if let Some(cause) = crate::plan::unproven_settings(observed) {
                 // A rolling update that makes progress soon settles the question.
-                let is_stuck = observed
-                    .status
-                    .conditions
-                    .iter()
-                    .any(|found| found.reason == ConditionReason::MemberCannotStart);
+                let is_stuck = observed.memory().conditions.has_reason(ConditionReason::MemberCannotStart);
                 return if is_stuck || observed.now >= deadline {
                     Err(cause)
                 } else {
@@ -260,7 +256,7 @@ fn has_no_jobs(observed: &Observed) -> bool {
 
 /// Returns whether the new members have accepted no client's write, and no job is left that could change that.
 fn has_never_served(observed: &Observed) -> bool {
-    let has_started = observed.status.restore.as_ref().is_some_and(|import| import.start_time.is_some());
+    let has_started = observed.memory().restore.is_some_and(|import| import.start_time.is_some());
     let is_standby =
         observed.import.standby.as_ref().is_some_and(|standby| standby.phase != StandbyPhase::Promoted);
     let is_lost = observed.volumes().all(|(_, volume)| view::is_retired(volume) || observed.is_gone(volume));
@@ -268,11 +264,11 @@ fn has_never_served(observed: &Observed) -> bool {
 }
 
 fn replaced_cluster(observed: &Observed) -> ReplacedCluster {
-    let recovery = observed.status.recovery.clone().unwrap_or_default();
+    let recovery = observed.memory().recovery.cloned().unwrap_or_default();
     ReplacedCluster {
         next_ordinal: i32::try_from(observed.next_ordinal()).unwrap_or(i32::MAX),
-        cluster_id: observed.status.cluster_id.clone(),
-        epoch: observed.status.epoch.clone(),
+        cluster_id: observed.memory().cluster_id.map(str::to_owned),
+        epoch: observed.memory().epoch.map(str::to_owned),
         membership: recovery.membership,
         last_position: recovery.last_position,
     }

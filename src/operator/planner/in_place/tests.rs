@@ -84,7 +84,7 @@ impl Cluster {
         }
         cluster.0.import.standby = Some(Standby { phase: StandbyPhase::Loading, revision: 0 });
         cluster.reconcile();
-        assert_eq!(cluster.0.status.cluster_id.as_deref(), Some("c2"));
+        assert_eq!(cluster.0.last_status.cluster_id.as_deref(), Some("c2"));
         assert_eq!(cluster.jobs().keys().collect::<Vec<_>>(), [&JobKind::Restore]);
         cluster
     }
@@ -95,7 +95,7 @@ impl Cluster {
         let effective = validate(&observed).unwrap();
         let (plan, transfers) = (crate::plan(&effective, &observed, &[]), Transfers::decide(&observed));
         let outcome = Planned::Planned { effective: &effective, plan: &plan, failed: None, refused: false };
-        self.0.status = report_with_transfers(&observed, outcome, &transfers).status;
+        self.0.last_status = report_with_transfers(&observed, outcome, &transfers).status;
         self.0.now += SignedDuration::from_secs(1);
         let since = self.0.now;
         for action in transfers.actions(&observed) {
@@ -126,7 +126,7 @@ impl Cluster {
     }
 
     fn status(&self) -> InPlaceRestoreStatus {
-        self.0.status.in_place_restore.clone().unwrap_or_default()
+        self.0.last_status.in_place_restore.clone().unwrap_or_default()
     }
 
     fn result(&self) -> InPlaceResult {
@@ -134,8 +134,13 @@ impl Cluster {
     }
 
     fn ready(&self) -> (ConditionStatus, ConditionReason) {
-        let ready =
-            self.0.status.conditions.iter().find(|condition| condition.kind == ConditionType::Ready).unwrap();
+        let ready = self
+            .0
+            .last_status
+            .conditions
+            .iter()
+            .find(|condition| condition.kind == ConditionType::Ready)
+            .unwrap();
         (ready.status, ready.reason)
     }
 
@@ -152,7 +157,7 @@ impl Cluster {
 fn nothing_happens_without_the_offered_confirmation() {
     let mut cluster = Cluster::requested();
     cluster.assert_idle();
-    assert_eq!(cluster.0.status.pending_changes[0].field, "spec.recovery.restore");
+    assert_eq!(cluster.0.last_status.pending_changes[0].field, "spec.recovery.restore");
     cluster.request().confirm = Some("yes".to_owned());
     cluster.assert_idle();
     cluster.confirm();
@@ -171,7 +176,9 @@ fn a_bad_backup_stops_no_member_and_uses_up_the_confirmation() {
     cluster.assert_idle();
     assert_eq!(cluster.result(), InPlaceResult::Refused);
     assert_eq!(cluster.ready().0, ConditionStatus::True);
-    assert!(cluster.0.status.conditions.iter().any(|found| found.reason == ConditionReason::RestoreRefused));
+    assert!(
+        cluster.0.last_status.conditions.iter().any(|found| found.reason == ConditionReason::RestoreRefused)
+    );
 }
 
 #[test]
@@ -221,7 +228,7 @@ fn new_members_start_only_after_all_old_pods_are_gone() {
     cluster.reconcile();
     cluster.0.now += SignedDuration::from_mins(10);
     assert_eq!([cluster.reconcile(), cluster.reconcile()], [Step::Nothing, Step::Nothing]);
-    assert!(cluster.0.status.manual_action.as_ref().unwrap().contains("Pod db-2 has not stopped"));
+    assert!(cluster.0.last_status.manual_action.as_ref().unwrap().contains("Pod db-2 has not stopped"));
 }
 
 #[test]
@@ -246,7 +253,7 @@ fn old_volumes_are_retired_only_after_the_restore_and_the_confirmation_never_mat
     assert_eq!(cluster.status().confirmation, None);
 
     cluster.0.members.retain(|name, _| name.ordinal() >= 3);
-    cluster.0.status = KvorumClusterStatus::default();
+    cluster.0.last_status = KvorumClusterStatus::default();
     for _ in 0..3 {
         cluster.reconcile();
         assert_eq!(cluster.status().current, None);
@@ -287,7 +294,7 @@ fn a_cancellation_returns_to_the_old_volumes() {
     });
     assert_eq!((started, cluster.result()), (Some(0), InPlaceResult::Canceled));
     assert!(cluster.0.volumes().eq(look(&[]).volumes()));
-    assert_eq!(cluster.0.status.cluster_id.as_deref(), Some("c1"));
+    assert_eq!(cluster.0.last_status.cluster_id.as_deref(), Some("c1"));
 }
 
 #[test]
@@ -307,7 +314,7 @@ fn a_cancellation_never_discards_members_that_may_have_served() {
 #[test]
 fn the_new_revision_exceeds_the_old_one_even_if_the_store_is_far_behind() {
     let mut cluster = Cluster::restoring();
-    cluster.0.status.revision_floor = Some(3_000_000_000);
+    cluster.0.last_status.revision_floor = Some(3_000_000_000);
     cluster.jobs().clear();
     let args = (0..5).find_map(|_| {
         cluster.0.now += SignedDuration::from_secs(60);
@@ -329,10 +336,10 @@ fn lower_revisions_need_their_own_confirmation_and_feature_level() {
     cluster.request().lower_revisions = true;
     cluster.reconcile();
     assert_eq!(cluster.status().current, None);
-    assert!(json!(cluster.0.status).to_string().contains("fencing tokens fall"));
+    assert!(json!(cluster.0.last_status).to_string().contains("fencing tokens fall"));
     cluster.0.clear_responses();
     for (level, is_blocked) in [(3, true), (4, false)] {
-        cluster.0.status.feature_level = Some(level);
+        cluster.0.last_status.feature_level = Some(level);
         assert_eq!(blocker(&cluster.0).is_some(), is_blocked);
     }
 
@@ -346,14 +353,14 @@ fn lower_revisions_need_their_own_confirmation_and_feature_level() {
 fn a_lost_status_during_the_restore_starts_neither_cluster() {
     for are_running in [true, false] {
         let mut cluster = Cluster::restoring();
-        cluster.0.status = KvorumClusterStatus::default();
+        cluster.0.last_status = KvorumClusterStatus::default();
         if !are_running {
             cluster.0.clear_pods();
             cluster.0.clear_responses();
         }
         assert_eq!([(); 3].map(|()| cluster.reconcile()), [Step::Nothing, Step::Nothing, Step::Nothing]);
-        assert_eq!((cluster.ready().0, &cluster.0.status.cluster_id), (ConditionStatus::False, &None));
-        assert!(cluster.0.status.manual_action.as_ref().unwrap().contains("delete the PVCs"));
+        assert_eq!((cluster.ready().0, &cluster.0.last_status.cluster_id), (ConditionStatus::False, &None));
+        assert!(cluster.0.last_status.manual_action.as_ref().unwrap().contains("delete the PVCs"));
     }
 }
 

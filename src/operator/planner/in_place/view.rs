@@ -7,7 +7,7 @@ use crate::observed::{Observed, Volume};
 
 /// Moves the replaced volumes out of `members`. Until the restore ends, it also replaces `spec.bootstrap`.
 pub fn view(mut observed: Observed) -> Observed {
-    let Some(status) = observed.status.in_place_restore.as_ref().filter(|_| !observed.deleting) else {
+    let Some(status) = observed.memory().in_place_restore.filter(|_| !observed.deleting) else {
         return observed;
     };
     let replaced = status.current.as_ref().and_then(|current| current.replaced.as_ref());
@@ -15,7 +15,7 @@ pub fn view(mut observed: Observed) -> Observed {
     if replaced.is_some() {
         observed.spec.bootstrap = bootstrap(&observed);
     }
-    observed.status.next_ordinal = observed.status.next_ordinal.max(first);
+    observed.raise_next_ordinal(first);
     let is_old = |ordinal: u32| i64::from(ordinal) < i64::from(first);
     for (name, member) in observed.members.iter_mut().filter(|(name, _)| is_old(name.ordinal())) {
         if let Some(volume) = member.volume.take_if(|volume| !is_retired(volume)) {

@@ -85,13 +85,13 @@ fn reported(observed: &Observed, kind: Kind) -> Vec<Reading<'_>> {
 }
 
 fn recorded(observed: &Observed, kind: Kind) -> Option<Reading<'_>> {
-    let status = &observed.status;
+    let memory = observed.memory();
     let (allowed, used, value) = match kind {
         Kind::Quota => {
-            status.storage.map(|last| (last.quota_bytes, last.used_bytes, Some(last.quota_bytes)))?
+            memory.storage.map(|last| (last.quota_bytes, last.used_bytes, Some(last.quota_bytes)))?
         }
         Kind::Memory => {
-            status.memory.map(|last| (last.index_limit_bytes, last.index_bytes, last.limit_bytes))?
+            memory.memory.map(|last| (last.index_limit_bytes, last.index_bytes, last.limit_bytes))?
         }
     };
     let value = value.map(i64::unsigned_abs);

@@ -45,7 +45,7 @@ fn cluster(running: [&str; 3], desired: &str) -> Observed {
         observed.state_mut(name).space = Some(MemberSpace { limits: vec![usage], ..Default::default() });
         observed.pod_mut(name).unwrap().settings = Settings::of(&running);
     }
-    observed.status = report_of(&observed).status;
+    observed.last_status = report_of(&observed).status;
     observed.spec = spec(desired);
     observed
 }
@@ -87,14 +87,14 @@ fn a_limit_that_is_too_low_restarts_nothing_however_it_is_set() {
         assert_starts_with(&observed, &running);
         let report = report_of(&observed);
         assert!(
-            report.warnings(&observed.status).iter().any(|event| event.reason == "ChangeBlocked"),
+            report.warnings(&observed.last_status).iter().any(|event| event.reason == "ChangeBlocked"),
             "{desired}"
         );
         let step = report.status.next_step.clone().unwrap();
         assert_eq!((step.action, &report.status.operation), (NextAction::FixLimit, &None), "{desired}");
         assert!(step.message.contains(&format!("use at least {smallest},")), "{}", step.message);
-        observed.status = report.status;
-        assert_eq!(report_of(&observed).warnings(&observed.status), []);
+        observed.last_status = report.status;
+        assert_eq!(report_of(&observed).warnings(&observed.last_status), []);
     }
 }
 
@@ -167,9 +167,9 @@ fn the_limits_are_held_while_members_are_silent_or_have_no_pods() {
     assert_starts_with(&observed, running);
     observed.clear_pods();
     observed.spec.hibernate = true;
-    observed.status = report_of(&observed).status;
+    observed.last_status = report_of(&observed).status;
     assert_starts_with(&observed, &running.replace("1Gi", "1024Mi"));
-    assert_eq!(observed.status.pending_changes.len(), 2);
+    assert_eq!(observed.last_status.pending_changes.len(), 2);
 
     let mut unlimited = edited("", &memory(128));
     silence(&mut unlimited);
@@ -181,7 +181,7 @@ fn the_limits_are_held_while_members_are_silent_or_have_no_pods() {
 fn a_lower_limit_waits_for_a_measurement_unless_the_members_make_none() {
     let mut observed = edited(&memory(512), &memory(256));
     observed.clear_states();
-    observed.status.memory = None;
+    observed.last_status.memory = None;
     assert_starts_with(&observed, &memory(512));
     assert_eq!(stage(&observed).held[0].message, UNKNOWN_USE);
     observed.state_mut(&observed.member_name(0)).space = Some(MemberSpace::default());
@@ -191,9 +191,9 @@ fn a_lower_limit_waits_for_a_measurement_unless_the_members_make_none() {
 #[test]
 fn the_status_follows_a_small_change_that_decides_the_hold() {
     let mut observed = edited("", &format!("{}, {}", quota(18), memory(230)));
-    observed.status.storage.as_mut().unwrap().used_bytes = 13 << 20;
-    observed.status.memory.as_mut().unwrap().index_bytes = 41 << 20;
-    observed.status = report_of(&observed).status;
+    observed.last_status.storage.as_mut().unwrap().used_bytes = 13 << 20;
+    observed.last_status.memory.as_mut().unwrap().index_bytes = 41 << 20;
+    observed.last_status = report_of(&observed).status;
     silence(&mut observed);
     assert!(stage(&observed).held.is_empty());
 }

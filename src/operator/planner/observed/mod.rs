@@ -12,6 +12,7 @@ mod discovery;
 mod edit;
 pub(crate) mod import;
 mod member;
+mod memory;
 mod peers;
 mod probe;
 mod response;
@@ -31,8 +32,8 @@ use std::time::Duration;
 
 use jiff::SignedDuration;
 use kvorum_api::{
-    Condition, ConditionReason, ConditionType, CurrentRestore, DefaultTls, InPlacePhase, InPlaceRestore,
-    KvorumClusterSpec, KvorumClusterStatus, OperationKind, PrefixUsage, Protection, RestoreBootstrap,
+    CurrentRestore, DefaultTls, InPlacePhase, InPlaceRestore, KvorumClusterSpec, KvorumClusterStatus,
+    OperationKind, PrefixUsage, Protection, RestoreBootstrap,
 };
 use kvorum_core::read_time::read_time;
 use kvorum_core::recovery::Epoch;
@@ -44,6 +45,9 @@ use self::connection::ConnectionView;
 pub use self::discovery::{Registry, Service, TokenState};
 use self::import::ImportView;
 pub use self::member::Member;
+#[cfg(test)]
+pub(crate) use self::memory::RememberedMember;
+pub use self::memory::{Memory, RememberedConditions, RememberedMembers};
 pub use self::peers::{Agreement, Compared, Links, Measured};
 pub use self::pod::{FileRestore, MemberPod, PodState};
 pub use self::probe::{Probe, ProbeError, ProbeErrorKind};
@@ -75,8 +79,8 @@ pub struct Observed {
     pub orphaning: bool,
     /// Whether the client Service has a ready endpoint. `None` if the platform has no Services.
     pub client_endpoint_ready: Option<bool>,
-    /// The last published status, or the default.
-    pub status: KvorumClusterStatus,
+    /// The last published status, or the default. Decisions read it through [`Observed::memory`].
+    pub last_status: KvorumClusterStatus,
     /// The time of the observation.
     pub now: jiff::Timestamp,
     pub addressing: Addressing,
@@ -159,13 +163,6 @@ pub struct Identity {
     pub uid: String,
 }
 
-/// Returns the condition if `status` says that members differ and no majority agrees. Only the status remembers that.
-pub(crate) fn reported_dispute(status: &KvorumClusterStatus) -> Option<&Condition> {
-    status.conditions.iter().find(|condition| {
-        condition.kind == ConditionType::DataDiffers && condition.reason == ConditionReason::NoMajority
-    })
-}
-
 impl Observed {
     /// Returns a cluster with the default spec and no members. Platforms and tests start from it.
     pub fn empty() -> Self {
@@ -181,7 +178,7 @@ impl Observed {
             deleting: Default::default(),
             orphaning: Default::default(),
             client_endpoint_ready: Default::default(),
-            status: Default::default(),
+            last_status: Default::default(),
             now: Default::default(),
             members: Default::default(),
             nodes: Default::default(),
@@ -223,7 +220,7 @@ impl Observed {
 
     /// Returns how long a starting member may need to read its data, at the size that the status last reported.
     pub(crate) fn read_time(&self) -> SignedDuration {
-        let bytes = self.status.storage.map_or(0, |storage| storage.used_bytes);
+        let bytes = self.memory().storage.map_or(0, |storage| storage.used_bytes);
         read_time(bytes.try_into().unwrap_or(0)).try_into().unwrap_or(SignedDuration::MAX)
     }
 
@@ -246,7 +243,7 @@ impl Observed {
     pub fn data_are_disputed(&self) -> bool {
         match &self.compared {
             Some(compared) => compared.agreement == Agreement::NoMajority,
-            None => reported_dispute(&self.status).is_some(),
+            None => self.memory().conditions.dispute().is_some(),
         }
     }
 
@@ -280,7 +277,7 @@ impl Observed {
 
     /// Returns the restore in place that the last status shows in progress.
     pub fn current_restore(&self) -> Option<&CurrentRestore> {
-        self.status.in_place_restore.as_ref()?.current.as_ref()
+        self.memory().in_place_restore?.current.as_ref()
     }
 
     /// Returns the request of the restore in progress, unless it was withdrawn. Another confirmation in the spec is an
@@ -312,28 +309,13 @@ impl Observed {
 
     /// Returns whether the cluster's data comes from a restore in place.
     pub(crate) fn was_restored_in_place(&self) -> bool {
-        self.status.in_place_restore.as_ref().is_some_and(|status| status.first_ordinal.is_some())
-    }
-
-    /// Returns the operation that the last status shows.
-    pub(crate) fn last_operation(&self) -> Option<OperationKind> {
-        self.status.operation.as_ref().map(|operation| operation.kind)
-    }
-
-    /// Returns whether the last status shows a rolling update that has not ended.
-    pub(crate) fn is_rolling(&self) -> bool {
-        self.status
-            .history
-            .first()
-            .is_some_and(|last| last.kind == OperationKind::Roll && last.ended.is_none())
+        self.memory().in_place_restore.is_some_and(|status| status.first_ordinal.is_some())
     }
 
     /// Returns whether the cluster is being created or woken, and all its Pods are younger than `age`.
     pub(crate) fn is_starting_within(&self, age: SignedDuration) -> bool {
-        let last = self.status.history.first();
-        last.is_some_and(|last| {
-            matches!(last.kind, OperationKind::Form | OperationKind::Wake) && last.ended.is_none()
-        }) && self.pods().all(|(_, pod)| pod.created.is_some() && !pod.is_older(self.now, age))
+        matches!(self.memory().open_operation, Some(OperationKind::Form | OperationKind::Wake))
+            && self.pods().all(|(_, pod)| pod.created.is_some() && !pod.is_older(self.now, age))
     }
 
     /// Returns whether a ResourceQuota has rejected the member's last start. The API server has no reason code for it.
@@ -360,7 +342,7 @@ impl Observed {
     /// bootstrapped.
     pub fn cluster_id(&self) -> Option<ClusterId> {
         let reported = self.running().map(|(_, status)| status.cluster).next();
-        let published = || self.status.cluster_id.as_deref().and_then(|id| id.parse().ok());
+        let published = || self.memory().cluster_id.and_then(|id| id.parse().ok());
         let annotated = || {
             self.active_annotations()
                 .filter(|annotations| annotations.cluster_id.is_some())
@@ -397,12 +379,13 @@ impl Observed {
         if let Some(epoch) = self.authority().and_then(|status| status.epoch.clone()) {
             return epoch;
         }
-        let plan = self.status.recovery.as_ref().and_then(|recovery| recovery.plan.as_ref());
-        let started = plan.filter(|plan| plan.begun.is_some()).map(|plan| &plan.epoch);
-        let is_other = self.chosen_cluster().is_some_and(|id| self.status.cluster_id != Some(id.to_string()));
+        let plan = self.memory().recovery.and_then(|recovery| recovery.plan.as_ref());
+        let started = plan.filter(|plan| plan.begun.is_some()).map(|plan| plan.epoch.as_str());
+        let is_other =
+            self.chosen_cluster().is_some_and(|id| self.memory().cluster_id != Some(&id.to_string()));
         let published = started
             .into_iter()
-            .chain(&self.status.epoch)
+            .chain(self.memory().epoch)
             .filter(|_| !is_other)
             .filter_map(|epoch| epoch.parse().ok());
         // The PVCs come last, so they decide between two epochs with the same counter.
@@ -459,7 +442,7 @@ impl Observed {
             volume_annotations.clone().map(|annotations| annotations.next_ordinal).max().unwrap_or(0);
         let voters = volume_annotations.flat_map(|annotations| annotations.voters.iter().copied());
         let above = objects.chain(listed).chain(voters).max().map_or(0, |ordinal| ordinal + 1);
-        above.max(recorded).max(u32::try_from(self.status.next_ordinal).unwrap_or(0))
+        above.max(recorded).max(u32::try_from(self.memory().next_ordinal).unwrap_or(0))
     }
 
     /// Returns the name of a listed member that the operator created. It goes by the peer URL and then by the ID,
@@ -483,8 +466,8 @@ impl Observed {
         let annotated = || self.volumes().find(|(_, volume)| has_id(volume)).map(|(name, _)| name.clone());
         let published = || {
             let id = id.to_string();
-            let member = self.status.members.iter().find(|member| member.id.as_ref() == Some(&id))?;
-            MemberName::parse(&self.cluster.name, &member.name)
+            let member = self.memory().members.iter().find(|member| member.id == Some(&id))?;
+            MemberName::parse(&self.cluster.name, member.name)
         };
         reported.or_else(annotated).or_else(published)
     }

@@ -25,7 +25,7 @@ impl Observed {
         if let Some(list) = self.list() {
             return list.members.iter().all(|listed| self.name_of(listed).as_ref() != Some(name));
         }
-        let recorded = self.status.recovery.as_ref().and_then(|recovery| recovery.membership.as_ref());
+        let recorded = self.memory().recovery.and_then(|recovery| recovery.membership.as_ref());
         recorded.is_some_and(|recorded| {
             let mut members = recorded.voters.iter().chain(&recorded.learners);
             !recorded.changing

@@ -45,12 +45,12 @@ impl Observed {
 
     /// Returns `status.restore.storeCheck`.
     pub fn store_check(&self) -> Option<&StoreCheck> {
-        self.status.restore.as_ref()?.store_check.as_deref()
+        self.memory().restore?.store_check.as_deref()
     }
 
     /// Returns whether a bootstrap grant was recorded for one of this resource's volumes.
     pub(crate) fn has_granted(&self) -> bool {
-        let is_published = self.status.founding.as_ref().is_some_and(|founding| !founding.leave.is_empty());
+        let is_published = self.memory().bootstrap.is_some_and(|founding| !founding.leave.is_empty());
         is_published
             || self
                 .active_annotations()
@@ -70,6 +70,6 @@ impl Observed {
 
     /// Returns whether the members have had a quorum under this resource.
     pub(crate) fn has_had_quorum(&self) -> bool {
-        self.status.recovery.as_ref().is_some_and(|recovery| recovery.membership.is_some())
+        self.memory().recovery.is_some_and(|recovery| recovery.membership.is_some())
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvorum_api::{MemberRole, OperationKind, RetentionPolicy};
+use kvorum_api::{OperationKind, RetentionPolicy};
 
 use super::action::act;
 use super::start_options::volume_annotations;
@@ -72,12 +72,12 @@ fn voters(effective: &EffectiveSpec, observed: &Observed) -> BTreeSet<MemberName
     if let Some(membership) = Membership::of(observed) {
         return membership.managed_voters().map(|listed_member| listed_member.name.clone()).collect();
     }
-    let published = observed.status.members.iter().filter(|member| member.role == MemberRole::Voter);
+    let published = observed.memory().members.voter_names();
     let published: BTreeSet<_> =
-        published.filter_map(|member| MemberName::parse(&observed.cluster.name, &member.name)).collect();
+        published.filter_map(|name| MemberName::parse(&observed.cluster.name, name)).collect();
     // A new cluster has its ID before its first leader, and so before its first member list.
-    let is_forming = observed.last_operation() == Some(OperationKind::Form);
-    if !published.is_empty() || (observed.status.cluster_id.is_some() && !is_forming) {
+    let is_forming = observed.memory().was_doing(OperationKind::Form);
+    if !published.is_empty() || (observed.memory().cluster_id.is_some() && !is_forming) {
         return published;
     }
     initial_members::ordinals(effective, observed)
@@ -176,7 +176,7 @@ fn in_its_epoch(
     annotations: &VolumeAnnotations,
 ) -> Option<VolumeAnnotations> {
     let position = observed.member(name).position().filter(|position| position.epoch != annotations.epoch)?;
-    let plan = observed.status.recovery.as_ref().and_then(|recovery| recovery.plan.as_ref());
+    let plan = observed.memory().recovery.and_then(|recovery| recovery.plan.as_ref());
     if plan.is_some_and(|plan| plan.begun.is_some() && plan.source == name.to_string()) {
         return None;
     }
@@ -202,7 +202,7 @@ fn kept(observed: &Observed) -> impl Iterator<Item = (MemberName, VolumeAnnotati
         observed.volumes().filter_map(|(name, volume)| Some((name.clone(), volume.annotations.clone()?)));
     let replaced = |name: &MemberName| {
         let name = name.to_string();
-        observed.status.replaced.iter().any(|replaced| replaced.member == name)
+        observed.memory().replaced.iter().any(|replaced| replaced.member == name)
     };
     let kept = volume_annotations.filter(move |(name, annotations)| {
         observed.is_of_earlier_epoch(annotations) || (observed.is_in_use(annotations) && replaced(name))

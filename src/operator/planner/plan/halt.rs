@@ -93,7 +93,7 @@ fn on_trial(effective: &EffectiveSpec, observed: &Observed) -> Option<(MemberNam
     let members = || observed.member_pods().filter(|(_, pod)| !pod.holds);
     let new = |pod: &MemberPod| pod.settings == *wanted;
     let old = members().find(|(_, pod)| !new(pod));
-    if old.is_none() && !observed.is_rolling() {
+    if old.is_none() && !observed.memory().is_rolling() {
         return None;
     }
     let fields = old.map(|(_, pod)| outdated(pod, wanted)).unwrap_or_default();

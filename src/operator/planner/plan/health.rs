@@ -143,7 +143,7 @@ pub(crate) fn unreachable_since(membership: &Membership<'_>, member: &ListedMemb
     if member.healthy() || is_excused(membership, member) {
         return None;
     }
-    let previous = published_unreachable_since(observed, &member.name);
+    let previous = remembered_timer(observed, &member.name);
     match replication(membership, member) {
         Replication::Works => None,
         Replication::Unknown => previous,
@@ -227,7 +227,7 @@ fn replication(membership: &Membership<'_>, member: &ListedMember<'_>) -> Replic
 
 /// Returns whether the member's timer started while its current connection was already up. Only a hung disk does that.
 fn may_still_hang(observed: &Observed, member: &ListedMember<'_>) -> bool {
-    let Some(since) = published_unreachable_since(observed, &member.name) else { return false };
+    let Some(since) = remembered_timer(observed, &member.name) else { return false };
     let links = observed.measured.iter().filter(|link| link.to == member.listed.id);
     was_connected_at(observed, links.map(|link| link.measured_for).max().unwrap_or_default(), since)
 }
@@ -244,10 +244,8 @@ fn was_connected_at(observed: &Observed, age: Duration, time: Timestamp) -> bool
     age + CONNECTION_AGE_ERROR >= observed.now.duration_since(time).unsigned_abs().min(CONNECTION_AGE_MAX)
 }
 
-fn published_unreachable_since(observed: &Observed, name: &MemberName) -> Option<Timestamp> {
-    let name = name.to_string();
-    let member = observed.status.members.iter().find(|member| member.name == name)?;
-    member.unreachable_since.as_ref().map(|since| since.0)
+fn remembered_timer(observed: &Observed, name: &MemberName) -> Option<Timestamp> {
+    observed.memory().members.get(name)?.unreachable_since
 }
 
 /// Returns the member's damage if its repair has made no progress for `timeout`, and a new member could get intact
@@ -304,9 +302,7 @@ pub(super) fn slow_start(observed: &Observed, member: &MemberName) -> Option<Wai
 
 /// Returns when the member became unhealthy, according to the last status.
 pub(super) fn unhealthy_since(observed: &Observed, name: &MemberName) -> Option<Timestamp> {
-    let name = name.to_string();
-    let status = observed.status.members.iter().find(|status| status.name == name)?;
-    status.unhealthy_since.as_ref().map(|since| since.0)
+    observed.memory().members.get(name)?.unhealthy_since
 }
 
 /// Returns whether the member has been unhealthy for at least `time`.

@@ -57,7 +57,7 @@ fn leader<'o>(observed: &'o Observed, membership: Option<&Membership<'_>>) -> Op
             None => status.leader == Some(status.member),
         })
     };
-    let was = |name: &&MemberName| observed.status.leader == Some(name.to_string());
+    let was = |name: &&MemberName| observed.memory().leader == Some(&name.to_string());
     let names = || observed.pods().map(|(name, _)| name);
     names().find(says).or_else(|| names().find(was))
 }
@@ -65,15 +65,15 @@ fn leader<'o>(observed: &'o Observed, membership: Option<&Membership<'_>>) -> Op
 /// Reports a start after hibernation, or on the volumes of a deleted resource, as waking. The members were stopped on
 /// purpose, so the quorum counts as lost only once they have had time to start.
 pub(super) fn woken(observed: &Observed, plan: Plan) -> Plan {
-    let status = &observed.status;
+    let memory = observed.memory();
     let wakes = |kind| matches!(kind, OperationKind::Hibernate | OperationKind::Wake);
-    let last = status.operation.as_ref().filter(|last| wakes(last.kind));
+    let last = memory.operation.filter(|last| wakes(last.kind));
     let lately = last.and_then(|last| last.started_at.as_ref()).is_some_and(|began| {
         last.is_some_and(|last| last.kind == OperationKind::Hibernate)
             || observed.now.duration_since(began.0) < WAKES_WITHIN.max(observed.read_time())
     });
-    let has_adopted = status.history.is_empty() && observed.last_operation() == Some(OperationKind::Maintain);
-    let slept = status.phase == Some(Phase::Hibernated) || has_adopted;
+    let has_adopted = !memory.has_history && memory.was_doing(OperationKind::Maintain);
+    let slept = memory.phase == Some(Phase::Hibernated) || has_adopted;
     let plain = matches!(
         plan.reason,
         Reason::MemberWithoutPod { .. } | Reason::PodTerminated { .. } | Reason::QuorumLost { .. }

@@ -17,7 +17,7 @@ pub(super) fn ordinals(effective: &EffectiveSpec, observed: &Observed) -> BTreeS
         return annotations.voters.clone();
     }
     // The volumes are gone, but the members that had a grant may have bootstrapped the cluster.
-    let founding = observed.status.founding.iter().flat_map(|founding| &founding.leave);
+    let founding = observed.memory().bootstrap.into_iter().flat_map(|founding| &founding.leave);
     let granted = founding.filter_map(|grant| MemberName::parse(&observed.cluster.name, &grant.member));
     let granted: BTreeSet<_> = granted.map(|name| name.ordinal()).collect();
     if !granted.is_empty() {

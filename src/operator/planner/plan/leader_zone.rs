@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kvorum_api::{ConditionStatus, ConditionType, LeaderMove};
+use kvorum_api::{ConditionType, LeaderMove};
 
 use super::action::idle;
 use crate::observed::membership::{ListedMember, Membership};
@@ -25,12 +25,9 @@ const STABLE_SECONDS: i64 = 3_600;
 pub(super) fn plan(membership: &Membership<'_>) -> Option<Plan> {
     let (observed, leader) = (membership.observed, membership.leader()?);
     let zones = &observed.spec.leader.as_ref()?.preferred_zones;
-    let ready = observed.status.conditions.iter().find(|condition| condition.kind == ConditionType::Ready)?;
-    let is_stable =
-        ready.status == ConditionStatus::True && observed.now >= ready.last_transition_time.0 + READY_FOR;
-    if !is_stable
-        || observed.status.leader_move.as_ref().is_some_and(|last| seconds_since_due(observed, last) < 0)
-    {
+    let ready = observed.memory().conditions.if_true(ConditionType::Ready)?;
+    let is_stable = observed.now >= ready.last_transition_time.0 + READY_FOR;
+    if !is_stable || observed.memory().leader_move.is_some_and(|last| seconds_since_due(observed, last) < 0) {
         return None;
     }
     let is_in =
@@ -46,7 +43,7 @@ pub(super) fn plan(membership: &Membership<'_>) -> Option<Plan> {
 
 /// Returns `status.leaderMove`. It is published before the transfer, so a failed one also counts.
 pub(crate) fn leader_move(observed: &Observed, plan: Option<&Plan>) -> Option<LeaderMove> {
-    let last = observed.spec.leader.as_ref().and(observed.status.leader_move.clone());
+    let last = observed.spec.leader.as_ref().and(observed.memory().leader_move.cloned());
     if !matches!(plan, Some(Plan { reason: Reason::PreferredZone { .. }, .. })) {
         return last;
     }
@@ -109,7 +106,8 @@ mod tests {
         let mut observed = in_zones(observed, preferred);
         Vec::from_iter((0..120).filter(|_| {
             let report = report_of(&observed);
-            (observed.status, observed.now) = (report.status, observed.now + SignedDuration::from_mins(1));
+            (observed.last_status, observed.now) =
+                (report.status, observed.now + SignedDuration::from_mins(1));
             report.event.is_some_and(|event| event.note.contains("from db-0 to db-2") && !event.warning)
         }))
     }

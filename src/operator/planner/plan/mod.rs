@@ -171,7 +171,8 @@ fn overtake(effective: &EffectiveSpec, membership: &Membership<'_>, stalled: &Pl
     let may_restart = needs_quota || !safety::lacks_spare_voter(membership, effective.replicas);
     // A blocked update must not hold back the new member in turn.
     let is_advancing = |update: &Plan| {
-        update.step != Step::Nothing || (observed.is_rolling() && rollout::is_restart_in_progress(membership))
+        update.step != Step::Nothing
+            || (observed.memory().is_rolling() && rollout::is_restart_in_progress(membership))
     };
     match plan_update(effective, membership).filter(|update| may_restart && is_advancing(update)) {
         Some(update) => membership::delete_waiting_pod(observed, OperationKind::Roll).or(Some(update)),

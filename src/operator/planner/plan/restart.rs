@@ -89,7 +89,7 @@ pub(super) fn without_list(effective: &EffectiveSpec, observed: &Observed) -> Pl
     }
     let voters = members.first().map_or(0, |(_, _, annotations)| annotations.voters.len());
     let waiting_on = without_list_waits(observed, &members);
-    if observed.status.operation.as_ref().is_some_and(|last| last.kind == OperationKind::Form) {
+    if observed.memory().was_doing(OperationKind::Form) {
         return first_election(voters, waiting_on);
     }
     let healthy = observed.running().filter(|(_, status)| status.healthy).count();

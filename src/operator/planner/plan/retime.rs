@@ -25,7 +25,7 @@ const OPERATION: OperationKind = OperationKind::Roll;
 const REASON: Reason = Reason::NoLeaderWithOldTiming;
 
 pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Option<Plan> {
-    let recovery = observed.status.recovery.as_ref()?;
+    let recovery = observed.memory().recovery?;
     let due = recovery.since.as_ref()?.0 + OUTAGE_MIN;
     if observed.now < due
         || recover::is_under_way(observed)
@@ -39,9 +39,8 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Option<Pla
     let silent: Vec<_> = voters.iter().filter(|name| observed.member(name).running().is_none()).collect();
     // An ordinary rolling update has the same kind, and restarts its member with all new settings.
     let restarting = observed
-        .status
+        .memory()
         .operation
-        .as_ref()
         .filter(|operation| operation.kind == OPERATION && operation.reason == REASON.to_string());
     match silent[..] {
         [] => stop_next(effective, observed, &voters),
@@ -80,7 +79,7 @@ fn start(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> O
     };
     let is_in_time = |time| observed.now.duration_since(time) < RESTART_TIMEOUT + observed.read_time();
     let waiting_on = match pod.state {
-        PodState::Stopping if is_in_time(observed.status.operation.as_ref()?.started_at.as_ref()?.0) => {
+        PodState::Stopping if is_in_time(observed.memory().operation?.started_at.as_ref()?.0) => {
             WaitingOn::Stopping { members }
         }
         PodState::Starting { .. } | PodState::Running if pod.created.is_some_and(is_in_time) => {

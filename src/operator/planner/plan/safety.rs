@@ -124,7 +124,7 @@ pub(super) fn against_losing_volumes(
 /// for a replacement.
 fn require_agreed_data(membership: &Membership<'_>) -> Option<WaitingOn> {
     let observed = membership.observed;
-    let replacing = || observed.last_operation() == Some(OperationKind::Replace);
+    let replacing = || observed.memory().was_doing(OperationKind::Replace);
     // A member that is down leaves before another takes its place.
     let decided = |asked: MemberName| membership.member(&asked).is_some() || replacing();
     let decided = observed.member_to_replace().is_some_and(decided);

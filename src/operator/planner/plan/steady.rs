@@ -55,7 +55,7 @@ fn under_way(membership: &Membership<'_>, members: &[MemberName]) -> Option<Oper
     let is_recent = |time| observed.now.duration_since(time) < RESTARTED_WITHIN;
     // The last member of a long rolling update gets as much time as the first.
     let is_new = |name| observed.pod(name).and_then(|pod| pod.created).is_some_and(is_recent);
-    let last = observed.status.operation.as_ref().filter(|last| {
+    let last = observed.memory().operation.filter(|last| {
         last.started_at.as_ref().is_some_and(|Time(time)| is_recent(*time)) || members.iter().all(is_new)
     });
     let last = last.map(|last| last.kind);

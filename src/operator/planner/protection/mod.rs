@@ -53,9 +53,10 @@ pub fn view(mut observed: Observed) -> Observed {
 /// Returns the sections that an earlier spec has disabled, and that are not off yet. A manifest that is applied after
 /// a `kubectl patch` can replace `spec.disable`, and pausing then could leave a member stopped.
 fn unfinished_requests(observed: &Observed) -> Vec<Protection> {
-    let (spec, status) = (&observed.spec, &observed.status);
+    let spec = &observed.spec;
+    let memory = observed.memory();
     let requested =
-        status.disabled_protections.iter().filter(|disabled| status.protections.contains(&disabled.name));
+        memory.disabled_protections.iter().filter(|disabled| memory.protections.contains(&disabled.name));
     let sections = requested.filter_map(|disabled| Protection::named(&disabled.name));
     sections.filter(|section| !is_set(spec, *section) && !spec.disable.contains(section)).collect()
 }
@@ -119,7 +120,7 @@ pub(crate) fn sections_to_publish(observed: &Observed) -> Vec<String> {
     let is_published = |section: &&Protection| match section {
         // The omission ends if the user deletes volumes that were never adopted, so the status must not inherit it.
         _ if observed.omitted_protections.contains(section) => {
-            observed.status.protections.iter().any(|name| name == section.name())
+            observed.memory().protections.iter().any(|name| name == section.name())
         }
         Protection::Auth => observed.spec.auth.is_some() || observed.auth.enabled != Some(false),
         Protection::Tls | Protection::NetworkPolicy => true,

@@ -1,7 +1,7 @@
 //! Reads how a cluster's data is protected from its status, its volumes and its Pods.
 //!
 //! The status decides once it names the cluster, because a restored or quarantined PVC can have older annotations. The
-//! volumes decide for a resource that has yet to adopt them, or that has lost its status.
+//! volumes decide for a resource that has yet to adopt them, or that has lost its memory.
 
 use std::collections::BTreeSet;
 
@@ -20,21 +20,21 @@ pub(super) struct Recorded {
 
 impl Recorded {
     pub(super) fn of(observed: &Observed) -> Self {
-        let status = &observed.status;
+        let memory = observed.memory();
         let volumes = current_volumes(observed);
-        let is_established = status.cluster_id.is_some() || status.in_place_restore.is_some();
+        let is_established = memory.cluster_id.is_some() || memory.in_place_restore.is_some();
         let default_tls = default_tls(observed, &volumes, is_established);
 
         let mut sections: BTreeSet<_> =
-            status.protections.iter().filter_map(|name| Protection::named(name)).collect();
+            memory.protections.iter().filter_map(|name| Protection::named(name)).collect();
         if !is_established {
             sections.extend(volumes.iter().flat_map(|volume| &volume.protections.sections));
         }
-        if status.auth.as_ref().is_some_and(|auth| auth.enabled) {
+        if memory.auth.is_some_and(|auth| auth.enabled) {
             sections.insert(Protection::Auth);
         }
         // Kvorum 0.6 recorded only the mode. TLS that no default explains came from a section.
-        let is_known_off = is_established && status.default_tls == Some(DefaultTls::Plaintext);
+        let is_known_off = is_established && memory.default_tls == Some(DefaultTls::Plaintext);
         let has_strict_volume = !is_known_off && volumes.iter().any(|volume| volume.tls == TlsMode::Strict);
         let has_strict_pod = observed.pods().any(|(_, pod)| pod.settings.tls().mode == TlsMode::Strict);
         if (has_strict_volume || has_strict_pod) && default_tls <= Some(DefaultTls::Plaintext) {
@@ -49,7 +49,7 @@ fn default_tls(
     volumes: &[&VolumeAnnotations],
     is_established: bool,
 ) -> Option<DefaultTls> {
-    let published = observed.status.default_tls;
+    let published = observed.memory().default_tls;
     let annotated =
         volumes.iter().map(|volume| volume.protections.default_tls.unwrap_or(DefaultTls::Plaintext)).max();
     if is_established {

@@ -28,7 +28,7 @@ fn with_volume(mut observed: Observed, tls: TlsMode, protections: &str) -> Obser
 fn with_status(observed: Observed, status: &str) -> Observed {
     let status =
         KvorumClusterStatus { cluster_id: Some("1".to_owned()), ..serde_yaml::from_str(status).unwrap() };
-    Observed { status, ..observed }
+    Observed { last_status: status, ..observed }
 }
 
 fn omitted(observed: Observed) -> Vec<&'static str> {
@@ -132,7 +132,7 @@ fn auth_is_turned_off_only_while_the_spec_asks() {
 
     let mut halfway = with_status(resource("{}"), "{}");
     let root_password_secret_ref = kvorum_api::PasswordSecretRef::new("db-root".to_owned());
-    halfway.status.auth = Some(AuthStatus {
+    halfway.last_status.auth = Some(AuthStatus {
         enabled: true,
         root_password_secret_ref,
         users: Vec::new(),

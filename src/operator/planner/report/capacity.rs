@@ -23,7 +23,7 @@ const FULL_PERCENT: u64 = threshold::FULL;
 
 /// The last status stays while it is close, or while no member responds, so that a steady cluster causes no writes.
 pub(super) fn status(observed: &Observed) -> Option<CapacityStatus> {
-    let last = observed.status.capacity.clone();
+    let last = observed.last_status.capacity.clone();
     let Some(usage) = Usage::tightest(space::limits(observed)) else {
         return last.filter(|_| observed.running().next().is_none());
     };
@@ -93,8 +93,11 @@ pub(super) fn pressure(observed: &Observed, threshold: i32) -> Option<Verdict> {
 /// Returns the warning about history that nothing compacts.
 pub(super) fn uncompacted(observed: &Observed) -> Option<Verdict> {
     let capacity = status(observed).filter(|_| !compacts(observed) && !observed.awaits_import())?;
-    let was_raised =
-        observed.status.conditions.iter().any(|found| found.reason == ConditionReason::CompactionDisabled);
+    let was_raised = observed
+        .last_status
+        .conditions
+        .iter()
+        .any(|found| found.reason == ConditionReason::CompactionDisabled);
     let is_near = capacity.full_time.is_some_and(|time| time.0 < observed.now + WARN_BEFORE);
     let threshold = if was_raised || is_near { HISTORY_PERCENT_LOW } else { HISTORY_PERCENT_HIGH };
     let message = format!(

@@ -12,7 +12,7 @@ use crate::condition::{Verdict, transition_time};
 use crate::names::REPLACE;
 use crate::names::SERVICE_ALIAS;
 use crate::observed::membership::{ListedMember, Membership};
-use crate::observed::{Observed, PodState, Volume, reported_dispute};
+use crate::observed::{Memory, Observed, PodState, Volume};
 use crate::reason::{Reason, RecoveryStage, WaitingOn};
 use crate::step::Plan;
 
@@ -84,7 +84,7 @@ pub(super) fn conditions(
         ),
         _ => verdict,
     };
-    let (before, generation, now) = (&observed.status, observed.generation, observed.now);
+    let (before, generation, now) = (&observed.last_status, observed.generation, observed.now);
     let level = feature_level::condition(observed).map(|verdict| (ConditionType::FeatureLevelReady, verdict));
     let conditions = verdicts
         .into_iter()
@@ -111,7 +111,7 @@ pub(super) fn conditions(
 /// Returns the conditions of a cluster that cannot be observed. They are unknown, and `message` says why.
 pub(super) fn unseen(before: &KvorumClusterStatus, now: Timestamp, message: &str) -> Vec<Condition> {
     // A dispute over the data must stay, because it keeps members from being replaced.
-    let disputed = reported_dispute(before);
+    let disputed = Memory::of(before).conditions.dispute();
     let unknown = |kind| {
         let verdict = Verdict::new(ConditionStatus::Unknown, ConditionReason::StaleView, message);
         condition(before, before.observed_generation, now, kind, verdict)
@@ -198,7 +198,7 @@ fn available(observed: &Observed, membership: Option<&Membership<'_>>, outcome: 
     let responses = observed.responses().next().is_some();
     // A recovery restarts the survivors, so their silence says nothing about the network.
     let is_recovering = observed
-        .status
+        .last_status
         .recovery
         .as_ref()
         .and_then(|recovery| recovery.plan.as_ref()?.begun.as_ref())
@@ -419,7 +419,7 @@ fn quorum_lost(available: &Verdict) -> Verdict {
 fn recovery(observed: &Observed, membership: Option<&Membership<'_>>, outcome: Outcome<'_>) -> Verdict {
     let Some(plan) = outcome.plan() else { return nothing_wrong() };
     let underway = |reason| Verdict::new(ConditionStatus::True, reason, plan.reason.to_string());
-    let last = observed.status.recovery.as_ref().and_then(|status| status.history.last());
+    let last = observed.last_status.recovery.as_ref().and_then(|status| status.history.last());
     match (&plan.reason, membership) {
         (Reason::Recover { stage, .. }, _) => underway(match stage {
             RecoveryStage::Suspected => ConditionReason::Suspected,
@@ -522,7 +522,7 @@ fn ready(
         Some(PendingChange { field, wanted, members, .. })
             if complete && progressing.reason == ConditionReason::Settled =>
         {
-            let grown = observed.status.auto_grow.as_ref().and_then(|growth| growth.size.as_ref());
+            let grown = observed.last_status.auto_grow.as_ref().and_then(|growth| growth.size.as_ref());
             let is_grown =
                 field == "spec.storage.size" && grown.is_some_and(|size| format!("{size:?}") == *wanted);
             let field = if is_grown { "status.autoGrow.size" } else { field };

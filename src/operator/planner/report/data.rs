@@ -3,7 +3,7 @@
 use kvorum_api::{ConditionReason, ConditionStatus};
 
 use crate::condition::Verdict;
-use crate::observed::{Agreement, DataFault, Observed, Response, reported_dispute};
+use crate::observed::{Agreement, DataFault, Observed, Response};
 
 /// Which members hold something else than the rest.
 pub(super) fn data_differs(observed: &Observed) -> Verdict {
@@ -23,7 +23,7 @@ pub(super) fn data_differs(observed: &Observed) -> Verdict {
         },
         // A new leader has yet to look.
         None => {
-            if let Some(before) = reported_dispute(&observed.status) {
+            if let Some(before) = observed.memory().conditions.dispute() {
                 return before.into();
             }
         }

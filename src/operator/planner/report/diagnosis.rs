@@ -87,7 +87,7 @@ fn member_causes<'a>(
 
 /// Distinguishes a replacement from a scale-out: a voter has failed since the cluster was last ready.
 fn missing_voter(membership: &Membership<'_>) -> Option<Verdict> {
-    let Observed { status, spec, .. } = membership.observed;
+    let Observed { last_status: status, spec, .. } = membership.observed;
     let (voters, desired) = (membership.voters(), usize::try_from(spec.replicas).ok()?);
     let ready = status.conditions.iter().find(|condition| condition.kind == ConditionType::Ready)?;
     let removed = status.replaced.iter().rfind(|replaced| !replaced.learner)?;
@@ -101,7 +101,7 @@ fn missing_voter(membership: &Membership<'_>) -> Option<Verdict> {
 
 /// Endpoints follow only once the members serve, which can be long after their Pods were created.
 fn broken_service(observed: &Observed) -> Option<Verdict> {
-    let has_served = observed.status.conditions.iter().any(|condition| {
+    let has_served = observed.last_status.conditions.iter().any(|condition| {
         condition.kind == ConditionType::Available
             && condition.status == ConditionStatus::True
             && observed.now.duration_since(condition.last_transition_time.0) >= STARTUP_GRACE

@@ -15,7 +15,7 @@ const HISTORY_MAX: usize = 10;
 
 /// The history with what this plan begins and ends, the newest first.
 pub(super) fn history(observed: &Observed, plan: Option<&Plan>) -> Vec<OperationRecord> {
-    let mut all = observed.status.history.clone();
+    let mut all = observed.last_status.history.clone();
     let Some(plan) = plan else { return all };
     let open = all.first_mut().filter(|record| record.ended.is_none());
     let begins = plan.operation.filter(|kind| is_recorded(*kind));

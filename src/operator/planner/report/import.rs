@@ -20,7 +20,7 @@ pub(super) fn status(
 ) -> (Option<ImportStatus>, Option<MigrationStatus>) {
     let (status, is_restore) = match import {
         Some(import) => (Some(import.status.clone()), observed.spec.bootstrap.restore.is_some()),
-        None => (observed.retired_import(), observed.status.migration.is_none()),
+        None => (observed.retired_import(), observed.last_status.migration.is_none()),
     };
     let (mut restore, mut migration) =
         if is_restore { (status.map(|status| status.import), None) } else { (None, status) };

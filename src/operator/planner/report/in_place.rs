@@ -96,7 +96,7 @@ pub(super) fn revision_floor(observed: &Observed) -> Option<i64> {
     let positions = observed.responses().filter_map(|(name, _)| observed.member(name).position()?.revision);
     let highest = observed.running().map(|(_, member)| member.revision).chain(positions).max();
     let floor = highest.map(|revision| revision - revision % REVISION_FLOOR_STEP).filter(|floor| *floor > 0);
-    floor.max(observed.status.revision_floor)
+    floor.max(observed.last_status.revision_floor)
 }
 
 /// Records the restore in `status`. When the old members have stopped, and again when a cancellation is complete, it

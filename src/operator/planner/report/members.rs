@@ -57,7 +57,7 @@ fn member(
     is_started: bool,
 ) -> MemberStatus {
     let text = name.to_string();
-    let before = observed.status.members.iter().find(|before| before.name == text);
+    let before = observed.last_status.members.iter().find(|before| before.name == text);
     let member = membership.and_then(|membership| membership.member(name));
     let (role, id) = match (membership, member) {
         (_, Some(member)) if member.listed.learner => {
@@ -119,7 +119,7 @@ const ELECTED_WITHIN: SignedDuration = SignedDuration::from_secs(30);
 
 /// No majority vouches for a list, and not for longer than the choice of a leader may take.
 fn is_electing(observed: &Observed) -> bool {
-    let since = observed.status.recovery.as_ref().and_then(|recovery| recovery.since.as_ref());
+    let since = observed.last_status.recovery.as_ref().and_then(|recovery| recovery.since.as_ref());
     since.is_none_or(|since| observed.now.duration_since(since.0) < ELECTED_WITHIN)
 }
 
@@ -185,7 +185,7 @@ pub(super) fn release(observed: &Observed, membership: Option<&Membership<'_>>) 
         membership.and_then(|membership| membership.members.iter().map(runs).collect());
     match releases.and_then(|releases| releases.into_iter().min()) {
         Some(oldest) => Some(oldest.max(minimum_release(required_level(observed))).to_string()),
-        None => observed.status.kvorum_version.clone(),
+        None => observed.last_status.kvorum_version.clone(),
     }
 }
 
@@ -224,7 +224,7 @@ pub(super) fn provisioned_size(observed: &Observed) -> Option<String> {
     });
     match reached.reduce(|all, reached| all && reached) {
         Some(true) => Some(size.clone()),
-        _ => observed.status.provisioned_size.clone(),
+        _ => observed.last_status.provisioned_size.clone(),
     }
 }
 

@@ -14,12 +14,16 @@ pub(super) fn status(observed: &Observed) -> Option<MemoryStatus> {
         let has_state = observed
             .running()
             .any(|(name, member)| !member.learner && observed.member(name).space().is_some());
-        return observed.status.memory.filter(|_| !has_state);
+        return observed.last_status.memory.filter(|_| !has_state);
     };
     let is_close = |last: &MemoryStatus| {
         MemoryStatus { index_bytes: current.index_bytes, ..*last } == current
             && (last.index_bytes - current.index_bytes).abs() < INDEX_BYTES_MIN.max(current.index_bytes / 10)
             && decides_alike(observed, Kind::Memory, [last.index_bytes, current.index_bytes])
     };
-    observed.status.memory.filter(is_close).or((current.index_bytes >= INDEX_BYTES_MIN).then_some(current))
+    observed
+        .last_status
+        .memory
+        .filter(is_close)
+        .or((current.index_bytes >= INDEX_BYTES_MIN).then_some(current))
 }

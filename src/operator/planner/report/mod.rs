@@ -143,7 +143,7 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
     let is_omitted = !observed.omitted_protections.is_empty();
     let pending = match outcome {
         _ if is_omitted => Vec::new(),
-        Outcome::Refused { .. } => observed.status.pending_changes.clone(),
+        Outcome::Refused { .. } => observed.last_status.pending_changes.clone(),
         Outcome::Planned { effective, .. } => {
             let unconfirmed = in_place::pending(observed, &transfers.in_place.status);
             members::pending_changes(effective, observed).into_iter().chain(unconfirmed).collect()
@@ -167,9 +167,9 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
         cluster_id: match outcome.plan() {
             // With the ID of volumes that are not adopted, the next reconcile would skip the bootstrap.
             Some(Plan { reason: Reason::ForeignDisks { .. } | Reason::SplitIdentity { .. }, .. }) => {
-                observed.status.cluster_id.clone()
+                observed.last_status.cluster_id.clone()
             }
-            _ if is_omitted => observed.status.cluster_id.clone(),
+            _ if is_omitted => observed.last_status.cluster_id.clone(),
             _ => observed.cluster_id().map(|id| id.to_string()).filter(|_| !discarded),
         },
         epoch: Some(observed.epoch())
@@ -177,7 +177,7 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
             .map(|epoch| epoch.to_string()),
         recovery: recovery::recovery(observed, membership.as_ref(), outcome),
         founding: match outcome {
-            Outcome::Refused { .. } => observed.status.founding.clone(),
+            Outcome::Refused { .. } => observed.last_status.founding.clone(),
             Outcome::Planned { effective, plan, .. } => founding(effective, observed, plan),
         },
         leader: members.iter().find(|member| member.leader).map(|member| member.name.clone()),
@@ -194,7 +194,7 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
         auth: crate::auth::status(observed),
         credentials_secret: crate::auth::uses_credentials(observed)
             .then(|| crate::auth::credentials_secret_name(&observed.cluster.name)),
-        image: observed.status.image.clone(),
+        image: observed.last_status.image.clone(),
         provisioned_size: members::provisioned_size(observed),
         storage: storage::usage(observed).filter(|_| !discarded),
         memory: memory::status(observed).filter(|_| !discarded),
@@ -235,7 +235,7 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
     let mut status = in_place::apply(observed, transfers.in_place.status.clone(), status);
     status.next_step =
         next_step::advice(&status, outcome.plan(), observed.now).map(|advice| advice.to_status());
-    let status = defer_next_ordinal(status, &observed.status);
+    let status = defer_next_ordinal(status, &observed.last_status);
     let is_quiet = outcome.plan().is_some_and(|plan| rollout::is_quiet_wait(plan, is_restarting));
     let event = event(observed, &status, outcome).filter(|event| event.warning || !is_quiet);
     Report { status, event }
@@ -273,7 +273,7 @@ fn is_discarded(plan: &Plan) -> bool {
 fn operation(observed: &Observed, outcome: Outcome<'_>) -> Option<Operation> {
     let Outcome::Planned { plan, failed, .. } = outcome else { return None };
     let kind = plan.operation?;
-    let before = observed.status.operation.as_ref().filter(|before| before.kind == kind);
+    let before = observed.last_status.operation.as_ref().filter(|before| before.kind == kind);
     // `retime` limits each of its restarts from this time, so it must not inherit that of an earlier update.
     let begins_retiming = |before: &Operation| {
         plan.reason == Reason::NoLeaderWithOldTiming && before.reason != plan.reason.to_string()
@@ -316,7 +316,7 @@ fn is_waiting(plan: &Plan, operation: &Operation) -> bool {
 
 /// Returns the replaced members, including the one that this plan removes. A retry adds no second entry.
 fn replaced(observed: &Observed, membership: Option<&Membership<'_>>, outcome: Outcome<'_>) -> Vec<Replaced> {
-    let mut all = observed.status.replaced.clone();
+    let mut all = observed.last_status.replaced.clone();
     let removal = match outcome.plan() {
         Some(Plan { step: Step::Remove { member, .. }, reason, .. }) => Some((member, reason)),
         _ => None,
@@ -371,7 +371,7 @@ fn phase(conditions: &[kvorum_api::Condition], outcome: Outcome<'_>) -> Phase {
 
 /// Returns an event for a new step, a new wait, or a change of the Ready condition.
 fn event(observed: &Observed, status: &KvorumClusterStatus, outcome: Outcome<'_>) -> Option<Event> {
-    let before = observed.status.operation.as_ref();
+    let before = observed.last_status.operation.as_ref();
     let now = status.operation.as_ref();
     let key = |operation: Option<&Operation>| {
         operation
@@ -422,7 +422,7 @@ fn event(observed: &Observed, status: &KvorumClusterStatus, outcome: Outcome<'_>
         condition.map(|condition| (condition.status, condition.reason, condition.message.clone()))
     };
     let (state, reason, message) = ready(status)?;
-    let unchanged = ready(&observed.status).is_some_and(|(was, why, _)| (was, why) == (state, reason));
+    let unchanged = ready(&observed.last_status).is_some_and(|(was, why, _)| (was, why) == (state, reason));
     // A routine sync of owned resources causes no event when it ends.
     if unchanged && before.is_none_or(|before| before.kind == OperationKind::Maintain) {
         return None;

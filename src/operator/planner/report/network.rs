@@ -20,7 +20,7 @@ const NAMED_MAX: usize = 6;
 
 /// Whether clocks of members differ, and by how much.
 pub(super) fn clock_skew(observed: &Observed) -> Verdict {
-    let before = observed.status.conditions.iter().find(|held| held.kind == ConditionType::ClockSkew);
+    let before = observed.last_status.conditions.iter().find(|held| held.kind == ConditionType::ClockSkew);
     let status = before.filter(|held| held.status == ConditionStatus::True);
     let bearable = if status.is_some() { CLOCKS_TOGETHER } else { CLOCKS_APART };
     if let Some(verdict) = unmeasured(observed) {

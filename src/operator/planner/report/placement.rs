@@ -27,8 +27,11 @@ pub(super) fn condition(
     if observed.topology == Topology::Irrelevant {
         return None;
     }
-    let previous =
-        observed.status.conditions.iter().find(|condition| condition.kind == ConditionType::PlacementSafe);
+    let previous = observed
+        .last_status
+        .conditions
+        .iter()
+        .find(|condition| condition.kind == ConditionType::PlacementSafe);
     let unknown =
         || previous.map(|_| Verdict::new(Unknown, StaleView, "the nodes of the voters are not all known"));
     let Some(membership) = membership else { return unknown() };
@@ -83,7 +86,7 @@ fn at_risk(membership: &Membership<'_>, risk: &Risk, outcome: Outcome<'_>) -> Ve
     let advice = match (
         observed.spec.replacement.rebalance,
         &observed.topology,
-        &observed.status.rebalance_retry_time,
+        &observed.last_status.rebalance_retry_time,
     ) {
         _ if is_moving => "a member is being moved".to_owned(),
         (true, Topology::Unreadable(cause), _) => format!("no member can be moved: {cause}"),
@@ -107,7 +110,7 @@ pub(super) fn retry_time(
     membership: Option<&Membership<'_>>,
     outcome: Outcome<'_>,
 ) -> Option<Time> {
-    let previous = observed.status.rebalance_retry_time.clone();
+    let previous = observed.last_status.rebalance_retry_time.clone();
     match (membership, outcome) {
         (Some(membership), Outcome::Planned { effective, .. }) if is_move_stuck(effective, membership) => {
             Some(Time(crate::backup::whole_seconds(observed.now) + RETRY_DELAY))

@@ -40,7 +40,7 @@ pub(super) fn adjust(
             omitted(ConditionStatus::False)
         }
         // Volumes that were never adopted have lost no quorum. A cluster that has served must still raise the alert.
-        Type::QuorumLost if verdict.is_true() && observed.status.cluster_id.is_none() => {
+        Type::QuorumLost if verdict.is_true() && observed.last_status.cluster_id.is_none() => {
             omitted(ConditionStatus::Unknown)
         }
         _ => verdict,
@@ -49,7 +49,7 @@ pub(super) fn adjust(
 
 /// Returns `status.disabledProtections`.
 pub(super) fn disabled(observed: &Observed) -> Vec<DisabledProtection> {
-    let status = &observed.status;
+    let status = &observed.last_status;
     // A resource that adopts volumes has published no protection yet.
     let sections =
         if status.cluster_id.is_some() { status.protections.clone() } else { sections_to_publish(observed) };

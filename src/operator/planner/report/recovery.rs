@@ -26,7 +26,7 @@ pub(super) fn recovery(
     membership: Option<&Membership<'_>>,
     outcome: Outcome<'_>,
 ) -> Option<RecoveryStatus> {
-    let mut status = observed.status.recovery.clone().unwrap_or_default();
+    let mut status = observed.last_status.recovery.clone().unwrap_or_default();
     match (membership, outcome) {
         (_, Outcome::Refused { .. }) => {}
         (Some(membership), Outcome::Planned { plan, effective, refused, .. }) => {

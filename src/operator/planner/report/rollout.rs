@@ -24,7 +24,7 @@ pub(super) fn is_restarting(
     outcome: Outcome<'_>,
 ) -> bool {
     let Outcome::Planned { effective, plan, failed: None, .. } = outcome else { return false };
-    if !observed.is_rolling() || !is_routine(plan) || has_failure(observed) {
+    if !observed.memory().is_rolling() || !is_routine(plan) || has_failure(observed) {
         return false;
     }
     let is_updating = |name: &MemberName| is_updating(effective, observed, name);
@@ -91,7 +91,7 @@ fn is_routine(plan: &Plan) -> bool {
 fn has_failure(observed: &Observed) -> bool {
     use ConditionReason::{MemberUnhealthy, QuorumLost, StaleView};
     observed.members.values().any(|member| member.start_failure.is_some())
-        || observed.status.conditions.iter().any(|condition| {
+        || observed.last_status.conditions.iter().any(|condition| {
             (condition.kind, condition.status) == (ConditionType::Degraded, ConditionStatus::True)
                 && matches!(condition.reason, MemberUnhealthy | QuorumLost | StaleView)
         })
@@ -100,7 +100,7 @@ fn has_failure(observed: &Observed) -> bool {
 /// Returns whether the member has just stopped, or is starting with the new settings.
 fn is_updating(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> bool {
     let is_recent = |time: Timestamp| observed.now.duration_since(time) < RESTART_GRACE;
-    let status = observed.status.members.iter().find(|member| member.name == name.to_string());
+    let status = observed.last_status.members.iter().find(|member| member.name == name.to_string());
     status.and_then(|member| member.unhealthy_since.as_ref()).is_none_or(|since| is_recent(since.0))
         && observed.pod(name).is_none_or(|pod| match pod.state {
             PodState::Stopping => true,

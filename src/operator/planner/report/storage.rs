@@ -30,16 +30,16 @@ pub(super) fn usage(observed: &Observed) -> Option<StorageStatus> {
         fullest.is_none_or(|now| {
             now.quota_bytes == last.quota_bytes
                 && (now.used_bytes - last.used_bytes).abs() < now.quota_bytes / 100
-                && observed.generation == observed.status.observed_generation
+                && observed.generation == observed.last_status.observed_generation
                 && decides_alike(observed, Kind::Quota, [last.used_bytes, now.used_bytes])
         })
     };
-    observed.status.storage.filter(is_close).or(fullest)
+    observed.last_status.storage.filter(is_close).or(fullest)
 }
 
 /// Returns the QuotaPressure condition. Its message has no current figure, so it causes only one event.
 pub(super) fn quota_pressure(observed: &Observed) -> Verdict {
-    let was_raised = observed.status.conditions.iter().any(|condition| {
+    let was_raised = observed.last_status.conditions.iter().any(|condition| {
         condition.kind == ConditionType::QuotaPressure
             && condition.status == ConditionStatus::True
             && condition.reason != ConditionReason::CompactionDisabled

@@ -173,7 +173,7 @@ fn a_status_once_published_is_not_written_again() {
     let mut observed = look(&[]);
     let first = report_of(&observed);
     assert!(first.event.is_some());
-    observed.status = first.status.clone();
+    observed.last_status = first.status.clone();
     observed.now = jiff::Timestamp::MAX;
     let second = report_of(&observed);
     assert_eq!(second.status, first.status);
@@ -195,7 +195,7 @@ fn the_last_member_of_a_long_rolling_update_has_time_to_start() {
         let mut observed = look(&[2]);
         let ago = |seconds| observed.now - jiff::SignedDuration::from_secs(seconds);
         let operation = serde_json::json!({ "kind": "Roll", "step": "", "reason": "", "startedAt": ago(300).to_string() });
-        observed.status.operation = serde_json::from_value(operation).unwrap();
+        observed.last_status.operation = serde_json::from_value(operation).unwrap();
         observed.pods_mut().map(|(_, pod)| pod).last().unwrap().created = Some(ago(age));
         holds(&report_of(&observed), ConditionType::Ready, ConditionStatus::False, expected);
     }
@@ -235,7 +235,7 @@ fn silence_during_a_recovery_is_not_blamed_on_the_network() {
         "id": "7f3c09", "epoch": "1-7f3c09", "source": "db-0", "verdict": "Lossless", "token": "t",
         "survivors": [], "begun": observed.now,
     });
-    observed.status.recovery.get_or_insert_default().plan = Some(serde_json::from_value(plan).unwrap());
+    observed.last_status.recovery.get_or_insert_default().plan = Some(serde_json::from_value(plan).unwrap());
     holds(
         &report_of(&observed),
         ConditionType::Available,
@@ -290,7 +290,7 @@ fn whoever_asks_for_a_member_that_never_was_is_told() {
         let why = "no such member; the members are db-0, db-1, db-2";
         assert_eq!(status.because.as_deref(), Some(why));
     }
-    observed.status.next_ordinal = 4;
+    observed.last_status.next_ordinal = 4;
     observed.replace_annotation = Some("db-3".to_owned());
     assert_eq!(report_of(&observed).status.pending_changes, []);
 }

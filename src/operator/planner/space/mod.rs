@@ -79,7 +79,7 @@ pub struct Decision {
 }
 
 pub fn decide(observed: &Observed) -> Decision {
-    let mut status = observed.status.auto_grow.clone().unwrap_or_default();
+    let mut status = observed.memory().auto_grow.cloned().unwrap_or_default();
     status.largest_prefixes = match needs_prefixes(observed) {
         true => observed.largest_prefixes.clone().unwrap_or(status.largest_prefixes),
         false => Vec::new(),
@@ -164,7 +164,7 @@ fn is_too_small_for_restore(observed: &Observed) -> bool {
 
 /// Returns the size to which the volumes are growing.
 pub(crate) fn pending_size(observed: &Observed) -> Option<&str> {
-    let status = observed.status.auto_grow.as_ref()?;
+    let status = observed.memory().auto_grow?;
     status.next_quota.as_ref().and(status.size.as_deref())
 }
 
@@ -179,7 +179,7 @@ fn have_volumes_grown(observed: &Observed) -> bool {
 fn has_settled(observed: &Observed) -> bool {
     let quota = amount(&crate::limits::stage(observed).spec.storage.quota);
     let has_quota = |member: &RunningStatus| quota.is_none_or(|quota| member.quota_bytes == quota as i64);
-    observed.status.auto_grow.as_ref().is_none_or(|status| status.next_quota.is_none())
+    observed.memory().auto_grow.is_none_or(|status| status.next_quota.is_none())
         && have_volumes_grown(observed)
         && members(observed).all(has_quota)
         && observed.member_pods().all(|(_, pod)| !pod.quota_outdated)

@@ -47,7 +47,7 @@ fn set_volumes(observed: &mut Observed, growth: Option<Growth>) {
 
 fn effective(observed: &Observed) -> Observed {
     let mut effective = observed.clone();
-    apply(&mut effective.spec.storage, Some(&observed.status), 0.0, 0.0);
+    apply(&mut effective.spec.storage, Some(&observed.last_status), 0.0, 0.0);
     effective
 }
 
@@ -57,14 +57,14 @@ fn reconcile(observed: &mut Observed) -> (String, bool) {
     let effective_spec = validate(&seen).unwrap();
     let plan = crate::plan(&effective_spec, &seen, &[]);
     let outcome = Outcome::Planned { effective: &effective_spec, plan: &plan, failed: None, refused: false };
-    observed.status = report(&seen, outcome).status;
+    observed.last_status = report(&seen, outcome).status;
     observed.now += SignedDuration::from_secs(10);
     let storage = effective(observed).spec.storage;
     (format!("{} {}", storage.size, storage.quota.unwrap_or_default()), decide(&seen).disarm)
 }
 
 fn pressure(observed: &Observed) -> ConditionReason {
-    let mut conditions = observed.status.conditions.iter();
+    let mut conditions = observed.last_status.conditions.iter();
     conditions.find(|condition| condition.kind == ConditionType::QuotaPressure).unwrap().reason
 }
 
@@ -93,7 +93,7 @@ fn the_volumes_grow_before_the_quota_and_only_up_to_the_limit() {
         (reconcile(observed).0.as_str(), pressure(observed)),
         ("15Gi 6Gi", ConditionReason::StorageLimitReached)
     );
-    assert_eq!(observed.status.auto_grow.as_ref().unwrap().largest_prefixes.len(), 1);
+    assert_eq!(observed.last_status.auto_grow.as_ref().unwrap().largest_prefixes.len(), 1);
 
     observed.spec.storage.auto_grow = None;
     assert_eq!(reconcile(observed).0, "15Gi 6Gi", "a rollback shrinks nothing");
@@ -156,7 +156,7 @@ fn a_lower_limit_withdraws_a_growth_that_no_volume_has_accepted() {
         observed.spec.storage.auto_grow = serde_json::from_value(limit).unwrap();
         for (requested, size, next_quota) in [(5, "5Gi", None), (10, "10Gi", Some("4Gi"))] {
             let seen = &mut observed.clone();
-            apply(&mut seen.spec.storage, Some(&observed.status), (requested * GIB) as f64, 0.0);
+            apply(&mut seen.spec.storage, Some(&observed.last_status), (requested * GIB) as f64, 0.0);
             set_volumes(seen, next_quota.map(|_| Growth::Growing));
             let status = decide(seen).status;
             assert_eq!((seen.spec.storage.size.as_str(), status.size.as_deref()), (size, Some(size)));
@@ -175,7 +175,7 @@ fn a_restore_that_exceeds_the_current_quota_grows_the_cluster() {
         let state = crate::helper::result_state(&json!({ "failed": error }).to_string()).unwrap();
         let job = crate::helper::Job { key: String::new(), state, since: observed.now, address: None };
         observed.import.jobs = Some([(JobKind::Restore, job)].into());
-        observed.status.restore = Some(Default::default());
+        observed.last_status.restore = Some(Default::default());
         assert_eq!(decide(observed).status.size.as_deref(), size);
     }
 }

@@ -32,7 +32,7 @@ const NAMED_MAX: usize = 5;
 
 /// Returns whether the cluster may have, or must get, tenants from the operator.
 pub fn is_managed(observed: &Observed) -> bool {
-    let had_tenants = published(observed).is_some() || !observed.status.declared_tenants.is_empty();
+    let had_tenants = published(observed).is_some() || !observed.memory().declared_tenants.is_empty();
     (observed.spec.tenants.is_some() || had_tenants)
         && cluster_level(observed) >= Some(FEATURE_LEVEL)
         && !observed.deleting
@@ -70,7 +70,7 @@ pub fn diff_with_roles(observed: &Observed, roles: &WritableRanges) -> Option<Di
 /// `defaults` declares every marked tenant.
 pub(crate) fn declared(observed: &Observed) -> Vec<String> {
     let spec = observed.spec.tenants.as_ref();
-    let mut names = BTreeSet::from_iter(&observed.status.declared_tenants);
+    let mut names = BTreeSet::from_iter(observed.memory().declared_tenants);
     if observed.tenants.stored.is_some() {
         let has_defaults = spec.is_some_and(|spec| spec.defaults.is_some());
         names = marked(observed).filter(|name| has_defaults || names.contains(name)).collect();
@@ -91,7 +91,7 @@ fn inherited(observed: &Observed) -> Vec<&String> {
 }
 
 fn reported_inherited(observed: &Observed) -> Option<&String> {
-    observed.status.pending_changes.iter().find(|change| change.field == FIELD)?.because.as_ref()
+    observed.memory().pending_changes.iter().find(|change| change.field == FIELD)?.because.as_ref()
 }
 
 /// Returns the message about inherited tenants. The last one stands until a leader has listed the tenants.
@@ -112,7 +112,7 @@ pub(crate) fn describe_inherited(observed: &Observed) -> Option<String> {
 }
 
 fn published(observed: &Observed) -> Option<&Condition> {
-    observed.status.conditions.iter().find(|condition| condition.kind == ConditionType::TenantsReady)
+    observed.memory().conditions.get(ConditionType::TenantsReady)
 }
 
 pub(crate) fn conditions(observed: &Observed) -> Vec<(ConditionType, Verdict)> {

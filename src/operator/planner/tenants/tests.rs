@@ -182,11 +182,11 @@ fn edit(observed: &mut Observed, tenants: &Value, stored: &[&str]) -> Vec<String
     observed.spec =
         crate::fixtures::spec(json!({"auth": {}, "autoCompaction": {"retention": "5m"}, "tenants": tenants}));
     observed.generation += 1;
-    observed.status.feature_level = FEATURE_LEVEL.0.try_into().ok();
+    observed.last_status.feature_level = FEATURE_LEVEL.0.try_into().ok();
     // The first reconcile finds no leader.
     for listed in [None, Some(stored.iter().map(tenant).collect())] {
         observed.tenants.stored = listed;
-        observed.status = crate::report::tests::report_of(observed).status;
+        observed.last_status = crate::report::tests::report_of(observed).status;
     }
     assert!(may_exist(observed));
     let changes = diff_with_roles(observed, &WritableRanges::new()).unwrap().changes;
@@ -222,7 +222,7 @@ fn an_earlier_edit_does_not_remove_the_tenants_that_a_restore_brings() {
     edit(observed, &json!({"roles": [{"name": "a"}, {"name": "b"}]}), &["a", "b"]);
     assert_eq!(edit(observed, &only_a, &["a", "b"]), ["b"]);
     edit(observed, &only_a, &["a"]);
-    assert_eq!(observed.status.declared_tenants, ["a"]);
+    assert_eq!(observed.last_status.declared_tenants, ["a"]);
 
     assert!(edit(observed, &only_a, &["a", "b", "c"]).is_empty());
     assert!(reported_inherited(observed).unwrap().contains(r#"("b"; "c")"#));
@@ -234,5 +234,5 @@ fn removing_the_defaults_removes_the_tenants_that_they_adopted() {
     edit(observed, &json!({"defaults": {}}), &["a", "b"]);
     assert_eq!(edit(observed, &Value::Null, &["a", "b"]), ["a", "b"]);
     edit(observed, &Value::Null, &[]);
-    assert!(observed.status.declared_tenants.is_empty() && !is_managed(observed));
+    assert!(observed.last_status.declared_tenants.is_empty() && !is_managed(observed));
 }

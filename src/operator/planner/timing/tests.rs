@@ -96,7 +96,7 @@ fn auto_waits_for_health_and_for_a_long_look() {
 #[test]
 fn auto_changes_at_most_once_a_day() {
     let mut observed = auto(190);
-    observed.status.timing = decided(&observed, true);
+    observed.last_status.timing = decided(&observed, true);
     measure(&mut observed, 2, 600);
     observed.now += SignedDuration::from_hours(23);
     assert_eq!(decided_pair(&observed, true), Some((200, 2_000)));

@@ -8,7 +8,7 @@
 //! A permissive member serves both schemes on each port, so all members can reach each other after every step.
 //! The mode is recorded on the PVCs. It therefore survives operator restarts, hibernation and adoption.
 
-use kvorum_api::{ConditionStatus, ConditionType, DefaultTls, KvorumClusterSpec};
+use kvorum_api::{ConditionType, DefaultTls, KvorumClusterSpec};
 
 use crate::feature::{TLS_LEVEL, cluster_level};
 use crate::observed::membership::{ListedMember, Membership};
@@ -94,10 +94,8 @@ fn recorded_mode(observed: &Observed, membership: Option<&Membership<'_>>) -> Op
 
 /// Returns whether the last status shows TLS with no change in progress.
 fn was_enforced(observed: &Observed) -> bool {
-    let mut conditions = observed.status.conditions.iter();
-    observed.status.cluster_id.is_some()
-        && conditions
-            .any(|found| (found.kind, found.status) == (ConditionType::TLSReady, ConditionStatus::True))
+    let memory = observed.memory();
+    memory.cluster_id.is_some() && memory.conditions.if_true(ConditionType::TLSReady).is_some()
 }
 
 /// Returns whether all members dial each other with the scheme of `goal`.

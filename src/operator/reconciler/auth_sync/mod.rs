@@ -175,7 +175,7 @@ impl<P: Platform> AuthSync<'_, P> {
         let status = leader.call(&pb::AuthStatusRequest {}).await;
         let status = status.map_err(|error| PlatformError::new("read the auth status", error))?;
         let version = self.version(&status, observed);
-        let published = observed.status.auth.as_ref().and_then(|status| status.login_digest.clone());
+        let published = observed.memory().auth.and_then(|status| status.login_digest.clone());
         let is_checked =
             published.is_some() && published == logins::digest(&version, &self.cache.lock().token);
         let stored = store::read(leader, &version, is_checked).await;
@@ -203,5 +203,5 @@ fn changes(observed: &Observed, store: &Store) -> Vec<auth::Change> {
         roles: Vec::new(),
         login_digest: None,
     });
-    auth::diff(observed.spec.auth.as_ref(), observed.status.auth.as_ref().or(adopted.as_ref()), store)
+    auth::diff(observed.spec.auth.as_ref(), observed.memory().auth.or(adopted.as_ref()), store)
 }

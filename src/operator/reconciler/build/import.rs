@@ -56,7 +56,8 @@ pub(crate) fn accept_variable(observed: &Observed, bootstrap: &Bootstrap) -> Opt
 /// Returns the access to the cluster that receives the data.
 pub(crate) fn target_access(observed: &Observed) -> Access {
     let Identity { name, namespace, .. } = &observed.cluster;
-    let mut access = cluster_access(name, namespace, &observed.spec, &observed.status, Credential::Operator);
+    let mut access =
+        cluster_access(name, namespace, &observed.spec, &observed.last_status, Credential::Operator);
     let https = access.args.iter().any(|argument| argument.starts_with("--endpoints=https:"));
     let members = observed.job_members().into_iter().filter_map(|member| MemberName::parse(name, member));
     let urls: Vec<_> =

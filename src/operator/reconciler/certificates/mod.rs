@@ -209,7 +209,7 @@ impl<P: Platform> Context<'_, P> {
     /// Returns a certificate's status. An expired one keeps its last status, which says when it expired.
     fn status(&self, role: Role, verified: Option<&Verified>) -> Option<CertificateStatus> {
         let Some(verified) = verified else {
-            let mut last = self.observed.status.tls.iter().flat_map(|tls| &tls.certificates);
+            let mut last = self.observed.last_status.tls.iter().flat_map(|tls| &tls.certificates);
             let has_expired =
                 |last: &CertificateStatus| last.not_after.0.min(last.ca_not_after.0) <= timestamp(self.now);
             return last.find(|last| last.name == role.name() && has_expired(last)).cloned();

@@ -52,7 +52,7 @@ pub(super) fn optional_source(observed: &Observed) -> Option<&RestoreBootstrap> 
 /// Returns whether this resource has never served, and a member has read each volume that it adopted and found it
 /// empty. A volume that is missing, damaged, copied or still being filled is not known to be empty.
 fn has_only_empty_volumes(observed: &Observed) -> bool {
-    let is_new = !observed.has_had_quorum() && observed.status.in_place_restore.is_none();
+    let is_new = !observed.has_had_quorum() && observed.memory().in_place_restore.is_none();
     if !is_new || !observed.owns_data() || observed.is_fenced() {
         return false;
     }

@@ -185,7 +185,8 @@ impl World {
         let mut status = report_with_transfers(&observed, outcome, &transfers).status;
         // It would make every path a state of its own, and no decision reads it.
         status.history.clear();
-        let has_changed = std::mem::replace(&mut self.platform.status, status) != self.platform.status;
+        let has_changed =
+            std::mem::replace(&mut self.platform.last_status, status) != self.platform.last_status;
         self.check_status();
         let actions = transfers.actions(&observed);
         if acts {
@@ -197,7 +198,7 @@ impl World {
 
     /// No condition is true, and no request has succeeded, without its evidence.
     fn check_status(&self) {
-        let status = &self.platform.status;
+        let status = &self.platform.last_status;
         let phase = self.serving().map(|generation| self.phases[&generation]);
         for condition in
             status.conditions.iter().filter(|condition| condition.status == ConditionStatus::True)
@@ -326,7 +327,7 @@ impl World {
 
     fn follow_user(&mut self) {
         let (count, before) = (self.confirmed.len(), self.manifest());
-        let Observed { spec, status, confirmed, .. } = &mut self.platform;
+        let Observed { spec, last_status: status, confirmed, .. } = &mut self.platform;
         let given = match self.scenario {
             Scenario::Switch => {
                 status.migration.clone().and_then(|found| found.promotion_token).map(|token| {
@@ -376,7 +377,7 @@ impl World {
     }
 
     fn is_user_done(&self) -> bool {
-        let restore = self.platform.status.in_place_restore.clone().unwrap_or_default();
+        let restore = self.platform.last_status.in_place_restore.clone().unwrap_or_default();
         let given = self.platform.spec.recovery.restore.as_ref().and_then(|request| request.confirm.clone());
         self.confirmed.len() == 2 || (given.is_some() && given == restore.confirmation)
     }
@@ -427,7 +428,7 @@ impl Model for World {
             }
             Event::ExitWithoutResult(kind) => self.set_state(kind, JobState::Succeeded(String::new())),
             Event::LoseStatus => {
-                self.platform.status = Default::default();
+                self.platform.last_status = Default::default();
                 self.platform.now += SignedDuration::from_millis(1);
             }
             Event::Wait => self.platform.now += SignedDuration::from_mins(11),
@@ -438,7 +439,7 @@ impl Model for World {
     }
 
     fn key(&self) -> String {
-        let Observed { spec, status, confirmed, now, import, .. } = &self.platform;
+        let Observed { spec, last_status: status, confirmed, now, import, .. } = &self.platform;
         let resource = serde_json::to_string(&(&spec.bootstrap, &spec.recovery, status)).unwrap();
         let volume_annotations: Vec<_> = self
             .platform
@@ -465,7 +466,7 @@ impl Model for World {
             let is_busy = self.reconcile(true);
             let kinds: Vec<_> = self.jobs().keys().copied().collect();
             kinds.iter().for_each(|kind| self.advance(*kind));
-            let status = &self.platform.status;
+            let status = &self.platform.last_status;
             let needs_user = status.manual_action.is_some();
             let is_waiting = kinds.iter().any(|kind| *kind != JobKind::Follow)
                 || self.platform.current_restore().is_some()
@@ -478,7 +479,7 @@ impl Model for World {
                 self.platform.now += SignedDuration::from_secs(20);
             }
         }
-        panic!("it does not come to rest: {:#?}", self.platform.status);
+        panic!("it does not come to rest: {:#?}", self.platform.last_status);
     }
 }
 

@@ -74,7 +74,7 @@ fn latched(observed: &Observed) -> u32 {
         .filter(|annotations| annotations.owner == observed.cluster.uid)
         .map(|annotations| annotations.attempt)
         .max();
-    let status = observed.status.founding.as_ref().map_or(0, |founding| founding.attempt);
+    let status = observed.memory().bootstrap.map_or(0, |founding| founding.attempt);
     annotated.unwrap_or(0).max(u32::try_from(status).unwrap_or(0))
 }
 
@@ -126,7 +126,7 @@ fn way(bootstrap: &Bootstrap, observed: &Observed, own_token: Option<&str>) -> P
 /// What the status is to hold of the formation; `None` once there is a cluster.
 pub(crate) fn founding(effective: &EffectiveSpec, observed: &Observed, plan: &Plan) -> Option<Founding> {
     if observed.cluster_id().is_some() || plan.operation != Some(OperationKind::Form) {
-        return observed.status.founding.clone().filter(|_| observed.cluster_id().is_none());
+        return observed.memory().bootstrap.cloned().filter(|_| observed.cluster_id().is_none());
     }
     let attempt = Attempt::of(effective, observed);
     let by = match &attempt.way {
@@ -156,7 +156,7 @@ pub(super) fn granted_directory(observed: &Observed, name: &MemberName) -> Optio
     let annotated = observed.volume(name).and_then(|volume| volume.annotations.as_ref()?.grant.clone());
     let text = name.to_string();
     let recorded = || {
-        let founding = observed.status.founding.as_ref()?;
+        let founding = observed.memory().bootstrap?;
         Some(founding.leave.iter().find(|grant| grant.member == text)?.disk.clone())
     };
     annotated.or_else(recorded)

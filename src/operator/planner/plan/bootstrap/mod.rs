@@ -196,7 +196,7 @@ fn stuck_outdated(effective: &EffectiveSpec, observed: &Observed, name: &MemberN
 }
 
 fn begun_lately(observed: &Observed) -> bool {
-    let last = observed.status.operation.as_ref().filter(|last| last.kind == OperationKind::Form);
+    let last = observed.memory().operation_of(OperationKind::Form);
     let began = last.and_then(|last| last.started_at.as_ref());
     began.is_some_and(|began| observed.now.duration_since(began.0) < COMES_WITHIN)
 }
@@ -304,7 +304,7 @@ pub(super) fn discovery_over(observed: &Observed) -> Option<Plan> {
 
 /// Returns whether the status, a member or a volume has a cluster ID. The volume may be that of a previous resource.
 fn formed(observed: &Observed) -> bool {
-    observed.status.cluster_id.is_some() || observed.cluster_id().is_some()
+    observed.memory().cluster_id.is_some() || observed.cluster_id().is_some()
 }
 
 fn split_identity(observed: &Observed) -> Option<String> {
@@ -313,7 +313,7 @@ fn split_identity(observed: &Observed) -> Option<String> {
     if let Some((other, differs)) = status.find(|(_, id)| *id != cluster) {
         return Some(format!("{first} belongs to cluster {cluster}, {other} to cluster {differs}"));
     }
-    let known = observed.status.cluster_id.as_deref()?;
+    let known = observed.memory().cluster_id?;
     (cluster.to_string() != known)
         .then(|| format!("{first} belongs to cluster {cluster}, status.clusterId is {known}"))
 }
@@ -329,7 +329,7 @@ fn two_clusters(observed: &Observed) -> Option<String> {
             .filter(|annotations| !annotations.retired && annotations.owner == observed.cluster.uid)?;
         Some((name, annotations.cluster_id.or_else(|| Some(observed.member(name).running()?.cluster))?))
     });
-    let (old, old_id) = ids.next().filter(|_| observed.status.cluster_id.is_none())?;
+    let (old, old_id) = ids.next().filter(|_| observed.memory().cluster_id.is_none())?;
     let (new, new_id) = ids.find(|(_, id)| *id != old_id)?;
     Some(format!(
         "the status was lost during a restore in place: {old} has the old cluster {old_id}, and {new} the new \

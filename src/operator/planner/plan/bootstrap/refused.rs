@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
-use kvorum_api::{ConditionStatus, ConditionType, OperationKind};
+use kvorum_api::{ConditionType, OperationKind};
 
 use super::attempt::Attempt;
 use crate::advice::Advice;
@@ -68,12 +68,12 @@ fn seldom(plan: Plan) -> Plan {
     Plan { check_again_after: CHECK_REFUSED_AFTER, ..plan }
 }
 
-/// Since when it is told.
+/// Returns when the status first reported the refusal.
 fn since(observed: &Observed, refusal: Refusal) -> Timestamp {
-    let mut status = observed.status.conditions.iter().filter(|held| held.kind == ConditionType::Degraded);
-    let status =
-        status.find(|held| held.status == ConditionStatus::True && held.reason == refusal.condition());
-    status.map_or(observed.now, |held| held.last_transition_time.0)
+    match observed.memory().conditions.if_true(ConditionType::Degraded) {
+        Some(degraded) if degraded.reason == refusal.condition() => degraded.last_transition_time.0,
+        _ => observed.now,
+    }
 }
 
 /// What a registry that is not ours holds against the token, before any member has used it.

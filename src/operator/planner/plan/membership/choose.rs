@@ -104,8 +104,7 @@ pub(crate) fn choose<'r, 'o>(
     if let Some(leader) = leader_with_wrong_data(membership) {
         return Some(Change::MoveLeader(leader));
     }
-    let is_replacing =
-        migration.is_some() || membership.observed.last_operation() == Some(OperationKind::Replace);
+    let is_replacing = migration.is_some() || membership.observed.memory().was_doing(OperationKind::Replace);
     let operation = if is_replacing { OperationKind::Replace } else { OperationKind::ScaleOut };
     if let Some(learner) = membership.learners().next() {
         return Some(finish_learner(membership, learner, operation));
@@ -188,7 +187,7 @@ fn surplus_members(
 
 /// An operator that has just started has not listed the nodes yet.
 fn are_zones_loading(observed: &Observed) -> bool {
-    let scale_in = observed.status.operation.as_ref().filter(|last| last.kind == OperationKind::ScaleIn);
+    let scale_in = observed.memory().operation_of(OperationKind::ScaleIn);
     let start = scale_in.and_then(|last| last.started_at.as_ref());
     observed.topology == Topology::Pending
         && start.is_none_or(|start| observed.now.duration_since(start.0) < NODE_LIST_TIMEOUT)

@@ -70,7 +70,7 @@ fn retention(
     let annotations = volume.annotations.as_ref()?;
     let predates_recovery = observed.is_of_earlier_epoch(annotations);
     // Until a recovered cluster has all its members, an older volume may be needed for another recovery.
-    let recovery = observed.status.recovery.as_ref().and_then(|recovery| recovery.history.last());
+    let recovery = observed.memory().recovery.and_then(|recovery| recovery.history.last());
     let has_recovered = recovery.is_none_or(|recovery| recovery.whole_at.is_some());
     let policy = if claims::is_unbound(volume) && !annotations.voters.contains(&name.ordinal()) {
         RetentionPolicy::Delete
@@ -85,13 +85,13 @@ fn retention(
 /// Returns the operation that a cleanup is reported under. The cleanup of a scale-in can outlast the start of the next
 /// operation, which it must not appear to interrupt.
 fn operation(observed: &Observed, removed: &MemberName, change: Option<&Change<'_, '_>>) -> OperationKind {
-    let was_replaced = observed.last_operation() == Some(OperationKind::Replace)
+    let was_replaced = observed.memory().was_doing(OperationKind::Replace)
         || observed.volume(removed).is_some_and(Volume::is_quarantined);
     if was_replaced {
         OperationKind::Replace
     } else if change.is_some_and(Change::is_scale_out) {
         OperationKind::ScaleOut
-    } else if change.is_none() && observed.is_rolling() {
+    } else if change.is_none() && observed.memory().is_rolling() {
         OperationKind::Roll
     } else {
         OperationKind::ScaleIn

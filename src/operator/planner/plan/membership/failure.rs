@@ -143,7 +143,7 @@ fn cannot_leave_last(membership: &Membership<'_>, member: &ListedMember<'_>) -> 
     let observed = membership.observed;
     let requested = member.volume.and_then(|volume| volume.annotations.as_ref()?.quarantined);
     let was_healthy = requested.is_some() && requested < health::unhealthy_since(observed, &member.name);
-    let is_updating = observed.is_rolling() || member.pod.is_some_and(|pod| pod.created > requested);
+    let is_updating = observed.memory().is_rolling() || member.pod.is_some_and(|pod| pod.created > requested);
     let timeout = if was_healthy && is_updating { health::timeout(observed) } else { UNHEALTHY_AFTER };
     member.listed.learner || health::is_down_for(observed, member, timeout)
 }
@@ -160,7 +160,7 @@ fn limited_until(
     }
     let observed = membership.observed;
     let name = failed.member.name.to_string();
-    let replaced = observed.status.replaced.iter();
+    let replaced = observed.memory().replaced.iter();
     let counted = replaced.filter(|old| old.member != name && old.learner == failed.member.listed.learner);
     let recent: Vec<_> =
         counted.map(|old| old.at.0).filter(|at| observed.now.duration_since(*at) < HOUR).collect();

@@ -103,8 +103,7 @@ pub(crate) fn misplaced_member<'r, 'o>(
     membership: &'r Membership<'o>,
 ) -> Option<Misplaced<'r, 'o>> {
     let observed = membership.observed;
-    let is_postponed =
-        observed.status.rebalance_retry_time.as_ref().is_some_and(|time| observed.now < time.0);
+    let is_postponed = observed.memory().rebalance_retry_time.is_some_and(|time| observed.now < time);
     let placement = Placement::of(membership, effective.replicas).filter(|_| {
         effective.spec.replacement.rebalance && !is_postponed && membership.voters() >= effective.replicas
     })?;

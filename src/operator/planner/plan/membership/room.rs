@@ -192,7 +192,7 @@ pub(crate) fn delete_waiting_pod(observed: &Observed, operation: OperationKind) 
 /// Returns whether the reservation has given up its Pod for the rolling update in progress.
 pub(super) fn has_yielded_to_update(observed: &Observed) -> bool {
     let has_no_pod = |name| observed.pod(name).is_none_or(|pod| pod.state.is_stopping());
-    observed.is_rolling() && reservation(observed).is_some_and(has_no_pod)
+    observed.memory().is_rolling() && reservation(observed).is_some_and(has_no_pod)
 }
 
 /// Deletes the Pod of the failed voter if it may hold the node or the ResourceQuota that its successor lacks. Each of

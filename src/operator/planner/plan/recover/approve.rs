@@ -55,7 +55,7 @@ pub(super) fn approve(
 
 /// Returns whether `spec.recovery.maxAutomaticPerHour` allows another recovery.
 fn in_budget(effective: &EffectiveSpec, observed: &Observed) -> bool {
-    let history = observed.status.recovery.iter().flat_map(|status| &status.history);
+    let history = observed.memory().recovery.into_iter().flat_map(|status| &status.history);
     let lately = |at: Timestamp| observed.now.duration_since(at) < HOUR;
     let spent = history.filter(|done| done.automatic && lately(done.at.0)).count();
     spent < usize::try_from(effective.spec.recovery.max_automatic_per_hour).unwrap_or_default()

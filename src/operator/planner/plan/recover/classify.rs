@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
-use kvorum_api::{MemberRole, RecordedMembership};
+use kvorum_api::RecordedMembership;
 use kvorum_core::recovery::{self, Epoch, LogId, Position, Survivor};
 use kvorum_core::types::{LogIndex, Term};
 
@@ -105,7 +105,7 @@ impl<'a> Members<'a> {
                 return members(later, None);
             }
         }
-        let recorded = observed.status.recovery.as_ref().and_then(|status| status.membership.as_ref());
+        let recorded = observed.memory().recovery.and_then(|status| status.membership.as_ref());
         let last = match recorded {
             Some(recorded) => recorded_members(recorded, observed),
             None => annotated_members(observed, last_voters(observed), |annotations| {
@@ -230,7 +230,7 @@ impl<'a> Members<'a> {
             let wanted = self.voters().filter(|voter| wanted(&voter.fate));
             wanted.map(|voter| voter.id.clone()).collect()
         };
-        let last = observed.status.recovery.as_ref().and_then(|status| status.last_position);
+        let last = observed.memory().recovery.and_then(|status| status.last_position);
         let number = |number: i64| u64::try_from(number).unwrap_or_default();
         recovery::Evidence {
             is_confirmed_current: false,
@@ -330,8 +330,12 @@ fn member_volumes(observed: &Observed) -> impl Iterator<Item = (&MemberName, &Vo
 }
 
 fn last_voters(observed: &Observed) -> BTreeSet<MemberName> {
-    let status = observed.status.members.iter().filter(|member| member.role == MemberRole::Voter);
-    status.filter_map(|member| MemberName::parse(&observed.cluster.name, &member.name)).collect()
+    observed
+        .memory()
+        .members
+        .voter_names()
+        .filter_map(|name| MemberName::parse(&observed.cluster.name, name))
+        .collect()
 }
 
 /// Returns `voters`, and the members that the annotations of the selected PVCs name.
@@ -450,7 +454,7 @@ pub(super) struct Window {
 
 impl Window {
     pub(super) fn of(effective: &EffectiveSpec, observed: &Observed) -> Self {
-        let since = observed.status.recovery.as_ref().and_then(|status| status.since.as_ref());
+        let since = observed.memory().recovery.and_then(|status| status.since.as_ref());
         let since = since.map_or(observed.now, |since| since.0);
         let whole = SignedDuration::from_secs(effective.spec.recovery.detection_window_seconds.into());
         let after = |span| since.saturating_add(span).unwrap_or(Timestamp::MAX);

@@ -56,7 +56,7 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Plan {
         return rebuild::rebuild(effective, observed, begun, &source);
     }
     let members = Members::of(effective, observed);
-    let forming = observed.status.operation.as_ref().is_some_and(|last| last.kind == OperationKind::Form);
+    let forming = observed.memory().was_doing(OperationKind::Form);
     // The user may also discard a volume that is partly readable.
     let is_intact = !members.all.is_empty() && !members.all_lost();
     if members.nothing_left() || (!is_intact && observed.is_data_loss_confirmed()) {

@@ -15,7 +15,7 @@ use crate::validate::EffectiveSpec;
 
 /// Returns the plan and the source of a rebuild that has started, unless the source is lost or has refused its token.
 pub(super) fn started_plan(observed: &Observed) -> Option<(&RecoveryPlan, MemberName)> {
-    let plan = observed.status.recovery.as_ref()?.plan.as_ref()?;
+    let plan = observed.memory().recovery?.plan.as_ref()?;
     let source = MemberName::parse(&observed.cluster.name, &plan.source)?;
     let volume = observed.volume(&source).filter(|volume| !volume.is_lost())?;
     let refuses = match observed.response(&source) {

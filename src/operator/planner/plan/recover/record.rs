@@ -105,7 +105,7 @@ pub(crate) fn record_change(observed: &Observed, status: &mut RecoveryStatus) {
 
 /// Returns whether the epoch has changed since the last status.
 pub(super) fn has_epoch_changed(observed: &Observed) -> bool {
-    let status = observed.status.epoch.as_deref().and_then(|epoch| epoch.parse().ok());
+    let status = observed.memory().epoch.and_then(|epoch| epoch.parse().ok());
     observed.epoch() != status.unwrap_or_default()
 }
 

@@ -219,7 +219,7 @@ fn disks_that_were_put_in_the_place_of_others_are_no_proof() {
     world.wait(11);
     let why = |volume: &str| {
         let mut observed = world.observe();
-        let recorded = observed.status.recovery.as_mut().and_then(|status| status.membership.as_mut());
+        let recorded = observed.last_status.recovery.as_mut().and_then(|status| status.membership.as_mut());
         recorded.expect("it is recorded").voters[0].volume = Some("pv-1".to_owned());
         observed
             .volumes_mut()

@@ -89,7 +89,7 @@ fn a_new_member_that_does_not_respond_yet_raises_no_warning() {
         &observed,
         Outcome::Planned { effective: &effective, plan: &plan, failed: None, refused: false },
     );
-    assert_eq!((report.warnings(&observed.status), report.event), (Vec::new(), None));
+    assert_eq!((report.warnings(&observed.last_status), report.event), (Vec::new(), None));
 }
 
 #[test]

@@ -97,7 +97,7 @@ fn pods_that_velero_is_filling_stay_unless_they_could_join_their_original() {
             let plan = plan(&validate(&observed).unwrap(), &observed, &[]);
             assert_eq!(plan.step == Step::Nothing, has_strict_peer_urls || origin == "prod/db", "{plan:?}");
             assert!(plan.reason.to_string().contains("Velero"), "{plan:?}");
-            observed.status = report_of(&observed).status;
+            observed.last_status = report_of(&observed).status;
             observed.now += jiff::SignedDuration::from_hours(1);
         }
     }

@@ -33,11 +33,11 @@ fn members_that_differ_without_a_majority_need_a_person_and_nobody_is_replaced()
     assert_eq!(report.status.operation, None, "nothing is done about it");
 
     // A new leader has not compared yet; then it has.
-    observed.status = report.status;
+    observed.last_status = report.status;
     observed.compared = None;
     let report = report_of(&observed);
     holds(&report, ConditionType::DataDiffers, ConditionStatus::True, ConditionReason::NoMajority);
-    observed.status = report.status;
+    observed.last_status = report.status;
     observed.compared = compared(Agreement::Agree);
     let report = report_of(&observed);
     holds(&report, ConditionType::DataDiffers, ConditionStatus::False, ConditionReason::Settled);

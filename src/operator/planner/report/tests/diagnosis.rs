@@ -21,7 +21,7 @@ fn quorum_loss_warns_once_and_names_the_cause() {
         pod.state = PodState::Failing { detail: "OOMKilled".to_owned() };
     }
     let report = report_of(&observed);
-    let events = report.warnings(&observed.status).into_iter().chain(report.event.clone());
+    let events = report.warnings(&observed.last_status).into_iter().chain(report.event.clone());
     let notes: Vec<_> = events
         .filter(|event| event.warning && event.reason == "QuorumLost")
         .map(|event| event.note)
@@ -61,10 +61,10 @@ fn a_removed_member_that_has_exited_degrades_nothing() {
 fn a_replacement_is_degraded_but_a_scale_out_is_not() {
     let mut observed = look(&[]);
     observed.spec.replicas = 4;
-    observed.status = report_of(&observed).status;
+    observed.last_status = report_of(&observed).status;
     for (age, reason) in [(60, ConditionReason::Settled), (0, ConditionReason::VoterMissing)] {
         let at = Time(observed.now - SignedDuration::from_secs(age));
-        observed.status.replaced =
+        observed.last_status.replaced =
             vec![Replaced { member: "db-7".to_owned(), because: String::new(), at, learner: false }];
         assert_eq!(degraded(&observed).0, reason);
     }
@@ -87,9 +87,9 @@ fn missing_endpoints_warn_only_after_the_members_have_served_for_30_seconds() {
     for (seconds, is_warned) in [(0, false), (29, false), (1, true)] {
         observed.now += SignedDuration::from_secs(seconds);
         let report = report_of(&observed);
-        let warnings = report.warnings(&observed.status);
+        let warnings = report.warnings(&observed.last_status);
         assert_eq!(warnings.iter().any(|event| event.reason == "NoEndpoints"), is_warned, "{warnings:?}");
-        observed.status = report.status;
+        observed.last_status = report.status;
     }
 }
 
@@ -124,7 +124,7 @@ fn a_blocked_change_warns_once() {
     let mut observed = look(&[]);
     observed.refused.insert("Service db-client".to_owned(), "denied".to_owned());
     let report = report_of(&observed);
-    let notes: Vec<_> = report.warnings(&observed.status).into_iter().map(|event| event.note).collect();
+    let notes: Vec<_> = report.warnings(&observed.last_status).into_iter().map(|event| event.note).collect();
     assert_eq!(notes, ["cannot apply Service db-client: denied"]);
     assert_eq!(report.warnings(&report.status), []);
 }
@@ -133,7 +133,7 @@ fn a_blocked_change_warns_once() {
 fn an_initial_member_that_answers_late_degrades_the_cluster_only_after_30_seconds() {
     let mut observed = look(&[2]);
     let now = observed.now;
-    observed.status.history = report_of(&Observed { now, ..Observed::empty() }).status.history;
+    observed.last_status.history = report_of(&Observed { now, ..Observed::empty() }).status.history;
     observed.pods_mut().for_each(|(_, pod)| pod.created = Some(now));
     assert_eq!(degraded(&observed).0, ConditionReason::Settled);
     observed.now += SignedDuration::from_secs(30);

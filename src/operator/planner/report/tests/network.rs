@@ -78,12 +78,12 @@ fn clocks_that_come_together_are_told_of_until_they_are_near() {
         let status = if reported { ConditionStatus::True } else { ConditionStatus::False };
         let reason = if reported { ConditionReason::ClocksDiffer } else { ConditionReason::ClocksAgree };
         holds(&report, ConditionType::ClockSkew, status, reason);
-        observed.status = report.status;
+        observed.last_status = report.status;
     }
     measured(&mut observed, MILLI, [0, 0, 5_000]);
-    observed.status = report_of(&observed).status;
+    observed.last_status = report_of(&observed).status;
     observed.measured.clear();
-    assert_eq!(report_of(&observed).status, observed.status, "nobody has measured anything else");
+    assert_eq!(report_of(&observed).status, observed.last_status, "nobody has measured anything else");
 }
 
 #[test]
@@ -145,9 +145,9 @@ fn the_page_on_clocks_and_timing_shows_what_is_told() {
 #[test]
 fn the_first_measurements_are_no_news_where_all_is_well() {
     let mut observed = look(&[]);
-    observed.status = report_of(&observed).status;
+    observed.last_status = report_of(&observed).status;
     measured(&mut observed, MILLI, [0; 3]);
-    assert_eq!(report_of(&observed).status, observed.status);
+    assert_eq!(report_of(&observed).status, observed.last_status);
 }
 
 #[test]

@@ -45,7 +45,7 @@ fn a_member_moves_only_if_better_placement_is_possible() {
 
         observed.spec.replacement.rebalance = false;
         assert_eq!(step(&observed), Step::Nothing);
-        assert_eq!(report_of(&observed).warnings(&observed.status).len(), usize::from(is_avoidable));
+        assert_eq!(report_of(&observed).warnings(&observed.last_status).len(), usize::from(is_avoidable));
     }
 }
 
@@ -89,10 +89,13 @@ fn the_new_member_avoids_full_domains_and_is_given_up_if_it_finds_no_node() {
     assert_eq!((step(&observed), report_of(&observed).status.rebalance_retry_time), (Step::Nothing, None));
 
     observed.now += SignedDuration::from_mins(2);
-    observed.status = report_of(&observed).status;
+    observed.last_status = report_of(&observed).status;
     assert_eq!(step(&observed), Step::Stop { member: start_options.member });
-    let mut later =
-        Observed { status: observed.status, now: observed.now, ..cluster(["a1", "a1", "b1"], &["c1"]) };
+    let mut later = Observed {
+        last_status: observed.last_status,
+        now: observed.now,
+        ..cluster(["a1", "a1", "b1"], &["c1"])
+    };
     assert_eq!(step(&later), Step::Nothing);
     later.now += SignedDuration::from_hours(1);
     assert!(matches!(step(&later), Step::Start(_)));

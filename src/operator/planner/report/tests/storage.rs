@@ -27,15 +27,15 @@ fn size_and_warning_change_only_beyond_their_margins() {
         }
         let report = report_of(&observed);
         assert_eq!(report.status.storage.map(|usage| usage.used_bytes), Some(reported));
-        assert_eq!(report.status == observed.status, used != reported, "{used}");
-        assert_eq!(report.warnings(&observed.status).len(), warnings, "{used}");
+        assert_eq!(report.status == observed.last_status, used != reported, "{used}");
+        assert_eq!(report.warnings(&observed.last_status).len(), warnings, "{used}");
         let mut reasons = report.status.conditions.iter().map(|condition| condition.reason);
         assert_eq!(reasons.any(|reason| reason == ConditionReason::QuotaNearlyFull), is_raised, "{used}");
         holds(&report, ConditionType::Ready, ConditionStatus::True, ConditionReason::AsSpecified);
-        observed.status = report.status;
+        observed.last_status = report.status;
     }
     observed.clear_responses();
-    assert_eq!(report_of(&observed).status.storage, observed.status.storage);
+    assert_eq!(report_of(&observed).status.storage, observed.last_status.storage);
 }
 
 fn filled(limit: Limit, used_bytes: u64, history_bytes: u64, forecast: Forecast) -> Observed {
@@ -110,9 +110,9 @@ fn a_pending_size_names_the_field_that_requested_it() {
     ] {
         let mut observed = look(&[]);
         observed.spec.storage.size = declared.to_owned();
-        observed.status.auto_grow =
+        observed.last_status.auto_grow =
             grown.map(|size| AutoGrowStatus { size: Some(size.to_owned()), ..AutoGrowStatus::default() });
-        crate::space::apply(&mut observed.spec.storage, Some(&observed.status), 0.0, 0.0);
+        crate::space::apply(&mut observed.spec.storage, Some(&observed.last_status), 0.0, 0.0);
         let name = observed.member_name(1);
         observed.volume_mut(&name).unwrap().smaller = Some(Growth::Growing);
 

@@ -45,10 +45,10 @@ fn plan_of(observed: &Observed) -> Plan {
 /// Publishes the status, and returns its events about single members.
 fn publish(observed: &mut Observed) -> Vec<String> {
     let report = report_of(observed);
-    let events = report.warnings(&observed.status).into_iter().map(|event| event.reason);
+    let events = report.warnings(&observed.last_status).into_iter().map(|event| event.reason);
     let events =
         events.filter(|reason| reason.starts_with("Member") && reason != "MemberUnhealthy").collect();
-    observed.status = report.status;
+    observed.last_status = report.status;
     events
 }
 
@@ -86,7 +86,7 @@ fn each_repair_causes_one_event() {
         ConditionReason::MemberCorrupt,
     );
     publish(&mut observed);
-    assert_eq!(observed.status.members[2].damage.as_deref(), Some(DAMAGE));
+    assert_eq!(observed.last_status.members[2].damage.as_deref(), Some(DAMAGE));
     // The member misses a response, repairs again, and restarts.
     for (repairs, expected) in
         [(Some(1), 1), (Some(1), 0), (None, 0), (Some(1), 0), (Some(2), 1), (Some(0), 0), (Some(1), 1)]
@@ -112,7 +112,7 @@ fn a_member_that_has_stepped_aside_is_reported_and_not_replaced() {
     assert_eq!((plan.step, plan.waiting_on), (Step::Nothing, Some(WaitingOn::FreeSpace { member: name(2) })));
     assert!(message(&observed, ConditionType::Degraded).contains("db-2 has stepped aside"));
 
-    let mut returned = Observed { status: observed.status, ..cluster(&[], &[2, 3]) };
+    let mut returned = Observed { last_status: observed.last_status, ..cluster(&[], &[2, 3]) };
     run(&mut returned, 2);
     assert_eq!(publish(&mut returned), ["MemberReturned"]);
     assert!(publish(&mut returned).is_empty());
@@ -231,7 +231,7 @@ fn a_voter_without_data_is_shown_and_does_not_count() {
     assert_eq!(message(&observed, ConditionType::Available), "2 of 4 voters are healthy");
     assert!(message(&observed, ConditionType::MembershipDrift).contains("9 (http://new:2380, no vote yet)"));
     // The mark outlasts the leader.
-    let leaderless = Observed { status: report_of(&observed).status, ..cluster(&[0, 2], &[]) };
+    let leaderless = Observed { last_status: report_of(&observed).status, ..cluster(&[0, 2], &[]) };
     let pending: Vec<_> =
         report_of(&leaderless).status.members.iter().map(|member| member.vote_pending).collect();
     assert_eq!(pending, [false, false, true]);

@@ -25,7 +25,7 @@ impl Kubernetes {
     /// Makes requests only while the cluster has no quorum, or while it may have yet to get its data. An error must not
     /// hold up its repair.
     pub(super) async fn read_backups(&self, cluster: &KvorumCluster, observed: &Observed) -> Read {
-        let (now, status) = (self.server.clock.now(), &observed.status);
+        let (now, status) = (self.server.clock.now(), &observed.last_status);
         let has_quorum = status.recovery.as_ref().is_none_or(|recovery| recovery.since.is_none());
         let is_following =
             status.migration.as_ref().is_some_and(|found| found.import.phase == ImportPhase::Following);

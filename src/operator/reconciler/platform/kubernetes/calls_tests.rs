@@ -253,7 +253,7 @@ fn a_status_is_written_to_the_version_that_was_looked_at() {
     runtime.block_on(async {
         let place = api.place();
         let (observed, found) = place.observe().await.expect("all can be read");
-        let status = kvorum_api::KvorumClusterStatus { replicas: 7, ..observed.status.clone() };
+        let status = kvorum_api::KvorumClusterStatus { replicas: 7, ..observed.last_status.clone() };
         let report = Report { status, event: None };
         // This API server answers with what was sent, which is not all of a resource.
         let _ = place.publish(&report, &observed, &found).await;
@@ -262,7 +262,7 @@ fn a_status_is_written_to_the_version_that_was_looked_at() {
         assert_eq!(writes[0].2["metadata"]["resourceVersion"], "17");
         // The answer is what the next look goes by; read again it would be the status of before.
         let (observed, _) = place.observe().await.expect("all can be read");
-        assert_eq!(observed.status.replicas, 7);
+        assert_eq!(observed.last_status.replicas, 7);
     });
 }
 

@@ -206,7 +206,7 @@ impl Platform for Kubernetes {
         let mut observed = observe::observed(&found)?;
         // The status records the default image before any Pod uses it.
         let is_default = observed.spec.image.is_none();
-        observed.status.image = is_default.then(|| self.image_of(&found).name);
+        observed.last_status.image = is_default.then(|| self.image_of(&found).name);
         observed.client_endpoint_ready = Some(endpoints::is_client_service_ready(&found).await);
         observed.topology = self.server.nodes.topology(self.server.client(), &observed);
         (observed.backups, observed.schedules) = self.read_backups(&found.cluster, &observed).await;

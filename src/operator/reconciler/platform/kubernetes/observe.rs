@@ -43,7 +43,7 @@ pub(super) fn observed(found: &Found) -> Result<Observed, PlatformError> {
         spec: cluster.spec.clone(),
         deleting: cluster.metadata.deletion_timestamp.is_some(),
         orphaning: orphan::is_orphaning(found),
-        status: cluster.status.clone().unwrap_or_default(),
+        last_status: cluster.status.clone().unwrap_or_default(),
         now: found.now,
         addressing: addressing(&identity.name, &identity.namespace),
         members: Member::join(pods, volumes.collect::<Result<Vec<_>, PlatformError>>()?),

@@ -23,7 +23,7 @@ use super::nodes::{NodePin, pin_of, state};
 use super::observe::{restart_value, settings_of};
 use super::volumes::{Claims, Classes, class_of, is_smaller, needs_larger_quota, was_bound};
 use crate::names::MemberName;
-use crate::observed::Node;
+use crate::observed::{Memory, Node};
 use crate::platform::PlatformError;
 use crate::protection::requested_settings;
 use crate::{pod_status, timing};
@@ -224,7 +224,7 @@ fn permitted<T>(doing: &str, result: kube::Result<Option<T>>) -> Result<Permitte
 
 fn has_outdated_settings(cluster: &KvorumCluster, pods: &BTreeMap<MemberName, Pod>) -> bool {
     let status = cluster.status.clone().unwrap_or_default();
-    let timing = timing::wanted_by(&cluster.spec, &status);
+    let timing = timing::wanted_by(&cluster.spec, Memory::of(&status));
     let wanted = requested_settings(KvorumClusterSpec { timing, ..cluster.spec.clone() }, status.default_tls);
     let was_restored = status.in_place_restore.is_some_and(|restore| restore.first_ordinal.is_some());
     let has_credentials =

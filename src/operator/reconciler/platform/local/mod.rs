@@ -211,7 +211,7 @@ impl Platform for Local {
             cluster: Identity { name: name.clone(), namespace: "local".to_owned(), uid: cluster.uid },
             generation: cluster.generation,
             spec,
-            status,
+            last_status: status,
             now: Timestamp::now(),
             addressing: self.addressing(),
             members: Member::join(processes, volumes),

@@ -7,14 +7,14 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem::discriminant;
 
 use jiff::SignedDuration;
-use kvorum_api::{MemberStatus, OperationKind, RecordedMember, RecoveryPlan, RecoveryStatus};
+use kvorum_api::{OperationKind, RecordedMember, RecoveryPlan, RecoveryStatus};
 use kvorum_core::recovery::{Epoch, LogId, Token};
 use kvorum_core::types::{LogIndex, MemberId, Term};
 
 use super::logs::Log;
 use super::{World, WorldPod, WorldVolume};
 use crate::names::MemberName;
-use crate::observed::Listed;
+use crate::observed::{Listed, Memory, RememberedMember};
 
 /// What clients are led away in, links settle in, and `spec.recovery.detectionWindowSeconds`, ...
 const SHORT: SignedDuration = SignedDuration::from_secs(10);
@@ -102,7 +102,7 @@ impl World {
         let voters = self.volumes.values().flat_map(|volume| volume.annotations.voters.iter().copied());
         let above = objects.chain(listed).chain(voters).max().map_or(0, |ordinal| ordinal + 1);
         let latched = self.volumes.values().map(|volume| volume.annotations.next_ordinal).max().unwrap_or(0);
-        above.max(latched).max(u32::try_from(self.status.next_ordinal).unwrap_or(0))
+        above.max(latched).max(u32::try_from(self.memory().next_ordinal).unwrap_or(0))
     }
 
     fn is_reserved(&self, name: &MemberName) -> bool {
@@ -132,13 +132,13 @@ impl World {
             self.put_pod(&nobody, &name, pod, &mut key);
         }
         let text = name.to_string();
-        let status = self.status.members.iter().find(|status| status.name == text);
+        let status = self.memory().members.get(&name);
         key.put(status.map(|status| self.status_key(status, true)));
         // The newest leave first.
         let stay = usize::try_from(self.spec.replicas).unwrap_or_default();
         let older = self.pods.keys().filter(|other| other.ordinal() < ordinal).count();
         key.put((self.member_to_replace == Some(ordinal), self.refused.contains_key(&name), older >= stay));
-        let plan = self.status.recovery.as_ref().and_then(|recovery| recovery.plan.as_ref());
+        let plan = self.memory().recovery.and_then(|recovery| recovery.plan.as_ref());
         key.put((
             plan.is_some_and(|plan| plan.source == text),
             self.spec.recovery.treat_as_lost.contains(&text),
@@ -233,17 +233,15 @@ impl World {
         let name = self.name(self.member_to_replace?);
         self.listed(&name)?;
         let requested = self.volumes.get(&name)?.annotations.quarantined?;
-        let reported = self.status.members.iter().find(|member| member.name == name.to_string());
-        let unhealthy_since = reported.and_then(|member| member.unhealthy_since.as_ref());
-        let fell_ill =
-            unhealthy_since.filter(|since| since.0 > requested).map(|since| self.over(since.0, LONG));
+        let reported = self.memory().members.get(&name);
+        let unhealthy_since = reported.and_then(|member| member.unhealthy_since);
+        let fell_ill = unhealthy_since.filter(|since| *since > requested).map(|since| self.over(since, LONG));
         let has_restarted = self.pods.get(&name).is_some_and(|pod| pod.created > Some(requested));
         Some((self.now > requested, fell_ill, has_restarted))
     }
 
-    fn is_rolling(&self) -> bool {
-        let open = self.status.history.first().filter(|last| last.ended.is_none());
-        open.is_some_and(|open| open.kind == OperationKind::Roll)
+    fn memory(&self) -> Memory<'_> {
+        Memory::of(&self.status)
     }
 
     /// What is wrong with it, whether it runs or not.
@@ -272,14 +270,49 @@ impl World {
 
     /// What the planner reads of its own last status, and what people are asked for there.
     fn put_status(&self, ranks: &Ranks, key: &mut Key) {
-        let status = &self.status;
-        // What else was being done is told to people only.
+        let Memory {
+            cluster_id,
+            epoch,
+            bootstrap,
+            members,
+            replaced,
+            recovery,
+            operation,
+            open_operation,
+            // `next_ordinal` and `put_recovery` compare this with the other ordinals.
+            next_ordinal: _,
+            // The models in `stores` and `job::tests` have their own keys for these.
+            pending_confirmation: _,
+            restore: _,
+            in_place_restore: _,
+            migration: _,
+            revision_floor: _,
+            // These are not in the key. An exploration whose safety checks depend on one of them must add it.
+            phase: _,
+            has_history: _,
+            leader: _,
+            conditions: _,
+            leader_move: _,
+            rebalance_retry_time: _,
+            pending_changes: _,
+            feature_level: _,
+            timing: _,
+            storage: _,
+            memory: _,
+            auto_grow: _,
+            protections: _,
+            disabled_protections: _,
+            default_tls: _,
+            auth: _,
+            declared_tenants: _,
+        } = self.memory();
+        // `put_recovery` adds a restart with new timing. Other operations are not in the key.
         let counts = |kind| matches!(kind, OperationKind::Form | OperationKind::Replace);
-        let kind = status.operation.as_ref().map(|operation| operation.kind).filter(|kind| counts(*kind));
-        key.put((status.cluster_id.is_some(), kind.map(|kind| discriminant(&kind))));
+        let kind = operation.map(|operation| operation.kind).filter(|kind| counts(*kind));
+        key.put((cluster_id.is_some(), kind.map(|kind| discriminant(&kind))));
         // A member that does not return halts an update even if no other member is outdated.
-        key.put(self.is_rolling());
-        let reported = status.epoch.as_ref().and_then(|reported| reported.parse::<Epoch>().ok());
+        key.put(open_operation == Some(OperationKind::Roll));
+        let reported = epoch.and_then(|reported| reported.parse::<Epoch>().ok());
         let reported =
             reported.map(|reported| (reported == self.epoch, reported.counter().cmp(&self.epoch.counter())));
         // The user can fix a Pod only by reverting a broken spec.
@@ -294,46 +327,48 @@ impl World {
         // A removed member stays cut off, and must not change the key.
         let away = named.iter().flatten().filter(|name| self.cut_off.contains(*name));
         key.put(ranks.in_order(away.filter_map(|name| ranks.name(name)), |rank| Some(*rank)));
-        let grant = status.founding.iter().flat_map(|founding| &founding.leave).map(|grant| {
+        let grant = bootstrap.into_iter().flat_map(|founding| &founding.leave).map(|grant| {
             let volume = MemberName::parse("db", &grant.member).and_then(|name| self.volumes.get(&name));
             (ranks.named(&grant.member), volume.map(|volume| volume.life == grant.disk))
         });
         let mut grant: Vec<_> = grant.collect();
         grant.sort_unstable();
         key.put(grant);
-        if let Some(recovery) = &status.recovery {
+        if let Some(recovery) = recovery {
             self.put_recovery(ranks, recovery, key);
         }
-        for member in ranks.in_order(status.members.iter(), |member| ranks.named(&member.name)) {
-            let rank = ranks.named(&member.name);
+        for member in ranks.in_order(members.iter(), |member| ranks.named(member.name)) {
+            let rank = ranks.named(member.name);
             // Of those that have left it is asked no more, unless they are founders: these are made again by their names.
-            let initial_member = self.list.is_empty().then_some(&member.name).filter(|_| rank.is_none());
+            let initial_member = self.list.is_empty().then_some(member.name).filter(|_| rank.is_none());
             key.put((
                 rank,
                 initial_member,
                 self.status_key(member, rank.is_some() || initial_member.is_some()),
             ));
         }
-        let counted = status.replaced.iter().filter(|replaced| !self.over(replaced.at.0, LONG));
+        let counted = replaced.iter().filter(|replaced| !self.over(replaced.at.0, LONG));
         let (learners, voters): (Vec<_>, Vec<_>) = counted.partition(|replaced| replaced.learner);
         let most = usize::try_from(self.spec.replacement.max_per_hour).unwrap_or_default();
         key.put([learners, voters].map(|counted| counted.len().min(most)));
     }
 
     /// What the status tells of a member, who may still be asked for.
-    fn status_key(&self, member: &MemberStatus, asked: bool) -> impl Hash + use<> {
+    fn status_key(&self, member: RememberedMember<'_>, asked: bool) -> impl Hash + use<> {
+        // The key has the IDs of the list and of the volumes, and the caller adds the name.
+        let RememberedMember { role, unhealthy_since, unreachable_since, name: _, id: _ } = member;
         let counts = |is_over: &bool| *is_over || !self.is_watched;
-        let since = member.unreachable_since.as_ref().map(|since| self.over(since.0, LONG));
-        let sick = member.unhealthy_since.as_ref().filter(|_| asked);
-        let sick = sick.map(|since| [SHORT, MEDIUM, LONG].map(|span| self.over(since.0, span)));
-        (discriminant(&member.role), since.filter(counts), sick.filter(|[is_over, ..]| counts(is_over)))
+        let since = unreachable_since.map(|since| self.over(since, LONG));
+        let sick = unhealthy_since.filter(|_| asked);
+        let sick = sick.map(|since| [SHORT, MEDIUM, LONG].map(|span| self.over(since, span)));
+        (discriminant(&role), since.filter(counts), sick.filter(|[is_over, ..]| counts(is_over)))
     }
 
     fn put_recovery(&self, ranks: &Ranks, recovery: &RecoveryStatus, key: &mut Key) {
         let spans = [SHORT, MEDIUM, LONG];
         key.put(recovery.since.as_ref().map(|since| spans.map(|span| self.over(since.0, span))));
         // `retime` waits up to two minutes for a restart that began during the outage.
-        let restart = self.status.operation.as_ref().filter(|last| {
+        let restart = self.memory().operation.filter(|last| {
             last.kind == OperationKind::Roll
                 && last.reason == crate::reason::Reason::NoLeaderWithOldTiming.to_string()
         });
@@ -351,7 +386,7 @@ impl World {
             key.put((
                 of(&known.voters),
                 of(&known.learners),
-                known.next_ordinal.cmp(&self.status.next_ordinal),
+                known.next_ordinal.cmp(&self.memory().next_ordinal),
             ));
         }
         key.put(recovery.plan.as_ref().map(|plan| self.plan_key(ranks, plan)));
@@ -385,7 +420,7 @@ impl World {
             self.volumes_in_use().filter(|(_, volume)| volume.data.is_some() && volume.epoch == self.epoch);
         let volumes = ranks.in_order(volumes, |(name, _)| ranks.name(name));
         let logs: Vec<_> = volumes.into_iter().map(|(_, volume)| &volume.log).chain([&self.log]).collect();
-        let last = self.status.recovery.as_ref().and_then(|recovery| recovery.last_position);
+        let last = self.memory().recovery.and_then(|recovery| recovery.last_position);
         let last = last.map(|last| LogId {
             term: Term(u64::try_from(last.term).unwrap_or_default()),
             index: LogIndex(u64::try_from(last.index).unwrap_or_default()),
@@ -407,7 +442,7 @@ impl World {
         if configs().all(|config| config.index == self.changes) {
             return;
         }
-        let recovery = self.status.recovery.as_ref();
+        let recovery = self.memory().recovery;
         let recorded = recovery.and_then(|recovery| u64::try_from(recovery.membership.as_ref()?.index).ok());
         let all: BTreeSet<_> = configs().map(|config| config.index).chain(recorded).collect();
         let at = |index: u64| all.iter().position(|held| *held == index);

@@ -132,7 +132,7 @@ impl World {
             generation: 1,
             spec: (*self.spec).clone(),
             deleting: self.deleting,
-            status: (*self.status).clone(),
+            last_status: (*self.status).clone(),
             now: self.now,
             addressing: Self::addressing(),
             members: Member::join(pods, volumes),

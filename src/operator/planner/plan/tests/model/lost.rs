@@ -110,7 +110,7 @@ impl World {
         let lost: Vec<_> = self.list.iter().filter(|listed| !listed.learner).filter(is_lost).collect();
         // A life that was begun on one disk may have been, for all that anybody knows, and is over with that disk.
         let is_later = seen.epoch().counter() > self.epoch.counter();
-        let begun = seen.status.recovery.as_ref().and_then(|recovery| recovery.history.last());
+        let begun = seen.last_status.recovery.as_ref().and_then(|recovery| recovery.history.last());
         let is_over = begun.is_some_and(|last| lost.iter().any(|listed| listed.name == last.source));
         let (lost, voters) = (lost.len(), self.voters());
         assert!(

@@ -62,7 +62,7 @@ impl World {
         let report = match plan.is_sync() {
             // Nobody is told of it, but the next look goes on from this one, see `reconcile`.
             true => {
-                let mut status = observed.status.clone();
+                let mut status = observed.last_status.clone();
                 record_guard(&effective, observed, &mut status.recovery);
                 Report { status, event: None }
             }

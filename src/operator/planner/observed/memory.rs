@@ -1,0 +1,195 @@
+//! What the planner remembers between reconciles.
+//!
+//! The operator can restart at any time, so its only memory is the status that it last published. Most of that status
+//! is for users. [`Memory`] is the part that decisions read, and a tidy test keeps them from reading any other. The
+//! model checker treats two states as equal by this type, so a new field does not compile until it is handled there.
+//!
+//! The status can be lost, or be restored from an old backup. What must survive that is also on the volumes.
+
+use jiff::Timestamp;
+use kvorum_api::{
+    AuthStatus, AutoGrowStatus, Condition, ConditionReason, ConditionStatus, ConditionType, DefaultTls,
+    DisabledProtection, Founding, ImportStatus, InPlaceRestoreStatus, KvorumClusterStatus, LeaderMove,
+    MemberRole, MemberStatus, MemoryStatus, MigrationStatus, Operation, OperationKind, PendingChange,
+    PendingConfirmation, Phase, RecoveryStatus, Replaced, StorageStatus, TimingStatus,
+};
+
+use super::Observed;
+use crate::names::MemberName;
+
+/// The part of the last status that decisions read.
+#[derive(Clone, Copy, Debug)]
+pub struct Memory<'a> {
+    // The cluster's identity.
+    pub cluster_id: Option<&'a str>,
+    pub epoch: Option<&'a str>,
+    /// The current bootstrap attempt, and the grants that it has issued.
+    pub bootstrap: Option<&'a Founding>,
+    /// No new member gets a lower ordinal, so a name is never used twice.
+    pub next_ordinal: i32,
+
+    // The members.
+    pub members: RememberedMembers<'a>,
+    pub leader: Option<&'a str>,
+    /// The recent replacements, which count against `spec.replacement.maxPerHour`.
+    pub replaced: &'a [Replaced],
+    /// The last membership that had a quorum, and the progress of a recovery.
+    pub recovery: Option<&'a RecoveryStatus>,
+    pub leader_move: Option<&'a LeaderMove>,
+    /// No member is moved to a better node before this time.
+    pub rebalance_retry_time: Option<Timestamp>,
+
+    // What the operator was doing.
+    pub phase: Option<Phase>,
+    /// The operation of the last step.
+    pub operation: Option<&'a Operation>,
+    /// The operation that has begun and not ended. It lasts through other steps, such as the restart of a member.
+    pub open_operation: Option<OperationKind>,
+    /// Whether this resource has ever begun an operation.
+    pub has_history: bool,
+    pub conditions: RememberedConditions<'a>,
+    pub pending_changes: &'a [PendingChange],
+    pub pending_confirmation: Option<&'a PendingConfirmation>,
+
+    // The last known values of settings and measurements, for when no member responds.
+    pub feature_level: Option<i32>,
+    pub timing: Option<&'a TimingStatus>,
+    pub storage: Option<StorageStatus>,
+    pub memory: Option<MemoryStatus>,
+    pub auto_grow: Option<&'a AutoGrowStatus>,
+
+    // What protects the data, so that an omission in the spec does not turn it off.
+    pub protections: &'a [String],
+    pub disabled_protections: &'a [DisabledProtection],
+    pub default_tls: Option<DefaultTls>,
+    pub auth: Option<&'a AuthStatus>,
+    pub declared_tenants: &'a [String],
+
+    // The progress of restores and migrations.
+    pub restore: Option<&'a ImportStatus>,
+    pub in_place_restore: Option<&'a InPlaceRestoreStatus>,
+    pub migration: Option<&'a MigrationStatus>,
+    pub revision_floor: Option<i64>,
+}
+
+impl<'a> Memory<'a> {
+    pub fn of(status: &'a KvorumClusterStatus) -> Self {
+        Self {
+            cluster_id: status.cluster_id.as_deref(),
+            epoch: status.epoch.as_deref(),
+            bootstrap: status.founding.as_ref(),
+            next_ordinal: status.next_ordinal,
+            members: RememberedMembers(&status.members),
+            leader: status.leader.as_deref(),
+            replaced: &status.replaced,
+            recovery: status.recovery.as_ref(),
+            leader_move: status.leader_move.as_ref(),
+            rebalance_retry_time: status.rebalance_retry_time.as_ref().map(|time| time.0),
+            phase: status.phase,
+            operation: status.operation.as_ref(),
+            open_operation: status.history.first().filter(|last| last.ended.is_none()).map(|last| last.kind),
+            has_history: !status.history.is_empty(),
+            conditions: RememberedConditions(&status.conditions),
+            pending_changes: &status.pending_changes,
+            pending_confirmation: status.pending_confirmation.as_ref(),
+            feature_level: status.feature_level,
+            timing: status.timing.as_ref(),
+            storage: status.storage,
+            memory: status.memory,
+            auto_grow: status.auto_grow.as_ref(),
+            protections: &status.protections,
+            disabled_protections: &status.disabled_protections,
+            default_tls: status.default_tls,
+            auth: status.auth.as_ref(),
+            declared_tenants: &status.declared_tenants,
+            restore: status.restore.as_ref(),
+            in_place_restore: status.in_place_restore.as_ref(),
+            migration: status.migration.as_ref(),
+            revision_floor: status.revision_floor,
+        }
+    }
+
+    /// Returns the last step's operation if it is of this kind.
+    pub(crate) fn operation_of(self, kind: OperationKind) -> Option<&'a Operation> {
+        self.operation.filter(|operation| operation.kind == kind)
+    }
+
+    pub(crate) fn was_doing(self, kind: OperationKind) -> bool {
+        self.operation_of(kind).is_some()
+    }
+
+    /// Returns whether a rolling update has begun and not ended.
+    pub(crate) fn is_rolling(self) -> bool {
+        self.open_operation == Some(OperationKind::Roll)
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct RememberedMembers<'a>(&'a [MemberStatus]);
+
+/// What decisions read of one entry of `status.members`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RememberedMember<'a> {
+    pub(crate) name: &'a str,
+    /// In hexadecimal.
+    pub(crate) id: Option<&'a str>,
+    pub(crate) role: MemberRole,
+    pub(crate) unhealthy_since: Option<Timestamp>,
+    /// The start of the failure detector's timer.
+    pub(crate) unreachable_since: Option<Timestamp>,
+}
+
+impl<'a> RememberedMembers<'a> {
+    pub(crate) fn iter(self) -> impl Iterator<Item = RememberedMember<'a>> {
+        self.0.iter().map(|member| RememberedMember {
+            name: &member.name,
+            id: member.id.as_deref(),
+            role: member.role,
+            unhealthy_since: member.unhealthy_since.as_ref().map(|since| since.0),
+            unreachable_since: member.unreachable_since.as_ref().map(|since| since.0),
+        })
+    }
+
+    pub(crate) fn get(self, name: &MemberName) -> Option<RememberedMember<'a>> {
+        let name = name.to_string();
+        self.iter().find(|member| member.name == name)
+    }
+
+    pub(crate) fn voter_names(self) -> impl Iterator<Item = &'a str> {
+        self.iter().filter(|member| member.role == MemberRole::Voter).map(|member| member.name)
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct RememberedConditions<'a>(&'a [Condition]);
+
+impl<'a> RememberedConditions<'a> {
+    pub(crate) fn get(self, kind: ConditionType) -> Option<&'a Condition> {
+        self.0.iter().find(|condition| condition.kind == kind)
+    }
+
+    pub(crate) fn if_true(self, kind: ConditionType) -> Option<&'a Condition> {
+        self.get(kind).filter(|condition| condition.status == ConditionStatus::True)
+    }
+
+    pub(crate) fn has_reason(self, reason: ConditionReason) -> bool {
+        self.0.iter().any(|condition| condition.reason == reason)
+    }
+
+    /// Returns the condition that says that members hold different data and no majority agrees.
+    pub(crate) fn dispute(self) -> Option<&'a Condition> {
+        self.get(ConditionType::DataDiffers)
+            .filter(|condition| condition.reason == ConditionReason::NoMajority)
+    }
+}
+
+impl Observed {
+    pub fn memory(&self) -> Memory<'_> {
+        Memory::of(&self.last_status)
+    }
+
+    /// Keeps new members from getting a lower ordinal.
+    pub(crate) fn raise_next_ordinal(&mut self, ordinal: i32) {
+        self.last_status.next_ordinal = self.last_status.next_ordinal.max(ordinal);
+    }
+}
