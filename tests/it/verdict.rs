@@ -4,8 +4,8 @@ use kvorum_client::{MemberState, Observation};
 use kvorum_core::verdict::{Cause, Verdict};
 use kvorum_ctl::StatusState;
 use kvorum_daemon::rpc::{readiness_failure, serving_status};
+use kvorum_planner::observed::{self, Member, Probe, RunningStatus};
 use kvorum_plugin::StatusProbe;
-use kvorum_reconciler::observed::{self, Member, Probe, RunningStatus};
 use kvorum_telemetry::metrics::Metrics;
 use serde_json::{Value, json};
 

@@ -47,7 +47,7 @@ fn template(chart: &Path, overrides: &str, kubernetes: &str) -> Result<Vec<Value
     let objects: Vec<_> =
         documents.map(|document| Value::deserialize(document).expect("it is YAML")).collect();
     let cluster = find(&objects, "KvorumCluster").to_string();
-    kvorum_reconciler::validate::document(&cluster, None).expect("the API server would accept the cluster");
+    kvorum_planner::validate::document(&cluster, None).expect("the API server would accept the cluster");
     Ok(objects)
 }
 

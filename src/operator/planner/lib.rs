@@ -1,7 +1,7 @@
 //! The operator's decisions, as pure functions without I/O, clocks or randomness.
 //!
-//! [`validate()`] checks the spec, [`plan()`] picks at most one [`Step`] from the [`Observed`] state, and
-//! [`report`] derives the status and events.
+//! [`validate()`] checks the spec, and [`EffectiveSpec`] derives the part of it that applies now. [`plan()`] picks at
+//! most one [`Step`] from the [`Observed`] state, and [`report`] derives the status and events.
 
 pub mod names;
 mod condition;
@@ -20,6 +20,7 @@ mod resize;
 pub mod tls;
 pub mod protection;
 pub mod validate;
+pub mod effective;
 pub mod refusal;
 
 pub mod advice;
@@ -40,6 +41,7 @@ pub mod backup;
 #[cfg(test)]
 mod fixtures;
 
+pub use effective::EffectiveSpec;
 pub use names::{Addressing, MemberName};
 pub use observed::{
     Growth, Identity, MemberPod, Node, Observed, PodState, Registry, Response, Volume, VolumeAnnotations,
@@ -50,7 +52,7 @@ pub use reason::{Reason, WaitingOn};
 pub use report::Report;
 pub use settings::Settings;
 pub use step::{OwnedResources, Plan, StartOptions, Step};
-pub use validate::{EffectiveSpec, Invalid, validate};
+pub use validate::{Invalid, validate};
 
 /// The explorations spend most of their time allocating.
 #[cfg(test)]

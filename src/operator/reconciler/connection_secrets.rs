@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use kvorum_api::ConditionReason::{ConnectionSecretFailed, ConnectionSecretPending, ConsentMissing};
 use kvorum_api::{ConnectionSecret, ConnectionSecretStatus as Target};
 use kvorum_planner::connection::{self, ACCEPT_FROM, ConnectionView, Layout, Part, Problem};
+use kvorum_planner::observed::Observed;
 
 use crate::auth_sync::Passwords;
 use crate::leader_lease::LeaderLease;
-use crate::observed::Observed;
 use crate::platform::{Platform, PlatformError, Secret, SecretData, chain};
 
 /// The schema's limit on `status.connectionSecrets`.
@@ -32,7 +32,7 @@ impl<P: Platform> ConnectionSync<'_, P> {
         if *deleting || spec.connection_secrets.is_empty() && view.filled.is_empty() {
             return view;
         }
-        let endpoints = crate::report::endpoints(self.observed);
+        let endpoints = kvorum_planner::report::endpoints(self.observed);
         let mut removed = view.filled.clone();
         for entry in &spec.connection_secrets {
             let target = connection::target(self.observed, entry);

@@ -1,4 +1,4 @@
-//! Observes a restore or migration and performs the actions that [`crate::import`] decides.
+//! Observes a restore or migration and performs the actions that [`kvorum_planner::import`] decides.
 //!
 //! No error here fails a reconcile, so a bad source cannot hold up the repair of a member.
 
@@ -10,18 +10,18 @@ use jiff::Timestamp;
 use kvorum_api::{ImportFailure, ImportPhase, PromotionResult};
 use kvorum_client::{Error, describe_switch};
 use kvorum_core::transfer::migration::MigrationStatus;
+use kvorum_planner::import::{Action, ImportView, JobKind, JobState, Jobs, Standby, StandbyPhase, job_kinds};
+use kvorum_planner::in_place;
+use kvorum_planner::observed::Observed;
+use kvorum_planner::report::Transfers;
 use kvorum_proto::kvorumpb::{Phase, StatusRequest};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use crate::helper_status;
-use crate::import::{Action, ImportView, JobKind, JobState, Jobs, Standby, StandbyPhase, job_kinds};
-use crate::in_place;
 use crate::leader_lease::LeaderLease;
 use crate::members::Members;
-use crate::observed::Observed;
 use crate::platform::{Platform, chain};
-use crate::report::Transfers;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const POLL_AFTER_ACTION: Duration = Duration::from_millis(200);

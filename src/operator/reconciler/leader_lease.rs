@@ -53,8 +53,9 @@ mod tests {
     use jiff::Timestamp;
 
     use super::*;
-    use crate::{EffectiveSpec, Observed, OwnedResources, Platform, Reconciler, Report, Step};
+    use crate::{Platform, Reconciler};
     use kvorum_api::KvorumClusterStatus;
+    use kvorum_planner::{EffectiveSpec, Observed, OwnedResources, Report, Step};
 
     /// Where no member is yet, and some sleep while they write.
     struct Place {

@@ -1,8 +1,8 @@
 //! The operator: observe, sync Secrets, validate, plan, publish, act.
 //!
 //! [`reconcile`] runs that sequence once. Each reconcile starts from what it observes, so an operator restart, a
-//! timed-out call or a spec edit needs no saved state. The decisions come from the planner crate, which is
-//! re-exported here. [`members`] and [`platform`] do the I/O.
+//! timed-out call or a spec edit needs no saved state. The decisions come from [`kvorum_planner`].
+//! [`members`] and [`platform`] do the I/O.
 
 pub mod build;
 pub mod platform;
@@ -19,7 +19,6 @@ pub mod reconcile;
 pub mod controller;
 mod program;
 
-pub use kvorum_planner::*;
 pub use platform::{Platform, PlatformError};
 pub use program::main;
 pub use reconcile::{Reconciler, Reconciliation};

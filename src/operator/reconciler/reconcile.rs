@@ -1,7 +1,7 @@
 //! One reconcile of a cluster.
 //!
 //! ```text
-//! observe --> sync Secrets --> validate --> plan --> publish --> act
+//! observe --> sync Secrets --> validate --> derive the effective spec --> plan --> publish --> act
 //! ```
 //!
 //! Each stage returns a value for the next. Only the Secrets stage, `publish` and `act` write. The cluster is observed
@@ -20,6 +20,14 @@ use std::time::Duration;
 
 use kvorum_core::clock::{Clock, SystemClock};
 use kvorum_planner::disruption::Disruption;
+use kvorum_planner::effective::EffectiveSpec;
+use kvorum_planner::observed::Observed;
+use kvorum_planner::plan::{
+    halt_on_rejection, owned_resources, plan_after_failures, record_guard, start_to_check,
+};
+use kvorum_planner::report::{self, Outcome, Transfers};
+use kvorum_planner::step::{Plan, Step};
+use kvorum_planner::validate::{Invalid, validate};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -33,16 +41,11 @@ use super::certificates::Certificates;
 use super::importer::Importer;
 use super::leader_lease::LeaderLease;
 use super::members::{Members, PlanChanged, is_refusal};
-use super::observed::Observed;
-use super::plan::{halt_on_rejection, owned_resources, plan_after_failures, record_guard, start_to_check};
 #[doc(no_inline)]
 pub use super::platform::chain;
 use super::platform::{Evicted, Platform, PlatformError, Report};
-use super::report::{self, Outcome, Transfers};
 use super::space_keeper::{self, PrefixScan};
-use super::step::{Plan, Step};
 use super::tenant_sync::TenantSync;
-use super::validate::{EffectiveSpec, Invalid, validate};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -162,7 +165,8 @@ impl<P: Platform> Reconciler<P> {
         };
         let observed = secrets.insert(synced).complete(observed, &self.auth(), auth_status);
         let plan = match validate(&observed) {
-            Ok(effective) => {
+            Ok(()) => {
+                let effective = EffectiveSpec::of(&observed);
                 let plan = Box::pin(self.plan(&effective, &observed, &found)).await;
                 Ok((effective, plan))
             }

@@ -1,18 +1,18 @@
-//! Performs the requests that [`crate::space`] needs: it lists the largest prefixes, and disarms the NOSPACE alarm.
+//! Performs the requests that [`kvorum_planner::space`] needs: it lists the largest prefixes, and disarms the NOSPACE alarm.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_api::PrefixUsage;
 use kvorum_client::{Client, Error};
+use kvorum_planner::observed::Observed;
+use kvorum_planner::space::needs_prefixes;
 use kvorum_proto::etcdserverpb::AlarmType;
 use kvorum_proto::kvorumpb::{PrefixSize, PrefixesRequest};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::members::Members;
-use crate::observed::Observed;
-use crate::space::needs_prefixes;
 
 const SCAN_INTERVAL: Duration = Duration::from_secs(300);
 
@@ -66,7 +66,7 @@ async fn scan(leader: Client) -> Result<Vec<PrefixUsage>, Error> {
 pub(crate) async fn disarm(members: &Members, observed: &Observed) -> Result<(), Error> {
     let leader = members.leader(observed)?;
     for alarm in leader.alarms().await?.alarms.iter().filter(|alarm| alarm.alarm() == AlarmType::Nospace) {
-        if crate::space::may_disarm(observed, kvorum_core::types::MemberId(alarm.member_id)) {
+        if kvorum_planner::space::may_disarm(observed, kvorum_core::types::MemberId(alarm.member_id)) {
             leader.disarm(alarm).await?;
         }
     }

@@ -10,16 +10,16 @@ use kvorum_client::{Client, Error};
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::ClusterId;
+use kvorum_planner::auth::KeyRange;
+use kvorum_planner::observed::Observed;
+use kvorum_planner::tenants::{self, Change, StoredTenant, TenantLimits, TenantsView, WritableRanges};
 use kvorum_proto::authpb::permission::Type;
 use kvorum_proto::{etcdserverpb as pb, kvorumpb};
 use parking_lot::Mutex;
 
-use crate::auth::KeyRange;
 use crate::leader_lease::LeaderLease;
 use crate::members::Members;
-use crate::observed::Observed;
 use crate::platform::{PlatformError, chain};
-use crate::tenants::{self, Change, StoredTenant, TenantLimits, TenantsView, WritableRanges};
 
 const CONCURRENT_READS: usize = 16;
 /// Keeps a reconcile short, so that adopting many roles cannot delay a repair.

@@ -57,7 +57,7 @@ fn the_resources_and_pvc_annotations_of_each_release_decode_whole() {
             };
             let cluster = of_kind("KvorumCluster")[0];
             assert_decodes_whole::<KvorumCluster>(cluster, &format!("{release} cluster"));
-            kvorum_reconciler::validate::document(&cluster.to_string(), None).unwrap();
+            kvorum_planner::validate::document(&cluster.to_string(), None).unwrap();
             if release != "0.1" {
                 assert_decodes_whole::<KvorumBackup>(
                     of_kind("KvorumBackup")[0],

@@ -14,7 +14,7 @@ use crate::observed::{Probe, ProbeErrorKind};
 use crate::report::tests::look;
 use crate::report::{Outcome, report};
 use crate::validate::{Invalid, document};
-use crate::{Report, Response, Settings, Step, plan, validate};
+use crate::{EffectiveSpec, Report, Response, Settings, Step, plan};
 
 const APP: &str =
     "{users: [{name: app, roles: [app]}], roles: [{name: app, permissions: [{access: Read, prefix: a}]}]}";
@@ -77,7 +77,7 @@ fn cluster() -> Observed {
 
 /// Plans and publishes the status.
 fn reconcile(observed: &mut Observed) -> (Step, Report) {
-    let effective = validate(observed).unwrap();
+    let effective = EffectiveSpec::of(observed);
     let plan = plan(&effective, observed, &[]);
     let report = report(
         observed,

@@ -11,16 +11,17 @@ use kvorum_core::transfer::{self, FailureReason, RestoreResult};
 use serde_json::{Value, json};
 
 use super::*;
+use crate::effective::EffectiveSpec;
 use crate::helper::{Failure, HelperReason, short_hash};
 use crate::observed::Schedule;
 use crate::report::tests::look;
 use crate::report::{Outcome, Transfers, report};
-use crate::validate::{document, document_with_status, validate};
+use crate::validate::{document, document_with_status};
 
 fn cluster(bootstrap: Value, phase: StandbyPhase) -> Observed {
     let mut observed = look(&[]);
     observed.spec.bootstrap = crate::fixtures::bootstrap(bootstrap);
-    let settings = validate(&observed).unwrap().settings;
+    let settings = EffectiveSpec::of(&observed).settings;
     observed.pods_mut().for_each(|(_, pod)| pod.settings = settings.clone());
     observed.import.jobs = Some(Jobs::new());
     set_phase(&mut observed, phase);
@@ -67,7 +68,7 @@ fn set_state(observed: &mut Observed, kind: JobKind, state: JobState) {
 
 /// Publishes the status, performs the actions and advances the time by one second.
 fn reconcile(observed: &mut Observed) -> Vec<Action> {
-    let effective = validate(observed).unwrap();
+    let effective = EffectiveSpec::of(observed);
     let plan = crate::plan(&effective, observed, &[]);
     let actions = Transfers::decide(observed).actions(observed);
     let outcome = Outcome::Planned { effective: &effective, plan: &plan, failed: None, refused: false };

@@ -4,6 +4,7 @@ use kvorum_api::{ConditionStatus, ConditionType, KvorumClusterStatus};
 use kvorum_core::transfer::Outcome;
 
 use super::*;
+use crate::effective::EffectiveSpec;
 use crate::helper::{Failure, HelperReason};
 use crate::import::{Admission, Job, JobState, Standby};
 use crate::names::MemberName;
@@ -11,7 +12,6 @@ use crate::observed::{PodState, Response, VolumeAnnotations};
 use crate::report::tests::look;
 use crate::report::{Outcome as Planned, Transfers, report_with_transfers};
 use crate::step::Step;
-use crate::validate::validate;
 use kvorum_core::types::ClusterId;
 
 /// The platform's state, before [`view`].
@@ -92,7 +92,7 @@ impl Cluster {
     /// Publishes the status, performs the jobs' actions and returns the step.
     fn reconcile(&mut self) -> Step {
         let observed = view(self.0.clone());
-        let effective = validate(&observed).unwrap();
+        let effective = EffectiveSpec::of(&observed);
         let (plan, transfers) = (crate::plan(&effective, &observed, &[]), Transfers::decide(&observed));
         let outcome = Planned::Planned { effective: &effective, plan: &plan, failed: None, refused: false };
         self.0.last_status = report_with_transfers(&observed, outcome, &transfers).status;
@@ -236,7 +236,7 @@ fn old_volumes_are_retired_only_after_the_restore_and_the_confirmation_never_mat
     let mut cluster = Cluster::restoring();
     let old_annotations = |cluster: &Cluster| {
         let observed = view(cluster.0.clone());
-        crate::owned_resources(&validate(&observed).unwrap(), &observed)
+        crate::owned_resources(&EffectiveSpec::of(&observed), &observed)
             .volume_annotations
             .remove(&MemberName::new("db", 0))
     };

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::*;
 use crate::observed::{Claim, DeclaredStorage, MemberSpace};
 use crate::report::tests::{look, report_of};
-use crate::{Response, Settings, resize, validate};
+use crate::{EffectiveSpec, Response, Settings, resize};
 
 const MIB: u64 = 1 << 20;
 
@@ -61,7 +61,7 @@ fn silence(observed: &mut Observed) {
 
 #[track_caller]
 fn assert_starts_with(observed: &Observed, expected: &str) {
-    assert_eq!(validate(observed).unwrap().settings, Settings::of(&spec(expected)));
+    assert_eq!(EffectiveSpec::of(observed).settings, Settings::of(&spec(expected)));
 }
 
 #[test]
@@ -201,9 +201,9 @@ fn the_status_follows_a_small_change_that_decides_the_hold() {
 #[test]
 fn a_smaller_volume_or_its_default_quota_is_held_too() {
     let mut observed = edited("", "storage: {size: 64Mi}");
-    assert_eq!(validate(&observed).unwrap().default_quota(Some(16 * MIB)), Some(16 * MIB));
+    assert_eq!(EffectiveSpec::of(&observed).default_quota(Some(16 * MIB)), Some(16 * MIB));
     observed.declared_storage = Some(DeclaredStorage { size_bytes: 64 * MIB, default_quota_bytes: 16 * MIB });
-    assert_eq!(validate(&observed).unwrap().default_quota(Some(16 * MIB)), Some(2 << 30));
+    assert_eq!(EffectiveSpec::of(&observed).default_quota(Some(16 * MIB)), Some(2 << 30));
     assert!(stage(&observed).held.is_empty());
 
     observed.spec.storage.allow_shrink = true;

@@ -15,12 +15,12 @@ use kvorum_core::recovery::Position;
 use super::action::{act, wait};
 use super::{health, start_options};
 use crate::advice::Advice;
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::previous::UNKNOWN_OWNER;
 use crate::observed::{Observed, Response, Volume, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{OwnedResources, Plan, StartOptions, Step};
-use crate::validate::EffectiveSpec;
 
 const OPERATION: OperationKind = OperationKind::Recover;
 

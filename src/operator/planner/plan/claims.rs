@@ -7,11 +7,12 @@ use kvorum_api::{OperationKind, RetentionPolicy};
 
 use super::action::{act, wait};
 use super::health;
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::{Claim, Observed, Volume, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
-use crate::validate::{EffectiveSpec, bytes};
+use crate::validate::bytes;
 
 /// Returns whether the disk is a PVC that was never bound to a volume.
 pub(super) fn is_unbound(volume: &Volume) -> bool {

@@ -6,11 +6,11 @@
 use kvorum_api::OperationKind;
 
 use super::action::act;
+use crate::effective::EffectiveSpec;
 use crate::observed::Observed;
 use crate::observed::membership::Membership;
 use crate::reason::Reason;
 use crate::step::{Plan, Step};
-use crate::validate::EffectiveSpec;
 
 /// Stops the Pods that were copied with the volumes. One that Velero is filling may stay if it cannot join its original.
 pub(super) fn stop_members(observed: &Observed) -> Option<Plan> {

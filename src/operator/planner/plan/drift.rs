@@ -8,12 +8,12 @@ use kvorum_api::{OperationKind, RetentionPolicy};
 use super::action::act;
 use super::start_options::volume_annotations;
 use super::{adoption, health, initial_members, membership, safety};
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::membership::{ListedMember, Membership};
 use crate::observed::{Observed, VolumeAnnotations};
 use crate::reason::Reason;
 use crate::step::{OwnedResources, Plan, Step};
-use crate::validate::EffectiveSpec;
 
 pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed, drifted: &[String]) -> Option<Plan> {
     if drifted.is_empty() {

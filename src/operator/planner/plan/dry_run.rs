@@ -6,12 +6,12 @@ use kvorum_api::OperationKind;
 
 use super::action::wait;
 use super::start_options;
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::Observed;
 use crate::observed::membership::Membership;
 use crate::reason::{Halt, Reason};
 use crate::step::{Plan, StartOptions, Step};
-use crate::validate::EffectiveSpec;
 
 /// A change to a quota or an admission policy causes no watch event, so the dry run is repeated.
 const RETRY_AFTER: Duration = Duration::from_secs(5);

@@ -10,6 +10,7 @@ use kvorum_api::OperationKind;
 use super::action::{act, wait};
 use super::health::{self, is_untried, unhealthy_since};
 use super::recover;
+use crate::effective::EffectiveSpec;
 use crate::feature::{members_below, minimum_release, required_level};
 use crate::names::MemberName;
 use crate::observed::membership::{Membership, outdated};
@@ -17,7 +18,6 @@ use crate::observed::{MemberPod, Observed};
 use crate::old_members;
 use crate::reason::{Halt, Reason};
 use crate::step::{Plan, Step};
-use crate::validate::EffectiveSpec;
 
 /// Timeout for a crash loop or a failing image pull. A member that is still starting gets [`health::timeout`].
 const FAILING_FOR: SignedDuration = SignedDuration::from_secs(30);

@@ -9,12 +9,12 @@ use kvorum_api::{OperationKind, Phase};
 
 use super::action::{act, idle, wait};
 use super::safety;
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::Observed;
 use crate::observed::membership::Membership;
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
-use crate::validate::EffectiveSpec;
 
 /// Members that do not serve so long after they were woken are missed like any others.
 const WAKES_WITHIN: SignedDuration = SignedDuration::from_secs(120);

@@ -7,12 +7,12 @@ use kvorum_api::{InPlacePhase, OperationKind};
 use super::action::{act, wait};
 use super::{claims, health, start_options};
 use crate::advice::Advice;
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::membership::Membership;
 use crate::observed::{Observed, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, StartOptions, Step};
-use crate::validate::EffectiveSpec;
 
 /// Twice a Pod's grace period. A Pod that needs longer is probably on a lost node.
 const STOP_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
@@ -83,7 +83,7 @@ fn revert(observed: &Observed) -> Plan {
 ///
 /// The old members would return with those settings too, so a restore that stopped them would have no way back.
 pub(crate) fn unproven_settings(observed: &Observed) -> Option<String> {
-    let (membership, settings) = (Membership::of(observed)?, crate::validate::as_valid(observed).settings);
+    let (membership, settings) = (Membership::of(observed)?, EffectiveSpec::of(observed).settings);
     let mut updated =
         membership.members.iter().filter(|member| member.pod.is_some_and(|pod| pod.settings == settings));
     if updated.any(|member| member.healthy()) {

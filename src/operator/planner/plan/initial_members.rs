@@ -4,9 +4,9 @@
 
 use std::collections::BTreeSet;
 
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::Observed;
-use crate::validate::EffectiveSpec;
 
 /// Returns the recorded ordinals of the initial members, or unused ordinals if none are recorded.
 pub(super) fn ordinals(effective: &EffectiveSpec, observed: &Observed) -> BTreeSet<u32> {

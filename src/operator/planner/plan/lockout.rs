@@ -6,10 +6,10 @@ use super::action::wait;
 use super::recover;
 use super::restart::{self, is_restart};
 use crate::auth;
+use crate::effective::EffectiveSpec;
 use crate::observed::Observed;
 use crate::reason::Reason;
 use crate::step::Plan;
-use crate::validate::EffectiveSpec;
 
 /// Only restarts members that are not running. They load the current credential when they start.
 pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Option<Plan> {

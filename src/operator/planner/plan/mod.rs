@@ -1,13 +1,14 @@
 //! Chooses the next step: a pure function from the observed state to at most one [`Step`].
 //!
-//! [`plan`] runs the sub-planners in priority order, and the first plan wins. If a step is not safe yet, its
-//! sub-planner returns a waiting plan, which blocks all later ones. Steps that change the membership or stop a
-//! running member are checked by `safety`.
+//! The rules are three ordered lists: [`Cluster::ALWAYS`], and then [`Cluster::WITHOUT_QUORUM`] or
+//! [`Quorum::WITH_QUORUM`]. The first rule that returns a plan wins. If a step is due but not safe yet, its rule returns
+//! a plan that waits, and so blocks all later rules. [`Rule`] explains the four exceptions.
 //!
-//! A start or a cleanup that has just failed yields to the steps behind it, so that it cannot block a repair.
+//! For example, a member is replaced in three parts. `health` finds that it has failed, `membership` chooses the change
+//! and its next step, and `safety` makes that step wait while it would put the quorum or the data at risk.
 //!
-//! The planner keeps no state between reconciles. For example, it finds a member that was added but never
-//! started by its peer URL in the member list.
+//! Each reconcile starts from what it observes, and remembers only [`Memory`](crate::observed::Memory). The files in
+//! `tests/transcripts/` show the resulting steps for each kind of change and repair.
 
 mod action;
 mod adoption;
@@ -15,6 +16,7 @@ mod bootstrap;
 mod claims;
 mod copy;
 mod data;
+mod deletion;
 mod drift;
 mod dry_run;
 mod file_restore;
@@ -33,9 +35,11 @@ mod quarantine;
 mod recover;
 mod restart;
 mod rollout;
+mod rules;
 mod safety;
 mod steady;
 mod tls;
+mod update;
 
 pub(super) use bootstrap::founding;
 pub use drift::owned_resources;
@@ -50,18 +54,19 @@ pub(super) use recover::compare_with_backups;
 pub use recover::record_guard;
 pub(super) use recover::{record, record_change, take_back};
 
-use self::action::{act, idle, wait};
+use self::action::idle;
 use self::membership::{Change, Progress};
-use self::restart::is_restart;
-use super::observed::Observed;
-use super::observed::membership::Membership;
-use super::reason::{Reason, WaitingOn};
-use super::step::{Plan, Step};
-use super::validate::EffectiveSpec;
-use kvorum_api::{OperationKind, RetentionPolicy};
+use self::restart::Restarts;
+use self::rules::Rule::{self, CleanUp, Decide, Otherwise, Review, Sync};
+use self::rules::{evaluate, has_failed};
+use crate::effective::EffectiveSpec;
+use crate::observed::Observed;
+use crate::observed::membership::Membership;
+use crate::reason::Reason;
+use crate::step::{Plan, Step};
+use kvorum_api::OperationKind;
 
-/// The step to take now. `drifted` names what the platform found to differ from
-/// [`owned_resources`].
+/// Returns the step to take now. `drifted` names the owned resources that differ from [`owned_resources`].
 pub fn plan(effective: &EffectiveSpec, observed: &Observed, drifted: &[String]) -> Plan {
     plan_after_failures(effective, observed, drifted, &[])
 }
@@ -73,153 +78,145 @@ pub fn plan_after_failures(
     drifted: &[String],
     failed: &[Step],
 ) -> Plan {
-    let first =
-        deletion(effective, observed).or_else(|| omission::plan(observed)).or_else(|| paused(effective));
-    if let Some(plan) = first.or_else(|| copy::stop_members(observed)).or_else(|| in_place::plan(observed)) {
-        return plan;
-    }
-    file_restore::guard(
-        observed,
-        tls::guard(effective, observed, plan_cluster(effective, observed, drifted, failed)),
-    )
+    evaluate(Cluster::ALWAYS, &Cluster { spec: effective, observed, drifted, failed }, failed)
 }
 
-fn plan_cluster(effective: &EffectiveSpec, observed: &Observed, drifted: &[String], failed: &[Step]) -> Plan {
-    if let Some(plan) = bootstrap::plan(effective, observed, drifted) {
-        let is_forming = plan.operation == Some(OperationKind::Form);
-        let cleanup = claims::discard_abandoned(observed).filter(|_| is_forming);
-        return clean_up_first(cleanup, failed, || plan);
-    }
-    clean_up_first(bootstrap::discovery_over(observed), failed, || {
-        let members = || plan_members(effective, observed, failed);
-        match drift::plan(effective, observed, drifted) {
-            // Only restarts may overtake a sync. Other steps rely on the labels and annotations that it writes.
-            Some(sync) if sync.is_sync() && has_failed(&sync, failed) => {
-                Some(members()).filter(|plan| is_restart(plan) && !has_failed(plan, failed)).unwrap_or(sync)
-            }
-            sync => sync.unwrap_or_else(members),
+/// The input of the rules that need no member list.
+struct Cluster<'a> {
+    spec: &'a EffectiveSpec,
+    observed: &'a Observed,
+    drifted: &'a [String],
+    failed: &'a [Step],
+}
+
+/// The input of the rules for a cluster that has a quorum.
+struct Quorum<'a> {
+    spec: &'a EffectiveSpec,
+    membership: &'a Membership<'a>,
+    /// The one change of members that is due or in progress.
+    change: Option<&'a Change<'a, 'a>>,
+    restarts: Restarts,
+    failed: &'a [Step],
+}
+
+impl<'a> Cluster<'a> {
+    const ALWAYS: &'a [Rule<Self>] = &[
+        // The user has deleted the resource, dropped a protection from the spec, or paused the operator.
+        Decide(|c| deletion::plan(c.spec, c.observed)),
+        Decide(|c| omission::plan(c.observed)),
+        Decide(|c| c.spec.paused.then(|| idle(Reason::Paused))),
+        // Members must stop if they run on another cluster's copied volumes, or if a restore replaces their data.
+        Decide(|c| copy::stop_members(c.observed)),
+        Decide(|c| in_place::plan(c.observed)),
+        // Later rules are held back while Velero fills a volume, or while the certificates are unusable.
+        Review(|c, plan| file_restore::guard(c.observed, plan)),
+        Review(|c, plan| tls::guard(c.spec, c.observed, plan)),
+        // Create the cluster, and then keep its Services, labels and annotations current.
+        Decide(Self::bootstrap),
+        CleanUp(|c| bootstrap::discovery_over(c.observed)),
+        Sync(|c| drift::plan(c.spec, c.observed, c.drifted)),
+        Decide(|c| hibernate::plan(c.spec, c.observed)),
+        // These two causes keep members from responding, and must not be taken for a loss of the quorum.
+        Decide(|c| halt::restart_too_old(c.spec, c.observed)),
+        Decide(|c| lockout::plan(c.spec, c.observed)),
+        Otherwise(Self::plan_by_quorum),
+    ];
+
+    const WITHOUT_QUORUM: &'a [Rule<Self>] = &[
+        // New timing may be what lets the members elect a leader.
+        Decide(|c| retime::plan(c.spec, c.observed)),
+        // These three name the cause of the outage in the status.
+        Review(|c, plan| recover::explain(c.spec, c.observed, plan)),
+        Review(|c, plan| halt::explain(c.spec, c.observed, plan)),
+        Review(|c, plan| hibernate::woken(c.observed, plan)),
+        // Restart the members. If a quorum can never return, rebuild the cluster from one volume.
+        Otherwise(|c| recover::plan(c.spec, c.observed)),
+    ];
+}
+
+impl<'a> Quorum<'a> {
+    const WITH_QUORUM: &'a [Rule<Self>] = &[
+        // Report an update that has halted. Retry a failed start only if there is no other work.
+        Review(|c, plan| halt::explain(c.spec, c.membership.observed, plan)),
+        Review(Self::retry_start_if_stuck),
+        // Delete the Pod of a member that has left, and recreate those of the members that stay.
+        CleanUp(|c| membership::release_pod(c.membership, c.change.and_then(Change::new_member))),
+        Decide(|c| c.restarts.due.clone()),
+        // Change nothing while fewer than a quorum of the voters are healthy.
+        Decide(|c| restart::quorum(c.membership)),
+        // Retire or delete the volume of a member that has left.
+        CleanUp(|c| membership::clean_up(c.spec, c.membership, c.change)),
+        Decide(|c| copy::update_peer_url(c.spec, c.membership)),
+        Decide(Self::halt_for_incompatible_image),
+        // Add, replace or remove one member.
+        Decide(Self::change_members),
+        // Restart one member with new settings.
+        Decide(|c| update::plan(c.spec, c.membership)),
+        // Delete the volumes of replaced members whose quarantine has ended.
+        Decide(|c| quarantine::plan(c.spec, c.membership)),
+        // Report an update that cannot begin yet.
+        Decide(|c| rollout::later(c.spec, c.membership)),
+        // Report unhealthy members. If there are none, move the leader to a preferred zone.
+        Review(Self::move_leader_if_idle),
+        Otherwise(|c| steady::check_health(c.spec, c.membership)),
+    ];
+}
+
+impl Cluster<'_> {
+    /// The volumes of an abandoned bootstrap attempt are deleted before the next attempt.
+    fn bootstrap(&self) -> Option<Plan> {
+        let plan = bootstrap::plan(self.spec, self.observed, self.drifted)?;
+        if plan.operation == Some(OperationKind::Form)
+            && let Some(cleanup) = claims::discard_abandoned(self.observed)
+        {
+            return Some(rules::clean_up_first(cleanup, self.failed, || plan));
         }
-    })
+        Some(plan)
+    }
+
+    /// The cluster has a quorum if a member has returned a linearizable member list.
+    fn plan_by_quorum(&self) -> Plan {
+        let Self { spec, observed, failed, .. } = *self;
+        let Some(membership) = &Membership::of(observed) else {
+            return evaluate(Self::WITHOUT_QUORUM, self, failed);
+        };
+        let change = membership::choose(spec, membership);
+        let change = change.as_ref();
+        let restarts = restart::pods(spec, membership, change);
+        evaluate(Quorum::WITH_QUORUM, &Quorum { spec, membership, change, restarts, failed }, failed)
+    }
 }
 
-fn plan_members(effective: &EffectiveSpec, observed: &Observed, failed: &[Step]) -> Plan {
-    if let Some(plan) =
-        hibernate::plan(effective, observed).or_else(|| halt::restart_too_old(effective, observed))
-    {
-        return plan;
-    }
-    if let Some(plan) = lockout::plan(effective, observed) {
-        return plan;
-    }
-    let Some(membership) = Membership::of(observed) else {
-        if let Some(plan) = retime::plan(effective, observed) {
-            return plan;
+impl Quorum<'_> {
+    fn retry_start_if_stuck(&self, plan: Plan) -> Plan {
+        match &self.restarts.retry {
+            Some(retry) if plan.step == Step::Nothing || has_failed(&plan, self.failed) => retry.clone(),
+            _ => plan,
         }
-        let plan = hibernate::woken(observed, recover::plan(effective, observed));
-        return recover::explain(effective, observed, halt::explain(effective, observed, plan));
-    };
-    let change = membership::choose(effective, &membership);
-    let change = change.as_ref();
-    let release = membership::release_pod(&membership, change.and_then(Change::new_member));
-    let restarts = restart::pods(effective, &membership, change);
-    let plan = clean_up_first(release, failed, || {
-        restarts.due.or_else(|| restart::quorum(&membership)).unwrap_or_else(|| {
-            let cleanup = membership::clean_up(effective, &membership, change);
-            clean_up_first(cleanup, failed, || plan_changes(effective, &membership, change))
-        })
-    });
-    let is_stuck = plan.step == Step::Nothing || has_failed(&plan, failed);
-    halt::explain(effective, observed, restarts.retry.filter(|_| is_stuck).unwrap_or(plan))
-}
-
-fn plan_changes(
-    effective: &EffectiveSpec,
-    membership: &Membership<'_>,
-    change: Option<&Change<'_, '_>>,
-) -> Plan {
-    // An incompatible image halts every change of members except the removal of a failed one.
-    let may_halt = !matches!(change, Some(Change::RemoveFailed(_)));
-    copy::update_peer_url(effective, membership)
-        .or_else(|| halt::check_versions(effective, membership).filter(|_| may_halt))
-        .or_else(|| match membership::advance(effective, membership, change?) {
-            Progress::Active(plan) => Some(plan),
-            Progress::Stalled(plan) => overtake(effective, membership, &plan).or(Some(plan)),
-        })
-        .or_else(|| plan_update(effective, membership))
-        .or_else(|| quarantine::plan(effective, membership))
-        .or_else(|| rollout::later(effective, membership))
-        .unwrap_or_else(|| {
-            let health = steady::check_health(effective, membership);
-            leader_zone::plan(membership).filter(|_| health.reason == Reason::AsSpecified).unwrap_or(health)
-        })
-}
-
-fn plan_update(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<Plan> {
-    membership::wait_for_rate_limit(effective, membership)
-        .or_else(|| rollout::plan(effective, membership))
-        .or_else(|| tls::update_peer_url(effective, membership))
-}
-
-/// Returns the work that goes before a change of members that has `stalled` for lack of room.
-fn overtake(effective: &EffectiveSpec, membership: &Membership<'_>, stalled: &Plan) -> Option<Plan> {
-    let observed = membership.observed;
-    // Only an update can free the ResourceQuota that the voters' Pods hold.
-    let needs_quota = stalled
-        .member
-        .as_ref()
-        .is_some_and(|new| observed.volume(new).is_some() && observed.lacks_quota(new));
-    let may_restart = needs_quota || !safety::lacks_spare_voter(membership, effective.replicas);
-    // A blocked update must not hold back the new member in turn.
-    let is_advancing = |update: &Plan| {
-        update.step != Step::Nothing
-            || (observed.memory().is_rolling() && rollout::is_restart_in_progress(membership))
-    };
-    match plan_update(effective, membership).filter(|update| may_restart && is_advancing(update)) {
-        Some(update) => membership::delete_waiting_pod(observed, OperationKind::Roll).or(Some(update)),
-        None => quarantine::plan(effective, membership),
     }
-}
 
-/// Returns `cleanup`, unless it has just failed and there is other work.
-fn clean_up_first(cleanup: Option<Plan>, failed: &[Step], other: impl FnOnce() -> Plan) -> Plan {
-    match cleanup {
-        Some(cleanup) if has_failed(&cleanup, failed) => {
-            Some(other()).filter(|plan| plan.reason != Reason::AsSpecified).unwrap_or(cleanup)
+    /// An image that cannot run with the other members halts every change except the removal of a failed member.
+    fn halt_for_incompatible_image(&self) -> Option<Plan> {
+        match self.change {
+            Some(Change::RemoveFailed(_)) => None,
+            _ => halt::check_versions(self.spec, self.membership),
         }
-        cleanup => cleanup.unwrap_or_else(other),
     }
-}
 
-fn has_failed(plan: &Plan, failed: &[Step]) -> bool {
-    failed.iter().any(|step| step.is_same_action(&plan.step))
-}
+    fn change_members(&self) -> Option<Plan> {
+        Some(match membership::advance(self.spec, self.membership, self.change?) {
+            Progress::Active(plan) => plan,
+            Progress::Stalled(plan) => update::overtake(self.spec, self.membership, &plan).unwrap_or(plan),
+        })
+    }
 
-fn deletion(effective: &EffectiveSpec, observed: &Observed) -> Option<Plan> {
-    if !observed.deleting {
-        return None;
+    fn move_leader_if_idle(&self, plan: Plan) -> Plan {
+        if plan.reason == Reason::AsSpecified {
+            leader_zone::plan(self.membership).unwrap_or(plan)
+        } else {
+            plan
+        }
     }
-    if observed.orphaning {
-        return Some(wait(Reason::Deleting, None, Some(OperationKind::Delete), None));
-    }
-    let policy = effective.retention.on_delete;
-    let ours = |owner: &str| owner == observed.cluster.uid;
-    let running = observed.pods().any(|(_, pod)| !pod.state.is_stopping());
-    let volumes = policy == RetentionPolicy::Delete
-        && !observed.has_pods()
-        && observed.volumes().any(|(_, volume)| {
-            !volume.is_terminating()
-                && volume.annotations.as_ref().is_some_and(|annotations| ours(&annotations.owner))
-        });
-    if running || volumes {
-        return Some(act(Step::Dismantle { policy }, Reason::Deleting, OperationKind::Delete, None));
-    }
-    let stopping: Vec<_> = observed.names_of(|member| member.pod.is_some());
-    let waiting_on = (!stopping.is_empty()).then_some(WaitingOn::Stopping { members: stopping });
-    Some(wait(Reason::Deleting, waiting_on, Some(OperationKind::Delete), None))
-}
-
-fn paused(effective: &EffectiveSpec) -> Option<Plan> {
-    effective.paused.then(|| idle(Reason::Paused))
 }
 
 #[cfg(test)]

@@ -7,12 +7,12 @@ use jiff::{SignedDuration, Timestamp};
 use kvorum_api::{OperationKind, Retention, RetentionPolicy};
 
 use super::action::act;
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::membership::Membership;
 use crate::observed::{Observed, VolumeAnnotations};
 use crate::reason::Reason;
 use crate::step::{Plan, Step};
-use crate::validate::EffectiveSpec;
 
 /// A disk that is kept.
 pub(crate) struct Kept<'a> {

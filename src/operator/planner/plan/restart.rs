@@ -10,12 +10,12 @@ use super::health::{self, Health};
 use super::membership::{self, Change};
 use super::start_options::{join, resume};
 use super::{claims, safety};
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::membership::{Membership, outdated};
 use crate::observed::{MemberPod, Observed, PodState, Volume, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, StartOptions, Step};
-use crate::validate::EffectiveSpec;
 
 /// The next steps for members that are not running.
 pub(super) struct Restarts {

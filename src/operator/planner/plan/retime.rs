@@ -9,11 +9,11 @@ use kvorum_api::OperationKind;
 
 use super::action::{act, wait};
 use super::{recover, start_options};
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::{MemberPod, Observed, PodState, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, StartOptions, Step};
-use crate::validate::EffectiveSpec;
 
 /// A shorter outage may be an ordinary election.
 const OUTAGE_MIN: SignedDuration = SignedDuration::from_secs(15);

@@ -7,11 +7,11 @@ use kvorum_api::OperationKind;
 
 use super::action::{act, wait};
 use super::{health, membership, safety};
+use crate::effective::EffectiveSpec;
 use crate::observed::membership::{ListedMember, Membership};
 use crate::old_members;
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
-use crate::validate::EffectiveSpec;
 
 pub(super) fn plan(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<Plan> {
     let mut behind: Vec<_> = behind(effective, membership)

@@ -1,10 +1,10 @@
 //! Describes how a member of an existing cluster starts, and the annotations of its PVC.
 
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::membership::{ListedMember, Membership};
 use crate::observed::{Observed, VolumeAnnotations};
 use crate::step::{InitialClusterState, PeerDiscovery, StartOptions};
-use crate::validate::EffectiveSpec;
 
 /// Returns the peer URL that a Pod with the current settings advertises.
 pub(super) fn peer_url(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> String {

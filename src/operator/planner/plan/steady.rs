@@ -7,11 +7,11 @@ use super::action::{idle, wait};
 use super::health::{RESTARTED_WITHIN, unhealthy_waits};
 use super::{membership, safety};
 use crate::advice::{Advice, VolumeProblem};
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::membership::Membership;
 use crate::reason::{Reason, WaitingOn};
 use crate::step::Plan;
-use crate::validate::EffectiveSpec;
 
 /// Returns the problem that the operator can only wait out, or an idle plan.
 pub(super) fn check_health(effective: &EffectiveSpec, membership: &Membership<'_>) -> Plan {

@@ -5,13 +5,13 @@ use std::time::Duration;
 use kvorum_api::OperationKind;
 
 use super::action::{act, wait};
+use crate::effective::EffectiveSpec;
 use crate::names::with_scheme;
 use crate::observed::Observed;
 use crate::observed::membership::{ListedMember, Membership};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
 use crate::tls::{TlsMode, handshake_error, is_https};
-use crate::validate::EffectiveSpec;
 
 /// Not every fix causes a watch event, for example installing cert-manager.
 const RETRY_AFTER: Duration = Duration::from_secs(2);

@@ -2,9 +2,10 @@ use kvorum_api::{AuthStatus, KvorumClusterStatus};
 use kvorum_core::types::ClusterId;
 
 use super::*;
+use crate::effective::EffectiveSpec;
 use crate::observed::{Protections, Volume, VolumeAnnotations};
 use crate::settings::TlsMode;
-use crate::validate::{as_valid, spec_errors};
+use crate::validate::spec_errors;
 
 fn resource(spec: &str) -> Observed {
     let addressing = Addressing::Service { service: "db-members".to_owned(), namespace: "prod".to_owned() };
@@ -54,7 +55,7 @@ fn a_new_cluster_is_closed_unless_it_asks() {
 
 #[test]
 fn the_default_has_the_settings_of_an_empty_section() {
-    let settings = |spec| as_valid(&view(resource(spec))).settings;
+    let settings = |spec| EffectiveSpec::of(&view(resource(spec))).settings;
     assert_eq!(settings("{}"), settings("{tls: {}}"));
 }
 
@@ -64,7 +65,7 @@ fn the_status_is_enough_to_derive_the_settings() {
         let observed = view(resource(spec));
         assert_eq!(
             requested_settings(resource(spec).spec, observed.default_tls),
-            as_valid(&observed).settings
+            EffectiveSpec::of(&observed).settings
         );
     }
 }
@@ -72,7 +73,7 @@ fn the_status_is_enough_to_derive_the_settings() {
 #[test]
 fn with_auth_only_the_peers_use_tls() {
     let observed = view(resource("{auth: {}}"));
-    let tls = as_valid(&observed).settings.tls();
+    let tls = EffectiveSpec::of(&observed).settings.tls();
     assert!(tls.mode == TlsMode::Strict && tls.allow_plaintext_clients && !tls.advertises_https());
     assert_eq!(crate::report::endpoints(&observed), ["http://db-client.prod.svc:2379"]);
 }
@@ -125,7 +126,7 @@ fn the_status_overrules_an_outdated_volume() {
 fn auth_is_turned_off_only_while_the_spec_asks() {
     let retained = |spec| with_volume(resource(spec), TlsMode::Off, "{sections: [auth]}");
     let mut observed = view(retained("{disable: [auth]}"));
-    assert!(crate::auth::is_managed(&observed) && as_valid(&observed).settings.has_credentials());
+    assert!(crate::auth::is_managed(&observed) && EffectiveSpec::of(&observed).settings.has_credentials());
     assert_eq!(sections_to_publish(&observed), ["auth"]);
     observed.auth.enabled = Some(false);
     assert_eq!(sections_to_publish(&observed), [""; 0]);

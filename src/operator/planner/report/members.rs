@@ -12,6 +12,7 @@ use kvorum_core::types::Release;
 
 use super::volume_health;
 use crate::condition::bounded;
+use crate::effective::EffectiveSpec;
 use crate::feature::{minimum_release, required_level};
 use crate::names::{MemberName, REPLACE, RESTART};
 use crate::observed::membership::{ListedMember, Membership};
@@ -20,7 +21,7 @@ use crate::plan::{Kept, kept, unreachable_since};
 use crate::settings::Settings;
 use crate::step::Step;
 use crate::timing;
-use crate::validate::{EffectiveSpec, bytes};
+use crate::validate::bytes;
 
 /// Every member that is listed, runs, is about to by this step, or ran and may come back. Without a list, what was
 /// last published of role and identity stands: not to be heard is not to be gone.

@@ -1,8 +1,9 @@
 //! The result of validating and planning, which the status describes.
 
+use crate::effective::EffectiveSpec;
 use crate::observed::Observed;
 use crate::step::Plan;
-use crate::validate::{EffectiveSpec, Invalid};
+use crate::validate::Invalid;
 use crate::{import, in_place, space};
 
 /// The result of validating and planning.

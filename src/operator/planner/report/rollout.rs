@@ -7,12 +7,12 @@ use jiff::{SignedDuration, Timestamp};
 use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, OperationKind};
 
 use super::outcome::Outcome;
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::membership::Membership;
 use crate::observed::{Observed, PodState};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
-use crate::validate::EffectiveSpec;
 
 /// A restart that takes longer is reported as a failure.
 const RESTART_GRACE: SignedDuration = SignedDuration::from_secs(60);

@@ -16,6 +16,7 @@ use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, LogIndex, MemberId};
 
 use super::{Outcome, report, unseen};
+use crate::effective::EffectiveSpec;
 use crate::names::{Addressing, MemberName};
 use crate::observed::{
     Agreement, Compared, Listed, Member, MemberList, MemberPod, Observed, PodState, Probe, Response,
@@ -23,7 +24,6 @@ use crate::observed::{
 };
 use crate::plan::plan;
 use crate::settings::Settings;
-use crate::validate::validate;
 use crate::{Invalid, Report};
 
 /// Three members, of which those in `silent` do not answer.
@@ -105,7 +105,7 @@ pub(crate) fn look(silent: &[u32]) -> Observed {
 }
 
 pub(crate) fn report_of(observed: &Observed) -> Report {
-    let effective = validate(observed).expect("the spec is valid");
+    let effective = EffectiveSpec::of(observed);
     let plan = plan(&effective, observed, &[]);
     report(observed, Outcome::Planned { effective: &effective, plan: &plan, failed: None, refused: false })
 }
@@ -299,7 +299,7 @@ fn whoever_asks_for_a_member_that_never_was_is_told() {
 fn a_failure_is_told_with_the_step() {
     let mut observed = look(&[]);
     observed.spec.replicas = 4;
-    let effective = validate(&observed).expect("the spec is valid");
+    let effective = EffectiveSpec::of(&observed);
     let plan = plan(&effective, &observed, &[]);
     let failed = Some("etcdserver: unhealthy cluster");
     let report =

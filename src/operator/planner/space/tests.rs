@@ -4,10 +4,11 @@ use kvorum_api::{ConditionReason, ConditionType, PrefixUsage};
 use serde_json::{Value, json};
 
 use super::*;
+use crate::effective::EffectiveSpec;
 use crate::observed::{Claim, Response};
 use crate::report::tests::look;
 use crate::report::{Outcome, report};
-use crate::validate::{document, validate};
+use crate::validate::document;
 
 const GIB: i64 = 1 << 30;
 
@@ -54,7 +55,7 @@ fn effective(observed: &Observed) -> Observed {
 /// Publishes the status. Returns the size and the quota that then apply, and whether the alarm is disarmed.
 fn reconcile(observed: &mut Observed) -> (String, bool) {
     let seen = effective(observed);
-    let effective_spec = validate(&seen).unwrap();
+    let effective_spec = EffectiveSpec::of(&seen);
     let plan = crate::plan(&effective_spec, &seen, &[]);
     let outcome = Outcome::Planned { effective: &effective_spec, plan: &plan, failed: None, refused: false };
     observed.last_status = report(&seen, outcome).status;

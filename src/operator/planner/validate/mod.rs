@@ -1,4 +1,4 @@
-//! Validates a spec, so that later stages never see bad input.
+//! Checks a spec, so that later stages never see bad input.
 //!
 //! The CRD's schema is the only source of rules. Kubernetes enforces it on every write. Without Kubernetes,
 //! [`document`] enforces its types and bounds (`schema`), patterns (`formats`) and CEL rules (`rules`).
@@ -11,73 +11,29 @@ mod schema;
 use std::collections::BTreeSet;
 
 pub use formats::quantity as bytes;
-use kvorum_api::{KvorumCluster, KvorumClusterSpec, KvorumClusterStatus, Retention};
-use kvorum_core::space::DEFAULT_QUOTA_BYTES;
+use kvorum_api::{KvorumCluster, KvorumClusterSpec, KvorumClusterStatus};
 use parking_lot::Mutex;
 
 pub use self::manifest::empty_protections;
-use super::observed::{Identity, Observed};
-use super::settings::Settings;
-use super::timing;
-use crate::{old_members, resize};
+use super::observed::Observed;
 
 /// Resources that are known to be valid, as JSON. Every reconcile validates its resource, and CEL compiles its
 /// regular expressions on each evaluation.
 static VALID: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 const VALID_ENTRIES_MAX: usize = 4096;
 
-/// A spec that can be carried out.
-#[derive(Clone, Debug, PartialEq)]
-pub struct EffectiveSpec {
-    pub name: String,
-    pub namespace: String,
-    pub uid: String,
-    /// Voting members wanted; at least one.
-    pub replicas: usize,
-    pub paused: bool,
-    pub retention: Retention,
-    /// What processes are to be started with.
-    pub settings: Settings,
-    /// The spec itself, with the image, timing and limits that hold now, for what only a platform needs.
-    pub spec: KvorumClusterSpec,
-    /// The size of a new PVC while a resize is not known to work.
-    pub proven_size: Option<String>,
-    /// The running quota, while the data does not fit a lower one. A default quota must not be less.
-    pub kept_quota_bytes: Option<u64>,
-}
-
-impl EffectiveSpec {
-    /// Returns the size of a new PVC.
-    pub fn claim_size(&self) -> &str {
-        self.proven_size.as_ref().unwrap_or(&self.spec.storage.size)
-    }
-
-    /// Returns the quota of a member whose spec names none. `derived` is that of its volume. In both, `None` stands for
-    /// the server's default.
-    pub fn default_quota(&self, derived: Option<u64>) -> Option<u64> {
-        self.kept_quota_bytes.filter(|kept| *kept > derived.unwrap_or(DEFAULT_QUOTA_BYTES)).or(derived)
-    }
-
-    /// Returns the spec from which to build a Pod that keeps older settings, or `None` if it has the current ones.
-    pub fn with_settings(&self, settings: &Settings) -> Option<Self> {
-        let spec = (*settings != self.settings).then(|| settings.apply_to(&self.spec))??;
-        Some(Self { settings: settings.clone(), spec, ..self.clone() })
-    }
-}
-
-/// Why a spec cannot be carried out: field, value, and what would be right.
+/// The errors in a spec. Each names the field, the value and the fix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .0.join("; "))]
 pub struct Invalid(pub Vec<String>);
 
-/// Makes of the observed spec one that can be carried out.
+/// Checks the observed spec. Kubernetes admits no invalid spec, but a CRD may have been edited or become stricter.
 ///
 /// # Errors
-/// What is wrong with it. Kubernetes lets no such spec in, but a CRD may have been edited, or
-/// become stricter. A spec that is wrong does not hold up the deletion of its resource.
-pub fn validate(observed: &Observed) -> Result<EffectiveSpec, Invalid> {
-    let wrong = spec_errors(observed);
-    if wrong.is_empty() || observed.deleting { Ok(as_valid(observed)) } else { Err(Invalid(wrong)) }
+/// Returns everything that is wrong with the spec, unless the resource is being deleted.
+pub fn validate(observed: &Observed) -> Result<(), Invalid> {
+    let errors = spec_errors(observed);
+    if errors.is_empty() || observed.deleting { Ok(()) } else { Err(Invalid(errors)) }
 }
 
 /// Returns what is wrong with the spec.
@@ -100,32 +56,6 @@ fn declared_errors(name: &str, spec: &KvorumClusterSpec) -> Vec<String> {
         valid.insert(key);
     }
     errors
-}
-
-/// What the observed spec comes to, given that nothing is wrong with it.
-pub(super) fn as_valid(observed: &Observed) -> EffectiveSpec {
-    let Identity { name, namespace, uid } = &observed.cluster;
-    let limits = resize::staged(observed);
-    let spec = &KvorumClusterSpec {
-        image: old_members::guard(observed).map_or_else(|| observed.spec.image.clone(), |old| old.image),
-        timing: timing::staged(observed),
-        audit_log: crate::feature::is_audit_log_active(observed),
-        ..limits.spec
-    };
-    EffectiveSpec {
-        name: name.clone(),
-        namespace: namespace.clone(),
-        uid: uid.clone(),
-        replicas: usize::try_from(spec.replicas).unwrap_or_default(),
-        paused: spec.paused,
-        retention: spec.storage.retention.clone(),
-        settings: Settings::of(spec)
-            .with_tls(crate::tls::staged(observed))
-            .with_credentials(crate::auth::members_need_credentials(observed)),
-        spec: spec.clone(),
-        proven_size: resize::proven_size(observed),
-        kept_quota_bytes: limits.kept_quota_bytes,
-    }
 }
 
 /// Reads a document as Kubernetes would: unknown fields are refused, defaults filled in, all

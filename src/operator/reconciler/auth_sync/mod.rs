@@ -15,13 +15,13 @@ use kvorum_client::{Client, Credential};
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::ClusterId;
 use kvorum_planner::auth::{self, AuthView, Store};
+use kvorum_planner::observed::Observed;
 use kvorum_proto::etcdserverpb as pb;
 use parking_lot::Mutex;
 
 pub(crate) use self::secrets::{Passwords, generate};
 use crate::leader_lease::LeaderLease;
 use crate::members::Members;
-use crate::observed::Observed;
 use crate::platform::{Platform, PlatformError, chain};
 
 /// Allows for a bcrypt hash on a member with little CPU.

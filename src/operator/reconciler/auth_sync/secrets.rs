@@ -6,10 +6,10 @@ use kvorum_api::{AuthMethod, AuthUser, PasswordSecretRef};
 use kvorum_client::{Credential, CredentialHashes, ServiceRole};
 use kvorum_planner::auth::{self, BACKUP_KEY, HASHES_KEY, OPERATOR_KEY};
 use kvorum_planner::connection::import_source;
+use kvorum_planner::observed::Observed;
 use rand::distr::{Alphanumeric, SampleString};
 
 use super::AuthSync;
-use crate::observed::Observed;
 use crate::platform::{Platform, PlatformError, SecretData, chain};
 
 /// 256 bits.

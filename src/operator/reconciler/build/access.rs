@@ -3,10 +3,10 @@
 use k8s_openapi::api::core::v1::{EnvFromSource, EnvVar, KeyToPath, SecretVolumeSource, Volume, VolumeMount};
 use kvorum_api::{KvorumClusterSpec, KvorumClusterStatus};
 use kvorum_planner::auth::{BACKUP_KEY, OPERATOR_KEY, credentials_secret_name};
+use kvorum_planner::names::CLIENT_PORT;
 use kvorum_planner::tls::client_secret_name;
 
 use super::client_name;
-use crate::names::CLIENT_PORT;
 
 const TLS_MOUNT: &str = "/etc/kvorum/client-tls";
 const CREDENTIAL_MOUNT: &str = "/etc/kvorum/credential";

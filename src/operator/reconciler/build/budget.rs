@@ -3,9 +3,9 @@
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kvorum_planner::effective::EffectiveSpec;
 
 use super::{CLUSTER_LABEL, LEAVING, ROLE_LABEL, VOTER, labels, match_labels, owned};
-use crate::validate::EffectiveSpec;
 
 /// An integer `minAvailable` over the Pods of voters.
 ///

@@ -7,12 +7,12 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kvorum_planner::effective::EffectiveSpec;
+use kvorum_planner::names::MemberName;
+use kvorum_planner::observed::VolumeAnnotations;
 
 use super::metadata::update_claim;
 use super::{MEMBER_LABEL, annotations_of, labels};
-use crate::names::MemberName;
-use crate::observed::VolumeAnnotations;
-use crate::validate::EffectiveSpec;
 
 /// Records `spec.storage.className` on a new PVC, to distinguish an explicit class from the default one.
 pub(crate) const REQUESTED_CLASS: &str = "kvorum.dev/requested-storage-class";

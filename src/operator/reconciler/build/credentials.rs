@@ -2,9 +2,9 @@
 
 use k8s_openapi::api::core::v1::{EnvVar, KeyToPath, Pod};
 use kvorum_planner::auth::{CREDENTIALS_VARIABLE, HASHES_KEY, credentials_secret_name};
+use kvorum_planner::step::StartOptions;
 
 use super::secret_volume;
-use crate::step::StartOptions;
 
 pub(super) fn mount_hashes(pod: &mut Pod, start_options: &StartOptions) {
     let Some(spec) = pod.spec.as_mut().filter(|_| start_options.settings.has_credentials()) else { return };

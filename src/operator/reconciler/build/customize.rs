@@ -9,10 +9,10 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelectorRequirement;
 use kvorum_api::PodSettings;
+use kvorum_planner::observed::Avoid;
 
 use super::pod::some_list;
 use super::{CLUSTER_LABEL, USER, match_labels};
-use crate::observed::Avoid;
 
 const NODE: &str = "kubernetes.io/hostname";
 pub(crate) const ZONE: &str = "topology.kubernetes.io/zone";

@@ -6,11 +6,11 @@ use k8s_openapi::api::core::v1::{
     Volume, VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kvorum_planner::effective::EffectiveSpec;
+use kvorum_planner::names::{DISCOVERY_PORT, discovery_name};
 
 use super::pod::{Image, SETTINGS, port, some_list, some_map};
 use super::{DISCOVERY, container_security_context, labels, map, owned, pod_security_context};
-use crate::names::{DISCOVERY_PORT, discovery_name};
-use crate::validate::EffectiveSpec;
 
 /// Label of the Pod; its value is the cluster's name. It has no other of ours: it is no member.
 pub(super) const DISCOVERY_LABEL: &str = "kvorum.dev/discovery";

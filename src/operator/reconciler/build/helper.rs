@@ -16,12 +16,12 @@ use kvorum_api::{HelperPodSettings, KvorumClusterSpec};
 pub(crate) use kvorum_planner::backup::pod::SPEC_HASH;
 use kvorum_planner::helper::{CONTAINER, PROGRAM, short_hash};
 pub(crate) use kvorum_planner::names::HELPER_LABEL;
+use kvorum_planner::validate::bytes;
 
 use super::access::Access;
 use super::metadata::{DO_NOT_DISRUPT, SAFE_TO_EVICT};
 use super::pod::{Image, port, some_list, some_map};
 use super::{FIELD_MANAGER, container_security_context, map, match_labels, pod_security_context};
-use crate::validate::bytes;
 
 /// The label with a hash of the name of the mounted PVC. The name itself may be too long for a label.
 pub(super) const VOLUME_LABEL: &str = "kvorum.dev/store-volume";

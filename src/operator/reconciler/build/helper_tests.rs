@@ -3,6 +3,7 @@
 use k8s_openapi::api::core::v1::Pod;
 use kvorum_api::{KvorumBackupSchedule, RestoreBootstrap};
 use kvorum_planner::backup::reader::ReaderStart;
+use kvorum_planner::import::JobKind;
 use serde_json::{Value, from_value, json};
 
 use super::Image;
@@ -12,7 +13,6 @@ use super::drill::drill_pod;
 use super::reader::reader_pod;
 use super::secrets_hash::{secret_uses, secrets_hash};
 use super::store::restore_access;
-use crate::import::JobKind;
 
 fn default_image() -> Image {
     Image { name: "default:1".into(), pull_policy: "Never".into() }

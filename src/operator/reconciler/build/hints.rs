@@ -6,9 +6,9 @@ use k8s_openapi::api::core::v1::{
     DownwardAPIVolumeFile, DownwardAPIVolumeSource, EnvVar, Pod, Volume, VolumeMount,
 };
 use kvorum_api::KvorumClusterSpec;
+use kvorum_planner::arguments;
 
 use super::pod::{field, field_variable};
-use crate::arguments;
 
 /// The annotation of a member's Pod that holds the contents of its hints file.
 pub(crate) const PEER_HINTS: &str = "kvorum.dev/peer-hints";

@@ -4,13 +4,13 @@ use k8s_openapi::api::core::v1::{EnvVar, EnvVarSource, Pod, SecretKeySelector};
 use kube::ResourceExt;
 use kvorum_api::{Bootstrap, HelperPodSettings};
 use kvorum_core::transfer::ACCEPT_VARIABLE;
+use kvorum_planner::import::{JobKind, JobRequest, accept};
+use kvorum_planner::names::{MemberName, with_scheme};
+use kvorum_planner::observed::{Identity, Observed};
 
 use super::access::{Access, Credential, cluster_access, variable};
 use super::helper::{Helper, Scratch};
 use super::{Image, owner};
-use crate::import::{JobKind, JobRequest, accept};
-use crate::names::{MemberName, with_scheme};
-use crate::observed::{Identity, Observed};
 
 /// The annotation that holds [`JobRequest::key`].
 pub(crate) const JOB_KEY: &str = "kvorum.dev/import-key";

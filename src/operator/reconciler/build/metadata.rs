@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kvorum_api::KvorumClusterSpec;
+use kvorum_planner::names::{PROTECTED_LABEL, RESTART};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::hints::PEER_HINTS;
 use super::pod::DEFAULT_CONTAINER;
 use super::{HOLDS, LEFT_SERVICE_AT, MEMBER_LABEL, ROLE_LABEL, SETTINGS, labels, prune_protection};
-use crate::names::{PROTECTED_LABEL, RESTART};
 
 type Entries = BTreeMap<String, String>;
 

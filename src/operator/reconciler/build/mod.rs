@@ -32,6 +32,8 @@ pub(crate) mod store;
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, OwnerReference};
+use kvorum_planner::effective::EffectiveSpec;
+use kvorum_planner::names::Addressing;
 
 pub use budget::budget;
 pub use claim::claim;
@@ -52,8 +54,6 @@ pub use services::{client_service, headless_service};
 pub(crate) use tls::secret_volume;
 pub use volume_annotations::{AnnotationError, annotations_of, every_annotation_of, parse_annotations};
 
-use super::names::Addressing;
-use super::validate::EffectiveSpec;
 use kvorum_api::{GROUP, VERSION};
 
 #[cfg(test)]

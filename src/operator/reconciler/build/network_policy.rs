@@ -4,12 +4,12 @@ use k8s_openapi::api::networking::v1::{
     NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec,
 };
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kvorum_planner::effective::EffectiveSpec;
+use kvorum_planner::names::{CLIENT_PORT, DISCOVERY_PORT, PEER_PORT, discovery_name};
 
 use super::discovery::DISCOVERY_LABEL;
 use super::helper::HELPER_LABEL;
 use super::{CLUSTER_LABEL, METRICS_PORT, headless_name, labels, match_labels, owned};
-use crate::names::{CLIENT_PORT, DISCOVERY_PORT, PEER_PORT, discovery_name};
-use crate::validate::EffectiveSpec;
 
 /// The chart sets this label to `true` on the operator's Pods.
 const OPERATOR_LABEL: &str = "kvorum.dev/operator";

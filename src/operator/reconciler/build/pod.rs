@@ -8,6 +8,10 @@ use k8s_openapi::api::core::v1::{
     VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kvorum_planner::arguments::{Place, arguments, environment};
+use kvorum_planner::effective::EffectiveSpec;
+use kvorum_planner::names::{CLIENT_PORT, METRICS_PORT, PEER_PORT};
+use kvorum_planner::step::StartOptions;
 
 use super::metadata::{Eviction, update_pod};
 use super::quota::{Values, quota_bytes};
@@ -15,10 +19,6 @@ use super::{
     LEARNER, LEAVING, MEMBER, MEMBER_LABEL, ROLE_LABEL, VOTER, addressing, container_security_context,
     customize, headless_name, labels, owned, pod_security_context,
 };
-use crate::arguments::{Place, arguments, environment};
-use crate::names::{CLIENT_PORT, METRICS_PORT, PEER_PORT};
-use crate::step::StartOptions;
-use crate::validate::EffectiveSpec;
 
 /// The user and group that members run as; the image has no other.
 pub const USER: i64 = 65532;

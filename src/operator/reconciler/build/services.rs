@@ -6,6 +6,8 @@ use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt;
 use kvorum_api::ServiceAlias;
+use kvorum_planner::effective::EffectiveSpec;
+use kvorum_planner::names::{CLIENT_PORT, PEER_PORT};
 use serde::Serialize;
 use serde_json::json;
 
@@ -13,15 +15,13 @@ use super::pod::some_list;
 use super::{
     CLUSTER_LABEL, METRICS_PORT, ROLE_LABEL, SETTINGS, VOTER, client_name, headless_name, labels, map, owned,
 };
-use crate::names::{CLIENT_PORT, PEER_PORT};
-use crate::validate::EffectiveSpec;
 
 /// Gives each member the name `MEMBER.SERVICE.NAMESPACE.svc`, also before it is ready: members
 /// become ready by talking to each other. By the names of its ports DNS has SRV records of the members,
 /// `_etcd-server._tcp` and `_etcd-client._tcp`, with the suffix `-ssl` once TLS is enforced.
 pub fn headless_service(effective: &EffectiveSpec) -> Service {
     let tls = effective.settings.tls();
-    let peer_ssl = if tls.mode == crate::tls::TlsMode::Strict { "-ssl" } else { "" };
+    let peer_ssl = if tls.mode == kvorum_planner::tls::TlsMode::Strict { "-ssl" } else { "" };
     let client_ssl = if tls.advertises_https() { "-ssl" } else { "" };
     let spec = ServiceSpec {
         cluster_ip: Some("None".to_owned()),

@@ -4,9 +4,9 @@ use k8s_openapi::api::core::v1::{EnvFromSource, PersistentVolumeClaimVolumeSourc
 use kvorum_api::{BackupStore, EncryptionType, IDENTITY_KEY, RestoreBootstrap};
 use kvorum_planner::backup::encryption::ENCRYPT_FLAG;
 use kvorum_planner::backup::{STORE_MOUNT, store_url};
+use kvorum_planner::import::JobKind;
 
 use super::access::Access;
-use crate::import::JobKind;
 
 const CA_MOUNT: &str = "/etc/kvorum/store-ca";
 const IDENTITY_MOUNT: &str = "/etc/kvorum/identity";

@@ -3,12 +3,12 @@ use k8s_openapi::api::core::v1::{EnvVar, Toleration};
 use kvorum_api::{KvorumClusterSpec, PodSettings};
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, MemberId};
+use kvorum_planner::names::MemberName;
+use kvorum_planner::observed::VolumeAnnotations;
+use kvorum_planner::settings::Settings;
+use kvorum_planner::step::{InitialClusterState, PeerDiscovery, StartOptions};
 
 use super::*;
-use crate::names::MemberName;
-use crate::observed::VolumeAnnotations;
-use crate::settings::Settings;
-use crate::step::{InitialClusterState, PeerDiscovery, StartOptions};
 
 fn effective(spec: KvorumClusterSpec) -> EffectiveSpec {
     EffectiveSpec {
@@ -160,10 +160,11 @@ fn a_mark_survives_its_annotations() {
         ..annotations()
     };
     let peers = protected(
-        crate::tls::TlsMode::Strict,
+        kvorum_planner::tls::TlsMode::Strict,
         r#"{"sections": ["auth", "networkPolicy"], "defaultTls": "Peers"}"#,
     );
-    let omitted = protected(crate::tls::TlsMode::Off, r#"{"sections": ["auth"], "isOmitted": true}"#);
+    let omitted =
+        protected(kvorum_planner::tls::TlsMode::Off, r#"{"sections": ["auth"], "isOmitted": true}"#);
     assert_eq!(annotations_of(&peers)["kvorum.dev/tls"], "Strict,Peers");
     for annotations in [annotations(), uninitialized, retired, quarantined, peers, omitted] {
         assert_eq!(parse_annotations(&annotations_of(&annotations)), Ok(Some(annotations)));
@@ -224,7 +225,7 @@ fn strict_peer_urls_are_set_unless_the_user_chooses_the_urls_or_the_mode() {
         (json!({ "pod": { "extraArgs": ["--kvorum-strict-peer-urls=false"] } }), &[]),
         (json!({ "pod": { "env": [{ "name": "KVORUM_STRICT_PEER_URLS", "value": "false" }] } }), &["false"]),
     ] {
-        let mut variables = crate::arguments::environment(&serde_json::from_value(spec).unwrap());
+        let mut variables = kvorum_planner::arguments::environment(&serde_json::from_value(spec).unwrap());
         variables.retain(|variable| variable.name == "KVORUM_STRICT_PEER_URLS");
         assert_eq!(Vec::from_iter(variables.iter().flat_map(|variable| variable.value.as_deref())), expected);
     }

@@ -1,9 +1,8 @@
 //! Mounts the members' certificates, and points kvorumctl in their containers at them.
 
 use k8s_openapi::api::core::v1::{EnvVar, Pod, SecretVolumeSource, Volume, VolumeMount};
+use kvorum_planner::step::StartOptions;
 use kvorum_planner::tls::member_secret_name;
-
-use crate::step::StartOptions;
 
 /// Each Secret is mounted in a subdirectory with its name.
 pub(super) const SECRETS_DIRECTORY: &str = "/etc/kvorum/secrets";

@@ -4,9 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvorum_api::{DefaultTls, Protection};
-
-use crate::observed::{Protections, RestoreRecord, VolumeAnnotations};
-use crate::tls::TlsMode;
+use kvorum_planner::observed::{Protections, RestoreRecord, VolumeAnnotations};
+use kvorum_planner::tls::TlsMode;
 
 const OWNER: &str = "kvorum.dev/owner-uid";
 const CLUSTER_ID: &str = "kvorum.dev/cluster-id";

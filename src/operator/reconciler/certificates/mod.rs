@@ -25,6 +25,8 @@ use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{CertificateStatus, ConditionReason};
+use kvorum_planner::names::MemberName;
+use kvorum_planner::observed::Observed;
 use kvorum_planner::tls::{TlsFault, TlsView, is_in_use, member_secret_name};
 use kvorum_tls::{Bundle, Connector, Verified};
 use parking_lot::Mutex;
@@ -34,8 +36,6 @@ use self::profile::{Profile, Role, fault, is_expiring, verify};
 use self::sync::{Context, Faults};
 use crate::leader_lease::LeaderLease;
 use crate::members::Members;
-use crate::names::MemberName;
-use crate::observed::Observed;
 use crate::platform::Platform;
 
 /// The operator's clock follows the API server's Date header, so it can trail a certificate that was just issued.

@@ -1,14 +1,14 @@
 //! The certificates that a cluster needs, and the checks that each must pass.
 
 use kvorum_api::{ConditionReason, ServiceAlias, TlsSpec};
+use kvorum_planner::names::Addressing;
+use kvorum_planner::observed::Observed;
 use kvorum_planner::tls::TlsFault;
 use kvorum_tls::{Bundle, BundleError, CertificateNames, Usage, Verified};
 use serde::{Deserialize, Serialize};
 
 use super::verified::verify_cached;
 use crate::build::client_name;
-use crate::names::Addressing;
-use crate::observed::Observed;
 use crate::platform::kubernetes::dns::CLUSTER_DOMAIN;
 
 /// The schema's limit on `spec.replicas`.

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use kvorum_api::{ConditionReason, TlsSpec};
 use kvorum_planner::auth::{certificate_users, user_secret_name};
 use kvorum_planner::connection::{needs_tenant_ca, service_entries, tenant_ca_secret_name};
+use kvorum_planner::observed::Observed;
 use kvorum_planner::tls::{TlsFault, client_secret_name, gateway_secret_name, member_secret_name};
 use kvorum_tls::Bundle;
 
@@ -16,7 +17,6 @@ use super::rotation::{Phase, Progress, advance};
 use super::source::Source;
 use super::verified::verify_cached;
 use crate::leader_lease::LeaderLease;
-use crate::observed::Observed;
 use crate::platform::{Platform, PlatformError, Secret, SecretData, chain};
 
 /// The inputs of one reconcile.
@@ -217,7 +217,7 @@ impl<P: Platform> Context<'_, P> {
         let name = client_secret_name(self.cluster());
         let stored = self.read(&name).await?;
         let mut data = bundle_data(&deployment.for_clients(), TLS_KEYS);
-        for (key, value) in service_entries(&crate::report::endpoints(self.observed)) {
+        for (key, value) in service_entries(&kvorum_planner::report::endpoints(self.observed)) {
             // The local platform has no endpoints while its voters are unknown.
             let previous = || stored.as_ref()?.data.get(key).cloned();
             let value = if value.is_empty() { previous() } else { Some(value.into_bytes()) };

@@ -3,6 +3,7 @@
 mod handshakes;
 
 use kvorum_api::{KvorumClusterStatus, TlsSecrets, TlsSpec};
+use kvorum_planner::{EffectiveSpec, Identity, OwnedResources, Report, Step};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -12,7 +13,6 @@ use super::profile::DAY;
 use super::*;
 use crate::platform::local::secrets::SecretDirectory;
 use crate::platform::{PlatformError, Secret, SecretData};
-use crate::{EffectiveSpec, Identity, OwnedResources, Report, Step};
 
 /// A cluster that has Secrets but no members.
 struct Cluster {

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_planner::step::Step;
 use parking_lot::Mutex;
 use prometheus::{
     Encoder, HistogramOpts, HistogramVec, IntCounterVec, IntGaugeVec, Opts, Registry, TextEncoder,
@@ -13,7 +14,6 @@ use tokio::time::Instant;
 use super::backups::BackupMetrics;
 use super::cluster_metrics::ClusterMetrics;
 use crate::reconcile::Reconciliation;
-use crate::step::Step;
 
 /// The `controller` label of the cluster controller.
 const CONTROLLER: &str = "kvorumcluster";

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use kvorum_api::{ConditionReason, Phase};
+use kvorum_planner::observed::{MemberPod, PodState};
+use kvorum_planner::step::Step;
 
-use crate::observed::{MemberPod, PodState};
 use crate::reconcile::Reconciliation;
-use crate::step::Step;
 
 /// The shortest delay between two reconciles of one cluster.
 pub(super) const MIN_INTERVAL: Duration = Duration::from_millis(100);

@@ -6,11 +6,11 @@ use futures::future::join_all;
 use kvorum_client::{Error, Role};
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::types::MemberId;
+use kvorum_planner::observed::Observed;
+use kvorum_planner::step::{Grant, Step};
 
 use super::clients::Members;
-use crate::observed::Observed;
 use crate::platform::PlatformError;
-use crate::step::{Grant, Step};
 
 /// A membership change waits for a quorum.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -149,7 +149,7 @@ impl Members {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::observed::{Links, Member, MemberPod, PodState, Volume, VolumeAnnotations};
+    use kvorum_planner::observed::{Links, Member, MemberPod, PodState, Volume, VolumeAnnotations};
 
     #[test]
     fn a_member_that_misses_a_probe_is_drained_if_the_leader_reaches_it() {

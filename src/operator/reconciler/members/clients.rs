@@ -4,9 +4,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use kvorum_client::{Client, Credential, Error, Names, Timeouts};
+use kvorum_planner::observed::Observed;
 use parking_lot::Mutex;
-
-use crate::observed::Observed;
 
 /// A member that needs longer is of no use to its clients either.
 pub(super) const TIMEOUTS: Timeouts = Timeouts { dial: Duration::from_secs(1), call: Duration::from_secs(2) };

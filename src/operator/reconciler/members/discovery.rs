@@ -2,10 +2,10 @@
 
 use kvorum_api::EtcdDiscovery;
 use kvorum_client::{Client, Error, Names, Tls};
+use kvorum_planner::observed::{Observed, TokenState};
 use tokio::time::timeout;
 
 use super::clients::{Members, QUERY_TIMEOUT, TIMEOUTS};
-use crate::observed::{Observed, TokenState};
 
 /// `Key not found` of the v2 keys API.
 const KEY_NOT_FOUND: u64 = 100;

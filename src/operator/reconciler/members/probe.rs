@@ -7,14 +7,14 @@ use jiff::Timestamp;
 use kvorum_client::{Client, Consistency, Error, ErrorKind, MemberState, Observation, ServerState};
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::types::{ClusterId, LogIndex, MemberId};
+use kvorum_planner::names::MemberName;
+use kvorum_planner::observed::{
+    Guard, Member, MemberSpace, Observed, Probe, ProbeError, ProbeErrorKind, Response, RunningStatus,
+};
 use tokio::time::timeout;
 
 use super::clients::{Members, QUERY_TIMEOUT};
 use super::state;
-use crate::names::MemberName;
-use crate::observed::{
-    Guard, Member, MemberSpace, Observed, Probe, ProbeError, ProbeErrorKind, Response, RunningStatus,
-};
 
 /// Timeout for the state request to a member that is not serving. It is short because the member may hang.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -92,7 +92,7 @@ fn absorb_state(
     observed: &mut Observed,
     name: &MemberName,
     state: &MemberState,
-) -> crate::observed::MemberState {
+) -> kvorum_planner::observed::MemberState {
     let converted = state::member_state(state);
     let measured_by = |id| state.links.iter().filter_map(move |link| state::measured(id, link));
     let response = observed.members.get_mut(name).and_then(|member| member.status.value_mut());
@@ -126,7 +126,7 @@ fn absorb_state(
     }
     observed.measured.extend(measured_by(id));
     let quota_alarms = state.quota_alarms.iter().filter_map(|id| id.parse().ok()).collect();
-    crate::observed::MemberState {
+    kvorum_planner::observed::MemberState {
         guard: Some(Guard { member: id, managed: state.managed_membership, synced: !state.unsafe_no_fsync }),
         space: Some(MemberSpace { limits: state.limits.clone(), quota_alarms }),
         accepts_operator: state.operator_authorized == Some(true),

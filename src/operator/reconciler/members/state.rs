@@ -6,8 +6,7 @@ use kvorum_client::{Link, MemberState, Membership, Observation, ServerState};
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::MemberId;
 use kvorum_core::verdict::{Cause, Verdict};
-
-use crate::observed::{
+use kvorum_planner::observed::{
     self, Agreement, BootstrapStage, Compared, DataFault, Links, Listed, Measured, MemberList, Repair,
     Response, Uninitialized,
 };

@@ -7,16 +7,16 @@ mod secret;
 use std::future::Future;
 
 use jiff::Timestamp;
+use kvorum_planner::disruption::Disruption;
+use kvorum_planner::effective::EffectiveSpec;
+use kvorum_planner::import::{Admission, JobKind, JobRequest, Jobs, failure};
+use kvorum_planner::names::MemberName;
+use kvorum_planner::observed::{Identity, Observed};
 pub use kvorum_planner::report::{Event, Report};
+use kvorum_planner::step::{OwnedResources, StartOptions, Step};
 
 pub use self::secret::{Secret, SecretData};
-use super::import::{Admission, JobKind, JobRequest, Jobs, failure};
-use super::observed::{Identity, Observed};
-use super::step::{OwnedResources, StartOptions, Step};
-use super::validate::EffectiveSpec;
 use kvorum_api::{ConditionReason, ImportFailure, KvorumClusterStatus};
-use kvorum_planner::disruption::Disruption;
-use kvorum_planner::names::MemberName;
 
 /// Where members run.
 ///

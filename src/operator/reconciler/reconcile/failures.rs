@@ -5,10 +5,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kvorum_planner::names::MemberName;
+use kvorum_planner::step::Step;
 use tokio::time::Instant;
-
-use crate::names::MemberName;
-use crate::step::Step;
 
 /// A step regains its priority this long after its last attempt, so failing steps cannot starve each other.
 const REMEMBERED_FOR: Duration = Duration::from_secs(15);

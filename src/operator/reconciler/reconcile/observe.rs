@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
+use kvorum_planner::names::MemberName;
+use kvorum_planner::observed::{Observed, Registry};
+use kvorum_planner::{in_place, protection};
 use kvorum_proto::etcdserverpb::AuthStatusResponse;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -11,12 +14,9 @@ use tokio::time::timeout;
 use crate::auth_sync::AuthSync;
 use crate::certificates::Certificates;
 use crate::importer::Importer;
-use crate::names::MemberName;
-use crate::observed::{Observed, Registry};
 use crate::platform::{Platform, PlatformError};
 use crate::space_keeper::PrefixScan;
 use crate::tenant_sync::TenantSync;
-use crate::{in_place, protection};
 
 /// If the members have not responded after this time, one of them is probably down.
 const SLOW_MEMBER: Duration = Duration::from_millis(200);
@@ -45,7 +45,8 @@ impl<P: Platform> Observer<'_, P> {
     ) -> Result<Box<Observation<P::Found>>, PlatformError> {
         let (platform, members) = (self.auth.platform, self.auth.members);
         let (observed, found) = Box::pin(platform.observe()).await?;
-        let mut observed = with_https(protection::view(crate::import::view(in_place::view(observed))));
+        let mut observed =
+            with_https(protection::view(kvorum_planner::import::view(in_place::view(observed))));
         members.set_tls(self.certificates.connector(platform, &observed).await);
         self.auth.load_credential(&observed).await;
         self.notify_if_slow(members.probe(&mut observed)).await;

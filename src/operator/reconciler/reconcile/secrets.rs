@@ -4,17 +4,17 @@
 //! It runs before validation, because certificates must be renewed even if the spec is invalid. Passwords are generated
 //! only for a valid spec.
 
+use kvorum_planner::auth::{self, AuthView};
+use kvorum_planner::connection::ConnectionView;
+use kvorum_planner::observed::{Identity, Observed};
+use kvorum_planner::tls::{self, TlsView};
+use kvorum_planner::validate::spec_errors;
 use kvorum_proto::etcdserverpb::AuthStatusResponse;
 
-use crate::auth::{self, AuthView};
 use crate::auth_sync::AuthSync;
 use crate::certificates::Certificates;
-use crate::connection::ConnectionView;
 use crate::connection_secrets::ConnectionSync;
-use crate::observed::{Identity, Observed};
 use crate::platform::Platform;
-use crate::tls::{self, TlsView};
-use crate::validate::spec_errors;
 
 /// The result of the stage.
 pub(super) struct Secrets {

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use kvorum_planner::report;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::leader_lease::LeaderLease;
 use crate::platform::{Platform, PlatformError, chain};
-use crate::report;
 
 /// A shorter outage may be a brief failure of the API server.
 const STALE_AFTER: Duration = Duration::from_secs(30);

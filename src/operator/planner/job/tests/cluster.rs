@@ -14,6 +14,7 @@ use kvorum_core::types::ClusterId;
 use serde_json::json;
 
 use super::{Model, explore};
+use crate::effective::EffectiveSpec;
 use crate::helper::{Failure, HelperReason};
 use crate::import::{Action, Admission, Job, JobKind, JobRequest, JobState, Jobs, Standby, StandbyPhase};
 use crate::names::MemberName;
@@ -21,7 +22,6 @@ use crate::observed::{Observed, Response, Schedule, Volume};
 use crate::report::tests::look;
 use crate::report::{Outcome, Transfers, report_with_transfers};
 use crate::step::{StartOptions, Step};
-use crate::validate::validate;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Scenario {
@@ -166,7 +166,7 @@ impl World {
             let phase = MigrationPhase::Following;
             view.follower = Some(FollowerStatus { phase, lag_revisions: Some(0), ..Default::default() });
         }
-        let settings = validate(&observed).unwrap().settings;
+        let settings = EffectiveSpec::of(&observed).settings;
         observed.pods_mut().for_each(|(_, pod)| pod.settings = settings.clone());
         observed
     }
@@ -174,7 +174,7 @@ impl World {
     /// Returns whether it changed anything.
     fn reconcile(&mut self, acts: bool) -> bool {
         let observed = self.observe();
-        let effective = validate(&observed).unwrap();
+        let effective = EffectiveSpec::of(&observed);
         let volume_annotations = crate::owned_resources(&effective, &observed).volume_annotations;
         let drifted = volume_annotations
             .iter()

@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 
 use kvorum_api::{Bootstrap, DiscoveryBootstrap, Founding, Leave, OperationKind, SrvBootstrap};
 
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::{BootstrapStage, Observed};
 use crate::plan::{initial_members, safety};
 use crate::reason::{Reason, Refusal};
 use crate::step::{PeerDiscovery, Plan, Step};
-use crate::validate::EffectiveSpec;
 
 /// One bootstrap attempt.
 pub(super) struct Attempt {

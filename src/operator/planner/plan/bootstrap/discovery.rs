@@ -4,12 +4,12 @@ use kvorum_api::OperationKind;
 
 use super::attempt::{Attempt, granted_directory};
 use super::refused;
+use crate::effective::EffectiveSpec;
 use crate::observed::{BootstrapStage, Observed, PodState, Service, TokenState};
 use crate::plan::action::{act, wait};
 use crate::reason::WaitingOn;
 use crate::settings::Settings;
 use crate::step::{Plan, Step};
-use crate::validate::EffectiveSpec;
 
 /// Returns `None` once discovery is ready, or if it is not needed.
 pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -> Option<Plan> {

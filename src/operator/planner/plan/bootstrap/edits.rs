@@ -3,12 +3,12 @@
 use kvorum_api::OperationKind;
 
 use super::attempt::{Attempt, granted_directory};
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::{Observed, PodState};
 use crate::plan::claims;
 use crate::reason::Reason;
 use crate::step::{PeerDiscovery, Plan};
-use crate::validate::EffectiveSpec;
 
 /// Deletes unbound PVCs that differ from `spec.storage`.
 pub(super) fn recreate_claims(

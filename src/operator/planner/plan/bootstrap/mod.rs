@@ -18,12 +18,12 @@ use self::attempt::{Attempt, lost_after_grant};
 use super::action::{act, wait};
 use super::{adoption, data, drift, health, safety};
 use crate::advice::Advice;
+use crate::effective::EffectiveSpec;
 use crate::import::record;
 use crate::names::MemberName;
 use crate::observed::{BootstrapStage, MemberPod, Observed, PodState, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{InitialClusterState, Plan, StartOptions, Step};
-use crate::validate::EffectiveSpec;
 use kvorum_api::OperationKind;
 use kvorum_core::recovery::Epoch;
 

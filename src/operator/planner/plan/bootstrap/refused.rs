@@ -8,12 +8,12 @@ use kvorum_api::{ConditionType, OperationKind};
 
 use super::attempt::Attempt;
 use crate::advice::Advice;
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::{BootstrapStage, Observed, Response, TokenState, Uninitialized};
 use crate::plan::action::{act, wait};
 use crate::reason::{Reason, Refusal, WaitingOn};
 use crate::step::{PeerDiscovery, Plan, Step};
-use crate::validate::EffectiveSpec;
 
 /// Between a refusal that may pass and another try.
 const RETRY_AFTER: SignedDuration = SignedDuration::from_secs(60);

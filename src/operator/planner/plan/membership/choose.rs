@@ -15,13 +15,13 @@ use kvorum_api::OperationKind;
 use super::failure::{self, Failure};
 use super::migration;
 use super::room::{self, NewMember};
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::membership::{ListedMember, Membership};
 use crate::observed::{Avoid, Observed, Topology};
 use crate::placement;
 use crate::plan::safety;
 use crate::reason::Reason;
-use crate::validate::EffectiveSpec;
 
 /// How long a scale-in waits for the list of nodes, before it chooses without the zones.
 const NODE_LIST_TIMEOUT: SignedDuration = SignedDuration::from_secs(10);

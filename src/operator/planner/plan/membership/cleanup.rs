@@ -6,6 +6,7 @@ use kvorum_api::{OperationKind, RetentionPolicy};
 
 use super::choose::Change;
 use super::room;
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::membership::Membership;
 use crate::observed::{Observed, Volume};
@@ -13,7 +14,6 @@ use crate::plan::action::act;
 use crate::plan::claims;
 use crate::reason::Reason;
 use crate::step::{Plan, Step};
-use crate::validate::EffectiveSpec;
 
 /// Plans the next cleanup. `change` is the change of members that is in progress.
 pub(crate) fn clean_up(

@@ -5,13 +5,13 @@ use kvorum_api::{OnDrain, OperationKind};
 
 use super::migration;
 use crate::advice::{Advice, VolumeProblem};
+use crate::effective::EffectiveSpec;
 use crate::observed::DataFault;
 use crate::observed::membership::{ListedMember, Membership};
 use crate::plan::action::wait;
 use crate::plan::health::{self, Health};
 use crate::reason::{Reason, TO_THE_SECOND, WaitingOn};
 use crate::step::Plan;
-use crate::validate::EffectiveSpec;
 
 /// The window of `spec.replacement.maxPerHour`.
 const HOUR: SignedDuration = SignedDuration::from_hours(1);

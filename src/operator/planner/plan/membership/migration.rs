@@ -5,13 +5,13 @@ use std::cmp::Reverse;
 use jiff::SignedDuration;
 use kvorum_api::OnDrain;
 
+use crate::effective::EffectiveSpec;
 use crate::observed::membership::{ListedMember, Membership};
 use crate::observed::{Avoid, Volume};
 use crate::placement::{Placement, Risk};
 use crate::plan::{claims, health};
 use crate::reason::Reason;
 use crate::resize;
-use crate::validate::EffectiveSpec;
 
 /// A rebalancing move is optional, so it is postponed if its successor gets no node within this time.
 const SCHEDULING_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);

@@ -44,11 +44,11 @@ pub(super) use self::steps::transfer_leadership;
 use self::room::{NewMember, Room};
 use super::action::wait;
 use super::safety;
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::membership::Membership;
 use crate::reason::WaitingOn;
 use crate::step::Plan;
-use crate::validate::EffectiveSpec;
 
 /// The next step of a change.
 pub(super) enum Progress {

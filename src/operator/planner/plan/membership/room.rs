@@ -13,6 +13,7 @@
 use jiff::SignedDuration;
 use kvorum_api::OperationKind;
 
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::membership::{ListedMember, Membership, outdated};
 use crate::observed::{Avoid, Observed, Topology, Volume};
@@ -21,7 +22,6 @@ use crate::plan::health::{self, Health};
 use crate::plan::{claims, safety, start_options};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, StartOptions, Step};
-use crate::validate::EffectiveSpec;
 
 /// A Pod normally gets its node within this time, including the provisioning of a volume.
 const PLACED_WITHIN: SignedDuration = SignedDuration::from_secs(30);

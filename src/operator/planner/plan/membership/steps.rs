@@ -7,6 +7,7 @@ use kvorum_api::OperationKind;
 
 use super::failure::Failure;
 use super::room::NewMember;
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::membership::{ListedMember, Membership};
 use crate::observed::{MemberPod, PodState};
@@ -14,7 +15,6 @@ use crate::plan::action::{act, wait};
 use crate::plan::{health, safety, start_options};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
-use crate::validate::EffectiveSpec;
 
 /// Time for an endpoint change to reach every node. kube-proxy needs about a second.
 const ENDPOINT_PROPAGATION: SignedDuration = SignedDuration::from_millis(1_500);

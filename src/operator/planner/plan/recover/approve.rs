@@ -9,10 +9,10 @@ use super::classify::Members;
 use super::fence::fence;
 use super::stage::wait_at;
 use crate::advice::Advice;
+use crate::effective::EffectiveSpec;
 use crate::observed::Observed;
 use crate::reason::RecoveryStage;
 use crate::step::Plan;
-use crate::validate::EffectiveSpec;
 
 /// The span over which `spec.recovery.maxAutomaticPerHour` counts.
 const HOUR: SignedDuration = SignedDuration::from_hours(1);

@@ -12,9 +12,9 @@ use kvorum_core::types::{LogIndex, Term};
 
 use super::super::safety::quorum;
 use super::record::{has_epoch_changed, is_managed, may_not_sync};
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::{DataFault, Member, Observed, PodState, Response, VolumeAnnotations};
-use crate::validate::EffectiveSpec;
 
 /// Returns how long after the detection window the operator waits for members that do not respond. A member verifies
 /// all of its data before it reports its position.

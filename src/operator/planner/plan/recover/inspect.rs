@@ -5,12 +5,12 @@ use kvorum_api::{OperationKind, RecoveryPolicy};
 
 use super::classify::{Fate, Members, response_timeout};
 use super::stage::{recovery_reason, wait_at};
+use crate::effective::EffectiveSpec;
 use crate::observed::{MemberPod, Observed, PodState};
 use crate::plan::action::act;
 use crate::plan::start_options;
 use crate::reason::{RecoveryStage, WaitingOn};
 use crate::step::{Plan, StartOptions, Step};
-use crate::validate::EffectiveSpec;
 
 /// Returns `None` once every survivor has reported its position, or once the time is up and a source exists. With the
 /// policy `Manual`, it stops no running member.

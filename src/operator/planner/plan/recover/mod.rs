@@ -43,10 +43,10 @@ use self::classify::{Members, Window};
 use self::stage::wait_at;
 use super::restart;
 use crate::advice::Advice;
+use crate::effective::EffectiveSpec;
 use crate::observed::Observed;
 use crate::reason::{RecoveryStage, WaitingOn};
 use crate::step::{Plan, Step};
-use crate::validate::EffectiveSpec;
 use kvorum_api::{OperationKind, RecoveryPolicy};
 use kvorum_core::recovery;
 

@@ -5,13 +5,13 @@ use kvorum_core::recovery::Token;
 
 use super::stage::{is_terminating, wait_for_saved_source};
 use crate::advice::Advice;
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::{BootstrapStage, Observed, PodState, Response, Volume, VolumeAnnotations};
 use crate::plan::action::{act, wait};
 use crate::plan::start_options;
 use crate::reason::{Halt, Reason, RecoveryStage, WaitingOn};
 use crate::step::{Plan, StartOptions, Step};
-use crate::validate::EffectiveSpec;
 
 /// Returns the plan and the source of a rebuild that has started, unless the source is lost or has refused its token.
 pub(super) fn started_plan(observed: &Observed) -> Option<(&RecoveryPlan, MemberName)> {

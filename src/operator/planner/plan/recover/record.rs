@@ -15,11 +15,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{KvorumClusterSpec, MembershipMode, RecordedMember, RecordedMembership, RecoveryStatus};
 
 use crate::arguments::names;
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::membership::Membership;
 use crate::observed::{Guard, Listed, Member, Observed};
 use crate::step::Step;
-use crate::validate::EffectiveSpec;
 
 /// Flags with which `spec.pod` can override what a verdict relies on.
 const MEMBERSHIP_FLAGS: &[&str] = &["kvorum-managed-membership", "config-file"];

@@ -5,12 +5,12 @@ use kvorum_api::OperationKind;
 use super::classify::{Fate, Members};
 use super::stage::{is_terminating, wait_at, wait_for_saved_source};
 use crate::advice::Advice;
+use crate::effective::EffectiveSpec;
 use crate::observed::Observed;
 use crate::plan::action::{act, wait};
 use crate::plan::restart;
 use crate::reason::{Reason, RecoveryStage};
 use crate::step::{Plan, Step};
-use crate::validate::EffectiveSpec;
 
 /// Restarts all members, and releases those in inspect-only mode once they could form a quorum.
 pub(super) fn revive(effective: &EffectiveSpec, observed: &Observed, members: &Members<'_>) -> Plan {

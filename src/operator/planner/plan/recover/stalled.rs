@@ -2,10 +2,10 @@
 
 use super::classify::{Members, Window, response_timeout};
 use crate::advice::Advice;
+use crate::effective::EffectiveSpec;
 use crate::observed::Observed;
 use crate::reason::{Reason, RecoveryStage, WaitingOn};
 use crate::step::{Plan, Step};
-use crate::validate::EffectiveSpec;
 
 /// Replaces an overdue wait for members with the manual action that ends it.
 pub(crate) fn explain(effective: &EffectiveSpec, observed: &Observed, plan: Plan) -> Plan {

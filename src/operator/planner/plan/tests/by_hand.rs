@@ -5,6 +5,7 @@ use kvorum_core::types::MemberId;
 
 use super::model::World;
 use super::stories::{assert_story, without_syncs};
+use crate::effective::EffectiveSpec;
 use crate::observed::Listed;
 use crate::step::Step;
 
@@ -85,7 +86,7 @@ fn a_member_that_was_added_by_hand_counts_in_what_a_drain_may_take() {
     let kept = |world: &mut World| {
         world.connect();
         let observed = world.observe();
-        let effective = crate::validate(&observed).expect("the spec is valid");
+        let effective = EffectiveSpec::of(&observed);
         crate::plan::owned_resources(&effective, &observed).min_available
     };
     assert_eq!(kept(&mut world), 2);

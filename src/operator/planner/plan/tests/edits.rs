@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use kvorum_api::RetentionPolicy;
 
 use super::model::World;
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::{Claim, Observed, PodState, Response, VolumeState};
 use crate::plan::{halt_on_rejection, plan_after_failures, start_to_check};
 use crate::reason::{Reason, WaitingOn};
 use crate::settings::Settings;
 use crate::step::{Plan, Step};
-use crate::validate::{as_valid, bytes};
+use crate::validate::bytes;
 
 const LARGEST_VOLUME: u64 = 100 << 30;
 
@@ -117,7 +118,7 @@ fn scaled_past_quota() -> Namespace {
 }
 
 fn plan(observed: &Observed) -> Plan {
-    crate::plan(&as_valid(observed), observed, &[])
+    crate::plan(&EffectiveSpec::of(observed), observed, &[])
 }
 
 #[test]
@@ -203,8 +204,11 @@ fn a_failing_start_blocks_neither_restarts_nor_replacements() {
 fn a_failing_sync_or_cleanup_yields_to_other_work() {
     let after_failure = |world: &World, drifted: &[String]| {
         let observed = world.observe();
-        let first = crate::plan(&as_valid(&observed), &observed, drifted).step;
-        (first.kind(), plan_after_failures(&as_valid(&observed), &observed, drifted, &[first]).step.kind())
+        let first = crate::plan(&EffectiveSpec::of(&observed), &observed, drifted).step;
+        (
+            first.kind(),
+            plan_after_failures(&EffectiveSpec::of(&observed), &observed, drifted, &[first]).step.kind(),
+        )
     };
     let drifted = ["PVC db-0".to_owned()];
     let mut world = World::settled(3);
@@ -327,7 +331,7 @@ fn every_disruptive_step_of_a_rolling_update_needs_a_dry_run() {
         for _ in 0..50 {
             let observed = world.look().seen;
             let plan = world.reconcile(1.0, true);
-            let start_options = start_to_check(&as_valid(&observed), &observed, &plan);
+            let start_options = start_to_check(&EffectiveSpec::of(&observed), &observed, &plan);
             assert_eq!(
                 start_options.is_some(),
                 matches!(plan.step, Step::Stop { .. } | Step::MoveLeader { .. })

@@ -12,7 +12,7 @@ use crate::observed::{PodState, VolumeState};
 use crate::reason::Reason;
 use crate::report::{Outcome, report};
 use crate::settings::Settings;
-use crate::{plan, validate};
+use crate::{EffectiveSpec, plan};
 
 /// Their claims were deleted while they ran. Whoever has no process any more has no disk either, and the last one has
 /// its own only as long as it is not stopped.
@@ -130,7 +130,7 @@ fn what_was_begun_is_not_forgotten_over_upkeep() {
     confirm(&mut world);
     until_begun(&mut world);
     let observed = world.observe();
-    let effective = validate(&observed).expect("the spec is valid");
+    let effective = EffectiveSpec::of(&observed);
     let plan = plan(&effective, &observed, &["Service db-members".to_owned()]);
     assert_eq!(plan.reason, Reason::Drift);
     let outcome = Outcome::Planned { effective: &effective, plan: &plan, failed: None, refused: false };

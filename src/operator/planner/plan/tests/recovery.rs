@@ -7,6 +7,7 @@ use kvorum_api::{
 
 use super::model::World;
 use super::stories::{assert_story, with_a_learner_about_to_start, without_syncs};
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::{Node, VolumeState};
 use crate::reason::Reason;
@@ -224,7 +225,7 @@ fn disks_that_were_put_in_the_place_of_others_are_no_proof() {
         observed
             .volumes_mut()
             .for_each(|(_, member_volume)| member_volume.persistent_volume = Some(volume.to_owned()));
-        let effective = crate::validate(&observed).expect("the spec is valid");
+        let effective = EffectiveSpec::of(&observed);
         match crate::plan(&effective, &observed, &[]).reason {
             Reason::Recover { plan: Some(plan), .. } => plan.verdict.to_string(),
             other => panic!("{other}"),

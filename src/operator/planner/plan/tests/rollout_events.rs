@@ -3,13 +3,13 @@
 use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, Phase};
 
 use super::model::World;
+use crate::effective::EffectiveSpec;
 use crate::observed::Probe;
 use crate::plan::plan;
 use crate::reason::Reason;
 use crate::report::{Event, Outcome, Report, report};
 use crate::settings::Settings;
 use crate::step::Step;
-use crate::validate::as_valid;
 
 /// Reconciles once, and returns the events.
 fn reconcile(world: &mut World) -> Vec<Event> {
@@ -83,7 +83,7 @@ fn a_new_member_that_does_not_respond_yet_raises_no_warning() {
     world.advance_all();
     let mut observed = world.observe();
     observed.member_mut(&world.name(0)).status = Probe::no_response("connection refused");
-    let effective = as_valid(&observed);
+    let effective = EffectiveSpec::of(&observed);
     let plan = plan(&effective, &observed, &[]);
     let report = report(
         &observed,

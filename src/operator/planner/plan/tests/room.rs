@@ -4,9 +4,9 @@ use kvorum_api::{NextAction, OnDrain, OperationKind, RecoveryVerdict};
 
 use super::model::{Site, World};
 use super::stories::{changes, with_a_learner_about_to_start};
+use crate::effective::EffectiveSpec;
 use crate::observed::{Node, Observed, PodState, Topology};
 use crate::step::Step;
-use crate::validate::as_valid;
 
 const NODES: &[&str] = &["a1", "b1", "c1"];
 
@@ -24,7 +24,7 @@ fn run(world: &mut World, minutes: usize) -> Vec<String> {
 }
 
 fn step(observed: &Observed) -> Step {
-    crate::plan(&as_valid(observed), observed, &[]).step
+    crate::plan(&EffectiveSpec::of(observed), observed, &[]).step
 }
 
 fn advice(world: &World) -> &str {
@@ -202,5 +202,5 @@ fn the_initial_members_stay_voters_until_the_first_election() {
     world.settle_until(|plan| plan.step.kind() == "Grant");
     world.status.cluster_id = Some("c1".to_owned());
     let observed = world.observe();
-    assert_eq!(crate::owned_resources(&as_valid(&observed), &observed).voters.len(), 3);
+    assert_eq!(crate::owned_resources(&EffectiveSpec::of(&observed), &observed).voters.len(), 3);
 }

@@ -4,11 +4,11 @@ use kvorum_api::{Phase, RetentionPolicy};
 use serde_json::json;
 
 use super::model::World;
+use crate::effective::EffectiveSpec;
 use crate::observed::{PodState, VolumeAnnotations};
 use crate::plan::owned_resources;
 use crate::settings::Settings;
 use crate::step::Step;
-use crate::validate::as_valid;
 
 #[track_caller]
 pub(super) fn assert_story(story: &[String], expected: &str) {
@@ -413,7 +413,7 @@ fn each_step_is_told_by_one_event() {
 fn no_more_than_one_voter_may_be_evicted_at_once() {
     for (replicas, stay) in [(1, 0), (2, 2), (3, 2), (4, 3), (5, 4), (7, 6)] {
         let seen = World::settled(replicas).look().seen;
-        assert_eq!(owned_resources(&as_valid(&seen), &seen).min_available, stay, "of {replicas}");
+        assert_eq!(owned_resources(&EffectiveSpec::of(&seen), &seen).min_available, stay, "of {replicas}");
     }
 }
 
@@ -422,7 +422,7 @@ fn no_more_than_one_voter_may_be_evicted_at_once() {
 fn members_have_names_as_soon_as_somebody_may_ask_for_them() {
     let have_names = |mut world: World| {
         let seen = world.look().seen;
-        owned_resources(&as_valid(&seen), &seen).names
+        owned_resources(&EffectiveSpec::of(&seen), &seen).names
     };
     assert!(!have_names(World::new(1)));
     assert!(have_names(World::new(2)));

@@ -4,13 +4,13 @@ use kvorum_api::{ConditionReason, ConditionType, OperationKind, Protection, TlsS
 use kvorum_core::feature::FeatureLevel;
 
 use super::model::World;
+use crate::effective::EffectiveSpec;
 use crate::observed::{Observed, Probe, ProbeErrorKind};
 use crate::plan::plan;
 use crate::reason::Reason;
 use crate::report::{Outcome, report};
 use crate::step::{Plan, Step};
 use crate::tls::{TlsFault, TlsMode, is_https};
-use crate::validate::as_valid;
 
 fn cluster(replicas: i32, tls: bool) -> World {
     let mut world = World::new(replicas);
@@ -111,7 +111,7 @@ fn a_cluster_at_level_zero_waits() {
 fn plan_with(world: &World, change: impl FnOnce(&mut Observed)) -> Plan {
     let mut observed = world.observe();
     change(&mut observed);
-    plan(&as_valid(&observed), &observed, &[])
+    plan(&EffectiveSpec::of(&observed), &observed, &[])
 }
 
 fn expire(observed: &mut Observed) {
@@ -174,7 +174,7 @@ fn an_outage_is_blamed_on_the_certificates_that_cause_it() {
         let mut observed = world.observe();
         observed.members.values_mut().for_each(|member| member.status = Probe::no_response("reset"));
         fault(&mut observed);
-        let effective = as_valid(&observed);
+        let effective = EffectiveSpec::of(&observed);
         let plan = plan(&effective, &observed, &[]);
         let outcome = Outcome::Planned { effective: &effective, plan: &plan, failed: None, refused: false };
         format!("{:?}", report(&observed, outcome).status)
@@ -195,7 +195,7 @@ fn no_member_starts_with_unusable_certificates() {
     set_tls(&mut running, true);
     let mut observed = running.observe();
     expire(&mut observed);
-    assert!(as_valid(&observed).settings.tls().mode.is_off());
+    assert!(EffectiveSpec::of(&observed).settings.tls().mode.is_off());
 }
 
 #[test]

@@ -16,7 +16,7 @@ fn copied(origin: &str, copies: u32) -> Observed {
 }
 
 fn step(observed: &Observed) -> Step {
-    plan(&validate(observed).unwrap(), observed, &[]).step
+    plan(&EffectiveSpec::of(observed), observed, &[]).step
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn the_members_can_reveal_a_copy_that_the_annotations_do_not() {
     let copy = Response::Unusable { fault: DataFault::Copied, detail: "a copy".into(), position: None };
     observed.responses_mut().for_each(|(_, response)| *response = copy.clone());
     for (name, annotations) in
-        crate::owned_resources(&validate(&observed).unwrap(), &observed).volume_annotations
+        crate::owned_resources(&EffectiveSpec::of(&observed), &observed).volume_annotations
     {
         observed.volume_mut(&name).unwrap().annotations = Some(annotations);
     }
@@ -94,7 +94,7 @@ fn pods_that_velero_is_filling_stay_unless_they_could_join_their_original() {
             pod.file_restore = Some(crate::observed::FileRestore { has_strict_peer_urls });
         }
         for _ in 0..3 {
-            let plan = plan(&validate(&observed).unwrap(), &observed, &[]);
+            let plan = plan(&EffectiveSpec::of(&observed), &observed, &[]);
             assert_eq!(plan.step == Step::Nothing, has_strict_peer_urls || origin == "prod/db", "{plan:?}");
             assert!(plan.reason.to_string().contains("Velero"), "{plan:?}");
             observed.last_status = report_of(&observed).status;

@@ -6,9 +6,9 @@ use kvorum_api::ConditionStatus::{False, True, Unknown};
 use kvorum_api::ConditionType::PlacementSafe;
 
 use super::{holds, look, report_of};
+use crate::effective::EffectiveSpec;
 use crate::observed::{Avoid, Nodes, Observed, PodState, Topology, Volume};
 use crate::step::Step;
-use crate::validate::validate;
 
 /// A node's zone is its first letter.
 fn cluster(members: [&str; 3], suitable: &[&str]) -> Observed {
@@ -24,7 +24,7 @@ fn cluster(members: [&str; 3], suitable: &[&str]) -> Observed {
 }
 
 fn step(observed: &Observed) -> Step {
-    crate::plan(&validate(observed).unwrap(), observed, &[]).step
+    crate::plan(&EffectiveSpec::of(observed), observed, &[]).step
 }
 
 #[test]

@@ -19,7 +19,7 @@ fn name(ordinal: u32) -> MemberName {
 /// Three members, led by db-0, which is connected to the members with these IDs.
 fn cluster(silent: &[u32], linked: &[u64]) -> Observed {
     let mut observed = look(silent);
-    let settings = validate(&observed).unwrap().settings;
+    let settings = EffectiveSpec::of(&observed).settings;
     observed.pods_mut().for_each(|(_, pod)| pod.settings = settings.clone());
     let up: std::collections::BTreeSet<_> = linked.iter().copied().map(MemberId).collect();
     observed.links = Some(Links { settled: up.clone(), up });
@@ -39,7 +39,7 @@ fn run(observed: &mut Observed, ordinal: u32) -> &mut MemberState {
 }
 
 fn plan_of(observed: &Observed) -> Plan {
-    plan(&validate(observed).unwrap(), observed, &[])
+    plan(&EffectiveSpec::of(observed), observed, &[])
 }
 
 /// Publishes the status, and returns its events about single members.
@@ -158,10 +158,10 @@ fn a_damaged_member_is_replaced_only_if_its_repair_has_stalled() {
 #[test]
 fn a_stalled_member_that_serves_leaves_the_service_first() {
     let mut observed = cluster(&[], &[2, 3]);
-    let before = owned_resources(&validate(&observed).unwrap(), &observed);
+    let before = owned_resources(&EffectiveSpec::of(&observed), &observed);
     damage(&mut observed, 2, 300);
     assert_eq!(plan_of(&observed).waiting_on, Some(WaitingOn::EndpointRemoval { members: vec![name(2)] }));
-    assert_ne!(owned_resources(&validate(&observed).unwrap(), &observed), before);
+    assert_ne!(owned_resources(&EffectiveSpec::of(&observed), &observed), before);
     observed.pod_mut(&name(2)).unwrap().ready = false;
     assert_eq!(plan_of(&observed).step, Step::Remove { member: name(2), id: MemberId(3) });
 }

@@ -1,14 +1,14 @@
 //! How a failed handshake reaches the planner, with real TLS on loopback.
 
 use kvorum_client::{Client, Names, Timeouts};
+use kvorum_planner::observed::ProbeErrorKind;
+use kvorum_planner::{MemberPod, PodState, Settings};
 use kvorum_tls::{Acceptor, KeyPairFiles, Protocol, Protocols, ServerOptions, Side, Workers};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::*;
-use crate::observed::ProbeErrorKind;
-use crate::{MemberPod, PodState, Settings};
 
 const RUNNING: &[Protocol] = &[Protocol::Http2, Protocol::Http1];
 /// A member that is starting refuses HTTP/2 before it looks at any certificate.

@@ -13,6 +13,7 @@ use kvorum_planner::backup::drill::{ObservedDrill, is_drill_pod};
 use kvorum_planner::backup::pod::{SECRETS_HASH, pod_state};
 use kvorum_planner::backup::reader::{ObservedReaders, is_reader_pod};
 use kvorum_planner::backup::schedule::{self, ObservedSchedule, SCHEDULE_LABEL};
+use kvorum_planner::helper::JobState;
 
 use super::objects::{cached_children, spec_hash};
 use super::{BackupContext, RETRY_INTERVAL, Reconcile};
@@ -20,7 +21,6 @@ use crate::build::archiver::{archiver_pod, avoid_lost};
 use crate::build::drill::{drill_attempt, drill_pod};
 use crate::build::reader::reader_pod;
 use crate::build::secrets_hash::{secret_uses, secrets_hash};
-use crate::helper::JobState;
 use crate::helper_status;
 use crate::platform::PlatformError;
 use crate::platform::kubernetes::helper_pods::status_address;

@@ -6,18 +6,19 @@
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, Volume};
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::ListParams;
+use kvorum_planner::effective::EffectiveSpec;
+use kvorum_planner::import::{Admission, JobRequest};
+use kvorum_planner::observed::Observed;
+use kvorum_planner::plan::new_member_options;
+use kvorum_planner::step::StartOptions;
+use kvorum_planner::validate::{bytes, validate};
 
 use super::helper_pods::missing_dependency;
 use super::resource_quota::{Replacement, fits_quota_without, shortage};
 use super::volumes::class_of;
 use super::{Found, Kubernetes, failed};
 use crate::build::{self, Values};
-use crate::import::{Admission, JobRequest};
-use crate::observed::Observed;
-use crate::plan::new_member_options;
 use crate::platform::PlatformError;
-use crate::step::StartOptions;
-use crate::validate::{EffectiveSpec, bytes, validate};
 
 impl Kubernetes {
     pub(super) async fn admit_new_members(
@@ -26,8 +27,8 @@ impl Kubernetes {
         observed: &Observed,
         found: &Found,
     ) -> Result<Admission, PlatformError> {
-        let effective =
-            validate(observed).map_err(|error| PlatformError::new("check the new members", error))?;
+        validate(observed).map_err(|error| PlatformError::new("check the new members", error))?;
+        let effective = EffectiveSpec::of(observed);
         let helper = match helper {
             // The start of the job reports a source that cannot be resolved.
             Some(request) => self.build_import_pod(request, observed, found).await.ok(),

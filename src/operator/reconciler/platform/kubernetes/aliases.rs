@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Service;
 use kube::ResourceExt;
+use kvorum_planner::effective::EffectiveSpec;
 use serde_json::{Value, json};
 
 use crate::build::{ALIAS_LABEL, CLUSTER_LABEL, alias_services};
-use crate::validate::EffectiveSpec;
 
 /// A change to one alias.
 #[derive(Clone, Debug, PartialEq)]
@@ -84,12 +84,12 @@ fn patch(live: &Service, desired: &Service) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::observed::Observed;
-    use crate::validate::validate;
+    use kvorum_planner::effective::EffectiveSpec;
+    use kvorum_planner::observed::Observed;
 
     fn cluster(aliases: Value) -> EffectiveSpec {
         let spec = serde_json::from_value(json!({ "service": { "aliases": aliases } })).unwrap();
-        validate(&Observed { spec, ..Observed::empty() }).unwrap()
+        EffectiveSpec::of(&Observed { spec, ..Observed::empty() })
     }
 
     #[test]

@@ -6,12 +6,12 @@ use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 use kube::api::ListParams;
 use kvorum_api::{BackupPhase, ImportPhase, KvorumBackup, KvorumBackupSchedule, KvorumCluster};
+use kvorum_planner::observed::{BackupSource, Backups, Observed, RestorePoint, Schedule};
 use parking_lot::Mutex;
 
 use super::Guarded;
 use super::Kubernetes;
 use super::error::failed;
-use crate::observed::{BackupSource, Backups, Observed, RestorePoint, Schedule};
 use crate::platform::{PlatformError, chain};
 
 /// A cluster without quorum is reconciled twice a second.

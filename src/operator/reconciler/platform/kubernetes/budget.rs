@@ -20,14 +20,15 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt;
 use kube::api::Patch;
 use kvorum_planner::disruption::Disruption;
+use kvorum_planner::effective::EffectiveSpec;
+use kvorum_planner::names::MemberName;
+use kvorum_planner::pod_status;
 
 use super::cache::Freshness;
 use super::perform::is_refusal;
 use super::{Found, Kubernetes, failed};
-use crate::names::MemberName;
+use crate::build;
 use crate::platform::{Evicted, PlatformError};
-use crate::validate::EffectiveSpec;
-use crate::{build, pod_status};
 
 /// The disruption controller forgets an eviction whose Pod is not deleted within this time.
 const EVICTION_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);

@@ -12,15 +12,15 @@ use kube::client::Body;
 use kube::runtime::events::Reporter;
 use kvorum_api::RetentionPolicy;
 use kvorum_core::clock::ManualClock;
+use kvorum_planner::effective::EffectiveSpec;
+use kvorum_planner::plan::plan;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::tests::{effective, member, now, settled, status};
 use super::*;
 use crate::leader_lease::LeaderLease;
-use crate::plan::plan;
 use crate::reconcile::Reconciler;
-use crate::validate::validate;
 
 const INVALID: &str =
     "spec.LoadBalancerSourceRanges: Forbidden: may only be used when `type` is 'LoadBalancer'";
@@ -87,7 +87,7 @@ impl Api {
         runtime.block_on(async {
             let place = self.place();
             let (observed, found) = place.observe().await.expect("all can be read");
-            let effective = validate(&observed).expect("the spec is valid");
+            let effective = EffectiveSpec::of(&observed);
             let plan = plan(&effective, &observed, &[]);
             place.perform(&plan.step, &effective, &observed, &found).await.expect("it is performed");
             (plan.step, self.writes.lock().clone())

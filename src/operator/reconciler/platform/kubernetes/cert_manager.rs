@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::{Api, ResourceExt};
+use kvorum_planner::observed::Identity;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::api_server::post_params;
 use super::{Kubernetes, failed};
-use crate::observed::Identity;
 use crate::platform::PlatformError;
 use crate::platform::secret::name_conflict;
 

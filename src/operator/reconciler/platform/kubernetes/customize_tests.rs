@@ -2,15 +2,15 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
+use kvorum_planner::effective::EffectiveSpec;
+use kvorum_planner::names::PROTECTED_LABEL;
+use kvorum_planner::settings::Settings;
 use serde_json::{Value, from_value, json};
 
 use super::tests::{effective, member, settled};
 use super::{Found, drift, observe};
 use crate::build::metadata::{Eviction, patch, update_claim, update_pod};
 use crate::build::{self, SETTINGS};
-use crate::names::PROTECTED_LABEL;
-use crate::settings::Settings;
-use crate::validate::EffectiveSpec;
 
 const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 

@@ -9,6 +9,10 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt;
+use kvorum_planner::effective::EffectiveSpec;
+use kvorum_planner::names::{MemberName, SERVICE_ALIAS};
+use kvorum_planner::observed::VolumeAnnotations;
+use kvorum_planner::step::OwnedResources;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -22,10 +26,6 @@ use crate::build::{
     FINALIZER, LEARNER, LEAVING, ROLE_LABEL, SETTINGS, VOTER, budget, client_service, headless_service,
     left_service_at, parse_annotations, prune_protection,
 };
-use crate::names::{MemberName, SERVICE_ALIAS};
-use crate::observed::VolumeAnnotations;
-use crate::step::OwnedResources;
-use crate::validate::EffectiveSpec;
 
 /// One thing to bring up to date.
 #[derive(Clone, Debug, PartialEq)]

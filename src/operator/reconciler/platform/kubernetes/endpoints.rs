@@ -7,13 +7,13 @@ use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kvorum_api::{ConditionStatus, ConditionType};
+use kvorum_planner::names::CLIENT_PORT;
+use kvorum_planner::pod_status;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::Found;
 use crate::build::client_name;
-use crate::names::CLIENT_PORT;
-use crate::pod_status;
 
 /// Time for kube-proxy to route to a newly ready Pod. After that the route is assumed to exist, because the
 /// operator itself may have no access to Service addresses.

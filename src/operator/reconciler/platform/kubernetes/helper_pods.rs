@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret};
 use kube::ResourceExt;
+use kvorum_planner::helper::{Dependency, Failure, HelperReason, dependencies};
+use kvorum_planner::pod_status;
 
 use super::api_server::ApiServer;
 use super::error::failed;
 use crate::build::helper::STATUS_PORT;
-use crate::helper::{Dependency, Failure, HelperReason, dependencies};
 use crate::platform::PlatformError;
-use crate::pod_status;
 
 /// Returns the first Secret, key or PVC that the Pod needs but that does not exist. `field` is the path of the spec
 /// field that refers to them.

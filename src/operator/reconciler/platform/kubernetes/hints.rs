@@ -10,6 +10,8 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::api::Patch;
 use kvorum_core::hints::{Hint, render};
+use kvorum_planner::names::MemberName;
+use kvorum_planner::pod_status;
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -19,9 +21,7 @@ use super::perform::is_refusal;
 use super::{Found, Kubernetes, failed};
 use crate::build::addressing;
 use crate::build::hints::{PEER_HINTS, has_hints_volume};
-use crate::names::MemberName;
 use crate::platform::PlatformError;
-use crate::pod_status;
 
 /// The plan's step waits for the patches, so a webhook that hangs must not hold them for long.
 const PATCH_TIMEOUT: Duration = Duration::from_secs(2);

@@ -7,6 +7,12 @@ use kvorum_api::{
     BackupPhase, HelperPodSettings, ImportFailure, KvorumBackup, KvorumBackupSchedule, RestoreBootstrap,
 };
 use kvorum_core::transfer::SUCCESSOR_VARIABLE;
+use kvorum_planner::import::{
+    Job, JobKind, JobRequest, JobState, Jobs, failure, job_failure, job_kinds, role,
+};
+use kvorum_planner::in_place::job_source;
+use kvorum_planner::observed::Observed;
+use kvorum_planner::pod_status;
 
 use super::api_server::post_params;
 use super::helper_pods::{missing_dependency, status_address};
@@ -14,11 +20,7 @@ use super::{Found, Kubernetes, failed};
 use crate::build::access::{Access, variable};
 use crate::build::import::{JOB_KEY, accept_variable, import_pod, migration_access};
 use crate::build::store::restore_access;
-use crate::import::{Job, JobKind, JobRequest, JobState, Jobs, failure, job_failure, job_kinds, role};
-use crate::in_place::job_source;
-use crate::observed::Observed;
 use crate::platform::{PlatformError, chain};
-use crate::pod_status;
 
 /// The field that configures the Pods.
 const POD_SETTINGS: &str = "spec.bootstrap.transferPod";
@@ -174,7 +176,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::helper::CONTAINER;
+    use kvorum_planner::helper::CONTAINER;
 
     #[test]
     fn a_failed_restore_names_the_field_of_its_own_pod() {

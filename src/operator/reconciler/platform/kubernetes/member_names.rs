@@ -23,6 +23,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use kvorum_api::KvorumCluster;
+use kvorum_planner::effective::EffectiveSpec;
+use kvorum_planner::names::{CLIENT_PORT, SERVICE_ALIAS};
+use kvorum_planner::observed::Observed;
+use kvorum_planner::plan::owned_resources;
+use kvorum_planner::pod_status;
+use kvorum_planner::step::OwnedResources;
 use serde_json::{Value, json};
 
 use super::aliases::{is_alias, is_headless};
@@ -31,13 +37,7 @@ use super::observe::belongs_to;
 use super::perform::is_refusal;
 use super::{Found, Kubernetes, Object, failed};
 use crate::build::{ALIAS_LABEL, CLUSTER_LABEL, FIELD_MANAGER, labels};
-use crate::names::{CLIENT_PORT, SERVICE_ALIAS};
-use crate::observed::Observed;
-use crate::plan::owned_resources;
 use crate::platform::{PlatformError, chain};
-use crate::pod_status;
-use crate::step::OwnedResources;
-use crate::validate::EffectiveSpec;
 
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
 

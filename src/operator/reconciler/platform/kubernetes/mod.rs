@@ -52,6 +52,11 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::Api;
 use kube::runtime::events::Recorder;
 use kvorum_planner::disruption::Disruption;
+use kvorum_planner::effective::EffectiveSpec;
+use kvorum_planner::import::{Admission, JobKind, JobRequest, Jobs};
+use kvorum_planner::names::MemberName;
+use kvorum_planner::observed::{Identity, Observed};
+use kvorum_planner::step::{OwnedResources, StartOptions, Step};
 
 pub(crate) use self::api_server::post_params;
 pub use self::api_server::{ApiServer, Object};
@@ -67,11 +72,6 @@ pub use self::server_clock::ServerClock;
 pub(crate) use self::watch::watch;
 use super::{Platform, PlatformError, Report, Secret, SecretData};
 use crate::build::Image;
-use crate::import::{Admission, JobKind, JobRequest, Jobs};
-use crate::names::MemberName;
-use crate::observed::{Identity, Observed};
-use crate::step::{OwnedResources, StartOptions, Step};
-use crate::validate::EffectiveSpec;
 use kvorum_api::{ImportFailure, KvorumCluster, KvorumClusterStatus};
 
 #[cfg(test)]
@@ -120,7 +120,7 @@ pub struct Kubernetes {
 /// The Kubernetes objects of one observation.
 #[derive(Clone, Debug)]
 pub struct Found {
-    declared_storage: Option<crate::observed::DeclaredStorage>,
+    declared_storage: Option<kvorum_planner::observed::DeclaredStorage>,
     /// The time of the observation.
     now: Timestamp,
     cluster: KvorumCluster,

@@ -6,14 +6,14 @@ use std::sync::atomic::Ordering;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::ResourceExt;
 use kvorum_api::KvorumCluster;
+use kvorum_planner::effective::EffectiveSpec;
+use kvorum_planner::names::discovery_name;
 
 use super::cache::Freshness;
 use super::drift::Drift;
 use super::{Kubernetes, Object, failed};
 use crate::build::{headless_name, network_policies};
-use crate::names::discovery_name;
 use crate::platform::chain;
-use crate::validate::EffectiveSpec;
 
 impl Object for NetworkPolicy {}
 

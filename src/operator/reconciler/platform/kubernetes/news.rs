@@ -4,11 +4,11 @@
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt;
+use kvorum_planner::observed::{MemberPod, PodState};
+use kvorum_planner::pod_status;
 
 use super::{observe, volumes};
 use crate::build::{ROLE_LABEL, parse_annotations};
-use crate::observed::{MemberPod, PodState};
-use crate::pod_status;
 
 /// A Pod as a process. How far it is on its way to run is looked at in any case while that is waited for.
 pub fn of_pod(pod: &Pod) -> impl PartialEq + Send + use<> {

@@ -10,13 +10,13 @@ use k8s_openapi::api::core::v1::{Node, NodeStatus};
 use kube::api::ObjectMeta;
 use kube::runtime::watcher::{self, Event};
 use kube::{Api, Client, ResourceExt};
+use kvorum_planner::observed::{Observed, Topology};
 use parking_lot::Mutex;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::nodes::NodePin;
 use super::placement::summarize;
 use super::watch::{is_forbidden, watch};
-use crate::observed::{Observed, Topology};
 
 #[derive(Default)]
 pub(super) struct NodeCache {

@@ -2,8 +2,7 @@
 
 use k8s_openapi::api::core::v1::{Node as KubeNode, PersistentVolume, Taint, Toleration};
 use kube::ResourceExt;
-
-use crate::observed::Node;
+use kvorum_planner::observed::Node;
 
 /// Topology keys that identify one node, in addition to those that end in `/node`.
 const NODE_KEYS: &[&str] = &["kubernetes.io/hostname", "openebs.io/nodename", "openebs.io/nodeid"];

@@ -4,6 +4,17 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 use kube::core::ObjectMeta;
+use kvorum_planner::names::{
+    CLIENT_PORT, CONFIRM, CONFIRM_EMPTY, CONFIRM_RECOVERY, DISCOVERY_PORT, MemberName, REPLACE, RESTART,
+    discovery_name,
+};
+use kvorum_planner::observed::{
+    Claim, Confirmed, Growth, Identity, Member, MemberPod, Observed, PodState, Registry, Service, Volume,
+    VolumeState,
+};
+use kvorum_planner::pod_status::{self, ContainerState};
+use kvorum_planner::settings::Settings;
+use kvorum_planner::validate::bytes;
 
 use super::volumes::OfflineResize;
 use super::{Found, causes, orphan, sidecars, volumes};
@@ -11,18 +22,7 @@ use crate::build::{
     CLUSTER_LABEL, DISCOVERY, HOLDS, MEMBER, REQUESTED_CLASS, SETTINGS, addressing, left_service_at,
     parse_annotations,
 };
-use crate::names::{
-    CLIENT_PORT, CONFIRM, CONFIRM_EMPTY, CONFIRM_RECOVERY, DISCOVERY_PORT, MemberName, REPLACE, RESTART,
-    discovery_name,
-};
-use crate::observed::{
-    Claim, Confirmed, Growth, Identity, Member, MemberPod, Observed, PodState, Registry, Service, Volume,
-    VolumeState,
-};
 use crate::platform::{PlatformError, last_error};
-use crate::pod_status::{self, ContainerState};
-use crate::settings::Settings;
-use crate::validate::bytes;
 
 /// A Pod that its node rejects is not recreated before this age.
 const REJECTION_BACKOFF: SignedDuration = SignedDuration::from_secs(10);

@@ -3,9 +3,9 @@
 use kube::ResourceExt;
 use kube::api::ListParams;
 use kvorum_api::KvorumCluster;
+use kvorum_planner::observed::Observed;
 
 use super::{Kubernetes, failed};
-use crate::observed::Observed;
 use crate::platform::PlatformError;
 
 impl Kubernetes {

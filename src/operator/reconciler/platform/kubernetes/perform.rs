@@ -7,6 +7,11 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
 use kube::ResourceExt;
 use kube::api::{DeleteParams, Patch, Preconditions};
 use kvorum_api::{KvorumCluster, RetentionPolicy};
+use kvorum_planner::effective::EffectiveSpec;
+use kvorum_planner::names::{MemberName, RESTART, discovery_name};
+use kvorum_planner::observed::{Observed, VolumeAnnotations};
+use kvorum_planner::step::{OwnedResources, StartOptions, Step};
+use kvorum_planner::validate::bytes;
 use serde::Serialize;
 use serde_json::json;
 
@@ -20,11 +25,7 @@ use crate::build::metadata::{Eviction, update_pod};
 use crate::build::{
     self, CLUSTER_LABEL, FINALIZER, LEAVING, LEFT_SERVICE_AT, ROLE_LABEL, every_annotation_of,
 };
-use crate::names::{MemberName, RESTART, discovery_name};
-use crate::observed::{Observed, VolumeAnnotations};
 use crate::platform::PlatformError;
-use crate::step::{OwnedResources, StartOptions, Step};
-use crate::validate::{EffectiveSpec, bytes};
 
 /// An object of ours stands under a name that somebody else took.
 #[derive(Debug, thiserror::Error)]

@@ -6,10 +6,10 @@ use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::{Node, NodeSelectorRequirement, NodeSelectorTerm};
 use kube::ResourceExt;
 use kvorum_api::{PodSettings, REPLICAS_MAX};
+use kvorum_planner::observed::{Nodes, Observed};
 
 use super::nodes::tolerates;
 use crate::build::ZONE;
-use crate::observed::{Nodes, Observed};
 
 /// A node that has just returned may fail again.
 const READY_MIN: SignedDuration = SignedDuration::from_secs(30);

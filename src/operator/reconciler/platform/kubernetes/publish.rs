@@ -3,9 +3,9 @@
 use kube::Resource;
 use kube::runtime::events::{Event, EventType};
 use kvorum_api::{KvorumCluster, KvorumClusterStatus};
+use kvorum_planner::observed::Observed;
 
 use super::{Found, Kubernetes, failed};
-use crate::observed::Observed;
 use crate::platform::{self, PlatformError, Report, chain};
 
 /// Kubernetes takes no longer note.

@@ -8,13 +8,14 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt;
 use kube::api::ListParams;
 use kvorum_api::KvorumCluster;
+use kvorum_planner::names::{CLUSTER_LABEL, MemberName, discovery_name};
+use kvorum_planner::observed::DeclaredStorage;
+use kvorum_planner::space;
 
 use super::cache::Freshness;
 use super::{Found, Kubernetes, Object, failed, volumes};
-use crate::names::{CLUSTER_LABEL, MemberName, discovery_name};
-use crate::observed::DeclaredStorage;
+use crate::build;
 use crate::platform::PlatformError;
-use crate::{build, space};
 
 /// The annotation with the leader election Lease, as `NAMESPACE/NAME`, of the operator that manages a resource.
 pub(crate) const MANAGED_BY: &str = "kvorum.dev/managed-by";
@@ -49,7 +50,7 @@ impl Kubernetes {
         let requested = bound.filter_map(|claim| volumes::requested(claim)).fold(0.0, f64::max);
         let capacity = in_use.values().filter_map(|claim| volumes::size(claim)).fold(requested, f64::min);
         let declared_storage =
-            crate::validate::bytes(&cluster.spec.storage.size).map(|size| DeclaredStorage {
+            kvorum_planner::validate::bytes(&cluster.spec.storage.size).map(|size| DeclaredStorage {
                 size_bytes: size as u64,
                 default_quota_bytes: build::default_quota_bytes(size, build::Values::of(&cluster)),
             });

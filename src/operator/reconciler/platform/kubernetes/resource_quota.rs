@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Container, PersistentVolumeClaim, Pod, ResourceQuota};
 use kube::ResourceExt;
+use kvorum_planner::pod_status;
 
 use super::volumes::{class_of, requested};
 use crate::build::helper::parse_millis;
-use crate::pod_status;
 
 /// What a restore in place creates and deletes.
 pub(super) struct Replacement<'a> {

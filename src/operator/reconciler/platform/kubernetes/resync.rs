@@ -10,13 +10,13 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::api::Patch;
 use kvorum_core::types::MemberId;
+use kvorum_planner::observed::{Observed, Response};
+use kvorum_planner::pod_status::{self, node, scheduled_at};
 use serde_json::json;
 
 use super::{Found, Kubernetes, failed};
 use crate::build::hints::has_hints_volume;
-use crate::observed::{Observed, Response};
 use crate::platform::chain;
-use crate::pod_status::{self, node, scheduled_at};
 
 /// The annotation with the time of the last request.
 const TRIED_AGAIN_AT: &str = "kvorum.dev/tried-again-at";

@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::{self as core, Pod};
 use kube::ResourceExt;
 use kube::api::{DeleteParams, ObjectMeta, Patch, Preconditions};
 use kvorum_planner::connection::{ACCEPT_FROM, is_reserved};
+use kvorum_planner::observed::Identity;
 use parking_lot::Mutex;
 use serde_json::json;
 
@@ -18,7 +19,6 @@ use super::secret_cache::SecretCache;
 use super::secret_owners::{has_owner, set_controller};
 use super::{Kubernetes, failed};
 use crate::build::{self, CLUSTER_LABEL};
-use crate::observed::Identity;
 use crate::platform::secret::check_name;
 use crate::platform::{PlatformError, Secret, SecretData};
 

@@ -2,9 +2,8 @@
 
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use kube::ResourceExt;
-
-use crate::observed::{FileRestore, PodState};
-use crate::pod_status::{self, ContainerState};
+use kvorum_planner::observed::{FileRestore, PodState};
+use kvorum_planner::pod_status::{self, ContainerState};
 
 /// Returns the state of a scheduled Pod that waits for one of these before it can start the server.
 pub(super) fn startup_state(pod: &Pod) -> Option<PodState> {

@@ -4,12 +4,12 @@ use k8s_openapi::api::core::v1::{
     Node as KubeNode, PersistentVolume, PersistentVolumeClaim, Pod, Toleration,
 };
 use kvorum_api::KvorumClusterSpec;
+use kvorum_planner::observed::{Growth, Node};
 use serde_json::{Value, json};
 
 use super::nodes::{pin_of, state};
 use super::topology::is_starting;
 use super::volumes::{Classes, growth, needs_expansion};
-use crate::observed::{Growth, Node};
 
 fn node(spec: Value) -> KubeNode {
     serde_json::from_value(json!({ "metadata": { "name": "node-1" }, "spec": spec })).expect("a Node")

@@ -6,12 +6,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::KvorumClusterSpec;
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::ClusterId;
+use kvorum_planner::observed::{PodState, VolumeAnnotations, VolumeState};
+use kvorum_planner::settings::Settings;
+use kvorum_planner::step::{InitialClusterState, PeerDiscovery, StartOptions};
 
 use super::*;
 use crate::build;
-use crate::observed::{PodState, VolumeAnnotations, VolumeState};
-use crate::settings::Settings;
-use crate::step::{InitialClusterState, PeerDiscovery, StartOptions};
 
 const UID: &str = "0f8c";
 

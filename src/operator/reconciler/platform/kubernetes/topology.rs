@@ -14,6 +14,10 @@ use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::ListParams;
 use kube::{Api, Resource};
 use kvorum_api::{KvorumCluster, KvorumClusterSpec, OnDrain};
+use kvorum_planner::names::MemberName;
+use kvorum_planner::observed::{Memory, Node};
+use kvorum_planner::protection::requested_settings;
+use kvorum_planner::{pod_status, timing};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
@@ -22,11 +26,7 @@ use super::error::failed;
 use super::nodes::{NodePin, pin_of, state};
 use super::observe::{restart_value, settings_of};
 use super::volumes::{Claims, Classes, class_of, is_smaller, needs_larger_quota, was_bound};
-use crate::names::MemberName;
-use crate::observed::{Memory, Node};
 use crate::platform::PlatformError;
-use crate::protection::requested_settings;
-use crate::{pod_status, timing};
 
 /// A Pod that was scheduled this recently is starting normally. With fifty Pods on one node, the last takes this long.
 const STARTUP_TIME: SignedDuration = SignedDuration::from_secs(30);

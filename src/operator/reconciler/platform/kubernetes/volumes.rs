@@ -7,11 +7,11 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::ResourceExt;
 use kvorum_api::KvorumClusterSpec;
+use kvorum_planner::names::MemberName;
+use kvorum_planner::observed::Growth;
+use kvorum_planner::validate::bytes;
 
 use crate::build::{is_quota_outdated, parse_annotations};
-use crate::names::MemberName;
-use crate::observed::Growth;
-use crate::validate::bytes;
 
 /// The PVC conditions that report a failed expansion.
 const RESIZE_FAILED: &[&str] = &["ControllerResizeError", "NodeResizeError"];
@@ -174,6 +174,8 @@ pub(super) fn offline_resize(
         .filter(|time| now.duration_since(*time) >= ONLINE_RESIZE_TIME)?;
     match pod.creation_timestamp()?.0 <= since {
         true => Some(OfflineResize::NeedsRestart),
-        false => crate::pod_status::condition(pod, "Ready", true).map(|_| OfflineResize::RestartFailed),
+        false => {
+            kvorum_planner::pod_status::condition(pod, "Ready", true).map(|_| OfflineResize::RestartFailed)
+        }
     }
 }

@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 
 use kvorum_api::{KvorumCluster, KvorumClusterSpec, KvorumClusterStatus};
 use kvorum_core::yaml::{self, InvalidBytes};
-
-use crate::validate::{Invalid, document_with_status, empty_protections};
+use kvorum_planner::validate::{Invalid, document_with_status, empty_protections};
 
 /// The watched document.
 pub(super) struct Document {

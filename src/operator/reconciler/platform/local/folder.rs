@@ -10,12 +10,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use kvorum_api::{KvorumClusterSpec, KvorumClusterStatus};
+use kvorum_planner::import::JobKind;
+use kvorum_planner::names::{MemberName, discovery_name};
+use kvorum_planner::observed::{Volume, VolumeAnnotations};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-
-use crate::import::JobKind;
-use crate::names::{MemberName, discovery_name};
-use crate::observed::{Volume, VolumeAnnotations};
 
 /// The first port that is tried: where clients look for a member when nobody tells them. The next
 /// clusters on this machine come after it.

@@ -9,6 +9,10 @@ use std::{fs, io};
 use jiff::Timestamp;
 use kvorum_api::ConditionReason::{ImportFailed, SourceInvalid};
 use kvorum_api::{Bootstrap, ImportFailure};
+use kvorum_planner::helper::{Failure, HelperReason, result_state};
+use kvorum_planner::import::{Job, JobKind, JobRequest, JobState, Jobs, failure, job_kinds};
+use kvorum_planner::in_place::job_source;
+use kvorum_planner::observed::{Observed, PodState};
 use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 
@@ -17,10 +21,6 @@ use super::{Local, folder};
 use crate::build::access::Access;
 use crate::build::import::{accept_variable, migration_access, target_access};
 use crate::build::store::{identity_access, restore_access};
-use crate::helper::{Failure, HelperReason, result_state};
-use crate::import::{Job, JobKind, JobRequest, JobState, Jobs, failure, job_kinds};
-use crate::in_place::job_source;
-use crate::observed::{Observed, PodState};
 
 const RECORD_FILE: &str = "job.json";
 const RESULT_FILE: &str = "result.json";

@@ -28,6 +28,14 @@ use std::path::PathBuf;
 
 use jiff::Timestamp;
 use kvorum_api::{ImportFailure, KvorumClusterStatus, RetentionPolicy};
+use kvorum_planner::arguments::{Place, arguments, environment};
+use kvorum_planner::effective::EffectiveSpec;
+use kvorum_planner::import::{JobKind, JobRequest, Jobs};
+use kvorum_planner::names::{
+    Addressing, CONFIRM_EMPTY, CONFIRM_RECOVERY, MemberName, REPLACE, RESTART, discovery_name,
+};
+use kvorum_planner::observed::{Confirmed, Identity, Member, Observed, Registry, VolumeAnnotations};
+use kvorum_planner::step::{OwnedResources, StartOptions, Step};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -35,15 +43,7 @@ use self::folder::Folder;
 use self::process::{Processes, StartedWith};
 use self::secrets::SecretDirectory;
 use super::{Event, Platform, PlatformError, Report, Secret, SecretData};
-use crate::arguments::{Place, arguments, environment};
 use crate::build::import::{forwarding_access, server_variable};
-use crate::import::{JobKind, JobRequest, Jobs};
-use crate::names::{
-    Addressing, CONFIRM_EMPTY, CONFIRM_RECOVERY, MemberName, REPLACE, RESTART, discovery_name,
-};
-use crate::observed::{Confirmed, Identity, Member, Observed, Registry, VolumeAnnotations};
-use crate::step::{OwnedResources, StartOptions, Step};
-use crate::validate::EffectiveSpec;
 
 pub(crate) use folder::FIRST_BASE_PORT;
 pub(crate) use run::run_from_port;
@@ -99,8 +99,12 @@ impl Local {
         }
         command.args(arguments).envs(env);
         if start_options.settings.has_credentials() {
-            let secret = self.secrets_dir().join(crate::auth::credentials_secret_name(&effective.name));
-            command.env(crate::auth::CREDENTIALS_VARIABLE, secret.join(crate::auth::HASHES_KEY));
+            let secret =
+                self.secrets_dir().join(kvorum_planner::auth::credentials_secret_name(&effective.name));
+            command.env(
+                kvorum_planner::auth::CREDENTIALS_VARIABLE,
+                secret.join(kvorum_planner::auth::HASHES_KEY),
+            );
         }
         let source = import::arguments(&forwarding_access(&effective.spec.bootstrap), &self.secrets_dir());
         command.envs(source.iter().filter_map(|argument| server_variable(argument)));
@@ -206,7 +210,7 @@ impl Platform for Local {
         let asked = |annotation: &str| cluster.asks.get(annotation).cloned();
         let (mut spec, status) = (cluster.spec, self.status.lock().clone());
         // A directory has no size that could stand in for a lost status.
-        crate::space::apply(&mut spec.storage, Some(&status), 0.0, 0.0);
+        kvorum_planner::space::apply(&mut spec.storage, Some(&status), 0.0, 0.0);
         let observed = Observed {
             cluster: Identity { name: name.clone(), namespace: "local".to_owned(), uid: cluster.uid },
             generation: cluster.generation,

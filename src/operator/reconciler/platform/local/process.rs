@@ -10,6 +10,9 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kvorum_planner::names::{Addressing, MemberName, discovery_name};
+use kvorum_planner::observed::{MemberPod, PodState, Service};
+use kvorum_planner::settings::Settings;
 use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
@@ -19,10 +22,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::Notify;
 
 use super::folder::{self, Folder};
-use crate::names::{Addressing, MemberName, discovery_name};
-use crate::observed::{MemberPod, PodState, Service};
 use crate::platform::last_error;
-use crate::settings::Settings;
 
 /// A member that has not gone this long after it was told to is killed. Handing over and closing
 /// take well under a second.

@@ -8,9 +8,8 @@ use std::path::{Path, PathBuf};
 use hickory_proto::op::{Message, MessageType, ResponseCode};
 use hickory_proto::rr::rdata::SRV;
 use hickory_proto::rr::{Name, RData, Record, RecordType};
+use kvorum_planner::names::{Addressing, MemberName};
 use tokio::net::UdpSocket;
-
-use crate::names::{Addressing, MemberName};
 
 const SERVICE: &str = "_etcd-server._tcp";
 const TLS_SERVICE: &str = "_etcd-server-ssl._tcp";
@@ -58,8 +57,9 @@ impl Records {
         let members = fs::read_dir(&self.members).into_iter().flatten().flatten();
         let mut volume_annotations =
             members.filter_map(|entry| super::folder::read(&entry.path().join("mark.json")).ok()?);
-        volume_annotations
-            .any(|annotations: crate::VolumeAnnotations| !annotations.retired && !annotations.tls.is_off())
+        volume_annotations.any(|annotations: kvorum_planner::VolumeAnnotations| {
+            !annotations.retired && !annotations.tls.is_off()
+        })
     }
 
     /// The peer ports of the members that were begun.

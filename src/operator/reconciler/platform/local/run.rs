@@ -8,6 +8,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kvorum_api::{ConditionStatus, ConditionType, GROUP, KvorumCluster};
+use kvorum_planner::import::JobKind;
+use kvorum_planner::names::discovery_name;
+use kvorum_planner::validate::Invalid;
 use rand::Rng;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -17,12 +20,9 @@ use super::process::Processes;
 use super::records::Records;
 use super::screen::{Screen, View};
 use super::{Event, Local, Report, shell};
-use crate::import::JobKind;
 use crate::leader_lease::LeaderLease;
-use crate::names::discovery_name;
 use crate::platform::chain;
 use crate::reconcile::Reconciler;
-use crate::validate::Invalid;
 
 /// How often the document is looked at.
 const DOCUMENT_EVERY: Duration = Duration::from_millis(250);

@@ -7,8 +7,8 @@
 use std::io::{self, IsTerminal, Write};
 
 use kvorum_api::{ConditionType, KvorumClusterStatus, MemberHealth, MemberRole, MemberState, MemberStatus};
+use kvorum_planner::names::{Addressing, MemberName};
 
-use crate::names::{Addressing, MemberName};
 use crate::platform::Event;
 
 /// A terminal that does not tell its size is taken for this one.

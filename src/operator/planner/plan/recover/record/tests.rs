@@ -1,8 +1,8 @@
 use kvorum_core::types::{LogIndex, MemberId};
 
 use super::*;
+use crate::effective::EffectiveSpec;
 use crate::observed::{Response, RunningStatus};
-use crate::validate::validate;
 
 /// Three members that serve and refuse changes by hand, as one pass after another sees them.
 struct Story {
@@ -51,14 +51,14 @@ impl Story {
     /// One pass, and what it wrote down.
     fn reconcile(&mut self) -> RecordedMembership {
         self.observed.now += jiff::SignedDuration::from_secs(1);
-        let effective = validate(&self.observed).expect("the spec is valid");
+        let effective = EffectiveSpec::of(&self.observed);
         let membership = Membership::of(&self.observed).expect("a majority serves");
         record(&effective, &membership, &self.step, self.refused, &mut self.status);
         self.status.membership.clone().expect("it is recorded")
     }
 
     fn no_majority(&mut self) -> RecordedMembership {
-        let effective = validate(&self.observed).expect("the spec is valid");
+        let effective = EffectiveSpec::of(&self.observed);
         take_back(&effective, &mut self.status);
         self.status.membership.clone().expect("it was recorded")
     }
@@ -84,7 +84,7 @@ fn the_list_counts_as_managed_from_the_pass_after_all_members_were_found_to_refu
 #[test]
 fn a_look_counts_for_the_next_also_where_no_pass_ends_between_them() {
     let mut story = Story::new();
-    let effective = validate(&story.observed).expect("the spec is valid");
+    let effective = EffectiveSpec::of(&story.observed);
     let mut status = None;
     record_guard(&effective, &story.observed, &mut status);
     story.status = status.expect("all members refuse");
@@ -200,7 +200,7 @@ fn a_change_that_was_begun_is_open_until_the_membership_has_moved_or_it_was_refu
 fn servers_that_do_not_tell_when_the_list_changed_leave_nothing_recorded() {
     let mut story = Story::recorded();
     story.lists().for_each(|list| list.seen = None);
-    let effective = validate(&story.observed).expect("the spec is valid");
+    let effective = EffectiveSpec::of(&story.observed);
     let membership = Membership::of(&story.observed).expect("a majority serves");
     record(&effective, &membership, &Step::Nothing, false, &mut story.status);
     assert_eq!(story.status.membership, None);

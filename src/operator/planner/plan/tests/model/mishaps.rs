@@ -3,10 +3,10 @@
 use jiff::SignedDuration;
 
 use super::World;
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::{Node, PodState};
 use crate::plan::owned_resources;
-use crate::validate::as_valid;
 
 impl World {
     /// Its process is gone, its disk stays.
@@ -82,7 +82,7 @@ impl World {
     /// Evicts a voter if the PodDisruptionBudget allows it, and returns whether it did.
     pub(in crate::plan::tests) fn evict(&mut self, voter: &MemberName) -> bool {
         let observed = self.observe();
-        let budget = owned_resources(&as_valid(&observed), &observed);
+        let budget = owned_resources(&EffectiveSpec::of(&observed), &observed);
         let is_ready = |name: &&MemberName| observed.pod(*name).is_some_and(|pod| pod.ready);
         let ready: Vec<_> = budget.voters.iter().filter(is_ready).collect();
         if !ready.contains(&voter) || ready.len() <= budget.min_available as usize {

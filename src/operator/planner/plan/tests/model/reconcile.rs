@@ -6,12 +6,13 @@ use kvorum_api::KvorumClusterStatus;
 use super::World;
 use super::look::{Drift, Look};
 use super::shared::Shared;
+use crate::effective::EffectiveSpec;
 use crate::plan::{owned_resources, plan, record_guard};
 use crate::reason::{Reason, RecoveryStage};
 use crate::report::{Event, Report};
 use crate::report::{Outcome, report};
 use crate::step::{Plan, Step};
-use crate::validate::{as_valid, validate};
+use crate::validate::validate;
 
 /// What the operator makes of a look, before it does anything. All that depends on nothing else stands here, so that
 /// whoever tries what may happen in between makes it out once.
@@ -51,11 +52,11 @@ impl World {
 
     pub(super) fn decide_on(&self, look: Look) -> Decision {
         let observed = &look.seen;
-        let effective = match self.seconds_per_reconcile {
-            // Explored a hundred thousand times, each edit was validated when it was made.
-            0 => as_valid(observed),
-            _ => validate(observed).expect("the spec is valid"),
-        };
+        // An exploration validates each edit once, when it is made.
+        if self.seconds_per_reconcile > 0 {
+            validate(observed).expect("the spec is valid");
+        }
+        let effective = EffectiveSpec::of(observed);
         let wanted = owned_resources(&effective, observed);
         let drifted: Vec<_> = look.found.drifts(&wanted).iter().map(Drift::to_string).collect();
         let plan = plan(&effective, observed, &drifted);

@@ -3,9 +3,9 @@
 use kvorum_api::RetentionPolicy;
 
 use super::{World, WorldVolume};
+use crate::effective::EffectiveSpec;
 use crate::reason::WaitingOn;
 use crate::step::{Plan, Step};
-use crate::validate::as_valid;
 
 /// More moves than any story takes.
 const MOVES_MAX: usize = 500;
@@ -78,7 +78,7 @@ impl World {
         assert_eq!(self.voters(), usize::try_from(self.spec.replicas).unwrap_or_default());
         assert_eq!(self.serving_voters(), self.voters());
         // With the timing that mode Auto has set.
-        let wanted = as_valid(&self.observe()).settings;
+        let wanted = EffectiveSpec::of(&self.observe()).settings;
         let settings: Vec<_> = self.pods.values().map(|pod| pod.settings.clone()).collect();
         assert!(settings.iter().all(|settings| *settings == wanted), "settings are not everywhere");
         // But for what never comes, as a move of a member that never was.

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::World;
+use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::{Node, Nodes, Observed, PodState, Topology};
-use crate::validate::as_valid;
 
 /// A node's zone is the first letter of its name.
 pub(super) type NodeName = &'static str;
@@ -134,7 +134,7 @@ impl World {
         let replicas = usize::try_from(self.spec.replicas).unwrap();
         assert!(self.voters() >= replicas.min(3), "a voter is lost for good");
         assert_eq!(self.serving_voters(), self.voters(), "a voter stays down");
-        let wanted = as_valid(&self.observe()).settings;
+        let wanted = EffectiveSpec::of(&self.observe()).settings;
         let mut per_zone = BTreeMap::<_, usize>::new();
         for (name, pod) in self.pods.iter().filter(|(name, _)| self.votes(name)) {
             assert!(pod.settings == wanted, "the update never reaches {name}");

@@ -1,8 +1,9 @@
 //! PVCs on volumes that cannot be expanded, and a resource that is created again on some of them.
 
 use super::{World, WorldVolume};
+use crate::effective::EffectiveSpec;
 use crate::observed::{Claim, DeclaredStorage, Growth, Observed, Response};
-use crate::validate::{as_valid, bytes};
+use crate::validate::bytes;
 
 fn parse(size: &str) -> u64 {
     bytes(size).unwrap() as u64
@@ -14,7 +15,7 @@ impl World {
     }
 
     pub(super) fn new_claim_bytes(&self) -> u64 {
-        self.volume_bytes_max.map_or(0, |_| parse(as_valid(&self.observe()).claim_size()))
+        self.volume_bytes_max.map_or(0, |_| parse(EffectiveSpec::of(&self.observe()).claim_size()))
     }
 
     /// Adds what the Kubernetes platform reports. The default quota is a quarter of the volume.
