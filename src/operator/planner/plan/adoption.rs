@@ -39,17 +39,20 @@ pub(super) fn inspect(effective: &EffectiveSpec, observed: &Observed) -> Option<
             && annotations.cluster_id.is_none()
             && annotations.grant.is_some()
     };
-    let volumes = observed.volumes();
-    let volumes = volumes.filter(|(_, volume)| {
+    let volumes = observed.volumes().filter(|(_, volume)| {
         volume.annotations.as_ref().is_none_or(is_unidentified) || seems_unused(observed, volume)
     });
-    let (mut volume_annotations, mut plans) = (BTreeMap::new(), Vec::new());
+    let mut volume_annotations = BTreeMap::new();
+    let mut plans = Vec::new();
     for (name, volume) in volumes {
         let annotations =
             identify(effective, observed, name).or_else(|| retire_unused(observed, name, volume));
-        match annotations.filter(|_| !volume.is_terminating()) {
-            Some(annotations) => drop(volume_annotations.insert(name.clone(), annotations)),
-            None => plans.push(read(effective, observed, name)),
+        if let Some(annotations) = annotations
+            && !volume.is_terminating()
+        {
+            volume_annotations.insert(name.clone(), annotations);
+        } else {
+            plans.push(read(effective, observed, name));
         }
     }
     plans.into_iter().min_by_key(|plan| plan.step == Step::Nothing).or_else(|| {
@@ -60,7 +63,7 @@ pub(super) fn inspect(effective: &EffectiveSpec, observed: &Observed) -> Option<
     })
 }
 
-/// Returns whether a previous resource has left the PVC before its bootstrap grant.
+/// Returns whether the PVC belongs to a previous resource, and never got a bootstrap grant.
 fn seems_unused(observed: &Observed, volume: &Volume) -> bool {
     let is_ungranted = |annotations: &VolumeAnnotations| {
         annotations.owner != observed.cluster.uid
@@ -77,7 +80,10 @@ fn seems_unused(observed: &Observed, volume: &Volume) -> bool {
 
 /// Takes over a volume that was found empty, so that `claims` deletes it. One that cannot be read keeps its owner.
 fn retire_unused(observed: &Observed, name: &MemberName, volume: &Volume) -> Option<VolumeAnnotations> {
-    let annotations = volume.annotations.clone().filter(|_| seems_unused(observed, volume))?;
+    if !seems_unused(observed, volume) {
+        return None;
+    }
+    let annotations = volume.annotations.clone()?;
     let pod = observed.pod(name).filter(|pod| pod.holds);
     let is_empty = match observed.response(name) {
         Some(Response::Held { position, .. }) => position.is_whole(),
@@ -91,6 +97,7 @@ fn retire_unused(observed: &Observed, name: &MemberName, volume: &Volume) -> Opt
         .then_some(VolumeAnnotations { retired: true, ..annotations })
 }
 
+/// Plans the next step towards reading the volume with a member in inspect-only mode.
 fn read(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> Plan {
     let member = name.clone();
     let is_terminating = observed.volume(name).is_some_and(Volume::is_terminating);
@@ -170,6 +177,6 @@ fn identify(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -
 
 /// Returns how many volumes the next sync adopts.
 pub(super) fn adopting(observed: &Observed) -> Option<usize> {
-    Some(observed.previous_volumes().len())
-        .filter(|count| *count > 0 && observed.adoption_obstacle().is_none())
+    let count = observed.previous_volumes().len();
+    (count > 0 && observed.adoption_obstacle().is_none()).then_some(count)
 }

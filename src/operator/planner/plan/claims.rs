@@ -14,7 +14,7 @@ use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
 use crate::validate::bytes;
 
-/// Returns whether the disk is a PVC that was never bound to a volume.
+/// Returns whether the volume is a PVC that was never bound.
 pub(super) fn is_unbound(volume: &Volume) -> bool {
     volume.claim.as_ref().is_some_and(|claim| !claim.ever_bound)
 }

@@ -1,7 +1,7 @@
 //! Keeps a copied cluster away from its original, and gives it its own address once it is independent.
 //!
 //! Members on copied volumes run only in inspect-only mode, in which they contact no peer. `recover` then offers a plan,
-//! which forces a new cluster in a new epoch. That member is still listed under the original's URL.
+//! which forces a new cluster in a new epoch. Its only member is still listed under the original's peer URL.
 
 use kvorum_api::OperationKind;
 
@@ -22,28 +22,28 @@ pub(super) fn stop_members(observed: &Observed) -> Option<Plan> {
             && observed.foreign_origin(name).is_some()
     });
     let members: Vec<_> = running.map(|(name, _)| name.clone()).collect();
-    let reason =
-        match members.iter().any(|name| observed.pod(name).is_some_and(|pod| pod.file_restore.is_some())) {
-            true => Reason::UnsafeFileRestore { origin },
-            false => Reason::Copied { origin },
-        };
+    let is_filling = |name| observed.pod(name).is_some_and(|pod| pod.file_restore.is_some());
+    let reason = if members.iter().any(is_filling) {
+        Reason::UnsafeFileRestore { origin }
+    } else {
+        Reason::Copied { origin }
+    };
     (!members.is_empty()).then(|| act(Step::Hibernate { members }, reason, OperationKind::Recover, None))
 }
 
-/// Updates the URL of a sole member before another joins, which would look for it in the original.
+/// Updates the peer URL of the only member before a second one joins. That one would otherwise dial the original cluster.
 pub(super) fn update_peer_url(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<Plan> {
-    let ([listed_member], []) = (membership.members.as_slice(), membership.foreign.as_slice()) else {
+    let ([member], []) = (membership.members.as_slice(), membership.foreign.as_slice()) else {
         return None;
     };
     let observed = membership.observed;
     // Until a recovery, the initial members keep the URLs from the user's SRV records.
     let has_srv_urls = effective.spec.bootstrap.srv.is_some() && observed.epoch().is_first();
-    if has_srv_urls || observed.name_by_url(listed_member.listed).is_some() || !listed_member.healthy() {
+    if has_srv_urls || observed.name_by_url(member.listed).is_some() || !member.healthy() {
         return None;
     }
-    let peer_url = effective.settings.tls().mode.url(&observed.addressing.peer_url(&listed_member.name));
-    let step =
-        Step::UpdatePeerUrl { member: listed_member.name.clone(), id: listed_member.listed.id, peer_url };
-    let reason = Reason::PeerUrlDiffers { member: listed_member.name.clone() };
-    Some(act(step, reason, OperationKind::Maintain, Some(&listed_member.name)))
+    let peer_url = effective.settings.tls().mode.url(&observed.addressing.peer_url(&member.name));
+    let step = Step::UpdatePeerUrl { member: member.name.clone(), id: member.listed.id, peer_url };
+    let reason = Reason::PeerUrlDiffers { member: member.name.clone() };
+    Some(act(step, reason, OperationKind::Maintain, Some(&member.name)))
 }

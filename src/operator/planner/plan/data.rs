@@ -13,14 +13,14 @@ use crate::advice::Advice;
 use crate::backup::whole_seconds;
 use crate::import::point;
 use crate::import::stores::{Clearance, Purpose, clearance, purpose};
-use crate::observed::{Observed, VolumeAnnotations};
+use crate::observed::{Member, Observed, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
 
-/// The user's answer can be an edit of a schedule, which causes no reconcile of the cluster.
+/// The user may resolve a refusal by editing a schedule, which causes no reconcile of the cluster.
 const CHECK_REFUSED_AFTER: Duration = Duration::from_secs(2);
 
-/// Plans for existing volumes that must not start, or that make way for a new cluster.
+/// Plans for existing volumes that must not start, or that are discarded for a new cluster.
 pub(super) fn check_volumes(observed: &Observed) -> Option<Plan> {
     if observed.is_discarding() {
         return discard(observed);
@@ -29,7 +29,7 @@ pub(super) fn check_volumes(observed: &Observed) -> Option<Plan> {
         let message = point::advise_on_conflict(observed);
         let advice = Advice::Reported { action: NextAction::KeepOrDiscardVolumes, message };
         let reason = Reason::ForeignDisks { reason: ConditionReason::RestorePointDiffers, detail };
-        return Some(seldom(wait(reason, Some(advice.into()), None, None)));
+        return Some(poll_slowly(wait(reason, Some(advice.into()), None, None)));
     }
     // Without a backup, the recovery reports the loss.
     let may_restore = purpose(observed) == Some(Purpose::EmptyVolumes)
@@ -38,7 +38,7 @@ pub(super) fn check_volumes(observed: &Observed) -> Option<Plan> {
     may_restore.then(|| wait_for_stores(Reason::EmptyVolumes))
 }
 
-/// Returns the wait of a cluster that must not get its bootstrap grants. `reason` is that of the bootstrap.
+/// Returns a waiting plan if the cluster must not get its bootstrap grants. `reason` is that of the bootstrap.
 pub(super) fn hold_empty_start(observed: &Observed, reason: Reason) -> Option<Plan> {
     if observed.spec.bootstrap.imports_data() {
         return None;
@@ -50,7 +50,7 @@ pub(super) fn hold_empty_start(observed: &Observed, reason: Reason) -> Option<Pl
             let advice =
                 Advice::Reported { action: NextAction::RestoreOrStartEmpty, message: refusal.advice };
             let reason = Reason::EmptyStartRefused { reason: refusal.reason, detail: refusal.detail };
-            Some(seldom(wait(reason, Some(advice.into()), Some(OperationKind::Form), None)))
+            Some(poll_slowly(wait(reason, Some(advice.into()), Some(OperationKind::Form), None)))
         }
     }
 }
@@ -59,7 +59,7 @@ fn wait_for_stores(reason: Reason) -> Plan {
     wait(reason, Some(WaitingOn::Stores), Some(OperationKind::Form), None)
 }
 
-fn seldom(plan: Plan) -> Plan {
+fn poll_slowly(plan: Plan) -> Plan {
     Plan { check_again_after: CHECK_REFUSED_AFTER, ..plan }
 }
 
@@ -68,27 +68,22 @@ fn discard(observed: &Observed) -> Option<Plan> {
     let reason = Reason::BeginEmpty { cluster: observed.cluster_id()?, is_lost: false };
     let operation = OperationKind::Recover;
     let mut volume_annotations = BTreeMap::new();
-    for (name, volume) in observed.volumes() {
-        let is_discarded = |annotations: &&VolumeAnnotations| {
-            observed.is_in_use(annotations) || observed.is_of_earlier_epoch(annotations)
-        };
-        if let Some(annotations) = volume.annotations.as_ref().filter(is_discarded) {
+    for (name, annotations) in observed.annotations() {
+        if observed.is_in_use(annotations) || observed.is_of_earlier_epoch(annotations) {
             let quarantined = Some(whole_seconds(observed.now));
             let owner = observed.cluster.uid.clone();
-            volume_annotations.insert(
-                name.clone(),
-                VolumeAnnotations { owner, retired: true, quarantined, ..annotations.clone() },
-            );
+            let retired = VolumeAnnotations { owner, retired: true, quarantined, ..annotations.clone() };
+            volume_annotations.insert(name.clone(), retired);
         }
     }
     if !volume_annotations.is_empty() {
         return Some(act(Step::Annotate { volume_annotations }, reason, operation, None));
     }
-    let (stopping, running): (Vec<_>, Vec<_>) =
-        observed.pods().map(|(name, _)| name).cloned().partition(|name| observed.member(name).is_stopping());
+    let running = observed.names_of(|member| member.pod.is_some() && !member.is_stopping());
     if !running.is_empty() {
         return Some(act(Step::Hibernate { members: running }, reason, operation, None));
     }
+    let stopping = observed.names_of(Member::is_stopping);
     let waiting_on = (!stopping.is_empty()).then_some(WaitingOn::Stopping { members: stopping });
     Some(wait(reason, waiting_on, Some(operation), None))
 }

@@ -16,7 +16,7 @@ use crate::step::{Plan, StartOptions, Step};
 /// A change to a quota or an admission policy causes no watch event, so the dry run is repeated.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// Returns the launch that must pass a dry run before `plan` is performed, if any.
+/// Returns the start options that must pass a dry run before `plan` is performed, if any.
 pub fn start_to_check(effective: &EffectiveSpec, observed: &Observed, plan: &Plan) -> Option<StartOptions> {
     let member = match (&plan.step, &plan.reason) {
         (Step::Stop { member }, Reason::SettingsDiffer { .. }) => member,

@@ -1,7 +1,7 @@
 //! Lets Velero finish a file-system restore.
 //!
 //! Velero fills a volume through the restored Pod, which waits in the init container `restore-wait`. If that Pod is
-//! deleted, the volume stays empty or partial. Without a quorum, no volume is judged before all are complete.
+//! deleted, the volume stays empty or partial. Without a quorum, no volume is evaluated until all are complete.
 
 use kvorum_api::OperationKind;
 
@@ -12,13 +12,13 @@ use crate::step::{Plan, Step};
 
 /// Replaces a plan that would disturb the restore. Work on other members goes on.
 pub(super) fn guard(observed: &Observed, plan: Plan) -> Plan {
-    let filling = observed.pods().filter(|(_, pod)| pod.file_restore.is_some());
-    let filling = Vec::from_iter(filling.map(|(name, _)| name));
-    let Some(&member) = filling.first() else { return plan };
-    let is_for_other = plan.member.as_ref().is_some_and(|other| !filling.contains(&other));
+    let filling =
+        observed.names_of(|member| member.pod.as_ref().is_some_and(|pod| pod.file_restore.is_some()));
+    let Some(member) = filling.first() else { return plan };
+    let is_for_other = plan.member.as_ref().is_some_and(|other| !filling.contains(other));
     let may_proceed = match &plan.step {
         Step::Apply { .. } => true,
-        // The user has asked for it.
+        // Members stop only if the user has asked for hibernation.
         Step::Hibernate { .. } => observed.spec.hibernate,
         _ => {
             is_for_other

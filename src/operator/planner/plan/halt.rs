@@ -24,12 +24,12 @@ const FAILING_FOR: SignedDuration = SignedDuration::from_secs(30);
 
 /// Replaces the reason of a waiting plan if a halted update causes the wait.
 pub(super) fn explain(effective: &EffectiveSpec, observed: &Observed, plan: Plan) -> Plan {
-    let waits = match &plan.step {
+    let is_waiting = match &plan.step {
         Step::Nothing => plan.waiting_on.is_some(),
         Step::Start(start_options) => !start_options.hold,
         _ => false,
     };
-    let plain = matches!(
+    let has_generic_reason = matches!(
         plan.reason,
         Reason::SettingsDiffer { .. }
             | Reason::MemberUnhealthy { .. }
@@ -37,19 +37,13 @@ pub(super) fn explain(effective: &EffectiveSpec, observed: &Observed, plan: Plan
             | Reason::LearnerCatchesUp { .. }
             | Reason::PodTerminated { .. }
     );
-    let too_old = too_old(effective, observed).filter(|_| plan.step == Step::Nothing);
-    match too_old.or_else(|| on_trial(effective, observed)).filter(|_| waits && plain) {
-        Some((member, why)) => {
-            let waiting_on = why.manual_action().or(plan.waiting_on);
-            Plan {
-                reason: Reason::Halted { member: member.clone(), why },
-                member: Some(member),
-                waiting_on,
-                ..plan
-            }
-        }
-        None => plan,
+    if !is_waiting || !has_generic_reason {
+        return plan;
     }
+    let too_old = if plan.step == Step::Nothing { too_old(effective, observed) } else { None };
+    let Some((member, why)) = too_old.or_else(|| overdue_member(effective, observed)) else { return plan };
+    let waiting_on = why.manual_action().or(plan.waiting_on);
+    Plan { reason: Reason::Halted { member: member.clone(), why }, member: Some(member), waiting_on, ..plan }
 }
 
 /// Returns a member that runs the spec's image, which is too old for its data or for the feature level.
@@ -64,8 +58,8 @@ fn too_old(effective: &EffectiveSpec, observed: &Observed) -> Option<(MemberName
     Some((name.clone(), Halt::Older { runs, cluster: minimum_release(level) }))
 }
 
-/// Restarts a member whose release keeps it out, if it has outdated settings. The member is not serving, so this
-/// is safe unless its volume is being deleted. A recovery in progress restarts its source itself.
+/// Restarts a member that cannot join because of its release, if it has outdated settings. The member is not serving, so
+/// this is safe unless its volume is being deleted. A recovery in progress restarts its source itself.
 pub(super) fn restart_too_old(effective: &EffectiveSpec, observed: &Observed) -> Option<Plan> {
     if recover::is_under_way(observed) {
         return None;
@@ -88,16 +82,16 @@ pub(super) fn restart_too_old(effective: &EffectiveSpec, observed: &Observed) ->
 }
 
 /// Returns an updated member that is overdue while no member is healthy with the spec's settings.
-fn on_trial(effective: &EffectiveSpec, observed: &Observed) -> Option<(MemberName, Halt)> {
+fn overdue_member(effective: &EffectiveSpec, observed: &Observed) -> Option<(MemberName, Halt)> {
     let wanted = &effective.settings;
     let members = || observed.member_pods().filter(|(_, pod)| !pod.holds);
-    let new = |pod: &MemberPod| pod.settings == *wanted;
-    let old = members().find(|(_, pod)| !new(pod));
+    let is_updated = |pod: &MemberPod| pod.settings == *wanted;
+    let old = members().find(|(_, pod)| !is_updated(pod));
     if old.is_none() && !observed.memory().is_rolling() {
         return None;
     }
     let fields = old.map(|(_, pod)| outdated(pod, wanted)).unwrap_or_default();
-    members().filter(|(_, pod)| new(pod) && is_untried(observed, pod)).find_map(|(name, pod)| {
+    members().filter(|(_, pod)| is_updated(pod) && is_untried(observed, pod)).find_map(|(name, pod)| {
         let since = unhealthy_since(observed, name)?;
         // An outage that predates the Pod says nothing about its settings.
         let since = pod.created.map_or(since, |created| since.max(created));
@@ -107,10 +101,7 @@ fn on_trial(effective: &EffectiveSpec, observed: &Observed) -> Option<(MemberNam
 }
 
 fn startup_timeout(observed: &Observed, pod: &MemberPod) -> SignedDuration {
-    match pod.down().is_some() || pod.has_restarted {
-        true => FAILING_FOR,
-        false => health::timeout(observed),
-    }
+    if pod.down().is_some() || pod.has_restarted { FAILING_FOR } else { health::timeout(observed) }
 }
 
 /// Halts the update if an updated member runs an incompatible release. An image's release is unknown until it

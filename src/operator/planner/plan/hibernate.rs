@@ -1,8 +1,9 @@
-//! Is no member to run? All are stopped, those that follow together, the leader when they are gone: it
-//! then has nobody to hand over to, and nobody elects one who is about to go. The disks, and all
-//! that is known of the cluster, stay. Waking is a plain start of every member on its disk.
+//! Stops all members for `spec.hibernate`, and keeps their volumes and the cluster's status.
 //!
-//! Nobody is missed meanwhile: no time runs against a member, and none against the majority.
+//! The followers stop together, and the leader stops after them. The leader then has no member to transfer its
+//! leadership to, and no election picks a member that is about to stop. Waking is a normal start of each member.
+//!
+//! During hibernation, no timer runs for the failure of a member or for the loss of the quorum.
 
 use jiff::SignedDuration;
 use kvorum_api::{OperationKind, Phase};
@@ -11,12 +12,12 @@ use super::action::{act, idle, wait};
 use super::safety;
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
-use crate::observed::Observed;
 use crate::observed::membership::Membership;
+use crate::observed::{Member, Observed};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
 
-/// Members that do not serve so long after they were woken are missed like any others.
+/// If the members have no quorum this long after waking, that is reported as an ordinary outage.
 const WAKES_WITHIN: SignedDuration = SignedDuration::from_secs(120);
 
 pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Option<Plan> {
@@ -24,22 +25,21 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Option<Pla
         return None;
     }
     let kind = OperationKind::Hibernate;
-    let (stopping, run): (Vec<_>, Vec<_>) = observed.pods().partition(|(_, pod)| pod.state.is_stopping());
-    let run: Vec<_> = run.into_iter().map(|(name, _)| name.clone()).collect();
+    let stopping = observed.names_of(Member::is_stopping);
+    let running = observed.names_of(|member| member.pod.is_some() && !member.is_stopping());
     let membership = Membership::of(observed);
     let leader = leader(observed, membership.as_ref());
-    let (last, members): (Vec<_>, Vec<_>) = run.into_iter().partition(|name| Some(name) == leader);
+    let (last, followers): (Vec<_>, Vec<_>) = running.into_iter().partition(|name| Some(name) == leader);
     if let Some(waiting_on) =
         membership.and_then(|membership| safety::against_losing_volumes(&membership, |_| true))
     {
         return Some(wait(Reason::Hibernated, Some(waiting_on), Some(kind), None));
     }
-    if !members.is_empty() {
-        return Some(act(Step::Hibernate { members }, Reason::Hibernated, kind, None));
+    if !followers.is_empty() {
+        return Some(act(Step::Hibernate { members: followers }, Reason::Hibernated, kind, None));
     }
     if !stopping.is_empty() {
-        let members = stopping.into_iter().map(|(name, _)| name.clone()).collect();
-        let waiting_on = WaitingOn::Stopping { members };
+        let waiting_on = WaitingOn::Stopping { members: stopping };
         return Some(wait(Reason::Hibernated, Some(waiting_on), Some(kind), None));
     }
     if !last.is_empty() {
@@ -48,18 +48,19 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Option<Pla
     Some(idle(Reason::Hibernated))
 }
 
-/// As the members list it; as it says itself, or was last told, when too many have gone for a list.
+/// Returns the leader. Once too many members have stopped for a member list, that is the member that reports itself as
+/// the leader, or else the leader in the last status.
 fn leader<'o>(observed: &'o Observed, membership: Option<&Membership<'_>>) -> Option<&'o MemberName> {
-    let listed = membership.and_then(Membership::leader).map(|member| member.listed.id);
-    let says = |name: &&MemberName| {
-        observed.member(name).running().is_some_and(|status| match listed {
+    let leader_id = membership.and_then(Membership::leader).map(|member| member.listed.id);
+    let is_leader = |name: &&MemberName| {
+        observed.member(name).running().is_some_and(|status| match leader_id {
             Some(leader) => status.member == leader,
             None => status.leader == Some(status.member),
         })
     };
-    let was = |name: &&MemberName| observed.memory().leader == Some(&name.to_string());
+    let was_leader = |name: &&MemberName| observed.memory().leader == Some(&name.to_string());
     let names = || observed.pods().map(|(name, _)| name);
-    names().find(says).or_else(|| names().find(was))
+    names().find(is_leader).or_else(|| names().find(was_leader))
 }
 
 /// Reports a start after hibernation, or on the volumes of a deleted resource, as waking. The members were stopped on
@@ -68,18 +69,19 @@ pub(super) fn woken(observed: &Observed, plan: Plan) -> Plan {
     let memory = observed.memory();
     let wakes = |kind| matches!(kind, OperationKind::Hibernate | OperationKind::Wake);
     let last = memory.operation.filter(|last| wakes(last.kind));
-    let lately = last.and_then(|last| last.started_at.as_ref()).is_some_and(|began| {
+    let is_waking = last.and_then(|last| last.started_at.as_ref()).is_some_and(|start| {
         last.is_some_and(|last| last.kind == OperationKind::Hibernate)
-            || observed.now.duration_since(began.0) < WAKES_WITHIN.max(observed.read_time())
+            || observed.now.duration_since(start.0) < WAKES_WITHIN.max(observed.read_time())
     });
     let has_adopted = !memory.has_history && memory.was_doing(OperationKind::Maintain);
-    let slept = memory.phase == Some(Phase::Hibernated) || has_adopted;
-    let plain = matches!(
+    let was_stopped = memory.phase == Some(Phase::Hibernated) || has_adopted;
+    let has_generic_reason = matches!(
         plan.reason,
         Reason::MemberWithoutPod { .. } | Reason::PodTerminated { .. } | Reason::QuorumLost { .. }
     );
-    match (slept || lately) && plain && plan.operation == Some(OperationKind::Restore) {
-        true => Plan { reason: Reason::Waking, operation: Some(OperationKind::Wake), ..plan },
-        false => plan,
+    if (was_stopped || is_waking) && has_generic_reason && plan.operation == Some(OperationKind::Restore) {
+        Plan { reason: Reason::Waking, operation: Some(OperationKind::Wake), ..plan }
+    } else {
+        plan
     }
 }

@@ -1,5 +1,5 @@
-//! The steps of a restore in place that are not those of a bootstrap: stopping the old members, and deleting the new ones
-//! after a cancellation.
+//! Stops the old members for a restore in place, and deletes the new members if the restore is cancelled. `bootstrap`
+//! creates the new members.
 
 use jiff::SignedDuration;
 use kvorum_api::{InPlacePhase, OperationKind};
@@ -21,13 +21,9 @@ const OPERATION: OperationKind = OperationKind::Recover;
 
 pub(super) fn plan(observed: &Observed) -> Option<Plan> {
     let current = observed.current_restore()?;
-    let first = current.replaced.as_ref().map_or(i64::MAX, |replaced| replaced.next_ordinal.into());
-    let old: Vec<_> = observed
-        .pods()
-        .map(|(name, _)| name)
-        .filter(|name| i64::from(name.ordinal()) < first)
-        .cloned()
-        .collect();
+    let first_new = current.replaced.as_ref().map_or(i64::MAX, |replaced| replaced.next_ordinal.into());
+    let mut old = observed.names_of(|member| member.pod.is_some());
+    old.retain(|name| i64::from(name.ordinal()) < first_new);
     match current.phase {
         InPlacePhase::Verifying => None,
         InPlacePhase::Stopping
@@ -42,7 +38,7 @@ pub(super) fn plan(observed: &Observed) -> Option<Plan> {
     }
 }
 
-/// Returns a launch like that of the first new member, for the platform to check.
+/// Returns start options like those of the first new member, for the platform to check.
 pub fn new_member_options(effective: &EffectiveSpec, observed: &Observed) -> StartOptions {
     let member = observed.member_name(observed.next_ordinal());
     start_options::resume(effective, observed, &member, &VolumeAnnotations::unknown(observed))
@@ -68,6 +64,7 @@ fn fence(observed: &Observed, old: Vec<MemberName>) -> Plan {
     wait(reason, waiting_on, Some(OPERATION), None)
 }
 
+/// Deletes the Pods and the PVCs of the new members.
 fn revert(observed: &Observed) -> Plan {
     let volumes = observed
         .volumes()
@@ -79,11 +76,12 @@ fn revert(observed: &Observed) -> Plan {
     next.unwrap_or_else(|| wait(Reason::RevertingRestore, None, Some(OPERATION), None))
 }
 
-/// Returns a message if the cluster serves, but no member has shown that the current settings can.
+/// Returns a message if the cluster serves, but no member is healthy with the current settings.
 ///
-/// The old members would return with those settings too, so a restore that stopped them would have no way back.
+/// The old members would return with those settings too, so a restore that stopped them could not be reverted.
 pub(crate) fn unproven_settings(observed: &Observed) -> Option<String> {
-    let (membership, settings) = (Membership::of(observed)?, EffectiveSpec::of(observed).settings);
+    let membership = Membership::of(observed)?;
+    let settings = EffectiveSpec::of(observed).settings;
     let mut updated =
         membership.members.iter().filter(|member| member.pod.is_some_and(|pod| pod.settings == settings));
     if updated.any(|member| member.healthy()) {

@@ -1,6 +1,6 @@
 //! Moves the leadership to `spec.leader.preferredZones`.
 //!
-//! This is the last of all work, and needs a cluster that has been ready for a minute. If the leadership keeps leaving
+//! This rule has the lowest priority, and needs a cluster that has been ready for a minute. If the leadership keeps leaving
 //! the zone, the delay between transfers doubles from five minutes to a day.
 
 use std::collections::BTreeSet;
@@ -18,12 +18,13 @@ use crate::step::{Plan, Step};
 const READY_FOR: SignedDuration = SignedDuration::from_mins(1);
 const DELAY_SECONDS_MIN: i32 = 300;
 const DELAY_SECONDS_MAX: i32 = 86_400;
-/// The delay starts again if no transfer was needed for this long after it had passed.
+/// The delay returns to its minimum if no transfer is needed for this long after the delay has passed.
 const STABLE_SECONDS: i64 = 3_600;
 
 /// The transfer is not an operation, so the cluster stays ready.
 pub(super) fn plan(membership: &Membership<'_>) -> Option<Plan> {
-    let (observed, leader) = (membership.observed, membership.leader()?);
+    let observed = membership.observed;
+    let leader = membership.leader()?;
     let zones = &observed.spec.leader.as_ref()?.preferred_zones;
     let ready = observed.memory().conditions.if_true(ConditionType::Ready)?;
     let is_stable = observed.now >= ready.last_transition_time.0 + READY_FOR;
@@ -106,14 +107,14 @@ mod tests {
         let mut observed = in_zones(observed, preferred);
         Vec::from_iter((0..120).filter(|_| {
             let report = report_of(&observed);
-            (observed.last_status, observed.now) =
-                (report.status, observed.now + SignedDuration::from_mins(1));
+            observed.last_status = report.status;
+            observed.now += SignedDuration::from_mins(1);
             report.event.is_some_and(|event| event.note.contains("from db-0 to db-2") && !event.warning)
         }))
     }
 
     #[test]
-    fn a_mistyped_zone_is_the_next_step() {
+    fn a_mistyped_zone_is_reported_as_the_next_step() {
         let step = |preferred| report_of(&in_zones(look(&[]), preferred)).status.next_step;
         let hint = step("[z-1]").unwrap();
         assert_eq!(hint.action, kvorum_api::NextAction::FixLeaderZone);
@@ -125,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn the_preference_backs_off_and_yields_to_health() {
+    fn transfers_back_off_and_need_a_healthy_cluster() {
         assert_eq!(transfers(look(&[]), "[z9, z2, z0]"), [1, 6, 16, 36, 76]);
         assert!(transfers(look(&[]), "[z9, z0, z2]").is_empty());
         assert!(transfers(look(&[1]), "[z2]").is_empty());

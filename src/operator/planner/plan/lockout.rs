@@ -1,6 +1,6 @@
 //! Suspends changes while members reject the operator's credential.
 //!
-//! Such members still serve clients, so their silence is no reason to stop, replace or recover anything.
+//! Such members still serve clients, so the failed requests are no reason to stop, replace or recover anything.
 
 use super::action::wait;
 use super::recover;

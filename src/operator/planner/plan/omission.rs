@@ -11,15 +11,14 @@ use crate::protection::{advise, describe_omission};
 use crate::reason::Reason;
 use crate::step::{Plan, Step};
 
-/// Notes the omission on the volumes, so that it outlasts a rollback of the operator, and then waits for the user.
+/// Records the omission on the volumes, so that it outlasts a rollback of the operator, and then waits for the user.
 pub(super) fn plan(observed: &Observed) -> Option<Plan> {
     let reason = Reason::ProtectionOmitted { detail: describe_omission(observed)? };
     let mut volume_annotations = BTreeMap::new();
     for (name, volume) in observed.volumes().filter(|(_, volume)| !volume.is_terminating()) {
-        if let Some(annotations) = volume
-            .annotations
-            .as_ref()
-            .filter(|annotations| !annotations.retired && !annotations.protections.is_omitted)
+        if let Some(annotations) = &volume.annotations
+            && !annotations.retired
+            && !annotations.protections.is_omitted
         {
             let mut annotations = annotations.clone();
             annotations.protections.is_omitted = true;

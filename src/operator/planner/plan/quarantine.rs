@@ -1,7 +1,7 @@
-//! Has the disk of a member that was replaced been kept for long enough? It goes when its time is over,
-//! or when there are more than the spec keeps, the oldest first.
+//! Deletes the quarantined volumes of replaced members, the oldest first.
 //!
-//! Never while a member does not serve: until all is well again, somebody may want the data back.
+//! A volume is deleted after `spec.storage.retention.quarantineHours`, or earlier if there are more than `quarantineMax`.
+//! Nothing is deleted while a voter is unhealthy, because the user may still need the data.
 
 use jiff::{SignedDuration, Timestamp};
 use kvorum_api::{OperationKind, Retention, RetentionPolicy};
@@ -14,7 +14,7 @@ use crate::observed::{Observed, VolumeAnnotations};
 use crate::reason::Reason;
 use crate::step::{Plan, Step};
 
-/// A disk that is kept.
+/// A quarantined volume.
 pub(crate) struct Kept<'a> {
     pub(crate) name: &'a MemberName,
     pub(crate) annotations: &'a VolumeAnnotations,
@@ -22,18 +22,19 @@ pub(crate) struct Kept<'a> {
     pub(crate) until: Timestamp,
 }
 
-/// The disks of this cluster that are kept, and of one that was given up for it, the oldest first.
+/// Returns the quarantined volumes, the oldest first. They include those of a cluster that this resource has discarded.
 pub(crate) fn kept<'a>(retention: &Retention, observed: &'a Observed) -> Vec<Kept<'a>> {
-    let span = SignedDuration::from_hours(retention.quarantine_hours.into());
+    let period = SignedDuration::from_hours(retention.quarantine_hours.into());
     let volumes = observed.volumes().filter(|(_, volume)| !volume.is_terminating());
-    let volume_annotations = volumes.filter_map(|(name, volume)| Some((name, volume.annotations.as_ref()?)));
-    let is_ours = |annotations: &VolumeAnnotations| {
-        annotations.cluster_id == observed.cluster_id() || annotations.owner == observed.cluster.uid
-    };
-    let ours = volume_annotations.filter(|(_, annotations)| annotations.retired && is_ours(annotations));
-    let kept = ours.filter_map(|(name, annotations)| {
+    let kept = volumes.filter_map(|(name, volume)| {
+        let annotations = volume.annotations.as_ref()?;
+        let is_owned =
+            annotations.cluster_id == observed.cluster_id() || annotations.owner == observed.cluster.uid;
+        if !annotations.retired || !is_owned {
+            return None;
+        }
         let since = annotations.quarantined?;
-        Some(Kept { name, annotations, since, until: since.saturating_add(span).unwrap_or(Timestamp::MAX) })
+        Some(Kept { name, annotations, since, until: since.saturating_add(period).unwrap_or(Timestamp::MAX) })
     });
     let mut kept: Vec<_> = kept.collect();
     kept.sort_by_key(|kept| (kept.since, kept.name.ordinal()));
@@ -46,19 +47,18 @@ pub(super) fn plan(effective: &EffectiveSpec, membership: &Membership<'_>) -> Op
     }
     let observed = membership.observed;
     let retention = &effective.retention;
-    // On a dead node a process may still have its disk.
     let mut kept = kept(retention, observed);
+    // A Pod on a dead node may still hold its volume.
     kept.retain(|kept| observed.pod(kept.name).is_none());
-    let over = kept.len().saturating_sub(usize::try_from(retention.quarantine_max).unwrap_or_default());
-    let first = kept.first()?;
-    let why = match (first.until <= observed.now, over > 0) {
-        (true, _) => format!("spec.storage.retention.quarantineHours is {}", retention.quarantine_hours),
-        (false, true) => {
-            format!("spec.storage.retention.quarantineMax is {}", retention.quarantine_max)
-        }
-        (false, false) => return None,
+    let oldest = kept.first()?;
+    let why = if oldest.until <= observed.now {
+        format!("spec.storage.retention.quarantineHours is {}", retention.quarantine_hours)
+    } else if kept.len() > usize::try_from(retention.quarantine_max).unwrap_or_default() {
+        format!("spec.storage.retention.quarantineMax is {}", retention.quarantine_max)
+    } else {
+        return None;
     };
-    let reason = Reason::QuarantineOver { member: first.name.clone(), why };
-    let step = Step::ReleaseVolume { member: first.name.clone(), policy: RetentionPolicy::Delete };
-    Some(act(step, reason, OperationKind::Maintain, Some(first.name)))
+    let reason = Reason::QuarantineOver { member: oldest.name.clone(), why };
+    let step = Step::ReleaseVolume { member: oldest.name.clone(), policy: RetentionPolicy::Delete };
+    Some(act(step, reason, OperationKind::Maintain, Some(oldest.name)))
 }

@@ -47,21 +47,23 @@ fn prioritize(
     Restarts { due: due.into_iter().next(), retry: failed.into_iter().next() }
 }
 
+/// Deletes the learner's Pod, so that the voter can use its share of the ResourceQuota.
 fn free_quota(observed: &Observed, learner: &MemberName, voter: MemberName) -> Option<Plan> {
     observed.pod(learner).filter(|pod| !pod.state.is_stopping())?;
     let reason = Reason::VoterNeedsQuota { learner: learner.clone(), voter };
     Some(act(Step::Stop { member: learner.clone() }, reason, OperationKind::Restore, Some(learner)))
 }
 
-/// No member vouches for a list: a majority is away, or all of it has yet to start. Every
-/// process that a disk of the cluster calls for is made again; that alone ends nearly every such
-/// incident.
+/// Plans restarts while no member returns a linearizable member list, because a quorum is down or has not started yet.
+/// Recreates the Pod of every volume that is in use, which ends nearly all such outages.
 pub(super) fn without_list(effective: &EffectiveSpec, observed: &Observed) -> Plan {
     let volumes =
         observed.volumes().filter_map(|(name, volume)| Some((name, volume, volume.annotations.as_ref()?)));
     let members: Vec<_> = volumes
         .filter(|(name, volume, annotations)| {
-            is_there(observed, volume) && observed.is_in_use(annotations) && !observed.is_reservation(name)
+            is_available(observed, volume)
+                && observed.is_in_use(annotations)
+                && !observed.is_reservation(name)
         })
         .collect();
     let lacks_node = |name| !observed.pod(name).is_some_and(MemberPod::is_scheduled);
@@ -73,10 +75,9 @@ pub(super) fn without_list(effective: &EffectiveSpec, observed: &Observed) -> Pl
         return act(Step::Stop { member: reserved.clone() }, reason, OperationKind::Restore, Some(reserved));
     }
     let plans = members.iter().filter_map(|(name, _, annotations)| {
-        let member_pod = observed.pod(*name);
         let start_options = || resume(effective, observed, name, annotations);
-        let hangs = || hangs(effective, observed, name, annotations.voters.len());
-        recreate(effective, name, member_pod, start_options).or_else(hangs)
+        recreate(effective, name, observed.pod(name), start_options)
+            .or_else(|| stop_if_hung(effective, observed, name, annotations.voters.len()))
     });
     // The annotations can predate a promotion, so a member that reports itself as a voter is one.
     let learner = members.iter().find(|(name, _, annotations)| {
@@ -88,47 +89,54 @@ pub(super) fn without_list(effective: &EffectiveSpec, observed: &Observed) -> Pl
         return plan;
     }
     let voters = members.first().map_or(0, |(_, _, annotations)| annotations.voters.len());
-    let waiting_on = without_list_waits(observed, &members);
+    let waiting_on = wait_for_members(observed, &members);
     if observed.memory().was_doing(OperationKind::Form) {
-        return first_election(voters, waiting_on);
+        return wait_for_first_election(voters, waiting_on);
     }
     let healthy = observed.running().filter(|(_, status)| status.healthy).count();
     let reason = Reason::QuorumLost { healthy, voters };
     wait(reason, Some(waiting_on), Some(OperationKind::Restore), None)
 }
 
-/// It runs with settings that are not the spec's any more, and has said nothing for a while: they may be what it
-/// hangs by. Of one or two members none can be spared, so that each is stopped for new settings in any case, the second
-/// when the first has come back with them; of more, one that is merely not heard from here may serve with the others.
-fn hangs(effective: &EffectiveSpec, observed: &Observed, name: &MemberName, voters: usize) -> Option<Plan> {
+/// Stops a member that has outdated settings and has not responded for a while, because those settings may be the cause.
+///
+/// This applies only to one or two voters, which any rolling update interrupts. The second member is stopped after the
+/// first has returned. In a larger cluster, a member that the operator cannot reach may still serve with the others.
+fn stop_if_hung(
+    effective: &EffectiveSpec,
+    observed: &Observed,
+    name: &MemberName,
+    voters: usize,
+) -> Option<Plan> {
     let pod = observed.pod(name)?;
     let fields = outdated(pod, &effective.settings);
-    let runs = pod.state == PodState::Running && !pod.holds;
-    let silent = observed.response(name).is_none();
+    let is_running = pod.state == PodState::Running && !pod.holds;
     let since = health::unhealthy_since(observed, name)?;
-    let for_long = observed.now.duration_since(since) >= health::RESTARTED_WITHIN;
-    let changing = observed.member_pods().any(|(other, pod)| {
-        let changed = pod.state != PodState::Running || pod.settings == effective.settings;
-        other != name && changed && observed.member(other).running().is_none()
+    let is_silent =
+        observed.response(name).is_none() && observed.now.duration_since(since) >= health::RESTARTED_WITHIN;
+    let is_other_restarting = observed.member_pods().any(|(other, pod)| {
+        let is_updating = pod.state != PodState::Running || pod.settings == effective.settings;
+        other != name && is_updating && observed.member(other).running().is_none()
     });
-    let comes_back = observed.volume(name).is_none_or(|volume| observed.closed_node_of(volume).is_none());
-    let hangs = voters <= 2 && runs && silent && for_long && !changing && comes_back && !fields.is_empty();
+    let can_return = observed.volume(name).is_none_or(|volume| observed.closed_node_of(volume).is_none());
+    let should_stop =
+        voters <= 2 && is_running && is_silent && !is_other_restarting && can_return && !fields.is_empty();
     let reason = Reason::SettingsDiffer { member: name.clone(), fields };
-    hangs.then(|| act(Step::Stop { member: name.clone() }, reason, OperationKind::Roll, Some(name)))
+    should_stop.then(|| act(Step::Stop { member: name.clone() }, reason, OperationKind::Roll, Some(name)))
 }
 
-/// It is neither gone nor being deleted.
-fn is_there(observed: &Observed, volume: &Volume) -> bool {
+/// Returns whether the volume is neither lost nor being deleted.
+fn is_available(observed: &Observed, volume: &Volume) -> bool {
     !volume.is_terminating() && !observed.is_gone(volume)
 }
 
-/// Until its first leader is elected a cluster forms, by the last status: no majority was lost.
-fn first_election(voters: usize, waiting_on: WaitingOn) -> Plan {
+/// A cluster that has not elected its first leader is still bootstrapping, and has not lost a quorum.
+fn wait_for_first_election(voters: usize, waiting_on: WaitingOn) -> Plan {
     let waiting_on = if waiting_on == WaitingOn::Quorum { WaitingOn::Leader } else { waiting_on };
     wait(Reason::Form { members: voters }, Some(waiting_on), Some(OperationKind::Form), None)
 }
 
-fn without_list_waits(
+fn wait_for_members(
     observed: &Observed,
     members: &[(&MemberName, &Volume, &VolumeAnnotations)],
 ) -> WaitingOn {
@@ -142,10 +150,7 @@ fn without_list_waits(
     let silent =
         members.iter().map(|(name, _, _)| *name).filter(|name| observed.member(name).running().is_none());
     let silent: Vec<_> = silent.cloned().collect();
-    match silent.is_empty() {
-        true => WaitingOn::Quorum,
-        false => WaitingOn::Starting { members: silent },
-    }
+    if silent.is_empty() { WaitingOn::Quorum } else { WaitingOn::Starting { members: silent } }
 }
 
 /// Plans the creation of missing Pods for listed members.
@@ -154,84 +159,78 @@ pub(super) fn pods(
     membership: &Membership<'_>,
     change: Option<&Change<'_, '_>>,
 ) -> Restarts {
+    let observed = membership.observed;
     let new_member = change.and_then(Change::new_member);
-    let plans = membership.members.iter().filter_map(|listed_member| {
-        let is_unwanted =
-            listed_member.listed.learner && change.is_some_and(|change| change.removes(&listed_member.name));
-        let makes_room = new_member.is_some_and(|new| {
-            membership::successor_needs_quota(membership.observed, new, &listed_member.name)
-        });
+    let plans = membership.members.iter().filter_map(|member| {
+        let name = &member.name;
+        let is_unwanted = member.listed.learner && change.is_some_and(|change| change.removes(name));
+        let makes_room = new_member.is_some_and(|new| membership::successor_needs_quota(observed, new, name));
         if is_unwanted || makes_room {
             return None;
         }
-        if !listed_member.listed.started()
-            && let Some(plan) = claims::discard_outdated(
-                effective,
-                membership.observed,
-                &listed_member.name,
-                OperationKind::Restore,
-            )
+        if !member.listed.started()
+            && let Some(plan) = claims::discard_outdated(effective, observed, name, OperationKind::Restore)
         {
             return Some(plan).filter(|plan| plan.step != Step::Nothing);
         }
-        // A disk that is gone from under a member that has once started stays gone.
-        if listed_member.volume.is_none() && listed_member.listed.started() {
+        // A member that has started before never gets a new volume.
+        if member.volume.is_none() && member.listed.started() {
             return None;
         }
-        // Nor does one come to run whose disk is on a node that is gone.
-        let node_gone = matches!(health::classify(membership, listed_member), Health::NodeGone { .. });
-        if node_gone || listed_member.volume.is_some_and(|volume| volume.is_terminating()) {
+        // No Pod can mount a volume whose node is gone, or a terminating PVC.
+        let is_node_gone = matches!(health::classify(membership, member), Health::NodeGone { .. });
+        if is_node_gone || member.volume.is_some_and(Volume::is_terminating) {
             return None;
         }
-        // It takes no part, so stopping it takes nothing away.
-        if listed_member.pod.is_some_and(|pod| pod.holds && !pod.state.is_stopping()) {
-            let reason = Reason::HoldOver { member: listed_member.name.clone() };
-            let stop = Step::Stop { member: listed_member.name.clone() };
-            return Some(act(stop, reason, OperationKind::Restore, Some(&listed_member.name)));
+        // A member in inspect-only mode does not vote, so it is safe to stop.
+        if member.pod.is_some_and(|pod| pod.holds && !pod.state.is_stopping()) {
+            let reason = Reason::HoldOver { member: name.clone() };
+            return Some(act(
+                Step::Stop { member: name.clone() },
+                reason,
+                OperationKind::Restore,
+                Some(name),
+            ));
         }
-        recreate(effective, &listed_member.name, listed_member.pod, || {
-            join(effective, membership, listed_member)
-        })
+        recreate(effective, name, member.pod, || join(effective, membership, member))
     });
-    prioritize(
-        membership.observed,
-        plans,
-        membership.learners().next().map(|listed_member| &listed_member.name),
-    )
+    prioritize(observed, plans, membership.learners().next().map(|learner| &learner.name))
 }
 
+/// Creates a missing or terminated Pod. Deletes a Pod that does not run and has outdated settings.
 fn recreate(
     effective: &EffectiveSpec,
     name: &MemberName,
-    member_pod: Option<&MemberPod>,
+    pod: Option<&MemberPod>,
     start_options: impl Fn() -> StartOptions,
 ) -> Option<Plan> {
-    if member_pod.is_some_and(|pod| pod.file_restore.is_some()) {
+    if pod.is_some_and(|pod| pod.file_restore.is_some()) {
         return None;
     }
     let start = |reason| act(Step::Start(start_options()), reason, OperationKind::Restore, Some(name));
-    let Some(member_pod) = member_pod else {
+    let Some(pod) = pod else {
         return Some(start(Reason::MemberWithoutPod { member: name.clone() }));
     };
-    let detail = match &member_pod.state {
+    let detail = match &pod.state {
         PodState::Terminated { detail } => {
             return Some(start(Reason::PodTerminated { member: name.clone(), detail: detail.clone() }));
         }
         PodState::Starting { detail } | PodState::Failing { detail } => detail.clone(),
         PodState::Running | PodState::Stopping => return None,
     };
-    // It does not run, so stopping it takes nothing away, and the spec may be what mends it.
+    // The member does not run, so it is safe to stop, and the new settings may fix it.
     let reason = Reason::PodOutdated { member: name.clone(), detail };
-    (member_pod.settings != effective.settings)
+    (pod.settings != effective.settings)
         .then(|| act(Step::Stop { member: name.clone() }, reason, OperationKind::Roll, Some(name)))
 }
 
-/// With fewer healthy voters than a quorum nothing is begun, whatever else is to be done.
+/// Returns a waiting plan if fewer than a quorum of the voters are healthy, or if there is no leader.
 pub(super) fn quorum(membership: &Membership<'_>) -> Option<Plan> {
-    let (healthy, voters) = (membership.healthy_voters(), membership.voters());
-    // Of members that others made only the leader can tell.
-    let can_tell = membership.foreign.is_empty() || membership.observed.links.is_some();
-    if healthy < safety::quorum(voters) && can_tell {
+    let healthy = membership.healthy_voters();
+    let voters = membership.voters();
+    // Only the leader's connections show whether an unmanaged member is healthy.
+    let is_health_known = membership.foreign.is_empty() || membership.observed.links.is_some();
+    if healthy < safety::quorum(voters) && is_health_known {
         let reason = Reason::QuorumLost { healthy, voters };
         return Some(wait(reason, Some(WaitingOn::Quorum), Some(OperationKind::Restore), None));
     }

@@ -58,15 +58,15 @@ fn stop_next(effective: &EffectiveSpec, observed: &Observed, voters: &[MemberNam
     let is_campaigning = |pod: &MemberPod| {
         pod.settings.timing() == timing && pod.created.is_some_and(|time| observed.now < time + grace)
     };
-    Some(match observed.pods().map(|(_, pod)| pod).any(is_campaigning) {
+    if observed.pods().any(|(_, pod)| is_campaigning(pod)) {
         // Another kind of operation gives the next restart its own start time.
-        true => wait(REASON, Some(WaitingOn::Leader), Some(OperationKind::Restore), None),
-        false => act(Step::Stop { member: member.clone() }, REASON, OPERATION, Some(member)),
-    })
+        return Some(wait(REASON, Some(WaitingOn::Leader), Some(OperationKind::Restore), None));
+    }
+    Some(act(Step::Stop { member: member.clone() }, REASON, OPERATION, Some(member)))
 }
 
 fn start(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> Option<Plan> {
-    let (annotations, members) = (restartable(observed, name)?, vec![name.clone()]);
+    let annotations = restartable(observed, name)?;
     let Some(pod) = observed.pod(name) else {
         // If an earlier update stopped halfway, the older settings are those that have served.
         let peers = observed.running().filter_map(|(peer, _)| observed.pod(peer));
@@ -74,9 +74,12 @@ fn start(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> O
         let settings = settings.min_by_key(|settings| *settings == effective.settings)?;
         let start_options =
             StartOptions { settings, ..start_options::resume(effective, observed, name, annotations) };
-        return (!observed.member(name).start_failure.is_some())
-            .then(|| act(Step::Start(start_options), REASON, OPERATION, Some(name)));
+        if observed.member(name).start_failure.is_some() {
+            return None;
+        }
+        return Some(act(Step::Start(start_options), REASON, OPERATION, Some(name)));
     };
+    let members = vec![name.clone()];
     let is_in_time = |time| observed.now.duration_since(time) < RESTART_TIMEOUT + observed.read_time();
     let waiting_on = match pod.state {
         PodState::Stopping if is_in_time(observed.memory().operation?.started_at.as_ref()?.0) => {

@@ -14,21 +14,19 @@ use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
 
 pub(super) fn plan(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<Plan> {
-    let mut behind: Vec<_> = behind(effective, membership)
-        .filter(|listed_member| health::cordoned_node(membership, listed_member).is_none())
-        .collect();
-    // Those that are of no use as they are first, the leader last.
-    behind.sort_by_key(|listed_member| {
-        (membership.is_leader(listed_member.listed.id), listed_member.healthy(), listed_member.name.ordinal())
-    });
-    let next = *behind.first()?;
+    let restartable = outdated_members(effective, membership)
+        .filter(|member| health::cordoned_node(membership, member).is_none());
+    // Unhealthy members go first, and the leader goes last.
+    let next = restartable.min_by_key(|member| {
+        (membership.is_leader(member.listed.id), member.healthy(), member.name.ordinal())
+    })?;
     let reason =
         Reason::SettingsDiffer { member: next.name.clone(), fields: next.outdated(&effective.settings) };
     let operation = Some(OperationKind::Roll);
     // No Pod becomes ready while the CORRUPT alarm is active.
-    let alarm = safety::corrupt_alarm(membership).filter(|_| next.healthy());
-    let blocker = alarm.or_else(|| unknown_release(effective, membership, next));
-    if let Some(waiting_on) = blocker.or_else(|| last_one_back(effective, membership)) {
+    let alarm = if next.healthy() { safety::corrupt_alarm(membership) } else { None };
+    let blocker = alarm.or_else(|| wait_for_release(effective, membership, next));
+    if let Some(waiting_on) = blocker.or_else(|| wait_for_updated_voters(effective, membership)) {
         return Some(wait(reason, Some(waiting_on), operation, Some(&next.name)));
     }
     if let Some(waiting_on) = safety::against_stopping(membership, next) {
@@ -41,8 +39,8 @@ pub(super) fn plan(effective: &EffectiveSpec, membership: &Membership<'_>) -> Op
     Some(act(Step::Stop { member: next.name.clone() }, reason, OperationKind::Roll, Some(&next.name)))
 }
 
-/// Another image may not be able to run beside the members, so one of them must first report what it supports.
-fn unknown_release(
+/// A new image may be incompatible with the members, so one of them must first report which feature levels it supports.
+fn wait_for_release(
     effective: &EffectiveSpec,
     membership: &Membership<'_>,
     next: &ListedMember<'_>,
@@ -52,52 +50,49 @@ fn unknown_release(
         .then(|| WaitingOn::Starting { members: vec![next.name.clone()] })
 }
 
-/// Only members are left that could not come back if they were started again: their nodes take nobody.
+/// Returns a waiting plan if all voters are healthy, and an outdated member cannot restart because its node is cordoned.
 pub(super) fn later(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<Plan> {
     if membership.healthy_voters() < membership.voters() {
         return None;
     }
-    let cordoned_node =
-        |listed_member| Some((listed_member, health::cordoned_node(membership, listed_member)?.to_owned()));
-    let (listed_member, node) = behind(effective, membership).find_map(cordoned_node)?;
-    let member = listed_member.name.clone();
-    let reason = Reason::SettingsDiffer {
-        member: member.clone(),
-        fields: listed_member.outdated(&effective.settings),
-    };
-    let waiting_on = WaitingOn::NodeOpen { member, node };
-    Some(wait(reason, Some(waiting_on), Some(OperationKind::Roll), Some(&listed_member.name)))
+    let (member, node) = outdated_members(effective, membership)
+        .find_map(|member| Some((member, health::cordoned_node(membership, member)?)))?;
+    let name = &member.name;
+    let reason =
+        Reason::SettingsDiffer { member: name.clone(), fields: member.outdated(&effective.settings) };
+    let waiting_on = WaitingOn::NodeOpen { member: name.clone(), node: node.to_owned() };
+    Some(wait(reason, Some(waiting_on), Some(OperationKind::Roll), Some(name)))
 }
 
-/// Members that run with other settings than they are to have.
-fn behind<'r, 'o>(
+/// Returns the members whose Pods run with outdated settings.
+fn outdated_members<'r, 'o>(
     effective: &'r EffectiveSpec,
     membership: &'r Membership<'o>,
 ) -> impl Iterator<Item = &'r ListedMember<'o>> {
-    let is_behind =
+    let is_outdated =
         |member: &&ListedMember<'o>| member.running() && !member.outdated(&effective.settings).is_empty();
-    membership.members.iter().filter(is_behind)
+    membership.members.iter().filter(is_outdated)
 }
 
-/// A member that has the new settings, or is on its way to them, and does not serve yet.
-fn last_one_back(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<WaitingOn> {
-    // One that stops has what it is to have as soon as it is made again.
-    let changed = |member: &&ListedMember<'_>| {
-        let stops = member.pod.is_none_or(|pod| pod.state.is_stopping());
-        stops || member.outdated(&effective.settings).is_empty()
+/// Waits for the voters that have the new settings, or are restarting with them, and are not fully back yet.
+fn wait_for_updated_voters(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<WaitingOn> {
+    // A Pod that is missing or terminating is recreated with the new settings.
+    let is_updated = |voter: &ListedMember<'_>| {
+        voter.pod.is_none_or(|pod| pod.state.is_stopping()) || voter.outdated(&effective.settings).is_empty()
     };
-    // One that clients are not led to yet: if all were restarted meanwhile, clients would find none.
-    let ready = |member: &ListedMember<'_>| member.pod.is_none_or(|pod| pod.ready);
-    // One that has not said which release it runs may run one that does not go with the others'.
-    let known = |member: &ListedMember<'_>| membership.observed.member(&member.name).release().is_some();
-    let back = move |member: &ListedMember<'_>| {
-        member.healthy() && membership.in_step(member) && ready(member) && known(member)
+    let is_back = |voter: &ListedMember<'_>| {
+        voter.healthy()
+            && membership.in_step(voter)
+            // Otherwise the update could leave the client Service without any ready endpoint.
+            && voter.pod.is_none_or(|pod| pod.ready)
+            // An unknown release may be incompatible with those of the other members.
+            && voter.record.release().is_some()
     };
-    let away = |member: &&ListedMember<'_>| changed(member) && !back(member);
-    // One whose disk is gone does not come back; safety counts it as missing.
-    let comes_back = |member: &&ListedMember<'_>| member.volume.is_some();
-    let listed_members = membership.managed_voters().filter(away).filter(comes_back);
-    let members: Vec<_> = listed_members.map(|member| member.name.clone()).collect();
+    // A voter without a volume does not return, so only `safety` accounts for it.
+    let awaited = membership
+        .managed_voters()
+        .filter(|voter| is_updated(voter) && !is_back(voter) && voter.volume.is_some());
+    let members: Vec<_> = awaited.map(|voter| voter.name.clone()).collect();
     if members.is_empty() {
         return None;
     }

@@ -30,7 +30,6 @@
 use kvorum_api::OperationKind;
 
 use crate::advice::{Advice, VolumeProblem};
-use crate::names::MemberName;
 use crate::observed::Volume;
 use crate::observed::membership::{ListedMember, Membership};
 use crate::reason::WaitingOn;
@@ -77,17 +76,21 @@ pub(super) fn against_removing(membership: &Membership<'_>, member: &ListedMembe
     let after = quorum(membership.voters() - 1);
     let healthy_after = membership.healthy_voters() - usize::from(member.healthy());
     let spare = if member.healthy() { require_spare_voter(membership) } else { None };
-    let counts = membership.is_leader(member.listed.id) || membership.has_link(member.listed.id);
+    let is_connected = membership.is_leader(member.listed.id) || membership.has_link(member.listed.id);
     // The leader checks only the removal of a connected member, and counts that member.
-    let refused = || {
-        if counts { require_stable_connections(membership, (membership.voters() - 1) / 2 + 2) } else { None }
+    let strict_check = || {
+        if is_connected {
+            require_stable_connections(membership, (membership.voters() - 1) / 2 + 2)
+        } else {
+            None
+        }
     };
     require_agreed_data(membership)
         .or(spare)
         .or_else(|| needed_for_repair(membership, member))
         .or_else(|| require_known_states(membership, member))
         .or_else(|| (healthy_after < after).then(|| wait_for_voters(membership, after)))
-        .or_else(refused)
+        .or_else(strict_check)
 }
 
 pub(super) fn against_stopping(membership: &Membership<'_>, member: &ListedMember<'_>) -> Option<WaitingOn> {
@@ -107,28 +110,28 @@ pub(super) fn against_stopping(membership: &Membership<'_>, member: &ListedMembe
         .or_else(|| require_known_states(membership, member))
 }
 
-/// Kubernetes deletes a terminating PVC as soon as its Pod has stopped.
+/// Keeps a Pod running if its PVC is terminating and too few volumes would remain for a quorum. Kubernetes deletes such a
+/// PVC as soon as its Pod has stopped.
 pub(super) fn against_losing_volumes(
     membership: &Membership<'_>,
     is_stopped: impl Fn(&ListedMember<'_>) -> bool,
 ) -> Option<WaitingOn> {
-    let goes = |listed_member: &&ListedMember<'_>| listed_member.volume.is_none_or(Volume::is_terminating);
-    let member =
-        &membership.managed_voters().filter(goes).find(|listed_member| is_stopped(listed_member))?.name;
-    let left = membership.voters() - membership.managed_voters().filter(goes).count();
-    (left < quorum(membership.voters()))
+    let loses_volume = |voter: &&ListedMember<'_>| voter.volume.is_none_or(Volume::is_terminating);
+    let member = &membership.managed_voters().filter(loses_volume).find(|voter| is_stopped(voter))?.name;
+    let remaining = membership.voters() - membership.managed_voters().filter(loses_volume).count();
+    (remaining < quorum(membership.voters()))
         .then(|| Advice::ReplaceMember { member: member.clone(), volume: VolumeProblem::Terminating }.into())
 }
 
-/// A new member could copy the wrong data, and a removed one could hold the right data. The user decides by asking
-/// for a replacement.
+/// Waits while the members' data differs, because a new member could copy the wrong data, and a removed one could hold
+/// the right data. The user decides by asking for a replacement.
 fn require_agreed_data(membership: &Membership<'_>) -> Option<WaitingOn> {
     let observed = membership.observed;
-    let replacing = || observed.memory().was_doing(OperationKind::Replace);
-    // A member that is down leaves before another takes its place.
-    let decided = |asked: MemberName| membership.member(&asked).is_some() || replacing();
-    let decided = observed.member_to_replace().is_some_and(decided);
-    (observed.data_are_disputed() && !decided).then(|| Advice::ChooseData.into())
+    // If the member is down, it is removed first, and the decision must last until its successor has joined.
+    let is_decided = observed.member_to_replace().is_some_and(|requested| {
+        membership.member(&requested).is_some() || observed.memory().was_doing(OperationKind::Replace)
+    });
+    (observed.data_are_disputed() && !is_decided).then(|| Advice::ChooseData.into())
 }
 
 /// Returns the manual action for an active CORRUPT alarm. Disputed data has its own, which comes first.
@@ -148,7 +151,8 @@ fn needed_for_repair(membership: &Membership<'_>, member: &ListedMember<'_>) -> 
         .then(|| WaitingOn::Repair { member: damaged.name.clone() })
 }
 
-/// The user ends this wait by asking for a replacement, which it therefore never delays.
+/// Keeps a healthy voter while another fails its state request. The user ends this wait by asking for a replacement, so
+/// it does not apply to the requested member.
 fn require_known_states(membership: &Membership<'_>, member: &ListedMember<'_>) -> Option<WaitingOn> {
     if !member.healthy() || membership.observed.member_to_replace().as_ref() == Some(&member.name) {
         return None;

@@ -11,21 +11,17 @@ pub(super) fn peer_url(effective: &EffectiveSpec, observed: &Observed, name: &Me
     effective.settings.tls().mode.url(&observed.addressing.peer_url(name))
 }
 
-/// Starts a listed member, for the first time or again.
+/// Returns the options for a listed member's first start or restart.
 pub(super) fn join(
     effective: &EffectiveSpec,
     membership: &Membership<'_>,
     member: &ListedMember<'_>,
 ) -> StartOptions {
-    joining(
-        effective,
-        &member.name,
-        listed_peers(membership),
-        volume_annotations(effective, membership, member),
-    )
+    let annotations = volume_annotations(effective, membership, member);
+    joining(effective, &member.name, listed_peers(membership), annotations)
 }
 
-/// Starts a member that is not listed yet, with the member list that the cluster will have once it is added.
+/// Returns the options for a reservation, with the member list that the cluster will have once the member is added.
 pub(super) fn reserve(
     effective: &EffectiveSpec,
     membership: &Membership<'_>,
@@ -36,15 +32,11 @@ pub(super) fn reserve(
     peers.retain(|(peer, _)| replaces.is_none_or(|old| *peer != old.to_string()));
     peers.push((name.to_string(), peer_url(effective, membership.observed, name)));
     // These annotations are not kept up to date, so they must never count as the newest membership.
-    joining(
-        effective,
-        name,
-        peers,
-        VolumeAnnotations { next_ordinal: 0, ..cluster_annotations(effective, membership) },
-    )
+    let annotations = VolumeAnnotations { next_ordinal: 0, ..cluster_annotations(effective, membership) };
+    joining(effective, name, peers, annotations)
 }
 
-/// Starts a member while there is no member list, with the voters that its PVC names.
+/// Returns the options for a start while there is no member list. The peers are the voters that the PVC names.
 pub(super) fn resume(
     effective: &EffectiveSpec,
     observed: &Observed,
@@ -60,7 +52,7 @@ pub(super) fn resume(
     StartOptions { hold: observed.is_fenced(), ..joining(effective, name, peers, annotations) }
 }
 
-/// Returns a start with `--initial-cluster-state=existing`.
+/// Returns options with `--initial-cluster-state=existing`.
 pub(super) fn joining(
     effective: &EffectiveSpec,
     member: &MemberName,

@@ -9,36 +9,32 @@ use super::{membership, safety};
 use crate::advice::{Advice, VolumeProblem};
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
-use crate::observed::membership::Membership;
+use crate::observed::Member;
+use crate::observed::membership::{ListedMember, Membership};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::Plan;
 
-/// Returns the problem that the operator can only wait out, or an idle plan.
+/// Returns a plan that reports a problem that no step can fix now, or else an idle plan.
 pub(super) fn check_health(effective: &EffectiveSpec, membership: &Membership<'_>) -> Plan {
-    if let Some(listed_member) = membership
-        .members
-        .iter()
-        .find(|listed_member| listed_member.volume.is_none() && listed_member.listed.started())
-    {
-        let advice =
-            Advice::ReplaceMember { member: listed_member.name.clone(), volume: VolumeProblem::Missing };
-        let reason = Reason::DiskMissing { member: listed_member.name.clone() };
-        return wait(reason, Some(advice.into()), None, Some(&listed_member.name));
+    let has_lost_volume = |member: &&ListedMember<'_>| member.volume.is_none() && member.listed.started();
+    if let Some(ListedMember { name, .. }) = membership.members.iter().find(has_lost_volume) {
+        let advice = Advice::ReplaceMember { member: name.clone(), volume: VolumeProblem::Missing };
+        return wait(Reason::DiskMissing { member: name.clone() }, Some(advice.into()), None, Some(name));
     }
     if !membership.foreign.is_empty() {
         return idle(Reason::ForeignMembers { names: membership.foreign_names() });
     }
     let members = membership.unhealthy_voters();
     if !members.is_empty() {
-        let (healthy, needed) = (membership.healthy_voters(), membership.voters());
+        let healthy = membership.healthy_voters();
+        let needed = membership.voters();
         let waiting_on = membership::wait_for_return(effective, membership)
             .or_else(|| unhealthy_waits(membership, &members))
             .unwrap_or(WaitingOn::Health { members: members.clone(), healthy, needed });
-        let operation = under_way(membership, &members);
+        let operation = explaining_operation(membership, &members);
         return wait(Reason::MemberUnhealthy { members }, Some(waiting_on), operation, None);
     }
-    let stopping = membership.observed.pods().filter(|(_, pod)| pod.state.is_stopping());
-    let stopping: Vec<_> = stopping.map(|(name, _)| name.clone()).collect();
+    let stopping = membership.observed.names_of(Member::is_stopping);
     if let Some(first) = stopping.first() {
         let reason = Reason::PodWithoutMember { member: first.clone() };
         return wait(reason, Some(WaitingOn::Stopping { members: stopping.clone() }), None, None);
@@ -50,7 +46,7 @@ pub(super) fn check_health(effective: &EffectiveSpec, membership: &Membership<'_
 }
 
 /// Returns the operation that explains why `members` are unhealthy, or `None` for a fault. For display only.
-fn under_way(membership: &Membership<'_>, members: &[MemberName]) -> Option<OperationKind> {
+fn explaining_operation(membership: &Membership<'_>, members: &[MemberName]) -> Option<OperationKind> {
     let observed = membership.observed;
     let is_recent = |time| observed.now.duration_since(time) < RESTARTED_WITHIN;
     // The last member of a long rolling update gets as much time as the first.
@@ -62,13 +58,13 @@ fn under_way(membership: &Membership<'_>, members: &[MemberName]) -> Option<Oper
     if let Some(kind @ (OperationKind::Roll | OperationKind::Restore)) = last {
         return Some(kind);
     }
-    let faulty = |name: &MemberName| {
+    let is_faulty = |name: &MemberName| {
         membership.member(name).is_some_and(|member| {
             let responds =
-                member.status.is_some() || member.has_volume_fault() || observed.member(name).is_set_aside();
+                member.status.is_some() || member.has_volume_fault() || member.record.is_set_aside();
             member.running() && responds
         })
     };
-    (observed.is_starting_within(RESTARTED_WITHIN) || !members.iter().any(faulty))
+    (observed.is_starting_within(RESTARTED_WITHIN) || !members.iter().any(is_faulty))
         .then_some(OperationKind::Restore)
 }

@@ -18,9 +18,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 /// Updates one peer URL once all members serve both schemes.
 pub(super) fn update_peer_url(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<Plan> {
-    let is_permissive = |listed_member: &ListedMember<'_>| {
-        listed_member.healthy()
-            && listed_member.pod.is_some_and(|pod| pod.settings.tls().mode == TlsMode::Permissive)
+    let is_permissive = |member: &ListedMember<'_>| {
+        member.healthy() && member.pod.is_some_and(|pod| pod.settings.tls().mode == TlsMode::Permissive)
     };
     if effective.settings.tls().mode != TlsMode::Permissive || !membership.members.iter().all(is_permissive) {
         return None;
@@ -30,12 +29,10 @@ pub(super) fn update_peer_url(effective: &EffectiveSpec, membership: &Membership
     if enable && !membership.foreign.is_empty() {
         return None;
     }
-    let listed_member =
-        membership.members.iter().find(|listed_member| is_https(listed_member.listed) != enable)?;
-    let peer_url = with_scheme(&membership.observed.addressing.peer_url(&listed_member.name), enable);
-    let step =
-        Step::UpdatePeerUrl { member: listed_member.name.clone(), id: listed_member.listed.id, peer_url };
-    Some(act(step, Reason::TlsChanged { enable }, OperationKind::Roll, Some(&listed_member.name)))
+    let member = membership.members.iter().find(|member| is_https(member.listed) != enable)?;
+    let peer_url = with_scheme(&membership.observed.addressing.peer_url(&member.name), enable);
+    let step = Step::UpdatePeerUrl { member: member.name.clone(), id: member.listed.id, peer_url };
+    Some(act(step, Reason::TlsChanged { enable }, OperationKind::Roll, Some(&member.name)))
 }
 
 /// Replaces `plan` with a wait if a certificate problem makes healthy members look failed.
@@ -45,7 +42,7 @@ pub(super) fn guard(effective: &EffectiveSpec, observed: &Observed, plan: Plan) 
     }
     let view = &observed.tls;
     let is_recovery = plan.operation == Some(OperationKind::Recover);
-    // Such a wait would advise to declare members lost that only fail the handshake.
+    // Such a wait would advise the user to declare members lost, although they may only fail the handshake.
     let suspects_members = matches!(plan.reason, Reason::QuorumLost { .. })
         && matches!(plan.waiting_on, Some(WaitingOn::Person { .. }));
     let detail = match &plan.step {

@@ -1,11 +1,13 @@
 //! Chooses the next change of members. The first rule that applies wins:
 //!
-//! 1. Remove a failed member that is not worth waiting for.
-//! 2. Remove surplus members.
-//! 3. Promote the learner.
-//! 4. Add a member that `spec.replicas` asks for.
-//! 5. Replace an unreachable voter. This goes before rule 4 if too few voters are healthy for an addition.
-//! 6. Add the successor of a member that moves, and then remove that member.
+//! 1. Remove a failed member, unless it is a voter that is needed and may return.
+//! 2. Change nothing else while the cluster has a member that the operator did not create.
+//! 3. Remove the members in excess of `spec.replicas`.
+//! 4. Transfer the leadership if the user has declared the leader's data wrong.
+//! 5. Promote the learner, or remove it if it finds no room.
+//! 6. Add a member that `spec.replicas` asks for.
+//! 7. Replace a failed voter that may return. This goes before rule 6 if too few voters are healthy for an addition.
+//! 8. Add the successor of a voter that moves, and then remove that voter.
 
 use std::cmp::Reverse;
 
@@ -23,31 +25,22 @@ use crate::placement;
 use crate::plan::safety;
 use crate::reason::Reason;
 
-/// How long a scale-in waits for the list of nodes, before it chooses without the zones.
+/// How long a scale-in waits for the list of nodes. After that, it chooses members without knowing their zones.
 const NODE_LIST_TIMEOUT: SignedDuration = SignedDuration::from_secs(10);
 
 /// A change of members.
 pub(crate) enum Change<'r, 'o> {
     /// Adds a learner once it has room.
     Add(NewMember),
-    Promote {
-        learner: &'r ListedMember<'o>,
-        operation: OperationKind,
-    },
-    /// Removes `members` in this order. The list is empty while the facts for the choice are being read.
-    Remove {
-        members: Vec<MemberName>,
-        reason: Reason,
-        operation: OperationKind,
-    },
+    /// Promotes the learner once it is in sync.
+    Promote { learner: &'r ListedMember<'o>, operation: OperationKind },
+    /// Removes `members` in this order. The list is empty while a scale-in waits for the list of nodes.
+    Remove { members: Vec<MemberName>, reason: Reason, operation: OperationKind },
     /// Removes a failed member at once.
     RemoveFailed(Failure<'r, 'o>),
     /// Removes a failed voter once its successor has room. Until then it keeps its vote, and may return.
-    Replace {
-        failed: Failure<'r, 'o>,
-        successor: NewMember,
-    },
-    /// Takes the leadership from a member with wrong data, which a new member would copy.
+    Replace { failed: Failure<'r, 'o>, successor: NewMember },
+    /// Transfers the leadership away from a member with wrong data, because a new member would copy that data.
     MoveLeader(&'r ListedMember<'o>),
 }
 
@@ -75,17 +68,17 @@ impl Change<'_, '_> {
     }
 }
 
-/// Returns `None` if the members are as the spec asks, or if the operator must leave them alone.
+/// Returns the next change, or `None` if no change is due.
 pub(crate) fn choose<'r, 'o>(
     effective: &'r EffectiveSpec,
     membership: &'r Membership<'o>,
 ) -> Option<Change<'r, 'o>> {
-    let mut unreachable = None;
-    for failed in failure::due_now(effective, membership) {
+    let mut may_return = None;
+    for failed in failure::replaceable_members(effective, membership) {
         if !failed.may_return() || membership.voters() > effective.replicas {
             return Some(Change::RemoveFailed(failed));
         }
-        unreachable.get_or_insert(failed);
+        may_return.get_or_insert(failed);
     }
     // An unmanaged member means that the user is changing the membership too.
     if !membership.foreign.is_empty() {
@@ -107,9 +100,11 @@ pub(crate) fn choose<'r, 'o>(
     let is_replacing = migration.is_some() || membership.observed.memory().was_doing(OperationKind::Replace);
     let operation = if is_replacing { OperationKind::Replace } else { OperationKind::ScaleOut };
     if let Some(learner) = membership.learners().next() {
-        return Some(finish_learner(membership, learner, operation));
+        return Some(promote_or_remove(membership, learner, operation));
     }
-    if let Some(failed) = unreachable.filter(|_| have >= want || !safety::has_voters_to_add(membership)) {
+    if let Some(failed) = may_return
+        && (have >= want || !safety::has_voters_to_add(membership))
+    {
         return Some(replace(membership, failed));
     }
     if have < want {
@@ -134,9 +129,9 @@ fn replace<'r, 'o>(membership: &Membership<'o>, failed: Failure<'r, 'o>) -> Chan
     Change::Replace { failed, successor }
 }
 
-/// A learner that has no node and never started is removed, so that the search for room begins again outside the
-/// cluster. It has lost its node since it was added, or an operator before 0.6 added it.
-fn finish_learner<'r, 'o>(
+/// Promotes the learner, unless it has never started and finds no room. That learner is removed, so that the search for
+/// room starts again with a reservation. Either it has lost its node, or an operator before 0.6 added it without one.
+fn promote_or_remove<'r, 'o>(
     membership: &Membership<'o>,
     learner: &'r ListedMember<'o>,
     operation: OperationKind,
@@ -148,15 +143,20 @@ fn finish_learner<'r, 'o>(
     Change::Remove { members: vec![learner.name.clone()], reason, operation }
 }
 
-/// If the members' data differs, the user names the wrong one by asking for its replacement.
+/// Returns the leader if the members' data differs and the user has asked to replace the leader. That request declares
+/// its data wrong.
 fn leader_with_wrong_data<'r, 'o>(membership: &'r Membership<'o>) -> Option<&'r ListedMember<'o>> {
-    let requested =
-        membership.observed.member_to_replace().filter(|_| membership.observed.data_are_disputed())?;
+    if !membership.observed.data_are_disputed() {
+        return None;
+    }
+    let requested = membership.observed.member_to_replace()?;
     membership.member(&requested).filter(|member| membership.is_leader(member.listed.id))
 }
 
-/// Chooses `count` members to remove: unhealthy ones, learners, damaged ones, those in the fullest zone and on the
-/// fullest node, and the newest. A chosen leader leaves last. The place of a `moving` member counts as free.
+/// Chooses `count` members to remove. It prefers unhealthy members, then learners, then damaged members, then those in
+/// the fullest zone and on the fullest node, and then the newest. If the leader is chosen, it is removed last.
+///
+/// The `moving` member does not count towards its zone and node, because it is about to leave them.
 fn surplus_members(
     membership: &Membership<'_>,
     count: usize,
@@ -171,7 +171,7 @@ fn surplus_members(
         let next = staying.iter().copied().min_by_key(|member| {
             let others = staying.iter().copied().filter(|other| Some(&other.name) != moving);
             let neighbors = placement::neighbors(membership.observed, member, others);
-            // No other voter may leave before a member whose state is unknown.
+            // `safety` removes no other healthy voter while the state of this member is unknown.
             let blocks_others = member.record.state.error().is_some() && Some(&member.name) == moving;
             let fitness =
                 (member.healthy(), !member.listed.learner, !member.record.is_damaged() && !blocks_others);
@@ -185,7 +185,7 @@ fn surplus_members(
     leaving.into_iter().map(|member| member.name.clone()).collect()
 }
 
-/// An operator that has just started has not listed the nodes yet.
+/// Returns whether a scale-in must wait for the list of nodes, which an operator lacks just after its start.
 fn are_zones_loading(observed: &Observed) -> bool {
     let scale_in = observed.memory().operation_of(OperationKind::ScaleIn);
     let start = scale_in.and_then(|last| last.started_at.as_ref());

@@ -1,6 +1,7 @@
-//! Deletes the Pods of removed members, and releases their PVCs and those of unused reservations.
+//! Deletes the Pods of removed members, and retains or deletes their PVCs. Also deletes the PVC of an unused
+//! reservation (see [`room`]).
 //!
-//! Nothing waits for a terminating Pod, because it never ends on a dead node.
+//! Nothing waits for a terminating Pod, because a Pod on a dead node never finishes terminating.
 
 use kvorum_api::{OperationKind, RetentionPolicy};
 
@@ -22,16 +23,16 @@ pub(crate) fn clean_up(
     change: Option<&Change<'_, '_>>,
 ) -> Option<Plan> {
     let observed = membership.observed;
-    let operation = |removed: &MemberName| operation(observed, removed, change);
+    let operation = |removed: &MemberName| reported_operation(observed, removed, change);
     for (name, pod) in observed.pods() {
         if is_removed(membership, name) && !pod.state.is_stopping() {
             let reason = Reason::PodWithoutMember { member: name.clone() };
             return Some(act(Step::Stop { member: name.clone() }, reason, operation(name), Some(name)));
         }
     }
-    // A deleted local volume may not become available again, so a reservation stays while a voter could still fail.
+    // A deleted local volume may not become available again, so a reservation also stays while a voter is unhealthy.
     let may_need_room = change.is_some() || membership.healthy_voters() < membership.voters();
-    let reserved = room::reservation(observed).filter(|_| may_need_room);
+    let reserved = if may_need_room { room::reservation(observed) } else { None };
     let mut unused = observed.volumes().filter(|(name, volume)| {
         observed.pod(name).is_none() && !volume.is_terminating() && Some(*name) != reserved
     });
@@ -41,17 +42,18 @@ pub(crate) fn clean_up(
         };
         let member = name.clone();
         if observed.is_reservation(name) {
-            return Some(release(
-                RetentionPolicy::Delete,
-                Reason::ReservationUnused { member },
-                OperationKind::Maintain,
-            ));
+            let reason = Reason::ReservationUnused { member };
+            return Some(release(RetentionPolicy::Delete, reason, OperationKind::Maintain));
         }
-        let policy = retention(effective, observed, name, volume).filter(|_| is_removed(membership, name))?;
+        if !is_removed(membership, name) {
+            return None;
+        }
+        let policy = retention(effective, observed, name, volume)?;
         Some(release(policy, Reason::VolumeWithoutMember { member }, operation(name)))
     })
 }
 
+/// Returns whether the name belongs neither to a listed member nor to a reservation.
 fn is_removed(membership: &Membership<'_>, name: &MemberName) -> bool {
     // SRV records can give an initial member any URL. Until its ID is known, it looks like an unmanaged member.
     let annotations = membership.observed.member(name).annotations();
@@ -84,7 +86,11 @@ fn retention(
 
 /// Returns the operation that a cleanup is reported under. The cleanup of a scale-in can outlast the start of the next
 /// operation, which it must not appear to interrupt.
-fn operation(observed: &Observed, removed: &MemberName, change: Option<&Change<'_, '_>>) -> OperationKind {
+fn reported_operation(
+    observed: &Observed,
+    removed: &MemberName,
+    change: Option<&Change<'_, '_>>,
+) -> OperationKind {
     let was_replaced = observed.memory().was_doing(OperationKind::Replace)
         || observed.volume(removed).is_some_and(Volume::is_quarantined);
     if was_replaced {

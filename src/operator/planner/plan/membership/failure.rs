@@ -1,4 +1,7 @@
-//! Decides which members have failed, and limits how many are replaced in an hour.
+//! Decides which members must be replaced because they have failed.
+//!
+//! [`health`] classifies each member. This module applies `spec.replacement` and the user's request to the result.
+//! [`migration`] covers the voters that are replaced although they have not failed.
 
 use jiff::{SignedDuration, Timestamp};
 use kvorum_api::{OnDrain, OperationKind};
@@ -16,10 +19,10 @@ use crate::step::Plan;
 /// The window of `spec.replacement.maxPerHour`.
 const HOUR: SignedDuration = SignedDuration::from_hours(1);
 
-/// A shorter time without a healthy response may be a single missed probe.
+/// A member that is unhealthy for a shorter time may only have missed one probe.
 const UNHEALTHY_AFTER: SignedDuration = SignedDuration::from_secs(10);
 
-/// A member that must leave before another can take its place.
+/// A member that must be removed before its successor is added.
 pub(crate) struct Failure<'r, 'o> {
     pub(super) member: &'r ListedMember<'o>,
     cause: Cause,
@@ -30,7 +33,7 @@ pub(crate) struct Failure<'r, 'o> {
 enum Cause {
     /// Its data is lost or damaged.
     Data { detail: String },
-    /// The leader has not reached it within the replacement timeout.
+    /// The leader has been unable to replicate to it for the whole replacement timeout.
     Unreachable { since: Timestamp },
     /// Its volume is bound to a drained node, and its Pod has been evicted.
     Drained { node: String },
@@ -39,14 +42,15 @@ enum Cause {
 }
 
 impl Failure<'_, '_> {
-    /// Returns whether it is a voter with intact data, which could resume if no successor has room.
+    /// Returns whether it is a voter with intact data, which could rejoin while its successor has no room.
     pub(super) fn may_return(&self) -> bool {
         matches!(self.cause, Cause::Unreachable { .. } | Cause::Drained { .. })
             && !self.member.listed.learner
             && !self.is_requested
     }
 
-    /// A damaged member still serves, and one that the user asked to replace may be unreachable only from the operator.
+    /// Returns whether clients may still use the member. A damaged member can serve, and a member that the user asked
+    /// to replace may be unreachable only from the operator.
     pub(super) fn may_have_clients(&self) -> bool {
         self.member.healthy() || matches!(self.cause, Cause::Requested)
     }
@@ -74,8 +78,10 @@ impl Failure<'_, '_> {
     }
 }
 
-/// Returns the members to replace. There are none while a learner is ready for promotion, which strengthens the
-/// cluster at once, or during a scale-in, which removes unhealthy members first.
+/// Returns the members to replace, including those that wait for the rate limit.
+///
+/// Returns none while a learner is ready for promotion, because that adds a healthy voter at once. Also returns none
+/// during a scale-in, because that removes unhealthy members first.
 pub(super) fn failed_members<'r, 'o>(
     effective: &'r EffectiveSpec,
     membership: &'r Membership<'o>,
@@ -88,23 +94,28 @@ pub(super) fn failed_members<'r, 'o>(
     };
     let failed = membership.members.iter().filter_map(move |member| {
         let is_requested = membership.observed.member_to_replace().as_ref() == Some(&member.name);
-        Some(Failure { member, cause: cause(effective, membership, member, is_requested)?, is_requested })
+        Some(Failure {
+            member,
+            cause: find_cause(effective, membership, member, is_requested)?,
+            is_requested,
+        })
     });
     failed.filter(move |failed| {
         (effective.spec.replacement.enabled || !failed.is_automatic()) && !is_deferred()
     })
 }
 
-/// Returns the failed members that the rate limit allows to replace.
-pub(super) fn due_now<'r, 'o>(
+/// Returns the failed members whose replacement the rate limit allows now.
+pub(super) fn replaceable_members<'r, 'o>(
     effective: &'r EffectiveSpec,
     membership: &'r Membership<'o>,
 ) -> impl Iterator<Item = Failure<'r, 'o>> {
     failed_members(effective, membership)
-        .filter(|failed| limited_until(effective, membership, failed).is_none())
+        .filter(|failed| rate_limited_until(effective, membership, failed).is_none())
 }
 
-fn cause(
+/// Returns why the member counts as failed, or `None` if it does not.
+fn find_cause(
     effective: &EffectiveSpec,
     membership: &Membership<'_>,
     member: &ListedMember<'_>,
@@ -116,41 +127,46 @@ fn cause(
         Health::NodeGone { node } => {
             Some(Cause::Data { detail: format!("its volume is bound to node {node}, which is gone") })
         }
-        // The user is changing the membership too, so a member that may return stays.
+        // An unmanaged member means that the user is changing the membership too, so a member that may return stays.
         _ if !membership.foreign.is_empty() => None,
-        _ if is_requested && cannot_leave_last(membership, member) => Some(Cause::Requested),
+        _ if is_requested && must_leave_first(membership, member) => Some(Cause::Requested),
         Health::Unreachable { since } => {
             (observed.now >= health::failure_time(observed, since)).then_some(Cause::Unreachable { since })
         }
         Health::Drained { node } => {
-            // A learner has no data worth waiting for. If it never started, its successor might do no better.
+            // A learner has no data worth waiting for. One that never started stays, because its successor might not
+            // start either.
             let is_expendable = member.listed.learner && member.listed.started();
-            let leaves = effective.spec.replacement.on_drain == OnDrain::Migrate || is_expendable;
-            leaves.then_some(Cause::Drained { node })
+            let is_replaced = effective.spec.replacement.on_drain == OnDrain::Migrate || is_expendable;
+            is_replaced.then_some(Cause::Drained { node })
         }
         Health::Running | Health::Restarting | Health::Unknown => {
-            // The text has no current figure, so that it causes only one event.
+            // The text contains no changing number, so that it causes only one event.
             let damage = health::stalled_repair(membership, member, health::timeout(observed))?;
             Some(Cause::Data { detail: format!("its repair has stalled: {damage}") })
         }
+        // Only the user may discard this data.
         Health::Copied => None,
     }
 }
 
-/// Returns whether a member that the user asked to replace must leave before its successor joins. If it has only
-/// restarted since the request, as in a rolling update, it gets the whole replacement timeout to return.
-fn cannot_leave_last(membership: &Membership<'_>, member: &ListedMember<'_>) -> bool {
+/// Returns whether a member that the user asked to replace must be removed before its successor is added: it is a
+/// learner, or it is down. A voter that was restarted after the request, as in a rolling update, gets the whole
+/// replacement timeout to return.
+fn must_leave_first(membership: &Membership<'_>, member: &ListedMember<'_>) -> bool {
     let observed = membership.observed;
-    let requested = member.volume.and_then(|volume| volume.annotations.as_ref()?.quarantined);
-    let was_healthy = requested.is_some() && requested < health::unhealthy_since(observed, &member.name);
-    let is_updating = observed.memory().is_rolling() || member.pod.is_some_and(|pod| pod.created > requested);
+    let requested_at = member.volume.and_then(|volume| volume.annotations.as_ref()?.quarantined);
+    let was_healthy =
+        requested_at.is_some() && requested_at < health::unhealthy_since(observed, &member.name);
+    let is_updating =
+        observed.memory().is_rolling() || member.pod.is_some_and(|pod| pod.created > requested_at);
     let timeout = if was_healthy && is_updating { health::timeout(observed) } else { UNHEALTHY_AFTER };
     member.listed.learner || health::is_down_for(observed, member, timeout)
 }
 
 /// Returns when the rate limit allows this replacement, or `None` if it does now. Learners and voters are counted
 /// separately, and a repeated attempt counts once.
-fn limited_until(
+fn rate_limited_until(
     effective: &EffectiveSpec,
     membership: &Membership<'_>,
     failed: &Failure<'_, '_>,
@@ -172,29 +188,27 @@ fn limited_until(
 /// Returns a waiting plan if the rate limit delays a replacement. That also holds back rolling updates.
 pub(crate) fn wait_for_rate_limit(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<Plan> {
     failed_members(effective, membership).find_map(|failed| {
-        let again_at = limited_until(effective, membership, &failed)?;
+        let again_at = rate_limited_until(effective, membership, &failed)?;
         let waiting_on = WaitingOn::Budget { per_hour: effective.spec.replacement.max_per_hour, again_at };
         Some(wait(failed.reason(), Some(waiting_on), Some(OperationKind::Replace), Some(&failed.member.name)))
     })
 }
 
-/// Describes the wait for a member that is down for longer than a restart takes, but has not failed yet.
+/// Returns what a member that is down but not being replaced waits for: its node, the user, or the end of the timeout.
 pub(crate) fn wait_for_return(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<WaitingOn> {
     let observed = membership.observed;
-    let replaces = effective.spec.replacement.enabled && membership.foreign.is_empty();
-    membership.members.iter().find_map(|listed_member| {
-        let member = listed_member.name.clone();
-        match health::classify(membership, listed_member) {
+    let may_replace = effective.spec.replacement.enabled && membership.foreign.is_empty();
+    membership.members.iter().find_map(|candidate| {
+        let member = candidate.name.clone();
+        match health::classify(membership, candidate) {
             Health::Drained { node } => Some(WaitingOn::Node { member, node }),
             Health::Copied => {
-                let volume = observed
-                    .member(&member)
-                    .explain(DataFault::Diverged)
-                    .map_or(VolumeProblem::Copied, |_| VolumeProblem::Diverged);
+                let has_diverged = candidate.record.explain(DataFault::Diverged).is_some();
+                let volume = if has_diverged { VolumeProblem::Diverged } else { VolumeProblem::Copied };
                 Some(Advice::ReplaceMember { member, volume }.into())
             }
             Health::Unreachable { since }
-                if replaces && observed.now.duration_since(since) > health::RESTARTED_WITHIN =>
+                if may_replace && observed.now.duration_since(since) > health::RESTARTED_WITHIN =>
             {
                 Some(WaitingOn::Return { member, replaced_at: health::failure_time(observed, since) })
             }

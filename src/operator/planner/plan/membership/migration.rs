@@ -1,4 +1,11 @@
-//! Decides which voter moves to a new volume. It is removed only after its successor has been promoted.
+//! Decides which voter *moves*: it is replaced, but is removed only after its successor has been promoted.
+//!
+//! One voter moves at a time. The causes are, in order of priority:
+//!
+//! 1. The user has asked to replace it.
+//! 2. Its volume is bound to a node that is being drained, and `spec.replacement.onDrain` is `Migrate`.
+//! 3. `spec.storage` asks for another storage class or a smaller volume.
+//! 4. It shares its node or zone with too many voters, and `spec.replacement.rebalance` is set.
 
 use std::cmp::Reverse;
 
@@ -20,7 +27,7 @@ const SCHEDULING_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 pub(super) struct Migration<'r, 'o> {
     pub(super) member: &'r ListedMember<'o>,
     pub(super) reason: Reason,
-    /// Where its successor must not run, if a better place is the purpose of the move.
+    /// Where its successor must not run, if the move is for rebalancing.
     pub(super) destination: Option<Avoid>,
 }
 
@@ -55,17 +62,20 @@ fn on_drained_node<'r, 'o>(
     effective: &EffectiveSpec,
     membership: &'r Membership<'o>,
 ) -> Option<(&'r ListedMember<'o>, Reason)> {
-    let migrates = effective.spec.replacement.on_drain == OnDrain::Migrate;
-    membership.managed_voters().filter(|voter| migrates && voter.healthy()).find_map(|voter| {
+    if effective.spec.replacement.on_drain != OnDrain::Migrate {
+        return None;
+    }
+    membership.managed_voters().filter(|voter| voter.healthy()).find_map(|voter| {
         let node = health::draining_node(membership, voter)?.to_owned();
         Some((voter, Reason::NodeDrained { member: voter.name.clone(), node }))
     })
 }
 
-/// Returns the next voter to move to the storage class or the smaller size in the spec. The leader goes last.
+/// Returns the next voter to move to the storage class or the smaller size in the spec. A voter that is down goes
+/// first, and the leader goes last.
 ///
-/// A successor is placed for one predecessor, whose PVC is marked for quarantine. That choice therefore survives a
-/// restart or an election.
+/// The successor's node is chosen for one particular voter, so the choice must survive a restart or an election. The
+/// quarantine annotation on that voter's PVC records it.
 fn on_outdated_claim<'r, 'o>(
     effective: &EffectiveSpec,
     membership: &'r Membership<'o>,
@@ -96,17 +106,18 @@ pub(crate) struct Misplaced<'r, 'o> {
     pub(crate) avoid: Avoid,
 }
 
-/// Returns the voter that `spec.replacement.rebalance` moves. A move starts only in a settled cluster. If it is given up
-/// before the promotion, the learner is removed.
+/// Returns the voter that `spec.replacement.rebalance` moves. A move starts only if all members are healthy and up to
+/// date. If the move is abandoned before the promotion, the learner is removed.
 pub(crate) fn misplaced_member<'r, 'o>(
     effective: &EffectiveSpec,
     membership: &'r Membership<'o>,
 ) -> Option<Misplaced<'r, 'o>> {
     let observed = membership.observed;
     let is_postponed = observed.memory().rebalance_retry_time.is_some_and(|time| observed.now < time);
-    let placement = Placement::of(membership, effective.replicas).filter(|_| {
-        effective.spec.replacement.rebalance && !is_postponed && membership.voters() >= effective.replicas
-    })?;
+    if !effective.spec.replacement.rebalance || is_postponed || membership.voters() < effective.replicas {
+        return None;
+    }
+    let placement = Placement::of(membership, effective.replicas)?;
     let risk = placement.risk()?;
     let members = risk.members.iter().filter_map(|name| membership.member(name));
     let member = members.min_by_key(|member| {

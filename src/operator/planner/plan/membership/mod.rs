@@ -1,27 +1,53 @@
-//! Changes the members of a cluster that has a quorum, one at a time.
+//! Adds, replaces and removes the members of a cluster that has a quorum, one at a time.
 //!
-//! Scaling, replacement and migration share one flow, which every reconcile runs from the start:
+//! Scaling and replacement share four stages, which every reconcile runs from the start:
 //!
 //! | Stage | Question | Module |
 //! |---|---|---|
 //! | Choose the change | Which member joins or leaves next? | [`choose`](mod@choose), from [`failure`] and [`migration`] |
-//! | Find room | Does the new member have a node and a volume? | [`room`] |
-//! | Check safety | Does the quorum survive the step? | [`safety`] |
-//! | Act | Is it `MemberAdd`, `MemberPromote`, `MemberRemove` or `MoveLeader`? | [`steps`] |
+//! | Find room | Does the new member's Pod have a node and a volume? | [`room`] |
+//! | Check safety | Do the quorum and the data survive the step? | [`safety`] |
+//! | Act | Is the step `MemberAdd`, `MemberPromote`, `MemberRemove` or `MoveLeader`? | [`steps`] |
 //!
-//! | Cause | Order |
+//! A scale-out finds room, adds a learner and promotes it. A scale-in removes a member. After every removal,
+//! [`cleanup`] deletes the member's Pod, and retains or deletes its PVC.
+//!
+//! # When a member is replaced
+//!
+//! A replacement removes the old member and adds a *successor*, which has a new name and a new volume. The cause
+//! decides when the old member is removed:
+//!
+//! | Cause | The old member is removed |
 //! |---|---|
-//! | Scale-out | Find room, add a learner, promote it |
-//! | Scale-in | Remove |
-//! | A healthy member moves | Find room, add a learner, promote it, remove the old member |
-//! | A voter is unreachable | Find room, remove the voter, add a learner, promote it |
-//! | A member's data is lost or damaged | Remove it, find room, add a learner, promote it |
+//! | Its data is lost or corrupt, or its volume is bound to a node that is gone | At once |
+//! | Its repair has stalled for the timeout | At once |
+//! | The leader cannot replicate to it for the timeout | Once the successor has room |
+//! | A drain has evicted it from the node of its volume, and `onDrain` is `Migrate` | Once the successor has room |
+//! | The user asks to replace it, and it is down | At once |
+//! | The user asks to replace it, and it is healthy | Once the successor is a voter |
+//! | It moves off a draining node, or for `spec.storage` or `rebalance` | Once the successor is a voter |
+//!
+//! The timeout is `unhealthyAfterSeconds`. Like the other settings named here, it is a field of `spec.replacement`.
+//! A failed learner, or a failed voter in excess of `spec.replicas`, is always removed at once.
 //!
 //! A failed voter is removed before its successor is added, as in etcd, because the strict reconfiguration check
-//! refuses an addition while one of three voters is down. [`cleanup`] then deletes its Pod and releases its PVC.
+//! refuses an addition while one of three voters is down. `plan/tests/transcripts/member-unreachable.txt` shows each step.
 //!
-//! In this directory, a [`Membership`] is the result of a linearizable `MemberList`, and a `Seat` is one member of it with
-//! its Pod (`process`), its PVC (`disk`) and its response to `Status` (`told`).
+//! # What delays a replacement
+//!
+//! 1. **An earlier rule in [`plan`](super) wins.** For example, the cluster is paused or has no quorum, or a Pod must be
+//!    recreated. An incompatible image halts every change except a removal that is due at once.
+//! 2. **The timeout has not passed.** [`health`](super::health) lists what resets its timer.
+//! 3. **The spec limits it.** `enabled` and `maxPerHour` apply to the first three causes, unless the user has asked for
+//!    the replacement.
+//! 4. **The cluster has a member that the operator did not create.** No member is added then, and a member is removed
+//!    only for the first cause.
+//! 5. **Another change goes first.** Every replacement waits for a scale-in, and for the promotion of a learner that is
+//!    in sync. [`choose`](mod@choose) has the full order.
+//! 6. **The successor has no room.** A rolling update may go first meanwhile. See [`Progress::Stalled`].
+//! 7. **The step is not safe.** For example, too few voters are healthy, or the members' data differs. See [`safety`].
+//! 8. **A member is not ready for the step.** A member that serves must first leave the client Service and transfer its
+//!    leadership. A learner must catch up before its promotion. See [`steps`].
 
 mod choose;
 mod cleanup;
@@ -52,9 +78,9 @@ use crate::step::Plan;
 
 /// The next step of a change.
 pub(super) enum Progress {
-    /// The change goes before rolling updates.
+    /// The change is advancing or waiting, and holds back rolling updates.
     Active(Plan),
-    /// The new member has no room, so other work goes first.
+    /// The new member has no room, so `update::overtake` may put other work first.
     Stalled(Plan),
 }
 
@@ -91,7 +117,7 @@ pub(super) fn advance(
     }
 }
 
-/// Finds room for `new`, and calls `act` with its name once the safety check reports no `obstacle`.
+/// Finds room for `new`. Calls `act` with its name once it has room and the safety check reports no `obstacle`.
 fn with_room(
     effective: &EffectiveSpec,
     membership: &Membership<'_>,
@@ -102,9 +128,10 @@ fn with_room(
     let wait_for = |obstacle| wait(new.reason.clone(), Some(obstacle), Some(new.operation), None);
     let plan = match (room::find(effective, membership, new), obstacle) {
         (Room::Found(name), None) => return Progress::Active(act(name)),
-        // Connections become stable within seconds, so the search goes on meanwhile.
+        // Connections become stable within seconds, so the search for room continues meanwhile.
         (Room::Pending(plan), None | Some(WaitingOn::Settled { .. })) => plan,
         (Room::Missing(plan), None | Some(WaitingOn::Settled { .. })) => return Progress::Stalled(plan),
+        // While the change is blocked, a pending Pod must not take a node that a voter needs.
         (_, Some(obstacle)) => {
             delete_waiting_pod(membership.observed, new.operation).unwrap_or_else(|| wait_for(obstacle))
         }
@@ -116,7 +143,8 @@ fn with_room(
     }
 }
 
-/// Returns the voters to take out of the client Service. There are none until the first removal is safe.
+/// Returns the voters to take out of the client Service before their removal. There are none until the first of those
+/// removals is safe.
 pub(super) fn leaving_voters(effective: &EffectiveSpec, membership: &Membership<'_>) -> BTreeSet<MemberName> {
     let members = match choose(effective, membership) {
         Some(Change::Remove { members, .. }) => members,
@@ -130,7 +158,7 @@ pub(super) fn leaving_voters(effective: &EffectiveSpec, membership: &Membership<
     members.into_iter().filter(|name| steps::ready_voter_pod(membership, name).is_some()).collect()
 }
 
-/// Returns the members that have failed or are moving. Their PVCs are quarantined when they leave.
+/// Returns the members that have failed or are moving. Their PVCs are quarantined when they are removed.
 pub(super) fn replaced_members(
     effective: &EffectiveSpec,
     membership: &Membership<'_>,

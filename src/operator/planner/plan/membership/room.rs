@@ -1,4 +1,4 @@
-//! Finds a node and a volume for a new member before the membership changes.
+//! Finds *room* for a new member, which is a node and a volume, before the membership changes.
 //!
 //! Only the scheduler knows whether there is room. So the operator creates the member's PVC and Pod first, as a
 //! *reservation*, and the server in it waits to be added. A reservation has no vote and no data, so its Pod can be
@@ -6,9 +6,9 @@
 //!
 //! The scheduler gives a free node to the Pod that has waited longest. That has two consequences:
 //!
-//! - A waiting Pod would take the node of a restarting voter, so it is deleted until that voter has its node again.
-//! - A waiting successor gets the node of its failed predecessor if that member's Pod is deleted. If the successor
-//!   still does not fit, the predecessor's next Pod returns there.
+//! - A reservation's pending Pod would take the node of a restarting voter, so it is deleted until that voter is scheduled.
+//! - A pending successor gets the node of the failed voter if that voter's Pod is deleted. If the successor still does
+//!   not fit, the failed voter's next Pod returns to that node.
 
 use jiff::SignedDuration;
 use kvorum_api::OperationKind;
@@ -30,12 +30,13 @@ const PLACED_WITHIN: SignedDuration = SignedDuration::from_secs(30);
 pub(crate) struct NewMember {
     pub(super) reason: Reason,
     pub(super) operation: OperationKind,
+    /// Where its Pod must not be scheduled.
     pub(super) avoid: Avoid,
     /// The failed voter that is removed before this member is added.
     pub(super) replaces: Option<MemberName>,
 }
 
-/// The state of the search.
+/// The state of the search for room.
 pub(super) enum Room {
     /// The Pod with this name has a node and a volume. It may not run yet.
     Found(MemberName),
@@ -58,18 +59,16 @@ pub(super) fn find(effective: &EffectiveSpec, membership: &Membership<'_>, new: 
     if let Some(voter) = voter_without_room(membership, &name, new) {
         return Room::Pending(wait_for(WaitingOn::Starting { members: vec![voter.clone()] }));
     }
-    let lack = |plan, cause| {
-        let advice = Some(describe_lack(effective, membership, &name, cause));
-        Room::Missing(
-            delete_failed_pod(membership, &name, new).unwrap_or(Plan { waiting_on: advice, ..plan }),
-        )
+    let no_room = |plan, cause| {
+        let waiting_on = Some(describe_missing_room(effective, membership, &name, cause));
+        Room::Missing(delete_failed_pod(membership, &name, new).unwrap_or(Plan { waiting_on, ..plan }))
     };
     let Some(pod) = observed.pod(&name).filter(|pod| !pod.state.is_terminated()) else {
         let start_options = start_options::reserve(effective, membership, &name, new.replaces.as_ref());
         let step = Step::Start(StartOptions { avoid: new.avoid.clone(), ..start_options });
         let start = act(step, new.reason.clone(), new.operation, subject);
         return match rejection(observed, &name) {
-            Some(error) => lack(start, error.to_owned()),
+            Some(error) => no_room(start, error.to_owned()),
             None => Room::Pending(start),
         };
     };
@@ -86,7 +85,7 @@ pub(super) fn find(effective: &EffectiveSpec, membership: &Membership<'_>, new: 
     }
     let starting = wait_for(WaitingOn::Starting { members: vec![name.clone()] });
     match health::slow_start(observed, &name) {
-        Some(WaitingOn::Pod { detail, .. }) if is_overdue(observed, &name) => lack(starting, detail),
+        Some(WaitingOn::Pod { detail, .. }) if is_overdue(observed, &name) => no_room(starting, detail),
         Some(waiting_on) => Room::Missing(wait_for(waiting_on)),
         None => Room::Pending(starting),
     }
@@ -123,7 +122,8 @@ pub(super) fn is_overdue(observed: &Observed, name: &MemberName) -> bool {
 
 /// Returns why the member's Pod or PVC could not be created.
 pub(super) fn rejection<'o>(observed: &'o Observed, name: &MemberName) -> Option<&'o str> {
-    observed.member(name).start_failure.as_ref().filter(|_| observed.pod(name).is_none()).map(String::as_str)
+    let member = observed.member(name);
+    if member.pod.is_some() { None } else { member.start_failure.as_deref() }
 }
 
 /// Returns a voter whose node or ResourceQuota the `reserved` Pod could take, or has taken.
@@ -134,15 +134,18 @@ fn voter_without_room<'r>(
 ) -> Option<&'r MemberName> {
     let observed = membership.observed;
     let is_being_placed = observed.pod(reserved).is_some() && !is_overdue(observed, reserved);
-    let needs_room = |voter: &&ListedMember<'_>| match new.replaces.as_ref() == Some(&voter.name) {
-        true => observed.lacks_quota(&voter.name) && !is_being_placed,
-        false => observed.lacks_quota(&voter.name) || is_restarting(membership, voter, reserved),
+    let needs_room = |voter: &&ListedMember<'_>| {
+        if new.replaces.as_ref() == Some(&voter.name) {
+            observed.lacks_quota(&voter.name) && !is_being_placed
+        } else {
+            observed.lacks_quota(&voter.name) || is_restarting(membership, voter, reserved)
+        }
     };
     membership.managed_voters().find(needs_room).map(|voter| &voter.name)
 }
 
-/// Returns whether the voter is between two Pods. If it gets no node although the reservation has made way, it holds
-/// back the search no longer, unless both need the same node.
+/// Returns whether the voter is expected back and waits for a node. If it still has none after [`PLACED_WITHIN`], it no
+/// longer delays the search, unless it needs the same node as the reservation.
 fn is_restarting(membership: &Membership<'_>, voter: &ListedMember<'_>, reserved: &MemberName) -> bool {
     let observed = membership.observed;
     let is_expected_back = || match health::classify(membership, voter) {
@@ -169,17 +172,17 @@ pub(crate) fn release_pod(membership: &Membership<'_>, new: Option<&NewMember>) 
     observed.reservations().find_map(|(name, _)| {
         let pod = observed.pod(name).filter(|pod| !pod.state.is_stopping())?;
         let member = name.clone();
-        let reason = match new.filter(|_| reservation(observed) == Some(name) && !pod.holds) {
-            Some(new) => {
+        let reason = match new {
+            Some(new) if reservation(observed) == Some(name) && !pod.holds => {
                 voter_without_room(membership, name, new).map(|_| Reason::VotersGoFirst { member })?
             }
-            None => Reason::ReservationUnused { member },
+            _ => Reason::ReservationUnused { member },
         };
         Some(act(Step::Stop { member: name.clone() }, reason, OperationKind::Restore, Some(name)))
     })
 }
 
-/// Deletes the Pod of a reservation that has no node yet.
+/// Deletes the Pod of a reservation that still waits for a node or a volume.
 pub(crate) fn delete_waiting_pod(observed: &Observed, operation: OperationKind) -> Option<Plan> {
     let is_waiting = |name: &&MemberName| {
         observed.pod(name).is_some_and(|pod| pod.state.is_starting()) && !is_placed(observed, name)
@@ -195,8 +198,8 @@ pub(super) fn has_yielded_to_update(observed: &Observed) -> bool {
     observed.memory().is_rolling() && reservation(observed).is_some_and(has_no_pod)
 }
 
-/// Deletes the Pod of the failed voter if it may hold the node or the ResourceQuota that its successor lacks. Each of
-/// its Pods gets the whole replacement timeout to rejoin.
+/// Deletes the Pod of the failed voter if it may hold the node or the ResourceQuota that its successor lacks. Each
+/// Pod of the failed voter first gets the whole replacement timeout to rejoin.
 fn delete_failed_pod(membership: &Membership<'_>, successor: &MemberName, new: &NewMember) -> Option<Plan> {
     let observed = membership.observed;
     let failed = new.replaces.as_ref()?;
@@ -220,8 +223,9 @@ pub(crate) fn successor_needs_quota(observed: &Observed, new: &NewMember, member
         && reservation(observed).is_some_and(|successor| observed.lacks_quota(successor))
 }
 
-/// Adds to Kubernetes' `cause` the PVCs that are in the way, and an update that has to wait.
-fn describe_lack(
+/// Describes why the member has no room. Extends the `cause` from Kubernetes with advice on PVCs that the user could
+/// delete, and on a rolling update that is blocked.
+fn describe_missing_room(
     effective: &EffectiveSpec,
     membership: &Membership<'_>,
     name: &MemberName,
@@ -230,16 +234,17 @@ fn describe_lack(
     let observed = membership.observed;
     let lacks_volume = cause.contains("PVC");
     let mut parts = vec![cause];
-    for (former, volume) in observed.volumes().filter(|_| lacks_volume) {
-        if former != name && membership.member(former).is_none() && !volume.is_terminating() {
+    for (former, volume) in observed.volumes() {
+        if lacks_volume && former != name && membership.member(former).is_none() && !volume.is_terminating() {
             let state = if volume.is_quarantined() { "quarantined" } else { "retained" };
             parts.push(format!(
                 "the {state} PVC {former} holds a volume, so delete it if you do not need its data"
             ));
         }
     }
-    let node = observed.volume(name).and_then(|volume| volume.node.as_ref());
-    if let Some(node) = node.filter(|_| observed.pod(name).is_some()) {
+    if observed.pod(name).is_some()
+        && let Some(node) = observed.volume(name).and_then(|volume| volume.node.as_ref())
+    {
         parts.push(format!(
             "the empty PVC {name} is bound to node {node}, so delete it to allow another node"
         ));

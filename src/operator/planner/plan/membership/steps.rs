@@ -16,10 +16,10 @@ use crate::plan::{health, safety, start_options};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
 
-/// Time for an endpoint change to reach every node. kube-proxy needs about a second.
+/// The time for an endpoint change to reach every node. kube-proxy needs about a second.
 const ENDPOINT_PROPAGATION: SignedDuration = SignedDuration::from_millis(1_500);
 
-/// A learner with little data catches up moments after its start, and that causes no watch event.
+/// The poll interval for a new learner. With little data it catches up at once, and that causes no watch event.
 const CHECK_NEW_LEARNER_AFTER: Duration = Duration::from_millis(100);
 
 pub(super) fn add_learner(
@@ -40,7 +40,7 @@ pub(super) fn promote(
     operation: OperationKind,
 ) -> Plan {
     let name = &learner.name;
-    // Old settings may keep it from catching up, and the leader refuses a learner whose limits are too low.
+    // Outdated settings may keep the learner from catching up, and the leader refuses a learner whose limits are too low.
     let fields = learner.outdated(&effective.settings);
     if learner.running() && !fields.is_empty() && health::cordoned_node(membership, learner).is_none() {
         let reason = Reason::SettingsDiffer { member: name.clone(), fields };
@@ -61,6 +61,7 @@ pub(super) fn promote(
     act(Step::Promote { member: name.clone(), id: learner.listed.id }, reason, operation, Some(name))
 }
 
+/// Returns what the learner waits for, or `None` once it is healthy and in sync.
 fn wait_for_sync(membership: &Membership<'_>, learner: &ListedMember<'_>) -> Option<WaitingOn> {
     let member = learner.name.clone();
     match learner.pod.map(|pod| &pod.state) {
@@ -79,6 +80,7 @@ fn wait_for_sync(membership: &Membership<'_>, learner: &ListedMember<'_>) -> Opt
     }
 }
 
+/// Removes a failed member once that is safe. If it may have clients, it is removed gracefully.
 pub(super) fn remove_failed(membership: &Membership<'_>, failed: &Failure<'_, '_>) -> Plan {
     let name = &failed.member.name;
     let operation = OperationKind::Replace;
@@ -88,12 +90,8 @@ pub(super) fn remove_failed(membership: &Membership<'_>, failed: &Failure<'_, '_
     if let Some(waiting_on) = safety::against_removing(membership, failed.member) {
         return wait(failed.reason(), Some(waiting_on), Some(operation), Some(name));
     }
-    act(
-        Step::Remove { member: name.clone(), id: failed.member.listed.id },
-        failed.reason(),
-        operation,
-        Some(name),
-    )
+    let step = Step::Remove { member: name.clone(), id: failed.member.listed.id };
+    act(step, failed.reason(), operation, Some(name))
 }
 
 /// Removes the first of `leaving`, once it has left the client Service and is not the leader. The reconciler drains
@@ -113,12 +111,8 @@ pub(super) fn remove_gracefully(
     }
     let routed: Vec<_> = leaving.iter().filter(|name| is_still_routed(membership, name)).cloned().collect();
     if routed.contains(name) {
-        return wait(
-            reason,
-            Some(WaitingOn::EndpointRemoval { members: routed }),
-            Some(operation),
-            Some(name),
-        );
+        let waiting_on = WaitingOn::EndpointRemoval { members: routed };
+        return wait(reason, Some(waiting_on), Some(operation), Some(name));
     }
     if membership.is_leader(member.listed.id) {
         return transfer_leadership(membership, member, leaving, operation);
@@ -134,7 +128,7 @@ pub(super) fn ready_voter_pod<'o>(membership: &Membership<'o>, name: &MemberName
 /// Returns whether new client connections may still be routed to the member.
 fn is_still_routed(membership: &Membership<'_>, name: &MemberName) -> bool {
     let Some(pod) = ready_voter_pod(membership, name) else { return false };
-    // The clock may have been set back.
+    // The duration is negative if the clock has been set back.
     pod.left_service_at
         .is_none_or(|since| membership.observed.now.duration_since(since).abs() < ENDPOINT_PROPAGATION)
 }
