@@ -1,4 +1,4 @@
-//! The command line of a member: etcd's own flags, the same on every platform. Pure.
+//! Builds a member's command line and environment. The flags are etcd's, and are the same on every platform.
 
 use k8s_openapi::api::core::v1::EnvVar;
 use kvorum_api::{AutoCompactionMode, KvorumClusterSpec, MembershipMode};
@@ -9,22 +9,22 @@ use super::overrides::{is_flag, is_variable};
 use super::settings::TlsMode;
 use super::step::{InitialClusterState, PeerDiscovery, StartOptions};
 
-/// Where a member finds things on its platform.
+/// The paths, addresses and limits that a platform gives a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// The folder of its data.
+    /// Its data directory.
     pub data: String,
-    /// The address that it listens on with its own ports; `None` for the one it is known by.
+    /// The address that it listens on. `None` uses the host that it advertises.
     pub listen_on: Option<String>,
-    /// Where it gives metrics and health in plain HTTP, beside its client port.
+    /// The URL at which it also serves metrics and health checks, in plain HTTP.
     pub metrics_url: Option<String>,
-    /// The most data that its disk has room for, in bytes; `None` for as much as the server takes by itself.
+    /// The space quota that fits its volume. `None` uses the server's default.
     pub quota_bytes: Option<u64>,
     /// The directory that has a subdirectory for each Secret.
     pub secrets: String,
 }
 
-/// The flags of `launch`; the user's own come last and so win.
+/// Returns a member's flags. `spec.pod.extraArgs` comes last, and so overrides the others.
 pub fn arguments(
     addressing: &Addressing,
     place: &Place,
@@ -45,10 +45,10 @@ pub fn arguments(
         AutoCompactionMode::Revision => "revision",
     };
     let managed = spec.membership == MembershipMode::Managed;
-    // The server refuses a flag beside its variable.
+    // The server refuses a flag if its environment variable is also set.
     let quota = spec.storage.quota.as_deref().and_then(crate::validate::bytes).map(|bytes| bytes as u64);
-    let quota = quota.or(place.quota_bytes).filter(|_| !names(spec, &["quota-backend-bytes"]));
-    let compare = Some(spec.corruption_check.interval_seconds).filter(|seconds| *seconds > 0);
+    let quota = if names(spec, &["quota-backend-bytes"]) { None } else { quota.or(place.quota_bytes) };
+    let check_interval = Some(spec.corruption_check.interval_seconds).filter(|seconds| *seconds > 0);
     // At etcd's 10 minutes, idle watches fall behind the compaction. This is no `Settings` field, so it restarts no Pod.
     let has_progress =
         names(spec, &["watch-progress-notify-interval", "experimental-watch-progress-notify-interval"]);
@@ -71,15 +71,15 @@ pub fn arguments(
         ("auto-compaction-mode", Some(mode.to_owned())),
         ("auto-compaction-retention", Some(GoDuration::days_to_hours(&spec.auto_compaction.retention))),
         ("watch-progress-notify-interval", (!has_progress).then(|| "5s".to_owned())),
-        ("kvorum-corruption-check-time", compare.map(|seconds| format!("{seconds}s"))),
+        ("kvorum-corruption-check-time", check_interval.map(|seconds| format!("{seconds}s"))),
     ];
     let hold = start_options.hold.then(|| "--kvorum-hold".to_owned());
-    let token = start_options.annotations.token.as_ref().filter(|_| !start_options.hold);
+    let token = if start_options.hold { None } else { start_options.annotations.token.as_ref() };
     let recover = token.map(|token| format!("--kvorum-recover={token}"));
     let flags = flags
         .into_iter()
         .chain(tls.flags(member, &host, &place.secrets))
-        .chain(way(start_options))
+        .chain(bootstrap_flags(start_options))
         .filter_map(|(flag, value)| Some(format!("--{flag}={}", value?)));
     flags.chain(hold).chain(recover).chain(spec.pod.extra_args.iter().cloned()).collect()
 }
@@ -122,7 +122,7 @@ pub fn environment(spec: &KvorumClusterSpec) -> Vec<EnvVar> {
     variables.chain(spec.pod.env.iter().cloned()).collect()
 }
 
-/// The user's own arguments or variables name one of these flags, however they set it.
+/// Returns whether `spec.pod.extraArgs` or `spec.pod.env` sets one of these flags, to any value.
 pub fn names(spec: &KvorumClusterSpec, flags: &[&str]) -> bool {
     flags.iter().any(|flag| {
         spec.pod.extra_args.iter().any(|argument| is_flag(argument, flag))
@@ -130,15 +130,15 @@ pub fn names(spec: &KvorumClusterSpec, flags: &[&str]) -> bool {
     })
 }
 
-/// How the member comes to its cluster. Founders wait for leave, and stay up when they are refused:
-/// whoever looks after them reads why.
-fn way(start_options: &StartOptions) -> Vec<(&'static str, Option<String>)> {
+/// Returns the flags with which the member bootstraps or joins its cluster. An initial member waits for a bootstrap
+/// grant. If it cannot bootstrap, it stays up, so that the operator can read the cause.
+fn bootstrap_flags(start_options: &StartOptions) -> Vec<(&'static str, Option<String>)> {
     let list = ("initial-cluster", Some(start_options.initial_cluster_flag()));
-    let holds = ("kvorum-hold-when-refused", Some("true".to_owned()));
+    let stay_up = ("kvorum-hold-when-refused", Some("true".to_owned()));
     if start_options.initial_cluster_state == InitialClusterState::Existing {
-        // With nobody to ask it has its data, or has lost them; ending again and again would not tell.
-        let alone = start_options.initial_cluster.len() == 1;
-        return if alone { vec![list, holds] } else { vec![list] };
+        // A member without peers either has its data or has lost it. A crash loop would not report the loss.
+        let is_alone = start_options.initial_cluster.len() == 1;
+        return if is_alone { vec![list, stay_up] } else { vec![list] };
     }
     let mut flags = match &start_options.way {
         PeerDiscovery::List => vec![list],
@@ -156,7 +156,7 @@ fn way(start_options: &StartOptions) -> Vec<(&'static str, Option<String>)> {
     flags.extend([
         ("kvorum-discovery-size", size),
         ("kvorum-await-founding-grant", Some("true".to_owned())),
-        holds,
+        stay_up,
     ]);
     flags
 }

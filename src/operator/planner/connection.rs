@@ -75,8 +75,8 @@ pub fn is_reserved(cluster: &str, secret: &str) -> bool {
     suffix.is_some_and(|suffix| RESERVED_SUFFIXES.contains(&suffix) || suffix.starts_with("user-"))
 }
 
-/// Returns the entries that say where the cluster is and what it speaks, under the names of the Service Binding
-/// specification. `endpoints` are the cluster's client URLs, and `host` and `port` describe the first.
+/// Returns the entries with the cluster's address and protocol, under the names of the Service Binding specification.
+/// `endpoints` are the cluster's client URLs, and `host` and `port` describe the first.
 pub fn service_entries(endpoints: &[String]) -> [(&'static str, String); 5] {
     let (host, port) = endpoints.first().and_then(|url| address(url).rsplit_once(':')).unwrap_or_default();
     [

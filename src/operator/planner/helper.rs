@@ -103,7 +103,8 @@ impl From<Failure> for Cause {
 /// Classifies a Pod by its `kvorumctl` container, because an injected sidecar may keep the Pod itself running.
 /// `settings` is the path of the spec field that configures the Pod.
 pub fn pod_state(pod: &Pod, settings: &str) -> JobState {
-    let (name, status) = (pod.name_any(), pod.status.as_ref());
+    let name = pod.name_any();
+    let status = pod.status.as_ref();
     let state = container_state(pod, settings);
     match state {
         JobState::Succeeded(_) => state,
@@ -125,7 +126,8 @@ pub fn pod_state(pod: &Pod, settings: &str) -> JobState {
 }
 
 fn container_state(pod: &Pod, settings: &str) -> JobState {
-    let (name, container) = (pod.name_any(), pod_status::container(pod, &[CONTAINER]));
+    let name = pod.name_any();
+    let container = pod_status::container(pod, &[CONTAINER]);
     let waiting = match ContainerState::of(container) {
         ContainerState::Exited(exit) if exit.exit_code == 0 => {
             return JobState::Succeeded(exit.message.clone().unwrap_or_default());

@@ -1,10 +1,10 @@
-//! How members are called and where they are found. Pure: the same name gives the same address
-//! on every pass, so a member of the list can be told by its peer URL before it ever started.
+//! The names and addresses of members. A name always gives the same address, so a listed member can be identified by its
+//! peer URL before it has ever started.
 
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 
-/// Label of every object of a cluster; its value is the cluster's name.
+/// The label of every object of a cluster. Its value is the cluster's name.
 pub const CLUSTER_LABEL: &str = "kvorum.dev/cluster";
 
 /// The label of a member's Pod and PVC. Its value is the member's name.
@@ -33,32 +33,33 @@ pub fn with_scheme(url: &str, https: bool) -> String {
     format!("{}://{address}", if https { "https" } else { "http" })
 }
 
-/// The selector of everything that belongs to the cluster, as `kubectl --selector` takes it.
+/// Returns the label selector of the cluster's objects, in the form of `kubectl --selector`.
 pub fn selector(cluster: &str) -> String {
     format!("{CLUSTER_LABEL}={cluster}")
 }
 
-/// The name of a member, of its process and of its disk: the cluster's name and an ordinal.
-/// Names are never used again: see [`crate::Observed::next_ordinal`].
+/// The name of a member, its Pod and its volume: the cluster's name and an ordinal. A name is never reused. See
+/// [`crate::Observed::next_ordinal`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberName {
-    // First, since that is what tells the members of one cluster apart.
+    // This field is first, so that names sort by ordinal.
     ordinal: u32,
     cluster: String,
 }
 
 impl MemberName {
-    /// The member of `cluster` with that ordinal.
     pub fn new(cluster: &str, ordinal: u32) -> Self {
         Self { cluster: cluster.to_owned(), ordinal }
     }
 
-    /// Reads `CLUSTER-ORDINAL`; `None` if it is not one of `cluster`'s, in the one spelling that
-    /// we write.
+    /// Parses `CLUSTER-ORDINAL`. Returns `None` for another cluster's name, and for an ordinal with a sign or a leading
+    /// zero.
     pub fn parse(cluster: &str, text: &str) -> Option<Self> {
         let digits = text.strip_prefix(cluster)?.strip_prefix('-')?;
-        let plain = digits == "0" || !digits.starts_with(['0', '+']);
-        let ordinal = digits.parse().ok().filter(|_| plain)?;
+        if digits != "0" && digits.starts_with(['0', '+']) {
+            return None;
+        }
+        let ordinal = digits.parse().ok()?;
         Some(Self::new(cluster, ordinal))
     }
 
@@ -77,17 +78,17 @@ impl fmt::Display for MemberName {
     }
 }
 
-/// The annotation of the resource that names a member to be moved to a new name and a new disk.
+/// The annotation of the resource that names a member to replace. The new member gets a new name and a new volume.
 pub const REPLACE: &str = "kvorum.dev/replace";
 
 /// The annotation of the resource whose new value restarts every member once. A Pod has the value that it was created for.
 pub const RESTART: &str = "kvorum.dev/restart";
 
-/// The annotation of the resource by which a person agrees to the recovery plan of that name.
+/// The annotation of the resource that confirms a recovery. Its value is the plan's ID.
 pub const CONFIRM_RECOVERY: &str = "kvorum.dev/confirm-recovery";
 
-/// The annotation of the resource by which a person gives up the cluster of that identity, all of
-/// whose disks are lost, for an empty one.
+/// The annotation of the resource that lets an empty cluster replace one that has lost all volumes. Its value is the ID
+/// of the lost cluster.
 pub const CONFIRM_EMPTY: &str = "kvorum.dev/confirm-empty-cluster";
 
 /// The annotation that confirms `status.pendingConfirmation`. Its value is the token.
@@ -96,31 +97,31 @@ pub const CONFIRM: &str = "kvorum.dev/confirm";
 /// How a platform gives addresses to members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Addressing {
-    /// Names below a headless Service, resolved with the search path of a Pod:
-    /// `MEMBER.SERVICE.NAMESPACE.svc`, peers on 2380, clients on 2379.
+    /// DNS names under a headless Service, which resolve through a Pod's search path: `MEMBER.SERVICE.NAMESPACE.svc`.
+    /// Peers use port 2380, and clients 2379.
     Service { service: String, namespace: String },
-    /// Ports on 127.0.0.1, two for each ordinal from `base_port` on: clients, then peers.
+    /// Ports on 127.0.0.1, starting at `base_port`. Each ordinal has two: its client port, and then its peer port.
     Loopback { base_port: u16 },
 }
 
-/// The port of a member that clients use, under a Service.
+/// A member's client port under a Service.
 pub const CLIENT_PORT: u16 = 2379;
 
-/// The port of a member that its peers use, under a Service.
+/// A member's peer port under a Service.
 pub const PEER_PORT: u16 = 2380;
 
 /// The port at which a member's Pod serves health checks and metrics, without TLS or credentials.
 pub const METRICS_PORT: u16 = 2381;
 
-/// The port of the discovery service that the operator runs for a cluster, under a Service.
+/// The port of the operator-managed discovery service under a Service.
 pub const DISCOVERY_PORT: u16 = 8087;
 
-/// On loopback, the place of the discovery service (TCP) or the name server (UDP) in the block of ports. Members come to it only
-/// after nineteen others, when the service is long gone.
+/// The offset from `base_port` of the discovery service (TCP) or the DNS server (UDP) on loopback. It is also the peer
+/// port of ordinal 19, but the service has stopped long before that member exists.
 const DISCOVERY_OFFSET: u16 = 39;
 
 impl Addressing {
-    /// Where members find the discovery service that the operator runs for `cluster`.
+    /// Returns the URL of the cluster's operator-managed discovery service.
     pub fn discovery_url(&self, cluster: &str) -> String {
         match self {
             Self::Service { namespace, .. } => {
@@ -130,7 +131,7 @@ impl Addressing {
         }
     }
 
-    /// The domain whose SRV records list the members of `cluster` by the platform's own doing.
+    /// Returns the domain in which the platform publishes the members' SRV records.
     pub fn records_domain(&self, cluster: &str) -> String {
         match self {
             Self::Service { service, namespace } => format!("{service}.{namespace}.svc"),
@@ -138,7 +139,7 @@ impl Addressing {
         }
     }
 
-    /// Who has to be asked for that domain, if it is not the system's name server.
+    /// Returns the DNS server for that domain, or `None` for the system's resolver.
     pub fn name_server(&self) -> Option<SocketAddr> {
         match self {
             Self::Service { .. } => None,
@@ -146,7 +147,6 @@ impl Addressing {
         }
     }
 
-    /// Where peers find the member.
     pub fn peer_url(&self, member: &MemberName) -> String {
         match self {
             Self::Service { .. } => format!("http://{}:{PEER_PORT}", self.host(member)),
@@ -156,7 +156,6 @@ impl Addressing {
         }
     }
 
-    /// Where clients find the member.
     pub fn client_url(&self, member: &MemberName) -> String {
         match self {
             Self::Service { .. } => format!("http://{}:{CLIENT_PORT}", self.host(member)),
@@ -166,7 +165,7 @@ impl Addressing {
         }
     }
 
-    /// The name or address without port.
+    /// Returns the member's DNS name or IP address.
     pub fn host(&self, member: &MemberName) -> String {
         match self {
             Self::Service { service, namespace } => format!("{member}.{service}.{namespace}.svc"),
@@ -174,18 +173,18 @@ impl Addressing {
         }
     }
 
-    /// The member of `cluster` that this peer URL was given to; `None` for an address that is not
-    /// one of ours.
+    /// Returns the member that has this peer URL, or `None` if the platform does not assign that URL.
     pub fn member_at(&self, cluster: &str, peer_url: &str) -> Option<MemberName> {
         let name = match self {
             Self::Service { service, namespace } => {
                 let (host, port) = peer_url.strip_prefix("http://")?.rsplit_once(':')?;
                 let (name, rest) = host.split_once('.')?;
-                // DNS records tell whole names: with the domain of the Kubernetes cluster at the end.
+                // SRV records have fully qualified names, which end with the domain of the Kubernetes cluster.
                 let rest = rest.strip_prefix(&**service)?.strip_prefix('.')?;
                 let rest = rest.strip_prefix(&**namespace)?.strip_prefix(".svc")?;
-                let ours = port == PEER_PORT.to_string() && (rest.is_empty() || rest.starts_with('.'));
-                return MemberName::parse(cluster, name).filter(|_| ours);
+                let is_member_url =
+                    port == PEER_PORT.to_string() && (rest.is_empty() || rest.starts_with('.'));
+                return if is_member_url { MemberName::parse(cluster, name) } else { None };
             }
             Self::Loopback { base_port } => {
                 let port: u16 = peer_url.strip_prefix("http://127.0.0.1:")?.parse().ok()?;
@@ -197,7 +196,7 @@ impl Addressing {
     }
 }
 
-/// The discovery service that the operator runs for a cluster: of its Pod and its Service.
+/// Returns the name of the Pod and the Service of the operator-managed discovery service.
 pub fn discovery_name(cluster: &str) -> String {
     format!("{cluster}-discovery")
 }
@@ -234,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_url_leads_back_to_its_member() {
+    fn a_peer_url_identifies_its_member() {
         let addressings = [
             Addressing::Service { service: "db-members".into(), namespace: "prod".into() },
             Addressing::Loopback { base_port: 23_790 },
@@ -245,8 +244,8 @@ mod tests {
                 let url = addressing.peer_url(&name);
                 assert_eq!(addressing.member_at("db", &url), Some(name), "{url}");
             }
-            let whole = "http://db-7.db-members.prod.svc.cluster.local:2380";
-            let by_record = addressing.member_at("db", whole).map(|name| name.ordinal());
+            let qualified = "http://db-7.db-members.prod.svc.cluster.local:2380";
+            let by_record = addressing.member_at("db", qualified).map(|name| name.ordinal());
             let is_service = matches!(addressing, Addressing::Service { .. });
             assert_eq!(by_record, is_service.then_some(7));
             for foreign in
@@ -258,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn order_is_by_number() {
+    fn names_sort_by_ordinal() {
         let mut names: Vec<_> = [10, 9, 2].map(|n| MemberName::new("db", n)).into();
         names.sort();
         assert_eq!(names.iter().map(MemberName::ordinal).collect::<Vec<_>>(), [2, 9, 10]);

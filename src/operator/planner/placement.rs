@@ -162,7 +162,7 @@ pub(crate) fn for_successor(membership: &Membership<'_>, predecessor: &MemberNam
     let has_karpenter = matches!(topology, Topology::Known(nodes) if nodes.has_karpenter);
     Avoid {
         predecessor: Some(predecessor.clone()),
-        occupied_nodes: nodes().filter(|_| !has_karpenter).map(str::to_owned).collect(),
+        occupied_nodes: if has_karpenter { Vec::new() } else { nodes().map(str::to_owned).collect() },
         occupied_zones: nodes().filter_map(|node| topology.zone_of(node)).map(str::to_owned).collect(),
         ..Avoid::default()
     }

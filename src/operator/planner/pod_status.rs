@@ -56,12 +56,15 @@ pub fn condition<'a>(pod: &'a Pod, kind: &str, status: bool) -> Option<&'a PodCo
 /// Returns the Ready condition of a ready Pod that is not terminating. A Pod on an unresponsive node is not ready,
 /// although its phase stays `Running`.
 pub fn ready(pod: &Pod) -> Option<&PodCondition> {
-    condition(pod, "Ready", true).filter(|_| !is_terminating(pod))
+    if is_terminating(pod) { None } else { condition(pod, "Ready", true) }
 }
 
 /// Returns when the Pod got its node, unless it is terminating.
 pub fn scheduled_at(pod: &Pod) -> Option<Timestamp> {
-    let scheduled = condition(pod, "PodScheduled", true).filter(|_| !is_terminating(pod))?;
+    if is_terminating(pod) {
+        return None;
+    }
+    let scheduled = condition(pod, "PodScheduled", true)?;
     Some(scheduled.last_transition_time.as_ref()?.0)
 }
 
@@ -91,9 +94,11 @@ fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
 
 /// Returns whether the container has restarted, and the Pod has not been ready since.
 pub fn is_unready_since_restart(pod: &Pod, container: &ContainerStatus) -> bool {
+    if container.restart_count <= 0 {
+        return false;
+    }
     let running = container.state.as_ref().and_then(|state| state.running.as_ref());
-    let started =
-        running.and_then(|running| running.started_at.as_ref()).filter(|_| container.restart_count > 0);
+    let started = running.and_then(|running| running.started_at.as_ref());
     let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let unready = conditions.find(|condition| condition.type_ == "Ready" && condition.status != "True");
     unready
@@ -167,13 +172,14 @@ impl<'a> Waiting<'a> {
 
     /// Returns the last exit of a crash-looping container.
     pub fn crash(&self) -> Option<&'a ContainerStateTerminated> {
-        self.last_exit.filter(|_| self.reason() == CRASH_LOOP)
+        if self.reason() == CRASH_LOOP { self.last_exit } else { None }
     }
 
     /// Returns the reason and message. It omits the backoff, which changes with each retry and would rewrite the status.
     pub fn detail(&self) -> String {
-        let Some(message) = self.message().filter(|_| self.reason() != CRASH_LOOP) else {
-            return self.reason().to_owned();
+        let message = match self.message() {
+            Some(message) if self.reason() != CRASH_LOOP => message,
+            _ => return self.reason().to_owned(),
         };
         // The format is `Back-off pulling image "IMAGE": ErrImagePull: CAUSE`.
         match message.strip_prefix("Back-off pulling image \"").and_then(|rest| rest.split_once("\": ")) {

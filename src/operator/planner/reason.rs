@@ -1,4 +1,4 @@
-//! Why a step is taken and what the next one waits for. Closed enums whose text users see.
+//! Why a step is taken, and what the next one waits for. Users see the `Display` text of these enums.
 
 use std::fmt;
 
@@ -11,13 +11,13 @@ use kvorum_api::{ConditionReason, NextAction};
 use kvorum_core::recovery;
 use kvorum_core::types::{ClusterId, Release};
 
-/// How times are told to people.
+/// The format of times in messages.
 pub(super) const TO_THE_SECOND: &str = "%Y-%m-%dT%H:%M:%SZ";
 
-/// Why the plan is what it is.
+/// The reason for a plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// All is as the spec says.
+    /// The cluster matches the spec.
     AsSpecified,
     /// The resource is being deleted.
     Deleting,
@@ -29,19 +29,19 @@ pub enum Reason {
     Hibernated,
     /// `spec.hibernate` is false again.
     Waking,
-    /// The cluster has not formed: its first members start together.
+    /// The cluster is not bootstrapped yet. Its initial members start together.
     Form { members: usize },
-    /// A founder cannot come to a cluster by waiting.
+    /// An initial member cannot bootstrap, and waiting does not help.
     FoundingRefused { refusal: Refusal, detail: String },
-    /// So many disks were lost since they were given leave that a cluster may have been formed and lost.
+    /// A quorum of the volumes was lost after their grants, so a cluster may have been bootstrapped and lost.
     FoundingDiskLost { members: Vec<MemberName> },
-    /// The node of a founder is gone, and with it the disk, which held nothing.
+    /// An initial member's node is gone, together with its volume, which held no data yet.
     InitialMemberNodeGone { member: MemberName, node: String },
-    /// A disk was lost on the way, so that the formation begins again with a new token.
+    /// A volume was lost during bootstrap, which starts over with a new discovery token.
     BeginAgain { member: MemberName, attempt: u32 },
-    /// The disks of a formed cluster are empty or not to be trusted.
+    /// The volumes of a bootstrapped cluster are missing, empty or corrupt.
     DataLost { members: Vec<String>, voters: usize },
-    /// Nobody needs the discovery service any more.
+    /// The discovery service is no longer needed.
     DiscoveryOver,
     /// A quorum of the volumes of a previous cluster with this name exists.
     Adopt { members: usize },
@@ -53,24 +53,23 @@ pub enum Reason {
     EmptyVolumes,
     /// The spec omits a section that protects the data.
     ProtectionOmitted { detail: String },
-    /// Objects around the members are not what they should be.
+    /// Owned resources differ from their desired state.
     Drift,
-    /// Fewer voters serve than it takes to decide anything.
+    /// Fewer than a quorum of the voters are healthy.
     QuorumLost { healthy: usize, voters: usize },
-    /// Members answer for more than one cluster.
+    /// The members, their volumes or the status have different cluster IDs.
     SplitIdentity { detail: String },
-    /// A member of the list has no process.
+    /// A listed member has no Pod.
     MemberWithoutPod { member: MemberName },
-    /// A member's process is over and has to be made again.
+    /// A member's Pod has terminated and must be recreated.
     PodTerminated { member: MemberName, detail: String },
-    /// A member's process does not come to run with what it was started with, and the spec has
-    /// changed since.
+    /// A member's Pod cannot start with its settings, and the spec has changed since it was created.
     PodOutdated { member: MemberName, detail: String },
-    /// A process runs whose member is not on the list.
+    /// A Pod's member is not in the member list.
     PodWithoutMember { member: MemberName },
-    /// The disk of a member is not there.
+    /// A member's volume is missing.
     DiskMissing { member: MemberName },
-    /// A disk is left of a member that has gone.
+    /// A removed member has left its volume.
     VolumeWithoutMember { member: MemberName },
     /// A learner has caught up.
     LearnerInStep { member: MemberName },
@@ -82,34 +81,33 @@ pub enum Reason {
     TooMany { have: usize, want: usize },
     /// A member runs with other settings than the spec's.
     SettingsDiffer { member: MemberName, fields: Vec<String> },
-    /// A change of settings is not carried on, for it does not do the first member good.
+    /// A rolling update is halted because of a problem with this member.
     Halted { member: MemberName, why: Halt },
-    /// The member to be changed next leads, and hands over first.
+    /// The next member to stop is the leader, so it transfers leadership first.
     LeaderGoesLast { member: MemberName },
-    /// The list has members that the operator did not make.
+    /// The member list has members that the operator did not create.
     ForeignMembers { names: Vec<String> },
-    /// A member has failed and gives way to a new one.
+    /// A member has failed and is being replaced.
     MemberFailed { member: MemberName, why: String },
-    /// The node of a member is drained, and the spec has the member move.
+    /// A member is being replaced, because its volume is bound to a drained node.
     NodeDrained { member: MemberName, node: String },
-    /// The disk of a member that was replaced has been kept for as long as the spec says.
+    /// The quarantine of a replaced member's volume has ended.
     QuarantineOver { member: MemberName, why: String },
-    /// A person asks for a member to be moved to a new name and a new disk.
+    /// The user has asked to replace the member.
     AskedToMove { member: MemberName },
-    /// A member does not serve; nothing else is to be done.
+    /// Members are unhealthy, and there is no other work.
     MemberUnhealthy { members: Vec<MemberName> },
-    /// So many of the voters are lost, by name, that no majority can come together, or only with
-    /// members of whom nobody knows.
+    /// The `lost` voters leave no quorum, or leave one only with members whose state is unknown.
     Recover {
         lost: Vec<String>,
         voters: usize,
         stage: RecoveryStage,
-        /// From the time it can be made until it is begun.
+        /// Set from when a plan can be made until the rebuild has started.
         plan: Option<Box<recovery::Plan>>,
     },
-    /// A member holds still, and a majority may come together with it.
+    /// A member is in inspect-only mode, and could help to restore the quorum.
     HoldOver { member: MemberName },
-    /// That cluster makes way for a new one. If it `is_lost`, the user has given up its data.
+    /// A new cluster replaces this one. If it `is_lost`, the user has confirmed the loss of its data.
     BeginEmpty { cluster: ClusterId, is_lost: bool },
     /// A previous resource has left a PVC on which no cluster was ever bootstrapped.
     UnusedVolume { member: MemberName },
@@ -119,11 +117,11 @@ pub enum Reason {
     StorageClassChanged { member: MemberName, class: String },
     /// A learner's Pod holds ResourceQuota that a voter needs.
     VoterNeedsQuota { learner: MemberName, voter: MemberName },
-    /// The Pod of a member that has not been added yet could take the room of a voter.
+    /// The Pod of a member that has not been added yet could take the capacity that a voter needs.
     VotersGoFirst { member: MemberName },
     /// The Pod or the PVC of a member that was never added is not needed, or cannot be used.
     ReservationUnused { member: MemberName },
-    /// The Pod of a failed member may hold the room that its successor lacks.
+    /// The Pod of a failed member may hold the capacity that its successor lacks.
     SuccessorNeedsRoom { member: MemberName, successor: MemberName },
     /// A learner that never started has no node or no volume.
     LearnerWithoutRoom { member: MemberName },
@@ -159,59 +157,59 @@ pub enum Reason {
     NoLeaderWithOldTiming,
 }
 
-/// Why a change of settings is not carried on.
+/// Why a rolling update is halted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Halt {
-    /// The member has not served since then, and nobody does with its settings.
+    /// The member has been unhealthy since this time, and no healthy member has its settings.
     NotBack {
         since: Timestamp,
-        /// Those that differ from what others run with; none where there are no others.
+        /// The fields that differ from a Pod with older settings. Empty if there is no such Pod.
         fields: Vec<String>,
     },
     /// The member's release is older than `cluster`, the first that supports the cluster's feature level.
     Older { runs: Release, cluster: Release },
     /// The member runs a release that is too far ahead of what others run.
     Ahead { runs: Release, others: Release },
-    /// The disk of the member needs this release, and it runs an older one.
+    /// The member's data needs this release, and the member runs an older one.
     TooOld { needs: String },
     /// The dry run of the member's new Pod failed, so the member was not stopped.
     Rejected { detail: String },
 }
 
-/// How far the way back is.
+/// The progress of a recovery from quorum loss.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecoveryStage {
-    /// It is not long since a majority served.
+    /// The quorum was lost recently, and the detection window has not ended.
     Suspected,
-    /// With these, of whom nobody knows, there could be a majority.
+    /// The state of these members is unknown. With them, there could be a quorum.
     Unknown { members: Vec<String> },
-    /// Those that are left are made to hold still.
+    /// The survivors restart in inspect-only mode.
     Holding,
-    /// A plan waits for a person's leave.
+    /// A plan waits for the user's confirmation.
     Planned,
-    /// A plan is told, and the spec leaves it to people.
+    /// A plan is published, and `spec.recovery.policy` is `Manual`.
     Manual,
-    /// There is no plan.
+    /// No plan can be made.
     Refused { detail: String },
-    /// The plan may be carried out; old members are kept from taking part.
+    /// The plan is approved, and the old voters are being stopped.
     Fencing,
-    /// From here on the plan is carried out.
+    /// The rebuild starts with this step.
     Begun {
-        /// Nobody was asked.
+        /// The plan runs without the user's confirmation.
         automatic: bool,
     },
-    /// The source begins the cluster anew.
+    /// The source forces a new cluster.
     Rebuilding { plan: String, source: String },
 }
 
-/// What has to come to pass first.
+/// What must happen before the next step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WaitingOn {
     /// These members have to start.
     Starting { members: Vec<MemberName> },
-    /// These members' processes have to be gone.
+    /// These members' Pods have to be gone.
     Stopping { members: Vec<MemberName> },
-    /// Clients have to be led to others than these members.
+    /// These members have to be removed from the client Service's endpoints.
     EndpointRemoval { members: Vec<MemberName> },
     /// The learner has to catch up.
     CatchUp { member: MemberName },
@@ -219,35 +217,35 @@ pub enum WaitingOn {
     Health { members: Vec<MemberName>, healthy: usize, needed: usize },
     /// These members have to be connected for long enough to be counted by the servers.
     Settled { members: Vec<MemberName>, counted: usize, needed: usize },
-    /// The member has to come back, or it is replaced then.
+    /// The member has to recover, or it is replaced at this time.
     Return { member: MemberName, replaced_at: Timestamp },
-    /// The node has to take the member again.
+    /// The node has to be uncordoned, so that the member can start.
     Node { member: MemberName, node: String },
-    /// The node has to take Pods again, or the member could not come back to it.
+    /// The node has to be uncordoned, or the member could not return after a restart.
     NodeOpen { member: MemberName, node: String },
-    /// As many members as may be were replaced within the last hour.
+    /// The replacements of the last hour have reached `spec.replacement.maxPerHour`.
     Budget { per_hour: i32, again_at: Timestamp },
-    /// A majority has to come back.
+    /// The quorum has to return.
     Quorum,
-    /// A member has to answer.
+    /// A member has to return the member list.
     Responses,
     /// A leader has to be elected.
     Leader,
-    /// A member has to be fit to lead in the leader's place.
+    /// A voter has to be able to take over leadership.
     Successor { leader: MemberName },
-    /// So long a majority may come back before members are judged.
+    /// The quorum may return until this time. Then recovery planning starts.
     Judgement { at: Timestamp },
-    /// The process has to come to run; it says why it does not.
+    /// The Pod has to run. `detail` says why it does not.
     Pod { member: MemberName, detail: String },
-    /// A founder that does not know yet who the others are.
+    /// An initial member has to discover its peers.
     Search { member: MemberName, detail: String },
-    /// The cluster has to be formed by those who have leave.
+    /// The members with a grant have to complete the bootstrap.
     Formation { members: Vec<MemberName> },
-    /// The discovery service has to answer.
+    /// The discovery service has to be ready.
     Discovery { detail: String },
-    /// It is tried again then.
+    /// The operator retries at this time. `what` is the text of the advice.
     Retry { at: Timestamp, what: String },
-    /// The disk has to be gone.
+    /// The volume has to be deleted.
     VolumeTerminating { member: MemberName },
     /// The user must act. `what` is the text of the advice.
     Person { what: String, advice: Advice },
@@ -283,7 +281,7 @@ impl fmt::Display for Reason {
                 f,
                 "the volume of {} was lost after its bootstrap grant and may have contained data; \
                  refusing to bootstrap an empty cluster",
-                listing(members)
+                join_names(members)
             ),
             Self::InitialMemberNodeGone { member, node } => write!(
                 f,
@@ -366,7 +364,7 @@ impl fmt::Display for Reason {
             Self::SettingsDiffer { member, fields } => {
                 write!(f, "rolling update: {member} has an outdated {}", fields.join(", "))
             }
-            Self::Halted { member, why } => why.tell(member, f),
+            Self::Halted { member, why } => why.describe(member, f),
             Self::LeaderGoesLast { member } => write!(f, "{member} is the leader and is about to stop"),
             Self::ForeignMembers { names } => {
                 write!(
@@ -384,7 +382,7 @@ impl fmt::Display for Reason {
                 write!(f, "the quarantine of volume {member} has ended: {why}")
             }
             Self::AskedToMove { member } => write!(f, "{REPLACE} requests replacement of {member}"),
-            Self::MemberUnhealthy { members } => write!(f, "unhealthy members: {}", listing(members)),
+            Self::MemberUnhealthy { members } => write!(f, "unhealthy members: {}", join_names(members)),
             Self::Recover { lost, voters, stage, plan } => {
                 if !lost.is_empty() {
                     let left = voters - lost.len().min(*voters);
@@ -476,10 +474,10 @@ impl WaitingOn {
 impl fmt::Display for WaitingOn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Starting { members } => write!(f, "{} to start", listing(members)),
-            Self::Stopping { members } => write!(f, "{} to stop", listing(members)),
+            Self::Starting { members } => write!(f, "{} to start", join_names(members)),
+            Self::Stopping { members } => write!(f, "{} to stop", join_names(members)),
             Self::EndpointRemoval { members } => {
-                write!(f, "{} to be removed from the Service endpoints", listing(members))
+                write!(f, "{} to be removed from the Service endpoints", join_names(members))
             }
             Self::CatchUp { member } => write!(f, "{member} to catch up"),
             Self::Repair { member } => write!(f, "{member} to repair its files"),
@@ -494,11 +492,11 @@ impl fmt::Display for WaitingOn {
                 write!(
                     f,
                     "{} to be healthy (healthy voters: {healthy}, required: {needed})",
-                    listing(members)
+                    join_names(members)
                 )
             }
             Self::Settled { members, .. } => {
-                let members = listing(members);
+                let members = join_names(members);
                 write!(f, "{members} to stay connected to the leader for 5 s")
             }
             Self::Return { member, replaced_at } => {
@@ -536,7 +534,7 @@ impl fmt::Display for WaitingOn {
             }
             Self::Pod { member, detail } => write!(f, "{member} to run: {detail}"),
             Self::Search { member, detail } => write!(f, "{member} to discover its peers: {detail}"),
-            Self::Formation { members } => write!(f, "{} to complete bootstrap", listing(members)),
+            Self::Formation { members } => write!(f, "{} to complete bootstrap", join_names(members)),
             Self::Discovery { detail } => write!(f, "the discovery service: {detail}"),
             Self::VolumeTerminating { member } => write!(f, "the volume of {member} to be deleted"),
             Self::Retry { .. } | Self::Person { .. } => {
@@ -567,7 +565,7 @@ impl fmt::Display for RecoveryStage {
 }
 
 impl Halt {
-    /// What ends it, where that is a person's to do.
+    /// Returns what the user must do to end the halt, if there is a specific fix.
     pub fn way_out(&self) -> Option<String> {
         match self {
             Self::NotBack { .. } => None,
@@ -601,7 +599,7 @@ impl Halt {
         }
     }
 
-    fn tell(&self, member: &MemberName, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn describe(&self, member: &MemberName, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NotBack { since, fields } => {
                 let since = since.strftime(TO_THE_SECOND);
@@ -636,6 +634,6 @@ impl Halt {
     }
 }
 
-fn listing(members: &[MemberName]) -> String {
+fn join_names(members: &[MemberName]) -> String {
     members.iter().map(MemberName::to_string).collect::<Vec<_>>().join(", ")
 }

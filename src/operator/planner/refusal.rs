@@ -8,23 +8,23 @@ use kvorum_core::reason::ReasonCode;
 pub enum Refusal {
     /// No size is set for the token.
     TokenUnknown,
-    /// Others have registered under the token, as many as it is for.
+    /// Other members have filled the token.
     TokenUsed,
-    /// The token is for another number of members, or for none.
+    /// The token's size is invalid, or is not the number of members.
     SizeWrong,
-    /// The service did not answer for so long that the members gave up.
+    /// The discovery service was unreachable until the members gave up.
     Away,
     /// DNS does not list the members, or not all of them.
     RecordsIncomplete,
-    /// Two members have one name.
+    /// Two members have the same name.
     DuplicateName,
-    /// The service takes no such user, or lets it not at the token's keys.
+    /// The discovery service rejects the user, or denies it access to the token's keys.
     NotLetIn,
-    /// The member is registered there, but not by this disk.
+    /// Another data directory has registered this member, or the member's data is unusable.
     VolumeLost,
-    /// The member is too old for what is on its disk.
+    /// The member's release is too old for its data.
     TooOld,
-    /// Anything else: flags that do not fit, another scheme.
+    /// Any other cause, such as conflicting flags or the wrong URL scheme.
     Other,
 }
 
@@ -44,7 +44,7 @@ impl Refusal {
         }
     }
 
-    /// As a condition names it.
+    /// Returns the reason that the conditions report.
     pub fn condition(self) -> ConditionReason {
         match self {
             Self::TokenUnknown => ConditionReason::DiscoveryTokenUnknown,
@@ -59,7 +59,7 @@ impl Refusal {
         }
     }
 
-    /// What a person has to do; the members try again by themselves where that may be enough.
+    /// Returns what the user must do. If [`Self::may_pass`] holds, the operator then retries by itself.
     pub fn way_out(self, members: usize) -> String {
         match self {
             Self::TokenUnknown => {
@@ -84,7 +84,7 @@ impl Refusal {
         }
     }
 
-    /// Whether another try may go better without the document being changed.
+    /// Returns whether a retry may succeed without a change to the spec.
     pub fn may_pass(self) -> bool {
         matches!(self, Self::Away | Self::NotLetIn | Self::RecordsIncomplete | Self::TokenUnknown)
     }

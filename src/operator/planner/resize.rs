@@ -17,7 +17,8 @@ fn claims(observed: &Observed) -> impl Iterator<Item = &Claim> {
 /// Returns the size of a new PVC if it is not the spec's. An automatic growth counts only as far as some volume has
 /// reached it, and a shrink counts only if the data fits.
 pub(crate) fn proven_size(observed: &Observed) -> Option<String> {
-    let (declared, desired) = (observed.declared_storage?, bytes(&observed.spec.storage.size)?);
+    let declared = observed.declared_storage?;
+    let desired = bytes(&observed.spec.storage.size)?;
     let proven = match shrink_blocker(observed) {
         Some(_) => {
             claims(observed).filter_map(|claim| Some(claim.capacity_bytes?.min(claim.requested_bytes))).max()
@@ -33,11 +34,11 @@ pub(crate) fn proven_size(observed: &Observed) -> Option<String> {
 
 /// Returns whether `spec.storage.allowShrink` asks to replace this PVC.
 pub(crate) fn is_too_large(observed: &Observed, claim: &Claim) -> bool {
-    let declared = observed.declared_storage.filter(|_| observed.spec.storage.allow_shrink);
     // Kubernetes rounds fractional quantities up.
-    declared.is_some_and(|declared| {
-        claim.shrunk_to_bytes.unwrap_or(claim.requested_bytes) > declared.size_bytes + 1
-    })
+    observed.spec.storage.allow_shrink
+        && observed.declared_storage.is_some_and(|declared| {
+            claim.shrunk_to_bytes.unwrap_or(claim.requested_bytes) > declared.size_bytes + 1
+        })
 }
 
 /// Returns whether a requested shrink has volumes left to replace.
@@ -57,10 +58,9 @@ pub(crate) fn shrink_blocker(observed: &Observed) -> Option<String> {
         return None;
     }
     let on_disk = has_values_on_disk(observed);
-    let fix = match smallest(used, |size| derived_quota(size as f64, on_disk)).filter(|_| declared.is_none())
-    {
-        Some(size) => format!("a size of at least {}", quantity(size)),
-        None => {
+    let fix = match smallest(used, |size| derived_quota(size as f64, on_disk)) {
+        Some(size) if declared.is_none() => format!("a size of at least {}", quantity(size)),
+        _ => {
             let quota = smallest(used, |quota| quota).unwrap_or(u64::MAX);
             format!("a quota of at least {} and a size of at least twice that", quantity(quota))
         }
@@ -77,8 +77,7 @@ pub(crate) fn staged(observed: &Observed) -> Staged {
     let mut staged = limits::stage(observed);
     // Adopted volumes have no status. Until they are measured, they get the quota of their own size.
     if is_shrinking(observed) && limits::used(observed, Kind::Quota).is_none() {
-        staged.spec.storage.quota =
-            observed.pods().map(|(_, pod)| pod).next().and_then(|pod| pod.settings.quota());
+        staged.spec.storage.quota = observed.pods().next().and_then(|(_, pod)| pod.settings.quota());
     }
     staged
 }

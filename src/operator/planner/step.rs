@@ -91,7 +91,7 @@ pub struct StartOptions {
     pub way: PeerDiscovery,
     /// The value of `--initial-cluster`. A member that has data ignores it.
     pub initial_cluster: Vec<(String, String)>,
-    /// As `--initial-cluster-token`.
+    /// The value of `--initial-cluster-token`.
     pub token: String,
     pub settings: Settings,
     /// Whether it runs in inspect-only mode (`--kvorum-hold`).
@@ -114,13 +114,13 @@ pub enum InitialClusterState {
 /// How the initial members find each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerDiscovery {
-    /// By [`StartOptions::initial_cluster`].
+    /// The static list in [`StartOptions::initial_cluster`].
     List,
-    /// By a token of v2 discovery: `--discovery`.
+    /// v2 discovery: `--discovery`.
     Token { url: String },
-    /// By a token in the keys of an etcd: `--discovery-endpoints`, `--discovery-token`.
+    /// v3 discovery, through the keys of another etcd: `--discovery-endpoints` and `--discovery-token`.
     Keys { endpoints: Vec<String>, token: String },
-    /// By the SRV records of a domain: `--discovery-srv`.
+    /// The SRV records of a domain: `--discovery-srv`.
     Records {
         domain: String,
         /// The DNS server. `None` uses the system's resolver.

@@ -5,7 +5,7 @@ use kvorum_api::BackupStore;
 
 use super::Identity;
 
-/// It is read only while the cluster has no quorum.
+/// The newest backup or archived revision. It is read only while the cluster has no quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Backups {
     /// No resource reports one, or they were not read.

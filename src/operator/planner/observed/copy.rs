@@ -14,29 +14,31 @@ impl Observed {
     ///
     /// Names under a Service resolve only inside one Kubernetes cluster. Those of the user's SRV records may also resolve
     /// in another, which can have the same namespace, so the PersistentVolume is recorded with them.
-    pub(crate) fn own_origin(&self, member_volume: Option<&Volume>) -> Option<String> {
+    pub(crate) fn own_origin(&self, volume: Option<&Volume>) -> Option<String> {
         let Addressing::Service { namespace, .. } = &self.addressing else { return None };
         let has_global_names = self.spec.bootstrap.srv.as_ref().is_some_and(|srv| srv.domain.is_some());
-        let volume = member_volume
-            .and_then(|member_volume| member_volume.persistent_volume.as_ref())
-            .filter(|_| has_global_names);
-        let volume = volume.map(|volume| format!(" on {volume}")).unwrap_or_default();
-        Some(format!("{namespace}/{}{volume}", self.cluster.name))
+        let suffix = match volume.and_then(|volume| volume.persistent_volume.as_ref()) {
+            Some(persistent_volume) if has_global_names => format!(" on {persistent_volume}"),
+            _ => String::new(),
+        };
+        Some(format!("{namespace}/{}{suffix}", self.cluster.name))
     }
 
-    /// Returns where the volume was copied from. The recovery token on a copy makes it independent before it starts.
+    /// Returns where the volume was copied from. A copy with a recovery token does not count, because the token makes it
+    /// independent before it starts.
     pub(crate) fn foreign_origin(&self, member: &MemberName) -> Option<&str> {
-        let member_volume = self.volume(member)?;
-        let origin = member_volume
+        let volume = self.volume(member)?;
+        let origin = volume
             .annotations
             .as_ref()
             .filter(|annotations| annotations.token.is_none())?
             .origin
             .as_deref()?;
-        let (place, volume) = origin.split_once(" on ").map_or((origin, None), |(at, on)| (at, Some(on)));
+        let (place, persistent_volume) =
+            origin.split_once(" on ").map_or((origin, None), |(at, on)| (at, Some(on)));
         let is_here = place.split_once('/') == Some((&self.cluster.namespace, &self.cluster.name))
-            && volume
-                .zip(member_volume.persistent_volume.as_deref())
+            && persistent_volume
+                .zip(volume.persistent_volume.as_deref())
                 .is_none_or(|(recorded, actual)| recorded == actual);
         (!is_here).then_some(origin)
     }
@@ -44,13 +46,13 @@ impl Observed {
     /// Returns where the cluster was copied from, if all volumes of its latest epoch are copies.
     pub(crate) fn copy_origin(&self) -> Option<&str> {
         let cluster = self.cluster_id()?;
-        let volume_annotations = || self.annotations();
-        let volume_annotations = || {
-            volume_annotations()
+
+        let of_cluster = || {
+            self.annotations()
                 .filter(|(_, annotations)| !annotations.retired && annotations.cluster_id == Some(cluster))
         };
-        let latest = volume_annotations().map(|(_, annotations)| annotations.epoch.counter()).max()?;
-        let latest = volume_annotations().filter(|(_, annotations)| annotations.epoch.counter() == latest);
+        let latest = of_cluster().map(|(_, annotations)| annotations.epoch.counter()).max()?;
+        let latest = of_cluster().filter(|(_, annotations)| annotations.epoch.counter() == latest);
         latest.map(|(name, _)| self.foreign_origin(name)).reduce(Option::and)?
     }
 

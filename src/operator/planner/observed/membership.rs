@@ -131,25 +131,26 @@ impl<'a> Membership<'a> {
         else {
             return false;
         };
-        let (has, needs) = (status.applied.0, leader.applied.0);
-        has + IN_SYNC_ENTRIES_MAX >= needs && has * 10 >= needs * 9
+        let applied = status.applied.0;
+        let leader_applied = leader.applied.0;
+        applied + IN_SYNC_ENTRIES_MAX >= leader_applied && applied * 10 >= leader_applied * 9
     }
 
     /// Returns the best target for a leadership transfer: a healthy voter that is in sync, has no volume fault and is
     /// not in `except`. It prefers the longest log, and then the lowest ordinal.
     pub(crate) fn successor(&self, except: &[MemberName]) -> Option<&ListedMember<'a>> {
-        let fit = |member: &&ListedMember<'a>| {
+        let is_candidate = |member: &&ListedMember<'a>| {
             member.healthy()
                 && !member.has_volume_fault()
                 && self.in_step(member)
                 && !except.contains(&member.name)
                 && !self.is_leader(member.listed.id)
         };
-        let mut fit: Vec<_> = self.managed_voters().filter(fit).collect();
-        fit.sort_by_key(|member| {
+        let mut candidates: Vec<_> = self.managed_voters().filter(is_candidate).collect();
+        candidates.sort_by_key(|member| {
             (std::cmp::Reverse(member.status.map(|status| status.last)), member.name.ordinal())
         });
-        fit.first().copied()
+        candidates.first().copied()
     }
 }
 

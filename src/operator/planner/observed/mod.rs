@@ -235,7 +235,7 @@ impl Observed {
         let members = self.list().map_or(0, |list| list.members.len());
         let complete = members > 1 && self.measured.len() == members * (members - 1);
         let least = self.measured.iter().map(|measured| measured.measured_for).min();
-        least.filter(|_| complete).unwrap_or_default()
+        if complete { least.unwrap_or_default() } else { Duration::ZERO }
     }
 
     /// Returns whether members hold different data and no majority agrees. The last result stands until a new leader
@@ -292,7 +292,7 @@ impl Observed {
         }
     }
 
-    /// Begins a confirmation that also allows lower revisions.
+    /// The prefix of a confirmation that also allows lower revisions.
     pub(crate) const LOWERING_WORD: &'static str = "lower-revisions";
 
     /// Returns whether the restore in progress was confirmed with `lowerRevisions`. A later edit cannot add that.
@@ -381,13 +381,10 @@ impl Observed {
         }
         let plan = self.memory().recovery.and_then(|recovery| recovery.plan.as_ref());
         let started = plan.filter(|plan| plan.begun.is_some()).map(|plan| plan.epoch.as_str());
-        let is_other =
+        let has_chosen_other_cluster =
             self.chosen_cluster().is_some_and(|id| self.memory().cluster_id != Some(&id.to_string()));
-        let published = started
-            .into_iter()
-            .chain(self.memory().epoch)
-            .filter(|_| !is_other)
-            .filter_map(|epoch| epoch.parse().ok());
+        let published = if has_chosen_other_cluster { [None, None] } else { [started, self.memory().epoch] };
+        let published = published.into_iter().flatten().filter_map(|epoch| epoch.parse().ok());
         // The PVCs come last, so they decide between two epochs with the same counter.
         let cluster = self.cluster_id();
         let all = published.chain(
@@ -428,19 +425,17 @@ impl Observed {
 
     /// Like [`Self::next_ordinal`], but a reservation does not use up its name.
     pub(crate) fn first_unused_ordinal(&self) -> u32 {
-        let objects = self
-            .pods()
+        let existing =
+            self.members.iter().filter(|(_, member)| member.pod.is_some() || member.volume.is_some());
+        let objects = existing
             .map(|(name, _)| name)
-            .chain(self.volumes().map(|(name, _)| name))
             .filter(|name| !self.awaits_member_id(name))
             .chain(self.replaced_volumes.keys())
             .map(MemberName::ordinal);
         let listed = self.list().into_iter().flat_map(|list| &list.members);
         let listed = listed.filter_map(|member| self.name_of(member)).map(|name| name.ordinal());
-        let volume_annotations = self.annotations().map(|(_, annotations)| annotations);
-        let recorded =
-            volume_annotations.clone().map(|annotations| annotations.next_ordinal).max().unwrap_or(0);
-        let voters = volume_annotations.flat_map(|annotations| annotations.voters.iter().copied());
+        let recorded = self.annotations().map(|(_, annotations)| annotations.next_ordinal).max().unwrap_or(0);
+        let voters = self.annotations().flat_map(|(_, annotations)| annotations.voters.iter().copied());
         let above = objects.chain(listed).chain(voters).max().map_or(0, |ordinal| ordinal + 1);
         above.max(recorded).max(u32::try_from(self.memory().next_ordinal).unwrap_or(0))
     }
@@ -460,10 +455,11 @@ impl Observed {
     /// Returns the name for a member ID from the member, its PVC or the status, in that order.
     pub fn name_by_id(&self, id: MemberId) -> Option<MemberName> {
         let reported = self.running().find(|(_, status)| status.member == id).map(|(name, _)| name.clone());
-        let has_id = |volume: &Volume| {
-            volume.annotations.as_ref().is_some_and(|annotations| annotations.member_id == Some(id))
+        let annotated = || {
+            self.annotations()
+                .find(|(_, annotations)| annotations.member_id == Some(id))
+                .map(|(name, _)| name.clone())
         };
-        let annotated = || self.volumes().find(|(_, volume)| has_id(volume)).map(|(name, _)| name.clone());
         let published = || {
             let id = id.to_string();
             let member = self.memory().members.iter().find(|member| member.id == Some(&id))?;

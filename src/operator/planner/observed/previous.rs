@@ -59,8 +59,7 @@ impl Observed {
         if self.owns_data() {
             return Vec::new();
         }
-        let volume_annotations = self.annotations();
-        volume_annotations
+        self.annotations()
             .filter(|(_, annotations)| !annotations.retired && annotations.cluster_id.is_some())
             .collect()
     }

@@ -25,7 +25,7 @@ impl RestoreRecord {
 
     /// Returns the point of a restore that has completed.
     pub(crate) fn restored_point(&self) -> Option<&str> {
-        self.point.as_deref().filter(|_| !self.is_pending)
+        if self.is_pending { None } else { self.point.as_deref() }
     }
 }
 
@@ -33,13 +33,17 @@ impl Observed {
     /// Returns what the cluster's volumes record. A restore is pending only if they all say so.
     pub fn recorded_restore(&self) -> RestoreRecord {
         let annotated = self.annotations().map(|(_, annotations)| annotations);
-        let has_record = annotated.clone().any(|volume| !volume.restore.is_empty());
-        let in_use: Vec<_> = annotated.filter(|volume| has_record && self.is_in_use(volume)).collect();
-        let replaced =
-            self.replaced_volumes.values().filter_map(|member_volume| member_volume.annotations.as_ref());
+        let has_record = annotated.clone().any(|annotations| !annotations.restore.is_empty());
+        let in_use: Vec<_> =
+            annotated.filter(|annotations| has_record && self.is_in_use(annotations)).collect();
+        let replaced = self.replaced_volumes.values().filter_map(|volume| volume.annotations.as_ref());
         RestoreRecord {
-            point: in_use.iter().copied().chain(replaced).find_map(|volume| volume.restore.point.clone()),
-            is_pending: !in_use.is_empty() && in_use.iter().all(|volume| volume.restore.is_pending),
+            point: in_use
+                .iter()
+                .copied()
+                .chain(replaced)
+                .find_map(|annotations| annotations.restore.point.clone()),
+            is_pending: !in_use.is_empty() && in_use.iter().all(|annotations| annotations.restore.is_pending),
         }
     }
 
@@ -54,10 +58,10 @@ impl Observed {
         is_published
             || self
                 .active_annotations()
-                .any(|volume| volume.owner == self.cluster.uid && volume.grant.is_some())
+                .any(|annotations| annotations.owner == self.cluster.uid && annotations.grant.is_some())
     }
 
-    /// Returns whether the status says that the cluster's volumes make way for a new cluster.
+    /// Returns whether the status says that the cluster's volumes are being discarded for a new cluster.
     pub(crate) fn is_discarding(&self) -> bool {
         let discarded = self.store_check().and_then(|check| check.discarded_cluster_id.as_ref());
         discarded.is_some_and(|id| self.cluster_id().is_some_and(|current| current.to_string() == *id))

@@ -47,7 +47,7 @@ const OF_DISCOVERY: &[&str] = &[
     "spec.pod.imagePullSecrets",
 ];
 
-/// The rolling fields of a spec that are not at their default.
+/// The fields of a spec that need a restart and are not at their default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Settings(#[serde(deserialize_with = "rolling_fields")] BTreeMap<String, String>);
@@ -66,30 +66,30 @@ pub fn spec_needs_credentials(spec: &KvorumClusterSpec) -> bool {
 impl Settings {
     /// Returns the settings that `spec` requests.
     pub fn of(spec: &KvorumClusterSpec) -> Self {
-        let plain = KvorumClusterSpec::default();
+        let default = KvorumClusterSpec::default();
         let mut settings = Self::default();
         let timing = &spec.timing;
-        settings.put(IMAGE, &spec.image, &plain.image);
-        settings.put("spec.featureLevel", &spec.feature_level, &plain.feature_level);
-        settings.put(HEARTBEAT, &timing.heartbeat_interval_ms, &plain.timing.heartbeat_interval_ms);
-        settings.put(ELECTION, &timing.election_timeout_ms, &plain.timing.election_timeout_ms);
+        settings.put(IMAGE, &spec.image, &default.image);
+        settings.put("spec.featureLevel", &spec.feature_level, &default.feature_level);
+        settings.put(HEARTBEAT, &timing.heartbeat_interval_ms, &default.timing.heartbeat_interval_ms);
+        settings.put(ELECTION, &timing.election_timeout_ms, &default.timing.election_timeout_ms);
         settings.put(CREDENTIALS, &spec_needs_credentials(spec), &false);
-        settings.put("spec.snapshotCount", &spec.snapshot_count, &plain.snapshot_count);
-        settings.put(MEMBERSHIP, &spec.membership, &plain.membership);
+        settings.put("spec.snapshotCount", &spec.snapshot_count, &default.snapshot_count);
+        settings.put(MEMBERSHIP, &spec.membership, &default.membership);
         settings.put(AUDIT_LOG, &spec.audit_log, &false);
-        settings.put("spec.autoCompaction", &spec.auto_compaction, &plain.auto_compaction);
-        let (interval, plain_interval) = (&spec.corruption_check, &plain.corruption_check);
+        settings.put("spec.autoCompaction", &spec.auto_compaction, &default.auto_compaction);
+
         settings.put(
             "spec.corruptionCheck.intervalSeconds",
-            &interval.interval_seconds,
-            &plain_interval.interval_seconds,
+            &spec.corruption_check.interval_seconds,
+            &default.corruption_check.interval_seconds,
         );
         settings.put(TLS, &TlsSettings::of(spec.tls.as_ref()), &TlsSettings::default());
-        settings.put(QUOTA, &spec.storage.quota, &plain.storage.quota);
+        settings.put(QUOTA, &spec.storage.quota, &default.storage.quota);
         let forward = spec.bootstrap.migrate.as_ref().filter(|migrate| migrate.forward);
         let source = forward.map(|migrate| (&migrate.endpoints, &migrate.tls, &migrate.credentials_secret));
         settings.put(FORWARD, &source, &None);
-        settings.put_pod(&spec.pod, &plain.pod);
+        settings.put_pod(&spec.pod, &default.pod);
         settings
     }
 
@@ -131,12 +131,12 @@ impl Settings {
 
     /// Returns the heartbeat interval and the election timeout.
     pub fn timing(&self) -> Timing {
-        let plain = Timing::default();
+        let default = Timing::default();
         let read = |field: &str| self.0.get(field)?.parse().ok();
         Timing {
-            heartbeat_interval_ms: read(HEARTBEAT).unwrap_or(plain.heartbeat_interval_ms),
-            election_timeout_ms: read(ELECTION).unwrap_or(plain.election_timeout_ms),
-            ..plain
+            heartbeat_interval_ms: read(HEARTBEAT).unwrap_or(default.heartbeat_interval_ms),
+            election_timeout_ms: read(ELECTION).unwrap_or(default.election_timeout_ms),
+            ..default
         }
     }
 
@@ -169,7 +169,8 @@ impl Settings {
     /// Returns `spec` with the values of these settings. TLS and credentials are left alone, because
     /// Pods take them from the settings.
     pub(crate) fn apply_to(&self, spec: &KvorumClusterSpec) -> Option<KvorumClusterSpec> {
-        let (mut document, current) = (serde_json::json!({ "spec": spec }), Self::of(spec));
+        let mut document = serde_json::json!({ "spec": spec });
+        let current = Self::of(spec);
         for (field, value) in self.differences(&current) {
             if [TLS, CREDENTIALS, FORWARD].contains(&field) {
                 continue;
@@ -211,56 +212,56 @@ impl Settings {
     /// Reads what [`Settings::to_text`] wrote.
     ///
     /// # Errors
-    /// When it is not a JSON object of strings.
+    /// Fails if `text` is not a JSON object of strings.
     pub fn parse(text: &str) -> Result<Self, serde_json::Error> {
         serde_json::from_str(text)
     }
 
-    /// One line of JSON, the same for equal settings.
+    /// Returns one line of JSON, which is the same for equal settings.
     pub fn to_text(&self) -> String {
         serde_json::to_string(&self.0).unwrap_or_default()
     }
 
-    /// The fields in which `self`, what is wanted, differs from `found`, with the wanted value;
-    /// `null` means the default.
-    pub fn differences<'a>(&'a self, found: &'a Settings) -> BTreeMap<&'a str, &'a str> {
-        let fields = self.0.keys().chain(found.0.keys()).map(String::as_str);
+    /// Returns the fields in which the desired settings, `self`, differ from `actual`. Each has its desired value, or
+    /// `null` for the default.
+    pub fn differences<'a>(&'a self, actual: &'a Settings) -> BTreeMap<&'a str, &'a str> {
+        let fields = self.0.keys().chain(actual.0.keys()).map(String::as_str);
         fields
-            .filter(|field| self.0.get(*field) != found.0.get(*field))
+            .filter(|field| self.0.get(*field) != actual.0.get(*field))
             .map(|field| (field, self.0.get(field).map_or("null", String::as_str)))
             .collect()
     }
 
-    fn put_pod(&mut self, pod: &PodSettings, plain: &PodSettings) {
-        self.put("spec.pod.resources", &pod.resources, &plain.resources);
-        self.put("spec.pod.nodeSelector", &pod.node_selector, &plain.node_selector);
-        self.put("spec.pod.tolerations", &pod.tolerations, &plain.tolerations);
-        self.put("spec.pod.affinity", &pod.affinity, &plain.affinity);
+    fn put_pod(&mut self, pod: &PodSettings, default: &PodSettings) {
+        self.put("spec.pod.resources", &pod.resources, &default.resources);
+        self.put("spec.pod.nodeSelector", &pod.node_selector, &default.node_selector);
+        self.put("spec.pod.tolerations", &pod.tolerations, &default.tolerations);
+        self.put("spec.pod.affinity", &pod.affinity, &default.affinity);
         self.put(
             "spec.pod.topologySpreadConstraints",
             &pod.topology_spread_constraints,
-            &plain.topology_spread_constraints,
+            &default.topology_spread_constraints,
         );
-        self.put("spec.pod.priorityClassName", &pod.priority_class_name, &plain.priority_class_name);
-        self.put("spec.pod.securityContext", &pod.security_context, &plain.security_context);
+        self.put("spec.pod.priorityClassName", &pod.priority_class_name, &default.priority_class_name);
+        self.put("spec.pod.securityContext", &pod.security_context, &default.security_context);
         self.put(
             "spec.pod.containerSecurityContext",
             &pod.container_security_context,
-            &plain.container_security_context,
+            &default.container_security_context,
         );
-        self.put("spec.pod.initContainers", &pod.init_containers, &plain.init_containers);
-        self.put("spec.pod.sidecars", &pod.sidecars, &plain.sidecars);
-        self.put("spec.pod.volumes", &pod.volumes, &plain.volumes);
-        self.put("spec.pod.volumeMounts", &pod.volume_mounts, &plain.volume_mounts);
-        self.put("spec.pod.serviceAccountName", &pod.service_account_name, &plain.service_account_name);
-        self.put("spec.pod.imagePullSecrets", &pod.image_pull_secrets, &plain.image_pull_secrets);
-        self.put("spec.pod.env", &pod.env, &plain.env);
-        self.put("spec.pod.extraArgs", &pod.extra_args, &plain.extra_args);
+        self.put("spec.pod.initContainers", &pod.init_containers, &default.init_containers);
+        self.put("spec.pod.sidecars", &pod.sidecars, &default.sidecars);
+        self.put("spec.pod.volumes", &pod.volumes, &default.volumes);
+        self.put("spec.pod.volumeMounts", &pod.volume_mounts, &default.volume_mounts);
+        self.put("spec.pod.serviceAccountName", &pod.service_account_name, &default.service_account_name);
+        self.put("spec.pod.imagePullSecrets", &pod.image_pull_secrets, &default.image_pull_secrets);
+        self.put("spec.pod.env", &pod.env, &default.env);
+        self.put("spec.pod.extraArgs", &pod.extra_args, &default.extra_args);
     }
 
-    fn put<T: Serialize + PartialEq>(&mut self, field: &str, value: &T, plain: &T) {
-        if value != plain {
-            // Through Value, whose maps are ordered: equal settings give equal text.
+    fn put<T: Serialize + PartialEq>(&mut self, field: &str, value: &T, default: &T) {
+        if value != default {
+            // The maps of a `Value` are ordered, so equal settings give equal text.
             let text = serde_json::to_value(value).map(|value| value.to_string()).unwrap_or_default();
             self.0.insert(field.to_owned(), text);
         }

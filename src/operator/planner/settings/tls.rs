@@ -80,8 +80,8 @@ impl TlsSettings {
         vec![
             ("cert-file", file("server.crt")),
             ("key-file", file("server.key")),
-            ("trusted-ca-file", file("client-ca.crt").filter(|_| self.require_client_certificate)),
-            ("client-cert-auth", enabled().filter(|_| self.require_client_certificate)),
+            ("trusted-ca-file", if self.require_client_certificate { file("client-ca.crt") } else { None }),
+            ("client-cert-auth", if self.require_client_certificate { enabled() } else { None }),
             ("peer-cert-file", file("peer.crt")),
             ("peer-key-file", file("peer.key")),
             ("peer-trusted-ca-file", file("peer-ca.crt")),

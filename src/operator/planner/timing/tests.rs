@@ -16,7 +16,7 @@ fn pair(timing: &Timing) -> (i32, i32) {
     (timing.heartbeat_interval_ms, timing.election_timeout_ms)
 }
 
-/// Three members in mode Auto, with this round trip between any two of them for long enough.
+/// Returns three members in mode Auto that have measured this round-trip time for long enough.
 fn auto(round_trip_ms: u64) -> Observed {
     let mut observed = look(&[]);
     observed.spec.timing.mode = TimingMode::Auto;
@@ -43,7 +43,7 @@ fn decided_pair(observed: &Observed, settled: bool) -> Option<(i32, i32)> {
 }
 
 #[test]
-fn what_suits_is_never_under_etcds_defaults_nor_over_what_is_allowed() {
+fn suited_timing_is_between_etcds_defaults_and_the_schema_limit() {
     for (millis, heartbeat, election) in [
         (0, 100, 1_000),
         (1, 100, 1_000),
@@ -57,24 +57,25 @@ fn what_suits_is_never_under_etcds_defaults_nor_over_what_is_allowed() {
 }
 
 #[test]
-fn whatever_suits_fits() {
+fn suited_timing_has_no_mismatch() {
     for millis in (0..5_000).step_by(7) {
         let mut observed = auto(0);
         measure(&mut observed, millis, 600);
         let suited = suited(Duration::from_millis(millis));
         assert_eq!(mismatch(&suited, &observed), None, "{millis} ms");
-        assert!(suited.heartbeat_interval_ms * HEARTBEATS <= suited.election_timeout_ms);
+        assert!(suited.heartbeat_interval_ms * ELECTION_HEARTBEATS_MIN <= suited.election_timeout_ms);
     }
 }
 
 #[test]
-fn auto_mends_what_does_not_fit_and_follows_no_small_change_of_what_does() {
+fn auto_fixes_a_mismatch_and_otherwise_ignores_small_changes() {
     assert_eq!(decided_pair(&auto(99), true), None);
     assert_eq!(decided_pair(&auto(101), true), Some((150, 1_500)));
     assert_eq!(decided_pair(&auto(190), true), Some((200, 2_000)));
     for (round_trip_ms, expected) in [(101, None), (99, Some((100, 1_000)))] {
         let mut long = auto(round_trip_ms);
-        (long.spec.timing.heartbeat_interval_ms, long.spec.timing.election_timeout_ms) = (200, 2_000);
+        long.spec.timing.heartbeat_interval_ms = 200;
+        long.spec.timing.election_timeout_ms = 2_000;
         assert_eq!(decided_pair(&long, true), expected, "{round_trip_ms} ms");
     }
     let mut fixed = auto(190);
@@ -83,7 +84,7 @@ fn auto_mends_what_does_not_fit_and_follows_no_small_change_of_what_does() {
 }
 
 #[test]
-fn auto_waits_for_health_and_for_a_long_look() {
+fn auto_waits_for_a_ready_cluster_and_complete_measurements() {
     assert_eq!(decided_pair(&auto(190), false), None);
     let mut young = auto(190);
     measure(&mut young, 190, 599);
@@ -105,8 +106,8 @@ fn auto_changes_at_most_once_a_day() {
     assert_eq!(pair(&wanted(&observed)), (200, 2_000));
 }
 
-/// Rolls one member after another to what a process made now gets, until nothing changes.
-fn rolled(mut running: Vec<Timing>, to: &Timing) -> Vec<Vec<(i32, i32)>> {
+/// Restarts one member at a time with the staged timing until nothing changes. Returns the timings at each step.
+fn rolling_update(mut running: Vec<Timing>, to: &Timing) -> Vec<Vec<(i32, i32)>> {
     let mut observed = look(&[]);
     observed.spec.timing = to.clone();
     let mut steps = vec![running.iter().map(pair).collect::<Vec<_>>()];
@@ -137,7 +138,7 @@ fn no_heartbeat_is_ever_too_long_for_another_members_election() {
     ];
     for from in &values {
         for to in &values {
-            let steps = rolled(vec![from.clone(); 3], to);
+            let steps = rolling_update(vec![from.clone(); 3], to);
             assert!(
                 steps.last().unwrap().iter().all(|timing| *timing == pair(to)),
                 "{from:?} {to:?} {steps:?}"
@@ -145,7 +146,7 @@ fn no_heartbeat_is_ever_too_long_for_another_members_election() {
             for step in &steps {
                 let heartbeat = step.iter().map(|timing| timing.0).max().unwrap();
                 let election = step.iter().map(|timing| timing.1).min().unwrap();
-                assert!(heartbeat * HEARTBEATS <= election, "{from:?} {to:?} {steps:?}");
+                assert!(heartbeat * ELECTION_HEARTBEATS_MIN <= election, "{from:?} {to:?} {steps:?}");
             }
         }
     }
@@ -153,24 +154,24 @@ fn no_heartbeat_is_ever_too_long_for_another_members_election() {
 
 #[test]
 fn elections_go_up_first_and_heartbeats_come_down_first() {
-    let up = rolled(vec![timing(100, 1_000); 3], &timing(500, 5_000));
+    let up = rolling_update(vec![timing(100, 1_000); 3], &timing(500, 5_000));
     assert_eq!(up[1], [(100, 5_000), (100, 1_000), (100, 1_000)]);
     assert_eq!(up[4], [(500, 5_000), (100, 5_000), (100, 5_000)]);
     assert_eq!(up.len(), 7);
-    let down = rolled(vec![timing(500, 5_000); 3], &timing(100, 1_000));
+    let down = rolling_update(vec![timing(500, 5_000); 3], &timing(100, 1_000));
     assert_eq!(down[1], [(100, 5_000), (500, 5_000), (500, 5_000)]);
     assert_eq!(down.len(), 7);
 }
 
 #[test]
-fn a_change_that_suits_all_at_once_rolls_once() {
-    assert_eq!(rolled(vec![timing(100, 1_000); 3], &timing(100, 2_000)).len(), 4);
-    assert_eq!(rolled(vec![timing(100, 1_000); 3], &timing(200, 2_000)).len(), 4);
+fn a_compatible_change_needs_one_rolling_update() {
+    assert_eq!(rolling_update(vec![timing(100, 1_000); 3], &timing(100, 2_000)).len(), 4);
+    assert_eq!(rolling_update(vec![timing(100, 1_000); 3], &timing(200, 2_000)).len(), 4);
 }
 
 #[test]
-fn what_is_wanted_may_change_in_the_middle() {
+fn desired_timing_may_change_during_a_rolling_update() {
     let half_up = vec![timing(500, 5_000), timing(100, 5_000), timing(100, 5_000)];
-    let steps = rolled(half_up, &timing(100, 1_000));
+    let steps = rolling_update(half_up, &timing(100, 1_000));
     assert_eq!(steps.last().unwrap(), &[(100, 1_000); 3]);
 }

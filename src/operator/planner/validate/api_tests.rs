@@ -1,4 +1,4 @@
-//! What is generated from the types is as Kubernetes and its readers need it.
+//! Checks that the generated CRDs meet the needs of Kubernetes and of their readers.
 
 use kvorum_api::{ConditionType, KvorumClusterStatus, REPLICAS_MAX, RecoveryVerdict, crds, crds_yaml};
 use serde_json::{Value, json};
@@ -9,20 +9,19 @@ fn schema() -> Value {
     serde_json::to_value(crds()).expect("a CRD is JSON")
 }
 
-/// Every schema below `value`, with the way to it.
-fn each<'a>(value: &'a Value, path: &str, visit: &mut dyn FnMut(&str, &'a Value)) {
+/// Visits every object in `value`, with its path.
+fn visit_objects<'a>(value: &'a Value, path: &str, visit: &mut dyn FnMut(&str, &'a Value)) {
     match value {
         Value::Object(fields) => {
             visit(path, value);
-            fields.iter().for_each(|(field, value)| each(value, &format!("{path}.{field}"), visit));
+            fields.iter().for_each(|(field, value)| visit_objects(value, &format!("{path}.{field}"), visit));
         }
-        Value::Array(items) => items.iter().for_each(|value| each(value, path, visit)),
+        Value::Array(items) => items.iter().for_each(|value| visit_objects(value, path, visit)),
         _ => {}
     }
 }
 
-/// Readers of YAML 1.1, kubectl among them, take these words for true and false when they stand
-/// without quotes.
+/// YAML 1.1 parsers, including kubectl's, read these words as booleans unless they are quoted.
 #[test]
 fn no_word_is_read_as_a_boolean() {
     let words = ["y", "n", "yes", "no", "on", "off"];
@@ -39,13 +38,13 @@ fn no_word_is_read_as_a_boolean() {
 /// The API server warns of unsigned formats at every installation.
 #[test]
 fn no_number_is_unsigned() {
-    each(&schema(), "", &mut |path, value| {
+    visit_objects(&schema(), "", &mut |path, value| {
         let format = value.get("format").and_then(Value::as_str).unwrap_or_default();
         assert!(!format.starts_with("uint"), "{path}");
     });
 }
 
-/// `kubectl explain` has something to say of each field, and says how a change of it arrives.
+/// `kubectl explain` describes each field, and says how a change to it is applied.
 #[test]
 fn every_field_of_the_spec_says_how_it_changes() {
     let crds = schema();
@@ -70,13 +69,13 @@ fn every_field_of_the_spec_says_how_it_changes() {
     ] {
         let schema = spec.pointer(&group.replace('/', "/properties/")).expect("the group is there");
         for (field, schema) in schema["properties"].as_object().expect("it has fields") {
-            let says = schema["description"].as_str().unwrap_or_default();
-            let how = ["rolling update", "does not restart Pods", "Immutable"]
+            let description = schema["description"].as_str().unwrap_or_default();
+            let says_how = ["rolling update", "does not restart Pods", "Immutable"]
                 .iter()
-                .any(|how| says.replace('\n', " ").contains(how));
-            // Of a group, its fields say it.
-            let said_inside = schema.get("properties").is_some();
-            assert!(!says.is_empty() && (how || said_inside), "{group}/{field}: {says}");
+                .any(|phrase| description.replace('\n', " ").contains(phrase));
+            // For an object, the descriptions of its fields say that.
+            let has_fields = schema.get("properties").is_some();
+            assert!(!description.is_empty() && (says_how || has_fields), "{group}/{field}: {description}");
             fields += 1;
         }
     }
@@ -85,11 +84,11 @@ fn every_field_of_the_spec_says_how_it_changes() {
 
 /// Without a bound the API server cannot estimate what a rule costs, and refuses the CRD.
 #[test]
-fn strings_and_lists_of_ours_are_bounded() {
+fn strings_and_lists_are_bounded() {
     let crds = schema();
     let root = &crds[0]["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"];
-    // Types of Kubernetes itself are taken as they are, and maps are bounded as maps.
-    let theirs = [
+    // Kubernetes' own types are used unchanged, and a map is bounded by its number of entries.
+    let exempt = [
         "resources",
         "tolerations",
         "affinity",
@@ -107,8 +106,8 @@ fn strings_and_lists_of_ours_are_bounded() {
         "metrics.items",
     ];
     let mut unbounded = Vec::new();
-    each(root, "", &mut |path, value| {
-        if theirs.iter().any(|theirs| path.contains(theirs)) || value.get("enum").is_some() {
+    visit_objects(root, "", &mut |path, value| {
+        if exempt.iter().any(|part| path.contains(part)) || value.get("enum").is_some() {
             return;
         }
         let bounded = match value.get("type").and_then(Value::as_str) {
@@ -124,7 +123,7 @@ fn strings_and_lists_of_ours_are_bounded() {
 }
 
 #[test]
-fn a_resource_that_nobody_looked_at_says_so() {
+fn observed_generation_defaults_to_minus_one() {
     let status = &schema()[0]["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"];
     assert_eq!(status["default"]["observedGeneration"], -1);
 }
@@ -134,7 +133,7 @@ fn the_samples_are_valid() {
     let samples = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../manifests/samples");
     let mut read = 0;
     for entry in std::fs::read_dir(samples).expect("there are samples") {
-        let path = entry.expect("the folder can be read").path();
+        let path = entry.expect("the directory can be read").path();
         let text = std::fs::read_to_string(&path).expect("it can be read");
         let sample = document(&text, None);
         assert!(sample.is_ok(), "{}: {sample:?}", path.display());
@@ -143,9 +142,9 @@ fn the_samples_are_valid() {
     assert!(read >= 3);
 }
 
-/// Else one status that a later release wrote would hide every cluster from this one.
+/// Otherwise one status that a later release wrote would hide every cluster from this release.
 #[test]
-fn what_a_later_release_says_of_a_cluster_is_left_out() {
+fn unknown_status_values_of_a_later_release_are_ignored() {
     let condition = |kind: &str| {
         json!({
             "type": kind, "status": "True", "reason": "AsSpecified", "message": "",
@@ -163,5 +162,8 @@ fn what_a_later_release_says_of_a_cluster_is_left_out() {
     assert_eq!((status.phase, status.cluster_id.as_deref()), (None, Some("c1")));
     let recovery = status.recovery.expect("it is there");
     assert_eq!(recovery.history[0].verdict, RecoveryVerdict::LossPossible);
-    assert_eq!(status.conditions.iter().map(|held| held.kind).collect::<Vec<_>>(), [ConditionType::Ready]);
+    assert_eq!(
+        status.conditions.iter().map(|condition| condition.kind).collect::<Vec<_>>(),
+        [ConditionType::Ready]
+    );
 }

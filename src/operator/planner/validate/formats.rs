@@ -54,7 +54,7 @@ fn is_quantity(text: &str) -> bool {
     text[..text.len() - suffix.len()].parse::<f64>().is_ok() && (is_exponent || is_unit)
 }
 
-/// Kubernetes takes only these spellings.
+/// Kubernetes accepts only these spellings.
 const SIZE_SUFFIXES: [&str; 13] = ["", "k", "Ki", "M", "Mi", "G", "Gi", "T", "Ti", "P", "Pi", "E", "Ei"];
 
 /// Returns the approximate number of bytes in a storage size.
@@ -64,9 +64,9 @@ pub fn quantity(text: &str) -> Option<f64> {
     if !SIZE_SUFFIXES.contains(&suffix) {
         return None;
     }
-    let plain = digits.chars().all(|c| c.is_ascii_digit() || c == '.')
+    let is_decimal = digits.chars().all(|c| c.is_ascii_digit() || c == '.')
         && digits.starts_with(|c: char| c.is_ascii_digit());
-    let number: f64 = plain.then(|| digits.parse().ok())??;
+    let number: f64 = is_decimal.then(|| digits.parse().ok())??;
     // Rounding to whole bytes would change the flags that are derived from `0.7Gi`, and restart the members.
     Some(number * parse_bytes(&format!("1{suffix}"))? as f64)
 }

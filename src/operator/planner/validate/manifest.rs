@@ -70,8 +70,10 @@ fn field<'a>(object: &'a Node, name: &str) -> &'a str {
 }
 
 fn flatten(node: &Node, objects: &mut Vec<Node>) {
-    match node.get("items").filter(|_| field(node, "kind").ends_with("List")) {
-        Some(Node::List(items)) => items.iter().for_each(|item| flatten(item, objects)),
+    match node.get("items") {
+        Some(Node::List(items)) if field(node, "kind").ends_with("List") => {
+            items.iter().for_each(|item| flatten(item, objects))
+        }
         _ if node.is_null() => {}
         _ => objects.push(node.clone()),
     }
@@ -79,7 +81,8 @@ fn flatten(node: &Node, objects: &mut Vec<Node>) {
 
 /// Turns concatenated JSON objects, as `jq` prints them, into YAML documents. Returns other text unchanged.
 fn separate_json_objects(text: &str) -> Cow<'_, str> {
-    let (mut rest, mut objects) = (text, Vec::new());
+    let mut rest = text;
+    let mut objects = Vec::new();
     while rest.trim_start().starts_with('{') {
         let mut stream = serde_json::Deserializer::from_str(rest).into_iter::<IgnoredAny>();
         let Some(Ok(_)) = stream.next() else { break };

@@ -58,11 +58,11 @@ fn declared_errors(name: &str, spec: &KvorumClusterSpec) -> Vec<String> {
     errors
 }
 
-/// Reads a document as Kubernetes would: unknown fields are refused, defaults filled in, all
-/// rules applied, and, given the spec that it replaces, those that hold for changes.
+/// Reads a document as Kubernetes would: it rejects unknown fields, fills in defaults and applies all rules. If `old` is
+/// the spec that it replaces, the rules for updates apply too.
 ///
 /// # Errors
-/// Everything that is wrong with it.
+/// Returns everything that is wrong with the document.
 pub fn document(text: &str, old: Option<&KvorumClusterSpec>) -> Result<KvorumCluster, Invalid> {
     document_with_status(text, old, &KvorumClusterStatus::default())
 }
@@ -74,18 +74,19 @@ pub fn document_with_status(
     status: &KvorumClusterStatus,
 ) -> Result<KvorumCluster, Invalid> {
     let cluster = manifest::parse(text)?;
-    let (name, spec) = (cluster.metadata.name.as_deref().unwrap_or_default(), &cluster.spec);
-    let mut wrong = formats::check(spec);
+    let name = cluster.metadata.name.as_deref().unwrap_or_default();
+    let spec = &cluster.spec;
+    let mut errors = formats::check(spec);
     // The admission rules cannot be evaluated on a malformed size.
-    wrong.extend(match bytes(&spec.storage.size) {
+    errors.extend(match bytes(&spec.storage.size) {
         Some(_) => rules::check_write(name, spec, old, status),
         None => rules::check_stored(name, spec),
     });
-    wrong.extend(old.and_then(|old| crate::import::point::check_edit(old, spec, status)));
+    errors.extend(old.and_then(|old| crate::import::point::check_edit(old, spec, status)));
     if old.is_none_or(|old| old.pod.resources != spec.pod.resources) {
-        wrong.extend(formats::resource_errors(&spec.pod));
+        errors.extend(formats::resource_errors(&spec.pod));
     }
-    if wrong.is_empty() { Ok(cluster) } else { Err(Invalid(wrong)) }
+    if errors.is_empty() { Ok(cluster) } else { Err(Invalid(errors)) }
 }
 
 #[cfg(test)]

@@ -31,7 +31,8 @@ pub(super) fn check_write(
     status: &KvorumClusterStatus,
 ) -> Vec<String> {
     let mut messages = check_stored(name, spec);
-    let (new, mut old) = (resource(name, spec), old.map(|old| resource(name, old)));
+    let new = resource(name, spec);
+    let mut old = old.map(|old| resource(name, old));
     if let Some(old) = &mut old {
         old["status"] = json!(status);
     }

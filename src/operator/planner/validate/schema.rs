@@ -1,4 +1,4 @@
-//! Bounds, types and unknown fields, read from the CRD's own schema.
+//! Checks bounds, types and unknown fields against the CRD's schema.
 
 use std::sync::LazyLock;
 
@@ -9,8 +9,8 @@ use kvorum_api::{GROUP, KvorumClusterSpec, VERSION, cluster_crd};
 use kvorum_core::yaml::Node;
 use serde_json::Value;
 
-/// Where a value stands and what it must be.
-struct Walk<'a> {
+/// A value with its path and its schema.
+struct Field<'a> {
     path: String,
     schema: &'a JSONSchemaProps,
     value: &'a Value,
@@ -40,7 +40,7 @@ pub(super) fn decode_document(object: &Node) -> Value {
 
 fn decode(node: &Node, schema: Option<&JSONSchemaProps>) -> Value {
     match node {
-        Node::Scalar(scalar) if schema.is_some_and(|schema| of_type(schema, &scalar.value)) => {
+        Node::Scalar(scalar) if schema.is_some_and(|schema| has_type(schema, &scalar.value)) => {
             scalar.value.clone()
         }
         Node::Scalar(scalar) => scalar.value_in_yaml_1_2(),
@@ -62,53 +62,53 @@ fn decode(node: &Node, schema: Option<&JSONSchemaProps>) -> Value {
     }
 }
 
-/// What in a whole document is not as the schema says.
+/// Returns the schema violations of a document.
 pub(super) fn check_document(document: &Value) -> Vec<String> {
-    let mut wrong = Vec::new();
+    let mut errors = Vec::new();
     let text = |field: &str| document.get(field).and_then(Value::as_str).unwrap_or_default();
     let expected = [("apiVersion", format!("{GROUP}/{VERSION}")), ("kind", "KvorumCluster".to_owned())];
-    for (field, right) in expected {
-        if text(field) != right {
-            wrong.push(format!("{field} is {:?}: must be {right}", text(field)));
+    for (field, value) in expected {
+        if text(field) != value {
+            errors.push(format!("{field} is {:?}: must be {value}", text(field)));
         }
     }
     if document.pointer("/metadata/name").and_then(Value::as_str).is_none() {
-        wrong.push("metadata.name is missing: must be the name of the cluster".to_owned());
+        errors.push("metadata.name is missing: must be the name of the cluster".to_owned());
     }
     for (field, value) in document.as_object().into_iter().flatten() {
         match field.as_str() {
-            // Kubernetes checks metadata by rules of its own, and the status is not the user's.
+            // Kubernetes has its own rules for metadata, and the user does not write the status.
             "apiVersion" | "kind" | "metadata" | "status" => {}
             "spec" => {
                 if let Some(schema) = property(&ROOT, "spec") {
-                    check(Walk { path: "spec".to_owned(), schema, value }, &mut wrong);
+                    check(Field { path: "spec".to_owned(), schema, value }, &mut errors);
                 }
             }
-            _ => wrong.push(format!("{field} is unknown: a KvorumCluster has metadata and spec")),
+            _ => errors.push(format!("{field} is unknown: a KvorumCluster has metadata and spec")),
         }
     }
     if document.get("spec").is_none() {
-        wrong.push("spec is missing: must describe the cluster, such as replicas: 3".to_owned());
+        errors.push("spec is missing: must describe the cluster, such as replicas: 3".to_owned());
     }
-    wrong
+    errors
 }
 
-/// What in a spec is not as the schema says.
+/// Returns the schema violations of a spec.
 pub(super) fn check_spec(spec: &KvorumClusterSpec) -> Vec<String> {
-    let mut wrong = Vec::new();
+    let mut errors = Vec::new();
     if let (Ok(value), Some(schema)) = (serde_json::to_value(spec), property(&ROOT, "spec")) {
-        check(Walk { path: "spec".to_owned(), schema, value: &value }, &mut wrong);
+        check(Field { path: "spec".to_owned(), schema, value: &value }, &mut errors);
     }
-    wrong
+    errors
 }
 
-fn check(walk: Walk<'_>, wrong: &mut Vec<String>) {
-    let Walk { path, schema, value } = &walk;
+fn check(current: Field<'_>, errors: &mut Vec<String>) {
+    let Field { path, schema, value } = &current;
     if value.is_null() && schema.nullable == Some(true) {
         return;
     }
     let fault = match value {
-        _ if !of_type(schema, value) => Some(format!("must be {}", type_words(schema))),
+        _ if !has_type(schema, value) => Some(format!("must be {}", describe_type(schema))),
         Value::Number(number) => number.as_f64().and_then(|number| number_fault(schema, number)),
         Value::String(text) => {
             length_fault(schema.min_length, schema.max_length, text.chars().count(), "characters")
@@ -124,31 +124,31 @@ fn check(walk: Walk<'_>, wrong: &mut Vec<String>) {
             true => format!("{fault}; {}", kvorum_api::admission::ZERO_REPLICAS_HINT),
             false => fault,
         };
-        wrong.push(format!("{path} is {value}: {fault}"));
+        errors.push(format!("{path} is {value}: {fault}"));
         return;
     }
-    inside(&walk, wrong);
+    check_children(&current, errors);
 }
 
-fn inside(walk: &Walk<'_>, wrong: &mut Vec<String>) {
-    let Walk { path, schema, value } = walk;
+fn check_children(current: &Field<'_>, errors: &mut Vec<String>) {
+    let Field { path, schema, value } = current;
     match value {
         Value::Array(items) => {
             let Some(JSONSchemaPropsOrArray::Schema(schema)) = &schema.items else { return };
-            for (at, value) in items.iter().enumerate() {
-                check(Walk { path: format!("{path}[{at}]"), schema, value }, wrong);
+            for (index, value) in items.iter().enumerate() {
+                check(Field { path: format!("{path}[{index}]"), schema, value }, errors);
             }
         }
         Value::Object(fields) => {
             for (field, value) in fields {
                 let path = format!("{path}.{field}");
                 match property(schema, field) {
-                    Some(schema) => check(Walk { path, schema, value }, wrong),
-                    None => wrong.push(format!("{path} is unknown: {}", known(schema))),
+                    Some(schema) => check(Field { path, schema, value }, errors),
+                    None => errors.push(format!("{path} is unknown: {}", describe_fields(schema))),
                 }
             }
             for field in schema.required.iter().flatten().filter(|field| !fields.contains_key(*field)) {
-                wrong.push(format!("{path}.{field} is missing: it has no default"));
+                errors.push(format!("{path}.{field} is missing: it has no default"));
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
@@ -165,7 +165,7 @@ fn property<'a>(schema: &'a JSONSchemaProps, field: &str) -> Option<&'a JSONSche
     }
 }
 
-fn known(schema: &JSONSchemaProps) -> String {
+fn describe_fields(schema: &JSONSchemaProps) -> String {
     let fields: Vec<_> = schema.properties.iter().flatten().map(|(field, _)| field.as_str()).collect();
     match fields.is_empty() {
         true => "this object has no fields".to_owned(),
@@ -173,7 +173,7 @@ fn known(schema: &JSONSchemaProps) -> String {
     }
 }
 
-fn of_type(schema: &JSONSchemaProps, value: &Value) -> bool {
+fn has_type(schema: &JSONSchemaProps, value: &Value) -> bool {
     if schema.x_kubernetes_int_or_string == Some(true) {
         return value.is_string() || value.is_i64();
     }
@@ -188,7 +188,7 @@ fn of_type(schema: &JSONSchemaProps, value: &Value) -> bool {
     }
 }
 
-fn type_words(schema: &JSONSchemaProps) -> &'static str {
+fn describe_type(schema: &JSONSchemaProps) -> &'static str {
     match schema.type_.as_deref() {
         Some("integer") => "an integer",
         Some("number") => "a number",
@@ -202,17 +202,17 @@ fn type_words(schema: &JSONSchemaProps) -> &'static str {
 
 fn number_fault(schema: &JSONSchemaProps, number: f64) -> Option<String> {
     match (schema.minimum, schema.maximum) {
-        (Some(least), _) if number < least => Some(format!("must be {least} or more")),
-        (_, Some(most)) if number > most => Some(format!("must be {most} or less")),
+        (Some(min), _) if number < min => Some(format!("must be {min} or more")),
+        (_, Some(max)) if number > max => Some(format!("must be {max} or less")),
         _ => None,
     }
 }
 
-fn length_fault(least: Option<i64>, most: Option<i64>, length: usize, unit: &str) -> Option<String> {
+fn length_fault(min: Option<i64>, max: Option<i64>, length: usize, unit: &str) -> Option<String> {
     let length = i64::try_from(length).unwrap_or(i64::MAX);
-    match (least, most) {
-        (Some(least), _) if length < least => Some(format!("must have {least} {unit} or more")),
-        (_, Some(most)) if length > most => Some(format!("must have {most} {unit} or fewer, has {length}")),
+    match (min, max) {
+        (Some(min), _) if length < min => Some(format!("must have {min} {unit} or more")),
+        (_, Some(max)) if length > max => Some(format!("must have {max} {unit} or fewer, has {length}")),
         _ => None,
     }
 }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::document;
 
-/// A document with some fields of its spec set.
+/// Returns a document with this spec.
 fn with(spec: Value) -> Value {
     json!({
         "apiVersion": "kvorum.dev/v1alpha1",
@@ -15,13 +15,13 @@ fn with(spec: Value) -> Value {
     })
 }
 
-fn said_of(value: &Value) -> Vec<String> {
+fn errors_of(value: &Value) -> Vec<String> {
     document(&value.to_string(), None).map_or_else(|invalid| invalid.0, |_| Vec::new())
 }
 
 #[test]
-fn wrong_documents_are_told_field_value_and_what_would_be_right() {
-    let story = [
+fn schema_errors_report_field_value_and_fix() {
+    let cases = [
         (
             json!({ "replicas": 0 }),
             "spec.replicas is 0: must be 1 or more; to stop all members and keep their data, set spec.hibernate to true",
@@ -63,8 +63,8 @@ fn wrong_documents_are_told_field_value_and_what_would_be_right() {
             "spec.autoCompaction.retention is 1 day: must be a number of hours, or a span such as 30m, 8h or 7d",
         ),
     ];
-    for (spec, message) in story {
-        assert_eq!(said_of(&with(spec)), [message]);
+    for (spec, message) in cases {
+        assert_eq!(errors_of(&with(spec)), [message]);
     }
 }
 
@@ -89,53 +89,53 @@ fn a_retention_may_be_days_or_an_unquoted_number() {
         (json!({ "retention": 23, "minRetention": "1d" }), "which is 23"),
         (json!({ "mode": "Revision", "retention": "7d" }), "number of revisions"),
     ] {
-        let errors = said_of(&manifest(compaction)).concat();
+        let errors = errors_of(&manifest(compaction)).concat();
         assert!(errors.contains(expected), "{errors}");
     }
 }
 
 #[test]
 fn unknown_fields_are_refused_at_every_depth() {
-    let said = said_of(&with(json!({ "replica": 3 })));
-    assert_eq!(said.len(), 1);
+    let errors = errors_of(&with(json!({ "replica": 3 })));
+    assert_eq!(errors.len(), 1);
     assert!(
-        said[0].starts_with("spec.replica is unknown: valid fields are auditLog, auth, autoCompaction,"),
-        "{said:?}"
+        errors[0].starts_with("spec.replica is unknown: valid fields are auditLog, auth, autoCompaction,"),
+        "{errors:?}"
     );
-    let said = said_of(&with(json!({ "timing": { "electionMs": 1000 } })));
+    let errors = errors_of(&with(json!({ "timing": { "electionMs": 1000 } })));
     assert_eq!(
-        said,
+        errors,
         ["spec.timing.electionMs is unknown: valid fields are electionTimeoutMs, \
              heartbeatIntervalMs, mode"]
     );
     let mut stray = with(json!({}));
     stray["replicas"] = json!(3);
-    assert_eq!(said_of(&stray), ["replicas is unknown: a KvorumCluster has metadata and spec"]);
-    assert_eq!(said_of(&with(json!({ "bootstrap": { "static": { "size": 3 } } }))).len(), 1);
+    assert_eq!(errors_of(&stray), ["replicas is unknown: a KvorumCluster has metadata and spec"]);
+    assert_eq!(errors_of(&with(json!({ "bootstrap": { "static": { "size": 3 } } }))).len(), 1);
 }
 
 #[test]
-fn what_is_no_cluster_is_refused() {
+fn a_document_that_is_not_a_kvorum_cluster_is_refused() {
     let mut other = with(json!({}));
     other["kind"] = json!("EtcdCluster");
-    assert_eq!(said_of(&other), ["kind is \"EtcdCluster\": must be KvorumCluster"]);
+    assert_eq!(errors_of(&other), ["kind is \"EtcdCluster\": must be KvorumCluster"]);
     let mut old = with(json!({}));
     old["apiVersion"] = json!("kvorum.dev/v1");
-    assert_eq!(said_of(&old), ["apiVersion is \"kvorum.dev/v1\": must be kvorum.dev/v1alpha1"]);
+    assert_eq!(errors_of(&old), ["apiVersion is \"kvorum.dev/v1\": must be kvorum.dev/v1alpha1"]);
     let mut nameless = with(json!({}));
     nameless["metadata"] = json!({});
-    assert_eq!(said_of(&nameless), ["metadata.name is missing: must be the name of the cluster"]);
+    assert_eq!(errors_of(&nameless), ["metadata.name is missing: must be the name of the cluster"]);
     assert!(document("replicas: [", None).is_err());
 }
 
-/// One case for each CEL rule and verdict: old spec if it is a change, new spec, what is said.
-fn ruled() -> Vec<(Option<Value>, Value, Option<&'static str>)> {
+/// Returns a case for each CEL rule and result: the old spec if it is an update, the new spec, and the expected error.
+fn cel_cases() -> Vec<(Option<Value>, Value, Option<&'static str>)> {
     let timing = |heartbeat, election| json!({ "timing": { "heartbeatIntervalMs": heartbeat, "electionTimeoutMs": election } });
     let size = |size: &str| json!({ "storage": { "size": size } });
     let class = |class: &str| json!({ "storage": { "className": class } });
     let args = |args: &[&str]| json!({ "pod": { "extraArgs": args } });
     let env = |name: &str| json!({ "pod": { "env": [{ "name": name, "value": "1" }] } });
-    let bootstrap = |way: Value| json!({ "bootstrap": way });
+    let bootstrap = |method: Value| json!({ "bootstrap": method });
     let token_url = |url: &str| json!({ "bootstrap": { "discovery": { "url": url } } });
     let compaction =
         |mode: &str, retention: &str| json!({ "autoCompaction": { "mode": mode, "retention": retention } });
@@ -389,19 +389,19 @@ fn stored_values_that_admission_rejects_are_still_reconciled() {
 
 #[test]
 fn cel_rules_report_field_value_and_fix() {
-    for (old, new, said) in ruled() {
+    for (old, new, expected) in cel_cases() {
         let old = old.map(|old| KvorumCluster::from_json(with(old)).expect("it parses"));
         let new = with(new);
-        let ours = document(&new.to_string(), old.as_ref().map(|old| &old.spec));
-        let ours = ours.map_or_else(|invalid| invalid.0, |_| Vec::new());
-        assert_eq!(ours, said.into_iter().collect::<Vec<_>>(), "{new}");
+        let errors = document(&new.to_string(), old.as_ref().map(|old| &old.spec));
+        let errors = errors.map_or_else(|invalid| invalid.0, |_| Vec::new());
+        assert_eq!(errors, expected.into_iter().collect::<Vec<_>>(), "{new}");
     }
 }
 
 #[test]
 fn names_become_dns_labels() {
     let long = "a".repeat(41);
-    for (name, good) in [
+    for (name, is_valid) in [
         ("db", true),
         ("a-1", true),
         (&long, false),
@@ -412,15 +412,15 @@ fn names_become_dns_labels() {
     ] {
         let mut value = with(json!({}));
         value["metadata"]["name"] = json!(name);
-        let ours = said_of(&value);
-        assert_eq!(ours.is_empty(), good, "{name}");
+        let errors = errors_of(&value);
+        assert_eq!(errors.is_empty(), is_valid, "{name}");
     }
 }
 
 #[test]
 fn resource_amounts_must_be_quantities() {
     let errors =
-        |amount| said_of(&with(json!({ "pod": { "resources": { "limits": { "memory": amount } } } })));
+        |amount| errors_of(&with(json!({ "pod": { "resources": { "limits": { "memory": amount } } } })));
     for valid in ["1Gi", "500m", ".5", "+1.5G", "1e9", "1E"] {
         assert_eq!(errors(valid), [""; 0], "{valid}");
     }

@@ -17,13 +17,15 @@ use crate::step::{PeerDiscovery, Plan, Step};
 pub(super) struct Attempt {
     pub(super) initial_members: BTreeSet<u32>,
     pub(super) names: Vec<MemberName>,
-    /// 0 where a token is no matter; else from 1 on.
+    /// Counts from 1 with the operator-managed discovery service, where each attempt has its own token. Otherwise it is
+    /// 0.
     pub(super) number: u32,
     pub(super) way: PeerDiscovery,
-    /// The token of the operator's own service.
+    /// The token of the operator-managed discovery service.
     pub(super) own_token: Option<String>,
-    /// Whose lost disk it was that made this attempt necessary, while it is the reason to do something.
-    again_for: Option<MemberName>,
+    /// The member that the status names as the cause of a repeated attempt: one that has lost its volume, or else one
+    /// whose volume still has an earlier attempt.
+    repeated_for: Option<MemberName>,
 }
 
 impl Attempt {
@@ -31,57 +33,60 @@ impl Attempt {
         let initial_members = initial_members::ordinals(effective, observed);
         let names: Vec<_> = initial_members.iter().map(|ordinal| observed.member_name(*ordinal)).collect();
         let bootstrap = &effective.spec.bootstrap;
-        let latched = latched(observed);
-        let lost = has_own_service(bootstrap).then(|| to_begin_again(observed, &names, latched)).flatten();
-        let attempt = match has_own_service(bootstrap) {
-            true => latched.max(1) + u32::from(lost.is_some()),
+        let latest = latest_attempt(observed);
+        let lost = has_managed_service(bootstrap)
+            .then(|| lost_after_registration(observed, &names, latest))
+            .flatten();
+        let attempt = match has_managed_service(bootstrap) {
+            true => latest.max(1) + u32::from(lost.is_some()),
             false => 0,
         };
-        let own_token = has_own_service(bootstrap).then(|| format!("{}-{attempt}", effective.uid));
-        let way = way(bootstrap, observed, own_token.as_deref());
-        let behind = |name: &&MemberName| is_of_earlier_attempt(observed, name, attempt);
-        let again_for = lost.or_else(|| names.iter().find(behind).cloned()).filter(|_| attempt > 1);
-        Self { initial_members, names, number: attempt, way, own_token, again_for }
+        let own_token = has_managed_service(bootstrap).then(|| format!("{}-{attempt}", effective.uid));
+        let way = peer_discovery(bootstrap, observed, own_token.as_deref());
+        let is_behind = |name: &&MemberName| is_of_earlier_attempt(observed, name, attempt);
+        let repeated_for =
+            if attempt > 1 { lost.or_else(|| names.iter().find(is_behind).cloned()) } else { None };
+        Self { initial_members, names, number: attempt, way, own_token, repeated_for }
     }
 
     pub(super) fn reason(&self) -> Reason {
-        match &self.again_for {
+        match &self.repeated_for {
             Some(member) => Reason::BeginAgain { member: member.clone(), attempt: self.number },
             None => Reason::Form { members: self.names.len() },
         }
     }
 
-    /// Its process, if there is one, was made for an attempt that was given up.
+    /// Returns whether the member has a Pod that was created for an abandoned attempt.
     pub(super) fn is_of_earlier_attempt(&self, observed: &Observed, name: &MemberName) -> bool {
         observed.pod(name).is_some() && is_of_earlier_attempt(observed, name, self.number)
     }
 }
 
-fn has_own_service(bootstrap: &Bootstrap) -> bool {
+fn has_managed_service(bootstrap: &Bootstrap) -> bool {
     bootstrap.discovery.as_ref().is_some_and(|discovery| discovery.service.is_some())
 }
 
-/// A disk is marked before its process is made, and marked anew only when that is gone.
+/// A volume is annotated before its Pod is created, and again only after that Pod is gone. So it has the Pod's attempt.
 fn is_of_earlier_attempt(observed: &Observed, name: &MemberName, attempt: u32) -> bool {
     let annotations = observed.member(name).annotations();
     annotations.is_some_and(|annotations| annotations.attempt < attempt)
 }
 
-/// The attempt that was begun last, by the status and by the disks.
-fn latched(observed: &Observed) -> u32 {
-    let volume_annotations = observed.annotations().map(|(_, annotations)| annotations);
-    let annotated = volume_annotations
-        .filter(|annotations| annotations.owner == observed.cluster.uid)
-        .map(|annotations| annotations.attempt)
+/// Returns the highest attempt number in the status or on the volumes.
+fn latest_attempt(observed: &Observed) -> u32 {
+    let annotated = observed
+        .annotations()
+        .filter(|(_, annotations)| annotations.owner == observed.cluster.uid)
+        .map(|(_, annotations)| annotations.attempt)
         .max();
-    let status = observed.memory().bootstrap.map_or(0, |founding| founding.attempt);
-    annotated.unwrap_or(0).max(u32::try_from(status).unwrap_or(0))
+    let published = observed.memory().bootstrap.map_or(0, |founding| founding.attempt);
+    annotated.unwrap_or(0).max(u32::try_from(published).unwrap_or(0))
 }
 
-/// A founder of this attempt whose disk was lost after it had registered; and nobody has formed, for
-/// all others say so themselves.
-fn to_begin_again(observed: &Observed, names: &[MemberName], attempt: u32) -> Option<MemberName> {
-    let lost = |name: &&MemberName| {
+/// Returns a member that lost its volume after it registered for this attempt, if starting over is safe. It is safe if no
+/// grant was issued, or if all members are uninitialized and fewer than a quorum have lost a granted volume.
+fn lost_after_registration(observed: &Observed, names: &[MemberName], attempt: u32) -> Option<MemberName> {
+    let is_lost = |name: &&MemberName| {
         let refused = observed
             .member(name)
             .uninitialized()
@@ -90,14 +95,14 @@ fn to_begin_again(observed: &Observed, names: &[MemberName], attempt: u32) -> Op
             .is_some_and(|uninitialized| Refusal::classify(uninitialized.reason_code) == Refusal::VolumeLost)
             && !is_of_earlier_attempt(observed, name, attempt)
     };
-    let lost = names.iter().find(lost)?;
+    let lost = names.iter().find(is_lost)?;
     let has_no_grant = names.iter().all(|name| granted_directory(observed, name).is_none());
-    let nobody_has_formed = names.iter().all(|name| observed.member(name).uninitialized().is_some())
+    let is_uninitialized = names.iter().all(|name| observed.member(name).uninitialized().is_some())
         && lost_after_grant(observed, names).len() < safety::quorum(names.len());
-    (has_no_grant || nobody_has_formed).then(|| lost.clone())
+    (has_no_grant || is_uninitialized).then(|| lost.clone())
 }
 
-fn way(bootstrap: &Bootstrap, observed: &Observed, own_token: Option<&str>) -> PeerDiscovery {
+fn peer_discovery(bootstrap: &Bootstrap, observed: &Observed, own_token: Option<&str>) -> PeerDiscovery {
     match bootstrap {
         Bootstrap { discovery: Some(DiscoveryBootstrap { url: Some(url), .. }), .. } => {
             PeerDiscovery::Token { url: url.clone() }
@@ -123,10 +128,13 @@ fn way(bootstrap: &Bootstrap, observed: &Observed, own_token: Option<&str>) -> P
     }
 }
 
-/// What the status is to hold of the formation; `None` once there is a cluster.
+/// Returns `status.founding`, or `None` once the cluster has an ID.
 pub(crate) fn founding(effective: &EffectiveSpec, observed: &Observed, plan: &Plan) -> Option<Founding> {
-    if observed.cluster_id().is_some() || plan.operation != Some(OperationKind::Form) {
-        return observed.memory().bootstrap.cloned().filter(|_| observed.cluster_id().is_none());
+    if observed.cluster_id().is_some() {
+        return None;
+    }
+    if plan.operation != Some(OperationKind::Form) {
+        return observed.memory().bootstrap.cloned();
     }
     let attempt = Attempt::of(effective, observed);
     let by = match &attempt.way {
@@ -135,25 +143,27 @@ pub(crate) fn founding(effective: &EffectiveSpec, observed: &Observed, plan: &Pl
         PeerDiscovery::Keys { token, .. } => Some(token.clone()),
         PeerDiscovery::Records { domain, .. } => Some(domain.clone()),
     };
-    let granted = |name: &MemberName| match &plan.step {
+    let new_grant = |name: &MemberName| match &plan.step {
         Step::Grant { grants } => {
             grants.iter().find(|grant| grant.member == *name).map(|grant| grant.directory_id.clone())
         }
         _ => None,
     };
-    let goes_on = !attempt.names.iter().any(|name| is_of_earlier_attempt(observed, name, attempt.number));
-    let given = |name: &MemberName| granted_directory(observed, name).filter(|_| goes_on);
-    let granted = attempt.names.iter().filter_map(|name| {
-        let volume = granted(name).or_else(|| given(name))?;
-        Some(Leave { member: name.to_string(), disk: volume })
+    let is_same_attempt =
+        !attempt.names.iter().any(|name| is_of_earlier_attempt(observed, name, attempt.number));
+    let earlier_grant =
+        |name: &MemberName| if is_same_attempt { granted_directory(observed, name) } else { None };
+    let grants = attempt.names.iter().filter_map(|name| {
+        let directory_id = new_grant(name).or_else(|| earlier_grant(name))?;
+        Some(Leave { member: name.to_string(), disk: directory_id })
     });
     let attempt = i32::try_from(attempt.number.max(1)).unwrap_or(i32::MAX);
-    Some(Founding { attempt, by, leave: granted.collect() })
+    Some(Founding { attempt, by, leave: grants.collect() })
 }
 
 /// Returns the ID of the member's data directory that last got a grant, from its volume or the status.
 pub(super) fn granted_directory(observed: &Observed, name: &MemberName) -> Option<String> {
-    let annotated = observed.volume(name).and_then(|volume| volume.annotations.as_ref()?.grant.clone());
+    let annotated = observed.member(name).annotations().and_then(|annotations| annotations.grant.clone());
     let text = name.to_string();
     let recorded = || {
         let founding = observed.memory().bootstrap?;
@@ -164,13 +174,13 @@ pub(super) fn granted_directory(observed: &Observed, name: &MemberName) -> Optio
 
 /// Returns the initial members that have lost the data directory that got a grant.
 pub(super) fn lost_after_grant(observed: &Observed, initial_members: &[MemberName]) -> Vec<MemberName> {
-    let lost = |name: &&MemberName| {
-        let Some(given) = granted_directory(observed, name) else { return false };
-        let shows_another = observed
+    let is_lost = |name: &&MemberName| {
+        let Some(granted_id) = granted_directory(observed, name) else { return false };
+        let has_other_id = observed
             .member(name)
             .uninitialized()
-            .is_some_and(|uninitialized| uninitialized.directory_id.as_ref() != Some(&given));
-        shows_another || observed.volume(name).is_none_or(|volume| observed.is_gone(volume))
+            .is_some_and(|uninitialized| uninitialized.directory_id.as_ref() != Some(&granted_id));
+        has_other_id || observed.volume(name).is_none_or(|volume| observed.is_gone(volume))
     };
-    initial_members.iter().filter(lost).cloned().collect()
+    initial_members.iter().filter(is_lost).cloned().collect()
 }

@@ -17,7 +17,7 @@ pub(super) fn recreate_claims(
     attempt: &Attempt,
 ) -> Option<Plan> {
     // The PVCs record the member names, so each is recreated before the next is deleted, if possible.
-    let is_due = |name| observed.volume(name).is_none() && !observed.member(name).start_failure.is_some();
+    let is_due = |name| observed.volume(name).is_none() && observed.member(name).start_failure.is_none();
     if attempt.names.iter().any(is_due) {
         return None;
     }

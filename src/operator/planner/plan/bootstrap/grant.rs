@@ -14,19 +14,19 @@ use crate::observed::{BootstrapStage, Observed, VolumeAnnotations};
 use crate::plan::action::act;
 use crate::step::{Grant, Plan, Step};
 
-/// Gives leave to those that need it, once all have been heard and know each other.
+/// Issues grants to the members that need one, once all members have responded and know their peers.
 pub(super) fn plan(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
-    let heard: Option<Vec<_>> = attempt.names.iter().map(|name| heard(observed, name)).collect();
-    let grants: Vec<_> = heard?
+    let candidates: Option<Vec<_>> = attempt.names.iter().map(|name| candidate(observed, name)).collect();
+    let grants: Vec<_> = candidates?
         .into_iter()
-        .filter(|(name, volume, stage)| {
+        .filter(|(name, directory_id, stage)| {
             *stage == BootstrapStage::AwaitsGrant
-                || granted_directory(observed, name).as_ref() != Some(volume)
+                || granted_directory(observed, name).as_ref() != Some(directory_id)
         })
-        .filter_map(|(name, volume, _)| {
-            let annotations = observed.volume(name)?.annotations.clone()?;
-            let annotations = VolumeAnnotations { grant: Some(volume.clone()), ..annotations };
-            Some(Grant { member: name.clone(), directory_id: volume, annotations })
+        .filter_map(|(name, directory_id, _)| {
+            let annotations = observed.member(name).annotations()?.clone();
+            let annotations = VolumeAnnotations { grant: Some(directory_id.clone()), ..annotations };
+            Some(Grant { member: name.clone(), directory_id, annotations })
         })
         .collect();
     if grants.is_empty() {
@@ -35,8 +35,14 @@ pub(super) fn plan(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     Some(act(Step::Grant { grants }, attempt.reason(), OperationKind::Form, None))
 }
 
-fn heard<'a>(observed: &Observed, name: &'a MemberName) -> Option<(&'a MemberName, String, BootstrapStage)> {
+/// Returns the name, directory ID and stage of an uninitialized member that knows its peers.
+fn candidate<'a>(
+    observed: &Observed,
+    name: &'a MemberName,
+) -> Option<(&'a MemberName, String, BootstrapStage)> {
     let uninitialized = observed.member(name).uninitialized()?;
-    let knows = matches!(uninitialized.stage, BootstrapStage::Meeting | BootstrapStage::AwaitsGrant);
-    uninitialized.directory_id.clone().filter(|_| knows).map(|volume| (name, volume, uninitialized.stage))
+    if !matches!(uninitialized.stage, BootstrapStage::Meeting | BootstrapStage::AwaitsGrant) {
+        return None;
+    }
+    Some((name, uninitialized.directory_id.clone()?, uninitialized.stage))
 }

@@ -21,20 +21,21 @@ use crate::advice::Advice;
 use crate::effective::EffectiveSpec;
 use crate::import::record;
 use crate::names::MemberName;
-use crate::observed::{BootstrapStage, MemberPod, Observed, PodState, VolumeAnnotations};
+use crate::observed::{BootstrapStage, Observed, PodState, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{InitialClusterState, Plan, StartOptions, Step};
 use kvorum_api::OperationKind;
 use kvorum_core::recovery::Epoch;
 
-/// While members run that are about to meet or to form.
-const CHECK_COMING_AFTER: Duration = Duration::from_millis(100);
+/// The poll interval while running members are about to contact each other or to bootstrap.
+const CHECK_RUNNING_AFTER: Duration = Duration::from_millis(100);
 
-/// While no process runs yet: the platform tells when one does, and hurries those that are late.
+/// The poll interval while no Pod runs yet. The platform triggers a reconcile when one does, and prompts the
+/// kubelet if one is late.
 const CHECK_STARTING_AFTER: Duration = Duration::from_secs(2);
 
-/// Members that do not come for so long after the formation began are looked at less often.
-const COMES_WITHIN: jiff::SignedDuration = jiff::SignedDuration::from_secs(60);
+/// A bootstrap usually ends within this time. Afterwards, the members are polled less often.
+const BOOTSTRAPPED_WITHIN: jiff::SignedDuration = jiff::SignedDuration::from_secs(60);
 
 pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed, drifted: &[String]) -> Option<Plan> {
     let split = split_identity(observed).map(|detail| (detail, Advice::ChooseCluster));
@@ -52,7 +53,7 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed, drifted: &[St
     if let Some(plan) = adoption::inspect(effective, observed) {
         return Some(plan);
     }
-    if formed(observed) {
+    if is_bootstrapped(observed) {
         return None;
     }
     Some(form(effective, observed, drifted))
@@ -60,23 +61,29 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed, drifted: &[St
 
 fn form(effective: &EffectiveSpec, observed: &Observed, drifted: &[String]) -> Plan {
     let attempt = Attempt::of(effective, observed);
-    bootstrap_hindered(effective, observed, &attempt)
-        .or_else(|| without_volumes(observed, &attempt))
+    check_blockers(effective, observed, &attempt)
+        .or_else(|| stop_pods_without_volumes(observed, &attempt))
         .or_else(|| stranded::plan(observed, &attempt))
-        .or_else(|| edits::shrink(effective, observed, &attempt).filter(|_| !begun_lately(observed)))
+        .or_else(|| {
+            if started_recently(observed) {
+                return None;
+            }
+            edits::shrink(effective, observed, &attempt)
+        })
         .or_else(|| edits::recreate_claims(effective, observed, &attempt))
-        .or_else(|| obsolete(effective, observed, &attempt))
+        .or_else(|| stop_obsolete(effective, observed, &attempt))
         .or_else(|| discovery::plan(effective, observed, &attempt))
         .or_else(|| start(effective, observed, &attempt))
-        .or_else(|| surround(effective, observed, drifted))
+        .or_else(|| sync_owned_resources(effective, observed, drifted))
         .or_else(|| grant_if_cleared(observed, &attempt))
         .unwrap_or_else(|| {
             let waiting_on = waits_for(observed, &attempt.names);
             let plan = wait(attempt.reason(), Some(waiting_on), Some(OperationKind::Form), None);
-            let runs = |pod: &MemberPod| !pod.state.is_starting();
-            let check_again_after = match attempt.names.iter().any(|name| is_coming(observed, name)) {
-                true if begun_lately(observed) => CHECK_COMING_AFTER,
-                _ if !observed.pods().map(|(_, pod)| pod).any(runs) => CHECK_STARTING_AFTER,
+
+            let check_again_after = match attempt.names.iter().any(|name| is_about_to_advance(observed, name))
+            {
+                true if started_recently(observed) => CHECK_RUNNING_AFTER,
+                _ if observed.pods().all(|(_, pod)| pod.state.is_starting()) => CHECK_STARTING_AFTER,
                 _ => plan.check_again_after,
             };
             Plan { check_again_after, ..plan }
@@ -92,28 +99,23 @@ fn grant_if_cleared(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     }
 }
 
-/// What no waiting mends, or not soon.
-fn bootstrap_hindered(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
+/// Reports what blocks the bootstrap: a quorum of the volumes was lost after their grants, or a member refuses.
+fn check_blockers(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let lost = lost_after_grant(observed, &attempt.names);
     if lost.len() >= safety::quorum(attempt.names.len()) {
-        let advice = Advice::RecreateCluster;
-        let person = Some(advice.into());
-        return Some(wait(
-            Reason::FoundingDiskLost { members: lost },
-            person,
-            Some(OperationKind::Form),
-            None,
-        ));
+        let reason = Reason::FoundingDiskLost { members: lost };
+        return Some(wait(reason, Some(Advice::RecreateCluster.into()), Some(OperationKind::Form), None));
     }
     refused::plan(effective, observed, attempt)
 }
 
-/// Founders run and no disk tells who the founders are: the disks are gone, or were looked at too early. Others
-/// under new names would be a second set of founders, so the processes go first; nothing is lost by that.
-fn without_volumes(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
-    let known = attempt.names.iter().any(|name| observed.volume(name).is_some());
+/// Stops the Pods if no volume records who the initial members are, because the volumes are gone or were listed too
+/// early. Otherwise members with new names would start as a second set of initial members. Stopping loses no data.
+fn stop_pods_without_volumes(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
+    let has_volume = attempt.names.iter().any(|name| observed.volume(name).is_some());
     let mut running = observed.pods().filter(|(_, pod)| !pod.state.is_terminated()).peekable();
-    if known || running.peek().is_none() || attempt.names.iter().any(|name| observed.pod(name).is_some()) {
+    if has_volume || running.peek().is_none() || attempt.names.iter().any(|name| observed.pod(name).is_some())
+    {
         return None;
     }
     let kind = OperationKind::Form;
@@ -124,16 +126,17 @@ fn without_volumes(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     Some(wait(attempt.reason(), Some(WaitingOn::Stopping { members }), Some(kind), None))
 }
 
-/// A process that runs into nothing with what it was started with: it was made from an earlier spec, or for
-/// an earlier attempt. Nothing is lost by making it again.
-fn obsolete(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
-    let obsolete = |name: &&MemberName| {
-        stuck_outdated(effective, observed, name)
+/// Stops a Pod that cannot bootstrap as it was started: it is stuck with an earlier spec, belongs to an earlier attempt,
+/// or has the wrong standby mode. Recreating it loses no data.
+fn stop_obsolete(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
+    let is_obsolete = |name: &&MemberName| {
+        is_stuck_and_outdated(effective, observed, name)
             || attempt.is_of_earlier_attempt(observed, name)
             || has_wrong_mode(observed, name)
     };
-    let stops = |name: &MemberName| observed.pod(name).is_some_and(|pod| pod.state.is_stopping());
-    let (stopping, stuck): (Vec<_>, Vec<_>) = attempt.names.iter().filter(obsolete).cloned().partition(stops);
+    let is_stopping = |name: &MemberName| observed.pod(name).is_some_and(|pod| pod.state.is_stopping());
+    let (stopping, stuck): (Vec<_>, Vec<_>) =
+        attempt.names.iter().filter(is_obsolete).cloned().partition(is_stopping);
     let reason = attempt.reason();
     match stuck.first() {
         Some(stuck) => {
@@ -158,10 +161,10 @@ fn has_wrong_mode(observed: &Observed, name: &MemberName) -> bool {
 }
 
 fn start(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
-    let absent = |name: &&MemberName| {
+    let is_absent = |name: &&MemberName| {
         observed.pod(name).is_none_or(|pod| pod.state.is_terminated()) || observed.volume(name).is_none()
     };
-    let initial_members: Vec<_> = attempt.names.iter().filter(absent).collect();
+    let initial_members: Vec<_> = attempt.names.iter().filter(is_absent).collect();
     if initial_members.is_empty() {
         return None;
     }
@@ -177,7 +180,7 @@ fn start(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -> O
     Some(act(Step::Form { owned_resources, initial_members }, attempt.reason(), OperationKind::Form, None))
 }
 
-fn surround(effective: &EffectiveSpec, observed: &Observed, drifted: &[String]) -> Option<Plan> {
+fn sync_owned_resources(effective: &EffectiveSpec, observed: &Observed, drifted: &[String]) -> Option<Plan> {
     if drifted.is_empty() {
         return None;
     }
@@ -186,33 +189,34 @@ fn surround(effective: &EffectiveSpec, observed: &Observed, drifted: &[String]) 
     Some(act(step, Reason::Drift, OperationKind::Form, None))
 }
 
-/// It was made from an earlier spec and does not run, or has given up: nothing is lost by making it again.
-fn stuck_outdated(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> bool {
-    let refused = refused::why(observed, name).is_some();
+/// Returns whether the Pod has an earlier spec, and either does not run or has refused to bootstrap.
+fn is_stuck_and_outdated(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> bool {
+    let refused = refused::refusal_of(observed, name).is_some();
     observed.pod(name).is_some_and(|pod| {
         let stuck = matches!(pod.state, PodState::Starting { .. } | PodState::Failing { .. });
         (stuck || refused) && pod.settings != effective.settings
     })
 }
 
-fn begun_lately(observed: &Observed) -> bool {
-    let last = observed.memory().operation_of(OperationKind::Form);
-    let began = last.and_then(|last| last.started_at.as_ref());
-    began.is_some_and(|began| observed.now.duration_since(began.0) < COMES_WITHIN)
+fn started_recently(observed: &Observed) -> bool {
+    let operation = observed.memory().operation_of(OperationKind::Form);
+    let started_at = operation.and_then(|operation| operation.started_at.as_ref());
+    started_at.is_some_and(|time| observed.now.duration_since(time.0) < BOOTSTRAPPED_WITHIN)
 }
 
-/// Its process runs, and what comes next of it comes in moments and is told by nobody.
-fn is_coming(observed: &Observed, name: &MemberName) -> bool {
+/// Returns whether the member runs and is not searching for its peers. Its next stage then follows within moments, and
+/// causes no watch event.
+fn is_about_to_advance(observed: &Observed, name: &MemberName) -> bool {
     let runs = observed.pod(name).is_some_and(|pod| pod.state == PodState::Running);
-    let waits = observed
+    let is_searching = observed
         .member(name)
         .uninitialized()
         .is_some_and(|uninitialized| uninitialized.stage == BootstrapStage::Searching);
-    runs && !waits
+    runs && !is_searching
 }
 
-/// At first all are waited for together: that one of them has come a moment before the others is no news, and each
-/// news is written down.
+/// Returns what the bootstrap waits for. At first it names all members together, because each change would rewrite the
+/// status, and the order in which they start is of no interest.
 fn waits_for(observed: &Observed, names: &[MemberName]) -> WaitingOn {
     let failing = names.iter().find_map(|name| match &observed.pod(name)?.state {
         PodState::Failing { detail } => Some(WaitingOn::Pod { member: name.clone(), detail: detail.clone() }),
@@ -220,9 +224,8 @@ fn waits_for(observed: &Observed, names: &[MemberName]) -> WaitingOn {
     });
     let pending = || names.iter().find_map(|name| health::slow_start(observed, name));
     failing.or_else(pending).unwrap_or_else(|| {
-        let has_grant = |name| {
-            observed.volume(name).and_then(|volume| volume.annotations.as_ref()?.grant.as_ref()).is_some()
-        };
+        let has_grant =
+            |name| observed.member(name).annotations().is_some_and(|annotations| annotations.grant.is_some());
         let silent: Vec<_> =
             names.iter().filter(|name| observed.member(name).uninitialized().is_none()).cloned().collect();
         let searching = names.iter().find_map(|name| {
@@ -233,7 +236,7 @@ fn waits_for(observed: &Observed, names: &[MemberName]) -> WaitingOn {
             Some(WaitingOn::Search { member: name.clone(), detail: uninitialized.reason.clone() })
         });
         let formation = WaitingOn::Formation { members: names.to_vec() };
-        match begun_lately(observed) {
+        match started_recently(observed) {
             true if !names.iter().all(has_grant) => WaitingOn::Starting { members: names.to_vec() },
             true => formation,
             false if !silent.is_empty() => WaitingOn::Starting { members: silent },
@@ -248,19 +251,21 @@ fn start_options(
     name: &MemberName,
     attempt: &Attempt,
 ) -> StartOptions {
-    let all = attempt.names.iter();
-    let held = observed.member(name).annotations();
-    let held = held.filter(|annotations| annotations.attempt == attempt.number);
+    let previous = observed.member(name).annotations();
+    let previous = previous.filter(|annotations| annotations.attempt == attempt.number);
     // After the grant, other members may have bootstrapped in the mode that they were started in.
-    let restore = match held.filter(|annotations| annotations.restore.is_pending && observed.has_granted()) {
-        Some(annotations) => annotations.restore.clone(),
-        None => record::for_new_cluster(observed),
-    };
+    let restore =
+        match previous.filter(|annotations| annotations.restore.is_pending && observed.has_granted()) {
+            Some(annotations) => annotations.restore.clone(),
+            None => record::for_new_cluster(observed),
+        };
     StartOptions {
         member: name.clone(),
         initial_cluster_state: InitialClusterState::New,
         way: attempt.way.clone(),
-        initial_cluster: all
+        initial_cluster: attempt
+            .names
+            .iter()
             .map(|name| {
                 (name.to_string(), effective.settings.tls().mode.url(&observed.addressing.peer_url(name)))
             })
@@ -280,7 +285,7 @@ fn start_options(
                 .map_or(0, |last| last + 1)
                 .max(observed.next_ordinal()),
             attempt: attempt.number,
-            grant: held.and_then(|annotations| annotations.grant.clone()),
+            grant: previous.and_then(|annotations| annotations.grant.clone()),
             epoch: Epoch::default(),
             token: None,
             quarantined: None,
@@ -293,33 +298,35 @@ fn start_options(
     }
 }
 
-/// The operator's own discovery service goes when the cluster is formed.
+/// Stops the operator-managed discovery service once the cluster is bootstrapped.
 pub(super) fn discovery_over(observed: &Observed) -> Option<Plan> {
-    // One that hibernates before it has formed goes on with what the service holds.
-    let formed = observed.cluster_id().is_some();
-    let service = observed.registry.service.as_ref().filter(|_| formed);
-    let stays = service.is_some_and(|service| !service.state.is_stopping());
-    stays.then(|| act(Step::EndDiscovery, Reason::DiscoveryOver, OperationKind::Form, None))
+    // A cluster that hibernates during its bootstrap still needs the registrations when it wakes.
+    observed.cluster_id()?;
+    let is_up = !observed.registry.service.as_ref()?.state.is_stopping();
+    is_up.then(|| act(Step::EndDiscovery, Reason::DiscoveryOver, OperationKind::Form, None))
 }
 
 /// Returns whether the status, a member or a volume has a cluster ID. The volume may be that of a previous resource.
-fn formed(observed: &Observed) -> bool {
+fn is_bootstrapped(observed: &Observed) -> bool {
     observed.memory().cluster_id.is_some() || observed.cluster_id().is_some()
 }
 
 fn split_identity(observed: &Observed) -> Option<String> {
-    let mut status = observed.running().map(|(name, status)| (name, status.cluster));
-    let (first, cluster) = status.next()?;
-    if let Some((other, differs)) = status.find(|(_, id)| *id != cluster) {
-        return Some(format!("{first} belongs to cluster {cluster}, {other} to cluster {differs}"));
+    let mut ids = observed.running().map(|(name, status)| (name, status.cluster));
+    let (first, cluster) = ids.next()?;
+    if let Some((other, other_cluster)) = ids.find(|(_, id)| *id != cluster) {
+        return Some(format!("{first} belongs to cluster {cluster}, {other} to cluster {other_cluster}"));
     }
-    let known = observed.memory().cluster_id?;
-    (cluster.to_string() != known)
-        .then(|| format!("{first} belongs to cluster {cluster}, status.clusterId is {known}"))
+    let recorded = observed.memory().cluster_id?;
+    (cluster.to_string() != recorded)
+        .then(|| format!("{first} belongs to cluster {cluster}, status.clusterId is {recorded}"))
 }
 
 /// Only the status says which volumes a restore in place replaces. Without it, either cluster may be the wrong one.
 fn two_clusters(observed: &Observed) -> Option<String> {
+    if observed.memory().cluster_id.is_some() {
+        return None;
+    }
     let volumes =
         observed.volumes().filter(|(_, volume)| !observed.is_gone(volume) && !volume.is_terminating());
     let mut ids = volumes.filter_map(|(name, volume)| {
@@ -329,7 +336,7 @@ fn two_clusters(observed: &Observed) -> Option<String> {
             .filter(|annotations| !annotations.retired && annotations.owner == observed.cluster.uid)?;
         Some((name, annotations.cluster_id.or_else(|| Some(observed.member(name).running()?.cluster))?))
     });
-    let (old, old_id) = ids.next().filter(|_| observed.memory().cluster_id.is_none())?;
+    let (old, old_id) = ids.next()?;
     let (new, new_id) = ids.find(|(_, id)| *id != old_id)?;
     Some(format!(
         "the status was lost during a restore in place: {old} has the old cluster {old_id}, and {new} the new \

@@ -1,5 +1,5 @@
-//! Founders that no waiting brings to a cluster. While one is refused nobody gets leave, so nothing is formed by
-//! the others.
+//! Handles initial members that refuse to bootstrap. No grant is issued meanwhile, so the other members cannot bootstrap
+//! either.
 
 use std::time::Duration;
 
@@ -15,11 +15,11 @@ use crate::plan::action::{act, wait};
 use crate::reason::{Reason, Refusal, WaitingOn};
 use crate::step::{PeerDiscovery, Plan, Step};
 
-/// Between a refusal that may pass and another try.
+/// The delay before a member is restarted after a refusal that may be temporary.
 const RETRY_AFTER: SignedDuration = SignedDuration::from_secs(60);
 
-/// Why the member is out: in its own words.
-pub(super) fn why(observed: &Observed, name: &MemberName) -> Option<(Refusal, String)> {
+/// Returns the kind of the member's refusal and its explanation, if it refuses to bootstrap.
+pub(super) fn refusal_of(observed: &Observed, name: &MemberName) -> Option<(Refusal, String)> {
     match observed.response(name)? {
         Response::Uninitialized(Uninitialized {
             stage: BootstrapStage::Refused,
@@ -35,49 +35,50 @@ pub(super) fn why(observed: &Observed, name: &MemberName) -> Option<(Refusal, St
     }
 }
 
-/// While it is waited for people, or for another try.
+/// The poll interval while the operator waits for the user or for a retry.
 const CHECK_REFUSED_AFTER: Duration = Duration::from_secs(5);
 
-/// What a refused founder means for all of them.
+/// Reports the first refusal, and restarts that member after a delay if the refusal may be temporary.
 pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
-    let refused = |name: &&MemberName| {
-        let given_up = why(observed, name).is_some();
+    let is_blocking = |name: &&MemberName| {
+        let has_refused = refusal_of(observed, name).is_some();
         let pod = observed.pod(name);
-        let mended = pod.is_none_or(|pod| pod.state.is_stopping() || pod.settings != effective.settings);
-        given_up && !mended && !attempt.is_of_earlier_attempt(observed, name)
+        let is_being_recreated =
+            pod.is_none_or(|pod| pod.state.is_stopping() || pod.settings != effective.settings);
+        has_refused && !is_being_recreated && !attempt.is_of_earlier_attempt(observed, name)
     };
-    let name = attempt.names.iter().find(refused)?;
-    let (refusal, why) = why(observed, name)?;
-    let reason = Reason::FoundingRefused { refusal, detail: format!("{name} cannot bootstrap: {why}") };
+    let name = attempt.names.iter().find(is_blocking)?;
+    let (refusal, explanation) = refusal_of(observed, name)?;
+    let reason =
+        Reason::FoundingRefused { refusal, detail: format!("{name} cannot bootstrap: {explanation}") };
     let advice = Advice::FixBootstrap { refusal, size: attempt.names.len() };
     if !refusal.may_pass() {
-        let person = advice.into();
-        return Some(seldom(wait(reason, Some(person), Some(OperationKind::Form), Some(name))));
+        return Some(poll_slowly(wait(reason, Some(advice.into()), Some(OperationKind::Form), Some(name))));
     }
-    let at = since(observed, refusal).saturating_add(RETRY_AFTER).unwrap_or(Timestamp::MAX);
+    let at = refused_since(observed, refusal).saturating_add(RETRY_AFTER).unwrap_or(Timestamp::MAX);
     if observed.now >= at {
         let step = Step::Stop { member: name.clone() };
         return Some(act(step, reason, OperationKind::Form, Some(name)));
     }
     let retry = Some(WaitingOn::Retry { at, what: advice.to_string() });
-    Some(seldom(wait(reason, retry, Some(OperationKind::Form), Some(name))))
+    Some(poll_slowly(wait(reason, retry, Some(OperationKind::Form), Some(name))))
 }
 
-/// What is out of our hands is not looked at all the time.
-fn seldom(plan: Plan) -> Plan {
+/// The operator cannot fix a refusal, so it polls less often.
+fn poll_slowly(plan: Plan) -> Plan {
     Plan { check_again_after: CHECK_REFUSED_AFTER, ..plan }
 }
 
 /// Returns when the status first reported the refusal.
-fn since(observed: &Observed, refusal: Refusal) -> Timestamp {
+fn refused_since(observed: &Observed, refusal: Refusal) -> Timestamp {
     match observed.memory().conditions.if_true(ConditionType::Degraded) {
         Some(degraded) if degraded.reason == refusal.condition() => degraded.last_transition_time.0,
         _ => observed.now,
     }
 }
 
-/// What a registry that is not ours holds against the token, before any member has used it.
-pub(super) fn by_the_registry(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
+/// Reports a token that an external discovery service does not know, or has with the wrong size, before members use it.
+pub(super) fn check_external_token(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let size = attempt.names.len();
     let place = match &attempt.way {
         PeerDiscovery::Token { url } => url.clone(),
@@ -85,12 +86,12 @@ pub(super) fn by_the_registry(observed: &Observed, attempt: &Attempt) -> Option<
         PeerDiscovery::List | PeerDiscovery::Records { .. } => return None,
     };
     let (refusal, detail) = match observed.registry.token.as_ref()? {
-        TokenState::Size(held) if *held == size => return None,
-        // The members try it themselves, and tell what comes of it.
+        TokenState::Size(stored) if *stored == size => return None,
+        // The members contact the service themselves, and report the result.
         TokenState::Silent { .. } => return None,
-        TokenState::Size(held) => (
+        TokenState::Size(stored) => (
             Refusal::SizeWrong,
-            format!("discovery token {place} is for {held} members, spec.replicas is {size}"),
+            format!("discovery token {place} is for {stored} members, spec.replicas is {size}"),
         ),
         TokenState::Bad { text } => {
             (Refusal::SizeWrong, format!("the size of discovery token {place} is {text:?}, expected {size}"))
@@ -99,7 +100,7 @@ pub(super) fn by_the_registry(observed: &Observed, attempt: &Attempt) -> Option<
             (Refusal::TokenUnknown, format!("discovery token {place} was not found: its size is not set"))
         }
     };
-    let person = Advice::FixBootstrap { refusal, size }.into();
+    let waiting_on = Advice::FixBootstrap { refusal, size }.into();
     let reason = Reason::FoundingRefused { refusal, detail };
-    Some(seldom(wait(reason, Some(person), Some(OperationKind::Form), None)))
+    Some(poll_slowly(wait(reason, Some(waiting_on), Some(OperationKind::Form), None)))
 }

@@ -36,7 +36,7 @@ pub(super) fn approve(
         && plan.verdict == Verdict::Lossless
         && newer_backup.is_none()
         && !observed.is_fenced();
-    let may_begin = confirmed || (is_automatic && in_budget(effective, observed));
+    let may_begin = confirmed || (is_automatic && is_within_rate_limit(effective, observed));
     if !may_begin {
         let caveat = match (newer_backup, observed.adoption_obstacle()) {
             _ if observed.copy_origin().is_some() => Some("to make this an independent cluster".to_owned()),
@@ -54,9 +54,9 @@ pub(super) fn approve(
 }
 
 /// Returns whether `spec.recovery.maxAutomaticPerHour` allows another recovery.
-fn in_budget(effective: &EffectiveSpec, observed: &Observed) -> bool {
+fn is_within_rate_limit(effective: &EffectiveSpec, observed: &Observed) -> bool {
     let history = observed.memory().recovery.into_iter().flat_map(|status| &status.history);
-    let lately = |at: Timestamp| observed.now.duration_since(at) < HOUR;
-    let spent = history.filter(|done| done.automatic && lately(done.at.0)).count();
-    spent < usize::try_from(effective.spec.recovery.max_automatic_per_hour).unwrap_or_default()
+    let is_recent = |at: Timestamp| observed.now.duration_since(at) < HOUR;
+    let recent_count = history.filter(|entry| entry.automatic && is_recent(entry.at.0)).count();
+    recent_count < usize::try_from(effective.spec.recovery.max_automatic_per_hour).unwrap_or_default()
 }

@@ -9,7 +9,8 @@ use crate::reason::TO_THE_SECOND;
 
 /// Returns `None` if the cluster has no backups.
 pub(crate) fn compare_with_backups(observed: &Observed, plan: &recovery::Plan) -> Option<BackupComparison> {
-    let (survivor, survivor_revision) = (&plan.source.name, plan.source.position.revision);
+    let survivor = &plan.source.name;
+    let survivor_revision = plan.source.position.revision;
     let (newer, backup_revision, message) = match (&observed.backups, survivor_revision) {
         // The backups of a copy are those of its original.
         _ if observed.copy_origin().is_some() => return None,
@@ -30,7 +31,8 @@ pub(crate) fn compare_with_backups(observed: &Observed, plan: &recovery::Plan) -
             (NewerSource::Unknown, None, format!("a backup may be newer than {survivor}: cannot {error}"))
         }
         (Backups::Newest(point), revision) => {
-            let (backup, restore) = (describe(point), point.source.restore_command(&observed.cluster));
+            let backup = describe(point);
+            let restore = point.source.restore_command(&observed.cluster);
             let (newer, message) = match revision.map(|revision| (revision, revision - point.revision)) {
                 None => (
                     NewerSource::Unknown,

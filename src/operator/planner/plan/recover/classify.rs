@@ -79,7 +79,7 @@ pub(super) struct Members<'a> {
     /// The membership that the status recorded while there was a quorum.
     recorded: Option<&'a RecordedMembership>,
     /// `spec.recovery.source`.
-    named: Option<String>,
+    requested_source: Option<String>,
     /// The volumes are or may be copies, so they must not form a quorum.
     is_copy: bool,
 }
@@ -94,7 +94,7 @@ impl<'a> Members<'a> {
         let members = |remembered, recorded| Members {
             all: classified(effective, observed, remembered),
             recorded,
-            named: effective.spec.recovery.source.clone(),
+            requested_source: effective.spec.recovery.source.clone(),
             is_copy: observed.copy_origin().is_some()
                 || observed.adoption_obstacle().is_some_and(|obstacle| obstacle.doubts_volumes()),
         };
@@ -114,7 +114,7 @@ impl<'a> Members<'a> {
         };
         let last = members(last, recorded);
         let is_named = |member: &Classified<'_>| {
-            member.fate.is_salvageable() && last.named.as_ref() == Some(&member.display_name)
+            member.fate.is_salvageable() && last.requested_source.as_ref() == Some(&member.display_name)
         };
         if !last.all_lost() || last.all.iter().any(is_named) {
             return last;
@@ -143,8 +143,8 @@ impl<'a> Members<'a> {
 
     /// Returns whether the voters that respond or are starting are a quorum.
     pub(super) fn quorum_is_present(&self) -> bool {
-        let there = self.count(|fate| matches!(fate, Fate::Running(_) | Fate::Held(_) | Fate::Starting));
-        there >= quorum(self.voters().count())
+        let present = self.count(|fate| matches!(fate, Fate::Running(_) | Fate::Held(_) | Fate::Starting));
+        present >= quorum(self.voters().count())
     }
 
     /// Returns whether no intact volume is left.
@@ -170,12 +170,10 @@ impl<'a> Members<'a> {
     /// Returns whether all remaining volumes predate the latest epoch. Restarting them would silently undo that
     /// epoch.
     pub(super) fn are_of_earlier_epoch(&self, observed: &Observed) -> bool {
-        let left = self.all.iter().filter(|member| !member.fate.is_lost());
-        let volume_annotations =
-            left.filter_map(|member| observed.member(member.name.as_ref()?).annotations());
-        let mut volume_annotations = volume_annotations.peekable();
-        volume_annotations.peek().is_some()
-            && volume_annotations.all(|annotations| observed.is_of_earlier_epoch(annotations))
+        let remaining = self.all.iter().filter(|member| !member.fate.is_lost());
+        let mut annotated =
+            remaining.filter_map(|member| observed.member(member.name.as_ref()?).annotations()).peekable();
+        annotated.peek().is_some() && annotated.all(|annotations| observed.is_of_earlier_epoch(annotations))
     }
 
     /// Returns the inspected volumes of one epoch: the latest that has an intact volume, or else a partly readable
@@ -192,10 +190,11 @@ impl<'a> Members<'a> {
             _ => None,
         });
         let mut all: Vec<_> = positioned.collect();
-        let fit = || all.iter().filter(|survivor| survivor.position.can_be_source());
+        let candidates = || all.iter().filter(|survivor| survivor.position.can_be_source());
         let epoch = |survivor: &Survivor| survivor.position.epoch.clone();
-        let last = fit().max_by_key(|survivor| (survivor.position.is_whole(), epoch(survivor).counter()));
-        let named = fit().find(|survivor| self.named.as_ref() == Some(&survivor.name));
+        let last =
+            candidates().max_by_key(|survivor| (survivor.position.is_whole(), epoch(survivor).counter()));
+        let named = candidates().find(|survivor| self.requested_source.as_ref() == Some(&survivor.name));
         let last = last.into_iter().chain(named).map(epoch).max_by_key(Epoch::counter);
         all.retain(|survivor| last.as_ref().is_none_or(|last| survivor.position.epoch == *last));
         all
@@ -205,8 +204,8 @@ impl<'a> Members<'a> {
     fn refused(&self, observed: &Observed) -> BTreeSet<String> {
         let refused =
             self.all.iter().filter_map(|member| match observed.response(member.name.as_ref()?)? {
-                Response::Held { refused: Some(why), .. } => {
-                    Some(format!("{} refused to rebuild the cluster: {why}", member.display_name))
+                Response::Held { refused: Some(error), .. } => {
+                    Some(format!("{} refused to rebuild the cluster: {error}", member.display_name))
                 }
                 _ => None,
             });
@@ -214,7 +213,7 @@ impl<'a> Members<'a> {
     }
 
     /// Returns the facts for the verdict that the survivors' logs do not contain.
-    pub(super) fn known(
+    pub(super) fn evidence(
         &self,
         effective: &EffectiveSpec,
         observed: &Observed,
@@ -243,7 +242,7 @@ impl<'a> Members<'a> {
             other_volumes: membership.map(|recorded| other_volumes(recorded, observed)).unwrap_or_default(),
             unknown: ids(|fate| matches!(fate, Fate::Unknown | Fate::Starting | Fate::Running(None))),
             treated_as_lost: ids(|fate| matches!(fate, Fate::TreatedAsLost)),
-            source: self.named.clone(),
+            source: self.requested_source.clone(),
             epoch: observed.epoch(),
             later: later(survivors, observed),
             refused: self.refused(observed),
@@ -255,7 +254,7 @@ impl<'a> Members<'a> {
 
 /// Returns the damaged volumes of a later epoch than the survivors', which the user may prefer.
 fn later(survivors: &[Survivor], observed: &Observed) -> Vec<Survivor> {
-    let Some(Survivor { position: left, .. }) = survivors.first() else { return Vec::new() };
+    let Some(Survivor { position: first, .. }) = survivors.first() else { return Vec::new() };
     let damaged = observed.responses().filter_map(|(name, response)| match response {
         Response::Unusable { position: Some(position), .. } | Response::Held { position, .. }
             if position.salvageable =>
@@ -265,7 +264,7 @@ fn later(survivors: &[Survivor], observed: &Observed) -> Vec<Survivor> {
         _ => None,
     });
     let is_later = |position: &Position| {
-        position.cluster_id == left.cluster_id && position.epoch.counter() > left.epoch.counter()
+        position.cluster_id == first.cluster_id && position.epoch.counter() > first.epoch.counter()
     };
     damaged.filter(|survivor| is_later(&survivor.position)).collect()
 }
@@ -274,32 +273,29 @@ fn later(survivors: &[Survivor], observed: &Observed) -> Vec<Survivor> {
 fn unrecorded(recorded: &RecordedMembership, observed: &Observed) -> BTreeSet<String> {
     let known: BTreeSet<_> =
         recorded.voters.iter().chain(&recorded.learners).map(|member| &*member.name).collect();
-    let in_use = observed.volumes().filter(|(name, volume)| {
-        let annotations = volume.annotations.as_ref().filter(|_| !observed.awaits_member_id(name));
-        annotations
-            .is_some_and(|annotations| annotations.cluster_id.is_some() && observed.is_in_use(annotations))
+    let in_use = observed.annotations().filter(|(name, annotations)| {
+        !observed.awaits_member_id(name)
+            && annotations.cluster_id.is_some()
+            && observed.is_in_use(annotations)
     });
     in_use.map(|(name, _)| name.to_string()).filter(|name| !known.contains(name.as_str())).collect()
 }
 
 /// PVCs are annotated after the status is written. If one knows of later members, the status comes from a backup.
 fn is_outdated(recorded: &RecordedMembership, observed: &Observed) -> bool {
-    let volume_annotations = observed.annotations().map(|(_, annotations)| annotations);
-    let latest = volume_annotations
-        .filter(|annotations| observed.is_in_use(annotations))
-        .map(|annotations| annotations.next_ordinal)
-        .max();
+    let in_use = observed.annotations().filter(|(_, annotations)| observed.is_in_use(annotations));
+    let latest = in_use.map(|(_, annotations)| annotations.next_ordinal).max();
     latest.is_some_and(|latest| latest > u32::try_from(recorded.next_ordinal).unwrap_or_default())
 }
 
 /// Returns the members whose PersistentVolume is not the recorded one.
 fn other_volumes(recorded: &RecordedMembership, observed: &Observed) -> BTreeSet<String> {
-    let held = recorded.voters.iter().filter_map(|member| {
+    let changed = recorded.voters.iter().filter_map(|member| {
         let name = MemberName::parse(&observed.cluster.name, &member.name)?;
         let volume = observed.volume(&name)?;
         (volume.persistent_volume != member.volume).then(|| member.name.clone())
     });
-    held.collect()
+    changed.collect()
 }
 
 fn recorded_members(recorded: &RecordedMembership, observed: &Observed) -> Vec<Remembered> {
@@ -312,7 +308,7 @@ fn recorded_members(recorded: &RecordedMembership, observed: &Observed) -> Vec<R
     });
     let mut members: Vec<_> = named.collect();
     // A learner receives data, and its PVC gets the member ID, before the record lists it.
-    for (name, annotations) in member_volumes(observed) {
+    for (name, annotations) in member_annotations(observed) {
         let is_learner = annotations.cluster_id.is_some() && !annotations.voters.contains(&name.ordinal());
         let is_listed = members.iter().any(|(known, ..)| known.as_ref() == Some(name));
         if is_learner && !is_listed && observed.is_in_use(annotations) {
@@ -324,9 +320,8 @@ fn recorded_members(recorded: &RecordedMembership, observed: &Observed) -> Vec<R
 }
 
 /// Returns the annotations of all PVCs except those of reservations.
-fn member_volumes(observed: &Observed) -> impl Iterator<Item = (&MemberName, &VolumeAnnotations)> {
-    let volumes = observed.volumes().filter(|(name, _)| !observed.is_reservation(name));
-    volumes.filter_map(|(name, volume)| Some((name, volume.annotations.as_ref()?)))
+fn member_annotations(observed: &Observed) -> impl Iterator<Item = (&MemberName, &VolumeAnnotations)> {
+    observed.annotations().filter(|(name, _)| !observed.is_reservation(name))
 }
 
 fn last_voters(observed: &Observed) -> BTreeSet<MemberName> {
@@ -342,25 +337,22 @@ fn last_voters(observed: &Observed) -> BTreeSet<MemberName> {
 fn annotated_members(
     observed: &Observed,
     mut voters: BTreeSet<MemberName>,
-    belong: impl Fn(&VolumeAnnotations) -> bool,
+    is_selected: impl Fn(&VolumeAnnotations) -> bool,
 ) -> Vec<Remembered> {
-    let volume_annotations: BTreeMap<_, _> =
-        member_volumes(observed).filter(|(_, annotations)| belong(annotations)).collect();
+    let selected: BTreeMap<_, _> =
+        member_annotations(observed).filter(|(_, annotations)| is_selected(annotations)).collect();
     voters.extend(
-        volume_annotations
+        selected
             .values()
             .flat_map(|annotations| &annotations.voters)
             .map(|ordinal| observed.member_name(*ordinal)),
     );
     // A learner's volume may be the only one that is left.
-    let learners = volume_annotations.keys().filter(|name| {
-        !voters.contains(name) && (volume_annotations[*name].member_id.is_some() || observed.is_fenced())
+    let learners = selected.keys().filter(|name| {
+        !voters.contains(name) && (selected[*name].member_id.is_some() || observed.is_fenced())
     });
     let members = voters.iter().chain(learners.copied()).map(|name| {
-        let id = volume_annotations
-            .get(&name)
-            .and_then(|annotations| annotations.member_id)
-            .map(|id| id.to_string());
+        let id = selected.get(&name).and_then(|annotations| annotations.member_id).map(|id| id.to_string());
         (Some(name.clone()), name.to_string(), id.unwrap_or_default(), voters.contains(name))
     });
     members.collect()
@@ -389,7 +381,7 @@ fn treated_as_lost(effective: &EffectiveSpec, display_name: &str) -> bool {
 fn fate<'a>(effective: &EffectiveSpec, observed: &'a Observed, name: &MemberName, id: &str) -> Fate<'a> {
     let fate = classify_by_evidence(observed, name, id);
     match fate {
-        // A response overrides the list.
+        // A response overrides `spec.recovery.treatAsLost`.
         Fate::Unknown | Fate::Starting if treated_as_lost(effective, &name.to_string()) => {
             Fate::TreatedAsLost
         }
@@ -456,8 +448,8 @@ impl Window {
     pub(super) fn of(effective: &EffectiveSpec, observed: &Observed) -> Self {
         let since = observed.memory().recovery.and_then(|status| status.since.as_ref());
         let since = since.map_or(observed.now, |since| since.0);
-        let whole = SignedDuration::from_secs(effective.spec.recovery.detection_window_seconds.into());
+        let length = SignedDuration::from_secs(effective.spec.recovery.detection_window_seconds.into());
         let after = |span| since.saturating_add(span).unwrap_or(Timestamp::MAX);
-        Self { half: after(whole / 2), end: after(whole) }
+        Self { half: after(length / 2), end: after(length) }
     }
 }

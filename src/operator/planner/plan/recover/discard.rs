@@ -22,10 +22,7 @@ pub(super) fn discard_if_confirmed(observed: &Observed, members: &Members<'_>) -
     }
     let reason = Reason::BeginEmpty { cluster, is_lost: true };
     let kind = OperationKind::Recover;
-    let left = observed
-        .volumes()
-        .find(|(_, volume)| volume.annotations.as_ref().is_some_and(|annotations| !annotations.retired));
-    if let Some((name, _)) = left {
+    if let Some((name, _)) = observed.annotations().find(|(_, annotations)| !annotations.retired) {
         let policy = RetentionPolicy::Retain;
         return act(Step::ReleaseVolume { member: name.clone(), policy }, reason, kind, Some(name));
     }
@@ -34,7 +31,7 @@ pub(super) fn discard_if_confirmed(observed: &Observed, members: &Members<'_>) -
         return act(Step::Stop { member: name.clone() }, reason, kind, Some(name));
     }
     if observed.has_pods() {
-        let members = observed.pods().map(|(name, _)| name).cloned().collect();
+        let members = observed.names_of(|member| member.pod.is_some());
         return wait(reason, Some(WaitingOn::Stopping { members }), Some(kind), None);
     }
     wait(reason, None, Some(kind), None)

@@ -54,7 +54,7 @@ fn may_vote(observed: &Observed, voter: &Classified<'_>) -> bool {
     // Only the user can know that an unmanaged member is gone.
     let Some(name) = &voter.name else { return voter.fate != Fate::TreatedAsLost };
     // These members report that they do not vote.
-    let steps_out = match observed.response(name) {
+    let does_not_vote = match observed.response(name) {
         Some(Response::Held { .. } | Response::Unusable { .. }) => true,
         Some(Response::Uninitialized(_)) => voter.fate == Fate::Lost,
         Some(Response::Running(_) | Response::TooOld { .. }) | None => false,
@@ -62,5 +62,5 @@ fn may_vote(observed: &Observed, voter: &Classified<'_>) -> bool {
     // A Pod on a lost node may still run until Kubernetes removes it. Without a Pod, only the operator could start
     // the member again.
     let may_run = |pod: &MemberPod| !pod.holds && !pod.state.is_terminated();
-    !steps_out && observed.pod(name).is_some_and(may_run)
+    !does_not_vote && observed.pod(name).is_some_and(may_run)
 }

@@ -18,13 +18,14 @@ pub(super) fn inspect(
     effective: &EffectiveSpec,
     observed: &Observed,
     members: &Members<'_>,
-    from: Timestamp,
+    window_end: Timestamp,
 ) -> Option<Plan> {
     let is_manual = effective.spec.recovery.policy == RecoveryPolicy::Manual;
-    let late = from.saturating_add(response_timeout(observed)).unwrap_or(Timestamp::MAX);
-    let is_early =
-        observed.now < late || !members.survivors().iter().any(|left| left.position.can_be_source());
-    let (mut coming, mut retry) = (Vec::new(), None);
+    let deadline = window_end.saturating_add(response_timeout(observed)).unwrap_or(Timestamp::MAX);
+    let keeps_waiting = observed.now < deadline
+        || !members.survivors().iter().any(|survivor| survivor.position.can_be_source());
+    let mut pending = Vec::new();
+    let mut retry = None;
     for member in &members.all {
         let Some(name) = member.name.as_ref() else { continue };
         let has_reported = match member.fate {
@@ -41,30 +42,31 @@ pub(super) fn inspect(
         let Some(annotations) = volume.annotations.as_ref() else { continue };
         let reason = || recovery_reason(members, RecoveryStage::Holding, None);
         // Outdated settings may keep an inspection from starting.
-        let is_in_the_way = |pod: &MemberPod| {
+        let must_restart = |pod: &MemberPod| {
             if pod.holds { pod.settings != effective.settings } else { !is_manual }
         };
         match observed.pod(name) {
-            Some(pod) if pod.state.is_stopping() => coming.push(name.clone()),
+            Some(pod) if pod.state.is_stopping() => pending.push(name.clone()),
             None | Some(MemberPod { state: PodState::Terminated { .. }, .. }) => {
                 let start_options = StartOptions {
                     hold: true,
                     ..start_options::resume(effective, observed, name, annotations)
                 };
                 let start = act(Step::Start(start_options), reason(), OperationKind::Recover, Some(name));
-                if !observed.member(name).start_failure.is_some() {
+                if observed.member(name).start_failure.is_none() {
                     return Some(start);
                 }
                 retry.get_or_insert(start);
             }
-            Some(pod) if is_in_the_way(pod) => {
+            Some(pod) if must_restart(pod) => {
                 let stop = Step::Stop { member: name.clone() };
                 return Some(act(stop, reason(), OperationKind::Recover, Some(name)));
             }
-            Some(_) if is_early => coming.push(name.clone()),
+            Some(_) if keeps_waiting => pending.push(name.clone()),
             Some(_) => {}
         }
     }
-    let waiting_on = WaitingOn::Starting { members: coming.clone() };
-    retry.or_else(|| (!coming.is_empty()).then(|| wait_at(members, RecoveryStage::Holding, waiting_on, None)))
+    let waiting_on = WaitingOn::Starting { members: pending.clone() };
+    retry
+        .or_else(|| (!pending.is_empty()).then(|| wait_at(members, RecoveryStage::Holding, waiting_on, None)))
 }

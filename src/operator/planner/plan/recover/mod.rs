@@ -52,17 +52,17 @@ use kvorum_core::recovery;
 
 /// Plans for a cluster in which no member returns a linearizable member list.
 pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Plan {
-    if let Some((begun, source)) = rebuild::started_plan(observed) {
-        return rebuild::rebuild(effective, observed, begun, &source);
+    if let Some((started, source)) = rebuild::started_plan(observed) {
+        return rebuild::rebuild(effective, observed, started, &source);
     }
     let members = Members::of(effective, observed);
-    let forming = observed.memory().was_doing(OperationKind::Form);
+    let is_bootstrapping = observed.memory().was_doing(OperationKind::Form);
     // The user may also discard a volume that is partly readable.
     let is_intact = !members.all.is_empty() && !members.all_lost();
     if members.nothing_left() || (!is_intact && observed.is_data_loss_confirmed()) {
         return discard::discard_if_confirmed(observed, &members);
     }
-    if members.all.is_empty() || (forming && !observed.is_fenced()) {
+    if members.all.is_empty() || (is_bootstrapping && !observed.is_fenced()) {
         return restart::without_list(effective, observed);
     }
 
@@ -83,12 +83,12 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Plan {
         }
     }
     // An inspection is quick and reversible, so it starts before the window ends.
-    let holds = observed.now >= if is_manual { end } else { half };
-    if holds && let Some(plan) = inspect::inspect(effective, observed, &members, end) {
+    let is_inspection_due = observed.now >= if is_manual { end } else { half };
+    if is_inspection_due && let Some(plan) = inspect::inspect(effective, observed, &members, end) {
         return plan;
     }
     if observed.now < end {
-        let stage = if holds { RecoveryStage::Holding } else { RecoveryStage::Suspected };
+        let stage = if is_inspection_due { RecoveryStage::Holding } else { RecoveryStage::Suspected };
         let plan = restart::without_list(effective, observed);
         return match plan.step {
             Step::Nothing => wait_at(&members, stage, WaitingOn::Judgement { at: end }, None),
@@ -96,7 +96,7 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Plan {
         };
     }
     let survivors = members.survivors();
-    match recovery::plan(&survivors, &members.known(effective, observed, &survivors)) {
+    match recovery::plan(&survivors, &members.evidence(effective, observed, &survivors)) {
         Ok(plan) => approve::approve(effective, observed, &members, plan),
         // The logs show a newer membership with a quorum. Once the status has it, `revive` applies.
         Err(recovery::PlanError::MajorityIsThere { .. }) => {

@@ -1,4 +1,4 @@
-//! Forces a one-member cluster from the source. `scale` then adds the other members.
+//! Forces a one-member cluster from the source. `membership` then adds the other members.
 
 use kvorum_api::{OperationKind, RecoveryPlan};
 use kvorum_core::recovery::Token;
@@ -38,10 +38,10 @@ pub(super) fn started_plan(observed: &Observed) -> Option<(&RecoveryPlan, Member
 pub(super) fn rebuild(
     effective: &EffectiveSpec,
     observed: &Observed,
-    begun: &RecoveryPlan,
+    plan: &RecoveryPlan,
     source: &MemberName,
 ) -> Plan {
-    let stage = RecoveryStage::Rebuilding { plan: begun.id.clone(), source: source.to_string() };
+    let stage = RecoveryStage::Rebuilding { plan: plan.id.clone(), source: source.to_string() };
     let reason = Reason::Recover { lost: Vec::new(), voters: 0, stage, plan: None };
     let kind = OperationKind::Recover;
     let stop = |reason| match is_terminating(observed, source) {
@@ -49,10 +49,8 @@ pub(super) fn rebuild(
         false => act(Step::Stop { member: source.clone() }, reason, kind, Some(source)),
     };
     let runs = observed.pod(source).is_some_and(|pod| pod.state == PodState::Running);
-    let by_plan = observed.volume(source).is_some_and(|volume| has_token(volume, begun));
-    if let Some(node) =
-        observed.volume(source).and_then(|volume| observed.gone_with(volume)).filter(|_| !runs)
-    {
+    let source_has_token = observed.volume(source).is_some_and(|volume| has_token(volume, plan));
+    if !runs && let Some(node) = observed.volume(source).and_then(|volume| observed.gone_with(volume)) {
         let advice = Advice::ReturnSource { member: source.clone(), node: node.to_owned() };
         return wait(reason, Some(advice.into()), Some(kind), Some(source));
     }
@@ -61,7 +59,7 @@ pub(super) fn rebuild(
             let waiting_on = WaitingOn::Stopping { members: vec![source.clone()] };
             wait(reason, Some(waiting_on), Some(kind), Some(source))
         }
-        Some(pod) if pod.holds || !by_plan => stop(reason),
+        Some(pod) if pod.holds || !source_has_token => stop(reason),
         Some(pod) if matches!(pod.state, PodState::Running) => {
             let waiting_on = match observed.response(source) {
                 // The old settings may be the cause.
@@ -84,10 +82,10 @@ pub(super) fn rebuild(
             let waiting_on = WaitingOn::Pod { member: source.clone(), detail };
             wait(reason, Some(waiting_on), Some(kind), Some(source))
         }
-        _ => match start_options(effective, observed, begun, source) {
+        _ => match start_options(effective, observed, plan, source) {
             Some(start_options) => act(Step::Start(start_options), reason, kind, Some(source)),
             None => {
-                let advice = Advice::RemovePlan { token: begun.token.clone() };
+                let advice = Advice::RemovePlan { token: plan.token.clone() };
                 wait(reason, Some(advice.into()), Some(kind), Some(source))
             }
         },
@@ -102,10 +100,10 @@ fn has_token(volume: &Volume, plan: &RecoveryPlan) -> bool {
 fn start_options(
     effective: &EffectiveSpec,
     observed: &Observed,
-    begun: &RecoveryPlan,
+    plan: &RecoveryPlan,
     source: &MemberName,
 ) -> Option<StartOptions> {
-    let token: Token = begun.token.parse().ok()?;
+    let token: Token = plan.token.parse().ok()?;
     let previous = observed.member(source).annotations();
     let annotations = VolumeAnnotations {
         owner: previous
@@ -117,7 +115,7 @@ fn start_options(
         attempt: 0,
         grant: None,
         epoch: token.epoch,
-        token: Some(begun.token.clone()),
+        token: Some(plan.token.clone()),
         quarantined: None,
         retired: false,
         tls: effective.settings.tls().mode,
@@ -126,7 +124,7 @@ fn start_options(
         origin: previous.and_then(|annotations| annotations.origin.clone()),
         restore: previous.map(|annotations| annotations.restore.clone()).unwrap_or_default(),
     };
-    let alone =
+    let initial_cluster =
         vec![(source.to_string(), effective.settings.tls().mode.url(&observed.addressing.peer_url(source)))];
-    Some(start_options::joining(effective, source, alone, annotations))
+    Some(start_options::joining(effective, source, initial_cluster, annotations))
 }

@@ -47,11 +47,11 @@ pub(crate) fn record(
     let managed_since =
         managed_since(effective, membership, status.managed_since.as_ref().map(|since| since.0));
     let before = status.membership.take();
-    status.membership = listed(observed).map(|listed| {
-        let unmoved = before.as_ref().filter(|before| before.index == listed.index);
+    status.membership = from_member_list(observed).map(|listed| {
+        let same_index = before.as_ref().filter(|before| before.index == listed.index);
         RecordedMembership {
             changing: step.changes_membership()
-                || (unmoved.is_some_and(|before| before.changing) && !refused),
+                || (same_index.is_some_and(|before| before.changing) && !refused),
             // Rule 2.
             managed: status.managed_since.is_some() && managed_since.is_some(),
             unsynced: unsynced(effective, observed, before.as_ref()),
@@ -76,7 +76,7 @@ pub fn record_guard(effective: &EffectiveSpec, observed: &Observed, status: &mut
 pub(crate) fn record_change(observed: &Observed, status: &mut RecoveryStatus) {
     let epoch = observed.epoch();
     let is_later = has_epoch_changed(observed);
-    let positions = observed.responses().filter_map(|(name, _)| observed.member(name).position());
+    let positions = observed.members.values().filter_map(Member::position);
     let configs = positions.filter(|position| position.epoch == epoch).map(|position| &position.config);
     let newest = configs.max_by_key(|config| (config.term, config.index));
     let Some((newest, recorded)) = newest.zip(status.membership.as_mut()) else { return };
@@ -94,19 +94,21 @@ pub(crate) fn record_change(observed: &Observed, status: &mut RecoveryStatus) {
             RecordedMember { name, id: id.clone(), volume }
         })
     };
-    let of = |ids: &[String]| {
+    let sorted_members = |ids: &[String]| {
         let mut members: Vec<_> = ids.iter().map(member).collect();
         members.sort();
         members
     };
-    (recorded.voters, recorded.learners) = (of(&newest.voters), of(&newest.learners));
-    (recorded.index, recorded.changing) = (index, true);
+    recorded.voters = sorted_members(&newest.voters);
+    recorded.learners = sorted_members(&newest.learners);
+    recorded.index = index;
+    recorded.changing = true;
 }
 
 /// Returns whether the epoch has changed since the last status.
 pub(super) fn has_epoch_changed(observed: &Observed) -> bool {
-    let status = observed.memory().epoch.and_then(|epoch| epoch.parse().ok());
-    observed.epoch() != status.unwrap_or_default()
+    let published = observed.memory().epoch.and_then(|epoch| epoch.parse().ok());
+    observed.epoch() != published.unwrap_or_default()
 }
 
 /// Applies rule 3 while there is no quorum.
@@ -128,15 +130,15 @@ fn managed_since(
 ) -> Option<Timestamp> {
     let observed = membership.observed;
     let guard = |listed: &Listed| guard_of(observed, listed);
-    let is_open = |listed: &Listed| guard(listed).is_some_and(|guard| !guard.managed);
-    let refuses = |listed: &Listed| guard(listed).is_some_and(|guard| guard.managed);
-    let open = membership.members.iter().any(|member| is_open(member.listed));
+    let reports_open = |listed: &Listed| guard(listed).is_some_and(|guard| !guard.managed);
+    let reports_managed = |listed: &Listed| guard(listed).is_some_and(|guard| guard.managed);
+    let has_open_member = membership.members.iter().any(|member| reports_open(member.listed));
     // The flags of unmanaged members are unknown.
-    if !is_managed(&effective.spec) || !membership.foreign.is_empty() || open {
+    if !is_managed(&effective.spec) || !membership.foreign.is_empty() || has_open_member {
         return None;
     }
-    let all = membership.managed_voters().all(|member| refuses(member.listed));
-    before.or_else(|| all.then_some(observed.now))
+    let all_are_managed = membership.managed_voters().all(|member| reports_managed(member.listed));
+    before.or_else(|| all_are_managed.then_some(observed.now))
 }
 
 fn guard_of(observed: &Observed, listed: &Listed) -> Option<Guard> {
@@ -145,35 +147,44 @@ fn guard_of(observed: &Observed, listed: &Listed) -> Option<Guard> {
 
 /// Returns whether a member skips fsync, or did so and not all voters have reported since.
 fn unsynced(effective: &EffectiveSpec, observed: &Observed, before: Option<&RecordedMembership>) -> bool {
-    let one_does_not = observed.members.values().filter_map(Member::guard).any(|guard| !guard.synced);
+    let skips_fsync = observed.members.values().filter_map(Member::guard).any(|guard| !guard.synced);
     let have_all_reported = observed.list().is_some_and(|list| {
         list.members.iter().all(|listed| listed.learner || guard_of(observed, listed).is_some())
     });
-    let did_not = before.is_some_and(|before| before.unsynced) && !have_all_reported;
-    may_not_sync(&effective.spec) || one_does_not || did_not
+    let may_still_skip = before.is_some_and(|before| before.unsynced) && !have_all_reported;
+    may_not_sync(&effective.spec) || skips_fsync || may_still_skip
 }
 
 /// Converts the linearizable member list.
-fn listed(observed: &Observed) -> Option<RecordedMembership> {
+fn from_member_list(observed: &Observed) -> Option<RecordedMembership> {
     let list = observed.list()?;
     let member = |listed: &Listed| {
-        let ours = observed.name_of(listed);
-        let volume =
-            ours.as_ref().and_then(|name: &MemberName| observed.volume(name)?.persistent_volume.clone());
-        let name = ours.map(|name| name.to_string()).unwrap_or_else(|| listed.name.clone());
+        let managed_name = observed.name_of(listed);
+        let volume = managed_name
+            .as_ref()
+            .and_then(|name: &MemberName| observed.volume(name)?.persistent_volume.clone());
+        let name = managed_name.map(|name| name.to_string()).unwrap_or_else(|| listed.name.clone());
         RecordedMember { name, id: listed.id.to_string(), volume }
     };
-    let of = |learner| {
+    let sorted_members = |learner| {
         let mut members: Vec<_> =
             list.members.iter().filter(|listed| listed.learner == learner).map(member).collect();
         members.sort();
         members
     };
     let index = i64::try_from(list.seen?.0).unwrap_or(i64::MAX);
-    let (voters, learners) = (of(false), of(true));
+
     let next_ordinal = i32::try_from(observed.first_unused_ordinal()).unwrap_or(i32::MAX);
-    let (changing, managed, unsynced) = (false, false, false);
-    Some(RecordedMembership { index, voters, learners, changing, managed, next_ordinal, unsynced })
+
+    Some(RecordedMembership {
+        index,
+        voters: sorted_members(false),
+        learners: sorted_members(true),
+        changing: false,
+        managed: false,
+        next_ordinal,
+        unsynced: false,
+    })
 }
 
 #[cfg(test)]

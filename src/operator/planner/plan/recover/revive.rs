@@ -15,9 +15,9 @@ use crate::step::{Plan, Step};
 /// Restarts all members, and releases those in inspect-only mode once they could form a quorum.
 pub(super) fn revive(effective: &EffectiveSpec, observed: &Observed, members: &Members<'_>) -> Plan {
     if members.quorum_is_present() {
-        let held = members.all.iter().filter(|member| matches!(member.fate, Fate::Held(_)));
-        let held = held.filter_map(|member| member.name.clone());
-        if let Some(name) = held.min_by_key(|name| is_terminating(observed, name)) {
+        let inspected = members.all.iter().filter(|member| matches!(member.fate, Fate::Held(_)));
+        let inspected = inspected.filter_map(|member| member.name.clone());
+        if let Some(name) = inspected.min_by_key(|name| is_terminating(observed, name)) {
             let reason = Reason::HoldOver { member: name.clone() };
             if is_terminating(observed, &name) {
                 return wait(

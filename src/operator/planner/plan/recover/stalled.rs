@@ -26,8 +26,10 @@ pub(crate) fn explain(effective: &EffectiveSpec, observed: &Observed, plan: Plan
 
 /// The plan may have waited long for its confirmation, so the source's new Pod gets its own time to respond.
 fn for_source(observed: &Observed, plan: &Plan) -> Option<Advice> {
-    let member =
-        plan.member.as_ref().filter(|_| matches!(plan.waiting_on, Some(WaitingOn::Starting { .. })))?;
+    if !matches!(plan.waiting_on, Some(WaitingOn::Starting { .. })) {
+        return None;
+    }
+    let member = plan.member.as_ref()?;
     let created = observed.pod(member)?.created;
     let is_new = created.is_some_and(|time| observed.now.duration_since(time) < response_timeout(observed));
     let is_silent = observed.response(member).is_none();

@@ -4,33 +4,33 @@ use super::*;
 use crate::effective::EffectiveSpec;
 use crate::observed::{Response, RunningStatus};
 
-/// Three members that serve and refuse changes by hand, as one pass after another sees them.
-struct Story {
+/// Three healthy members that accept membership changes only from the operator, over several reconciles.
+struct Fixture {
     observed: Observed,
     status: RecoveryStatus,
     step: Step,
     refused: bool,
 }
 
-impl Story {
-    fn new() -> Story {
+impl Fixture {
+    fn new() -> Fixture {
         let mut observed = crate::report::tests::look(&[]);
         for member in 1..=3_u32 {
             let guard = Guard { member: MemberId(member.into()), managed: true, synced: true };
             observed.state_mut(&observed.member_name(member - 1)).guard = Some(guard);
         }
-        let mut story =
-            Story { observed, status: RecoveryStatus::default(), step: Step::Nothing, refused: false };
-        story.moved_to(7);
-        story
+        let mut fixture =
+            Fixture { observed, status: RecoveryStatus::default(), step: Step::Nothing, refused: false };
+        fixture.set_index(7);
+        fixture
     }
 
-    /// A cluster of which everything is recorded.
-    fn recorded() -> Story {
-        let mut story = Story::new();
-        story.reconcile();
-        story.reconcile();
-        story
+    /// Returns a cluster whose membership is recorded as managed.
+    fn recorded() -> Fixture {
+        let mut fixture = Fixture::new();
+        fixture.reconcile();
+        fixture.reconcile();
+        fixture
     }
 
     fn lists(&mut self) -> impl Iterator<Item = &mut crate::observed::MemberList> {
@@ -40,7 +40,7 @@ impl Story {
         })
     }
 
-    fn moved_to(&mut self, index: u64) {
+    fn set_index(&mut self, index: u64) {
         self.lists().for_each(|list| list.seen = Some(LogIndex(index)));
     }
 
@@ -48,16 +48,16 @@ impl Story {
         self.observed.states_mut().filter_map(|state| state.guard.as_mut())
     }
 
-    /// One pass, and what it wrote down.
+    /// Runs one reconcile, and returns the membership that it recorded.
     fn reconcile(&mut self) -> RecordedMembership {
         self.observed.now += jiff::SignedDuration::from_secs(1);
         let effective = EffectiveSpec::of(&self.observed);
-        let membership = Membership::of(&self.observed).expect("a majority serves");
+        let membership = Membership::of(&self.observed).expect("the cluster has a quorum");
         record(&effective, &membership, &self.step, self.refused, &mut self.status);
         self.status.membership.clone().expect("it is recorded")
     }
 
-    fn no_majority(&mut self) -> RecordedMembership {
+    fn reconcile_without_quorum(&mut self) -> RecordedMembership {
         let effective = EffectiveSpec::of(&self.observed);
         take_back(&effective, &mut self.status);
         self.status.membership.clone().expect("it was recorded")
@@ -65,66 +65,66 @@ impl Story {
 }
 
 #[test]
-fn the_list_counts_as_managed_from_the_pass_after_all_members_were_found_to_refuse() {
-    let mut story = Story::new();
-    let first = story.reconcile();
+fn membership_is_managed_one_reconcile_after_all_voters_report_it() {
+    let mut fixture = Fixture::new();
+    let first = fixture.reconcile();
     assert!(!first.managed && !first.changing && !first.unsynced);
     assert_eq!((first.index, first.voters.len()), (7, 3));
-    let since = story.status.managed_since.clone();
+    let since = fixture.status.managed_since.clone();
     assert!(since.is_some());
-    assert!(story.reconcile().managed);
+    assert!(fixture.reconcile().managed);
     // A steady cluster writes nothing.
-    let before = story.status.clone();
-    story.reconcile();
-    assert_eq!(story.status, before);
-    assert_eq!(story.status.managed_since, since);
+    let before = fixture.status.clone();
+    fixture.reconcile();
+    assert_eq!(fixture.status, before);
+    assert_eq!(fixture.status.managed_since, since);
 }
 
-/// As the look before an upkeep, of which nothing is told.
+/// The observation before a sync of owned resources is such a case.
 #[test]
-fn a_look_counts_for_the_next_also_where_no_pass_ends_between_them() {
-    let mut story = Story::new();
-    let effective = EffectiveSpec::of(&story.observed);
+fn an_observation_counts_even_if_its_status_is_not_published() {
+    let mut fixture = Fixture::new();
+    let effective = EffectiveSpec::of(&fixture.observed);
     let mut status = None;
-    record_guard(&effective, &story.observed, &mut status);
-    story.status = status.expect("all members refuse");
-    assert!(story.reconcile().managed, "the list is of a later look");
-    story.guards().next().expect("there is one").managed = false;
-    let mut status = Some(story.status.clone());
-    record_guard(&effective, &story.observed, &mut status);
-    story.status = status.expect("it was told before");
-    story.guards().for_each(|guard| guard.managed = true);
-    assert!(!story.reconcile().managed, "one of them could let others in");
+    record_guard(&effective, &fixture.observed, &mut status);
+    fixture.status = status.expect("all members report a managed membership");
+    assert!(fixture.reconcile().managed, "the list comes from a later observation");
+    fixture.guards().next().expect("there is one").managed = false;
+    let mut status = Some(fixture.status.clone());
+    record_guard(&effective, &fixture.observed, &mut status);
+    fixture.status = status.expect("the status was set before");
+    fixture.guards().for_each(|guard| guard.managed = true);
+    assert!(!fixture.reconcile().managed, "one member accepted changes from other clients");
 }
 
 #[test]
-fn one_member_that_was_started_otherwise_is_enough() {
-    let mut story = Story::recorded();
-    story.guards().next().expect("there is one").managed = false;
-    assert!(!story.reconcile().managed);
-    assert_eq!(story.status.managed_since, None);
-    // Back in effect it counts anew, after a list that is later.
-    story.guards().for_each(|guard| guard.managed = true);
-    assert!(!story.reconcile().managed);
-    assert!(story.reconcile().managed);
+fn one_member_with_open_membership_withdraws_the_proof() {
+    let mut fixture = Fixture::recorded();
+    fixture.guards().next().expect("there is one").managed = false;
+    assert!(!fixture.reconcile().managed);
+    assert_eq!(fixture.status.managed_since, None);
+    // Once all members report it again, the proof needs a later member list.
+    fixture.guards().for_each(|guard| guard.managed = true);
+    assert!(!fixture.reconcile().managed);
+    assert!(fixture.reconcile().managed);
 }
 
 #[test]
-fn whoever_does_not_tell_is_not_taken_to_refuse_but_goes_on_to() {
-    let mut story = Story::new();
-    let silent = story.observed.member_name(0);
-    let guard = story.observed.state_mut(&silent).guard.take();
-    assert!(!story.reconcile().managed && story.status.managed_since.is_none());
-    story.observed.state_mut(&silent).guard = guard;
-    story.reconcile();
-    assert!(story.reconcile().managed);
-    // It is the process that told, or one that the operator has made since.
-    story.observed.clear_states();
-    assert!(story.reconcile().managed);
+fn a_silent_member_prevents_the_proof_but_does_not_withdraw_it() {
+    let mut fixture = Fixture::new();
+    let silent = fixture.observed.member_name(0);
+    let guard = fixture.observed.state_mut(&silent).guard.take();
+    assert!(!fixture.reconcile().managed && fixture.status.managed_since.is_none());
+    fixture.observed.state_mut(&silent).guard = guard;
+    fixture.reconcile();
+    assert!(fixture.reconcile().managed);
+    // A silent member runs in the Pod that reported, or in one that the operator has created since.
+    fixture.observed.clear_states();
+    assert!(fixture.reconcile().managed);
 }
 
 #[test]
-fn a_spec_that_opens_the_membership_takes_it_back_before_any_process_is_made() {
+fn a_spec_that_opens_the_membership_withdraws_the_proof_before_any_pod_starts() {
     let argument = |text: &str| vec![text.to_owned()];
     let variable =
         |name: &str| k8s_openapi::api::core::v1::EnvVar { name: name.into(), ..Default::default() };
@@ -137,86 +137,86 @@ fn a_spec_that_opens_the_membership_takes_it_back_before_any_process_is_made() {
         &|spec| spec.pod.env = vec![variable("ETCD_CONFIG_FILE")],
     ];
     for edit in edits {
-        let mut story = Story::recorded();
-        edit(&mut story.observed.spec);
-        assert!(!story.no_majority().managed && story.status.managed_since.is_none());
-        let mut story = Story::recorded();
-        edit(&mut story.observed.spec);
-        // All members still refuse.
-        assert!(!story.reconcile().managed && story.status.managed_since.is_none());
-        story.observed.spec = KvorumClusterSpec::default();
-        assert!(!story.reconcile().managed);
-        assert!(story.reconcile().managed);
+        let mut fixture = Fixture::recorded();
+        edit(&mut fixture.observed.spec);
+        assert!(!fixture.reconcile_without_quorum().managed && fixture.status.managed_since.is_none());
+        let mut fixture = Fixture::recorded();
+        edit(&mut fixture.observed.spec);
+        // All members still report a managed membership.
+        assert!(!fixture.reconcile().managed && fixture.status.managed_since.is_none());
+        fixture.observed.spec = KvorumClusterSpec::default();
+        assert!(!fixture.reconcile().managed);
+        assert!(fixture.reconcile().managed);
     }
-    let mut story = Story::recorded();
-    story.observed.spec.pod.extra_args = argument("--log-level=debug");
-    assert!(story.no_majority().managed && story.reconcile().managed);
+    let mut fixture = Fixture::recorded();
+    fixture.observed.spec.pod.extra_args = argument("--log-level=debug");
+    assert!(fixture.reconcile_without_quorum().managed && fixture.reconcile().managed);
 }
 
 #[test]
-fn beside_members_that_the_operator_did_not_make_nothing_is_managed() {
-    let mut story = Story::recorded();
-    let stranger = Listed {
+fn an_unmanaged_member_withdraws_the_proof() {
+    let mut fixture = Fixture::recorded();
+    let unmanaged = Listed {
         id: MemberId(0xf0),
         name: "stranger".into(),
         peer_urls: vec!["http://10.0.0.9:2380".into()],
         learner: false,
     };
-    story.lists().for_each(|list| list.members.push(stranger.clone()));
-    assert!(!story.reconcile().managed);
+    fixture.lists().for_each(|list| list.members.push(unmanaged.clone()));
+    assert!(!fixture.reconcile().managed);
 }
 
 #[test]
-fn a_change_that_was_begun_is_open_until_the_membership_has_moved_or_it_was_refused() {
-    let begun = || {
-        let mut story = Story::recorded();
+fn a_change_stays_open_until_the_index_moves_or_the_servers_refuse_it() {
+    let with_open_change = || {
+        let mut fixture = Fixture::recorded();
         let member = MemberName::new("db", 3);
-        story.step = Step::AddLearner { member, peer_url: "http://db-3:2380".into() };
-        assert!(story.reconcile().changing);
-        story.step = Step::Nothing;
-        story
+        fixture.step = Step::AddLearner { member, peer_url: "http://db-3:2380".into() };
+        assert!(fixture.reconcile().changing);
+        fixture.step = Step::Nothing;
+        fixture
     };
-    // The spec was edited back, or another thing came first: the call may still take effect.
-    let mut story = begun();
-    assert!(story.reconcile().changing && story.reconcile().changing);
-    story.moved_to(8);
-    assert!(!story.reconcile().changing);
-    let mut story = begun();
-    story.refused = true;
-    assert!(!story.reconcile().changing);
-    story.refused = false;
-    assert!(!story.reconcile().changing);
-    // The next one counts for itself.
-    let mut story = begun();
-    story.step = Step::Promote { member: MemberName::new("db", 3), id: MemberId(9) };
-    story.moved_to(8);
-    assert!(story.reconcile().changing);
-    // What was open when the majority went stays so.
-    let mut story = begun();
-    assert!(story.no_majority().changing);
+    // The spec was reverted, or another step came first. The request may still take effect.
+    let mut fixture = with_open_change();
+    assert!(fixture.reconcile().changing && fixture.reconcile().changing);
+    fixture.set_index(8);
+    assert!(!fixture.reconcile().changing);
+    let mut fixture = with_open_change();
+    fixture.refused = true;
+    assert!(!fixture.reconcile().changing);
+    fixture.refused = false;
+    assert!(!fixture.reconcile().changing);
+    // The next change is open although the index has moved.
+    let mut fixture = with_open_change();
+    fixture.step = Step::Promote { member: MemberName::new("db", 3), id: MemberId(9) };
+    fixture.set_index(8);
+    assert!(fixture.reconcile().changing);
+    // A change that was open when the quorum was lost stays open.
+    let mut fixture = with_open_change();
+    assert!(fixture.reconcile_without_quorum().changing);
 }
 
 #[test]
-fn servers_that_do_not_tell_when_the_list_changed_leave_nothing_recorded() {
-    let mut story = Story::recorded();
-    story.lists().for_each(|list| list.seen = None);
-    let effective = EffectiveSpec::of(&story.observed);
-    let membership = Membership::of(&story.observed).expect("a majority serves");
-    record(&effective, &membership, &Step::Nothing, false, &mut story.status);
-    assert_eq!(story.status.membership, None);
+fn a_member_list_without_an_index_clears_the_record() {
+    let mut fixture = Fixture::recorded();
+    fixture.lists().for_each(|list| list.seen = None);
+    let effective = EffectiveSpec::of(&fixture.observed);
+    let membership = Membership::of(&fixture.observed).expect("the cluster has a quorum");
+    record(&effective, &membership, &Step::Nothing, false, &mut fixture.status);
+    assert_eq!(fixture.status.membership, None);
 }
 
 #[test]
-fn members_that_do_not_sync_are_noted_until_all_tell_that_they_do() {
-    let mut story = Story::recorded();
-    story.guards().next().expect("there is one").synced = false;
-    assert!(story.reconcile().unsynced);
-    let members = story.observed.members.clone();
-    story.observed.clear_states();
-    assert!(story.reconcile().unsynced, "nobody told that it ended");
-    story.observed.members = members;
-    story.guards().for_each(|guard| guard.synced = true);
-    assert!(!story.reconcile().unsynced);
-    story.observed.spec.pod.extra_args = vec!["--unsafe-no-fsync".into()];
-    assert!(story.reconcile().unsynced, "the next process will not");
+fn unsynced_stays_set_until_all_voters_report_that_they_sync() {
+    let mut fixture = Fixture::recorded();
+    fixture.guards().next().expect("there is one").synced = false;
+    assert!(fixture.reconcile().unsynced);
+    let members = fixture.observed.members.clone();
+    fixture.observed.clear_states();
+    assert!(fixture.reconcile().unsynced, "no member has reported that it syncs again");
+    fixture.observed.members = members;
+    fixture.guards().for_each(|guard| guard.synced = true);
+    assert!(!fixture.reconcile().unsynced);
+    fixture.observed.spec.pod.extra_args = vec!["--unsafe-no-fsync".into()];
+    assert!(fixture.reconcile().unsynced, "the next Pod will skip fsync");
 }
