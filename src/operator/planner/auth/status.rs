@@ -22,7 +22,8 @@ const NAMES_MAX: usize = 10;
 
 /// Returns `status.auth`. A user or role becomes managed in the first reconcile that may create it.
 pub(crate) fn status(observed: &Observed) -> Option<AuthStatus> {
-    let (previous, store) = (observed.memory().auth, observed.auth.store.as_ref());
+    let previous = observed.memory().auth;
+    let store = observed.auth.store.as_ref();
     let Some(enabled) = observed.auth.enabled else { return previous.cloned() };
     let Some(spec) = observed.spec.auth.as_ref().filter(|_| may_sync(observed)) else {
         let is_removed =

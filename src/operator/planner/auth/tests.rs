@@ -89,13 +89,7 @@ fn reconcile(observed: &mut Observed) -> (Step, Report) {
 
 fn ready_reason(observed: &mut Observed) -> ConditionReason {
     reconcile(observed);
-    observed
-        .last_status
-        .conditions
-        .iter()
-        .find(|condition| condition.kind == ConditionType::Ready)
-        .unwrap()
-        .reason
+    observed.memory().conditions.get(ConditionType::Ready).unwrap().reason
 }
 
 #[test]
@@ -393,7 +387,7 @@ fn a_rejected_credential_allows_only_restarts() {
     }
     assert_eq!(observed.last_status.recovery.as_ref().and_then(|recovery| recovery.since.as_ref()), None);
     observed.member_mut(&observed.member_name(2)).pod = None;
-    assert!(matches!(reconcile(&mut observed).0, Step::Start(start_options) if !start_options.hold));
+    assert!(matches!(reconcile(&mut observed).0, Step::Start(start) if !start.hold));
 }
 
 #[test]

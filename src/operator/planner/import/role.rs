@@ -1,4 +1,4 @@
-//! Decides which backups are a cluster's own, so that a restore from them declares a replacement without being told to.
+//! Decides which backups are a cluster's own, so that a restore from them declares a replacement automatically.
 //!
 //! Neither a schedule nor a store shows that: a rehearsal in another namespace has the same manifests, and a staging
 //! cluster is refreshed in place from production's backups. So each backup records the namespace and name that wrote

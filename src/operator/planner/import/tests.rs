@@ -644,7 +644,7 @@ fn point(revision: i64, history: &str, time: &str) -> JobState {
 }
 
 /// Gives the surveys these results, and returns whether the import starts.
-fn reconciles(observed: &mut Observed, results: &[JobState]) -> bool {
+fn import_starts(observed: &mut Observed, results: &[JobState]) -> bool {
     observed.schedules = Ok(vec![Schedule { name: "nightly".into(), ..Schedule::default() }]);
     let mut results = results.iter().cloned();
     for _ in 0..6 {
@@ -668,17 +668,17 @@ fn an_import_waits_only_if_a_schedule_may_have_newer_data() {
         (vec![point(90, "b", "09:00"), point(40, "a", "10:00")], true),
         (vec![point(40, "b", "10:00"), point(90, "a", "09:00")], false),
     ] {
-        assert_eq!(reconciles(&mut restoring(StandbyPhase::Empty), &results), expected, "{results:?}");
+        assert_eq!(import_starts(&mut restoring(StandbyPhase::Empty), &results), expected, "{results:?}");
     }
     let own = json!({ "restore": { "schedule": { "name": "nightly" } } });
-    assert!(reconciles(&mut cluster(own, StandbyPhase::Empty), &[]));
+    assert!(import_starts(&mut cluster(own, StandbyPhase::Empty), &[]));
 }
 
 #[test]
 fn a_recreated_cluster_copies_its_old_source_only_after_a_confirmation() {
     let bootstrap = json!({ "migrate": { "endpoints": ["http://etcd:2379"], "forward": true } });
     let observed = &mut cluster(bootstrap, StandbyPhase::Empty);
-    assert!(!reconciles(observed, &[point(90, "a", "10:00")]));
+    assert!(!import_starts(observed, &[point(90, "a", "10:00")]));
     assert_eq!(condition(observed, ConditionType::Available), (False, NewerBackupExists));
     assert!(observed.last_status.manual_action.as_ref().unwrap().contains("--in-place --schedule=nightly"));
     observed.confirmed.token = Some(observed.last_status.pending_confirmation.clone().unwrap().token);

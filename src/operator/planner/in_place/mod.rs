@@ -174,7 +174,7 @@ fn advance(observed: &Observed, current: &CurrentRestore, actions: &mut Vec<Acti
             Next::Continue(CurrentRestore { phase: InPlacePhase::Reverting, failure, ..current })
         }
         InPlacePhase::Reverting
-            if !observed.has_pods() && observed.volumes().map(|(_, volume)| volume).all(view::is_retired) =>
+            if !observed.has_pods() && observed.volumes().all(|(_, volume)| view::is_retired(volume)) =>
         {
             current.failure.map_or_else(canceled, |cause| Next::End(InPlaceResult::Refused, cause))
         }

@@ -61,25 +61,20 @@ impl Cluster {
         cluster.reconcile();
         let Step::Form { initial_members, .. } = cluster.reconcile() else { panic!("no bootstrap") };
         let template = look(&[]);
-        for (start_options, (old, pod)) in initial_members.iter().zip(template.pods()) {
+        for (start, (old, pod)) in initial_members.iter().zip(template.pods()) {
             let mut status = template.member(old).running().unwrap().clone();
             status.cluster = ClusterId(0xc2);
-            for (listed, start_options) in
-                status.list.as_mut().unwrap().members.iter_mut().zip(&initial_members)
-            {
-                (listed.name, listed.peer_urls) = (
-                    start_options.member.to_string(),
-                    vec![template.addressing.peer_url(&start_options.member)],
-                );
+            for (listed, start) in status.list.as_mut().unwrap().members.iter_mut().zip(&initial_members) {
+                listed.name = start.member.to_string();
+                listed.peer_urls = vec![template.addressing.peer_url(&start.member)];
             }
             let annotations =
-                VolumeAnnotations { cluster_id: Some(status.cluster), ..start_options.annotations.clone() };
-            let name = &start_options.member;
+                VolumeAnnotations { cluster_id: Some(status.cluster), ..start.annotations.clone() };
+            let name = &start.member;
             cluster.0.set_volume(name.clone(), crate::Volume::usable(Some(annotations)));
-            cluster.0.set_pod(
-                name.clone(),
-                crate::MemberPod { settings: start_options.settings.clone(), ..pod.clone() },
-            );
+            cluster
+                .0
+                .set_pod(name.clone(), crate::MemberPod { settings: start.settings.clone(), ..pod.clone() });
             cluster.0.set_response(name.clone(), Response::Running(status));
         }
         cluster.0.import.standby = Some(Standby { phase: StandbyPhase::Loading, revision: 0 });
@@ -93,7 +88,8 @@ impl Cluster {
     fn reconcile(&mut self) -> Step {
         let observed = view(self.0.clone());
         let effective = EffectiveSpec::of(&observed);
-        let (plan, transfers) = (crate::plan(&effective, &observed, &[]), Transfers::decide(&observed));
+        let plan = crate::plan(&effective, &observed, &[]);
+        let transfers = Transfers::decide(&observed);
         let outcome = Planned::Planned { effective: &effective, plan: &plan, failed: None, refused: false };
         self.0.last_status = report_with_transfers(&observed, outcome, &transfers).status;
         self.0.now += SignedDuration::from_secs(1);
@@ -134,13 +130,7 @@ impl Cluster {
     }
 
     fn ready(&self) -> (ConditionStatus, ConditionReason) {
-        let ready = self
-            .0
-            .last_status
-            .conditions
-            .iter()
-            .find(|condition| condition.kind == ConditionType::Ready)
-            .unwrap();
+        let ready = self.0.memory().conditions.get(ConditionType::Ready).unwrap();
         (ready.status, ready.reason)
     }
 
@@ -289,7 +279,7 @@ fn a_cancellation_returns_to_the_old_volumes() {
             cluster.0.member_mut(&member).pod.take().and(None)
         }
         Step::ReleaseVolume { member, .. } => cluster.0.member_mut(&member).volume.take().and(None),
-        Step::Start(start_options) => Some(start_options.member.ordinal()),
+        Step::Start(start) => Some(start.member.ordinal()),
         step => Some(u32::MAX).filter(|_| step != Step::Nothing),
     });
     assert_eq!((started, cluster.result()), (Some(0), InPlaceResult::Canceled));
@@ -390,9 +380,8 @@ fn the_old_members_return_if_the_new_ones_never_start() {
     cluster.reconcile();
     assert!(matches!(cluster.reconcile(), Step::Form { .. }));
     cluster.0.now += BOOTSTRAP_TIMEOUT;
-    let restarts = (0..5).any(
-        |_| matches!(cluster.reconcile(), Step::Start(start_options) if start_options.member.ordinal() == 0),
-    );
+    let restarts =
+        (0..5).any(|_| matches!(cluster.reconcile(), Step::Start(start) if start.member.ordinal() == 0));
     assert!(restarts && cluster.result() == InPlaceResult::Refused);
 }
 

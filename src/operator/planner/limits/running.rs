@@ -70,12 +70,8 @@ fn reported(observed: &Observed, kind: Kind) -> Vec<Reading<'_>> {
                 (member.quota_bytes.try_into().unwrap_or(UNLIMITED), member.used_bytes.unsigned_abs())
             }
             Kind::Memory => {
-                let usage = observed
-                    .member(name)
-                    .space()?
-                    .limits
-                    .iter()
-                    .find(|usage| usage.limit == Limit::Memory)?;
+                let limits = &observed.member(name).space()?.limits;
+                let usage = limits.iter().find(|usage| usage.limit == Limit::Memory)?;
                 (usage.limit_bytes, usage.used_bytes)
             }
         };
@@ -96,7 +92,7 @@ fn recorded(observed: &Observed, kind: Kind) -> Option<Reading<'_>> {
     };
     let value = value.map(i64::unsigned_abs);
     // A silent Pod must not look outdated only because it spells the same limit differently.
-    let mut pods = observed.pods().map(|(_, member_pod)| &member_pod.settings);
+    let mut pods = observed.pods().map(|(_, pod)| &pod.settings);
     let pod =
         pods.find(|settings| configured(observed, kind, settings).is_none_or(|bytes| Some(bytes) == value));
     Some(Reading {

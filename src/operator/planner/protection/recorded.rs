@@ -1,7 +1,7 @@
 //! Reads how a cluster's data is protected from its status, its volumes and its Pods.
 //!
 //! The status decides once it names the cluster, because a restored or quarantined PVC can have older annotations. The
-//! volumes decide for a resource that has yet to adopt them, or that has lost its memory.
+//! volumes decide for a resource that has yet to adopt them, or that has lost its status.
 
 use std::collections::BTreeSet;
 
@@ -68,7 +68,6 @@ fn current_volumes(observed: &Observed) -> Vec<&VolumeAnnotations> {
     let in_use = annotated.filter(|volume| {
         observed.is_in_use(volume) || (!volume.retired && is_unidentified(volume) && !observed.owns_data())
     });
-    let replaced =
-        observed.replaced_volumes.values().filter_map(|member_volume| member_volume.annotations.as_ref());
+    let replaced = observed.replaced_volumes.values().filter_map(|volume| volume.annotations.as_ref());
     in_use.chain(replaced).collect()
 }

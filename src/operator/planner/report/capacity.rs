@@ -13,8 +13,8 @@ use crate::space;
 
 /// Without compaction, this much history is worth a warning at any rate of growth.
 const HISTORY_PERCENT_HIGH: i32 = 50;
-/// This much is if a limit is less than [`WARN_BEFORE`] away. Less may be all that a client leaves between its own
-/// compactions.
+/// This much history is worth a warning if a limit is less than [`WARN_BEFORE`] away. A smaller share may only be what
+/// a client leaves between its own compactions.
 const HISTORY_PERCENT_LOW: i32 = 10;
 const WARN_BEFORE: SignedDuration = SignedDuration::from_hours(7 * 24);
 
@@ -25,7 +25,7 @@ const FULL_PERCENT: u64 = threshold::FULL;
 pub(super) fn status(observed: &Observed) -> Option<CapacityStatus> {
     let last = observed.last_status.capacity.clone();
     let Some(usage) = Usage::tightest(space::limits(observed)) else {
-        return last.filter(|_| observed.running().next().is_none());
+        return if observed.running().next().is_none() { last } else { None };
     };
     let seconds = space::limits(observed).filter_map(|usage| match usage.forecast {
         Forecast::FullInSeconds(seconds) => Some(SignedDuration::from_secs(seconds.try_into().ok()?)),
@@ -92,7 +92,10 @@ pub(super) fn pressure(observed: &Observed, threshold: i32) -> Option<Verdict> {
 
 /// Returns the warning about history that nothing compacts.
 pub(super) fn uncompacted(observed: &Observed) -> Option<Verdict> {
-    let capacity = status(observed).filter(|_| !compacts(observed) && !observed.awaits_import())?;
+    if compacts(observed) || observed.awaits_import() {
+        return None;
+    }
+    let capacity = status(observed)?;
     let was_raised = observed
         .last_status
         .conditions
@@ -108,7 +111,7 @@ pub(super) fn uncompacted(observed: &Observed) -> Option<Verdict> {
         .then(|| Verdict::new(ConditionStatus::True, ConditionReason::CompactionDisabled, message))
 }
 
-/// Returns what helps against the tightest limit, by what fills it.
+/// Returns advice for the tightest limit, which depends on whether live keys or history fill it.
 pub(super) fn remedy(observed: &Observed) -> Option<String> {
     let capacity = status(observed)?;
     let raise = match capacity.limit {
@@ -128,7 +131,9 @@ pub(super) fn remedy(observed: &Observed) -> Option<String> {
         format!(
             "live keys take most of it, so {raise}, or delete keys and compact; `kubectl kvorum top {target}` lists them"
         )
-    } else if let Some(revision) = revision.filter(|_| rejects_puts(observed)) {
+    } else if rejects_puts(observed)
+        && let Some(revision) = revision
+    {
         // A new compaction policy would help only after its retention.
         format!(
             "history fills it, so {raise}, or discard all history with `kubectl kvorum ctl {target} -- compaction {revision}`"

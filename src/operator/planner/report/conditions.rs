@@ -52,12 +52,17 @@ pub(super) fn conditions(
     let auth_problem = auth.clone().filter(|auth| !auth.is_true());
     // The import explains better why auth is waiting for it.
     let is_importing = observed.awaits_import() || observed.has_way_back();
-    let ready = auth_problem.filter(|_| ready.is_true() && !is_importing).unwrap_or(ready);
+    let ready = match auth_problem {
+        Some(problem) if ready.is_true() && !is_importing => problem,
+        _ => ready,
+    };
     let connections = crate::connection::condition(observed);
-    let ready = connections
-        .clone()
-        .filter(|_| ready.is_true() && observed.connection_secrets.blocks_ready)
-        .unwrap_or(ready);
+    let ready = match &connections {
+        Some(connections) if ready.is_true() && observed.connection_secrets.blocks_ready => {
+            connections.clone()
+        }
+        _ => ready,
+    };
     let quorum_lost = quorum_lost(&available);
     let verdicts = [
         (ConditionType::Ready, ready),
@@ -84,7 +89,7 @@ pub(super) fn conditions(
         ),
         _ => verdict,
     };
-    let (before, generation, now) = (&observed.last_status, observed.generation, observed.now);
+
     let level = feature_level::condition(observed).map(|verdict| (ConditionType::FeatureLevelReady, verdict));
     let conditions = verdicts
         .into_iter()
@@ -105,7 +110,11 @@ pub(super) fn conditions(
         })
         .map(|(kind, verdict)| (kind, super::protections::adjust(observed, outcome.plan(), kind, verdict)))
         .chain(import.iter().flat_map(super::import::conditions));
-    conditions.map(|(kind, verdict)| condition(before, generation, now, kind, explain(verdict))).collect()
+    conditions
+        .map(|(kind, verdict)| {
+            condition(&observed.last_status, observed.generation, observed.now, kind, explain(verdict))
+        })
+        .collect()
 }
 
 /// Returns the conditions of a cluster that cannot be observed. They are unknown, and `message` says why.
@@ -157,7 +166,8 @@ fn available(observed: &Observed, membership: Option<&Membership<'_>>, outcome: 
         return Verdict::new(ConditionStatus::Unknown, ConditionReason::CredentialRejected, message);
     }
     if let Some(membership) = membership {
-        let (healthy, voters) = (membership.healthy_voters(), membership.voters());
+        let healthy = membership.healthy_voters();
+        let voters = membership.voters();
         // Only the leader knows the health of unmanaged voters.
         if healthy <= voters / 2 && membership.foreign.is_empty() {
             let message =
@@ -194,8 +204,8 @@ fn available(observed: &Observed, membership: Option<&Membership<'_>>, outcome: 
     if outcome.plan().is_some_and(|plan| plan.operation == Some(OperationKind::Form)) {
         return Verdict::new(ConditionStatus::False, NotFormed, "waiting for the first leader election");
     }
-    let running = observed.pods().any(|(_, pod)| pod.state == PodState::Running);
-    let responses = observed.responses().next().is_some();
+    let has_running_pod = observed.pods().any(|(_, pod)| pod.state == PodState::Running);
+    let has_response = observed.responses().next().is_some();
     // A recovery restarts the survivors, so their silence says nothing about the network.
     let is_recovering = observed
         .last_status
@@ -203,7 +213,7 @@ fn available(observed: &Observed, membership: Option<&Membership<'_>>, outcome: 
         .as_ref()
         .and_then(|recovery| recovery.plan.as_ref()?.begun.as_ref())
         .is_some();
-    if running && !responses && !is_recovering {
+    if has_running_pod && !has_response && !is_recovering {
         let message =
             "members are running, but the operator cannot reach any of them; check the network".to_owned();
         return Verdict::new(ConditionStatus::Unknown, StaleView, message);
@@ -281,12 +291,12 @@ fn degraded(
         Reason::ForeignDisks { reason: ConditionReason::ForeignDisks, detail } => {
             return degraded(ConditionReason::ForeignDisks, detail.clone());
         }
-        // A GitOps tool shows only this message, so it has the ways on.
+        // A GitOps tool shows only this message, so it includes the advice.
         Reason::ForeignDisks { reason, detail } | Reason::EmptyStartRefused { reason, detail } => {
             let advice = plan.waiting_on.as_ref().and_then(WaitingOn::manual_action).unwrap_or_default();
             return degraded(*reason, format!("{detail}; {advice}"));
         }
-        Reason::BeginEmpty { is_lost: false, .. } => return nothing_wrong(),
+        Reason::BeginEmpty { is_lost: false, .. } => return no_problems(),
         Reason::FoundingRefused { refusal, .. } => {
             return degraded(refusal.condition(), plan.reason.to_string());
         }
@@ -309,7 +319,7 @@ fn degraded(
             ConditionReason::QuorumLost | ConditionReason::StaleView => {
                 available.with_status(ConditionStatus::True)
             }
-            _ => nothing_wrong(),
+            _ => no_problems(),
         };
     };
     of_members(membership, plan, is_restarting)
@@ -337,13 +347,11 @@ fn of_members(membership: &Membership<'_>, plan: &Plan, is_restarting: bool) -> 
     let is_forming =
         plan.operation.is_some() && membership.observed.is_starting_within(diagnosis::STARTUP_GRACE);
     if unhealthy.is_empty() || on_purpose || is_forming {
-        let is_full = membership
-            .members
-            .iter()
-            .any(|listed_member| listed_member.status.is_some_and(|status| status.no_space));
+        let is_full =
+            membership.members.iter().any(|member| member.status.is_some_and(|status| status.no_space));
         return match is_full {
             true => degraded(ConditionReason::NoSpace, super::storage::describe_alarm(membership.observed)),
-            false => nothing_wrong(),
+            false => no_problems(),
         };
     }
     degraded(ConditionReason::MemberUnhealthy, Reason::MemberUnhealthy { members: unhealthy }.to_string())
@@ -417,7 +425,7 @@ fn quorum_lost(available: &Verdict) -> Verdict {
 
 /// Reports the stage of a quorum-loss recovery.
 fn recovery(observed: &Observed, membership: Option<&Membership<'_>>, outcome: Outcome<'_>) -> Verdict {
-    let Some(plan) = outcome.plan() else { return nothing_wrong() };
+    let Some(plan) = outcome.plan() else { return no_problems() };
     let underway = |reason| Verdict::new(ConditionStatus::True, reason, plan.reason.to_string());
     let last = observed.last_status.recovery.as_ref().and_then(|status| status.history.last());
     match (&plan.reason, membership) {
@@ -471,7 +479,7 @@ fn even_size(observed: &Observed) -> Verdict {
     Verdict::new(ConditionStatus::True, ConditionReason::EvenSize, message)
 }
 
-fn nothing_wrong() -> Verdict {
+fn no_problems() -> Verdict {
     Verdict::new(ConditionStatus::False, ConditionReason::Settled, "no problems detected")
 }
 

@@ -15,8 +15,10 @@ pub(super) fn adjust(
     kind: ConditionType,
     verdict: Verdict,
 ) -> Verdict {
-    let is_hidden = |plan: &&Plan| !matches!(plan.reason, Reason::Hibernated | Reason::Deleting);
-    let Some((origin, plan)) = observed.copy_origin().zip(plan.filter(is_hidden)) else { return verdict };
+    let may_hide_cause = |plan: &&Plan| !matches!(plan.reason, Reason::Hibernated | Reason::Deleting);
+    let Some((origin, plan)) = observed.copy_origin().zip(plan.filter(may_hide_cause)) else {
+        return verdict;
+    };
     let status = match kind {
         ConditionType::Ready | ConditionType::Available | ConditionType::QuorumLost => False,
         ConditionType::Degraded => True,

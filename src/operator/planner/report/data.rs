@@ -1,34 +1,34 @@
-//! Whether members are known to hold different data, as a condition.
+//! The DataDiffers condition.
 
 use kvorum_api::{ConditionReason, ConditionStatus};
 
 use crate::condition::Verdict;
 use crate::observed::{Agreement, DataFault, Observed, Response};
 
-/// Which members hold something else than the rest.
+/// Reports the members whose data is corrupt or differs from that of the others.
 pub(super) fn data_differs(observed: &Observed) -> Verdict {
     let differs = |reason, message: String| Verdict::new(ConditionStatus::True, reason, message);
-    let unfit = observed.responses().find_map(|(member, response)| match response {
+    let corrupt = observed.responses().find_map(|(member, response)| match response {
         Response::Unusable { fault: DataFault::Corrupt, detail, .. } => Some(format!("{member}: {detail}")),
         _ => None,
     });
-    if let Some(message) = unfit {
+    if let Some(message) = corrupt {
         return differs(ConditionReason::MemberCorrupt, message);
     }
     match &observed.compared {
-        Some(status) => match status.agreement {
+        Some(compared) => match compared.agreement {
             Agreement::Agree => {}
-            Agreement::Differ => return differs(ConditionReason::MemberCorrupt, status.detail.clone()),
-            Agreement::NoMajority => return differs(ConditionReason::NoMajority, status.detail.clone()),
+            Agreement::Differ => return differs(ConditionReason::MemberCorrupt, compared.detail.clone()),
+            Agreement::NoMajority => return differs(ConditionReason::NoMajority, compared.detail.clone()),
         },
-        // A new leader has yet to look.
+        // A new leader has not run a corruption check yet, so a dispute stands.
         None => {
             if let Some(before) = observed.memory().conditions.dispute() {
                 return before.into();
             }
         }
     }
-    // The same before the first comparison and after each: a steady cluster writes no status.
+    // The message is the same before and after a check that passes, so a steady cluster causes no writes.
     let message = "no data inconsistency detected".to_owned();
     Verdict::new(ConditionStatus::False, ConditionReason::Settled, message)
 }

@@ -68,10 +68,10 @@ fn member_causes<'a>(
                 let grace = if pod.node.is_some() { CREATION_GRACE } else { STARTUP_GRACE };
                 pod.is_older(observed.now, grace).then_some(detail.as_str())
             }
-            _ => pod
-                .down()
-                .or(pod.sidecar_failure.as_deref())
-                .filter(|_| is_degraded || pod.is_older(observed.now, STARTUP_GRACE)),
+            _ if is_degraded || pod.is_older(observed.now, STARTUP_GRACE) => {
+                pod.down().or(pod.sidecar_failure.as_deref())
+            }
+            _ => None,
         };
         Some((name, cause?))
     });
@@ -88,7 +88,8 @@ fn member_causes<'a>(
 /// Distinguishes a replacement from a scale-out: a voter has failed since the cluster was last ready.
 fn missing_voter(membership: &Membership<'_>) -> Option<Verdict> {
     let Observed { last_status: status, spec, .. } = membership.observed;
-    let (voters, desired) = (membership.voters(), usize::try_from(spec.replicas).ok()?);
+    let voters = membership.voters();
+    let desired = usize::try_from(spec.replicas).ok()?;
     let ready = status.conditions.iter().find(|condition| condition.kind == ConditionType::Ready)?;
     let removed = status.replaced.iter().rfind(|replaced| !replaced.learner)?;
     let is_recent = ready.status != ConditionStatus::True && removed.at >= ready.last_transition_time;
@@ -107,7 +108,10 @@ fn broken_service(observed: &Observed) -> Option<Verdict> {
             && observed.now.duration_since(condition.last_transition_time.0) >= STARTUP_GRACE
     });
     let is_overdue = has_served && observed.pods().all(|(_, pod)| pod.is_older(observed.now, STARTUP_GRACE));
-    let message = no_endpoints(observed).filter(|_| is_overdue)?;
+    if !is_overdue {
+        return None;
+    }
+    let message = no_endpoints(observed)?;
     let message = format!("{message}; check its selector and the readiness of the Pods");
     Some(Verdict::new(ConditionStatus::True, ConditionReason::NoEndpoints, message))
 }

@@ -38,7 +38,9 @@ pub(super) fn condition(observed: &Observed) -> Option<Verdict> {
 fn conflict(observed: &Observed) -> Option<Verdict> {
     let required = required_level(observed);
     let release = minimum_release(required);
-    if let Some(members) = list(incompatible_members(observed)).filter(|_| !required.is_base()) {
+    if !required.is_base()
+        && let Some(members) = list(incompatible_members(observed))
+    {
         let message = format!(
             "{members} cannot join the cluster: feature level {required} requires Kvorum {release} or later; \
              update spec.image"

@@ -1,6 +1,6 @@
-//! The last operations, with how long they took. Written when one begins and when it ends, so that a
-//! steady cluster writes nothing. Upkeep of the objects around the members is no operation of its own,
-//! and a member that is started again in the middle of one is a part of it.
+//! `status.history`: the last operations and their durations. It changes only when an operation begins or ends, so a
+//! steady cluster causes no writes. A sync of owned resources is not recorded, and a Pod that is recreated during
+//! another operation counts as part of it.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{OperationKind, OperationRecord};
@@ -10,19 +10,19 @@ use crate::observed::Observed;
 use crate::reason::Reason;
 use crate::step::{Plan, Step};
 
-/// As the schema bounds `status.history`.
+/// The schema's limit for `status.history`.
 const HISTORY_MAX: usize = 10;
 
-/// The history with what this plan begins and ends, the newest first.
+/// Returns the history after `plan`, with the newest operation first.
 pub(super) fn history(observed: &Observed, plan: Option<&Plan>) -> Vec<OperationRecord> {
     let mut all = observed.last_status.history.clone();
     let Some(plan) = plan else { return all };
     let open = all.first_mut().filter(|record| record.ended.is_none());
     let begins = plan.operation.filter(|kind| is_recorded(*kind));
     match (open, begins) {
-        (Some(open), Some(kind)) if goes_on(open.kind, kind) => return all,
-        // What is waited for without a name belongs to what is under way.
-        (Some(_), None) if !rests(plan) => return all,
+        (Some(open), Some(kind)) if continues(open.kind, kind) => return all,
+        // A wait or a step without an operation belongs to the open one.
+        (Some(_), None) if !is_finished(plan) => return all,
         (Some(open), _) => {
             open.seconds = Some(observed.now.duration_since(open.began.0).as_secs().max(0));
             open.ended = Some(Time(observed.now));
@@ -48,13 +48,13 @@ fn is_recorded(kind: OperationKind) -> bool {
     kind != OperationKind::Maintain
 }
 
-/// Members are started again in the course of everything else.
-fn goes_on(open: OperationKind, now: OperationKind) -> bool {
-    open == now || now == OperationKind::Restore
+/// Any operation may have to recreate a Pod, which is what `Restore` means.
+fn continues(open: OperationKind, next: OperationKind) -> bool {
+    open == next || next == OperationKind::Restore
 }
 
-/// Nothing is to be done, and nothing is waited for. What is paused in the middle is not over.
-fn rests(plan: &Plan) -> bool {
+/// Returns whether there is nothing to do or to wait for. A pause does not end an operation.
+fn is_finished(plan: &Plan) -> bool {
     let idle = plan.step == Step::Nothing && plan.waiting_on.is_none() && plan.operation.is_none();
     idle && plan.reason != Reason::Paused
 }

@@ -53,7 +53,9 @@ pub(super) fn adjust(
         ConditionType::Degraded => Some(True),
         _ => None,
     };
-    if let Some(status) = abandoned.filter(|_| observed.is_abandoned()) {
+    if observed.is_abandoned()
+        && let Some(status) = abandoned
+    {
         let message = "an emergency return has made the source the primary, so this cluster refuses clients; back it \
              up if you need its last writes, and delete it; to undo that, run the step Finish with step.reclaim";
         return Verdict::new(status, ConditionReason::Abandoned, message);
@@ -88,7 +90,8 @@ pub(super) fn adjust(
     Verdict::new(status, reason, message)
 }
 
-/// Names the import instead of `Unavailable` while the members have a quorum. Only the user can end a wait beside backups.
+/// Names the import instead of `Unavailable` while the members have a quorum. A bootstrap that waits because backups
+/// exist is `Refused`, because only the user can end that wait.
 pub(super) fn phase(observed: &Observed, phase: Phase) -> Phase {
     let has_backups = |clearance| matches!(clearance, Clearance::Refused(refusal) if refusal.reason == ConditionReason::BackupsExist);
     if phase == Phase::Forming && stores::clearance(observed).is_some_and(has_backups) {
@@ -111,7 +114,9 @@ pub(super) fn is_progress(reason: ConditionReason) -> bool {
 /// Returns a Warning if a requested import or promotion has just turned out not to take place, or if a restore warned.
 pub(super) fn warning(previous: &KvorumClusterStatus, status: &KvorumClusterStatus) -> Option<Event> {
     let warning = |status: &KvorumClusterStatus| status.restore.as_ref()?.warning.clone();
-    if let Some(note) = warning(status).filter(|_| warning(previous).is_none()) {
+    if warning(previous).is_none()
+        && let Some(note) = warning(status)
+    {
         return Some(Event { warning: true, reason: "RestoreWarning".to_owned(), note });
     }
     let Condition { reason, message, .. } =

@@ -93,7 +93,7 @@ pub(super) fn pending(observed: &Observed, restore: &InPlaceRestoreStatus) -> Op
 }
 
 pub(super) fn revision_floor(observed: &Observed) -> Option<i64> {
-    let positions = observed.responses().filter_map(|(name, _)| observed.member(name).position()?.revision);
+    let positions = observed.members.values().filter_map(|member| member.position()?.revision);
     let highest = observed.running().map(|(_, member)| member.revision).chain(positions).max();
     let floor = highest.map(|revision| revision - revision % REVISION_FLOOR_STEP).filter(|floor| *floor > 0);
     floor.max(observed.last_status.revision_floor)
@@ -111,7 +111,9 @@ pub(super) fn apply(
     if phase.is_some_and(|phase| phase != InPlacePhase::Verifying) && status.phase != Some(Phase::Paused) {
         status.phase = Some(Phase::Restoring);
     }
-    if let Some(recovery) = status.recovery.as_mut().filter(|_| phase == Some(InPlacePhase::Stopping)) {
+    if phase == Some(InPlacePhase::Stopping)
+        && let Some(recovery) = &mut status.recovery
+    {
         recovery.since = None;
     }
     // The restore has succeeded. The next reconcile takes the floor from the new members.

@@ -1,4 +1,7 @@
-//! The part of the status that speaks of single members.
+//! The parts of the status that describe individual members, their volumes and their pending changes.
+//!
+//! `status.members[].unreachableSince` is not only for users. It stores the timer after which a member is replaced, and
+//! the next reconcile reads it back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,41 +19,36 @@ use crate::effective::EffectiveSpec;
 use crate::feature::{minimum_release, required_level};
 use crate::names::{MemberName, REPLACE, RESTART};
 use crate::observed::membership::{ListedMember, Membership};
-use crate::observed::{Growth, Observed, PodState, RunningStatus, Volume, VolumeAnnotations};
+use crate::observed::{Growth, Observed, PodState, RunningStatus, VolumeAnnotations};
 use crate::plan::{Kept, kept, unreachable_since};
 use crate::settings::Settings;
 use crate::step::Step;
 use crate::timing;
 use crate::validate::bytes;
 
-/// Every member that is listed, runs, is about to by this step, or ran and may come back. Without a list, what was
-/// last published of role and identity stands: not to be heard is not to be gone.
+/// Returns `status.members`: each member that is listed, has a Pod or a volume to return with, or is started by `step`.
+///
+/// Without a member list, each member keeps its last role and ID, because a member that does not respond is not gone.
 pub(super) fn members(
     observed: &Observed,
     membership: Option<&Membership<'_>>,
     step: Option<&Step>,
 ) -> Vec<MemberStatus> {
     let started = step.map(Step::starts).unwrap_or_default();
-    let ours = |annotations: &VolumeAnnotations| {
-        annotations.owner == observed.cluster.uid || annotations.cluster_id.is_some()
+    let may_return = |annotations: &VolumeAnnotations| {
+        !annotations.retired
+            && (annotations.owner == observed.cluster.uid || annotations.cluster_id.is_some())
     };
-    let counts = |volume: &Volume| {
-        volume.annotations.as_ref().is_some_and(|annotations| !annotations.retired && ours(annotations))
-    };
-    let kept = observed.volumes().filter(|(_, volume)| counts(volume));
-    let mut names: BTreeSet<_> = kept.map(|(name, _)| name.clone()).collect();
-    names.extend(observed.pods().map(|(name, _)| name).cloned());
+    let existing =
+        observed.names_of(|member| member.pod.is_some() || member.annotations().is_some_and(may_return));
+    let listed = membership.iter().flat_map(|membership| &membership.members);
+    let mut names = BTreeSet::from_iter(existing);
     names.extend(started.iter().copied().cloned());
-    names.extend(
-        membership
-            .iter()
-            .flat_map(|membership| &membership.members)
-            .map(|listed_member| listed_member.name.clone()),
-    );
+    names.extend(listed.map(|member| member.name.clone()));
     names.into_iter().map(|name| member(observed, membership, &name, started.contains(&&name))).collect()
 }
 
-/// One that is started now is told of as the next pass will find it: that needs no telling of its own then.
+/// A member that this step starts is already reported as the next reconcile will find it, which saves a status write.
 fn member(
     observed: &Observed,
     membership: Option<&Membership<'_>>,
@@ -72,12 +70,13 @@ fn member(
         ),
     };
     let status = observed.member(name).running();
-    let pod = observed.pod(name).filter(|_| !is_started);
+    let pod = if is_started { None } else { observed.pod(name) };
     let state = match is_started {
         true => MemberState::Starting,
         false => state(pod.map(|pod| &pod.state), status, membership.zip(member)),
     };
-    let volume = volume_health::reported(observed.member(name), before);
+    let volume = volume_health::of_member(observed.member(name), before);
+    let shows_node = status.is_some() || before.is_some_and(|before| before.node.is_some());
     MemberStatus {
         vote_pending: match membership {
             Some(_) => member.is_some_and(|member| member.listed.is_vote_pending() && !member.healthy()),
@@ -93,18 +92,15 @@ fn member(
         health: health(state, status),
         state,
         version: status.map(|status| status.version.clone()),
-        // On the way there, and until it answers, it would be news that is over at once, and a write.
-        node: pod
-            .filter(|pod| !pod.state.is_starting())
-            .filter(|_| status.is_some() || before.is_some_and(|before| before.node.is_some()))
-            .and_then(|pod| pod.node.clone()),
-        // Whoever is stopped on purpose nobody misses; nor does anybody without a majority, but an election is none.
+        // The node first appears when the member responds, so that scheduling causes no status write of its own.
+        node: pod.filter(|pod| shows_node && !pod.state.is_starting()).and_then(|pod| pod.node.clone()),
         unreachable_since: match membership.zip(member) {
+            // The members are stopped on purpose.
             _ if observed.spec.hibernate => None,
             Some((membership, member)) => unreachable_since(membership, member).map(Time),
-            None => {
-                before.and_then(|before| before.unreachable_since.clone()).filter(|_| is_electing(observed))
-            }
+            // The timer survives an election, and the removal of its member. A longer loss of the quorum resets it.
+            None if may_be_electing(observed) => before.and_then(|before| before.unreachable_since.clone()),
+            None => None,
         },
         unhealthy_since: match status.is_some_and(|status| status.healthy) || observed.spec.hibernate {
             true => None,
@@ -115,11 +111,12 @@ fn member(
     }
 }
 
-/// Longer than it takes to choose a leader, also where the disks are slow.
+/// An election takes less time than this, even on slow disks.
 const ELECTED_WITHIN: SignedDuration = SignedDuration::from_secs(30);
 
-/// No majority vouches for a list, and not for longer than the choice of a leader may take.
-fn is_electing(observed: &Observed) -> bool {
+/// Returns whether an election may explain why there is no member list. That is so unless the last status records a
+/// loss of the quorum that began at least [`ELECTED_WITHIN`] ago.
+fn may_be_electing(observed: &Observed) -> bool {
     let since = observed.last_status.recovery.as_ref().and_then(|recovery| recovery.since.as_ref());
     since.is_none_or(|since| observed.now.duration_since(since.0) < ELECTED_WITHIN)
 }
@@ -143,8 +140,8 @@ fn state(
         Some(PodState::Starting { .. }) => MemberState::Starting,
         Some(PodState::Running) => match (status, member) {
             (None, _) => MemberState::Starting,
-            // A healthy voter has heard from a majority and applied what it committed: it is in
-            // step, however the positions happened to be read.
+            // A healthy voter has reached a quorum and applied the committed entries. So it is in sync, even if its
+            // index was read at another time than the leader's.
             (Some(status), Some((_, member))) if status.healthy && !member.listed.learner => {
                 MemberState::InStep
             }
@@ -154,21 +151,21 @@ fn state(
     }
 }
 
-/// Voters of the operator's that serve.
-pub(super) fn in_health(observed: &Observed, membership: Option<&Membership<'_>>) -> usize {
+/// Counts the healthy voters that the operator manages.
+pub(super) fn healthy_voters(observed: &Observed, membership: Option<&Membership<'_>>) -> usize {
     match membership {
         Some(membership) => membership.managed_voters().filter(|member| member.healthy()).count(),
         None => observed.running().filter(|(_, status)| status.healthy && !status.learner).count(),
     }
 }
 
-/// Voters that the cluster has, by whomever they were made; as last published without a list.
+/// Counts the voters, including unmanaged ones. Without a member list, counts those in `members`.
 pub(super) fn voters(members: &[MemberStatus], membership: Option<&Membership<'_>>) -> i32 {
     let published = || members.iter().filter(|member| member.role == MemberRole::Voter).count();
     i32::try_from(membership.map_or_else(published, Membership::voters)).unwrap_or(i32::MAX)
 }
 
-/// The version that all members which answered run.
+/// Returns the version of the running members if they all report the same one.
 pub(super) fn common_version(observed: &Observed) -> Option<String> {
     let versions: BTreeSet<_> = observed.running().map(|(_, status)| status.version.as_str()).collect();
     match versions.len() {
@@ -180,24 +177,24 @@ pub(super) fn common_version(observed: &Observed) -> Option<String> {
 /// Returns the oldest release among the members, but none that the feature level rules out. The last value
 /// stands until every member has reported its release.
 pub(super) fn release(observed: &Observed, membership: Option<&Membership<'_>>) -> Option<String> {
-    let runs = |member: &ListedMember<'_>| observed.member(&member.name).release();
+    let release_of = |member: &ListedMember<'_>| observed.member(&member.name).release();
     let membership = membership.filter(|membership| membership.foreign.is_empty());
     let releases: Option<Vec<Release>> =
-        membership.and_then(|membership| membership.members.iter().map(runs).collect());
+        membership.and_then(|membership| membership.members.iter().map(release_of).collect());
     match releases.and_then(|releases| releases.into_iter().min()) {
         Some(oldest) => Some(oldest.max(minimum_release(required_level(observed))).to_string()),
         None => observed.last_status.kvorum_version.clone(),
     }
 }
 
-/// The disks of members that were replaced.
+/// Returns `status.quarantined`: the volumes that are kept after their members were replaced.
 pub(super) fn quarantined(observed: &Observed) -> Vec<Quarantined> {
     let all = kept(&observed.spec.storage.retention, observed);
-    // The oldest go next, so those are to be seen.
-    all.iter().take(QUARANTINED_MAX).map(|kept| volume(kept)).collect()
+    // If there are too many, show the oldest, because they are deleted next.
+    all.iter().take(QUARANTINED_MAX).map(quarantined_volume).collect()
 }
 
-fn volume(kept: &Kept<'_>) -> Quarantined {
+fn quarantined_volume(kept: &Kept<'_>) -> Quarantined {
     let id = |id: Option<String>| id.unwrap_or_else(|| "unknown".to_owned());
     let member = id(kept.annotations.member_id.map(|id| id.to_string()));
     let cluster = id(kept.annotations.cluster_id.map(|id| id.to_string()));
@@ -216,12 +213,11 @@ pub(super) fn provisioned_size(observed: &Observed) -> Option<String> {
     let volumes = observed.pods().filter_map(|(name, _)| observed.volume(name));
     let reached = volumes.filter_map(|volume| {
         let claim = volume.claim.as_ref().filter(|claim| claim.ever_bound)?;
-        Some(
-            volume.smaller.is_none()
-                && !crate::resize::is_too_large(observed, claim)
-                // A shrink may have left a smaller request on a volume that is large enough.
-&& (claim.shrunk_to_bytes.is_some() || claim.requested_bytes >= bytes(size)? as u64),
-        )
+        if volume.smaller.is_some() || crate::resize::is_too_large(observed, claim) {
+            return Some(false);
+        }
+        // A shrink may have left a smaller request on a volume that is large enough.
+        Some(claim.shrunk_to_bytes.is_some() || claim.requested_bytes >= bytes(size)? as u64)
     });
     match reached.reduce(|all, reached| all && reached) {
         Some(true) => Some(size.clone()),
@@ -242,26 +238,28 @@ fn outdated_storage<'a>(
     observed: &'a Observed,
     name: &MemberName,
 ) -> impl Iterator<Item = (&'static str, &'a String)> {
-    let (storage, volume) = (&observed.spec.storage, observed.volume(name));
+    let storage = &observed.spec.storage;
+    let volume = observed.volume(name);
     let claim = volume.and_then(|volume| volume.claim.as_ref());
-    let class =
-        storage.class_name.as_ref().filter(|_| claim.is_some_and(|claim| claim.class != storage.class_name));
+    let has_other_class = claim.is_some_and(|claim| claim.class != storage.class_name);
+    let class = if has_other_class { storage.class_name.as_ref() } else { None };
     let needs_restart = observed.pod(name).is_some_and(|pod| pod.quota_outdated)
         && volume.is_some_and(|volume| volume.smaller.is_none());
     let size = needs_restart.then_some(("spec.storage.size", &storage.size));
     class.map(|class| ("spec.storage.className", class)).into_iter().chain(size)
 }
 
-/// Field by field, who does not have it yet, and why where that does not come by itself.
+/// Returns `status.pendingChanges`: each field that is not applied yet, with the members that lack it. A change that is
+/// blocked also has the cause.
 pub(super) fn pending_changes(effective: &EffectiveSpec, observed: &Observed) -> Vec<PendingChange> {
     let mut changes: BTreeMap<(&str, String, Option<String>), Vec<String>> = BTreeMap::new();
-    // With what waits until the other half of the timing is everywhere.
-    let in_the_end = KvorumClusterSpec {
+    // Compare with the final settings. `effective` holds back the later stages of a change, such as new timing.
+    let final_spec = KvorumClusterSpec {
         timing: timing::wanted(observed),
         audit_log: observed.spec.audit_log,
         ..effective.spec.clone()
     };
-    let in_the_end = Settings::of(&in_the_end)
+    let final_settings = Settings::of(&final_spec)
         .with_tls(crate::tls::desired(&observed.spec, observed.default_tls))
         .with_credentials(effective.settings.has_credentials());
     for (name, pod) in observed.pods() {
@@ -276,15 +274,15 @@ pub(super) fn pending_changes(effective: &EffectiveSpec, observed: &Observed) ->
         {
             changes.entry((RESTART, format!("{value:?}"), None)).or_default().push(name.to_string());
         }
-        for (field, wanted) in in_the_end.differences(&pod.settings) {
+        for (field, wanted) in final_settings.differences(&pod.settings) {
             changes.entry((field, wanted.to_owned(), None)).or_default().push(name.to_string());
         }
     }
     for (name, volume) in observed.volumes() {
         let is_too_large = |claim| crate::resize::is_too_large(observed, claim);
         if observed.pod(name).is_some() && volume.claim.as_ref().is_some_and(is_too_large) {
-            let (size, because) =
-                (format!("{:?}", effective.spec.storage.size), crate::resize::shrink_blocker(observed));
+            let size = format!("{:?}", effective.spec.storage.size);
+            let because = crate::resize::shrink_blocker(observed);
             changes.entry(("spec.storage.size", size, because)).or_default().push(name.to_string());
         }
         let Some(growth) = &volume.smaller else { continue };
@@ -301,9 +299,9 @@ pub(super) fn pending_changes(effective: &EffectiveSpec, observed: &Observed) ->
         let size = format!("{:?}", effective.spec.storage.size);
         changes.entry(("spec.storage.size", size, because)).or_default().push(name.to_string());
     }
-    for held in crate::limits::stage(observed).held {
-        let value = serde_json::Value::from(held.value).to_string();
-        changes.entry((held.field, value, Some(held.message))).or_default();
+    for blocked in crate::limits::stage(observed).held {
+        let value = serde_json::Value::from(blocked.value).to_string();
+        changes.entry((blocked.field, value, Some(blocked.message))).or_default();
     }
     if let Some(why) = crate::tenants::describe_inherited(observed) {
         changes
@@ -321,7 +319,9 @@ pub(super) fn pending_changes(effective: &EffectiveSpec, observed: &Observed) ->
         changes.entry((crate::import::point::FIELD, format!("{point:?}"), Some(why))).or_default();
     }
     let on_drain = effective.spec.replacement.on_drain;
-    if let Some(why) = observed.nodes_hidden.clone().filter(|_| on_drain != OnDrain::default()) {
+    if on_drain != OnDrain::default()
+        && let Some(why) = observed.nodes_hidden.clone()
+    {
         changes.entry(("spec.replacement.onDrain", format!("\"{on_drain:?}\""), Some(why))).or_default();
     }
     for (object, why) in &observed.refused {
@@ -329,8 +329,8 @@ pub(super) fn pending_changes(effective: &EffectiveSpec, observed: &Observed) ->
             .entry((object.as_str(), "\"the operator's desired state\"".to_owned(), Some(why.clone())))
             .or_default();
     }
-    if let Some((asked, why)) = mistaken_move(observed) {
-        changes.entry((REPLACE, format!("{asked:?}"), Some(why))).or_default();
+    if let Some((requested, why)) = invalid_replace_request(observed) {
+        changes.entry((REPLACE, format!("{requested:?}"), Some(why))).or_default();
     }
     let changes = changes.into_iter().map(|((field, wanted, because), members)| PendingChange {
         field: field.to_owned(),
@@ -341,18 +341,20 @@ pub(super) fn pending_changes(effective: &EffectiveSpec, observed: &Observed) ->
     changes.chain(crate::old_members::guard(observed).map(|old| old.pending_change(observed))).collect()
 }
 
-/// Whom a person asks to be moved who never was there, and why nobody moves. Of one that has moved there is nothing to say.
-fn mistaken_move(observed: &Observed) -> Option<(&str, String)> {
-    let asked = observed.replace_annotation.as_deref().filter(|_| observed.cluster_id().is_some())?;
+/// Returns the value of the annotation [`REPLACE`] and an explanation if it names a member that has never existed.
+/// The name of a member that was already replaced is no error.
+fn invalid_replace_request(observed: &Observed) -> Option<(&str, String)> {
+    observed.cluster_id()?;
+    let requested = observed.replace_annotation.as_deref()?;
     if observed.member_to_replace().is_some_and(|member| member.ordinal() < observed.next_ordinal()) {
         return None;
     }
-    let members: Vec<_> = observed.pods().map(|(name, _)| name).map(ToString::to_string).collect();
-    Some((asked, format!("no such member; the members are {}", members.join(", "))))
+    let members: Vec<_> = observed.pods().map(|(name, _)| name.to_string()).collect();
+    Some((requested, format!("no such member; the members are {}", members.join(", "))))
 }
 
-/// As the schema bounds `status.quarantined`.
+/// The schema's limit for `status.quarantined`.
 const QUARANTINED_MAX: usize = 64;
 
-/// As the schema bounds `wanted` and `because` of `status.pendingChanges`.
+/// The schema's limit for `wanted` and `because` in `status.pendingChanges`.
 const WANTED_CHARACTERS_MAX: usize = 1024;

@@ -12,9 +12,10 @@ const INDEX_BYTES_MIN: i64 = 1 << 20;
 pub(super) fn status(observed: &Observed) -> Option<MemoryStatus> {
     let Some(current) = reported_memory(observed) else {
         let has_state = observed
-            .running()
-            .any(|(name, member)| !member.learner && observed.member(name).space().is_some());
-        return observed.last_status.memory.filter(|_| !has_state);
+            .members
+            .values()
+            .any(|member| member.running().is_some_and(|status| !status.learner) && member.space().is_some());
+        return if has_state { None } else { observed.last_status.memory };
     };
     let is_close = |last: &MemoryStatus| {
         MemoryStatus { index_bytes: current.index_bytes, ..*last } == current

@@ -139,7 +139,7 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
         outcome => outcome,
     };
     let members = members::members(observed, membership.as_ref(), outcome.plan().map(|plan| &plan.step));
-    let ready = members::in_health(observed, membership.as_ref());
+    let ready = members::healthy_voters(observed, membership.as_ref());
     let is_omitted = !observed.omitted_protections.is_empty();
     let pending = match outcome {
         _ if is_omitted => Vec::new(),
@@ -154,7 +154,7 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
     let (restore, migration) = import::status(observed, transfers.import.as_ref());
     let pending_confirmation = transfers.import.as_ref().and_then(|decision| decision.confirmation.clone());
     let operation = operation(observed, outcome);
-    let settled = conditions
+    let is_ready = conditions
         .iter()
         .any(|condition| (condition.kind, condition.status) == (ConditionType::Ready, ConditionStatus::True));
     // The status must forget a discarded cluster before its successor can bootstrap.
@@ -170,7 +170,8 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
                 observed.last_status.cluster_id.clone()
             }
             _ if is_omitted => observed.last_status.cluster_id.clone(),
-            _ => observed.cluster_id().map(|id| id.to_string()).filter(|_| !discarded),
+            _ if discarded => None,
+            _ => observed.cluster_id().map(|id| id.to_string()),
         },
         epoch: Some(observed.epoch())
             .filter(|epoch| !epoch.is_first() && !discarded)
@@ -187,17 +188,19 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
         tls: tls::status(observed),
         connection_secrets: observed.connection_secrets.filled.iter().cloned().collect(),
         version: members::common_version(observed),
-        kvorum_version: members::release(observed, membership.as_ref()).filter(|_| !discarded),
-        feature_level: cluster_level(observed)
-            .and_then(|level| level.0.try_into().ok())
-            .filter(|_| !discarded),
+        kvorum_version: if discarded { None } else { members::release(observed, membership.as_ref()) },
+        feature_level: if discarded {
+            None
+        } else {
+            cluster_level(observed).and_then(|level| level.0.try_into().ok())
+        },
         auth: crate::auth::status(observed),
         credentials_secret: crate::auth::uses_credentials(observed)
             .then(|| crate::auth::credentials_secret_name(&observed.cluster.name)),
         image: observed.last_status.image.clone(),
         provisioned_size: members::provisioned_size(observed),
-        storage: storage::usage(observed).filter(|_| !discarded),
-        memory: memory::status(observed).filter(|_| !discarded),
+        storage: if discarded { None } else { storage::usage(observed) },
+        memory: if discarded { None } else { memory::status(observed) },
         auto_grow: Some(transfers.space.status.clone()).filter(|status| *status != Default::default()),
         protections: crate::protection::sections_to_publish(observed),
         disabled_protections: protections::disabled(observed),
@@ -219,12 +222,12 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
         pending_confirmation,
         operation,
         history: history::history(observed, outcome.plan()),
-        timing: timing::decided(observed, settled),
+        timing: timing::decided(observed, is_ready),
         replaced: replaced(observed, membership.as_ref(), outcome),
         quarantined: members::quarantined(observed),
         in_place_restore: None,
         next_step: None,
-        capacity: capacity::status(observed).filter(|_| !discarded),
+        capacity: if discarded { None } else { capacity::status(observed) },
         leader_move: crate::plan::leader_move(observed, outcome.plan()),
         restarted_for: members::restarted_for(observed),
         revision_floor: in_place::revision_floor(observed),
@@ -325,7 +328,7 @@ fn replaced(observed: &Observed, membership: Option<&Membership<'_>>, outcome: O
     if let Some((member, reason @ Reason::MemberFailed { .. })) = removal {
         let learner = membership
             .and_then(|membership| membership.member(member))
-            .is_some_and(|listed_member| listed_member.listed.learner);
+            .is_some_and(|member| member.listed.learner);
         let member = member.to_string();
         if all.iter().all(|replaced| replaced.member != member) {
             all.push(Replaced {
@@ -336,8 +339,8 @@ fn replaced(observed: &Observed, membership: Option<&Membership<'_>>, outcome: O
             });
         }
     }
-    let over = all.len().saturating_sub(REPLACED_MAX);
-    all.split_off(over)
+    let excess = all.len().saturating_sub(REPLACED_MAX);
+    all.split_off(excess)
 }
 
 /// The schema's limit for `status.replaced`.

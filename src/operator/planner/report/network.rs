@@ -1,5 +1,5 @@
-//! What the members measured of each other, as conditions: clocks that differ, and timings that do
-//! not fit the network. Texts are rounded, so that what trembles writes no status.
+//! The ClockSkew and TimingMismatch conditions, from the members' measurements of each other. The figures in the
+//! messages are rounded, so that jitter causes no status writes.
 
 use std::time::Duration;
 
@@ -10,36 +10,39 @@ use crate::condition::Verdict;
 use crate::observed::{Measured, Observed};
 use crate::timing;
 
-/// Clocks that are farther apart are told of, as etcd does ...
-const CLOCKS_APART: Duration = Duration::from_secs(1);
-/// ... until they are as near as this.
-const CLOCKS_TOGETHER: Duration = Duration::from_millis(500);
+/// A larger clock skew raises the condition. etcd warns at the same threshold.
+const RAISE_ABOVE: Duration = Duration::from_secs(1);
+/// Once raised, the condition stays until the skew has fallen to this.
+const CLEAR_AT: Duration = Duration::from_millis(500);
 
-/// Pairs that a message names.
-const NAMED_MAX: usize = 6;
+/// A message names at most this many pairs of members.
+const PAIRS_MAX: usize = 6;
 
-/// Whether clocks of members differ, and by how much.
+/// Returns the ClockSkew condition, which lists the largest skews first.
 pub(super) fn clock_skew(observed: &Observed) -> Verdict {
-    let before = observed.last_status.conditions.iter().find(|held| held.kind == ConditionType::ClockSkew);
-    let status = before.filter(|held| held.status == ConditionStatus::True);
-    let bearable = if status.is_some() { CLOCKS_TOGETHER } else { CLOCKS_APART };
+    let raised = observed.memory().conditions.if_true(ConditionType::ClockSkew);
+    let threshold = if raised.is_some() { CLEAR_AT } else { RAISE_ABOVE };
     if let Some(verdict) = unmeasured(observed) {
         return verdict;
     }
-    if let Some(status) = status.filter(|_| observed.measured.is_empty()) {
-        return status.into();
+    if observed.measured.is_empty()
+        && let Some(raised) = raised
+    {
+        return raised.into();
     }
-    let mut apart: Vec<_> = pairs(observed).filter(|pair| pair.certainly_apart() > bearable).collect();
-    if apart.is_empty() {
+    let mut skewed: Vec<_> = pairs(observed).filter(|pair| pair.certainly_apart() > threshold).collect();
+    if skewed.is_empty() {
         let message = "no clock skew above 1 s detected".to_owned();
         return Verdict::new(ConditionStatus::False, ConditionReason::ClocksAgree, message);
     }
-    apart.sort_by_key(|pair| (std::cmp::Reverse(pair.certainly_apart().as_secs()), pair.from, pair.to));
-    let named: Vec<String> = apart.iter().take(NAMED_MAX).map(|pair| ahead(observed, pair)).collect();
+    skewed.sort_by_key(|pair| (std::cmp::Reverse(pair.certainly_apart().as_secs()), pair.from, pair.to));
+    let named: Vec<String> =
+        skewed.iter().take(PAIRS_MAX).map(|pair| describe_skew(observed, pair)).collect();
     Verdict::new(ConditionStatus::True, ConditionReason::ClocksDiffer, named.join(", "))
 }
 
-/// Whether heartbeat and election are too short for the network, and what would suit.
+/// Returns the TimingMismatch condition. If the heartbeat interval or the election timeout is too short for the
+/// network, the message suggests values.
 pub(super) fn timing_mismatch(observed: &Observed) -> Verdict {
     if let Some(verdict) = unmeasured(observed) {
         return verdict;
@@ -55,8 +58,9 @@ pub(super) fn timing_mismatch(observed: &Observed) -> Verdict {
         true => ConditionReason::HeartbeatTooShort,
         false => ConditionReason::ElectionTooShort,
     };
-    let (heartbeat, election) = (suited.heartbeat_interval_ms, suited.election_timeout_ms);
-    let way_out = match timing.mode {
+    let heartbeat = suited.heartbeat_interval_ms;
+    let election = suited.election_timeout_ms;
+    let remedy = match timing.mode {
         TimingMode::Fixed => format!(
             "in spec.timing, set heartbeatIntervalMs {heartbeat} and electionTimeoutMs {election}, or \
              mode Auto"
@@ -68,7 +72,7 @@ pub(super) fn timing_mismatch(observed: &Observed) -> Verdict {
     };
     let message = format!(
         "peer round-trip latency is up to {} ms, too high for a heartbeat interval of {} ms and an \
-         election timeout of {} ms: {way_out}",
+         election timeout of {} ms: {remedy}",
         round_up(mismatch.round_trip, 10),
         timing.heartbeat_interval_ms,
         timing.election_timeout_ms,
@@ -76,8 +80,8 @@ pub(super) fn timing_mismatch(observed: &Observed) -> Verdict {
     Verdict::new(ConditionStatus::True, reason, message)
 }
 
-/// What is said where there is nobody who could measure. Before the first measurements it is the same as after good ones:
-/// a steady cluster writes no status.
+/// Returns the condition of a cluster that cannot measure, because it has no quorum or only one member. A cluster that
+/// has yet to measure gets the same conditions as one with good results, so those results cause no status write.
 fn unmeasured(observed: &Observed) -> Option<Verdict> {
     if !observed.measured.is_empty() {
         return None;
@@ -96,25 +100,25 @@ fn unmeasured(observed: &Observed) -> Option<Verdict> {
     }
 }
 
-/// Each pair once, told by the one that measured better; `to` is the one ahead.
+/// Returns the more precise of the two measurements of each pair of members. `to` has the later clock.
 fn pairs(observed: &Observed) -> impl Iterator<Item = Measured> {
-    let both = |of: &Measured| {
+    let reverse = |of: &Measured| {
         observed.measured.iter().find(move |other| (other.from, other.to) == (of.to, of.from))
     };
-    let kept = observed.measured.iter().filter(move |status| {
-        both(status).is_none_or(|other| (status.clock_error, status.from) <= (other.clock_error, other.from))
+    let best = observed.measured.iter().filter(move |pair| {
+        reverse(pair).is_none_or(|other| (pair.clock_error, pair.from) <= (other.clock_error, other.from))
     });
-    kept.map(Measured::with_the_later_clock_last)
+    best.map(Measured::with_the_later_clock_last)
 }
 
-fn ahead(observed: &Observed, pair: &Measured) -> String {
+fn describe_skew(observed: &Observed, pair: &Measured) -> String {
     let name = |id: MemberId| {
         let listed =
             observed.list().and_then(|list| list.members.iter().find(|listed| listed.id == id).cloned());
         listed.filter(|listed| listed.started()).map_or_else(|| id.to_string(), |listed| listed.name)
     };
     let seconds = u64::try_from(pair.clock_ahead_micros / 1_000_000).unwrap_or_default().max(1);
-    // To one digit and a half: a drift of some seconds in an hour is no news.
+    // Round down to half a unit of the first digit (3630 becomes 3500), so that a slow drift rarely changes the message.
     let step = (10u64.pow(seconds.ilog10()) / 2).max(1);
     let seconds = seconds / step * step;
     format!("the clock of {} is {seconds} s ahead of {}", name(pair.to), name(pair.from))

@@ -36,8 +36,12 @@ pub struct Transfers {
 
 impl Transfers {
     pub fn decide(observed: &Observed) -> Self {
-        let (import, in_place) = (import::decide(observed), in_place::decide(observed));
-        Self { import, stores: import::stores::decide(observed), in_place, space: space::decide(observed) }
+        Self {
+            import: import::decide(observed),
+            stores: import::stores::decide(observed),
+            in_place: in_place::decide(observed),
+            space: space::decide(observed),
+        }
     }
 
     /// Returns the jobs to start and to remove. Those of a source that the spec no longer has are removed.

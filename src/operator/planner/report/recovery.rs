@@ -1,5 +1,5 @@
-//! What the status says of recoveries: what the next one is decided on, the one in progress, and
-//! those that were. Written only when it changes, so that a steady cluster writes nothing.
+//! `status.recovery`: the facts that a quorum-loss recovery would be planned from, the recovery in progress, and past
+//! recoveries. It does not change in a steady cluster.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use crate::observed::membership::Membership;
 use crate::plan::{compare_with_backups, record, record_change, take_back};
 use crate::reason::{Reason, RecoveryStage};
 
-/// As the schema bounds `status.recovery.history`.
+/// The schema's limit for `status.recovery.history`.
 const HISTORY_MAX: usize = 16;
 
 pub(super) fn recovery(
@@ -33,26 +33,28 @@ pub(super) fn recovery(
             status.since = None;
             status.plan = None;
             record(effective, membership, &plan.step, refused, &mut status);
-            let whole = membership.voters() == effective.replicas
+            let is_recovered = membership.voters() == effective.replicas
                 && membership.healthy_voters() == effective.replicas;
-            if let Some(last) = status.history.last_mut().filter(|last| last.whole_at.is_none() && whole) {
+            if let Some(last) =
+                status.history.last_mut().filter(|last| last.whole_at.is_none() && is_recovered)
+            {
                 last.whole_at = Some(Time(observed.now));
             }
         }
         (None, Outcome::Planned { plan, effective, .. }) => {
             take_back(effective, &mut status);
             record_change(observed, &mut status);
-            let excused = matches!(
+            let expects_no_quorum = matches!(
                 plan.operation,
                 Some(OperationKind::Form | OperationKind::Hibernate | OperationKind::Wake)
             );
-            // Whoever pauses the operator may recover by hand meanwhile; what comes of it is waited for anew.
+            // The user may recover by hand during a pause, so the wait for a quorum starts again afterwards.
             if observed.spec.hibernate || plan.reason == Reason::Paused || is_locked_out(observed) {
                 status.since = None;
-            } else if observed.cluster_id().is_some() && !excused && status.since.is_none() {
+            } else if observed.cluster_id().is_some() && !expects_no_quorum && status.since.is_none() {
                 status.since = Some(Time(observed.now));
             }
-            in_progress(observed, &plan.reason, &mut status);
+            record_progress(observed, &plan.reason, &mut status);
             if super::is_discarded(plan) {
                 status = RecoveryStatus { history: status.history, ..RecoveryStatus::default() };
             }
@@ -61,13 +63,13 @@ pub(super) fn recovery(
     (status != RecoveryStatus::default()).then_some(status)
 }
 
-fn in_progress(observed: &Observed, reason: &Reason, status: &mut RecoveryStatus) {
+fn record_progress(observed: &Observed, reason: &Reason, status: &mut RecoveryStatus) {
     match reason {
         Reason::Recover { stage: RecoveryStage::Begun { automatic }, plan: Some(plan), .. } => {
             let at = Time(observed.now);
-            let started = RecoveryPlan { begun: Some(at.clone()), ..published(observed, status, plan) };
+            let started = RecoveryPlan { begun: Some(at.clone()), ..to_status(observed, status, plan) };
             let verdict = status.plan.insert(started).verdict;
-            status.last_position = Some(entry(plan.source.position.last()));
+            status.last_position = Some(log_position(plan.source.position.last()));
             status.history.push(Recovered {
                 plan: plan.id.to_string(),
                 source: plan.source.name.clone(),
@@ -76,35 +78,35 @@ fn in_progress(observed: &Observed, reason: &Reason, status: &mut RecoveryStatus
                 at,
                 whole_at: None,
             });
-            let over = status.history.len().saturating_sub(HISTORY_MAX);
-            status.history.drain(..over);
+            let excess = status.history.len().saturating_sub(HISTORY_MAX);
+            status.history.drain(..excess);
         }
-        Reason::Recover { plan: Some(plan), .. } => status.plan = Some(published(observed, status, plan)),
+        Reason::Recover { plan: Some(plan), .. } => status.plan = Some(to_status(observed, status, plan)),
         Reason::Recover { stage: RecoveryStage::Rebuilding { .. }, .. } => {}
-        // Nothing was decided on while nothing may be changed, or something around the members comes first.
+        // These reasons come before the rules for a recovery, so they say nothing about its plan.
         Reason::Paused | Reason::Hibernated | Reason::Deleting | Reason::Drift => {}
         _ if is_locked_out(observed) => {}
         _ => status.plan = None,
     }
 }
 
-fn published(observed: &Observed, status: &RecoveryStatus, plan: &recovery::Plan) -> RecoveryPlan {
+fn to_status(observed: &Observed, status: &RecoveryStatus, plan: &recovery::Plan) -> RecoveryPlan {
     let survivors = plan.survivors.iter().map(|survivor| RecoverySurvivor {
         member: survivor.name.clone(),
-        last: entry(survivor.position.last()),
-        committed: entry(survivor.position.committed()),
+        last: log_position(survivor.position.last()),
+        committed: log_position(survivor.position.committed()),
         checksum: bounded(&survivor.position.checksum),
     });
-    let recorded = status.membership.iter().flat_map(|membership| &membership.voters);
+    let voters = status.membership.iter().flat_map(|membership| &membership.voters);
     let name_of = |id: &String| {
-        let held = recorded.clone().find(|voter| voter.id == *id && !voter.name.is_empty());
-        held.map_or_else(|| id.clone(), |voter| voter.name.clone())
+        let named = voters.clone().find(|voter| voter.id == *id && !voter.name.is_empty());
+        named.map_or_else(|| id.clone(), |voter| voter.name.clone())
     };
-    let given_up = plan.diverging.iter().map(|tail| {
+    let discarded = plan.diverging.iter().map(|tail| {
         let recovery::DivergingTail { name, from, last } = tail;
         format!("entries {from} to {} of {name} (last term {})", last.index, last.term)
     });
-    // By name; the plan has them by identity.
+    // The plan identifies the absent members by ID, and the status shows their names.
     let absent: BTreeSet<_> = plan.absent.iter().map(name_of).collect();
     let backups = compare_with_backups(observed, plan);
     let newer_backup = backups.iter().filter(|compared| compared.newer == NewerSource::Backup);
@@ -120,7 +122,7 @@ fn published(observed: &Observed, status: &RecoveryStatus, plan: &recovery::Plan
         backups,
         survivors: survivors.collect(),
         absent: absent.into_iter().collect(),
-        given_up: given_up.map(bounded).collect(),
+        given_up: discarded.map(bounded).collect(),
         token: plan.token().map(|token| token.to_string()).unwrap_or_default(),
         begun: None,
     }
@@ -133,7 +135,7 @@ fn verdict(verdict: &Verdict) -> RecoveryVerdict {
     }
 }
 
-fn entry(id: LogId) -> LogPosition {
+fn log_position(id: LogId) -> LogPosition {
     let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
     LogPosition { term: number(id.term.0), index: number(id.index.0) }
 }

@@ -31,10 +31,9 @@ pub(super) fn is_restarting(
     if let Some(membership) = membership {
         return matches!(&membership.unhealthy_voters()[..], [member] if is_updating(member));
     }
-    let members =
-        observed.volumes().filter(|(name, _)| !observed.is_reservation(name)).filter_map(|(name, volume)| {
-            Some((name, volume.annotations.as_ref().filter(|annotations| observed.is_in_use(annotations))?))
-        });
+    let members = observed
+        .annotations()
+        .filter(|(name, annotations)| !observed.is_reservation(name) && observed.is_in_use(annotations));
     let silent = members.clone().filter(|(name, _)| observed.member(name).running().is_none());
     // A larger cluster keeps its quorum during a restart.
     members.clone().all(|(_, annotations)| annotations.voters.len() <= 2)
@@ -100,8 +99,8 @@ fn has_failure(observed: &Observed) -> bool {
 /// Returns whether the member has just stopped, or is starting with the new settings.
 fn is_updating(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> bool {
     let is_recent = |time: Timestamp| observed.now.duration_since(time) < RESTART_GRACE;
-    let status = observed.last_status.members.iter().find(|member| member.name == name.to_string());
-    status.and_then(|member| member.unhealthy_since.as_ref()).is_none_or(|since| is_recent(since.0))
+    let before = observed.last_status.members.iter().find(|member| member.name == name.to_string());
+    before.and_then(|member| member.unhealthy_since.as_ref()).is_none_or(|since| is_recent(since.0))
         && observed.pod(name).is_none_or(|pod| match pod.state {
             PodState::Stopping => true,
             PodState::Starting { .. } | PodState::Running => {

@@ -93,7 +93,8 @@ pub(super) fn quota_pressure(observed: &Observed) -> Verdict {
 pub(super) fn events(previous: &KvorumClusterStatus, status: &KvorumClusterStatus) -> Vec<Event> {
     let [old, new] = [previous, status].map(|status| status.auto_grow.clone().unwrap_or_default());
     let event = |warning, reason: &str, note| Event { warning, reason: reason.to_owned(), note };
-    let grown = new.size.as_ref().filter(|_| new.size != old.size && new.next_quota.is_some());
+    let has_grown = new.size != old.size && new.next_quota.is_some();
+    let grown = if has_grown { new.size.as_ref() } else { None };
     let grown = grown.map(|size| {
         event(false, "StorageGrown", format!("growing the volumes to {size}, and then the quota"))
     });

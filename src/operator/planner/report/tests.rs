@@ -1,4 +1,4 @@
-//! What users are told, in a few looks at a cluster.
+//! The status and the events for a cluster in various states.
 
 mod copy;
 mod data;
@@ -26,7 +26,7 @@ use crate::plan::plan;
 use crate::settings::Settings;
 use crate::{Invalid, Report};
 
-/// Three members, of which those in `silent` do not answer.
+/// Returns a cluster of three members. Those whose ordinals are in `silent` do not respond.
 pub(crate) fn look(silent: &[u32]) -> Observed {
     let addressing = Addressing::Loopback { base_port: 20_000 };
     let names: Vec<_> = (0..3).map(|ordinal| MemberName::new("db", ordinal)).collect();
@@ -111,11 +111,15 @@ pub(crate) fn report_of(observed: &Observed) -> Report {
 }
 
 #[track_caller]
-fn holds(report: &Report, kind: ConditionType, status: ConditionStatus, reason: ConditionReason) {
-    let held =
-        report.status.conditions.iter().find(|held| held.kind == kind).expect("all conditions are there");
-    assert_eq!((held.status, held.reason), (status, reason), "{kind:?}: {}", held.message);
-    assert_eq!(held.observed_generation, 7);
+fn assert_condition(report: &Report, kind: ConditionType, status: ConditionStatus, reason: ConditionReason) {
+    let condition = report
+        .status
+        .conditions
+        .iter()
+        .find(|condition| condition.kind == kind)
+        .expect("the condition exists");
+    assert_eq!((condition.status, condition.reason), (status, reason), "{kind:?}: {}", condition.message);
+    assert_eq!(condition.observed_generation, 7);
 }
 
 #[test]
@@ -126,9 +130,14 @@ fn a_cluster_that_refuses_writes_is_not_ready() {
         status.no_space = true;
     }
     let report = report_of(&observed);
-    holds(&report, ConditionType::Degraded, ConditionStatus::True, ConditionReason::NoSpace);
-    holds(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::NoSpace);
-    holds(&report, ConditionType::Available, ConditionStatus::True, ConditionReason::QuorumHealthy);
+    assert_condition(&report, ConditionType::Degraded, ConditionStatus::True, ConditionReason::NoSpace);
+    assert_condition(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::NoSpace);
+    assert_condition(
+        &report,
+        ConditionType::Available,
+        ConditionStatus::True,
+        ConditionReason::QuorumHealthy,
+    );
 }
 
 #[test]
@@ -154,12 +163,17 @@ fn the_status_distinguishes_a_wait_from_an_action() {
 }
 
 #[test]
-fn all_well() {
+fn a_healthy_cluster_is_ready() {
     let report = report_of(&look(&[]));
-    holds(&report, ConditionType::Ready, ConditionStatus::True, ConditionReason::AsSpecified);
-    holds(&report, ConditionType::Available, ConditionStatus::True, ConditionReason::QuorumHealthy);
-    holds(&report, ConditionType::Progressing, ConditionStatus::False, ConditionReason::Settled);
-    holds(&report, ConditionType::Degraded, ConditionStatus::False, ConditionReason::Settled);
+    assert_condition(&report, ConditionType::Ready, ConditionStatus::True, ConditionReason::AsSpecified);
+    assert_condition(
+        &report,
+        ConditionType::Available,
+        ConditionStatus::True,
+        ConditionReason::QuorumHealthy,
+    );
+    assert_condition(&report, ConditionType::Progressing, ConditionStatus::False, ConditionReason::Settled);
+    assert_condition(&report, ConditionType::Degraded, ConditionStatus::False, ConditionReason::Settled);
     let status = report.status;
     assert_eq!(status.phase, Some(Phase::Running));
     assert_eq!((status.leader.as_deref(), status.version.as_deref()), (Some("db-0"), Some("3.7.3")));
@@ -181,11 +195,21 @@ fn a_status_once_published_is_not_written_again() {
 }
 
 #[test]
-fn one_member_away_degrades_and_does_not_interrupt() {
+fn one_unreachable_member_leaves_the_cluster_degraded_but_available() {
     let report = report_of(&look(&[2]));
-    holds(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::MemberUnhealthy);
-    holds(&report, ConditionType::Available, ConditionStatus::True, ConditionReason::QuorumHealthy);
-    holds(&report, ConditionType::Degraded, ConditionStatus::True, ConditionReason::MemberUnhealthy);
+    assert_condition(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::MemberUnhealthy);
+    assert_condition(
+        &report,
+        ConditionType::Available,
+        ConditionStatus::True,
+        ConditionReason::QuorumHealthy,
+    );
+    assert_condition(
+        &report,
+        ConditionType::Degraded,
+        ConditionStatus::True,
+        ConditionReason::MemberUnhealthy,
+    );
     assert_eq!(report.status.ready_members.as_deref(), Some("2/3"));
 }
 
@@ -197,34 +221,34 @@ fn the_last_member_of_a_long_rolling_update_has_time_to_start() {
         let operation = serde_json::json!({ "kind": "Roll", "step": "", "reason": "", "startedAt": ago(300).to_string() });
         observed.last_status.operation = serde_json::from_value(operation).unwrap();
         observed.pods_mut().map(|(_, pod)| pod).last().unwrap().created = Some(ago(age));
-        holds(&report_of(&observed), ConditionType::Ready, ConditionStatus::False, expected);
+        assert_condition(&report_of(&observed), ConditionType::Ready, ConditionStatus::False, expected);
     }
 }
 
-/// DNS records may have given the first members other URLs than the platform does.
+/// SRV records may give the initial members other peer URLs than the platform would.
 #[test]
-fn members_are_ours_by_their_identities_too() {
+fn members_with_other_peer_urls_are_recognized_by_id() {
     for silent in [&[][..], &[2]] {
         let mut observed = look(silent);
         for (_, response) in observed.responses_mut() {
             let Response::Running(RunningStatus { list: Some(list), .. }) = response else { continue };
-            for (at, listed) in list.members.iter_mut().enumerate() {
-                listed.peer_urls = vec![format!("http://m{at}.example.com:2380")];
+            for (index, listed) in list.members.iter_mut().enumerate() {
+                listed.peer_urls = vec![format!("http://m{index}.example.com:2380")];
             }
         }
         let expected = match silent {
             [] => (ConditionStatus::True, ConditionReason::AsSpecified),
             _ => (ConditionStatus::False, ConditionReason::MemberUnhealthy),
         };
-        holds(&report_of(&observed), ConditionType::Ready, expected.0, expected.1);
+        assert_condition(&report_of(&observed), ConditionType::Ready, expected.0, expected.1);
     }
 }
 
 #[test]
-fn without_a_majority_it_is_not_available() {
+fn a_cluster_without_a_quorum_is_unavailable() {
     let report = report_of(&look(&[1, 2]));
-    holds(&report, ConditionType::Available, ConditionStatus::False, ConditionReason::QuorumLost);
-    holds(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::QuorumLost);
+    assert_condition(&report, ConditionType::Available, ConditionStatus::False, ConditionReason::QuorumLost);
+    assert_condition(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::QuorumLost);
     assert_eq!(report.status.phase, Some(Phase::Unavailable));
 }
 
@@ -236,7 +260,7 @@ fn silence_during_a_recovery_is_not_blamed_on_the_network() {
         "survivors": [], "begun": observed.now,
     });
     observed.last_status.recovery.get_or_insert_default().plan = Some(serde_json::from_value(plan).unwrap());
-    holds(
+    assert_condition(
         &report_of(&observed),
         ConditionType::Available,
         ConditionStatus::False,
@@ -244,51 +268,61 @@ fn silence_during_a_recovery_is_not_blamed_on_the_network() {
     );
 }
 
-/// Members run and none answers: that may be the operator's own network.
+/// If all Pods run and no member responds, the fault may be in the operator's own network.
 #[test]
-fn what_is_not_known_is_not_said() {
+fn availability_is_unknown_if_no_member_responds() {
     let report = report_of(&look(&[0, 1, 2]));
-    holds(&report, ConditionType::Available, ConditionStatus::Unknown, ConditionReason::StaleView);
-    holds(&report, ConditionType::Ready, ConditionStatus::Unknown, ConditionReason::StaleView);
+    assert_condition(&report, ConditionType::Available, ConditionStatus::Unknown, ConditionReason::StaleView);
+    assert_condition(&report, ConditionType::Ready, ConditionStatus::Unknown, ConditionReason::StaleView);
 }
 
 #[test]
-fn a_spec_that_cannot_be_carried_out_says_why() {
+fn an_invalid_spec_is_reported() {
     let observed = look(&[]);
     let invalid = Invalid(vec!["spec.replicas is 0: must be 1 or more".to_owned()]);
     let report = report(&observed, Outcome::Refused { invalid: &invalid });
-    holds(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::InvalidSpec);
-    holds(&report, ConditionType::Available, ConditionStatus::True, ConditionReason::QuorumHealthy);
+    assert_condition(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::InvalidSpec);
+    assert_condition(
+        &report,
+        ConditionType::Available,
+        ConditionStatus::True,
+        ConditionReason::QuorumHealthy,
+    );
     assert_eq!(report.status.phase, Some(Phase::Refused));
 }
 
 #[test]
-fn a_change_under_way_names_what_is_not_everywhere() {
+fn a_rolling_update_lists_its_pending_changes() {
     let mut observed = look(&[]);
     observed.spec.snapshot_count = 500;
     let report = report_of(&observed);
-    holds(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::Rolling);
-    holds(&report, ConditionType::Progressing, ConditionStatus::True, ConditionReason::Rolling);
+    assert_condition(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::Rolling);
+    assert_condition(&report, ConditionType::Progressing, ConditionStatus::True, ConditionReason::Rolling);
     let pending = &report.status.pending_changes[0];
     assert_eq!((pending.field.as_str(), pending.wanted.as_str()), ("spec.snapshotCount", "500"));
     assert_eq!(pending.members, ["db-0", "db-1", "db-2"]);
-    let event = report.event.expect("a step is news");
+    let event = report.event.expect("a step causes an event");
     assert_eq!(event.reason, "Stop");
     assert_eq!(event.note, "stop db-1: rolling update: db-1 has an outdated spec.snapshotCount");
 }
 
-/// One that has moved is asked for as long as the annotation stays, and is no mistake.
+/// The annotation may outlast the member that it replaced, which is no error.
 #[test]
-fn whoever_asks_for_a_member_that_never_was_is_told() {
+fn a_request_to_replace_an_unknown_member_is_reported() {
     let mut observed = look(&[]);
-    for asked in ["db-07", "db-3", "other-1"] {
-        observed.replace_annotation = Some(asked.to_owned());
+    for requested in ["db-07", "db-3", "other-1"] {
+        observed.replace_annotation = Some(requested.to_owned());
         let report = report_of(&observed);
-        holds(&report, ConditionType::Ready, ConditionStatus::True, ConditionReason::AsSpecified);
-        let [status] = &report.status.pending_changes[..] else { panic!("nothing is said of {asked}") };
-        assert_eq!((status.field.as_str(), &status.wanted), ("kvorum.dev/replace", &format!("{asked:?}")));
+        assert_condition(&report, ConditionType::Ready, ConditionStatus::True, ConditionReason::AsSpecified);
+        let [change] = &report.status.pending_changes[..] else {
+            panic!("no pending change for {requested}")
+        };
+        assert_eq!(
+            (change.field.as_str(), &change.wanted),
+            ("kvorum.dev/replace", &format!("{requested:?}"))
+        );
         let why = "no such member; the members are db-0, db-1, db-2";
-        assert_eq!(status.because.as_deref(), Some(why));
+        assert_eq!(change.because.as_deref(), Some(why));
     }
     observed.last_status.next_ordinal = 4;
     observed.replace_annotation = Some("db-3".to_owned());
@@ -296,7 +330,7 @@ fn whoever_asks_for_a_member_that_never_was_is_told() {
 }
 
 #[test]
-fn a_failure_is_told_with_the_step() {
+fn the_operation_shows_the_error_of_a_failed_step() {
     let mut observed = look(&[]);
     observed.spec.replicas = 4;
     let effective = EffectiveSpec::of(&observed);
@@ -308,9 +342,9 @@ fn a_failure_is_told_with_the_step() {
     assert_eq!(operation.waiting_on.as_deref(), Some("a retry after error: etcdserver: unhealthy cluster"));
 }
 
-/// What cannot be seen any more is not vouched for. What only the status remembers stays.
+/// The other fields keep their values, and so does a dispute over the data, which only the status remembers.
 #[test]
-fn what_cannot_be_seen_leaves_every_condition_unknown() {
+fn a_failed_observation_makes_the_conditions_unknown() {
     let mut observed = look(&[]);
     let compared = Compared { agreement: Agreement::NoMajority, detail: "db-0 holds hash a".to_owned() };
     observed.compared = Some(compared);
@@ -319,13 +353,13 @@ fn what_cannot_be_seen_leaves_every_condition_unknown() {
     let report = unseen(&before, now, Duration::from_secs(30), "list Pods: forbidden");
     let message = "the operator has been unable to observe the cluster since 1970-01-01T00:00:10Z: list Pods: \
          forbidden";
-    for held in &report.status.conditions {
-        let status = (held.status, held.reason, held.message.as_str());
-        match held.kind {
-            ConditionType::DataDiffers => assert_eq!(status.1, ConditionReason::NoMajority),
+    for condition in &report.status.conditions {
+        let actual = (condition.status, condition.reason, condition.message.as_str());
+        match condition.kind {
+            ConditionType::DataDiffers => assert_eq!(actual.1, ConditionReason::NoMajority),
             kind => {
                 assert_eq!(
-                    status,
+                    actual,
                     (ConditionStatus::Unknown, ConditionReason::StaleView, message),
                     "{kind:?}"
                 )
@@ -335,19 +369,25 @@ fn what_cannot_be_seen_leaves_every_condition_unknown() {
     assert_eq!(report.event.map(|event| event.note).as_deref(), Some(message));
     assert_eq!(KvorumClusterStatus { conditions: before.conditions.clone(), ..report.status }, before);
     let never = unseen(&KvorumClusterStatus::default(), now, Duration::ZERO, "why").status.conditions;
-    assert_eq!(never.iter().map(|held| held.kind).collect::<Vec<_>>(), [ConditionType::Ready]);
+    assert_eq!(never.iter().map(|condition| condition.kind).collect::<Vec<_>>(), [ConditionType::Ready]);
 }
 
 #[test]
-fn an_even_size_is_told_and_keeps_nobody_from_being_ready() {
+fn an_even_size_is_reported() {
     let mut observed = look(&[]);
-    holds(&report_of(&observed), ConditionType::EvenSize, ConditionStatus::False, ConditionReason::Settled);
+    assert_condition(
+        &report_of(&observed),
+        ConditionType::EvenSize,
+        ConditionStatus::False,
+        ConditionReason::Settled,
+    );
     observed.spec.replicas = 4;
     let report = report_of(&observed);
-    holds(&report, ConditionType::EvenSize, ConditionStatus::True, ConditionReason::EvenSize);
-    let held = report.status.conditions.iter().find(|held| held.kind == ConditionType::EvenSize);
+    assert_condition(&report, ConditionType::EvenSize, ConditionStatus::True, ConditionReason::EvenSize);
+    let condition =
+        report.status.conditions.iter().find(|condition| condition.kind == ConditionType::EvenSize);
     assert_eq!(
-        held.map(|held| held.message.as_str()),
+        condition.map(|condition| condition.message.as_str()),
         Some("spec.replicas is 4: the failure tolerance is 1, the same as with 3 members; use 3 or 5")
     );
 }

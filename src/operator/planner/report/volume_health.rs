@@ -17,7 +17,7 @@ pub(super) struct VolumeReport {
 }
 
 /// A member whose state is unknown keeps its last values, so that no event repeats.
-pub(super) fn reported(member: &Member, before: Option<&MemberStatus>) -> VolumeReport {
+pub(super) fn of_member(member: &Member, before: Option<&MemberStatus>) -> VolumeReport {
     if let Some(state) = member.running_state() {
         return VolumeReport {
             damage: state.repair.damage.clone().map(bounded),
@@ -41,7 +41,8 @@ pub(super) fn reported(member: &Member, before: Option<&MemberStatus>) -> Volume
 
 /// Adds each faulty volume to the Degraded condition, and makes it true.
 pub(super) fn explain(observed: &Observed, degraded: Verdict) -> Verdict {
-    let (mut causes, mut reason) = (Vec::new(), ConditionReason::MemberUnhealthy);
+    let mut causes = Vec::new();
+    let mut reason = ConditionReason::MemberUnhealthy;
     for (name, member) in &observed.members {
         let Some(state) = member.running_state() else { continue };
         if let Some(damage) = &state.repair.damage {
@@ -78,14 +79,13 @@ pub(super) fn events(previous: &KvorumClusterStatus, status: &KvorumClusterStatu
     let mut add =
         |warning, reason: &str, note| events.push(Event { warning, reason: reason.to_owned(), note });
     for member in &status.members {
-        let (name, before) =
-            (&member.name, previous.members.iter().find(|before| before.name == member.name));
-        // The count starts again with the process, so it can also fall.
+        let name = &member.name;
+        let before = previous.members.iter().find(|before| before.name == member.name);
+        // A restart of the member resets the count, so it can also fall.
         let is_known = before.is_some_and(|before| {
             (before.repairs, &before.last_repaired) == (member.repairs, &member.last_repaired)
         });
-        if let Some((count, damage)) = member.repairs.zip(member.last_repaired.as_ref()).filter(|_| !is_known)
-        {
+        if !is_known && let Some((count, damage)) = member.repairs.zip(member.last_repaired.as_ref()) {
             let note = format!(
                 "{name} repaired its files (repair {count} since its start); check its disk: {damage}"
             );

@@ -95,10 +95,10 @@ pub fn decide(observed: &Observed) -> Decision {
         status.quota = status.next_quota.take().or(status.quota);
     }
     let grows = observed.spec.storage.auto_grow.is_some();
-    let lacks_volume = limits(observed)
+    let is_volume_filled = limits(observed)
         .any(|usage| usage.limit == Limit::Disk && usage.percent().cast_signed() >= GROW_AT_PERCENT);
     if grows
-        && (is_filled(observed, GROW_AT_PERCENT) || lacks_volume || is_too_small_for_restore(observed))
+        && (is_filled(observed, GROW_AT_PERCENT) || is_volume_filled || is_too_small_for_restore(observed))
         && has_settled(observed)
         && let Ok((size, quota)) = next_step(observed)
     {

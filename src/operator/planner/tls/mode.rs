@@ -21,9 +21,10 @@ pub(crate) fn is_https(member: &Listed) -> bool {
 
 /// Returns whether the cluster needs certificates. It still does while TLS is being turned off.
 pub fn is_in_use(observed: &Observed) -> bool {
-    let mut volume_annotations = observed.annotations().map(|(_, annotations)| annotations);
     observed.spec.tls.is_some()
-        || volume_annotations.any(|annotations| !annotations.tls.is_off() && observed.is_in_use(annotations))
+        || observed
+            .annotations()
+            .any(|(_, annotations)| !annotations.tls.is_off() && observed.is_in_use(annotations))
         || observed.pods().any(|(_, pod)| !pod.settings.tls().mode.is_off())
 }
 
@@ -77,11 +78,11 @@ fn recorded_mode(observed: &Observed, membership: Option<&Membership<'_>>) -> Op
     let volumes = observed
         .volumes()
         .filter(|(name, volume)| is_member(name) && !volume.is_terminating() && !volume.is_lost());
-    let volume_annotations = volumes
+    let in_use = volumes
         .filter_map(|(_, volume)| volume.annotations.as_ref())
         .filter(|annotations| observed.is_in_use(annotations));
     let running = || observed.pods().map(|(_, pod)| pod.settings.tls().mode);
-    match volume_annotations.map(|annotations| annotations.tls).max() {
+    match in_use.map(|annotations| annotations.tls).max() {
         None => running().max(),
         // A change of the mode passes through neither of these states, so the annotations were erased or reverted.
         Some(_) if running().min() == Some(TlsMode::Strict) => Some(TlsMode::Strict),
@@ -100,13 +101,10 @@ fn was_enforced(observed: &Observed) -> bool {
 
 /// Returns whether all members dial each other with the scheme of `goal`.
 fn have_urls_moved(membership: &Membership<'_>, goal: TlsMode) -> bool {
-    let lists = membership.members.iter().filter_map(|listed_member| listed_member.status?.list.as_ref());
+    let lists = membership.members.iter().filter_map(|member| member.status?.list.as_ref());
     let have_moved = lists.flat_map(|list| &list.members).all(|member| is_https(member) != goal.is_off());
     // An unhealthy member may have missed an update, unless the change was reverted before any URL moved.
-    let is_reverted = membership
-        .members
-        .iter()
-        .filter_map(|listed_member| listed_member.pod)
-        .any(|pod| pod.settings.tls().mode == goal);
+    let is_reverted =
+        membership.members.iter().filter_map(|member| member.pod).any(|pod| pod.settings.tls().mode == goal);
     have_moved && (is_reverted || membership.members.iter().all(ListedMember::healthy))
 }

@@ -175,12 +175,13 @@ impl World {
     fn reconcile(&mut self, acts: bool) -> bool {
         let observed = self.observe();
         let effective = EffectiveSpec::of(&observed);
-        let volume_annotations = crate::owned_resources(&effective, &observed).volume_annotations;
-        let drifted = volume_annotations
+        let desired = crate::owned_resources(&effective, &observed).volume_annotations;
+        let drifted = desired
             .iter()
             .filter(|(name, annotations)| self.platform.member(name).annotations() != Some(annotations));
         let drifted: Vec<_> = drifted.map(|(name, _)| name.to_string()).collect();
-        let (plan, transfers) = (crate::plan(&effective, &observed, &drifted), Transfers::decide(&observed));
+        let plan = crate::plan(&effective, &observed, &drifted);
+        let transfers = Transfers::decide(&observed);
         let outcome = Outcome::Planned { effective: &effective, plan: &plan, failed: None, refused: false };
         let mut status = report_with_transfers(&observed, outcome, &transfers).status;
         // It would make every path a state of its own, and no decision reads it.
@@ -233,9 +234,9 @@ impl World {
             Step::Form { initial_members, .. } => {
                 assert!(self.started.insert(self.restore_token().unwrap()), "a restore ran twice");
                 self.phases.insert(generation(&initial_members[0].member), StandbyPhase::Empty);
-                initial_members.iter().for_each(|start_options| self.start(start_options));
+                initial_members.iter().for_each(|options| self.start(options));
             }
-            Step::Start(start_options) => self.start(start_options),
+            Step::Start(options) => self.start(options),
             Step::Stop { member } => self.platform.member_mut(member).pod = None,
             Step::Hibernate { members } => {
                 assert!(
@@ -256,9 +257,9 @@ impl World {
         }
     }
 
-    fn start(&mut self, start_options: &StartOptions) {
-        let member = self.platform.member_mut(&start_options.member);
-        member.volume = Some(Volume::usable(Some(start_options.annotations.clone())));
+    fn start(&mut self, options: &StartOptions) {
+        let member = self.platform.member_mut(&options.member);
+        member.volume = Some(Volume::usable(Some(options.annotations.clone())));
         member.pod = look(&[]).members.into_values().next().unwrap().pod;
     }
 
@@ -441,24 +442,15 @@ impl Model for World {
     fn key(&self) -> String {
         let Observed { spec, last_status: status, confirmed, now, import, .. } = &self.platform;
         let resource = serde_json::to_string(&(&spec.bootstrap, &spec.recovery, status)).unwrap();
-        let volume_annotations: Vec<_> = self
+        let annotations: Vec<_> = self
             .platform
             .volumes()
             .map(|(_, volume)| serde_json::to_string(&volume.annotations).unwrap())
             .collect();
         let acted: Vec<_> = self.commands.values().map(|(_, has_acted)| has_acted).collect();
         let ghosts = (&self.phases, acted, &self.confirmed, &self.started, &self.verified, &self.done);
-        format!(
-            "{resource}{:?}",
-            (
-                &confirmed.token,
-                now,
-                self.platform.names_of(|member| member.pod.is_some()),
-                volume_annotations,
-                &import.jobs,
-                ghosts
-            )
-        )
+        let pods = self.platform.names_of(|member| member.pod.is_some());
+        format!("{resource}{:?}", (&confirmed.token, now, pods, annotations, &import.jobs, ghosts))
     }
 
     fn settle(mut self) {

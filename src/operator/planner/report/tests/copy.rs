@@ -25,12 +25,17 @@ fn copied_pods_are_stopped_and_only_inspected() {
         let mut observed = copied(origin, 3);
         assert!(matches!(step(&observed), Step::Hibernate { members } if members.len() == 3));
         for kind in [ConditionType::Ready, ConditionType::Available] {
-            holds(&report_of(&observed), kind, ConditionStatus::False, ConditionReason::CopiedVolumes);
+            assert_condition(
+                &report_of(&observed),
+                kind,
+                ConditionStatus::False,
+                ConditionReason::CopiedVolumes,
+            );
         }
         observed.clear_pods();
         observed.clear_responses();
         observed.members.retain(|name, _| name.ordinal() == 0);
-        assert!(matches!(step(&observed), Step::Start(start_options) if start_options.hold));
+        assert!(matches!(step(&observed), Step::Start(start) if start.hold));
     }
 }
 
@@ -56,7 +61,7 @@ fn the_members_can_reveal_a_copy_that_the_annotations_do_not() {
 fn one_member_does_not_prove_a_healthy_quorum() {
     let mut observed = look(&[]);
     observed.members.values_mut().skip(1).for_each(|member| member.status = Default::default());
-    holds(
+    assert_condition(
         &report_of(&observed),
         ConditionType::Available,
         ConditionStatus::Unknown,

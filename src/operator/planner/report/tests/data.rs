@@ -1,4 +1,4 @@
-//! Members that hold different data, as a condition.
+//! The DataDiffers condition.
 
 use super::*;
 use crate::observed::{Agreement, Compared, DataFault};
@@ -8,40 +8,51 @@ fn compared(agreement: Agreement) -> Option<Compared> {
 }
 
 #[test]
-fn a_member_that_steps_out_for_its_data_is_named_with_what_it_says() {
+fn a_corrupt_member_is_named_with_its_explanation() {
     let mut observed = look(&[]);
     let name = crate::MemberName::new("db", 2);
     let detail = "its data differ from what a majority holds: at revision 17".to_owned();
     observed.set_response(name, Response::Unusable { fault: DataFault::Corrupt, detail, position: None });
     let report = report_of(&observed);
-    holds(&report, ConditionType::DataDiffers, ConditionStatus::True, ConditionReason::MemberCorrupt);
-    let status = report.status.conditions.iter().find(|held| held.kind == ConditionType::DataDiffers);
-    let status = &status.expect("it is there").message;
-    assert_eq!(status, "db-2: its data differ from what a majority holds: at revision 17");
+    assert_condition(
+        &report,
+        ConditionType::DataDiffers,
+        ConditionStatus::True,
+        ConditionReason::MemberCorrupt,
+    );
+    let condition =
+        report.status.conditions.iter().find(|condition| condition.kind == ConditionType::DataDiffers);
+    let message = &condition.expect("the condition exists").message;
+    assert_eq!(message, "db-2: its data differ from what a majority holds: at revision 17");
 }
 
 #[test]
-fn members_that_differ_without_a_majority_need_a_person_and_nobody_is_replaced() {
+fn no_member_is_replaced_if_no_majority_agrees_on_the_data() {
     let mut observed = look(&[]);
     observed.compared = compared(Agreement::NoMajority);
     let report = report_of(&observed);
     for kind in [ConditionType::DataDiffers, ConditionType::Degraded] {
-        holds(&report, kind, ConditionStatus::True, ConditionReason::NoMajority);
+        assert_condition(&report, kind, ConditionStatus::True, ConditionReason::NoMajority);
     }
-    holds(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::NoMajority);
-    holds(&report, ConditionType::Available, ConditionStatus::True, ConditionReason::QuorumHealthy);
-    assert_eq!(report.status.operation, None, "nothing is done about it");
+    assert_condition(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::NoMajority);
+    assert_condition(
+        &report,
+        ConditionType::Available,
+        ConditionStatus::True,
+        ConditionReason::QuorumHealthy,
+    );
+    assert_eq!(report.status.operation, None, "the operator takes no action");
 
-    // A new leader has not compared yet; then it has.
+    // The condition stays until a new leader has run a corruption check.
     observed.last_status = report.status;
     observed.compared = None;
     let report = report_of(&observed);
-    holds(&report, ConditionType::DataDiffers, ConditionStatus::True, ConditionReason::NoMajority);
+    assert_condition(&report, ConditionType::DataDiffers, ConditionStatus::True, ConditionReason::NoMajority);
     observed.last_status = report.status;
     observed.compared = compared(Agreement::Agree);
     let report = report_of(&observed);
-    holds(&report, ConditionType::DataDiffers, ConditionStatus::False, ConditionReason::Settled);
-    holds(&report, ConditionType::Ready, ConditionStatus::True, ConditionReason::AsSpecified);
+    assert_condition(&report, ConditionType::DataDiffers, ConditionStatus::False, ConditionReason::Settled);
+    assert_condition(&report, ConditionType::Ready, ConditionStatus::True, ConditionReason::AsSpecified);
 }
 
 #[test]

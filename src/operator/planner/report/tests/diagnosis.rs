@@ -4,7 +4,7 @@ use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, Replaced};
 
-use super::{holds, look, report_of};
+use super::{assert_condition, look, report_of};
 use crate::names::MemberName;
 use crate::observed::{Observed, PodState, Response, VolumeState};
 
@@ -73,7 +73,7 @@ fn a_replacement_is_degraded_but_a_scale_out_is_not() {
 #[test]
 fn ready_requires_an_endpoint() {
     let report = report_of(&Observed { client_endpoint_ready: Some(false), ..look(&[]) });
-    holds(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::NoEndpoints);
+    assert_condition(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::NoEndpoints);
     assert_eq!((report.warnings(&Default::default()), report.event), (Vec::new(), None));
 }
 
@@ -130,7 +130,7 @@ fn a_blocked_change_warns_once() {
 }
 
 #[test]
-fn an_initial_member_that_answers_late_degrades_the_cluster_only_after_30_seconds() {
+fn an_initial_member_that_responds_late_degrades_the_cluster_only_after_30_seconds() {
     let mut observed = look(&[2]);
     let now = observed.now;
     observed.last_status.history = report_of(&Observed { now, ..Observed::empty() }).status.history;

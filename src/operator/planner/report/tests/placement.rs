@@ -5,7 +5,7 @@ use kvorum_api::ConditionReason::*;
 use kvorum_api::ConditionStatus::{False, True, Unknown};
 use kvorum_api::ConditionType::PlacementSafe;
 
-use super::{holds, look, report_of};
+use super::{assert_condition, look, report_of};
 use crate::effective::EffectiveSpec;
 use crate::observed::{Avoid, Nodes, Observed, PodState, Topology, Volume};
 use crate::step::Step;
@@ -40,7 +40,7 @@ fn a_member_moves_only_if_better_placement_is_possible() {
     ] {
         let mut observed = cluster(members, suitable);
         let is_avoidable = matches!(reason, QuorumOnOneNode | QuorumInOneZone);
-        holds(&report_of(&observed), PlacementSafe, status, reason);
+        assert_condition(&report_of(&observed), PlacementSafe, status, reason);
         assert_eq!(matches!(step(&observed), Step::Start(_)), is_avoidable, "{members:?} {suitable:?}");
 
         observed.spec.replacement.rebalance = false;
@@ -53,9 +53,9 @@ fn a_member_moves_only_if_better_placement_is_possible() {
 fn placement_is_not_reported_as_safe_without_the_nodes() {
     let mut observed = cluster(["a1", "a2", "a3"], &[]);
     observed.topology = Topology::Unreadable("forbidden".to_owned());
-    holds(&report_of(&observed), PlacementSafe, Unknown, NodesUnreadable);
+    assert_condition(&report_of(&observed), PlacementSafe, Unknown, NodesUnreadable);
     observed.pods_mut().for_each(|(_, pod)| pod.node = Some("a1".to_owned()));
-    holds(&report_of(&observed), PlacementSafe, False, QuorumOnOneNode);
+    assert_condition(&report_of(&observed), PlacementSafe, False, QuorumOnOneNode);
     assert_eq!(step(&observed), Step::Nothing);
 }
 
@@ -69,28 +69,28 @@ fn no_move_starts_while_a_member_is_unhealthy() {
 #[test]
 fn the_new_member_avoids_full_domains_and_is_given_up_if_it_finds_no_node() {
     let mut observed = cluster(["a1", "a1", "b1"], &["a1", "a2", "b1", "c1"]);
-    let Step::Start(start_options) = step(&observed) else { panic!("{:?}", step(&observed)) };
+    let Step::Start(start) = step(&observed) else { panic!("{:?}", step(&observed)) };
     let names = |names: [&str; 2]| names.map(str::to_owned).to_vec();
-    let neighbors = start_options.avoid.neighbors.clone();
+    let neighbors = start.avoid.neighbors.clone();
     let node_of = |name: &String| {
         observed.pods().find(|(member, _)| member.to_string() == *name).unwrap().1.node.clone().unwrap()
     };
     assert_eq!(neighbors.iter().map(node_of).collect::<Vec<_>>(), ["a1", "b1"]);
     assert_eq!(
-        start_options.avoid,
+        start.avoid,
         Avoid { nodes: names(["a1", "b1"]), zones: names(["a", "b"]), neighbors, ..Avoid::default() }
     );
 
     let mut pending = observed.pod(&observed.member_name(0)).unwrap().clone();
     pending.state = PodState::Starting { detail: "Insufficient memory".to_owned() };
     (pending.node, pending.created) = (None, Some(observed.now));
-    observed.set_volume(start_options.member.clone(), Volume::usable(Some(start_options.annotations)));
-    observed.set_pod(start_options.member.clone(), pending);
+    observed.set_volume(start.member.clone(), Volume::usable(Some(start.annotations)));
+    observed.set_pod(start.member.clone(), pending);
     assert_eq!((step(&observed), report_of(&observed).status.rebalance_retry_time), (Step::Nothing, None));
 
     observed.now += SignedDuration::from_mins(2);
     observed.last_status = report_of(&observed).status;
-    assert_eq!(step(&observed), Step::Stop { member: start_options.member });
+    assert_eq!(step(&observed), Step::Stop { member: start.member });
     let mut later = Observed {
         last_status: observed.last_status,
         now: observed.now,
@@ -105,17 +105,17 @@ fn the_new_member_avoids_full_domains_and_is_given_up_if_it_finds_no_node() {
 fn a_successor_may_take_the_node_of_its_predecessor() {
     let mut observed = cluster(["a1", "b1", "c1"], &["a1", "b1", "c1"]);
     observed.replace_annotation = Some("db-1".to_owned());
-    let Step::Start(start_options) = step(&observed) else { panic!("{:?}", step(&observed)) };
+    let Step::Start(start) = step(&observed) else { panic!("{:?}", step(&observed)) };
     let expected = Avoid {
         predecessor: Some(observed.member_name(1)),
         occupied_nodes: vec!["a1".to_owned(), "c1".to_owned()],
         occupied_zones: vec!["a".to_owned(), "c".to_owned()],
         ..Avoid::default()
     };
-    assert_eq!(start_options.avoid, expected);
+    assert_eq!(start.avoid, expected);
 
     let Topology::Known(nodes) = &mut observed.topology else { panic!("no nodes") };
     nodes.has_karpenter = true;
-    let Step::Start(start_options) = step(&observed) else { panic!("{:?}", step(&observed)) };
-    assert_eq!(start_options.avoid, Avoid { occupied_nodes: Vec::new(), ..expected });
+    let Step::Start(start) = step(&observed) else { panic!("{:?}", step(&observed)) };
+    assert_eq!(start.avoid, Avoid { occupied_nodes: Vec::new(), ..expected });
 }

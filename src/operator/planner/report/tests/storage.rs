@@ -31,7 +31,7 @@ fn size_and_warning_change_only_beyond_their_margins() {
         assert_eq!(report.warnings(&observed.last_status).len(), warnings, "{used}");
         let mut reasons = report.status.conditions.iter().map(|condition| condition.reason);
         assert_eq!(reasons.any(|reason| reason == ConditionReason::QuotaNearlyFull), is_raised, "{used}");
-        holds(&report, ConditionType::Ready, ConditionStatus::True, ConditionReason::AsSpecified);
+        assert_condition(&report, ConditionType::Ready, ConditionStatus::True, ConditionReason::AsSpecified);
         observed.last_status = report.status;
     }
     observed.clear_responses();
@@ -49,7 +49,8 @@ fn filled(limit: Limit, used_bytes: u64, history_bytes: u64, forecast: Forecast)
 
 #[test]
 fn the_advice_fits_the_tightest_limit_and_what_fills_it() {
-    let (steady, soon) = (Forecast::Steady, Forecast::FullInSeconds(86_400));
+    let steady = Forecast::Steady;
+    let soon = Forecast::FullInSeconds(86_400);
     for (limit, used, history, forecast, retention, advice) in [
         (Limit::Memory, 85, 80, steady, "8h", Some("limits.memory, or set spec.autoCompaction.minRetention")),
         (Limit::Disk, 85, 5, steady, "8h", Some("live keys take most of it, so raise spec.storage.size")),
@@ -117,7 +118,7 @@ fn a_pending_size_names_the_field_that_requested_it() {
         observed.volume_mut(&name).unwrap().smaller = Some(Growth::Growing);
 
         let report = report_of(&observed);
-        holds(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::Maintaining);
+        assert_condition(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::Maintaining);
         let ready = report.status.conditions.iter().find(|condition| condition.kind == ConditionType::Ready);
         assert_eq!(ready.unwrap().message, format!("{cause} is not yet applied to db-1"));
     }

@@ -27,7 +27,8 @@ fn cluster(silent: &[u32], linked: &[u64]) -> Observed {
 }
 
 fn damage(observed: &mut Observed, ordinal: u32, stalled_seconds: u64) {
-    let (damage, stalled_for) = (Some(DAMAGE.to_owned()), Duration::from_secs(stalled_seconds));
+    let damage = Some(DAMAGE.to_owned());
+    let stalled_for = Duration::from_secs(stalled_seconds);
     run(observed, ordinal).repair = Repair { damage, stalled_for, ..Default::default() };
 }
 
@@ -79,7 +80,7 @@ fn message(observed: &Observed, kind: ConditionType) -> String {
 fn each_repair_causes_one_event() {
     let mut observed = cluster(&[], &[2, 3]);
     damage(&mut observed, 2, 1);
-    holds(
+    assert_condition(
         &report_of(&observed),
         ConditionType::Degraded,
         ConditionStatus::True,
@@ -98,7 +99,12 @@ fn each_repair_causes_one_event() {
         }
         assert_eq!(publish(&mut observed), vec!["MemberRepaired"; expected], "{repairs:?}");
     }
-    holds(&report_of(&observed), ConditionType::Ready, ConditionStatus::True, ConditionReason::AsSpecified);
+    assert_condition(
+        &report_of(&observed),
+        ConditionType::Ready,
+        ConditionStatus::True,
+        ConditionReason::AsSpecified,
+    );
 }
 
 #[test]
@@ -203,7 +209,12 @@ fn a_copied_volume_is_replaced_only_on_request() {
     let mut observed = cluster(&[0, 1, 2], &[]);
     observed.responses_mut().for_each(|(_, response)| *response = copied.clone());
     assert_eq!(plan_after_an_hour(&mut observed).step, Step::Nothing);
-    holds(&report_of(&observed), ConditionType::DataLost, ConditionStatus::False, ConditionReason::Settled);
+    assert_condition(
+        &report_of(&observed),
+        ConditionType::DataLost,
+        ConditionStatus::False,
+        ConditionReason::Settled,
+    );
     assert!(message(&observed, ConditionType::Degraded).contains("the volume of db-0 is a copy"));
 }
 
@@ -230,7 +241,7 @@ fn a_voter_without_data_is_shown_and_does_not_count() {
     }
     assert_eq!(message(&observed, ConditionType::Available), "2 of 4 voters are healthy");
     assert!(message(&observed, ConditionType::MembershipDrift).contains("9 (http://new:2380, no vote yet)"));
-    // The mark outlasts the leader.
+    // `votePending` stays while there is no leader.
     let leaderless = Observed { last_status: report_of(&observed).status, ..cluster(&[0, 2], &[]) };
     let pending: Vec<_> =
         report_of(&leaderless).status.members.iter().map(|member| member.vote_pending).collect();
