@@ -24,7 +24,9 @@ fn cluster(replicas: i32) -> World {
 
 /// Runs until nothing has happened for ten minutes, and returns the advice that the user followed.
 fn run(world: &mut World, seed: u64, mut check: impl FnMut(&World)) -> Vec<NextAction> {
-    let (mut random, mut followed, mut idle) = (StdRng::seed_from_u64(seed), Vec::new(), 0);
+    let mut random = StdRng::seed_from_u64(seed);
+    let mut followed = Vec::new();
+    let mut idle = 0;
     for _ in 0..2_000 {
         let plan = world.reconcile(if random.random_ratio(1, 5) { random.random() } else { 1.0 }, true);
         check(world);
@@ -164,7 +166,7 @@ fn volumes_shrink_without_a_missing_voter_and_only_if_the_data_fits() {
 }
 
 #[test]
-fn only_the_timing_reaches_a_cluster_without_a_leader_one_member_at_a_time() {
+fn a_leaderless_cluster_gets_only_the_new_timing_one_member_at_a_time() {
     for seed in 0..SEEDS {
         let mut world = cluster(3);
         (world.election_ms_min, world.spec.snapshot_count) = (5_000, 77);
@@ -179,7 +181,7 @@ fn only_the_timing_reaches_a_cluster_without_a_leader_one_member_at_a_time() {
 }
 
 #[test]
-fn no_member_restarts_for_the_timing_while_a_voter_is_silent() {
+fn no_member_restarts_for_new_timing_while_a_voter_does_not_respond() {
     let mut world = cluster(3);
     (world.election_ms_min, world.spec.timing.election_timeout_ms) = (5_000, 5_000);
     world.out_of_sight.insert(world.name(2));
@@ -198,7 +200,7 @@ fn a_pod_can_be_built_from_older_settings() {
 }
 
 #[test]
-fn a_bootstrap_that_waits_for_a_silent_member_names_it() {
+fn a_bootstrap_names_the_unresponsive_member_that_it_waits_for() {
     let mut world = World::new(3);
     world.out_of_sight.insert(world.name(1));
     for seconds in (0..=140).step_by(20) {

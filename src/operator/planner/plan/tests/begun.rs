@@ -1,32 +1,32 @@
-//! A recovery that was begun, and what may befall the disk that begins the cluster anew, told as stories.
+//! Faults of the source, the member that the cluster is rebuilt from, after a recovery has started.
 
 use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, NextAction, RecoveryVerdict};
 
 use super::model::World;
-use super::recovery::{confirm, holds, lose_volumes, plan_of, settle, voters};
+use super::recovery::{assert_condition, confirm, lose_volumes, plan_of, settle, voters};
 use super::stories::assert_story;
 use crate::names::MemberName;
 
-/// Until a plan is carried out; its source is only told to stop yet.
-pub(super) fn until_begun(world: &mut World) {
+/// Reconciles until the recovery plan has started. By then the source has only been asked to stop.
+pub(super) fn until_plan_starts(world: &mut World) {
     while plan_of(world).begun.is_none() {
         let _plan = world.reconcile(1.0, true);
     }
 }
 
-/// The second of three, whose disk alone is left, is about to begin the cluster anew, by a plan that a person agreed to.
-pub(super) fn about_to_begin() -> (World, MemberName) {
+/// Returns a cluster of three whose confirmed recovery has just started, and the source. Only the volume of db-1 is left.
+pub(super) fn about_to_rebuild() -> (World, MemberName) {
     let mut world = World::settled(3);
     lose_volumes(&mut world, &[0, 2]);
     settle(&mut world);
     confirm(&mut world);
-    until_begun(&mut world);
+    until_plan_starts(&mut world);
     let source = world.name(1);
     (world, source)
 }
 
-/// Until the source of a recovery has begun the cluster anew, and nobody has looked since.
-fn until_begun_anew(world: &mut World) {
+/// Runs until the source has rebuilt the cluster. The operator has not observed the new epoch yet.
+fn until_rebuilt(world: &mut World) {
     for _ in 0..60 {
         let _plan = world.reconcile(1.0, true);
         world.advance_all();
@@ -34,11 +34,12 @@ fn until_begun_anew(world: &mut World) {
             return;
         }
     }
-    panic!("nothing begins anew");
+    panic!("the cluster is never rebuilt");
 }
 
-/// Of two or three members the second has just begun the cluster anew; the others' disks are whole, and may return.
-pub(super) fn begun_while_the_others_are_away(replicas: i32) -> (World, MemberName) {
+/// Returns a cluster of two or three that db-1 has just rebuilt, and that source. The other members' nodes are gone, but
+/// their volumes are intact and may return.
+pub(super) fn rebuilt_without_the_others(replicas: i32) -> (World, MemberName) {
     let mut world = World::settled(replicas);
     world.begin_to_write();
     for ordinal in (0..replicas.unsigned_abs()).filter(|ordinal| *ordinal != 1) {
@@ -49,16 +50,16 @@ pub(super) fn begun_while_the_others_are_away(replicas: i32) -> (World, MemberNa
         settle(&mut world);
         confirm(&mut world);
     }
-    until_begun_anew(&mut world);
+    until_rebuilt(&mut world);
     let source = world.name(1);
     (world, source)
 }
 
 #[test]
-fn a_silent_source_is_reported_once_its_pod_has_had_time_to_start() {
-    let (mut world, source) = about_to_begin();
+fn an_unresponsive_source_is_reported_once_its_pod_has_had_time_to_start() {
+    let (mut world, source) = about_to_rebuild();
     world.wait(3_600);
-    until_begun_anew(&mut world);
+    until_rebuilt(&mut world);
     world.cut_off(&source);
     let created = Some(world.observe().now);
     world.pods.get_mut(&source).unwrap().created = created;
@@ -74,33 +75,36 @@ fn a_silent_source_is_reported_once_its_pod_has_had_time_to_start() {
     world.assert_at_rest();
 }
 
-/// Until then one more disk that is lost may leave nothing else.
+/// Until then, the old volumes may be all that is left after one more loss.
 #[test]
-fn disks_of_an_earlier_life_are_kept_in_use_until_the_cluster_is_whole_again() {
-    let (mut world, _source) = begun_while_the_others_are_away(3);
+fn volumes_of_an_earlier_epoch_are_not_retired_until_the_cluster_has_regrown() {
+    let (mut world, _source) = rebuilt_without_the_others(3);
     world.nodes.clear();
     let story = world.settle();
-    let whole = story.iter().rposition(|line| line.starts_with("promote"));
-    let given_up = story.iter().position(|line| line.starts_with("retain"));
-    assert!(whole.is_some() && whole < given_up, "{story:#?}");
+    let last_promotion = story.iter().rposition(|line| line.starts_with("promote"));
+    let first_retirement = story.iter().position(|line| line.starts_with("retain"));
+    assert!(last_promotion.is_some() && last_promotion < first_retirement, "{story:#?}");
     world.assert_at_rest();
 }
 
-/// What it acknowledged was on one disk. The old disks that come back are half of those that were recorded, or
-/// most of them, and no proof of anything.
+/// The writes of the new epoch were only on the source's volume. The old volumes that return are half or most of the
+/// recorded voters, but that does not prove that no write is lost.
 #[test]
-fn a_life_that_is_lost_is_not_forgotten_and_an_earlier_one_is_begun_anew() {
-    let cases = [2, 3].into_iter().flat_map(|replicas| [0, 1, 2].map(|looks| (replicas, looks)));
-    for (replicas, looks) in cases {
-        let (mut world, source) = begun_while_the_others_are_away(replicas);
-        // Whether or not somebody has seen it in its new life.
-        (0..looks).for_each(|_| drop(world.reconcile(0.0, true)));
+fn losing_the_only_volume_of_a_new_epoch_needs_a_confirmed_recovery_from_the_old_one() {
+    let cases = [2, 3].into_iter().flat_map(|replicas| [0, 1, 2].map(|reconciles| (replicas, reconciles)));
+    for (replicas, reconciles) in cases {
+        let (mut world, source) = rebuilt_without_the_others(replicas);
+        // The result is the same whether or not the operator has observed the new epoch.
+        (0..reconciles).for_each(|_| drop(world.reconcile(0.0, true)));
         world.lose_volume(&source);
         world.nodes.clear();
         let story = settle(&mut world);
-        assert!(story.last().is_some_and(|last| last.contains("confirm-recovery")), "{looks}: {story:#?}");
+        assert!(
+            story.last().is_some_and(|last| last.contains("confirm-recovery")),
+            "{reconciles}: {story:#?}"
+        );
         let plan = plan_of(&world);
-        // Of three it led last.
+        // In the cluster of three, db-2 was the last leader.
         let best = if replicas == 2 { "db-0" } else { "db-2" };
         assert_eq!((plan.source.as_str(), plan.verdict), (best, RecoveryVerdict::LossPossible));
         assert!(
@@ -115,33 +119,33 @@ fn a_life_that_is_lost_is_not_forgotten_and_an_earlier_one_is_begun_anew() {
     }
 }
 
-/// The first disk is lost, and the other member has just begun the cluster anew.
-fn begun_on_the_second_of_two() -> (World, MemberName) {
+/// Returns a cluster of two that db-1 has just rebuilt after db-0 lost its volume, and that source.
+fn rebuilt_from_one_of_two() -> (World, MemberName) {
     let mut world = World::settled(2);
     lose_volumes(&mut world, &[0]);
-    until_begun_anew(&mut world);
+    until_rebuilt(&mut world);
     let source = world.name(1);
     (world, source)
 }
 
 #[test]
-fn a_source_that_cannot_be_read_any_more_is_not_waited_for() {
-    let (mut world, source) = begun_on_the_second_of_two();
+fn a_source_that_becomes_unreadable_is_reported_as_data_loss() {
+    let (mut world, source) = rebuilt_from_one_of_two();
     world.unfit.insert(source);
     settle(&mut world);
-    holds(&world, ConditionType::DataLost, ConditionStatus::True, ConditionReason::DataLost);
+    assert_condition(&world, ConditionType::DataLost, ConditionStatus::True, ConditionReason::DataLost);
 }
 
-/// It had yet to begin the cluster anew, which nobody can know any more.
+/// The source had not rebuilt the cluster yet, but the operator cannot know that.
 #[test]
-fn a_source_that_is_lost_as_soon_as_its_plan_is_begun_leaves_an_old_majority_to_people() {
+fn an_old_majority_needs_confirmation_if_the_source_is_lost_after_the_plan_starts() {
     let mut world = World::settled(3);
     for away in [world.name(0), world.name(2)] {
         world.lose_node(&away);
     }
     settle(&mut world);
     confirm(&mut world);
-    until_begun(&mut world);
+    until_plan_starts(&mut world);
     let source = world.name(1);
     world.lose_volume(&source);
     world.nodes.clear();
@@ -154,21 +158,26 @@ fn a_source_that_is_lost_as_soon_as_its_plan_is_begun_leaves_an_old_majority_to_
     assert_eq!(world.epoch.counter(), 2);
 }
 
-/// A disk that is another one than the plan was made on, or has moved on since.
+/// The source refuses the token if its volume was swapped, or has changed, since the plan was made.
 #[test]
-fn a_source_that_refuses_its_token_is_judged_anew_and_people_are_told_why() {
-    let (mut world, source) = about_to_begin();
+fn a_source_that_refuses_its_token_causes_a_new_plan_that_gives_the_reason() {
+    let (mut world, source) = about_to_rebuild();
     let first = plan_of(&world).id;
-    world.volumes.get_mut(&source).expect("it has a disk").log.last -= 1;
+    world.volumes.get_mut(&source).expect("the volume exists").log.last -= 1;
     settle(&mut world);
     let plan = plan_of(&world);
     assert!(plan.begun.is_none() && plan.id != first, "{plan:?}");
-    let status = plan
+    let names_refusal = plan
         .why
         .iter()
         .any(|why| why == "db-1 refused to rebuild the cluster: the token is for another disk");
-    assert!(status, "{:?}", plan.why);
-    holds(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::AwaitingConfirmation);
+    assert!(names_refusal, "{:?}", plan.why);
+    assert_condition(
+        &world,
+        ConditionType::Recovery,
+        ConditionStatus::True,
+        ConditionReason::AwaitingConfirmation,
+    );
     confirm(&mut world);
     world.settle();
     world.assert_at_rest();
@@ -176,17 +185,17 @@ fn a_source_that_refuses_its_token_is_judged_anew_and_people_are_told_why() {
 }
 
 #[test]
-fn a_source_whose_disk_was_emptied_is_lost() {
-    let (mut world, source) = about_to_begin();
+fn a_wiped_source_is_reported_as_data_loss() {
+    let (mut world, source) = about_to_rebuild();
     world.wipe(&source);
     settle(&mut world);
-    holds(&world, ConditionType::DataLost, ConditionStatus::True, ConditionReason::DataLost);
+    assert_condition(&world, ConditionType::DataLost, ConditionStatus::True, ConditionReason::DataLost);
 }
 
-/// Its disk may still hold what it began, and nobody else begins anything before that is known to be gone.
+/// The source's volume may still contain the rebuilt cluster, so no other recovery starts until it is known to be gone.
 #[test]
-fn a_source_whose_node_is_gone_is_waited_for_and_people_are_told() {
-    let (mut world, source) = begun_on_the_second_of_two();
+fn a_source_whose_node_is_gone_needs_manual_action() {
+    let (mut world, source) = rebuilt_from_one_of_two();
     world.lose_node(&source);
     let story = settle(&mut world);
     assert_story(

@@ -1,4 +1,4 @@
-//! How clusters are born in every way, and how they are not, told as stories.
+//! Bootstrap with each discovery method, and the cases in which the operator refuses to bootstrap.
 
 use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, Phase};
 use kvorum_core::reason::ReasonCode;
@@ -15,18 +15,21 @@ fn world(replicas: i32, bootstrap: Value) -> World {
 }
 
 #[track_caller]
-fn refused(world: &World, reason: ConditionReason, words: &str) {
-    let degraded = world.status.conditions.iter().find(|held| held.kind == ConditionType::Degraded);
-    let degraded = degraded.expect("all conditions are there");
+fn assert_refused(world: &World, reason: ConditionReason, text: &str) {
+    let degraded = world.status.conditions.iter().find(|condition| condition.kind == ConditionType::Degraded);
+    let degraded = degraded.expect("the condition is set");
     assert_eq!((degraded.status, degraded.reason), (ConditionStatus::True, reason), "{}", degraded.message);
-    assert!(degraded.message.contains(words), "{}", degraded.message);
-    let ready = world.status.conditions.iter().find(|held| held.kind == ConditionType::Ready);
-    assert_eq!(ready.map(|held| (held.status, held.reason)), Some((ConditionStatus::False, reason)));
+    assert!(degraded.message.contains(text), "{}", degraded.message);
+    let ready = world.status.conditions.iter().find(|condition| condition.kind == ConditionType::Ready);
+    assert_eq!(
+        ready.map(|condition| (condition.status, condition.reason)),
+        Some((ConditionStatus::False, reason))
+    );
     assert_eq!(world.status.phase, Some(Phase::Refused));
 }
 
-/// Until the founders run, and have to be given leave or to find each other.
-fn until_they_run(world: &mut World) {
+/// Starts the initial members. Afterwards their Pods run, and wait for a bootstrap grant or for peer discovery.
+fn start_initial_members(world: &mut World) {
     let _started = world.reconcile(1.0, true);
     let names: Vec<_> = world.pods.keys().cloned().collect();
     for name in &names {
@@ -34,46 +37,46 @@ fn until_they_run(world: &mut World) {
     }
 }
 
-/// Whoever runs the API server pays for each, once for every cluster: the start, the leave, the cluster that serves, and
-/// that nobody else can change who belongs to it.
+/// Each status update costs the API server a write. The four updates report the start, the grants, that the cluster
+/// serves, and that only the operator can change its membership.
 #[test]
-fn of_a_birth_the_status_tells_four_times() {
+fn a_bootstrap_updates_the_status_four_times() {
     for size in [1, 3] {
         let mut world = World::new(size);
-        let mut status = vec![world.status.clone()];
+        let mut statuses = vec![world.status.clone()];
         for _ in 0..20 {
             let _plan = world.reconcile(1.0, true);
-            if status.last() != Some(&world.status) {
-                status.push(world.status.clone());
+            if statuses.last() != Some(&world.status) {
+                statuses.push(world.status.clone());
             }
             world.advance_all();
         }
         world.assert_at_rest();
-        assert_eq!(status.len() - 1, 4, "{status:#?}");
+        assert_eq!(statuses.len() - 1, 4, "{statuses:#?}");
     }
 }
 
-/// The others are a cluster already, and say that it belongs to them. It is on its way, however long that takes.
+/// The other members have bootstrapped and already list the late one. It may take any time to finish.
 #[test]
-fn a_founder_that_has_yet_to_hear_of_its_cluster_has_not_failed() {
+fn an_initial_member_that_is_slow_to_bootstrap_is_not_replaced() {
     let mut world = World::new(3);
-    until_they_run(&mut world);
+    start_initial_members(&mut world);
     let _granted = world.reconcile(1.0, true);
     let late = world.name(2);
     while world.advance_all() > 0 {}
     for _ in 0..3 {
         world.wait(60);
         let mut look = world.look();
-        let volume = look
+        let directory_id = look
             .seen
             .volume(&late)
             .unwrap()
             .annotations
             .as_ref()
             .and_then(|annotations| annotations.grant.clone());
-        assert!(volume.is_some());
+        assert!(directory_id.is_some());
         let uninitialized = Uninitialized {
-            directory_id: volume,
+            directory_id,
             stage: BootstrapStage::Meeting,
             reason: "meets the others".to_owned(),
             reason_code: None,
@@ -87,12 +90,12 @@ fn a_founder_that_has_yet_to_hear_of_its_cluster_has_not_failed() {
 }
 
 #[test]
-fn one_disk_that_is_wiped_before_anybody_saw_its_cluster_founds_nothing() {
+fn a_single_member_that_is_wiped_after_its_grant_does_not_bootstrap_again() {
     let mut world = World::new(1);
-    until_they_run(&mut world);
+    start_initial_members(&mut world);
     let granted = world.reconcile(1.0, true);
     assert_eq!(granted.step.to_string(), "issue bootstrap grants to db-0");
-    // It may have formed and taken writes; the operator has not looked.
+    // The member may have bootstrapped and accepted writes before the operator observes it again.
     let only = world.name(0);
     world.advance(&only);
     world.list.clear();
@@ -105,24 +108,25 @@ fn one_disk_that_is_wiped_before_anybody_saw_its_cluster_founds_nothing() {
              volumes, then recreate it"
         )
     );
-    refused(&world, ConditionReason::FoundingDiskLost, "db-0");
-    // Nor when all of the disk is gone, and with it the mark.
+    assert_refused(&world, ConditionReason::FoundingDiskLost, "db-0");
+    // The operator also refuses if the whole PVC is gone, including its annotations.
     world.lose_volume(&only);
     world.settle();
     assert!(world.volumes.is_empty());
-    refused(&world, ConditionReason::FoundingDiskLost, "refusing to bootstrap an empty cluster");
+    assert_refused(&world, ConditionReason::FoundingDiskLost, "refusing to bootstrap an empty cluster");
 }
 
 #[test]
-fn the_only_disk_of_a_formed_cluster_is_wiped_and_the_resource_says_so() {
+fn wiping_the_only_volume_of_a_running_cluster_is_reported_as_data_loss() {
     let mut world = World::settled(1);
     let only = world.name(0);
     world.wipe(&only);
     world.leader = None;
     let story = without_syncs(world.settle());
     assert!(story.iter().all(|line| !line.contains("grant")), "{story:?}");
-    let degraded = world.status.conditions.iter().find(|held| held.reason == ConditionReason::DataLost);
-    let degraded = degraded.expect("it says that the data are lost");
+    let degraded =
+        world.status.conditions.iter().find(|condition| condition.reason == ConditionReason::DataLost);
+    let degraded = degraded.expect("a condition reports the data loss");
     assert!(
         degraded.message.contains("the volumes of db-0 are missing, empty or corrupt (cluster size 1)"),
         "{}",
@@ -131,29 +135,29 @@ fn the_only_disk_of_a_formed_cluster_is_wiped_and_the_resource_says_so() {
 }
 
 #[test]
-fn one_disk_of_three_may_die_while_the_cluster_forms_and_two_may_not() {
+fn a_bootstrap_survives_one_wiped_volume_of_three_but_not_two() {
     let mut world = World::new(3);
-    until_they_run(&mut world);
-    // It dies in the middle: all is written down, one has leave.
+    start_initial_members(&mut world);
+    // The operator crashes during the step, after it has recorded the grants and before it has issued all of them.
     let _granted = world.reconcile(0.7, true);
     let lost = world.name(1);
     world.wipe(&lost);
-    let mut twice = world.clone();
+    let mut two_wiped = world.clone();
     world.settle();
     world.assert_at_rest();
 
-    let another = twice.name(2);
-    twice.wipe(&another);
-    twice.settle();
-    refused(&twice, ConditionReason::FoundingDiskLost, "db-1, db-2");
+    let another = two_wiped.name(2);
+    two_wiped.wipe(&another);
+    two_wiped.settle();
+    assert_refused(&two_wiped, ConditionReason::FoundingDiskLost, "db-1, db-2");
 }
 
-/// Its disk can be used nowhere else, and nothing is on it yet.
+/// The volume is bound to the lost node, and has no data yet.
 #[test]
-fn a_founder_whose_node_goes_begins_on_another() {
+fn an_initial_member_whose_node_is_lost_starts_on_another_node() {
     for has_grant in [false, true] {
         let mut world = World::new(3);
-        until_they_run(&mut world);
+        start_initial_members(&mut world);
         if has_grant {
             let _granted = world.reconcile(0.7, true);
         }
@@ -170,21 +174,21 @@ fn a_founder_whose_node_goes_begins_on_another() {
 }
 
 #[test]
-fn the_only_founder_whose_node_goes_after_it_had_leave_founds_nothing_elsewhere() {
+fn a_single_member_whose_node_is_lost_after_its_grant_does_not_bootstrap_again() {
     let mut world = World::new(1);
-    until_they_run(&mut world);
+    start_initial_members(&mut world);
     let _granted = world.reconcile(1.0, true);
     let only = world.name(0);
     world.lose_node(&only);
     world.settle();
-    refused(&world, ConditionReason::FoundingDiskLost, "db-0");
+    assert_refused(&world, ConditionReason::FoundingDiskLost, "db-0");
     assert!(world.volumes.contains_key(&only), "the node may come back");
 }
 
 #[test]
-fn a_founder_that_is_restarted_gets_leave_again() {
+fn a_restarted_initial_member_gets_its_grant_again() {
     let mut world = World::new(3);
-    until_they_run(&mut world);
+    start_initial_members(&mut world);
     let _granted = world.reconcile(1.0, true);
     let restarted = world.name(2);
     world.kill(&restarted);
@@ -193,19 +197,19 @@ fn a_founder_that_is_restarted_gets_leave_again() {
 }
 
 #[test]
-fn to_wait_for_what_was_started_is_told_with_the_start() {
+fn the_status_reports_the_wait_for_the_initial_members_when_it_starts_them() {
     let mut world = World::new(3);
     let _started = world.reconcile(1.0, true);
-    let status = world.status.operation.clone().expect("it is told");
-    assert_eq!(status.waiting_on.as_deref(), Some("db-0, db-1, db-2 to start"));
+    let operation = world.status.operation.clone().expect("the status has an operation");
+    assert_eq!(operation.waiting_on.as_deref(), Some("db-0, db-1, db-2 to start"));
     let _waits = world.reconcile(1.0, true);
     world.advance(&world.name(1));
     let _waits = world.reconcile(1.0, true);
-    assert_eq!(world.status.operation, Some(status));
+    assert_eq!(world.status.operation, Some(operation));
 }
 
 #[test]
-fn the_operator_runs_a_discovery_service_until_the_cluster_is_formed() {
+fn the_operator_runs_a_discovery_service_until_bootstrap_completes() {
     let mut world = world(3, json!({ "discovery": { "service": {} } }));
     assert_story(
         &world.settle(),
@@ -225,7 +229,7 @@ fn the_operator_runs_a_discovery_service_until_the_cluster_is_formed() {
     assert_eq!(world.status.founding, None);
     let tokens: Vec<_> = world.registered.keys().map(String::as_str).collect();
     assert_eq!(tokens, ["http://db-discovery.prod.svc:8087/uid-1-1"]);
-    // From now on members join through the cluster itself.
+    // Later members join through the cluster, and do not register with the discovery service.
     world.spec.replicas = 4;
     world.settle();
     world.assert_at_rest();
@@ -233,11 +237,11 @@ fn the_operator_runs_a_discovery_service_until_the_cluster_is_formed() {
 }
 
 #[test]
-fn the_token_is_latched_before_it_is_used() {
+fn the_discovery_token_is_recorded_in_the_status_before_it_is_used() {
     let mut world = world(3, json!({ "discovery": { "service": {} } }));
     let planned = world.reconcile(0.0, true);
     assert_eq!(planned.step.kind(), "ServeDiscovery");
-    let founding = world.status.founding.clone().expect("it is written down");
+    let founding = world.status.founding.clone().expect("the status records the bootstrap");
     assert_eq!(founding.attempt, 1);
     assert_eq!(founding.by.as_deref(), Some("http://db-discovery.prod.svc:8087/uid-1-1"));
 }
@@ -249,9 +253,9 @@ fn a_disk_that_is_lost_on_the_way_makes_all_begin_again_with_a_new_token() {
         let _plan = world.reconcile(1.0, true);
     }
     let names: Vec<_> = world.pods.keys().cloned().collect();
-    // They run, and two of the three have registered.
+    // All three Pods run, and two of the members have registered.
     for name in names.iter().chain(&names[..2]) {
-        assert!(world.advance(name), "{name} does not go on");
+        assert!(world.advance(name), "{name} makes no progress");
     }
     world.wipe(&names[0]);
     let story = world.settle();
@@ -262,9 +266,9 @@ fn a_disk_that_is_lost_on_the_way_makes_all_begin_again_with_a_new_token() {
     assert!(world.registered.contains_key("http://db-discovery.prod.svc:8087/uid-1-2"));
 }
 
-/// With one member there is nobody to tell that nothing was formed.
+/// No other member can confirm that the cluster was never bootstrapped.
 #[test]
-fn one_member_with_a_discovery_service_does_not_begin_again_once_it_had_leave() {
+fn a_single_member_with_a_discovery_service_does_not_start_over_after_its_grant() {
     let mut world = world(1, json!({ "discovery": { "service": {} } }));
     let only = world.name(0);
     while world.reconcile(1.0, true).step.kind() != "Grant" {
@@ -272,11 +276,11 @@ fn one_member_with_a_discovery_service_does_not_begin_again_once_it_had_leave() 
     }
     world.wipe(&only);
     world.settle();
-    refused(&world, ConditionReason::FoundingDiskLost, "db-0");
+    assert_refused(&world, ConditionReason::FoundingDiskLost, "db-0");
 }
 
 #[test]
-fn the_discovery_service_may_die_on_the_way() {
+fn a_bootstrap_survives_a_crash_of_the_discovery_service() {
     let mut world = world(3, json!({ "discovery": { "service": {} } }));
     for _ in 0..2 {
         let _plan = world.reconcile(1.0, true);
@@ -288,26 +292,27 @@ fn the_discovery_service_may_die_on_the_way() {
     world.assert_at_rest();
 }
 
-/// Its image cannot be had, or no node takes it: the document is corrected, and nobody has to delete anything.
+/// The image cannot be pulled, or the Pod fits on no node. The user only has to fix the spec, and deletes nothing.
 #[test]
-fn a_discovery_service_that_does_not_come_to_run_is_made_again_from_a_corrected_spec() {
-    let unfit = "0/3 nodes are available: 3 node(s) didn't match Pod's node affinity/selector".to_owned();
+fn a_discovery_service_that_cannot_start_is_recreated_when_the_spec_is_fixed() {
+    let unschedulable =
+        "0/3 nodes are available: 3 node(s) didn't match Pod's node affinity/selector".to_owned();
     for state in [
         PodState::Failing { detail: "ImagePullBackOff: not found".to_owned() },
-        PodState::Starting { detail: unfit },
+        PodState::Starting { detail: unschedulable },
     ] {
         let mut world = world(3, json!({ "discovery": { "service": {} } }));
         (world.spec.image, world.spec.pod.node_selector) =
-            (Some("kvorum:typo".to_owned()), [node("gpu")].into());
+            (Some("kvorum:typo".to_owned()), [node_label("gpu")].into());
         let _served = world.reconcile(1.0, true);
         let (PodState::Failing { detail } | PodState::Starting { detail }) = state.clone() else {
-            panic!("it runs");
+            panic!("the state has no detail");
         };
-        world.service.as_mut().expect("it is made").state = state;
+        world.service.as_mut().expect("the service exists").state = state;
         let waits = format!("waits for the discovery service: {detail}");
         assert_eq!(world.settle(), [waits]);
-        let status = world.status.operation.clone().and_then(|operation| operation.waiting_on);
-        assert_eq!(status, Some(format!("the discovery service: {detail}")));
+        let waiting_on = world.status.operation.clone().and_then(|operation| operation.waiting_on);
+        assert_eq!(waiting_on, Some(format!("the discovery service: {detail}")));
 
         (world.spec.image, world.spec.pod.node_selector) = (None, Default::default());
         let story = world.settle();
@@ -316,19 +321,18 @@ fn a_discovery_service_that_does_not_come_to_run_is_made_again_from_a_corrected_
     }
 }
 
-fn node(kind: &str) -> (String, String) {
+fn node_label(kind: &str) -> (String, String) {
     ("kind".to_owned(), kind.to_owned())
 }
 
-/// A service that runs serves on, whatever of the spec changes that is no matter to the members.
 #[test]
-fn a_discovery_service_that_runs_is_left_alone_until_it_is_for_another_number_of_members() {
+fn a_running_discovery_service_is_recreated_only_if_the_replica_count_changes() {
     let mut world = world(3, json!({ "discovery": { "service": {} } }));
     let _served = world.reconcile(1.0, true);
-    world.spec.pod.node_selector = [node("fast")].into();
+    world.spec.pod.node_selector = [node_label("fast")].into();
     let before = world.clone().settle();
     assert!(before[0].starts_with("start initial members db-0, db-1, db-2"), "{before:#?}");
-    // No disk is there that would say for how many the cluster is to begin.
+    // No volume exists yet that records the initial cluster size.
     world.spec.replicas = 5;
     let story = world.settle();
     assert!(story[0].starts_with("stop the discovery service"), "{story:#?}");
@@ -337,31 +341,31 @@ fn a_discovery_service_that_runs_is_left_alone_until_it_is_for_another_number_of
 }
 
 #[test]
-fn a_token_of_others_is_looked_at_before_it_is_used() {
+fn an_external_discovery_token_is_checked_before_it_is_used() {
     let url = "http://10.0.0.9:8087/abc";
     let mut world = world(3, json!({ "discovery": { "url": url } }));
     world.token = Some(TokenState::Unknown);
     world.settle();
-    refused(&world, ConditionReason::DiscoveryTokenUnknown, url);
+    assert_refused(&world, ConditionReason::DiscoveryTokenUnknown, url);
     world.token = Some(TokenState::Bad { text: "three".to_owned() });
     world.settle();
-    refused(&world, ConditionReason::DiscoverySizeWrong, "is \"three\", expected 3");
+    assert_refused(&world, ConditionReason::DiscoverySizeWrong, "is \"three\", expected 3");
     world.token = Some(TokenState::Size(5));
     world.settle();
-    refused(&world, ConditionReason::DiscoverySizeWrong, "is for 5 members, spec.replicas is 3");
-    assert!(world.volumes.is_empty() && world.pods.is_empty(), "a member was begun");
+    assert_refused(&world, ConditionReason::DiscoverySizeWrong, "is for 5 members, spec.replicas is 3");
+    assert!(world.volumes.is_empty() && world.pods.is_empty(), "a member was created");
     world.token = Some(TokenState::Size(3));
     world.settle();
     world.assert_at_rest();
     assert_eq!(world.registered[url].len(), 3);
 }
 
-/// The operator need not be let in where the members are.
+/// The discovery service may accept the members although it denies the operator.
 #[test]
-fn what_a_founder_still_looks_for_after_a_minute_is_told() {
+fn the_status_reports_a_peer_discovery_that_takes_more_than_a_minute() {
     let mut world = world(3, json!({ "discovery": { "url": "http://10.0.0.9:8087/abc" } }));
     world.token = Some(TokenState::Silent { detail: "403 Forbidden".to_owned() });
-    until_they_run(&mut world);
+    start_initial_members(&mut world);
     let soon = world.reconcile(1.0, true);
     world.wait(61);
     let late = world.reconcile(1.0, true);
@@ -370,20 +374,19 @@ fn what_a_founder_still_looks_for_after_a_minute_is_told() {
     assert_eq!(late, "db-0 to discover its peers: it has yet to register");
 }
 
-/// It was there when they registered, and nobody needs it any more.
 #[test]
-fn a_token_that_goes_when_all_have_met_holds_nobody_up() {
+fn a_token_that_disappears_after_the_members_have_started_does_not_block_bootstrap() {
     let mut world = world(3, json!({ "discovery": { "url": "http://10.0.0.9:8087/abc" } }));
     world.token = Some(TokenState::Size(3));
-    until_they_run(&mut world);
+    start_initial_members(&mut world);
     world.token = Some(TokenState::Unknown);
     world.settle();
     world.assert_at_rest();
 }
 
 #[test]
-fn what_members_say_of_a_failure_becomes_one_reason() {
-    let story = [
+fn each_discovery_error_of_a_member_maps_to_a_condition_reason() {
+    let cases = [
         ("discovery: cluster is full", ReasonCode::DiscoveryTokenUsed, ConditionReason::DiscoveryTokenUsed),
         (
             "discovery: found duplicate id",
@@ -398,21 +401,21 @@ fn what_members_say_of_a_failure_becomes_one_reason() {
             ConditionReason::FoundingRefused,
         ),
     ];
-    for (words, code, reason) in story {
+    for (text, code, reason) in cases {
         let mut world = world(3, json!({ "discovery": { "url": "http://10.0.0.9:8087/abc" } }));
         let _started = world.reconcile(1.0, true);
-        let said = format!("failed to join discovery cluster ({words}): http://10.0.0.9:8087/abc");
+        let message = format!("failed to join discovery cluster ({text}): http://10.0.0.9:8087/abc");
         let name = world.name(1);
-        world.refused.insert(name, (code, said.clone()));
+        world.refused.insert(name, (code, message.clone()));
         let story = world.settle();
-        assert!(story.iter().all(|line| !line.contains("grant")), "{words}: {story:?}");
-        refused(&world, reason, &format!("db-1 cannot bootstrap: {said}"));
-        assert!(world.list.is_empty(), "{words}: a cluster was formed");
+        assert!(story.iter().all(|line| !line.contains("grant")), "{text}: {story:?}");
+        assert_refused(&world, reason, &format!("db-1 cannot bootstrap: {message}"));
+        assert!(world.list.is_empty(), "{text}: a cluster was formed");
     }
 }
 
 #[test]
-fn what_may_pass_is_tried_again_by_and_by() {
+fn a_bootstrap_error_that_may_be_temporary_is_retried_later() {
     let records = (
         json!({ "srv": { "own": {} } }),
         "SRV records of db-members.prod.svc list 2 members (a,b), 3 would be right, and that did not change",
@@ -428,15 +431,15 @@ fn what_may_pass_is_tried_again_by_and_by() {
          spec.pod.extraArgs",
         ConditionReason::FoundingRefused,
     );
-    for (way, said, code, way_out, reason) in [records, user] {
-        let mut world = world(3, way);
+    for (method, message, code, advice, reason) in [records, user] {
+        let mut world = world(3, method);
         let _started = world.reconcile(1.0, true);
         let name = world.name(2);
-        world.refused.insert(name.clone(), (code, said.to_owned()));
+        world.refused.insert(name.clone(), (code, message.to_owned()));
         let story = world.settle();
         let last = story.last().expect("a story");
-        assert!(last.starts_with(&format!("waits for manual action: {way_out}; next retry at")), "{last}");
-        refused(&world, reason, said);
+        assert!(last.starts_with(&format!("waits for manual action: {advice}; next retry at")), "{last}");
+        assert_refused(&world, reason, message);
         world.wait(61);
         let again = world.reconcile(1.0, true);
         assert_eq!(again.step.to_string(), "stop db-2");
@@ -446,9 +449,9 @@ fn what_may_pass_is_tried_again_by_and_by() {
     }
 }
 
-/// Nothing was ever formed on them, for they never had leave.
+/// The volumes never had a bootstrap grant, so they cannot contain a cluster.
 #[test]
-fn disks_of_a_birth_that_was_given_up_are_not_in_the_way() {
+fn volumes_of_an_abandoned_bootstrap_do_not_block_a_new_one() {
     let mut world = world(3, json!({ "discovery": { "url": "http://10.0.0.9:8087/abc" } }));
     let _started = world.reconcile(1.0, true);
     world.pods.clear();
@@ -461,17 +464,19 @@ fn disks_of_a_birth_that_was_given_up_are_not_in_the_way() {
     assert_eq!(voters, ["db-3", "db-4", "db-5"]);
 }
 
-fn ways() -> [Value; 3] {
+fn bootstrap_methods() -> [Value; 3] {
     [json!({ "static": {} }), json!({ "discovery": { "service": {} } }), json!({ "srv": { "own": {} } })]
 }
 
-/// Before, in the middle of, and after each step; its status may be lost, too.
+/// The operator crashes before, during or after each step. Its status update may be lost too.
 #[test]
-fn the_operator_may_die_at_any_step_of_a_birth() {
-    for (way, replicas) in ways().into_iter().flat_map(|way| [(way.clone(), 1), (way, 3)]) {
+fn a_bootstrap_survives_an_operator_crash_at_any_step() {
+    for (method, replicas) in
+        bootstrap_methods().into_iter().flat_map(|method| [(method.clone(), 1), (method, 3)])
+    {
         for crash_at in 0..12 {
             for (part, published) in [(0.0, true), (0.3, true), (0.6, true), (1.0, true), (0.0, false)] {
-                let mut world = world(replicas, way.clone());
+                let mut world = world(replicas, method.clone());
                 for step in 0..12 {
                     let crashes = step == crash_at;
                     let _plan = world.reconcile(if crashes { part } else { 1.0 }, !crashes || published);
@@ -485,17 +490,17 @@ fn the_operator_may_die_at_any_step_of_a_birth() {
     }
 }
 
-/// The model has it that never a second cluster is formed.
+/// The model asserts that no second cluster is ever bootstrapped.
 #[test]
-fn one_disk_of_three_may_die_at_any_moment_of_a_birth() {
-    for way in ways() {
-        for (dies_at, ordinal) in (1..12).flat_map(|at| [(at, 0), (at, 2)]) {
+fn a_bootstrap_survives_one_wiped_volume_of_three_at_any_step() {
+    for method in bootstrap_methods() {
+        for (wipe_at, ordinal) in (1..12).flat_map(|at| [(at, 0), (at, 2)]) {
             for part in [0.3, 1.0] {
-                let mut world = world(3, way.clone());
+                let mut world = world(3, method.clone());
                 for step in 0..12 {
-                    let _plan = world.reconcile(if step + 1 == dies_at { part } else { 1.0 }, true);
+                    let _plan = world.reconcile(if step + 1 == wipe_at { part } else { 1.0 }, true);
                     let member = world.name(ordinal);
-                    if step == dies_at && world.volumes.contains_key(&member) {
+                    if step == wipe_at && world.volumes.contains_key(&member) {
                         world.wipe(&member);
                     }
                     world.advance_all();
@@ -508,13 +513,13 @@ fn one_disk_of_three_may_die_at_any_moment_of_a_birth() {
 }
 
 #[test]
-fn a_founder_whose_volume_is_gone_gets_another() {
+fn an_initial_member_whose_volume_is_lost_gets_a_new_one() {
     let mut world = World::new(3);
     while world.volumes.len() < 3 {
         let _plan = world.reconcile(1.0, true);
     }
     let name = world.name(1);
-    world.volumes.get_mut(&name).expect("it has a disk").state = VolumeState::Lost;
+    world.volumes.get_mut(&name).expect("the volume exists").state = VolumeState::Lost;
     world.lose_pod(&name);
     world.settle();
     world.assert_at_rest();

@@ -1,4 +1,4 @@
-//! What people do to the membership themselves, told as stories.
+//! Membership changes that the user makes by hand. A stranger is a member that the operator does not manage.
 
 use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, Phase};
 use kvorum_core::types::MemberId;
@@ -11,10 +11,10 @@ use crate::step::Step;
 
 const STRANGER: MemberId = MemberId(0xf0);
 
-const HANDS_OFF: &str = "rests: found unmanaged members: stranger (http://10.0.0.9:2380); until you remove them, the \
-     operator adds no members and removes only members that lost their volume";
+const RESTS_FOR_STRANGER: &str = "rests: found unmanaged members: stranger (http://10.0.0.9:2380); until you remove them, \
+     the operator adds no members and removes only members that lost their volume";
 
-/// Somebody adds a member by hand, and it serves.
+/// Adds a healthy member that the operator does not manage.
 pub(super) fn a_stranger_joins(world: &mut World) {
     world.list.push(Listed {
         id: STRANGER,
@@ -32,13 +32,13 @@ pub(super) fn a_stranger_leaves(world: &mut World) {
     world.changed();
 }
 
-/// Somebody removes a member by hand.
+/// Removes the second member without the operator.
 pub(super) fn a_member_leaves(world: &mut World) {
     world.list.remove(1);
     world.changed();
 }
 
-/// Three members at rest, and a stranger.
+/// Returns a settled cluster of three members and a stranger.
 fn with_a_stranger() -> World {
     let mut world = World::settled(3);
     a_stranger_joins(&mut world);
@@ -46,23 +46,24 @@ fn with_a_stranger() -> World {
 }
 
 #[track_caller]
-fn drifts(world: &World, status: ConditionStatus) {
-    let held = world.status.conditions.iter().find(|held| held.kind == ConditionType::MembershipDrift);
-    let held = held.expect("the condition is there");
-    assert_eq!(held.status, status, "{}", held.message);
+fn assert_drift(world: &World, status: ConditionStatus) {
+    let condition =
+        world.status.conditions.iter().find(|condition| condition.kind == ConditionType::MembershipDrift);
+    let condition = condition.expect("the condition is set");
+    assert_eq!(condition.status, status, "{}", condition.message);
 }
 
 #[test]
-fn a_member_that_was_added_by_hand_is_counted_and_left_alone() {
+fn an_unmanaged_member_counts_as_a_voter_and_is_left_alone() {
     let mut world = with_a_stranger();
     world.spec.replicas = 5;
-    assert_story(&world.settle(), HANDS_OFF);
+    assert_story(&world.settle(), RESTS_FOR_STRANGER);
     assert_eq!(world.status.phase, Some(Phase::Degraded));
-    drifts(&world, ConditionStatus::True);
+    assert_drift(&world, ConditionStatus::True);
     assert_eq!((world.status.replicas, world.status.ready_members.as_deref()), (4, Some("3/5")));
-    let ready = world.status.conditions.iter().find(|held| held.kind == ConditionType::Ready);
-    assert_eq!(ready.map(|held| held.reason), Some(ConditionReason::MembershipDrift));
-    // It counts: while it is away no other may go.
+    let ready = world.status.conditions.iter().find(|condition| condition.kind == ConditionType::Ready);
+    assert_eq!(ready.map(|condition| condition.reason), Some(ConditionReason::MembershipDrift));
+    // The stranger counts toward the quorum, so no other member is restarted while it is down.
     world.spec.snapshot_count = 500;
     world.strangers.clear();
     let story = without_syncs(world.settle());
@@ -72,40 +73,40 @@ fn a_member_that_was_added_by_hand_is_counted_and_left_alone() {
     world.strangers.insert(STRANGER);
     let story = without_syncs(world.settle());
     assert!(story.iter().any(|line| line.starts_with("stop db-")), "{story:?}");
-    // What was asked for is done when the stranger has gone.
+    // The scale-out proceeds once the stranger is removed.
     a_stranger_leaves(&mut world);
     world.settle();
     world.assert_at_rest();
-    drifts(&world, ConditionStatus::False);
+    assert_drift(&world, ConditionStatus::False);
 }
 
-/// Kubernetes asks nobody else before it takes a member from its node.
+/// Kubernetes checks only the PodDisruptionBudget before it evicts a member.
 #[test]
-fn a_member_that_was_added_by_hand_counts_in_what_a_drain_may_take() {
+fn the_disruption_budget_accounts_for_an_unmanaged_member() {
     let mut world = with_a_stranger();
-    let kept = |world: &mut World| {
+    let min_available = |world: &mut World| {
         world.connect();
         let observed = world.observe();
         let effective = EffectiveSpec::of(&observed);
         crate::plan::owned_resources(&effective, &observed).min_available
     };
-    assert_eq!(kept(&mut world), 2);
-    // Of four voters three are needed, and it does not serve.
+    assert_eq!(min_available(&mut world), 2);
+    // The quorum is three of four voters, and the stranger is down.
     world.strangers.clear();
-    assert_eq!(kept(&mut world), 3);
+    assert_eq!(min_available(&mut world), 3);
     a_stranger_leaves(&mut world);
-    assert_eq!(kept(&mut world), 2);
-    // Nor may the only one of ours go where another cannot serve without it.
+    assert_eq!(min_available(&mut world), 2);
+    // The only managed member must not be evicted either, because the stranger has no quorum without it.
     let mut world = World::settled(1);
     a_stranger_joins(&mut world);
-    assert_eq!(kept(&mut world), 1);
+    assert_eq!(min_available(&mut world), 1);
     a_stranger_leaves(&mut world);
-    assert_eq!(kept(&mut world), 0);
+    assert_eq!(min_available(&mut world), 0);
 }
 
-/// Whoever changes the membership by hand is not to be surprised by another hand.
+/// A user who changes the membership by hand does not expect the operator to change it too.
 #[test]
-fn nobody_who_may_come_back_is_replaced_while_a_stranger_is_there() {
+fn an_unreachable_member_is_not_replaced_while_an_unmanaged_member_exists() {
     let mut world = with_a_stranger();
     let away = world.name(2);
     world.cut_off(&away);
@@ -118,15 +119,15 @@ fn nobody_who_may_come_back_is_replaced_while_a_stranger_is_there() {
     world.assert_at_rest();
 }
 
-/// It only counts against the majority. Another comes when the stranger has gone.
+/// A voter without data only raises the quorum. Its replacement is added once the stranger is removed.
 #[test]
-fn a_member_whose_disk_is_lost_leaves_while_a_stranger_is_there() {
+fn a_member_without_a_volume_is_removed_although_an_unmanaged_member_exists() {
     let mut world = with_a_stranger();
     let lost = world.name(2);
     world.lose_volume(&lost);
     let story = without_syncs(world.settle());
     assert_eq!(story[0], "remove member db-2: db-2 has failed: its volume is missing");
-    assert_eq!(story.last().map(String::as_str), Some(HANDS_OFF));
+    assert_eq!(story.last().map(String::as_str), Some(RESTS_FOR_STRANGER));
     assert_eq!((world.voters(), world.serving_voters()), (3, 3));
     a_stranger_leaves(&mut world);
     world.settle();
@@ -134,7 +135,7 @@ fn a_member_whose_disk_is_lost_leaves_while_a_stranger_is_there() {
 }
 
 #[test]
-fn without_a_stranger_that_counted_a_majority_may_be_gone() {
+fn a_crashed_member_is_restarted_when_a_down_unmanaged_member_costs_the_quorum() {
     let mut world = with_a_stranger();
     world.strangers.clear();
     let lost = world.name(2);
@@ -145,7 +146,7 @@ fn without_a_stranger_that_counted_a_majority_may_be_gone() {
 }
 
 #[test]
-fn a_member_that_was_removed_by_hand_is_followed_by_another() {
+fn a_member_that_was_removed_by_hand_is_replaced() {
     let mut world = World::settled(3);
     a_member_leaves(&mut world);
     assert_story(
@@ -165,14 +166,14 @@ fn a_member_that_was_removed_by_hand_is_followed_by_another() {
     world.assert_at_rest();
 }
 
-/// A founder that is known by its identity alone, and has not told it yet, is not taken for one that
-/// has left: it is neither stopped nor is its disk given up.
+/// Only its member ID could match db-1 to the member list, and it has not reported that ID yet. The operator neither stops
+/// it nor releases its volume.
 #[test]
-fn a_founder_that_has_not_said_who_it_is_is_not_taken_for_one_that_left() {
+fn an_initial_member_with_an_unknown_id_is_not_treated_as_removed() {
     let mut world = World::settled(3);
-    let silent = world.name(1);
+    let unidentified = world.name(1);
     world.list[1].peer_urls = vec!["http://m1.cluster.test:2380".to_owned()];
-    world.volumes.get_mut(&silent).expect("it has a disk").annotations.member_id = None;
+    world.volumes.get_mut(&unidentified).expect("the volume exists").annotations.member_id = None;
     world.status.members.clear();
     let kept = world.volumes.clone();
     for _ in 0..5 {

@@ -1,28 +1,33 @@
-//! The majority is gone, and the best that is left is a disk of which only a part can be read.
+//! Recovery from quorum loss when the best surviving volume is only partly readable.
 
 use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, RecoveryVerdict};
 
-use super::begun::{about_to_begin, begun_while_the_others_are_away};
+use super::begun::{about_to_rebuild, rebuilt_without_the_others};
 use super::model::World;
-use super::recovery::{confirm, holds, lose_volumes, plan_of, settle, voters};
+use super::recovery::{assert_condition, confirm, lose_volumes, plan_of, settle, voters};
 
-/// Its disk is damaged, and its log can be read up to this entry.
+/// Damages the member's volume, so that its log is readable only up to the entry `last`.
 fn damage(world: &mut World, ordinal: u32, last: u64) {
     let name = world.name(ordinal);
     world.readable.insert(name.clone(), last);
     world.unfit.insert(name);
 }
 
-/// Of one and of two members nothing else would be in doubt.
+/// With one or two members, the damage is the only reason why the recovery may lose data.
 #[test]
-fn what_can_be_read_of_the_only_disk_that_is_left_begins_anew_when_a_person_agrees() {
+fn a_damaged_last_volume_is_the_source_after_confirmation() {
     let cases: [(i32, u32, &[u32]); 3] = [(1, 0, &[]), (2, 1, &[0]), (3, 1, &[0, 2])];
     for (replicas, damaged, others) in cases {
         let mut world = World::settled(replicas);
         damage(&mut world, damaged, 30_000);
         lose_volumes(&mut world, others);
         settle(&mut world);
-        holds(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::AwaitingConfirmation);
+        assert_condition(
+            &world,
+            ConditionType::Recovery,
+            ConditionStatus::True,
+            ConditionReason::AwaitingConfirmation,
+        );
         let plan = plan_of(&world);
         let source = format!("db-{damaged}");
         assert_eq!((&plan.source, plan.verdict), (&source, RecoveryVerdict::LossPossible));
@@ -36,9 +41,9 @@ fn what_can_be_read_of_the_only_disk_that_is_left_begins_anew_when_a_person_agre
     }
 }
 
-/// Whoever would rather have an empty cluster says so of this very one.
+/// The confirmation must name the ID of the cluster whose data is discarded.
 #[test]
-fn what_can_be_read_of_a_damaged_disk_may_be_given_up() {
+fn a_damaged_last_volume_can_be_discarded_for_an_empty_cluster() {
     let mut world = World::settled(1);
     damage(&mut world, 0, 30_000);
     settle(&mut world);
@@ -49,11 +54,11 @@ fn what_can_be_read_of_a_damaged_disk_may_be_given_up() {
 }
 
 #[test]
-fn a_damaged_disk_that_reaches_further_than_a_whole_one_begins_anew_when_a_person_names_it() {
+fn a_damaged_volume_with_a_longer_log_is_the_source_only_if_the_user_names_it() {
     let mut world = World::settled(3);
     damage(&mut world, 0, 49_995);
-    let whole = world.name(1);
-    world.volumes.get_mut(&whole).expect("it has a disk").log.last -= 10;
+    let intact = world.name(1);
+    world.volumes.get_mut(&intact).expect("the volume exists").log.last -= 10;
     lose_volumes(&mut world, &[2]);
     settle(&mut world);
     let plan = plan_of(&world);
@@ -71,35 +76,41 @@ fn a_damaged_disk_that_reaches_further_than_a_whole_one_begins_anew_when_a_perso
     assert_eq!(voters(&world), ["db-0", "db-3", "db-4"]);
 }
 
-/// Nobody is waited for without end who says nothing: a person may name the damaged disk, or say who is lost.
+/// An unresponsive member does not block the recovery forever. The user can name the damaged volume as the source, or
+/// declare the member lost.
 #[test]
-fn a_damaged_disk_may_be_named_while_another_member_is_silent() {
+fn a_damaged_volume_can_be_named_as_source_while_another_member_is_unreachable() {
     let mut world = World::settled(3);
     damage(&mut world, 0, 30_000);
     lose_volumes(&mut world, &[1]);
-    let silent = world.name(2);
-    world.cut_off.insert(silent);
+    let unreachable = world.name(2);
+    world.cut_off.insert(unreachable);
     settle(&mut world);
     world.wait(60);
     world.settle();
-    holds(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::RecoveryRefused);
+    assert_condition(
+        &world,
+        ConditionType::Recovery,
+        ConditionStatus::True,
+        ConditionReason::RecoveryRefused,
+    );
     world.spec.recovery.source = Some("db-0".to_owned());
     world.settle();
     assert_eq!(plan_of(&world).source, "db-0");
 }
 
-/// What was begun anew was damaged before others had joined it.
+/// The source of a recovery is damaged before any other member has joined the rebuilt cluster.
 #[test]
-fn a_damaged_disk_of_a_later_life_is_told_beside_a_whole_one_of_the_life_before() {
-    let (mut world, source) = begun_while_the_others_are_away(3);
+fn a_plan_from_an_earlier_epoch_mentions_a_damaged_volume_of_a_later_one() {
+    let (mut world, source) = rebuilt_without_the_others(3);
     damage(&mut world, 1, 50_000);
     world.nodes.clear();
     let story = settle(&mut world);
     assert!(story.last().is_some_and(|last| last.contains("confirm-recovery")), "{story:#?}");
     let plan = plan_of(&world);
     assert_ne!(plan.source, source.to_string());
-    let status = |why: &String| why.starts_with("the volume of db-1 has the later epoch 1-");
-    assert!(plan.why.iter().any(status), "{:#?}", plan.why);
+    let names_later_epoch = |why: &String| why.starts_with("the volume of db-1 has the later epoch 1-");
+    assert!(plan.why.iter().any(names_later_epoch), "{:#?}", plan.why);
     world.spec.recovery.source = Some(source.to_string());
     world.settle();
     assert_eq!(plan_of(&world).source, source.to_string());
@@ -109,10 +120,10 @@ fn a_damaged_disk_of_a_later_life_is_told_beside_a_whole_one_of_the_life_before(
     assert_eq!(world.epoch.counter(), 2);
 }
 
-/// It was whole when the plan was made, and is read again before anything is done to it.
+/// The volume was intact when the plan was made. The source reads it again before it changes anything.
 #[test]
-fn damage_that_the_source_finds_when_it_is_to_begin_is_told_and_a_person_asked_again() {
-    let (mut world, _source) = about_to_begin();
+fn damage_that_the_source_finds_before_rebuilding_needs_a_new_confirmation() {
+    let (mut world, _source) = about_to_rebuild();
     let first = plan_of(&world).id;
     damage(&mut world, 1, 40_000);
     settle(&mut world);

@@ -168,12 +168,12 @@ fn an_unreachable_voter_gives_its_quota_to_its_successor() {
 #[test]
 fn an_unreachable_voter_gets_its_quota_back_from_a_successor_without_a_volume() {
     let mut namespace = Namespace::new(World::settled(3), 3);
-    let sick = namespace.world.name(1);
+    let unreachable = namespace.world.name(1);
     namespace.world.spec.replacement.unhealthy_after_seconds = 30;
     namespace.world.spec.storage.size = "500Gi".to_owned();
-    namespace.world.cut_off(&sick);
+    namespace.world.cut_off(&unreachable);
     let _plan = namespace.run();
-    namespace.world.come_back(&sick);
+    namespace.world.come_back(&unreachable);
     namespace.assert_settles_with(&[0, 1, 2]);
 }
 
@@ -365,7 +365,8 @@ fn a_new_pod_is_not_blamed_for_an_earlier_outage() {
 #[test]
 fn a_grown_volume_restarts_its_member() {
     let world = World::settled(3);
-    let (mut observed, member) = (world.observe(), world.name(1));
+    let mut observed = world.observe();
+    let member = world.name(1);
     observed.pod_mut(&member).unwrap().quota_outdated = true;
     let plan = plan(&observed);
     assert_eq!(plan.step, Step::Stop { member });
@@ -373,7 +374,7 @@ fn a_grown_volume_restarts_its_member() {
 }
 
 #[test]
-fn the_corrupt_alarm_asks_for_manual_action_and_holds_a_rolling_update() {
+fn the_corrupt_alarm_asks_for_manual_action_and_blocks_a_rolling_update() {
     let mut observed = World::settled(3).observe();
     for (_, response) in observed.responses_mut() {
         let Response::Running(status) = response else { panic!("{response:?}") };

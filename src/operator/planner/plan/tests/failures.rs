@@ -1,4 +1,4 @@
-//! Members that fail and are replaced, and members that move, told as stories.
+//! Replacement of members that have failed, or that the user asks to replace.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ fn then_replaced(first: &str) -> String {
 }
 
 #[test]
-fn a_member_whose_disk_is_gone_is_replaced_at_once() {
+fn a_member_whose_volume_is_missing_is_replaced_at_once() {
     let mut world = World::settled(3);
     let lost = world.name(1);
     world.lose_volume(&lost);
@@ -35,13 +35,13 @@ fn a_member_whose_disk_is_gone_is_replaced_at_once() {
         ),
     );
     world.assert_at_rest();
-    let replaced: Vec<_> = world.status.replaced.iter().map(|status| &*status.member).collect();
+    let replaced: Vec<_> = world.status.replaced.iter().map(|entry| &*entry.member).collect();
     assert_eq!(replaced, ["db-1"]);
 }
 
-/// Its disk is left as it is, even where disks of members that leave are deleted.
+/// The volume is kept even if `onScaleIn` is `Delete`.
 #[test]
-fn a_member_with_a_corrupt_disk_is_replaced_and_its_disk_kept() {
+fn a_corrupt_member_is_replaced_and_its_volume_is_quarantined() {
     let mut world = World::settled(3);
     world.spec.storage.retention.on_scale_in = RetentionPolicy::Delete;
     let corrupt = world.name(2);
@@ -67,7 +67,7 @@ fn the_leader_fails_and_is_replaced() {
 }
 
 #[test]
-fn a_member_without_contact_is_replaced_after_a_while_and_not_before() {
+fn an_unreachable_member_is_replaced_only_after_the_timeout() {
     let mut world = World::settled(3);
     let away = world.name(2);
     world.cut_off.insert(away);
@@ -79,7 +79,7 @@ fn a_member_without_contact_is_replaced_after_a_while_and_not_before() {
         waits.starts_with("waits for db-2 to recover; it will be replaced at 1970-01-01T00:05:"),
         "{waits}"
     );
-    let member = world.status.members.iter().find(|member| member.name == "db-2").expect("it is shown");
+    let member = world.status.members.iter().find(|member| member.name == "db-2").expect("db-2 is listed");
     assert_eq!(member.health, MemberHealth::Unknown);
     assert!(member.unreachable_since.is_some());
     world.wait(300);
@@ -104,16 +104,16 @@ fn a_member_that_only_the_operator_cannot_reach_is_never_replaced() {
         world.wait(3600);
     }
     assert!(world.list.iter().any(|listed| listed.name == "db-2"));
-    let shown = world.status.members.iter().find(|member| member.name == "db-2").expect("it is shown");
+    let shown = world.status.members.iter().find(|member| member.name == "db-2").expect("db-2 is listed");
     assert_eq!((shown.health, shown.unreachable_since.is_some()), (MemberHealth::Unknown, false));
     world.out_of_sight.clear();
     world.settle();
     world.assert_at_rest();
 }
 
-/// One member alone tells who leads and who is connected: nothing is begun on that.
+/// Only one member reports who leads and who is connected, which is too little evidence for a change.
 #[test]
-fn nothing_is_begun_while_most_are_out_of_sight() {
+fn no_change_starts_while_the_operator_cannot_reach_a_majority() {
     let mut world = World::settled(3);
     world.out_of_sight.extend([world.name(0), world.name(1)]);
     world.spec.replicas = 4;
@@ -123,9 +123,8 @@ fn nothing_is_begun_while_most_are_out_of_sight() {
     world.assert_at_rest();
 }
 
-/// What comes back after it was replaced finds itself no member, stops, and nobody uses its disk.
 #[test]
-fn a_member_that_returns_after_it_was_replaced_goes_for_good() {
+fn a_replaced_member_that_returns_is_stopped_and_its_volume_is_retired() {
     let mut world = World::settled(3);
     let away = world.name(2);
     world.cut_off.insert(away.clone());
@@ -142,9 +141,9 @@ fn a_member_that_returns_after_it_was_replaced_goes_for_good() {
     assert!(world.volumes[&away].annotations.retired, "{:?}", world.volumes[&away].annotations);
 }
 
-/// Members stop one after another, are off for long, and start one after another.
+/// The members go down one by one, and two of them return an hour later.
 #[test]
-fn the_time_without_a_leader_counts_against_nobody() {
+fn time_without_a_leader_does_not_count_toward_the_failure_timeout() {
     let mut world = World::settled(3);
     let names = [2, 0, 1].map(|ordinal| world.name(ordinal));
     for name in &names {
@@ -160,15 +159,15 @@ fn the_time_without_a_leader_counts_against_nobody() {
     assert!(world.quorate());
     let story = without_syncs(world.settle());
     assert!(story.iter().all(|line| !line.starts_with("remove")), "{story:?}");
-    // From now on there is somebody who misses it.
+    // The timer of db-2 runs only now that there is a leader.
     world.wait(300);
     let story = without_syncs(world.settle());
     assert!(story[1].starts_with("remove member db-2"), "{story:?}");
 }
 
-/// Nobody saw that no majority served, but those that were not connected either.
+/// The operator did not observe the quorum loss. Only the age of the other members' connections shows it.
 #[test]
-fn an_outage_while_the_operator_is_away_counts_against_nobody() {
+fn an_outage_that_the_operator_missed_does_not_count_toward_the_failure_timeout() {
     let mut world = World::settled(3);
     let away = world.name(2);
     world.cut_off(&away);
@@ -185,29 +184,28 @@ fn an_outage_while_the_operator_is_away_counts_against_nobody() {
     assert!(story[1].starts_with("remove member db-2"), "{story:?}");
 }
 
-/// The leader reaches it, and it does not serve: it would be waited for without end.
+/// The leader reaches the member, so it never counts as failed. It is not healthy either, so a wait for it would not end.
 #[test]
-fn a_sick_member_that_is_asked_to_move_leaves_before_another_comes() {
+fn a_requested_replacement_removes_an_unhealthy_member_before_adding_its_successor() {
     let mut world = World::settled(3);
-    let sick = world.name(1);
-    world.out_of_sight.insert(sick.clone());
+    let unhealthy = world.name(1);
+    world.out_of_sight.insert(unhealthy.clone());
     world.settle();
     world.member_to_replace = Some(1);
     world.wait(10);
     let story = without_syncs(world.settle());
-    let asks = "kvorum.dev/replace requests replacement of db-1";
-    let at =
-        |line: &str| story.iter().position(|status| status == line).unwrap_or_else(|| panic!("{story:#?}"));
+    let reason = "kvorum.dev/replace requests replacement of db-1";
+    let at = |line: &str| story.iter().position(|step| step == line).unwrap_or_else(|| panic!("{story:#?}"));
     let added = at("add db-3 as learner: the cluster has 2 members, spec.replicas is 3");
-    assert!(at(&format!("remove member db-1: {asks}")) < added);
+    assert!(at(&format!("remove member db-1: {reason}")) < added);
     world.assert_at_rest();
     assert!(world.status.replaced.is_empty());
-    assert!(world.volumes[&sick].annotations.quarantined.is_some());
+    assert!(world.volumes[&unhealthy].annotations.quarantined.is_some());
 }
 
-/// New settings are to blame for it, perhaps; who asks knows better.
+/// The new settings may be the cause, but the user's request takes precedence.
 #[test]
-fn a_member_that_ends_again_and_again_can_be_moved() {
+fn a_member_that_keeps_failing_can_be_replaced_on_request() {
     let mut world = World::settled(3);
     world.spec.image = Some("kvorum:typo".to_owned());
     world.broken = Some(Settings::of(&world.spec));
@@ -221,13 +219,13 @@ fn a_member_that_ends_again_and_again_can_be_moved() {
     world.assert_at_rest();
 }
 
-/// A member that misses one answer is not sick: the cluster is never smaller for it.
+/// One missed response does not make a member unhealthy, so the cluster does not shrink during the replacement.
 #[test]
-fn a_member_that_is_silent_for_a_moment_still_leaves_last() {
+fn a_requested_replacement_adds_the_successor_first_despite_a_missed_response() {
     let mut world = World::settled(3);
     world.member_to_replace = Some(1);
-    let asked = world.name(1);
-    world.out_of_sight.insert(asked);
+    let requested = world.name(1);
+    world.out_of_sight.insert(requested);
     let story = without_syncs(world.settle());
     assert!(story.iter().all(|line| line.starts_with("waits")), "{story:?}");
     world.out_of_sight.clear();
@@ -237,7 +235,7 @@ fn a_member_that_is_silent_for_a_moment_still_leaves_last() {
 }
 
 #[test]
-fn a_learner_that_never_catches_up_can_be_moved() {
+fn a_learner_that_never_catches_up_can_be_replaced_on_request() {
     let mut world = World::settled(3);
     world.slow.insert(world.name(3));
     world.spec.replicas = 4;
@@ -249,9 +247,9 @@ fn a_learner_that_never_catches_up_can_be_moved() {
     world.assert_at_rest();
 }
 
-/// They may be what keeps it.
+/// The old settings may be the reason why the learner does not catch up.
 #[test]
-fn a_learner_that_is_waited_for_gets_new_settings_first() {
+fn a_lagging_learner_gets_new_settings_first() {
     let mut world = World::settled(3);
     let slow = world.name(3);
     world.slow.insert(slow.clone());
@@ -267,9 +265,9 @@ fn a_learner_that_is_waited_for_gets_new_settings_first() {
     world.assert_at_rest();
 }
 
-/// Another would wait for a node as well.
+/// Its replacement would have to wait for a node too.
 #[test]
-fn a_learner_that_nobody_has_room_for_is_not_replaced() {
+fn an_unschedulable_new_member_is_not_replaced() {
     let mut world = World::settled(3);
     world.nodes_hidden = Some("what is full is not seen from a disk".to_owned());
     world.spec.replicas = 4;
@@ -281,7 +279,7 @@ fn a_learner_that_nobody_has_room_for_is_not_replaced() {
         world.wait(3600);
     }
     assert!(world.pods.contains_key(&learner) && world.status.replaced.is_empty());
-    // The wait does not count against it.
+    // The time spent waiting for a node does not count toward the failure timeout.
     world.pods.get_mut(&learner).expect("it waits").state = PodState::Running;
     let plan = world.reconcile(1.0, true);
     assert_eq!(plan.step.kind(), "AddLearner", "{}", plan.reason);
@@ -290,13 +288,14 @@ fn a_learner_that_nobody_has_room_for_is_not_replaced() {
     world.assert_at_rest();
 }
 
-/// Nobody but learners is kept waiting for learners.
+/// Replaced learners count only against the replacement of other learners.
 #[test]
-fn learners_that_fail_use_up_no_voters_budget() {
+fn failed_learners_do_not_use_the_replacement_budget_of_voters() {
     let mut world = World::settled(3);
     world.spec.replacement.max_per_hour = 1;
     world.spec.replicas = 4;
-    let (learner, voter) = (world.name(3), world.name(0));
+    let learner = world.name(3);
+    let voter = world.name(0);
     world.slow.insert(learner.clone());
     world.settle();
     world.lose_volume(&learner);
@@ -306,15 +305,16 @@ fn learners_that_fail_use_up_no_voters_budget() {
     world.settle();
     world.assert_at_rest();
     let replaced: Vec<_> =
-        world.status.replaced.iter().map(|status| (&*status.member, status.learner)).collect();
+        world.status.replaced.iter().map(|entry| (&*entry.member, entry.learner)).collect();
     assert_eq!(replaced, [("db-3", true), ("db-0", false)]);
 }
 
-/// With the new one as many may fail as before; until then one more failure is one too many.
+/// Until the new member votes, one more failure would cost the quorum.
 #[test]
-fn a_replacement_is_finished_while_another_member_is_away() {
+fn a_replacement_is_finished_while_another_member_is_unreachable() {
     let mut world = World::settled(5);
-    let (lost, away) = (world.name(1), world.name(2));
+    let lost = world.name(1);
+    let away = world.name(2);
     world.lose_volume(&lost);
     world.cut_off(&away);
     let story = without_syncs(world.settle());
@@ -340,12 +340,13 @@ fn a_replacement_is_finished_while_the_next_waits_for_the_budget() {
     world.assert_at_rest();
 }
 
-/// It runs as the other one, and knows nothing of what it promised itself.
+/// The Pod runs with the other member's identity, and has lost its own Raft state.
 #[test]
-fn a_member_on_the_disk_of_another_is_replaced_and_the_disk_kept() {
+fn a_member_with_the_data_of_another_is_replaced_and_its_volume_is_quarantined() {
     let mut world = World::settled(3);
     world.spec.storage.retention.on_scale_in = RetentionPolicy::Delete;
-    let (member, other) = (world.name(1), world.name(2));
+    let member = world.name(1);
+    let other = world.name(2);
     let id = world.list[2].id;
     world.mistake_volume(&member, &other);
     let story = without_syncs(world.settle());
@@ -356,9 +357,9 @@ fn a_member_on_the_disk_of_another_is_replaced_and_the_disk_kept() {
     assert!(annotations.quarantined.is_some() && annotations.retired, "{annotations:?}");
 }
 
-/// Where one serves with new settings, they are not what keeps the next.
+/// If one member is healthy with the new settings, they are not the reason why the next one fails.
 #[test]
-fn a_member_that_does_not_come_up_with_settings_that_others_serve_with_is_replaced() {
+fn a_member_that_does_not_start_with_proven_settings_is_replaced() {
     let mut world = World::settled(3);
     world.nodes_hidden = Some("what is full is not seen from a disk".to_owned());
     let second = world.name(2);
@@ -373,7 +374,7 @@ fn a_member_that_does_not_come_up_with_settings_that_others_serve_with_is_replac
 }
 
 #[test]
-fn a_learner_that_never_catches_up_is_waited_for_and_may_be_called_off() {
+fn a_scale_out_waits_for_a_lagging_learner_until_it_is_reverted() {
     let mut world = World::settled(3);
     world.slow.insert(world.name(3));
     world.spec.replicas = 4;
@@ -386,9 +387,8 @@ fn a_learner_that_never_catches_up_is_waited_for_and_may_be_called_off() {
     world.assert_at_rest();
 }
 
-/// A member without a vote that dies is replaced like any other.
 #[test]
-fn a_learner_that_dies_gives_way_to_another() {
+fn an_unreachable_learner_is_replaced() {
     let mut world = World::settled(3);
     world.slow.insert(world.name(3));
     world.spec.replicas = 4;
@@ -405,7 +405,7 @@ fn a_learner_that_dies_gives_way_to_another() {
 }
 
 #[test]
-fn a_member_that_comes_back_in_time_stays() {
+fn a_member_that_returns_before_the_timeout_is_not_replaced() {
     let mut world = World::settled(3);
     let away = world.name(2);
     world.cut_off.insert(away);
@@ -414,7 +414,7 @@ fn a_member_that_comes_back_in_time_stays() {
     world.cut_off.clear();
     world.settle();
     world.assert_at_rest();
-    // Its time begins anew when it goes away again.
+    // The timer starts from zero when the member becomes unreachable again.
     let away = world.name(2);
     world.cut_off.insert(away);
     world.wait(200);
@@ -422,13 +422,13 @@ fn a_member_that_comes_back_in_time_stays() {
     assert!(story.iter().all(|line| !line.starts_with("remove")), "{story:?}");
 }
 
-/// How the membership changes until the cluster is at rest, without the reasons.
+/// Settles the cluster, and returns the membership changes without their reasons.
 fn settle_changes(world: &mut World) -> Vec<String> {
     let changes = changes(world.settle()).into_iter();
     changes.map(|line| line.split(':').next().unwrap_or_default().to_owned()).collect()
 }
 
-/// Two of five: one after the other leaves, then one after the other comes.
+/// Both failed members of five are removed before the first replacement is added.
 #[test]
 fn two_members_fail_and_both_are_replaced() {
     let mut world = World::settled(5);
@@ -451,7 +451,7 @@ fn two_members_fail_and_both_are_replaced() {
 }
 
 #[test]
-fn a_failure_during_a_scale_is_mended_first() {
+fn a_member_that_fails_during_a_scale_out_is_replaced() {
     let mut world = World::settled(3);
     world.spec.replicas = 5;
     let _added = world.reconcile(1.0, true);
@@ -463,9 +463,9 @@ fn a_failure_during_a_scale_is_mended_first() {
     assert_eq!(world.voters(), 5);
 }
 
-/// The new one votes first: with it as many may fail as without, and then the failed one can go.
+/// The promotion comes first, because it does not reduce the number of failures that the cluster tolerates.
 #[test]
-fn a_voter_that_fails_while_a_learner_is_in_step_holds_nothing_up() {
+fn a_learner_in_sync_is_promoted_before_a_failed_voter_is_removed() {
     let mut world = with_a_learner_about_to_start(3);
     let lost = world.name(2);
     while world.advance_all() > 0 {}
@@ -477,9 +477,9 @@ fn a_voter_that_fails_while_a_learner_is_in_step_holds_nothing_up() {
     world.assert_at_rest();
 }
 
-/// Nobody but the failed one can make room then.
+/// The cluster has one voter too many at that point, and only the failed one can be removed.
 #[test]
-fn a_member_that_fails_while_another_moves_is_replaced_first() {
+fn a_member_that_fails_during_a_requested_replacement_is_replaced_too() {
     let mut world = World::settled(3);
     world.member_to_replace = Some(1);
     while world.voters() < 4 {
@@ -495,7 +495,7 @@ fn a_member_that_fails_while_another_moves_is_replaced_first() {
 }
 
 #[test]
-fn a_learner_whose_disk_is_lost_gives_way_to_another() {
+fn a_learner_whose_volume_is_missing_is_replaced() {
     let mut world = World::settled(3);
     world.spec.replicas = 4;
     while world.list.iter().all(|listed| listed.name != "db-3") {
@@ -512,7 +512,7 @@ fn a_learner_whose_disk_is_lost_gives_way_to_another() {
 }
 
 #[test]
-fn without_a_majority_nobody_is_replaced() {
+fn no_member_is_replaced_without_a_quorum() {
     let mut world = World::settled(3);
     for ordinal in [0, 1] {
         let lost = world.name(ordinal);
@@ -523,7 +523,7 @@ fn without_a_majority_nobody_is_replaced() {
 }
 
 #[test]
-fn the_hours_budget_is_kept() {
+fn replacements_are_limited_by_max_per_hour() {
     let mut world = World::settled(3);
     world.spec.replacement.max_per_hour = 1;
     let first = world.name(0);
@@ -541,7 +541,7 @@ fn the_hours_budget_is_kept() {
 }
 
 #[test]
-fn switched_off_a_lost_disk_is_reported_and_left_alone() {
+fn a_missing_volume_is_only_reported_if_replacement_is_disabled() {
     let mut world = World::settled(3);
     world.spec.replacement.enabled = false;
     let lost = world.name(2);
@@ -552,11 +552,11 @@ fn switched_off_a_lost_disk_is_reported_and_left_alone() {
         "waits for manual action: restore the volume of db-2, or annotate the resource with \
          kvorum.dev/replace=db-2",
     );
-    let degraded = world.status.conditions.iter().find(|held| held.kind == ConditionType::Degraded);
-    assert_eq!(degraded.map(|held| held.reason), Some(ConditionReason::DiskMissing));
+    let degraded = world.status.conditions.iter().find(|condition| condition.kind == ConditionType::Degraded);
+    assert_eq!(degraded.map(|condition| condition.reason), Some(ConditionReason::DiskMissing));
 }
 
-/// The first member of a roll does not come up: a new one would not either.
+/// The first member of a rolling update does not start, and a replacement would fail in the same way.
 #[test]
 fn settings_that_break_a_member_do_not_get_it_replaced() {
     let mut world = World::settled(3);
@@ -571,13 +571,13 @@ fn settings_that_break_a_member_do_not_get_it_replaced() {
     world.assert_at_rest();
 }
 
-/// A Pod on a dead node cannot go; the cluster is whole all the same.
+/// A Pod on a dead node stays Terminating.
 #[test]
-fn a_process_that_cannot_stop_holds_no_replacement_up() {
+fn a_pod_that_cannot_terminate_does_not_block_a_replacement() {
     let mut world = World::settled(3);
     let stuck = world.name(1);
     world.cut_off.insert(stuck.clone());
-    world.pods.get_mut(&stuck).expect("it runs").state = PodState::Stopping;
+    world.pods.get_mut(&stuck).expect("the Pod exists").state = PodState::Stopping;
     world.stuck.insert(stuck.clone());
     world.settle();
     world.wait(300);
@@ -588,16 +588,16 @@ fn a_process_that_cannot_stop_holds_no_replacement_up() {
 }
 
 #[test]
-fn a_member_that_is_asked_to_move_leaves_when_another_serves_in_its_place() {
+fn a_requested_replacement_removes_a_healthy_member_after_promoting_its_successor() {
     let mut world = World::settled(3);
     world.leader = Some(world.list[1].id);
     world.member_to_replace = Some(1);
-    let asks = "kvorum.dev/replace requests replacement of db-1";
+    let reason = "kvorum.dev/replace requests replacement of db-1";
     assert_story(
         &without_syncs(world.settle()),
         &format!(
-            "start db-3: {asks}
-            add db-3 as learner: {asks}
+            "start db-3: {reason}
+            add db-3 as learner: {reason}
             waits for db-3 to start
             waits for db-3 to catch up
             promote db-3: learner db-3 is in sync
@@ -605,7 +605,7 @@ fn a_member_that_is_asked_to_move_leaves_when_another_serves_in_its_place() {
             db-3: owned resources are out of date
             waits for db-1 to be removed from the Service endpoints
             transfer leadership from db-1 to db-0: db-1 is the leader and is about to stop
-            remove member db-1: {asks}
+            remove member db-1: {reason}
             stop db-1: db-1 is no longer a member
             waits for db-1 to stop
             retain the volume of db-1: db-1 was removed from the cluster
@@ -616,37 +616,37 @@ fn a_member_that_is_asked_to_move_leaves_when_another_serves_in_its_place() {
     assert!(world.volumes[&world.name(1)].annotations.quarantined.is_some());
 }
 
-/// Whoever was copied or taken away now might be the one that is wrong, or the one that tells.
+/// A new member could copy the wrong data, and a removal could discard the correct data.
 #[test]
-fn while_nobody_can_tell_whose_data_are_right_nothing_is_changed_but_by_a_person() {
-    let disputed = |agreement| Some(Compared { agreement, detail: "at revision 17".to_owned() });
+fn only_a_requested_replacement_changes_the_membership_while_the_data_is_disputed() {
+    let comparison = |agreement| Some(Compared { agreement, detail: "at revision 17".to_owned() });
     for wanted in [1, 5] {
         let mut world = World::settled(3);
-        world.compared = disputed(Agreement::NoMajority);
+        world.compared = comparison(Agreement::NoMajority);
         world.spec.replicas = wanted;
         let story = without_syncs(world.settle());
         assert!(
             story[0].starts_with("waits for manual action: determine which members have the correct data"),
             "{story:?}"
         );
-        // A new leader has yet to compare.
+        // A new leader has not compared the data yet.
         world.compared = None;
         assert_eq!(without_syncs(world.settle()), story);
-        world.compared = disputed(Agreement::Agree);
+        world.compared = comparison(Agreement::Agree);
         world.settle();
         world.assert_at_rest();
     }
     let mut world = World::settled(3);
-    world.compared = disputed(Agreement::NoMajority);
+    world.compared = comparison(Agreement::NoMajority);
     world.member_to_replace = Some(1);
     world.settle();
     world.assert_at_rest();
     assert!(!world.votes(&world.name(1)));
 }
 
-/// Whoever joins copies from the leader.
+/// A new member copies its data from the leader.
 #[test]
-fn whose_data_a_person_calls_wrong_hands_over_before_another_joins() {
+fn a_leader_with_disputed_data_transfers_leadership_before_its_successor_joins() {
     let mut world = World::settled(3);
     world.compared = Some(Compared { agreement: Agreement::NoMajority, detail: "at revision 17".to_owned() });
     world.member_to_replace = Some(0);
@@ -656,22 +656,22 @@ fn whose_data_a_person_calls_wrong_hands_over_before_another_joins() {
     assert!(!world.votes(&world.name(0)));
 }
 
-/// Its claim was deleted while it runs. Whatever stops it now takes its data along.
+/// The PVC was deleted while the Pod runs, so stopping the Pod would delete the data.
 #[test]
-fn nobody_is_stopped_without_whose_disk_no_majority_would_come_back() {
+fn a_member_with_a_terminating_pvc_is_not_stopped_if_the_quorum_needs_it() {
     let edits: [fn(&mut World); 2] =
         [|world| world.spec.snapshot_count = 500, |world| world.spec.hibernate = true];
     for (replicas, edit) in [1, 2].into_iter().flat_map(|replicas| edits.map(|edit| (replicas, edit))) {
         let mut world = World::settled(replicas);
         let name = world.name(0);
-        world.volumes.get_mut(&name).expect("it has a disk").state = VolumeState::Terminating;
+        world.volumes.get_mut(&name).expect("the volume exists").state = VolumeState::Terminating;
         edit(&mut world);
         world.settle();
         assert_eq!(world.pods[&name].state, PodState::Running);
         let plan = world.reconcile(1.0, true);
-        let asks =
+        let suggests_replacement =
             matches!(&plan.waiting_on, Some(WaitingOn::Person { what, .. }) if what.contains("replace=db-0"));
-        assert!(asks, "{}: {:?}", plan.reason, plan.waiting_on);
+        assert!(suggests_replacement, "{}: {:?}", plan.reason, plan.waiting_on);
 
         world.spec.hibernate = false;
         world.member_to_replace = Some(0);
@@ -681,12 +681,12 @@ fn nobody_is_stopped_without_whose_disk_no_majority_would_come_back() {
     }
 }
 
-/// Something else still has the claim that was deleted with its member, as a snapshot that does not end.
+/// The Pod is gone, but something else keeps the PVC Terminating, such as a snapshot that never finishes.
 #[test]
-fn a_disk_that_is_being_deleted_for_ever_is_lost() {
+fn a_member_whose_pvc_stays_terminating_is_replaced() {
     let mut world = World::settled(3);
     let name = world.name(1);
-    world.volumes.get_mut(&name).expect("it has a disk").state = VolumeState::Terminating;
+    world.volumes.get_mut(&name).expect("the volume exists").state = VolumeState::Terminating;
     world.lose_pod(&name);
     let story = without_syncs(world.settle());
     assert!(
@@ -697,7 +697,7 @@ fn a_disk_that_is_being_deleted_for_ever_is_lost() {
 }
 
 #[test]
-fn a_member_that_nobody_might_start_gets_as_long_as_any_other() {
+fn time_without_a_pod_while_paused_does_not_count_toward_the_failure_timeout() {
     let mut world = World::settled(3);
     let name = world.name(2);
     world.spec.paused = true;
@@ -712,13 +712,13 @@ fn a_member_that_nobody_might_start_gets_as_long_as_any_other() {
 }
 
 #[test]
-fn an_election_gives_a_dead_member_no_more_time() {
+fn an_election_does_not_reset_the_failure_timer() {
     let mut world = World::settled(3);
     let [one, other, dead] = [0, 1, 2].map(|ordinal| world.name(ordinal));
     world.cut_off(&dead);
     world.settle();
     world.wait(250);
-    // Nobody vouches for a list for a moment.
+    // For one reconcile, no member returns a linearizable member list.
     world.out_of_sight.extend([one, other]);
     let _plan = world.reconcile(1.0, true);
     world.out_of_sight.clear();
@@ -728,9 +728,9 @@ fn an_election_gives_a_dead_member_no_more_time() {
     assert!(story[1].starts_with("remove member db-2"), "{story:?}");
 }
 
-/// It may be the operator that is cut off, and the new settings that break members.
+/// The operator itself may be cut off, and the new settings may break both members.
 #[test]
-fn of_two_that_are_not_heard_one_is_made_again_at_a_time() {
+fn two_unresponsive_members_are_updated_one_at_a_time() {
     let mut world = World::settled(2);
     let both = [0, 1].map(|ordinal| world.name(ordinal));
     world.out_of_sight.extend(both.clone());

@@ -1,4 +1,4 @@
-//! A roll that goes wrong stops by itself, says so, and goes on when the spec is mended.
+//! A failing rolling update halts, reports why, and continues once the spec is fixed.
 
 use kvorum_api::{Condition, ConditionReason, ConditionStatus, ConditionType, OperationKind, Phase};
 use kvorum_core::feature::FeatureLevel;
@@ -10,24 +10,24 @@ use crate::observed::Response;
 use crate::settings::Settings;
 use crate::step::Step;
 
-fn held(world: &World, kind: ConditionType) -> &Condition {
-    world.status.conditions.iter().find(|held| held.kind == kind).expect("all conditions are there")
+fn condition(world: &World, kind: ConditionType) -> &Condition {
+    world.status.conditions.iter().find(|condition| condition.kind == kind).expect("the condition is set")
 }
 
-/// A cluster of that size whose first rolled member has an image that cannot be had, since half a minute.
+/// Returns a cluster whose first updated member has been unable to pull its image for half a minute.
 fn with_a_bad_image(replicas: i32) -> World {
     let mut world = World::settled(replicas);
     world.spec.image = Some("kvorum:typo".to_owned());
     world.broken = Some(Settings::of(&world.spec));
     world.settle();
-    assert_ne!(world.status.phase, Some(Phase::Halted), "it may come yet");
+    assert_ne!(world.status.phase, Some(Phase::Halted), "the Pod may still start");
     world.wait(31);
     world.settle();
     world
 }
 
 #[test]
-fn a_bad_image_halts_the_roll_and_a_good_one_mends_it_at_any_size() {
+fn a_bad_image_halts_the_update_until_it_is_fixed_at_any_cluster_size() {
     for replicas in [1, 2, 3, 5] {
         let mut world = with_a_bad_image(replicas);
         assert_eq!(
@@ -36,17 +36,17 @@ fn a_bad_image_halts_the_roll_and_a_good_one_mends_it_at_any_size() {
             "{replicas} members: {:?}",
             world.status.operation
         );
-        let ready = held(&world, ConditionType::Ready);
+        let ready = condition(&world, ConditionType::Ready);
         assert_eq!((ready.status, ready.reason), (ConditionStatus::False, ConditionReason::Halted));
-        assert_eq!(held(&world, ConditionType::Degraded).reason, ConditionReason::Halted);
-        assert_eq!(held(&world, ConditionType::Progressing).status, ConditionStatus::False);
+        assert_eq!(condition(&world, ConditionType::Degraded).reason, ConditionReason::Halted);
+        assert_eq!(condition(&world, ConditionType::Progressing).status, ConditionStatus::False);
         assert!(
             ready.message.contains("fix or revert") && ready.message.contains("ImagePullBackOff"),
             "{ready:?}"
         );
         let voters = world.voters();
         assert_eq!(world.serving_voters(), voters - 1, "{replicas} members:\n{}", world.history.join("\n"));
-        // It stays so, and nothing is written meanwhile.
+        // The update stays halted, and the status does not change.
         let status = world.status.clone();
         world.wait(3_600);
         world.settle();
@@ -59,12 +59,12 @@ fn a_bad_image_halts_the_roll_and_a_good_one_mends_it_at_any_size() {
     }
 }
 
-/// Between two tries what ends again and again runs for a moment, and each pass may come in one.
+/// A crash-looping Pod runs briefly after each restart, and every reconcile may happen to see it running.
 #[test]
-fn a_halted_roll_does_not_replace_its_first_member() {
+fn a_halted_update_does_not_replace_its_first_member() {
     for replicas in [3, 5] {
         let mut world = with_a_bad_image(3);
-        // It stays what it is whatever else is wanted meanwhile.
+        // A pending scale-out makes no difference.
         world.spec.replicas = replicas;
         let first = world.name(1);
         for _ in 0..3 {
@@ -84,9 +84,9 @@ fn a_halted_roll_does_not_replace_its_first_member() {
     }
 }
 
-/// It runs, says nothing and keeps the only other one from deciding, or was the only one.
+/// The updated member runs but does not respond, which costs a cluster of one or two its quorum.
 #[test]
-fn an_image_that_hangs_can_be_corrected_where_it_took_the_majority() {
+fn an_image_that_hangs_can_be_fixed_after_it_has_cost_the_quorum() {
     for replicas in [1, 2] {
         let mut world = World::settled(replicas);
         world.spec.image = Some("kvorum:hangs".to_owned());
@@ -101,9 +101,9 @@ fn an_image_that_hangs_can_be_corrected_where_it_took_the_majority() {
     }
 }
 
-/// Images may be large: what may yet come is waited for as long as for any member that is away.
+/// A large image takes time to pull, so a starting Pod gets the same timeout as an unreachable member.
 #[test]
-fn a_member_that_may_yet_come_is_given_more_time() {
+fn a_pending_pod_does_not_halt_the_update_before_the_failure_timeout() {
     let mut world = World::settled(3);
     world.spec.snapshot_count = 500;
     let first = world.name(1);
@@ -118,9 +118,9 @@ fn a_member_that_may_yet_come_is_given_more_time() {
     world.assert_at_rest();
 }
 
-/// Where one serves with the new settings, they are not what keeps the others.
+/// If one member is healthy with the new settings, they are not the reason why another one fails.
 #[test]
-fn a_member_that_fails_later_is_no_fault_of_the_settings() {
+fn a_failure_after_the_update_is_not_blamed_on_the_settings() {
     let mut world = World::settled(3);
     world.spec.snapshot_count = 500;
     world.settle();
@@ -129,41 +129,41 @@ fn a_member_that_fails_later_is_no_fault_of_the_settings() {
     let _seen = world.reconcile(1.0, true);
     world.wait(60);
     let _seen = world.reconcile(1.0, true);
-    assert_eq!(held(&world, ConditionType::Degraded).reason, ConditionReason::MemberUnhealthy);
+    assert_eq!(condition(&world, ConditionType::Degraded).reason, ConditionReason::MemberUnhealthy);
 }
 
-/// A member that is started again in the middle of a roll is a part of it.
+/// The restart of a member during a rolling update is not an operation of its own.
 #[test]
-fn the_history_tells_each_operation_once_and_how_long_it_took() {
+fn the_history_lists_each_operation_once_with_its_duration() {
     let mut world = World::settled(3);
     world.spec.snapshot_count = 500;
     world.settle();
     world.spec.replicas = 4;
     world.settle();
     world.assert_at_rest();
-    let status: Vec<_> =
-        world.status.history.iter().map(|status| (status.kind, status.member.as_deref())).collect();
+    let operations: Vec<_> =
+        world.status.history.iter().map(|entry| (entry.kind, entry.member.as_deref())).collect();
     let expected = [
         (OperationKind::ScaleOut, Some("db-3")),
         (OperationKind::Roll, Some("db-1")),
         (OperationKind::Form, None),
     ];
-    assert_eq!(status, expected);
-    for status in &world.status.history {
-        let ended = status.ended.as_ref().expect("it is over").0;
-        assert_eq!(status.seconds, Some(ended.duration_since(status.began.0).as_secs()), "{status:?}");
+    assert_eq!(operations, expected);
+    for entry in &world.status.history {
+        let ended = entry.ended.as_ref().expect("the operation has ended").0;
+        assert_eq!(entry.seconds, Some(ended.duration_since(entry.began.0).as_secs()), "{entry:?}");
     }
     assert_eq!(world.status.history[1].reason, "rolling update: db-1 has an outdated spec.snapshotCount");
     for round in 0..12 {
         world.spec.snapshot_count = 1_000 + round;
         world.settle();
     }
-    assert_eq!(world.status.history.len(), 10, "the oldest go");
+    assert_eq!(world.status.history.len(), 10, "the oldest entries are dropped");
 }
 
-/// What is paused in the middle is not over, and what had halted still has.
+/// The update stays open in the history during the pause, and is still halted afterwards.
 #[test]
-fn a_pause_ends_no_roll() {
+fn a_pause_does_not_end_a_rolling_update() {
     for replicas in [1, 3] {
         let mut world = with_a_bad_image(replicas);
         world.spec.paused = true;
@@ -183,8 +183,8 @@ fn a_pause_ends_no_roll() {
     }
 }
 
-/// A settled cluster of 0.6 that is told to take an image of this release.
-fn set_to_run(minor: u32) -> World {
+/// Settles a cluster on 0.6, then sets an image of this release and settles it again.
+fn updated_to(minor: u32) -> World {
     let mut world = World::settled(3);
     for (image, minor) in [("kvorum:first", 6), ("kvorum:next", minor)] {
         world.spec.image = Some(image.to_owned());
@@ -196,52 +196,51 @@ fn set_to_run(minor: u32) -> World {
 }
 
 #[test]
-fn a_roll_to_an_older_release_halts_at_the_first_member() {
-    let mut world = set_to_run(4);
+fn an_update_to_an_older_release_halts_at_the_first_member() {
+    let mut world = updated_to(4);
     assert_eq!(world.status.kvorum_version.as_deref(), Some("0.5"));
     assert_eq!(world.status.phase, Some(Phase::Halted));
-    let degraded = held(&world, ConditionType::Degraded);
+    let degraded = condition(&world, ConditionType::Degraded);
     assert_eq!(degraded.reason, ConditionReason::DowngradeRefused);
     assert!(
         degraded.message.contains("runs Kvorum 0.4, but the cluster's feature level requires 0.5"),
         "{}",
         degraded.message
     );
-    let kept =
-        |world: &World| world.status.pending_changes.iter().map(|change| change.members.len()).collect();
-    let pending: Vec<usize> = kept(&world);
-    assert_eq!(pending, [2], "no other member was rolled");
+    let pending: Vec<usize> =
+        world.status.pending_changes.iter().map(|change| change.members.len()).collect();
+    assert_eq!(pending, [2], "no other member was updated");
     world.spec.image = Some("kvorum:first".to_owned());
     world.settle();
     world.assert_at_rest();
 }
 
 #[test]
-fn a_roll_over_two_releases_halts_at_the_first_member() {
-    let mut world = set_to_run(8);
-    let degraded = held(&world, ConditionType::Degraded);
+fn an_update_that_skips_a_release_halts_at_the_first_member() {
+    let mut world = updated_to(8);
+    let degraded = condition(&world, ConditionType::Degraded);
     assert_eq!(degraded.reason, ConditionReason::VersionSkew);
     assert!(
         degraded.message.ends_with("upgrade to Kvorum 0.7 first, or revert spec.image to 0.6"),
         "{}",
         degraded.message
     );
-    // It never was the cluster's: taking it back is no downgrade.
+    // The cluster as a whole never ran 0.8, so reverting the image is no downgrade.
     world.spec.image = Some("kvorum:first".to_owned());
     world.settle();
     world.assert_at_rest();
 }
 
 #[test]
-fn a_roll_to_the_next_release_goes_on() {
-    let mut world = set_to_run(7);
+fn an_update_to_the_next_release_completes() {
+    let mut world = updated_to(7);
     world.assert_at_rest();
     assert_eq!(world.status.kvorum_version.as_deref(), Some("0.7"));
 }
 
-/// What a member runs is told by another call than how it is, and that one may fail.
+/// A member reports its release and its health in separate requests, and the one for the release may fail.
 #[test]
-fn no_other_member_is_rolled_until_the_first_has_said_what_it_runs() {
+fn no_other_member_is_updated_until_the_first_reports_its_release() {
     let mut world = World::settled(3);
     world.spec.image = Some("kvorum:next".to_owned());
     let first = world.name(1);
@@ -258,7 +257,7 @@ fn no_other_member_is_rolled_until_the_first_has_said_what_it_runs() {
     world.assert_at_rest();
 }
 
-/// A settled cluster of 0.7, whose disks nothing older understands; there is an image of 0.6.
+/// Returns a settled cluster of 0.7 whose data no older release can read. The image `kvorum:older` is 0.6.
 fn upgraded(replicas: i32) -> World {
     let mut world = World::settled(replicas);
     for (image, minor) in [("kvorum:older", 6), ("kvorum:later", 7)] {
@@ -270,8 +269,8 @@ fn upgraded(replicas: i32) -> World {
     world
 }
 
-/// The same, told to take that image.
-fn taken_back(replicas: i32) -> World {
+/// Like [`upgraded`], but with `spec.image` then set to 0.6.
+fn downgraded(replicas: i32) -> World {
     let mut world = upgraded(replicas);
     world.spec.image = Some("kvorum:older".to_owned());
     world.settle();
@@ -281,7 +280,7 @@ fn taken_back(replicas: i32) -> World {
 #[track_caller]
 fn assert_refused(world: &World) {
     assert_eq!(world.status.phase, Some(Phase::Halted), "{:?}", world.status.operation);
-    let degraded = held(world, ConditionType::Degraded);
+    let degraded = condition(world, ConditionType::Degraded);
     assert_eq!(degraded.reason, ConditionReason::DowngradeRefused);
     assert!(
         degraded.message.contains("requires Kvorum 0.7 or later, but its image is older")
@@ -289,15 +288,16 @@ fn assert_refused(world: &World) {
         "{}",
         degraded.message
     );
-    assert_eq!(held(world, ConditionType::DataLost).status, ConditionStatus::False);
+    assert_eq!(condition(world, ConditionType::DataLost).status, ConditionStatus::False);
 }
 
 #[test]
-fn a_member_that_is_too_old_for_its_disk_is_refused_at_any_size_and_goes_on_with_a_later_image() {
+fn an_image_that_is_too_old_for_the_data_halts_the_update_until_it_is_reverted() {
     for replicas in [1, 2, 3, 5] {
-        let mut world = taken_back(replicas);
+        let mut world = downgraded(replicas);
         assert_refused(&world);
-        let (status, members) = (world.status.clone(), world.list.to_vec());
+        let status = world.status.clone();
+        let members = world.list.to_vec();
         world.wait(24 * 3_600);
         world.settle();
         assert_eq!(world.status, status, "{replicas} members");
@@ -308,10 +308,10 @@ fn a_member_that_is_too_old_for_its_disk_is_refused_at_any_size_and_goes_on_with
     }
 }
 
-/// It may hold what no other does.
+/// The volume may have data that no other volume has.
 #[test]
-fn a_disk_that_needs_a_later_release_is_not_given_up_when_all_others_are_lost() {
-    let mut world = taken_back(3);
+fn a_volume_that_needs_a_later_release_is_not_discarded_when_all_others_are_lost() {
+    let mut world = downgraded(3);
     let refused = world.look().seen.too_old().map(|(name, _)| name.clone()).next().expect("one is refused");
     for ordinal in 0..3 {
         let lost = world.name(ordinal);
@@ -327,16 +327,16 @@ fn a_disk_that_needs_a_later_release_is_not_given_up_when_all_others_are_lost() 
     assert_eq!(plan(&world), None);
     world.spec.image = Some("kvorum:later".to_owned());
     world.settle();
-    let planned = plan(&world).expect("its disk can be read now");
+    let planned = plan(&world).expect("the volume is readable now");
     assert_eq!(planned.source, refused.to_string());
     world.confirmed.plan = Some(planned.id);
     world.settle();
     world.assert_at_rest();
 }
 
-/// The plan was made with the image that is right; what it comes to is no new one.
+/// The plan was made with the correct image, and the wrong image does not invalidate it.
 #[test]
-fn a_source_that_gets_an_older_image_begins_anew_by_the_same_plan_once_that_is_corrected() {
+fn a_recovery_continues_with_the_same_plan_after_an_older_image_is_reverted() {
     let mut world = upgraded(3);
     lose_volumes(&mut world, &[0, 2]);
     let _planned = settle(&mut world);
@@ -349,12 +349,12 @@ fn a_source_that_gets_an_older_image_begins_anew_by_the_same_plan_once_that_is_c
     world.spec.image = Some("kvorum:later".to_owned());
     world.settle();
     world.assert_at_rest();
-    assert_eq!(world.epoch.plan(), Some(&id.parse().expect("a plan's name")));
+    assert_eq!(world.epoch.plan(), Some(&id.parse().expect("a plan ID")));
     assert_eq!(world.status.recovery.as_ref().map(|recovery| recovery.history.len()), Some(1));
 }
 
 #[test]
-fn a_founder_that_is_too_old_for_its_disk_is_told_of_as_such() {
+fn an_initial_member_that_is_too_old_for_its_data_is_reported_as_a_downgrade() {
     let mut world = World::new(3);
     let _form = world.reconcile(1.0, true);
     world.advance_all();
@@ -362,5 +362,5 @@ fn a_founder_that_is_too_old_for_its_disk_is_told_of_as_such() {
     look.seen.set_response(world.name(0), Response::TooOld { needs: "0.7".to_owned() });
     let plan = world.reconcile_seeing(&look);
     assert_eq!(plan.reason.to_string(), "db-0 cannot bootstrap: its data requires Kvorum 0.7 or later");
-    assert_eq!(held(&world, ConditionType::Degraded).reason, ConditionReason::DowngradeRefused);
+    assert_eq!(condition(&world, ConditionType::Degraded).reason, ConditionReason::DowngradeRefused);
 }

@@ -1,4 +1,4 @@
-//! A cluster that is to sleep, and wakes.
+//! Hibernating a cluster, and waking it.
 
 use kvorum_api::{Condition, ConditionReason, ConditionStatus, ConditionType, Phase};
 
@@ -6,14 +6,15 @@ use super::model::World;
 use super::stories::{assert_story, without_syncs};
 use crate::step::Step;
 
-fn held(world: &World, kind: ConditionType) -> &Condition {
-    world.status.conditions.iter().find(|held| held.kind == kind).expect("all conditions are there")
+fn condition(world: &World, kind: ConditionType) -> &Condition {
+    world.status.conditions.iter().find(|condition| condition.kind == kind).expect("the condition is set")
 }
 
 #[test]
-fn all_members_stop_the_leader_last_and_wake_on_their_disks() {
+fn hibernation_stops_the_leader_last_and_members_wake_on_their_volumes() {
     let mut world = World::settled(3);
-    let (leader, list) = (world.list[1].id, world.list.clone());
+    let leader = world.list[1].id;
+    let list = world.list.clone();
     world.leader = Some(leader);
     world.spec.hibernate = true;
     assert_story(
@@ -32,15 +33,15 @@ fn all_members_stop_the_leader_last_and_wake_on_their_disks() {
     assert_eq!(world.status.cluster_id.as_deref(), Some("c1"));
     assert_eq!(world.status.replicas, 3, "an autoscaler sees the cluster as it was");
     for kind in [ConditionType::Ready, ConditionType::Available, ConditionType::Progressing] {
-        let held = held(&world, kind);
+        let found = condition(&world, kind);
         assert_eq!(
-            (held.status, held.reason),
+            (found.status, found.reason),
             (ConditionStatus::False, ConditionReason::Hibernated),
             "{kind:?}"
         );
     }
     for kind in [ConditionType::QuorumLost, ConditionType::Degraded, ConditionType::Recovery] {
-        assert_eq!(held(&world, kind).status, ConditionStatus::False, "{kind:?}");
+        assert_eq!(condition(&world, kind).status, ConditionStatus::False, "{kind:?}");
     }
 
     world.spec.hibernate = false;
@@ -58,21 +59,25 @@ fn all_members_stop_the_leader_last_and_wake_on_their_disks() {
     assert_eq!(world.list, list);
 }
 
-/// However long it sleeps, nobody is missed: neither a member nor the majority.
+/// Neither a member's failure timer nor the quorum-loss timer runs, however long the hibernation lasts.
 #[test]
-fn no_time_runs_while_it_sleeps() {
+fn no_timer_runs_during_hibernation() {
     let mut world = World::settled(3);
     world.spec.recovery.detection_window_seconds = 1;
     let gone = world.name(2);
     world.cut_off.insert(gone.clone());
-    let _missed = world.reconcile(1.0, true);
+    let _plan = world.reconcile(1.0, true);
     assert!(world.status.members.iter().any(|member| member.unreachable_since.is_some()));
     world.spec.hibernate = true;
     world.settle();
     world.wait(86_400);
     let status = world.status.clone();
     let plan = world.reconcile(1.0, true);
-    assert_eq!((plan.step, &world.status), (Step::Nothing, &status), "a cluster that sleeps writes nothing");
+    assert_eq!(
+        (plan.step, &world.status),
+        (Step::Nothing, &status),
+        "the status does not change during hibernation"
+    );
     assert!(status.recovery.as_ref().is_none_or(|recovery| recovery.since.is_none()));
     assert!(status.members.iter().all(|member| member.unreachable_since.is_none()));
     world.cut_off.clear();
@@ -82,27 +87,25 @@ fn no_time_runs_while_it_sleeps() {
     world.assert_at_rest();
 }
 
-/// Whoever sleeps on purpose is missed by nobody, and a pause changes nothing of that.
 #[test]
-fn a_pause_raises_no_alarm_while_it_sleeps() {
+fn pausing_a_hibernated_cluster_reports_no_outage() {
     let mut world = World::settled(3);
     world.spec.hibernate = true;
     world.settle();
     world.spec.paused = true;
     world.settle();
     assert_eq!(world.status.phase, Some(Phase::Paused));
-    assert_eq!(held(&world, ConditionType::Available).reason, ConditionReason::Hibernated);
+    assert_eq!(condition(&world, ConditionType::Available).reason, ConditionReason::Hibernated);
     for kind in [ConditionType::QuorumLost, ConditionType::Degraded, ConditionType::Recovery] {
-        assert_eq!(held(&world, kind).status, ConditionStatus::False, "{kind:?}");
+        assert_eq!(condition(&world, kind).status, ConditionStatus::False, "{kind:?}");
     }
     (world.spec.paused, world.spec.hibernate) = (false, false);
     world.settle();
     world.assert_at_rest();
 }
 
-/// What was edited meanwhile is carried out when it is awake.
 #[test]
-fn edits_wait_until_it_wakes() {
+fn edits_during_hibernation_are_applied_after_waking() {
     let mut world = World::settled(3);
     world.spec.hibernate = true;
     world.settle();
@@ -116,7 +119,7 @@ fn edits_wait_until_it_wakes() {
 }
 
 #[test]
-fn one_that_has_not_formed_sleeps_and_forms_when_it_wakes() {
+fn a_cluster_that_hibernates_during_bootstrap_completes_it_after_waking() {
     let mut world = World::new(3);
     world.spec.hibernate = true;
     world.settle();
@@ -130,16 +133,15 @@ fn one_that_has_not_formed_sleeps_and_forms_when_it_wakes() {
         }
         world.spec.hibernate = true;
         world.settle();
-        assert!(world.pods.is_empty(), "after {reconciles} passes");
+        assert!(world.pods.is_empty(), "after {reconciles} reconciles");
         world.spec.hibernate = false;
         world.settle();
         world.assert_at_rest();
     }
 }
 
-/// The operator may die anywhere on the way, and whoever comes after it goes on.
 #[test]
-fn the_operator_may_die_while_it_falls_asleep_and_wakes() {
+fn hibernating_and_waking_survive_an_operator_crash_at_any_step() {
     for crash_at in 0..12 {
         for part in [0.0, 0.6, 1.0] {
             let mut world = World::settled(3);
@@ -157,9 +159,8 @@ fn the_operator_may_die_while_it_falls_asleep_and_wakes() {
     }
 }
 
-/// A majority that does not come back after it was woken is told of like any other.
 #[test]
-fn members_that_do_not_wake_are_missed_after_a_while() {
+fn members_that_do_not_wake_in_time_are_reported_as_quorum_loss() {
     let mut world = World::settled(3);
     world.spec.hibernate = true;
     world.settle();
@@ -167,9 +168,9 @@ fn members_that_do_not_wake_are_missed_after_a_while() {
     for _ in 0..4 {
         let _plan = world.reconcile(1.0, true);
     }
-    assert_eq!(held(&world, ConditionType::Available).reason, ConditionReason::Waking);
-    assert_eq!(held(&world, ConditionType::QuorumLost).status, ConditionStatus::False);
+    assert_eq!(condition(&world, ConditionType::Available).reason, ConditionReason::Waking);
+    assert_eq!(condition(&world, ConditionType::QuorumLost).status, ConditionStatus::False);
     world.wait(121);
     let _plan = world.reconcile(1.0, true);
-    assert_eq!(held(&world, ConditionType::QuorumLost).status, ConditionStatus::True);
+    assert_eq!(condition(&world, ConditionType::QuorumLost).status, ConditionStatus::True);
 }

@@ -1,9 +1,8 @@
-//! A majority is lost, and people have had, or have, their hands in it: claims that they deleted, settings that they
-//! mistyped, members that they added.
+//! Quorum loss combined with user actions: deleted PVCs, mistyped settings, and members that were added by hand.
 
 use kvorum_api::RecoveryVerdict;
 
-use super::begun::until_begun;
+use super::begun::until_plan_starts;
 use super::by_hand::a_stranger_joins;
 use super::model::World;
 use super::recovery::{confirm, lose_volumes, plan_of, settle, voters};
@@ -14,14 +13,14 @@ use crate::report::{Outcome, report};
 use crate::settings::Settings;
 use crate::{EffectiveSpec, plan};
 
-/// Their claims were deleted while they ran. Whoever has no process any more has no disk either, and the last one has
-/// its own only as long as it is not stopped.
+/// Both PVCs were deleted while their Pods ran. Each volume exists only until its Pod stops.
 #[test]
-fn a_disk_that_goes_with_its_process_is_for_a_person_to_save() {
+fn a_source_with_a_terminating_pvc_is_not_stopped() {
     let mut world = World::settled(2);
-    let (gone, last) = (world.name(0), world.name(1));
+    let gone = world.name(0);
+    let last = world.name(1);
     for name in [&gone, &last] {
-        world.volumes.get_mut(name).expect("it has a disk").state = VolumeState::Terminating;
+        world.volumes.get_mut(name).expect("the volume exists").state = VolumeState::Terminating;
     }
     world.lose_pod(&gone);
     let story = settle(&mut world);
@@ -34,13 +33,13 @@ fn a_disk_that_goes_with_its_process_is_for_a_person_to_save() {
     assert_eq!(world.pods[&last].state, PodState::Running);
 }
 
-/// What it holds, another may hold as well: that is for a person to say, and nobody else is stopped for it.
+/// Another survivor may have the same data, but only the user can choose it as the source.
 #[test]
-fn another_may_be_named_in_place_of_a_disk_that_goes_with_its_process() {
+fn the_user_can_name_another_source_in_place_of_one_with_a_terminating_pvc() {
     let mut world = World::settled(5);
     lose_volumes(&mut world, &[2, 3, 4]);
     let name = world.name(0);
-    world.volumes.get_mut(&name).expect("it has a disk").state = VolumeState::Terminating;
+    world.volumes.get_mut(&name).expect("the volume exists").state = VolumeState::Terminating;
     settle(&mut world);
     assert_eq!(plan_of(&world).source, "db-0");
     confirm(&mut world);
@@ -54,9 +53,9 @@ fn another_may_be_named_in_place_of_a_disk_that_goes_with_its_process() {
     assert_eq!(voters(&world)[0], "db-1");
 }
 
-/// Of an image that is mistyped, no member comes to hold still, and none to begin anew.
+/// With a mistyped image, no member can start in inspect-only mode or rebuild the cluster.
 #[test]
-fn settings_that_keep_those_that_are_left_can_be_corrected() {
+fn settings_that_break_the_survivors_can_be_fixed_during_a_recovery() {
     for hangs in [false, true] {
         let mut world = World::settled(3);
         let mistype = |world: &mut World| {
@@ -67,11 +66,11 @@ fn settings_that_keep_those_that_are_left_can_be_corrected() {
         mistype(&mut world);
         lose_volumes(&mut world, &[0, 2]);
         settle(&mut world);
-        assert!(world.status.recovery.as_ref().is_some_and(|status| status.plan.is_none()));
+        assert!(world.status.recovery.as_ref().is_some_and(|recovery| recovery.plan.is_none()));
         world.spec.image = None;
         settle(&mut world);
         confirm(&mut world);
-        until_begun(&mut world);
+        until_plan_starts(&mut world);
         mistype(&mut world);
         world.settle();
         assert!(plan_of(&world).begun.is_some());
@@ -82,9 +81,9 @@ fn settings_that_keep_those_that_are_left_can_be_corrected() {
     }
 }
 
-/// Their claims were taken from under them by force, on nodes that the operator does not reach: there they may go on.
+/// The PVCs were force-deleted, but the members may still run on their unreachable nodes.
 #[test]
-fn a_disk_that_is_listed_no_more_proves_nothing_against_its_process() {
+fn a_missing_pvc_does_not_prove_that_its_member_has_stopped() {
     let mut world = World::settled(3);
     let away = [world.name(0), world.name(2)];
     for name in &away {
@@ -106,7 +105,7 @@ fn a_disk_that_is_listed_no_more_proves_nothing_against_its_process() {
 }
 
 #[test]
-fn members_that_people_added_and_call_lost_hold_nothing_up() {
+fn an_unmanaged_member_that_is_declared_lost_does_not_block_a_recovery() {
     let mut world = World::settled(1);
     a_stranger_joins(&mut world);
     world.settle();
@@ -121,14 +120,14 @@ fn members_that_people_added_and_call_lost_hold_nothing_up() {
     assert_eq!(voters(&world), ["db-0"]);
 }
 
-/// Somebody edits what stands around the members, and the API server is too busy to have it put right.
+/// An owned Service was edited, and the API server is too busy to accept the correction.
 #[test]
-fn what_was_begun_is_not_forgotten_over_upkeep() {
+fn a_sync_of_owned_resources_keeps_the_started_recovery_plan_in_the_status() {
     let mut world = World::settled(3);
     lose_volumes(&mut world, &[0, 2]);
     settle(&mut world);
     confirm(&mut world);
-    until_begun(&mut world);
+    until_plan_starts(&mut world);
     let observed = world.observe();
     let effective = EffectiveSpec::of(&observed);
     let plan = plan(&effective, &observed, &["Service db-members".to_owned()]);

@@ -1,4 +1,5 @@
-//! The planner in stories, and against a model of the world.
+//! Tests of the planner against a model of Kubernetes and the members. A story is the list of steps and waits that the
+//! planner chooses, one per line.
 
 mod advice;
 mod begun;

@@ -1,4 +1,4 @@
-//! Nodes that are cordoned, drained, emptied and lost, with disks that can be used nowhere else.
+//! Members with node-local volumes whose nodes are cordoned, drained or lost.
 
 use kvorum_api::OnDrain;
 
@@ -13,7 +13,7 @@ fn migrating(replicas: i32) -> World {
 }
 
 #[test]
-fn a_cordon_alone_moves_nobody() {
+fn a_cordon_alone_migrates_no_member() {
     for on_drain in [OnDrain::Wait, OnDrain::Migrate] {
         let mut world = World::settled(3);
         world.spec.replacement.on_drain = on_drain;
@@ -26,9 +26,9 @@ fn a_cordon_alone_moves_nobody() {
     }
 }
 
-/// However long it takes: a drain is no failure.
+/// A drain is not a failure, however long it lasts.
 #[test]
-fn a_member_whose_node_is_drained_waits_for_it() {
+fn a_drained_member_waits_for_its_node_by_default() {
     let mut world = World::settled(3);
     let drained = world.name(1);
     let id = world.list[1].id;
@@ -44,9 +44,9 @@ fn a_member_whose_node_is_drained_waits_for_it() {
     assert_eq!(world.list[1].id, id);
 }
 
-/// It could not come back, and the setting would be blamed for that.
+/// Its new Pod could not be scheduled, and the new settings would be blamed for that.
 #[test]
-fn nobody_is_started_again_who_would_find_his_node_closed() {
+fn an_update_does_not_restart_a_member_on_a_cordoned_node() {
     for on_drain in [OnDrain::Wait, OnDrain::Migrate] {
         let mut world = World::settled(3);
         world.spec.replacement.on_drain = on_drain;
@@ -67,9 +67,9 @@ fn nobody_is_started_again_who_would_find_his_node_closed() {
     }
 }
 
-/// It holds nothing that would be worth waiting for.
+/// A learner has no data that is worth waiting for.
 #[test]
-fn a_learner_whose_node_is_drained_makes_way_for_another() {
+fn a_learner_whose_node_is_drained_is_replaced() {
     let mut world = with_a_learner_about_to_start(3);
     let learner = world.name(3);
     while !world.list.iter().all(Listed::started) {
@@ -81,50 +81,49 @@ fn a_learner_whose_node_is_drained_makes_way_for_another() {
     world.assert_at_rest();
 }
 
-/// One of three is down, so the servers take nobody new before it has left.
+/// One of three voters is down, so the servers reject a new member until that voter is removed.
 #[test]
-fn a_drained_member_moves_where_the_spec_says_so() {
+fn a_drained_member_is_replaced_if_on_drain_is_migrate() {
     let mut world = migrating(3);
     world.spec.replacement.enabled = false;
     let drained = world.name(1);
     world.leader = Some(world.list[1].id);
     world.drain(&drained);
-    let moves = "migrating db-1: its volume is bound to drained node node-of-db-1";
+    let reason = "migrating db-1: its volume is bound to drained node node-of-db-1";
     assert_eq!(
         changes(world.settle()),
         [
-            &*format!("remove member db-1: {moves}"),
+            &*format!("remove member db-1: {reason}"),
             "add db-3 as learner: the cluster has 2 members, spec.replicas is 3",
             "promote db-3: learner db-3 is in sync",
         ]
     );
     world.assert_at_rest();
-    // It has not failed, and spends nothing of what may be replaced within an hour.
+    // A migration is not a failure, and does not count against `maxPerHour`.
     assert!(world.status.replaced.is_empty());
     assert!(world.volumes[&drained].annotations.quarantined.is_some());
 }
 
-/// One that is driven from its node and still serves makes room only when another serves.
 #[test]
-fn a_member_on_a_node_that_is_being_emptied_leaves_when_another_serves_in_its_place() {
+fn a_healthy_member_on_a_draining_node_is_removed_after_its_successor_is_promoted() {
     let mut world = migrating(3);
-    let driven = world.name(1);
-    world.nodes.insert(driven.clone(), Node::Draining);
+    let draining = world.name(1);
+    world.nodes.insert(draining.clone(), Node::Draining);
     let story = without_syncs(world.settle());
-    let moves = "migrating db-1: its volume is bound to drained node node-of-db-1";
-    assert_eq!(story[1], format!("add db-3 as learner: {moves}"));
-    let at = |line: &str| story.iter().position(|status| status.starts_with(line)).expect(line);
-    assert!(at("promote db-3") < at(&format!("remove member db-1: {moves}")), "{story:#?}");
+    let reason = "migrating db-1: its volume is bound to drained node node-of-db-1";
+    assert_eq!(story[1], format!("add db-3 as learner: {reason}"));
+    let at = |line: &str| story.iter().position(|step| step.starts_with(line)).expect(line);
+    assert!(at("promote db-3") < at(&format!("remove member db-1: {reason}")), "{story:#?}");
     world.assert_at_rest();
     assert!(world.status.replaced.is_empty());
 }
 
-/// Nothing is forced on a dead node, and nothing more is made for it either.
+/// The operator does not force-delete the Pod on the dead node, and creates no new Pod for the member.
 #[test]
-fn a_member_whose_node_is_gone_with_its_disk_is_replaced_at_once() {
+fn a_member_whose_volume_is_bound_to_a_deleted_node_is_replaced_at_once() {
     let mut world = World::settled(3);
     let lost = world.name(2);
-    world.pods.get_mut(&lost).expect("it runs").state = PodState::Stopping;
+    world.pods.get_mut(&lost).expect("the Pod exists").state = PodState::Stopping;
     world.stuck.insert(lost.clone());
     world.nodes.insert(lost.clone(), Node::Gone);
     let story = without_syncs(world.settle());
@@ -140,9 +139,9 @@ fn a_member_whose_node_is_gone_with_its_disk_is_replaced_at_once() {
     assert!(world.volumes[&lost].annotations.quarantined.is_some());
 }
 
-/// Without the right to see nodes a drained member is without contact like any other.
+/// Without permission to list Nodes, the operator treats a drained member like any unreachable one.
 #[test]
-fn nodes_that_cannot_be_seen_are_no_reason_to_move() {
+fn no_member_is_migrated_if_the_operator_cannot_list_nodes() {
     let mut world = migrating(3);
     world.nodes_hidden = Some("the operator may not list Nodes".to_owned());
     let drained = world.name(1);

@@ -26,7 +26,7 @@ fn set_new_image(world: &mut World) {
 }
 
 /// Returns a cluster of 0.4 whose `spec.image` already names this release.
-fn held(replicas: i32) -> World {
+fn with_pending_upgrade(replicas: i32) -> World {
     let mut world = cluster(replicas, 4);
     set_new_image(&mut world);
     world.settle();
@@ -127,7 +127,7 @@ fn a_cluster_that_wakes_with_its_old_image_is_held_again() {
 
 #[test]
 fn a_hibernation_that_ends_early_keeps_the_old_image() {
-    let mut world = held(3);
+    let mut world = with_pending_upgrade(3);
     world.spec.hibernate = true;
     world.settle_until(|plan| matches!(plan.step, Step::Hibernate { .. }));
     hibernate(&mut world, false);
@@ -138,7 +138,7 @@ fn a_hibernation_that_ends_early_keeps_the_old_image() {
 fn evicted_and_crashed_members_return_with_the_old_image() {
     for (replicas, down) in [(2, 1), (3, 1), (3, 2), (5, 4)] {
         for fault in [World::lose_pod, World::kill] {
-            let mut world = held(replicas);
+            let mut world = with_pending_upgrade(replicas);
             for ordinal in 0..down {
                 let name = world.name(ordinal);
                 fault(&mut world, &name);
@@ -150,7 +150,7 @@ fn evicted_and_crashed_members_return_with_the_old_image() {
 }
 
 #[test]
-fn other_changes_go_on_with_the_old_image() {
+fn other_changes_proceed_with_the_old_image() {
     let changes: [fn(&mut World); 4] = [
         |world| world.spec.snapshot_count += 1,
         |world| world.spec.replicas = 5,
@@ -158,7 +158,7 @@ fn other_changes_go_on_with_the_old_image() {
         |world| lose_volumes(world, &[1]),
     ];
     for change in changes {
-        let mut world = held(3);
+        let mut world = with_pending_upgrade(3);
         change(&mut world);
         world.settle();
         world.wait(3_600);
@@ -169,7 +169,7 @@ fn other_changes_go_on_with_the_old_image() {
 
 #[test]
 fn a_recovery_stops_the_last_old_member_and_so_upgrades_the_cluster() {
-    let mut world = held(3);
+    let mut world = with_pending_upgrade(3);
     lose_volumes(&mut world, &[0, 2]);
     let _planned = settle(&mut world);
     confirm(&mut world);
@@ -179,7 +179,7 @@ fn a_recovery_stops_the_last_old_member_and_so_upgrades_the_cluster() {
 
 #[test]
 fn the_guard_holds_while_no_member_can_be_reached() {
-    let mut world = held(3);
+    let mut world = with_pending_upgrade(3);
     world.out_of_sight = world.pods.keys().cloned().collect();
     for ordinal in 0..3 {
         let name = world.name(ordinal);
@@ -230,7 +230,7 @@ fn members_that_got_the_new_image_too_early_follow_the_side_with_the_quorum() {
 /// A leader of 0.5 connects to both kinds.
 #[test]
 fn the_guard_holds_while_an_old_member_is_healthy_beside_a_new_one() {
-    let mut world = held(3);
+    let mut world = with_pending_upgrade(3);
     let mut look = world.look();
     look.seen.state_mut(&world.name(1)).release = Some(Release::own());
     assert_eq!(world.reconcile_seeing(&look).step, Step::Nothing);

@@ -21,9 +21,9 @@ struct Run {
     /// The sections that the operator has applied, and that no spec has disabled since.
     declared: BTreeSet<Protection>,
     /// All members have enforced TLS, and no spec has disabled it since.
-    is_closed: bool,
+    must_be_strict: bool,
     /// The cluster was created without TLS, and no spec has had the section since.
-    is_open: bool,
+    must_be_plaintext: bool,
     actions: Vec<String>,
 }
 
@@ -33,9 +33,14 @@ impl Run {
         world.feature_level = FeatureLevel(1);
         world.spec.storage.retention.on_scale_in = RetentionPolicy::Retain;
         world.spec.bootstrap.plaintext = rng.random_ratio(1, 4);
-        let is_open = world.spec.bootstrap.plaintext;
-        let mut run =
-            Self { world, declared: BTreeSet::new(), is_closed: !is_open, is_open, actions: Vec::new() };
+        let must_be_plaintext = world.spec.bootstrap.plaintext;
+        let mut run = Self {
+            world,
+            declared: BTreeSet::new(),
+            must_be_strict: !must_be_plaintext,
+            must_be_plaintext,
+            actions: Vec::new(),
+        };
         if rng.random() {
             run.edit(rng);
         }
@@ -53,12 +58,16 @@ impl Run {
         let choices = Protection::ALL.into_iter().zip([auth, tls, policy]);
         spec.disable = choices.filter(|(_, choice)| *choice == 2).map(|(section, _)| section).collect();
         self.declared.retain(|section| !spec.disable.contains(section));
-        self.is_closed &= !spec.disable.contains(&Protection::Tls);
-        self.is_open &= spec.tls.is_none();
-        self.actions.push(format!("set {:?}, disable {:?}", self.set(), self.world.spec.disable));
+        self.must_be_strict &= !spec.disable.contains(&Protection::Tls);
+        self.must_be_plaintext &= spec.tls.is_none();
+        self.actions.push(format!(
+            "set {:?}, disable {:?}",
+            self.sections_in_spec(),
+            self.world.spec.disable
+        ));
     }
 
-    fn set(&self) -> BTreeSet<Protection> {
+    fn sections_in_spec(&self) -> BTreeSet<Protection> {
         let spec = &self.world.spec;
         let sections = [spec.auth.is_some(), spec.tls.is_some(), spec.network_policy.is_some()];
         Protection::ALL
@@ -118,7 +127,7 @@ impl Run {
         let before = self.world.status.clone();
         let plan = self.world.reconcile(1.0, true);
         let actions = &self.actions;
-        if !self.declared.is_subset(&self.set()) {
+        if !self.declared.is_subset(&self.sections_in_spec()) {
             assert!(matches!(plan.reason, Reason::ProtectionOmitted { .. }), "{plan:?} after {actions:#?}");
             assert!(
                 matches!(plan.step, Step::Nothing | Step::Annotate { .. }),
@@ -127,8 +136,11 @@ impl Run {
         }
         for pod in self.world.pods.values() {
             let mode = pod.settings.tls().mode;
-            assert!(!self.is_closed || mode == TlsMode::Strict, "opened by {plan:?} after {actions:#?}");
-            assert!(!self.is_open || mode.is_off(), "closed by {plan:?} after {actions:#?}");
+            assert!(
+                !self.must_be_strict || mode == TlsMode::Strict,
+                "TLS relaxed by {plan:?} after {actions:#?}"
+            );
+            assert!(!self.must_be_plaintext || mode.is_off(), "TLS enabled by {plan:?} after {actions:#?}");
         }
         let has_moved = self.world.advance_all() > 0;
         plan.step != Step::Nothing || has_moved || plan.operation.is_some() || self.world.status != before
@@ -142,8 +154,8 @@ impl Run {
             self.actions
         );
         if self.world.asked().is_none() {
-            self.declared.extend(self.set());
-            self.is_closed |= self.world.spec.tls.is_some() && !self.world.spec.hibernate;
+            self.declared.extend(self.sections_in_spec());
+            self.must_be_strict |= self.world.spec.tls.is_some() && !self.world.spec.hibernate;
         }
     }
 
@@ -155,7 +167,7 @@ impl Run {
             serde_json::from_str(step.message.rsplit('\'').nth(1).unwrap()).unwrap();
         self.world.spec.disable = serde_json::from_value(patch["spec"]["disable"].clone()).unwrap();
         self.declared.retain(|section| !self.world.spec.disable.contains(section));
-        self.is_closed &= !self.world.spec.disable.contains(&Protection::Tls);
+        self.must_be_strict &= !self.world.spec.disable.contains(&Protection::Tls);
     }
 }
 
@@ -217,7 +229,7 @@ fn an_explicit_section_clears_the_default_from_every_volume() {
 }
 
 #[test]
-fn an_omission_hides_no_loss_of_quorum() {
+fn an_omitted_protection_does_not_hide_a_quorum_loss() {
     let mut world = World::new(3);
     world.spec.network_policy = Some(Default::default());
     world.settle();

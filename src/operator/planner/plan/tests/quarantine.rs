@@ -1,4 +1,4 @@
-//! How long the disks of members that were replaced are kept, and how many.
+//! How long the volumes of replaced members are kept, and how many of them.
 
 use kvorum_api::RetentionPolicy;
 
@@ -6,7 +6,7 @@ use super::model::World;
 use super::stories::without_syncs;
 use crate::observed::PodState;
 
-/// Replaces the oldest of the members, and lets a minute go by.
+/// Replaces the oldest member, and waits a minute.
 fn replace_one(world: &mut World) {
     let oldest = world
         .list
@@ -24,12 +24,12 @@ fn ordinal(name: &str) -> usize {
     name.rsplit('-').next().and_then(|digits| digits.parse().ok()).expect("names end with an ordinal")
 }
 
-fn listed(world: &World) -> Vec<&str> {
+fn quarantined(world: &World) -> Vec<&str> {
     world.status.quarantined.iter().map(|volume| &*volume.name).collect()
 }
 
 #[test]
-fn disks_of_replaced_members_are_listed_with_what_they_hold_and_when_they_go() {
+fn the_status_lists_a_quarantined_volume_with_its_contents_until_it_expires() {
     let mut world = World::settled(3);
     replace_one(&mut world);
     let [volume] = &world.status.quarantined[..] else { panic!("{:?}", world.status.quarantined) };
@@ -45,30 +45,30 @@ fn disks_of_replaced_members_are_listed_with_what_they_hold_and_when_they_go() {
             "rests: the cluster matches the spec"
         ]
     );
-    assert!(listed(&world).is_empty());
+    assert!(quarantined(&world).is_empty());
 }
 
 #[test]
-fn of_more_disks_than_are_to_be_kept_the_oldest_go() {
+fn the_oldest_volumes_beyond_quarantine_max_are_deleted() {
     let mut world = World::settled(3);
     world.spec.replacement.max_per_hour = 16;
     for _ in 0..4 {
         replace_one(&mut world);
     }
-    assert_eq!(listed(&world), ["db-0", "db-1", "db-2", "db-3"]);
+    assert_eq!(quarantined(&world), ["db-0", "db-1", "db-2", "db-3"]);
     world.spec.storage.retention.quarantine_max = 2;
     assert_eq!(
         without_syncs(world.settle())[0],
         "delete the volume of db-0: the quarantine of volume db-0 has ended: \
          spec.storage.retention.quarantineMax is 2"
     );
-    assert_eq!(listed(&world), ["db-2", "db-3"]);
+    assert_eq!(quarantined(&world), ["db-2", "db-3"]);
     world.assert_at_rest();
 }
 
-/// Somebody may want the data back.
+/// The user may need the data for a recovery.
 #[test]
-fn none_goes_while_a_member_does_not_serve() {
+fn no_quarantined_volume_is_deleted_while_a_member_is_unhealthy() {
     let mut world = World::settled(3);
     replace_one(&mut world);
     let away = world.name(2);
@@ -77,19 +77,19 @@ fn none_goes_while_a_member_does_not_serve() {
     world.spec.replacement.enabled = false;
     let story = world.settle();
     assert!(story.iter().all(|line| !line.starts_with("delete")), "{story:#?}");
-    // Nor without a majority.
+    // The same holds without a quorum.
     world.cut_off.insert(world.name(1));
     let story = world.settle();
     assert!(story.iter().all(|line| !line.starts_with("delete")), "{story:#?}");
-    assert_eq!(listed(&world), ["db-0"]);
+    assert_eq!(quarantined(&world), ["db-0"]);
     world.cut_off.clear();
     world.settle();
-    assert!(listed(&world).is_empty());
+    assert!(quarantined(&world).is_empty());
 }
 
-/// On a node that is out of reach it may still be written to.
+/// A Pod on an unreachable node may still write to the volume.
 #[test]
-fn none_goes_while_a_process_has_it() {
+fn a_quarantined_volume_is_not_deleted_while_a_pod_uses_it() {
     let mut world = World::settled(3);
     let first = world.name(0);
     let mut pod = world.pods[&first].clone();
@@ -99,15 +99,15 @@ fn none_goes_while_a_process_has_it() {
     world.stuck.insert(first);
     world.wait(200 * 3600);
     world.settle();
-    assert_eq!(listed(&world), ["db-0"]);
+    assert_eq!(quarantined(&world), ["db-0"]);
     world.stuck.clear();
     world.settle();
-    assert!(listed(&world).is_empty());
+    assert!(quarantined(&world).is_empty());
 }
 
-/// Nobody could write on it that it is kept when its member was replaced.
+/// The PVC was missing when its member was replaced, so the operator could not annotate it as quarantined.
 #[test]
-fn a_disk_that_is_found_again_when_its_member_has_been_replaced_is_kept() {
+fn a_volume_that_reappears_after_its_member_was_replaced_is_quarantined() {
     let mut world = World::settled(3);
     world.spec.storage.retention.on_scale_in = RetentionPolicy::Delete;
     let away = world.name(1);
@@ -117,6 +117,6 @@ fn a_disk_that_is_found_again_when_its_member_has_been_replaced_is_kept() {
     world.volumes.insert(away, volume);
     let story = without_syncs(world.settle());
     assert_eq!(story[0], "retain the volume of db-1: db-1 was removed from the cluster");
-    assert_eq!(listed(&world), ["db-1"]);
+    assert_eq!(quarantined(&world), ["db-1"]);
     world.assert_at_rest();
 }

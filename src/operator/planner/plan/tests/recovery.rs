@@ -1,4 +1,4 @@
-//! The majority is gone, and what becomes of the cluster, told as stories.
+//! Recovery from quorum loss.
 
 use kvorum_api::{
     ConditionReason, ConditionStatus, ConditionType, MembershipMode, Phase, RecoveryPolicy, RecoveryVerdict,
@@ -20,7 +20,7 @@ pub(super) fn lose_volumes(world: &mut World, ordinals: &[u32]) {
     }
 }
 
-/// What is waited for last; time goes by until members may be judged.
+/// Settles, waits out the detection window, and settles again. Returns the story of both parts.
 pub(super) fn settle(world: &mut World) -> Vec<String> {
     let mut story = without_syncs(world.settle());
     world.wait(11);
@@ -29,7 +29,7 @@ pub(super) fn settle(world: &mut World) -> Vec<String> {
 }
 
 pub(super) fn plan_of(world: &World) -> kvorum_api::RecoveryPlan {
-    let recovery = world.status.recovery.as_ref().expect("the status tells of recoveries");
+    let recovery = world.status.recovery.as_ref().expect("the status has a recovery section");
     recovery.plan.clone().expect("there is a plan")
 }
 
@@ -38,9 +38,19 @@ pub(super) fn confirm(world: &mut World) {
 }
 
 #[track_caller]
-pub(super) fn holds(world: &World, kind: ConditionType, status: ConditionStatus, reason: ConditionReason) {
-    let held = world.status.conditions.iter().find(|held| held.kind == kind).expect("it is there");
-    assert_eq!((held.status, held.reason), (status, reason), "{}", held.message);
+pub(super) fn assert_condition(
+    world: &World,
+    kind: ConditionType,
+    status: ConditionStatus,
+    reason: ConditionReason,
+) {
+    let condition = world
+        .status
+        .conditions
+        .iter()
+        .find(|condition| condition.kind == kind)
+        .expect("the condition is set");
+    assert_eq!((condition.status, condition.reason), (status, reason), "{}", condition.message);
 }
 
 pub(super) fn voters(world: &World) -> Vec<String> {
@@ -48,7 +58,7 @@ pub(super) fn voters(world: &World) -> Vec<String> {
 }
 
 #[test]
-fn two_of_three_disks_lost_is_a_plan_that_waits_for_a_person() {
+fn losing_two_of_three_volumes_creates_a_plan_that_needs_confirmation() {
     let mut world = World::settled(3);
     lose_volumes(&mut world, &[0, 2]);
     let story = settle(&mut world);
@@ -74,9 +84,14 @@ fn two_of_three_disks_lost_is_a_plan_that_waits_for_a_person() {
     assert_eq!(plan.survivors.len(), 1);
     assert_eq!(plan.begun, None);
     assert_eq!(world.status.phase, Some(Phase::Unavailable));
-    holds(&world, ConditionType::QuorumLost, ConditionStatus::True, ConditionReason::QuorumLost);
-    holds(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::AwaitingConfirmation);
-    // Another name is no leave.
+    assert_condition(&world, ConditionType::QuorumLost, ConditionStatus::True, ConditionReason::QuorumLost);
+    assert_condition(
+        &world,
+        ConditionType::Recovery,
+        ConditionStatus::True,
+        ConditionReason::AwaitingConfirmation,
+    );
+    // The ID of another plan does not confirm this one.
     world.confirmed.plan = Some("0f0f0f".to_owned());
     assert_eq!(world.reconcile(1.0, true).step, Step::Nothing);
     confirm(&mut world);
@@ -94,18 +109,17 @@ fn two_of_three_disks_lost_is_a_plan_that_waits_for_a_person() {
     world.assert_at_rest();
     assert_eq!(voters(&world), ["db-1", "db-3", "db-4"]);
     assert_eq!(world.status.epoch, Some(format!("1-{id}")));
-    holds(&world, ConditionType::Recovery, ConditionStatus::False, ConditionReason::Settled);
-    let recovery = world.status.recovery.clone().expect("it is told");
+    assert_condition(&world, ConditionType::Recovery, ConditionStatus::False, ConditionReason::Settled);
+    let recovery = world.status.recovery.clone().expect("the status has a recovery section");
     assert_eq!((recovery.plan, recovery.since), (None, None));
     let done = &recovery.history[0];
     assert_eq!((done.plan.as_str(), done.source.as_str(), done.automatic), (id.as_str(), "db-1", false));
     assert!(done.whole_at.is_some());
 }
 
-/// Half of an even number is one of every majority; less than that, or less than a majority of an odd
-/// number, is not.
+/// Half of an even number of voters overlaps every majority, so it has every committed entry. Fewer voters may not.
 #[test]
-fn nobody_is_asked_for_a_recovery_that_loses_nothing_only() {
+fn only_a_lossless_recovery_under_the_automatic_policy_needs_no_confirmation() {
     let half = [(2, &[1][..]), (4, &[0, 2]), (6, &[0, 1, 5])];
     let less = [(3, &[0, 2][..]), (4, &[0, 1, 2]), (5, &[0, 2, 4]), (6, &[0, 1, 2, 3])];
     let cases = half.map(|case| (case, true)).into_iter().chain(less.map(|case| (case, false)));
@@ -117,7 +131,7 @@ fn nobody_is_asked_for_a_recovery_that_loses_nothing_only() {
             let story = settle(&mut world);
             if lossless && policy == RecoveryPolicy::Automatic {
                 world.assert_at_rest();
-                let done = world.status.recovery.clone().expect("it is told").history;
+                let done = world.status.recovery.clone().expect("the status has a recovery section").history;
                 assert!(done[0].automatic && done[0].verdict == RecoveryVerdict::Lossless, "{done:?}");
                 assert_eq!((world.epoch.counter(), done.len()), (1, 1));
                 continue;
@@ -131,39 +145,40 @@ fn nobody_is_asked_for_a_recovery_that_loses_nothing_only() {
                 RecoveryPolicy::Manual => ConditionReason::ManualOnly,
                 _ => ConditionReason::AwaitingConfirmation,
             };
-            holds(&world, ConditionType::Recovery, ConditionStatus::True, reason);
+            assert_condition(&world, ConditionType::Recovery, ConditionStatus::True, reason);
             let touched = story.iter().any(|line| line.starts_with("stop"));
             assert_eq!(touched, policy != RecoveryPolicy::Manual, "{story:?}");
         }
     }
 }
 
-/// What happens to a world before it loses disks.
-type Happens<'a> = &'a dyn Fn(&mut World);
+/// An event that precedes the loss of the volumes.
+type Setup<'a> = &'a dyn Fn(&mut World);
 
-/// Half of four disks is left, and something is in doubt: a person is asked, and told what.
+/// Two of four volumes survive, but the recorded membership may be wrong. The plan needs confirmation, and says why.
 #[test]
-fn whatever_makes_the_record_doubtful_makes_half_of_the_disks_no_proof() {
+fn half_of_the_volumes_are_not_lossless_if_the_recorded_membership_is_in_doubt() {
     let edit = |world: &mut World, membership: MembershipMode| {
         world.spec.membership = membership;
         world.settle();
     };
-    let cases: [(&str, Happens<'_>); 6] = [
+    let cases: [(&str, Setup<'_>); 6] = [
         ("manual membership changes", &|world| edit(world, MembershipMode::Open)),
         ("manual membership changes", &|world| {
-            // It is asked for again, and not yet rolled out.
+            // The spec is back to Managed, but that is not rolled out yet.
             edit(world, MembershipMode::Open);
             world.spec.membership = MembershipMode::Managed;
             let _plan = world.reconcile(1.0, true);
         }),
         ("manual membership changes", &|world| {
-            // Opened after the loss: a majority that comes back for a moment is open, too.
-            world.status.recovery.as_mut().expect("it is told").since = None;
+            // The mode is set to Open too late to be rolled out. A majority that returns briefly could still accept manual
+            // changes.
+            world.status.recovery.as_mut().expect("the status has a recovery section").since = None;
             world.spec.membership = MembershipMode::Open;
         }),
         ("was not recorded", &|world| world.status = Default::default()),
         ("change was in progress", &|world| {
-            // Asked for and called off; the call may be on its way still.
+            // A scale-out is reverted, but its request to add a learner may still be in flight.
             world.spec.replicas = 5;
             world.settle_until(|plan| plan.step.kind() == "Start");
             while !matches!(world.reconcile(0.0, true).step, Step::AddLearner { .. }) {}
@@ -179,26 +194,31 @@ fn whatever_makes_the_record_doubtful_makes_half_of_the_disks_no_proof() {
             world.status = old;
         }),
     ];
-    for (words, happens) in cases {
+    for (text, setup) in cases {
         let mut world = World::settled(4);
-        happens(&mut world);
+        setup(&mut world);
         lose_volumes(&mut world, &[0, 2]);
         let story = settle(&mut world);
         let planned = world.status.recovery.as_ref().is_some_and(|recovery| recovery.plan.is_some());
-        assert!(planned, "{words}: {story:#?}");
+        assert!(planned, "{text}: {story:#?}");
         let plan = plan_of(&world);
-        assert!(plan.why.iter().any(|why| why.contains(words)), "{words}: {plan:?}");
+        assert!(plan.why.iter().any(|why| why.contains(text)), "{text}: {plan:?}");
         assert!(plan.verdict == RecoveryVerdict::LossPossible && plan.begun.is_none(), "{story:?}");
-        holds(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::AwaitingConfirmation);
+        assert_condition(
+            &world,
+            ConditionType::Recovery,
+            ConditionStatus::True,
+            ConditionReason::AwaitingConfirmation,
+        );
         confirm(&mut world);
         world.settle();
         world.assert_at_rest();
     }
 }
 
-/// A mode that was opened and closed again counts once it is everywhere in effect.
+/// The recorded membership is trusted again once every member runs in mode Managed.
 #[test]
-fn a_membership_that_is_managed_again_is_proof_again() {
+fn a_recovery_is_lossless_again_after_the_membership_returns_to_managed() {
     let mut world = World::settled(4);
     for membership in [MembershipMode::Open, MembershipMode::Managed] {
         world.spec.membership = membership;
@@ -211,52 +231,58 @@ fn a_membership_that_is_managed_again_is_proof_again() {
 }
 
 #[test]
-fn disks_that_were_put_in_the_place_of_others_are_no_proof() {
+fn a_recovery_from_a_swapped_persistent_volume_is_not_lossless() {
     let mut world = World::settled(2);
     lose_volumes(&mut world, &[1]);
     world.wait(11);
     world.spec.recovery.policy = RecoveryPolicy::Manual;
     let _plan = world.reconcile(1.0, true);
     world.wait(11);
-    let why = |volume: &str| {
+    let verdict = |persistent_volume: &str| {
         let mut observed = world.observe();
-        let recorded = observed.last_status.recovery.as_mut().and_then(|status| status.membership.as_mut());
+        let recorded =
+            observed.last_status.recovery.as_mut().and_then(|recovery| recovery.membership.as_mut());
         recorded.expect("it is recorded").voters[0].volume = Some("pv-1".to_owned());
         observed
             .volumes_mut()
-            .for_each(|(_, member_volume)| member_volume.persistent_volume = Some(volume.to_owned()));
+            .for_each(|(_, volume)| volume.persistent_volume = Some(persistent_volume.to_owned()));
         let effective = EffectiveSpec::of(&observed);
         match crate::plan(&effective, &observed, &[]).reason {
             Reason::Recover { plan: Some(plan), .. } => plan.verdict.to_string(),
             other => panic!("{other}"),
         }
     };
-    assert_eq!(why("pv-1"), "Lossless");
-    assert!(why("pv-2").contains("may lack its latest writes"), "{}", why("pv-2"));
+    assert_eq!(verdict("pv-1"), "Lossless");
+    assert!(verdict("pv-2").contains("may lack its latest writes"), "{}", verdict("pv-2"));
 }
 
 #[test]
-fn no_more_recoveries_are_begun_by_nobodys_leave_than_the_spec_says() {
+fn automatic_recoveries_are_rate_limited() {
     let mut world = World::settled(2);
     lose_volumes(&mut world, &[1]);
     settle(&mut world);
     world.assert_at_rest();
-    // Within the hour it happens again.
+    // The quorum is lost again within the hour.
     lose_volumes(&mut world, &[2]);
     settle(&mut world);
     let plan = plan_of(&world);
     assert!(plan.verdict == RecoveryVerdict::Lossless && plan.begun.is_none(), "{plan:?}");
-    holds(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::AwaitingConfirmation);
+    assert_condition(
+        &world,
+        ConditionType::Recovery,
+        ConditionStatus::True,
+        ConditionReason::AwaitingConfirmation,
+    );
     world.wait(3600);
     world.settle();
     world.assert_at_rest();
     assert_eq!(world.epoch.counter(), 2);
 }
 
-/// Their disks could be used nowhere else. What runs there all the same, nobody sees: it is waited for
-/// until Kubernetes has collected it.
+/// The volumes are bound to the deleted nodes. The members may still run there unseen, so the recovery waits until
+/// Kubernetes has removed their Pods.
 #[test]
-fn members_on_nodes_that_are_gone_are_lost() {
+fn members_on_deleted_nodes_count_as_lost() {
     let mut world = World::settled(3);
     let away = [world.name(0), world.name(2)];
     for name in &away {
@@ -282,7 +308,7 @@ fn members_on_nodes_that_are_gone_are_lost() {
     world.settle();
     world.assert_at_rest();
     assert_eq!(voters(&world), ["db-1", "db-3", "db-4"]);
-    // The nodes come back, with what they had.
+    // The nodes return with the old volumes.
     world.nodes.clear();
     world.cut_off.clear();
     world.settle();
@@ -291,7 +317,7 @@ fn members_on_nodes_that_are_gone_are_lost() {
 }
 
 #[test]
-fn a_node_that_is_gone_proves_nothing_against_a_member_that_answers_or_when_it_comes_back() {
+fn a_deleted_node_causes_no_recovery_if_its_member_responds_or_the_node_returns() {
     let mut world = World::settled(3);
     let names = [0, 1, 2].map(|ordinal| world.name(ordinal));
     for name in &names[..2] {
@@ -314,7 +340,7 @@ fn a_node_that_is_gone_proves_nothing_against_a_member_that_answers_or_when_it_c
 }
 
 #[test]
-fn nodes_that_the_operator_may_not_see_are_not_gone() {
+fn nodes_that_the_operator_cannot_read_do_not_count_as_deleted() {
     let mut world = World::settled(3);
     for name in [world.name(0), world.name(2)] {
         world.nodes.insert(name.clone(), Node::Gone);
@@ -327,10 +353,9 @@ fn nodes_that_the_operator_may_not_see_are_not_gone() {
     assert!(world.status.recovery.as_ref().is_none_or(|recovery| recovery.plan.is_none()));
 }
 
-/// A majority of the old members comes back, with all it had: nothing of it is started, and the new life
-/// goes on.
+/// The old members return with their data. None of them is started, and the new epoch continues.
 #[test]
-fn an_old_majority_that_comes_back_later_decides_nothing() {
+fn an_old_majority_that_returns_after_a_recovery_is_not_started() {
     let mut world = World::settled(3);
     let away = [world.name(0), world.name(2)];
     for name in &away {
@@ -354,7 +379,7 @@ fn an_old_majority_that_comes_back_later_decides_nothing() {
 }
 
 #[test]
-fn the_whole_cluster_stopped_is_a_plain_restart() {
+fn losing_all_pods_causes_a_restart_and_no_recovery() {
     let mut world = World::settled(3);
     for ordinal in 0..3 {
         let name = world.name(ordinal);
@@ -368,9 +393,10 @@ fn the_whole_cluster_stopped_is_a_plain_restart() {
 }
 
 #[test]
-fn whoever_merely_does_not_answer_is_waited_for_until_a_person_names_it() {
+fn an_unreachable_member_blocks_a_recovery_until_it_is_declared_lost() {
     let mut world = World::settled(3);
-    let (away, kept) = (world.name(2), world.name(1));
+    let away = world.name(2);
+    let survivor = world.name(1);
     lose_volumes(&mut world, &[0]);
     world.cut_off.insert(away.clone());
     settle(&mut world);
@@ -381,9 +407,14 @@ fn whoever_merely_does_not_answer_is_waited_for_until_a_person_names_it() {
         "waits for manual action: bring db-2 back, or list permanently lost members in \
          spec.recovery.treatAsLost",
     );
-    holds(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::AwaitingUnknown);
-    assert!(!world.pods[&kept].holds);
-    // Named, it is stopped where that can be done; nothing is begun before it is gone.
+    assert_condition(
+        &world,
+        ConditionType::Recovery,
+        ConditionStatus::True,
+        ConditionReason::AwaitingUnknown,
+    );
+    assert!(!world.pods[&survivor].holds);
+    // Once the member is declared lost, the operator tries to stop it before the recovery starts.
     world.stuck.insert(away.clone());
     world.spec.recovery.treat_as_lost = vec![away.to_string()];
     let _planned = settle(&mut world);
@@ -396,9 +427,9 @@ fn whoever_merely_does_not_answer_is_waited_for_until_a_person_names_it() {
     assert_eq!(voters(&world), ["db-1", "db-3", "db-4"]);
 }
 
-/// It takes no part as it is. Stopped and started again, it would never come to say anything.
+/// The pending Pod is inspect-only, so it cannot vote. Recreating it would only keep it from ever reporting.
 #[test]
-fn whoever_is_slow_to_say_where_it_stands_holds_nothing_up() {
+fn a_survivor_that_is_slow_to_report_its_log_does_not_block_a_recovery() {
     let mut world = World::settled(5);
     let slow = world.name(4);
     lose_volumes(&mut world, &[0, 1, 2]);
@@ -418,7 +449,7 @@ fn whoever_is_slow_to_say_where_it_stands_holds_nothing_up() {
 }
 
 #[test]
-fn nothing_is_begun_while_old_members_could_be_a_majority() {
+fn no_recovery_starts_while_the_old_members_could_form_a_quorum() {
     let mut world = World::settled(3);
     let away = [world.name(0), world.name(2)];
     for name in &away {
@@ -435,9 +466,9 @@ fn nothing_is_begun_while_old_members_could_be_a_majority() {
         &story,
         "waits for manual action: make sure that db-0, db-2 cannot run again, and delete any remaining Pods",
     );
-    holds(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::Fencing);
+    assert_condition(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::Fencing);
     assert!(plan_of(&world).begun.is_none());
-    // One of them is known to be gone: the other cannot decide anything alone, and is met by nobody.
+    // Once one Pod is gone, the other old member cannot form a quorum.
     world.pods.remove(&away[0]);
     world.settle();
     world.cut_off.clear();
@@ -447,34 +478,34 @@ fn nothing_is_begun_while_old_members_could_be_a_majority() {
     assert_eq!(voters(&world), ["db-1", "db-3", "db-4"]);
 }
 
-/// These two are not coming back, a person says, and gives the cluster up for an empty one: the first of their disks
-/// has just gone into quarantine.
-fn give_up(world: &mut World, away: &[MemberName; 2]) {
+/// Declares these two members lost, and confirms an empty cluster. Returns once the first of their volumes is retired.
+fn discard_data(world: &mut World, away: &[MemberName; 2]) {
     world.spec.recovery.treat_as_lost = away.iter().map(ToString::to_string).collect();
     settle(world);
-    holds(world, ConditionType::DataLost, ConditionStatus::True, ConditionReason::DataLost);
+    assert_condition(world, ConditionType::DataLost, ConditionStatus::True, ConditionReason::DataLost);
     world.confirmed.empty = Some("c1".to_owned());
     while !world.volumes[&away[0]].annotations.retired {
         let _plan = world.reconcile(1.0, true);
     }
 }
 
-/// It was to make way for an empty cluster, and then another disk returned to begin from.
+/// The volume was retired for an empty cluster, but then another volume returned that can be the source.
 #[test]
-fn whoever_runs_on_a_disk_that_was_given_up_counts_among_old_members() {
+fn a_member_that_may_run_on_a_retired_volume_is_fenced_too() {
     let mut world = World::settled(3);
-    let (source, away) = (world.name(1), [world.name(0), world.name(2)]);
+    let source = world.name(1);
+    let away = [world.name(0), world.name(2)];
     for name in &away {
         world.cut_off(name);
         world.stuck.insert(name.clone());
     }
     world.lose_node(&source);
-    give_up(&mut world, &away);
+    discard_data(&mut world, &away);
     world.come_back(&source);
     settle(&mut world);
     confirm(&mut world);
     world.settle();
-    holds(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::Fencing);
+    assert_condition(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::Fencing);
     away.iter().for_each(|away| _ = world.pods.remove(away));
     world.settle();
     world.assert_at_rest();
@@ -482,7 +513,7 @@ fn whoever_runs_on_a_disk_that_was_given_up_counts_among_old_members() {
 }
 
 #[test]
-fn a_majority_that_returns_before_it_is_begun_calls_the_plan_off() {
+fn a_quorum_that_returns_before_the_recovery_starts_cancels_the_plan() {
     let mut world = World::settled(5);
     let back = world.name(4);
     lose_volumes(&mut world, &[0, 1]);
@@ -501,7 +532,7 @@ fn a_majority_that_returns_before_it_is_begun_calls_the_plan_off() {
 }
 
 #[test]
-fn an_old_member_that_comes_back_later_meets_nobody_and_its_disk_is_kept() {
+fn an_old_member_that_returns_is_not_started_and_its_volume_is_quarantined() {
     let mut world = World::settled(3);
     world.spec.storage.retention.on_scale_in = RetentionPolicy::Delete;
     let away = world.name(2);
@@ -522,11 +553,11 @@ fn an_old_member_that_comes_back_later_meets_nobody_and_its_disk_is_kept() {
 }
 
 #[test]
-fn the_longest_log_begins_anew() {
+fn the_survivor_with_the_longest_log_is_the_source() {
     let mut world = World::settled(5);
     for (ordinal, behind) in [(1, 7), (3, 2)] {
         let name = world.name(ordinal);
-        world.volumes.get_mut(&name).expect("it has a disk").log.last -= behind;
+        world.volumes.get_mut(&name).expect("the volume exists").log.last -= behind;
     }
     lose_volumes(&mut world, &[0, 2, 4]);
     settle(&mut world);
@@ -548,31 +579,35 @@ fn a_second_recovery_does_not_go_backwards() {
     confirm(&mut world);
     world.settle();
     world.assert_at_rest();
-    let before = world.name(3);
-    world.volumes.get_mut(&before).expect("it has a disk").log.last -= 10;
+    let survivor = world.name(3);
+    world.volumes.get_mut(&survivor).expect("the volume exists").log.last -= 10;
     lose_volumes(&mut world, &[1, 4]);
     settle(&mut world);
-    holds(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::RecoveryRefused);
-    let said = &world.status.operation.as_ref().expect("it waits").reason;
-    assert!(said.contains("db-3, ends at entry 1.49990, but the cluster had already reached"), "{said}");
-    // A disk that is not behind is no step back.
-    world.volumes.get_mut(&before).expect("it has a disk").log.last += 10;
+    assert_condition(
+        &world,
+        ConditionType::Recovery,
+        ConditionStatus::True,
+        ConditionReason::RecoveryRefused,
+    );
+    let reason = &world.status.operation.as_ref().expect("it waits").reason;
+    assert!(reason.contains("db-3, ends at entry 1.49990, but the cluster had already reached"), "{reason}");
+    // The recovery is allowed if the volume is not behind.
+    world.volumes.get_mut(&survivor).expect("the volume exists").log.last += 10;
     settle(&mut world);
     confirm(&mut world);
     world.settle();
     world.assert_at_rest();
-    let epoch = world.status.epoch.clone().expect("it has one");
+    let epoch = world.status.epoch.clone().expect("the status has an epoch");
     assert!(epoch.starts_with("2-"), "{epoch}");
 }
 
-/// Before, in the middle of and after each step of a recovery the operator dies, its status written or
-/// not: the end is the same, and nothing is done that must not be.
+/// The operator crashes before, during or after each step, with or without writing its status. The result is the same.
 #[test]
-fn the_operator_may_die_at_any_step_of_a_recovery() {
+fn a_recovery_survives_an_operator_crash_at_any_step() {
     let parts = [(0.0, true), (0.3, true), (0.6, false), (1.0, true), (1.0, false)];
-    let deaths = (0..60).flat_map(|crash_at| parts.map(|part| (crash_at, part)));
-    for (crash_at, (part, published)) in deaths {
-        // By a person's leave, and by nobody's.
+    let crashes = (0..60).flat_map(|crash_at| parts.map(|part| (crash_at, part)));
+    for (crash_at, (part, published)) in crashes {
+        // Three members need a confirmation, and four recover automatically.
         for replicas in [3, 4] {
             let mut world = World::settled(replicas);
             lose_volumes(&mut world, &[0, 2]);
@@ -593,7 +628,7 @@ fn the_operator_may_die_at_any_step_of_a_recovery() {
 }
 
 #[test]
-fn a_status_that_is_lost_while_the_source_begins_anew_begins_nothing_twice() {
+fn losing_the_status_during_a_recovery_does_not_rebuild_the_cluster_twice() {
     let mut world = World::settled(3);
     lose_volumes(&mut world, &[0, 2]);
     settle(&mut world);
@@ -626,8 +661,8 @@ fn all_disks_lost_founds_nothing_until_a_person_gives_the_data_up() {
             "waits for manual action: restore a volume, restore a backup with spec.recovery.restore, or discard all data and start an empty cluster \
              by annotating the resource with kvorum.dev/confirm-empty-cluster=c1",
         );
-        holds(&world, ConditionType::DataLost, ConditionStatus::True, ConditionReason::DataLost);
-        holds(&world, ConditionType::Ready, ConditionStatus::False, ConditionReason::DataLost);
+        assert_condition(&world, ConditionType::DataLost, ConditionStatus::True, ConditionReason::DataLost);
+        assert_condition(&world, ConditionType::Ready, ConditionStatus::False, ConditionReason::DataLost);
         world.confirmed.empty = Some("c2".to_owned());
         assert_eq!(world.reconcile(1.0, true).step, Step::Nothing);
         world.confirmed.empty = Some("c1".to_owned());
@@ -635,19 +670,20 @@ fn all_disks_lost_founds_nothing_until_a_person_gives_the_data_up() {
         world.assert_at_rest();
         assert_eq!(world.status.cluster_id.as_deref(), Some("c2"));
         assert!(!voters(&world).contains(&corrupt.to_string()), "a name is used again");
-        holds(&world, ConditionType::DataLost, ConditionStatus::False, ConditionReason::Settled);
+        assert_condition(&world, ConditionType::DataLost, ConditionStatus::False, ConditionReason::Settled);
     }
 }
 
-/// Its disk was given up with the others, and is kept.
+/// The member's volume was discarded with the others, and stays in quarantine.
 #[test]
-fn whoever_returns_when_its_disk_was_given_up_does_not_stop_an_empty_cluster() {
+fn a_member_that_returns_after_its_data_was_discarded_does_not_block_an_empty_cluster() {
     let mut world = World::settled(3);
     world.spec.recovery.policy = RecoveryPolicy::Manual;
-    let (corrupt, away) = (world.name(0), [world.name(1), world.name(2)]);
+    let corrupt = world.name(0);
+    let away = [world.name(1), world.name(2)];
     world.unfit.insert(corrupt);
     away.iter().for_each(|away| world.cut_off(away));
-    give_up(&mut world, &away);
+    discard_data(&mut world, &away);
     world.come_back(&away[0]);
     settle(&mut world);
     assert_eq!(world.status.cluster_id.as_deref(), Some("c2"));
@@ -655,10 +691,10 @@ fn whoever_returns_when_its_disk_was_given_up_does_not_stop_an_empty_cluster() {
     assert_eq!(kept, ["db-0", "db-1", "db-2"]);
 }
 
-/// It has no node yet when members are judged, so that it is started to hold still, and says that there is nothing
-/// on its disk: no more is to come of it.
+/// The learner has no node yet when the members are classified. It is started in inspect-only mode, and reports an empty
+/// volume.
 #[test]
-fn a_learner_that_has_yet_to_start_is_nothing_to_wait_for() {
+fn a_recovery_does_not_wait_for_a_learner_that_never_started() {
     let mut world = with_a_learner_about_to_start(1);
     let voter = world.name(0);
     world.lose_node(&voter);
@@ -697,7 +733,7 @@ fn a_learner_that_the_status_does_not_list_can_be_the_source() {
 }
 
 #[test]
-fn disks_that_cannot_be_read_are_lost_and_kept() {
+fn corrupt_volumes_count_as_lost_and_are_quarantined() {
     let mut world = World::settled(3);
     world.spec.storage.retention.on_scale_in = RetentionPolicy::Delete;
     for ordinal in [0, 1] {
@@ -715,9 +751,9 @@ fn disks_that_cannot_be_read_are_lost_and_kept() {
     }
 }
 
-/// Members are held before the source has come up, or they are not; the spec leaves it to people, or it does not.
+/// This holds under every policy, and whether or not the operator starts to inspect members before the source is up.
 #[test]
-fn what_a_person_has_recovered_by_hand_is_the_cluster_from_then_on() {
+fn the_operator_adopts_a_cluster_that_was_recovered_by_hand() {
     for policy in [RecoveryPolicy::Automatic, RecoveryPolicy::Confirm, RecoveryPolicy::Manual] {
         for is_slow in [false, true] {
             let mut world = World::settled(3);
@@ -737,7 +773,7 @@ fn what_a_person_has_recovered_by_hand_is_the_cluster_from_then_on() {
                     .values()
                     .all(|volume| volume.annotations.retired || volume.annotations.epoch == world.epoch)
             );
-            // The next loss is judged by what was recorded since.
+            // The next quorum loss is evaluated against the membership that was recorded after the recovery.
             lose_volumes(&mut world, &[1, 3]);
             settle(&mut world);
             assert_eq!(plan_of(&world).why.len(), 1, "{:?}", plan_of(&world).why);
@@ -745,33 +781,35 @@ fn what_a_person_has_recovered_by_hand_is_the_cluster_from_then_on() {
     }
 }
 
-/// Its process is over, and nobody but the operator makes it again.
+/// Only the operator recreates a deleted Pod.
 #[test]
-fn left_to_people_whoever_is_left_is_kept_running() {
+fn the_manual_policy_keeps_the_survivors_running() {
     let mut world = World::settled(3);
     world.spec.recovery.policy = RecoveryPolicy::Manual;
     lose_volumes(&mut world, &[0, 2]);
     settle(&mut world);
-    let left = world.name(1);
-    world.lose_pod(&left);
+    let survivor = world.name(1);
+    world.lose_pod(&survivor);
     let story = without_syncs(world.settle());
     assert_eq!(story[0], "start db-1: db-1 is not running");
-    assert!(world.pods.contains_key(&left));
+    assert!(world.pods.contains_key(&survivor));
     assert_eq!(plan_of(&world).source, "db-1");
 }
 
-/// What can be read of it is told, and goes further than what is whole.
+/// The readable part of the damaged log is longer than the intact log.
 #[test]
-fn a_damaged_disk_that_reached_further_is_told_as_given_up() {
+fn the_plan_lists_the_extra_entries_of_a_damaged_volume_as_discarded() {
     let mut world = World::settled(3);
-    let (damaged, source) = (world.name(0), world.name(1));
+    let damaged = world.name(0);
+    let source = world.name(1);
     world.unfit.insert(damaged);
-    world.volumes.get_mut(&source).expect("it has a disk").log.last -= 10;
+    world.volumes.get_mut(&source).expect("the volume exists").log.last -= 10;
     lose_volumes(&mut world, &[2]);
     settle(&mut world);
     let plan = plan_of(&world);
     assert_eq!((plan.source.as_str(), plan.absent), ("db-1", vec!["db-0".to_owned(), "db-2".to_owned()]));
-    let seen: Vec<_> = plan.survivors.iter().map(|left| (&*left.member, &*left.checksum)).collect();
+    let seen: Vec<_> =
+        plan.survivors.iter().map(|survivor| (&*survivor.member, &*survivor.checksum)).collect();
     assert_eq!(seen, [("db-0", "a checksum of the log does not fit"), ("db-1", "ok")]);
     assert_eq!(plan.given_up, ["entries 49991 to 50000 of db-0 (last term 1)"]);
     confirm(&mut world);
@@ -779,12 +817,12 @@ fn a_damaged_disk_that_reached_further_is_told_as_given_up() {
     world.assert_at_rest();
 }
 
-/// Kubernetes says so of a claim whose volume is gone, and binds it to no other.
+/// Kubernetes marks a PVC as Lost if its PersistentVolume is gone, and binds it to no other.
 #[test]
-fn a_volume_that_is_gone_is_a_disk_that_is_lost() {
+fn a_pvc_in_phase_lost_counts_as_a_lost_volume() {
     let lose = |world: &mut World, ordinals: &[u32]| {
         for name in ordinals.iter().map(|ordinal| world.name(*ordinal)).collect::<Vec<_>>() {
-            world.volumes.get_mut(&name).expect("it has a disk").state = VolumeState::Lost;
+            world.volumes.get_mut(&name).expect("the volume exists").state = VolumeState::Lost;
             world.lose_pod(&name);
         }
     };
@@ -801,9 +839,9 @@ fn a_volume_that_is_gone_is_a_disk_that_is_lost() {
     world.assert_at_rest();
 }
 
-/// The last look told of a learner. It has been promoted since, and is lost: the one that is left is half of two.
+/// The operator last observed db-1 as a learner. It has since been promoted and lost, so db-0 is one of two voters.
 #[test]
-fn a_voter_that_nobody_recorded_counts() {
+fn a_recovery_accounts_for_a_promotion_that_the_operator_has_not_observed() {
     let mut world = World::settled(1);
     world.spec.replicas = 2;
     let promoted = (0..60).any(|_| {

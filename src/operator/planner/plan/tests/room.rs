@@ -45,7 +45,7 @@ fn a_member_is_added_once_its_pod_has_a_node_and_before_it_runs() {
 }
 
 #[test]
-fn an_unreachable_voter_is_removed_after_its_successor_has_room_and_before_that_is_added() {
+fn an_unreachable_voter_is_removed_between_scheduling_and_adding_its_successor() {
     let mut world = three_nodes(9, 9);
     world.start_outage(&world.name(1));
     let story = run(&mut world, 7);
@@ -66,14 +66,14 @@ fn one_spare_volume_replaces_only_one_of_two_unreachable_voters() {
 }
 
 #[test]
-fn a_sick_voter_gets_its_pod_back_if_the_successor_lacks_a_volume() {
+fn an_unreachable_voter_gets_its_pod_back_if_the_successor_lacks_a_volume() {
     let mut world = three_nodes(1, 1);
-    let sick = world.name(1);
-    world.cut_off(&sick);
+    let unreachable = world.name(1);
+    world.cut_off(&unreachable);
     let story = run(&mut world, 10);
     assert_eq!(story.iter().filter(|line| line.starts_with("stop db-1")).count(), 1, "{story:#?}");
     assert_eq!(changes(story), [""; 0]);
-    world.come_back(&sick);
+    world.come_back(&unreachable);
     world.settle();
     world.assert_at_rest();
     assert_eq!((world.volumes.len(), world.status.next_ordinal), (3, 3));

@@ -1,4 +1,5 @@
-//! Ready means the data that the spec asks for: backups beside a new cluster, `ifAvailable`, and restore points.
+//! A cluster is Ready only with the data that its spec asks for. Covers a new cluster that finds existing backups,
+//! `ifAvailable`, and restore points.
 
 use kvorum_api::ConditionReason::{BackupsExist, DataLost, RestorePointDiffers, StoreUnreadable};
 use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, NextAction, Phase};
@@ -44,9 +45,9 @@ fn assert_degraded(namespace: &Namespace, reason: ConditionReason) {
 
 /// Returns the namespace after the user has run the command at this position of the advice.
 #[track_caller]
-fn after_way(namespace: &Namespace, way: usize) -> Namespace {
+fn after_advice(namespace: &Namespace, position: usize) -> Namespace {
     let mut namespace = namespace.clone();
-    let command = namespace.ways().swap_remove(way);
+    let command = namespace.ways().swap_remove(position);
     assert!(namespace.paste(&command), "{command}");
     namespace.rest();
     namespace
@@ -70,20 +71,20 @@ fn a_new_cluster_waits_beside_its_backups_until_the_user_chooses() {
         assert_eq!((&waiting.data, waiting.world.status.phase), (&None, Some(Phase::Refused)));
         assert_eq!(waiting.world.asked(), Some(NextAction::RestoreOrStartEmpty));
 
-        let restored = after_way(&waiting, 0);
+        let restored = after_advice(&waiting, 0);
         assert_ready(&restored, Data::Restored(None));
         assert_eq!(
             restored.commands,
             ["backup list".to_owned(), format!("backup restore --history={HISTORY}")]
         );
-        let empty = after_way(&waiting, 1);
+        let empty = after_advice(&waiting, 1);
         assert_ready(&empty, Data::Empty);
         assert_eq!((empty.schedule, &empty.world.status.restore), (Some(vec![HISTORY.to_owned()]), &None));
     }
 }
 
 #[test]
-fn an_empty_store_and_a_later_schedule_hold_nothing_up() {
+fn neither_an_empty_store_nor_a_later_schedule_blocks_the_cluster() {
     let mut namespace = at_rest(3, Store::Empty, Value::Null);
     assert_ready(&namespace, Data::Empty);
     namespace.store = Store::Scheduled;
@@ -100,7 +101,7 @@ fn an_unreadable_store_is_read_again_or_overruled() {
         namespace.is_readable = false;
         namespace.rest();
         assert_degraded(&namespace, StoreUnreadable);
-        assert_ready(&after_way(&namespace, namespace.ways().len() - 1), Data::Empty);
+        assert_ready(&after_advice(&namespace, namespace.ways().len() - 1), Data::Empty);
         namespace.is_readable = true;
         namespace.world.wait(20);
         namespace.rest();
@@ -116,7 +117,7 @@ fn a_source_that_selects_data_does_not_start_empty_by_itself() {
         restore[field] = value;
         let namespace = at_rest(1, Store::Empty, restore);
         assert_degraded(&namespace, StoreUnreadable);
-        assert_ready(&after_way(&namespace, namespace.ways().len() - 1), Data::Empty);
+        assert_ready(&after_advice(&namespace, namespace.ways().len() - 1), Data::Empty);
     }
 }
 
@@ -139,7 +140,7 @@ fn a_long_list_of_histories_gets_a_command_that_fits() {
     let mut namespace = Namespace::new(1, Store::Scheduled, Value::Null);
     namespace.schedule = Some((256..300).map(|id| format!("{id:016x}")).collect());
     namespace.rest();
-    assert_ready(&after_way(&namespace, 1), Data::Empty);
+    assert_ready(&after_advice(&namespace, 1), Data::Empty);
 }
 
 #[test]
@@ -155,7 +156,7 @@ fn a_recreated_resource_still_waits_and_leaves_no_volumes_behind() {
 fn volumes_that_wait_for_a_restore_have_not_served() {
     let mut waiting = at_rest(3, Store::Scheduled, Value::Null);
     waiting.is_readable = false;
-    let waiting = after_way(&waiting, 0);
+    let waiting = after_advice(&waiting, 0);
     assert_eq!(waiting.data, Some(Data::Waiting));
     let changes: [fn(&mut Namespace); 3] = [
         |namespace| assert!(namespace.edit(Value::Null), "the revert is rejected"),
@@ -176,13 +177,13 @@ fn volumes_that_wait_for_a_restore_have_not_served() {
         change(&mut namespace);
         namespace.rest();
         assert_degraded(&namespace, BackupsExist);
-        assert_ready(&after_way(&namespace, 0), Data::Restored(None));
-        assert_ready(&after_way(&namespace, 1), Data::Empty);
+        assert_ready(&after_advice(&namespace, 0), Data::Restored(None));
+        assert_ready(&after_advice(&namespace, 1), Data::Empty);
     }
 }
 
 #[test]
-fn one_manifest_serves_the_first_day_and_the_day_after_a_loss() {
+fn an_optional_source_starts_empty_without_backups_and_restores_with_them() {
     let first = at_rest(3, Store::Empty, optional());
     assert_ready(&first, Data::Empty);
     assert_eq!(first.commands, ["backup list"]);
@@ -193,7 +194,7 @@ fn one_manifest_serves_the_first_day_and_the_day_after_a_loss() {
 
     let manual = at_rest(3, Store::Manual, optional());
     assert_degraded(&manual, BackupsExist);
-    assert_ready(&after_way(&manual, 0), Data::Restored(None));
+    assert_ready(&after_advice(&manual, 0), Data::Restored(None));
 }
 
 #[test]
@@ -207,7 +208,7 @@ fn a_restore_that_finds_nothing_can_be_made_optional() {
 }
 
 #[test]
-fn an_optional_source_comes_and_goes_without_effect() {
+fn adding_or_removing_an_optional_source_does_not_affect_a_running_cluster() {
     let mut required = optional();
     required["ifAvailable"] = json!(false);
     let mut empty = at_rest(3, Store::Empty, Value::Null);
@@ -227,26 +228,26 @@ fn an_optional_source_comes_and_goes_without_effect() {
 
 #[test]
 fn volumes_from_another_point_are_kept_or_discarded_by_the_user() {
-    let mut held = restored(3, 7);
-    held.recreate(at_revision(8));
-    held.rest();
-    assert_degraded(&held, RestorePointDiffers);
-    assert!(held.world.pods.is_empty() && held.world.status.cluster_id.is_none());
-    assert_ready(&after_way(&held, 0), Data::Restored(Some(7)));
-    let discarded = after_way(&held, 1);
+    let mut blocked = restored(3, 7);
+    blocked.recreate(at_revision(8));
+    blocked.rest();
+    assert_degraded(&blocked, RestorePointDiffers);
+    assert!(blocked.world.pods.is_empty() && blocked.world.status.cluster_id.is_none());
+    assert_ready(&after_advice(&blocked, 0), Data::Restored(Some(7)));
+    let discarded = after_advice(&blocked, 1);
     assert_ready(&discarded, Data::Restored(Some(8)));
     assert_eq!(volumes(&discarded)[..4], [(0, true), (1, true), (2, true), (3, false)]);
 
     for restore in [at_revision(7), Value::Null] {
-        let mut namespace = held.clone();
+        let mut namespace = blocked.clone();
         assert!(namespace.edit(restore));
         namespace.rest();
         assert_ready(&namespace, Data::Restored(Some(7)));
     }
     for hibernate in [true, false] {
-        held.world.spec.hibernate = hibernate;
-        held.rest();
-        assert_degraded(&held, RestorePointDiffers);
+        blocked.world.spec.hibernate = hibernate;
+        blocked.rest();
+        assert_degraded(&blocked, RestorePointDiffers);
     }
 }
 
@@ -272,7 +273,7 @@ fn volumes_are_adopted_unless_a_record_contradicts_a_fixed_point() {
 }
 
 #[test]
-fn the_point_outlives_the_volumes_that_first_recorded_it() {
+fn the_restore_point_outlives_the_volumes_that_first_recorded_it() {
     let mut namespace = restored(3, 7);
     assert!(namespace.edit(Value::Null));
     let settle = |namespace: &mut Namespace| {
@@ -303,7 +304,7 @@ fn an_edit_of_a_finished_restore_is_rejected_or_reported() {
     let step = namespace.world.status.next_step.clone().unwrap();
     assert_eq!(step.action, NextAction::RestoreInPlace);
     assert!(step.message.contains("spec.recovery.restore"), "{step:?}");
-    assert_ready(&after_way(&namespace, 0), Data::Restored(Some(7)));
+    assert_ready(&after_advice(&namespace, 0), Data::Restored(Some(7)));
 }
 
 pub(super) fn on_empty_volumes(replicas: i32, store: Store, restore: Value) -> Namespace {

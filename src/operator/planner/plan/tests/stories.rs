@@ -1,4 +1,4 @@
-//! What the planner does, told as stories.
+//! Routine operations, such as bootstrap, scaling and rolling updates, and the helpers that check a story.
 
 use kvorum_api::{Phase, RetentionPolicy};
 use serde_json::json;
@@ -17,7 +17,7 @@ pub(super) fn assert_story(story: &[String], expected: &str) {
 }
 
 #[test]
-fn three_members_form_together() {
+fn three_members_bootstrap_together() {
     let mut world = World::new(3);
     assert_story(
         &world.settle(),
@@ -37,7 +37,7 @@ fn three_members_form_together() {
 }
 
 #[test]
-fn one_member_forms_alone() {
+fn a_single_member_bootstraps_alone() {
     let mut world = World::new(1);
     let story = world.settle();
     assert_eq!(story[0], "start initial members db-0: bootstrapping a cluster of 1 member");
@@ -68,7 +68,7 @@ fn members_join_one_at_a_time_as_learners() {
 }
 
 #[test]
-fn the_newest_leave_first_and_the_leader_hands_over() {
+fn a_scale_in_removes_the_newest_members_and_transfers_leadership_first() {
     let mut world = World::settled(5);
     let newest = world.list[4].id;
     world.leader = Some(newest);
@@ -92,9 +92,9 @@ fn the_newest_leave_first_and_the_leader_hands_over() {
     world.assert_at_rest();
 }
 
-/// What the servers would refuse is not asked of them.
+/// The servers would reject the removal, so the operator does not request it yet.
 #[test]
-fn members_that_were_just_added_are_connected_for_a_while_before_others_leave() {
+fn a_scale_in_waits_until_new_members_have_been_connected_for_five_seconds() {
     let mut world = World::new(5);
     world.settle();
     world.spec.replicas = 3;
@@ -103,13 +103,12 @@ fn members_that_were_just_added_are_connected_for_a_while_before_others_leave() 
     world.assert_at_rest();
 }
 
-/// Whoever changes their mind gets the members back to which clients are led.
 #[test]
-fn clients_are_led_back_when_nobody_leaves_after_all() {
+fn reverting_a_scale_in_returns_the_member_to_the_service() {
     let mut world = World::settled(3);
     world.spec.replicas = 2;
-    let left_service = world.reconcile(1.0, true);
-    assert_eq!(left_service.step.to_string(), "update db-2 as leaving");
+    let plan = world.reconcile(1.0, true);
+    assert_eq!(plan.step.to_string(), "update db-2 as leaving");
     world.spec.replicas = 3;
     assert_story(
         &world.settle(),
@@ -122,11 +121,11 @@ fn clients_are_led_back_when_nobody_leaves_after_all() {
 }
 
 #[test]
-fn a_member_that_is_down_leaves_first() {
+fn a_scale_in_removes_an_unhealthy_member_first() {
     let mut world = World::settled(5);
     let down = world.name(1);
     world.spec.replicas = 4;
-    world.pods.get_mut(&down).expect("it runs").state =
+    world.pods.get_mut(&down).expect("the Pod exists").state =
         PodState::Failing { detail: "CrashLoopBackOff".into() };
     let story = without_syncs(world.settle());
     assert_eq!(story[0], "remove member db-1: the cluster has 5 members, spec.replicas is 4");
@@ -134,7 +133,7 @@ fn a_member_that_is_down_leaves_first() {
 }
 
 #[test]
-fn down_to_one_and_up_again_with_new_names() {
+fn scaling_in_and_out_never_reuses_a_member_name() {
     let mut world = World::settled(3);
     world.spec.storage.retention.on_scale_in = RetentionPolicy::Delete;
     for replicas in [1, 3, 2, 1, 3] {
@@ -147,7 +146,7 @@ fn down_to_one_and_up_again_with_new_names() {
 }
 
 #[test]
-fn new_settings_roll_one_member_at_a_time_the_leader_last() {
+fn a_rolling_update_restarts_one_member_at_a_time_and_the_leader_last() {
     let mut world = World::settled(3);
     let first = world.list[0].id;
     world.leader = Some(first);
@@ -175,7 +174,7 @@ fn new_settings_roll_one_member_at_a_time_the_leader_last() {
 }
 
 #[test]
-fn two_members_and_one_can_be_rolled() {
+fn a_rolling_update_completes_with_one_or_two_members() {
     for replicas in [1, 2] {
         let mut world = World::settled(replicas);
         world.spec.snapshot_count = 500;
@@ -185,7 +184,7 @@ fn two_members_and_one_can_be_rolled() {
 }
 
 #[test]
-fn a_bad_image_stops_after_one_member_and_can_be_mended() {
+fn a_bad_image_reaches_only_one_member_and_can_be_fixed() {
     let mut world = World::settled(3);
     world.spec.image = Some("kvorum:typo".to_owned());
     world.broken = Some(Settings::of(&world.spec));
@@ -202,7 +201,7 @@ fn a_bad_image_stops_after_one_member_and_can_be_mended() {
 }
 
 #[test]
-fn a_bad_image_can_be_mended_before_the_cluster_ever_formed() {
+fn a_bad_image_can_be_fixed_during_bootstrap() {
     let mut world = World::new(3);
     world.spec.image = Some("kvorum:typo".to_owned());
     world.broken = Some(Settings::of(&world.spec));
@@ -214,14 +213,15 @@ fn a_bad_image_can_be_mended_before_the_cluster_ever_formed() {
 }
 
 #[test]
-fn a_member_whose_process_is_gone_gets_it_again_on_its_disk() {
+fn a_terminated_or_deleted_pod_is_recreated_on_the_same_volume() {
     let mut world = World::settled(3);
-    let (one, two) = (world.name(1), world.name(2));
+    let killed = world.name(1);
+    let deleted = world.name(2);
     let id = world.list[1].id;
-    world.kill(&one);
+    world.kill(&killed);
     let story = world.settle();
     assert_eq!(story[0], "start db-1: db-1 terminated: exit code 137");
-    world.lose_pod(&two);
+    world.lose_pod(&deleted);
     let story = world.settle();
     assert_eq!(story[0], "start db-2: db-2 is not running");
     world.assert_at_rest();
@@ -229,7 +229,7 @@ fn a_member_whose_process_is_gone_gets_it_again_on_its_disk() {
 }
 
 #[test]
-fn all_processes_gone_is_a_plain_restart() {
+fn all_members_are_restarted_if_all_pods_are_gone() {
     let mut world = World::settled(3);
     let names: Vec<_> = world.pods.keys().cloned().collect();
     names.iter().for_each(|name| world.lose_pod(name));
@@ -248,10 +248,10 @@ fn all_processes_gone_is_a_plain_restart() {
 }
 
 #[test]
-fn nothing_is_begun_while_a_member_is_away() {
+fn no_change_starts_while_a_member_is_down() {
     let mut world = World::settled(3);
     let away = world.name(2);
-    world.pods.get_mut(&away).expect("it runs").state = PodState::Stopping;
+    world.pods.get_mut(&away).expect("the Pod exists").state = PodState::Stopping;
     world.spec.replicas = 5;
     world.spec.snapshot_count = 500;
     let plan = world.reconcile(1.0, true);
@@ -262,7 +262,7 @@ fn nothing_is_begun_while_a_member_is_away() {
 }
 
 #[test]
-fn replicas_changed_while_forming_counts_afterwards() {
+fn a_change_of_replicas_during_bootstrap_is_applied_afterwards() {
     let mut world = World::new(3);
     let _interrupted = world.reconcile(0.7, false);
     world.spec.replicas = 1;
@@ -272,7 +272,7 @@ fn replicas_changed_while_forming_counts_afterwards() {
 }
 
 #[test]
-fn replicas_changed_in_the_middle_go_on_from_what_is() {
+fn a_scale_out_can_be_reverted_after_it_has_started() {
     let mut world = World::settled(3);
     world.spec.replicas = 5;
     let _added = world.reconcile(1.0, true);
@@ -283,7 +283,7 @@ fn replicas_changed_in_the_middle_go_on_from_what_is() {
 }
 
 #[test]
-fn a_status_that_was_lost_founds_no_second_cluster() {
+fn losing_the_status_does_not_bootstrap_a_second_cluster() {
     let mut world = World::settled(3);
     world.status = Default::default();
     let names: Vec<_> = world.pods.keys().cloned().collect();
@@ -293,7 +293,7 @@ fn a_status_that_was_lost_founds_no_second_cluster() {
 }
 
 #[test]
-fn a_cluster_made_again_takes_over_all_its_disks() {
+fn a_recreated_cluster_adopts_all_its_volumes() {
     let mut world = World::settled(3);
     world.pods.clear();
     world.status = Default::default();
@@ -322,7 +322,7 @@ fn a_recreated_cluster_adopts_a_quorum_and_replaces_the_missing_member() {
 }
 
 #[test]
-fn retired_disks_of_an_earlier_cluster_are_left_alone() {
+fn retired_volumes_of_an_earlier_cluster_are_not_adopted() {
     let mut world = World::settled(3);
     world.pods.clear();
     world.list.clear();
@@ -338,7 +338,7 @@ fn retired_disks_of_an_earlier_cluster_are_left_alone() {
 }
 
 #[test]
-fn paused_leaves_all_as_it_is() {
+fn a_paused_cluster_is_not_changed() {
     let mut world = World::settled(3);
     world.spec.paused = true;
     world.spec.replicas = 5;
@@ -346,7 +346,7 @@ fn paused_leaves_all_as_it_is() {
     assert_eq!(world.status.phase, Some(Phase::Paused));
 }
 
-/// Marks follow the members; most stories are not about them.
+/// Drops repeated lines, and the updates of PVC annotations, which most tests are not about.
 pub(super) fn without_syncs(story: Vec<String>) -> Vec<String> {
     let mut kept: Vec<String> = Vec::new();
     for line in story.into_iter().filter(|line| !line.starts_with("update the mark")) {
@@ -357,13 +357,13 @@ pub(super) fn without_syncs(story: Vec<String>) -> Vec<String> {
     kept
 }
 
-/// Of a story only how the membership changes.
+/// Returns only the membership changes of a story.
 pub(super) fn changes(story: Vec<String>) -> Vec<String> {
     let changes = |line: &String| ["remove", "add", "promote"].iter().any(|verb| line.starts_with(verb));
     story.into_iter().filter(changes).collect()
 }
 
-/// A cluster that is to have one member more, whose process has just been made.
+/// Returns a cluster that is scaling out by one member. The learner has been added, and its Pod does not run yet.
 pub(super) fn with_a_learner_about_to_start(replicas: i32) -> World {
     let mut world = World::settled(replicas);
     world.spec.replicas += 1;
@@ -374,9 +374,9 @@ pub(super) fn with_a_learner_about_to_start(replicas: i32) -> World {
     world
 }
 
-/// By name, in the pass in which it is taken. Upkeep is not told at all, see `reconcile`.
+/// The event names the step, and is emitted by the reconcile that takes it. A sync of owned resources has no event.
 #[test]
-fn each_step_is_told_by_one_event() {
+fn each_step_is_reported_by_one_event() {
     type Edit = fn(&mut World);
     let kill = |world: &mut World| world.kill(&world.name(1));
     let edits: [(Edit, usize); 9] = [
@@ -384,14 +384,15 @@ fn each_step_is_told_by_one_event() {
         (|world| world.spec.replicas = 5, 100),
         (|world| world.spec.snapshot_count = 500, 100),
         (|world| world.spec.replicas = 3, 100),
-        // The same again at once, and later.
+        // The same step repeats, first at once and then later.
         (kill, 2),
         (kill, 100),
         (kill, 100),
         (|world| world.spec.hibernate = true, 100),
         (|world| world.spec.hibernate = false, 100),
     ];
-    let (mut world, mut steps) = (World::new(3), 0);
+    let mut world = World::new(3);
+    let mut steps = 0;
     for (edit, reconciles) in edits {
         edit(&mut world);
         for _ in 0..reconciles {
@@ -399,7 +400,7 @@ fn each_step_is_told_by_one_event() {
             if plan.step == Step::Nothing {
                 world.advance_all();
             } else if !plan.is_sync() {
-                let event = world.event.take().unwrap_or_else(|| panic!("{} is not told", plan.step));
+                let event = world.event.take().unwrap_or_else(|| panic!("{} has no event", plan.step));
                 assert!(event.note.starts_with(&format!("{}: {}", plan.step, plan.reason)), "{}", event.note);
                 steps += 1;
             }
@@ -408,26 +409,30 @@ fn each_step_is_told_by_one_event() {
     assert!(steps > 30, "{steps}");
 }
 
-/// However many could be spared: a second one that goes at the same time is an accident's share.
+/// This holds even if the quorum could spare more, because the rest is the margin for an unplanned failure.
 #[test]
 fn no_more_than_one_voter_may_be_evicted_at_once() {
-    for (replicas, stay) in [(1, 0), (2, 2), (3, 2), (4, 3), (5, 4), (7, 6)] {
+    for (replicas, min_available) in [(1, 0), (2, 2), (3, 2), (4, 3), (5, 4), (7, 6)] {
         let seen = World::settled(replicas).look().seen;
-        assert_eq!(owned_resources(&EffectiveSpec::of(&seen), &seen).min_available, stay, "of {replicas}");
+        assert_eq!(
+            owned_resources(&EffectiveSpec::of(&seen), &seen).min_available,
+            min_available,
+            "of {replicas}"
+        );
     }
 }
 
-/// One that founds its cluster alone is looked up by nobody before there is one; by SRV it looks itself up.
+/// A single member needs no DNS name before it has bootstrapped, unless it looks itself up in SRV records.
 #[test]
-fn members_have_names_as_soon_as_somebody_may_ask_for_them() {
-    let have_names = |mut world: World| {
+fn the_headless_service_exists_once_a_member_needs_dns() {
+    let has_headless_service = |mut world: World| {
         let seen = world.look().seen;
         owned_resources(&EffectiveSpec::of(&seen), &seen).names
     };
-    assert!(!have_names(World::new(1)));
-    assert!(have_names(World::new(2)));
-    assert!(have_names(World::settled(1)));
-    let mut by_records = World::new(1);
-    by_records.spec.bootstrap = crate::fixtures::bootstrap(json!({ "srv": { "own": {} } }));
-    assert!(have_names(by_records));
+    assert!(!has_headless_service(World::new(1)));
+    assert!(has_headless_service(World::new(2)));
+    assert!(has_headless_service(World::settled(1)));
+    let mut with_srv = World::new(1);
+    with_srv.spec.bootstrap = crate::fixtures::bootstrap(json!({ "srv": { "own": {} } }));
+    assert!(has_headless_service(with_srv));
 }

@@ -56,7 +56,7 @@ fn assert_converges(world: &mut World, tls: bool) {
 }
 
 #[test]
-fn a_change_can_be_interrupted_at_any_step() {
+fn turning_tls_on_or_off_can_be_interrupted_at_any_step() {
     let interruptions: [fn(&mut World); 4] = [
         |world| set_tls(world, world.spec.tls.is_none()),
         |world| world.spec.replicas += 1,
@@ -98,7 +98,7 @@ fn retained_volumes_are_adopted_with_or_without_tls() {
 }
 
 #[test]
-fn a_cluster_at_level_zero_waits() {
+fn tls_is_not_enabled_at_feature_level_zero() {
     let mut world = World::settled(3);
     set_tls(&mut world, true);
     world.settle();
@@ -189,7 +189,8 @@ fn an_outage_is_blamed_on_the_certificates_that_cause_it() {
 
 #[test]
 fn no_member_starts_with_unusable_certificates() {
-    let (mut new, mut running) = (World::new(3), cluster(3, false));
+    let mut new = World::new(3);
+    let mut running = cluster(3, false);
     set_tls(&mut new, true);
     assert_eq!(plan_with(&new, expire).step, Step::Nothing);
     set_tls(&mut running, true);
