@@ -1,4 +1,4 @@
-//! How many voters a drain or another eviction has to leave.
+//! The PodDisruptionBudget, which limits how many voters a drain or another eviction can stop.
 
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
@@ -7,10 +7,10 @@ use kvorum_planner::effective::EffectiveSpec;
 
 use super::{CLUSTER_LABEL, LEAVING, ROLE_LABEL, VOTER, labels, match_labels, owned};
 
-/// An integer `minAvailable` over the Pods of voters.
+/// Builds a budget with an integer `minAvailable` over the voters' Pods.
 ///
-/// Never `maxUnavailable`: Kubernetes counts that from `spec.replicas` of the resource, and in the
-/// middle of a scale-in it would let the voters fall below their quorum.
+/// It never uses `maxUnavailable`. Kubernetes computes that from the KvorumCluster's `spec.replicas`, so during a scale-in
+/// it would allow evictions that break the quorum.
 pub fn budget(effective: &EffectiveSpec, min_available: u32) -> PodDisruptionBudget {
     PodDisruptionBudget {
         metadata: owned(effective.name.clone(), effective, labels(&effective.name)),
@@ -20,13 +20,12 @@ pub fn budget(effective: &EffectiveSpec, min_available: u32) -> PodDisruptionBud
                 match_expressions: Some(vec![LabelSelectorRequirement {
                     key: ROLE_LABEL.to_owned(),
                     operator: "In".to_owned(),
-                    // One that is about to leave votes until it has left.
+                    // A leaving member votes until it is removed.
                     values: Some(vec![LEAVING.to_owned(), VOTER.to_owned()]),
                 }]),
                 ..match_labels(&[(CLUSTER_LABEL, &effective.name)])
             }),
-            // A voter that is not ready may be what the quorum waits for: it goes only if the
-            // others are enough.
+            // The quorum may depend on an unready voter, so it can be evicted only if enough others are ready.
             unhealthy_pod_eviction_policy: Some("IfHealthyBudget".to_owned()),
             ..PodDisruptionBudgetSpec::default()
         }),

@@ -1,4 +1,4 @@
-//! The disk of a member.
+//! The PVC of a member.
 
 use std::collections::BTreeMap;
 
@@ -43,15 +43,15 @@ pub(crate) fn claim_labels(cluster: &str, member: &MemberName) -> BTreeMap<Strin
     labels
 }
 
-/// A claim named like its member. It has no owner: what deletes the resource must not delete data.
+/// Builds a PVC with the member's name. It has no owner, so that garbage collection never deletes data.
 pub fn claim(
     effective: &EffectiveSpec,
     member: &MemberName,
-    recorded: &VolumeAnnotations,
+    volume_annotations: &VolumeAnnotations,
 ) -> PersistentVolumeClaim {
     let storage = &effective.spec.storage;
     let labels = claim_labels(&effective.name, member);
-    let mut annotations = annotations_of(recorded);
+    let mut annotations = annotations_of(volume_annotations);
     annotations.extend(prune_protection(&annotations));
     annotations.extend(storage.class_name.clone().map(|class| (REQUESTED_CLASS.to_owned(), class)));
     annotations

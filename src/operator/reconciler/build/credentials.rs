@@ -7,7 +7,10 @@ use kvorum_planner::step::StartOptions;
 use super::secret_volume;
 
 pub(super) fn mount_hashes(pod: &mut Pod, start_options: &StartOptions) {
-    let Some(spec) = pod.spec.as_mut().filter(|_| start_options.settings.has_credentials()) else { return };
+    if !start_options.settings.has_credentials() {
+        return;
+    }
+    let Some(spec) = &mut pod.spec else { return };
     let (mut volume, mount) =
         secret_volume("kvorum-credentials", &credentials_secret_name(start_options.member.cluster()));
     let hashes =

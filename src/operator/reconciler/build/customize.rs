@@ -64,7 +64,7 @@ pub(super) fn spread(cluster: &str, settings: &PodSettings) -> Vec<TopologySprea
     })
 }
 
-/// Adds a preference for other zones, unless the user has own preferences about neighboring Pods.
+/// Adds a preference for other zones, unless the user has set preferences about neighboring Pods.
 ///
 /// This is not a second spread constraint, because the scheduler scores only nodes that have the keys of all
 /// constraints. Nodes without a zone label would lose the spread across nodes.

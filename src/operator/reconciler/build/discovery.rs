@@ -1,5 +1,5 @@
-//! The discovery service that the operator runs for a cluster until it has formed: a Pod without a disk of its
-//! own, for what is registered there is registered again when it is lost.
+//! The discovery service that the operator runs for a cluster until it is bootstrapped. Its Pod needs no PVC, because
+//! members register again if their registrations are lost.
 
 use k8s_openapi::api::core::v1::{
     Container, EmptyDirVolumeSource, HTTPGetAction, Pod, PodSpec, Probe, Service, ServicePort, ServiceSpec,
@@ -12,12 +12,12 @@ use kvorum_planner::names::{DISCOVERY_PORT, discovery_name};
 use super::pod::{Image, SETTINGS, port, some_list, some_map};
 use super::{DISCOVERY, container_security_context, labels, map, owned, pod_security_context};
 
-/// Label of the Pod; its value is the cluster's name. It has no other of ours: it is no member.
+/// The Pod's label, whose value is the cluster's name. The Pod is not a member, so it has no other `kvorum.dev` label.
 pub(super) const DISCOVERY_LABEL: &str = "kvorum.dev/discovery";
 
 const MOUNT: &str = "/var/lib/kvorum-discovery";
 
-/// Under this name members find it.
+/// Builds the Service through which members reach the discovery Pod.
 pub fn discovery_service(effective: &EffectiveSpec) -> Service {
     let spec = ServiceSpec {
         type_: Some("ClusterIP".to_owned()),
@@ -35,7 +35,7 @@ pub fn discovery_service(effective: &EffectiveSpec) -> Service {
     Service { metadata, spec: Some(spec), status: None }
 }
 
-/// Holds `token` for `size` members from its first moment on, and again after a restart.
+/// Builds a Pod that serves `token` for `size` members. The token is an argument, so it also exists after a restart.
 pub fn discovery_pod(effective: &EffectiveSpec, token: &str, size: usize, image: &Image) -> Pod {
     let settings = &effective.spec.pod;
     let mut pod_labels = settings.labels.clone();

@@ -103,7 +103,8 @@ impl Helper<'_> {
     }
 
     fn spec(&self) -> PodSpec {
-        let (own, members) = (self.settings, &self.cluster_spec.pod);
+        let own = self.settings;
+        let members = &self.cluster_spec.pod;
         PodSpec {
             containers: vec![self.container()],
             volumes: some_list(&self.access.volumes),
@@ -181,8 +182,8 @@ impl Helper<'_> {
 /// Takes the members' limits, because a ResourceQuota on a limit rejects every Pod without one.
 fn default_resources(cluster: &KvorumClusterSpec) -> ResourceRequirements {
     let members = cluster.pod.resources.clone().unwrap_or_default();
-    let (mut limits, mut requests) =
-        (members.limits.unwrap_or_default(), members.requests.unwrap_or_default());
+    let mut limits = members.limits.unwrap_or_default();
+    let mut requests = members.requests.unwrap_or_default();
     limits.retain(|name, _| ["cpu", "memory", "ephemeral-storage"].contains(&name.as_str()));
     requests.retain(|name, _| name == "ephemeral-storage");
     for (name, amount) in [("cpu", "50m"), ("memory", "128Mi")] {

@@ -183,7 +183,8 @@ fn the_archiver_leaves_a_lost_node_quickly_unless_its_schedule_says_otherwise() 
 
 #[test]
 fn a_replacement_avoids_the_lost_archiver_instead_of_joining_its_volume() {
-    let (old, mut new) = (archiver(on_volume(), json!({}), 0), archiver(on_volume(), json!({}), 1));
+    let old = archiver(on_volume(), json!({}), 0);
+    let mut new = archiver(on_volume(), json!({}), 1);
     assert_eq!(old.metadata.annotations, new.metadata.annotations);
     avoid_lost(&mut new, &[]);
     assert!(json!(new)["spec"]["affinity"]["podAffinity"].is_object());

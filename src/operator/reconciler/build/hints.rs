@@ -20,7 +20,10 @@ const FILE: &str = "hints";
 /// Does nothing if `spec.pod` has one of the settings. An empty variable there turns hints off.
 pub(super) fn mount_hints(pod: &mut Pod, cluster: &KvorumClusterSpec) {
     let is_overridden = arguments::names(cluster, &["kvorum-peer-hints-file", "kvorum-peer-hints-owner"]);
-    let Some(spec) = pod.spec.as_mut().filter(|_| !is_overridden) else { return };
+    if is_overridden {
+        return;
+    }
+    let Some(spec) = &mut pod.spec else { return };
     let file = DownwardAPIVolumeFile {
         path: FILE.to_owned(),
         field_ref: Some(field(&format!("metadata.annotations['{PEER_HINTS}']"))),

@@ -101,7 +101,10 @@ pub(crate) fn server_variable(argument: &str) -> Option<(String, &str)> {
 
 pub(super) fn mount_source(pod: &mut Pod, bootstrap: &Bootstrap) {
     let access = forwarding_access(bootstrap);
-    let Some(spec) = pod.spec.as_mut().filter(|_| !access.args.is_empty()) else { return };
+    if access.args.is_empty() {
+        return;
+    }
+    let Some(spec) = &mut pod.spec else { return };
     spec.volumes.get_or_insert_default().extend(access.volumes);
     let member = &mut spec.containers[0];
     member.volume_mounts.get_or_insert_default().extend(access.mounts);

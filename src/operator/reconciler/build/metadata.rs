@@ -72,12 +72,12 @@ impl CustomMetadata {
     }
 }
 
-/// What an eviction of a member's Pod would meet.
+/// The facts about a member's Pod that decide its hints for autoscalers.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Eviction {
     /// The member's volume is tied to its node, so it is lost if an autoscaler removes that node.
     pub(crate) loses_volume: bool,
-    /// The PodDisruptionBudget denies it, because a voter is down.
+    /// The PodDisruptionBudget denies an eviction, because a voter is down.
     pub(crate) is_denied: bool,
 }
 

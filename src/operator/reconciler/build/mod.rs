@@ -1,9 +1,8 @@
-//! What the objects of a cluster should be. Pure: the same spec and step give the same objects,
-//! so that "is there anything to write?" is a comparison.
+//! Builds the desired Kubernetes objects of a cluster. The same spec and step always give the same objects, so drift is
+//! detected by comparison.
 //!
-//! One Pod and one claim for each member, two Services, one disruption budget. Pods, Services and
-//! budget belong to the resource and go with it; claims belong to nobody and stay, because a
-//! cascade must never reach the data.
+//! A cluster has one Pod and one PVC for each member, two Services and one PodDisruptionBudget. The KvorumCluster owns all
+//! but the PVCs, because a cascading deletion must never reach the data.
 
 pub(crate) mod access;
 pub(crate) mod archiver;
@@ -61,38 +60,38 @@ mod helper_tests;
 #[cfg(test)]
 mod tests;
 
-/// The name under which all our writes are known to Kubernetes.
+/// The field manager of all the operator's writes.
 pub const FIELD_MANAGER: &str = "kvorum-operator";
 
-/// The finalizer that holds a resource back until its disks have been dealt with.
+/// The finalizer that keeps a deleted KvorumCluster until the operator has cleaned up its PVCs.
 pub const FINALIZER: &str = "kvorum.dev/dismantle";
 
-/// Label of Pods; its value is [`VOTER`], [`LEAVING`] or [`LEARNER`].
+/// The label of a member's Pod whose value is [`VOTER`], [`LEAVING`] or [`LEARNER`].
 pub const ROLE_LABEL: &str = "kvorum.dev/role";
 
-/// The role of a member that counts for a majority.
+/// The role of a member that counts toward the quorum.
 pub const VOTER: &str = "voter";
 
-/// The role of a voter that is about to leave, and to which clients are no longer led.
+/// The role of a voter that is about to be removed. The client Service does not select it.
 pub const LEAVING: &str = "leaving";
 
-/// The role of a member that does not count yet, or any more.
+/// The role of a member that does not vote yet, or no longer votes.
 pub const LEARNER: &str = "learner";
 
-/// The container of a discovery service in its Pod.
+/// The name of the container in the discovery Pod.
 pub const DISCOVERY: &str = "discovery";
 
-/// How the members of a cluster are addressed.
+/// Returns how the members of a cluster are addressed.
 pub fn addressing(name: &str, namespace: &str) -> Addressing {
     Addressing::Service { service: headless_name(name), namespace: namespace.to_owned() }
 }
 
-/// The Service under which each member has a name of its own.
+/// Returns the name of the headless Service, which gives each member a DNS name.
 pub fn headless_name(cluster: &str) -> String {
     format!("{cluster}-members")
 }
 
-/// The Service that clients use.
+/// Returns the name of the Service that clients use.
 pub fn client_name(cluster: &str) -> String {
     format!("{cluster}-client")
 }
@@ -116,7 +115,7 @@ fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
     pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
-/// Metadata of an object that goes when the resource goes.
+/// Returns the metadata of an object that is garbage-collected with the KvorumCluster.
 fn owned(name: String, effective: &EffectiveSpec, labels: BTreeMap<String, String>) -> ObjectMeta {
     ObjectMeta {
         name: Some(name),
@@ -127,7 +126,7 @@ fn owned(name: String, effective: &EffectiveSpec, labels: BTreeMap<String, Strin
     }
 }
 
-/// The resource of that name, by which its objects go when it goes.
+/// Returns the owner reference that makes a KvorumCluster the controller of an object.
 pub fn owner(cluster: &str, uid: &str) -> OwnerReference {
     OwnerReference {
         api_version: format!("{GROUP}/{VERSION}"),

@@ -1,4 +1,4 @@
-//! The Pod of a member: restricted in every respect that Pod security knows.
+//! The Pod of a member. By default it meets the restricted Pod Security Standard.
 
 use std::collections::BTreeMap;
 
@@ -20,34 +20,34 @@ use super::{
     customize, headless_name, labels, owned, pod_security_context,
 };
 
-/// The user and group that members run as; the image has no other.
+/// The user and group that members run as by default. The image has no other.
 pub const USER: i64 = 65532;
 
-/// The annotation of a Pod that holds what it was started with.
+/// The annotation that records the settings that a Pod was created with.
 pub const SETTINGS: &str = "kvorum.dev/settings";
 
-/// The annotation of a Pod that was started only to say where its disk stands.
+/// The annotation of a Pod that runs in inspect-only mode, to report the position of its log.
 pub const HOLDS: &str = "kvorum.dev/holds";
 
-/// The annotation of a leaving member's Pod that tells since when it has that role.
+/// The annotation that records when a Pod got the role [`LEAVING`].
 pub const LEFT_SERVICE_AT: &str = "kvorum.dev/led-away-since";
 
 const NAMESPACE_VARIABLE: &str = "MEMBER_NAMESPACE";
 
 pub(super) const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 
-/// Where the disk is mounted. The data lie in a folder below, since file systems have folders of
-/// their own at the top.
+/// The mount path of the volume. The data is in a subdirectory, because a file system has directories of its own at its
+/// root.
 const MOUNT: &str = "/var/lib/kvorum";
 
-/// Time to hand leadership over and to close the log.
+/// The time for a stopping member to transfer leadership and close its log.
 const GRACE_SECONDS: i64 = 30;
 
-/// A member that is to stop serves so much longer: nodes lead connections to it until they have heard, which by
-/// the defaults of kube-proxy takes up to a second; and a connection to a Pod that is gone hangs for seconds.
-const SERVE_ON_SECONDS: i64 = 1;
+/// A terminating member keeps serving for this long. With its defaults, kube-proxy routes new connections to the Pod for
+/// up to a second, and a connection to a Pod that is gone hangs for seconds.
+const PRE_STOP_SECONDS: i64 = 1;
 
-/// The image of members where the spec names none, and how nodes are to get images.
+/// The default for `spec.image`, and the image pull policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Image {
     pub name: String,
@@ -55,19 +55,15 @@ pub struct Image {
     pub pull_policy: String,
 }
 
-/// Builds a member's Pod for a volume of `disk` bytes, with a space quota that is safe at every feature level.
+/// Builds a member's Pod for a volume of `volume_bytes`, with a space quota that is safe at every feature level.
 pub fn pod(
     effective: &EffectiveSpec,
     start_options: &StartOptions,
     image: &Image,
-    volume: Option<f64>,
+    volume_bytes: Option<f64>,
 ) -> Pod {
-    pod_with_quota(
-        effective,
-        start_options,
-        image,
-        volume.and_then(|volume| quota_bytes(volume, Values::InMemory)),
-    )
+    let quota = volume_bytes.and_then(|bytes| quota_bytes(bytes, Values::InMemory));
+    pod_with_quota(effective, start_options, image, quota)
 }
 
 /// Builds a member's Pod. `None` selects the server's default quota.
@@ -99,18 +95,19 @@ pub(crate) fn pod_with_quota(
     pod
 }
 
-/// Since when clients are led to others than this Pod; `None` while they are led to it.
+/// Returns when the Pod was removed from the client Service, or `None` if its role is not [`LEAVING`].
 pub fn left_service_at(pod: &Pod) -> Option<jiff::Timestamp> {
-    let leaving = pod.metadata.labels.as_ref()?.get(ROLE_LABEL)? == LEAVING;
-    let since = pod.metadata.annotations.as_ref()?.get(LEFT_SERVICE_AT)?;
-    since.parse().ok().filter(|_| leaving)
+    if pod.metadata.labels.as_ref()?.get(ROLE_LABEL)? != LEAVING {
+        return None;
+    }
+    pod.metadata.annotations.as_ref()?.get(LEFT_SERVICE_AT)?.parse().ok()
 }
 
 fn pod_labels(effective: &EffectiveSpec, start_options: &StartOptions) -> BTreeMap<String, String> {
     let mut all = labels(&effective.name);
-    // A voter that comes back counts at once; everybody else when the cluster says so.
-    let votes = start_options.annotations.voters.contains(&start_options.member.ordinal());
-    all.insert(ROLE_LABEL.to_owned(), if votes { VOTER } else { LEARNER }.to_owned());
+    // A returning voter gets its role at once. Any other member gets it once the member list shows it as a voter.
+    let is_voter = start_options.annotations.voters.contains(&start_options.member.ordinal());
+    all.insert(ROLE_LABEL.to_owned(), if is_voter { VOTER } else { LEARNER }.to_owned());
     all.insert(MEMBER_LABEL.to_owned(), start_options.member.to_string());
     all
 }
@@ -172,7 +169,7 @@ fn container(
         name: MEMBER.to_owned(),
         image: Some(effective.spec.image.clone().unwrap_or_else(|| image.name.clone())),
         image_pull_policy: Some(image.pull_policy.clone()),
-        // The name under which every image of an etcd-like server has it.
+        // The path of the server in every etcd-compatible image.
         command: Some(vec!["/usr/local/bin/etcd".to_owned()]),
         args: Some(args.into_iter().map(|arg| follow_namespace(arg, &effective.namespace)).collect()),
         env: Some(std::iter::once(namespace).chain(environment(&effective.spec)).collect()),
@@ -187,16 +184,16 @@ fn container(
             mount_path: MOUNT.to_owned(),
             ..VolumeMount::default()
         }]),
-        lifecycle: (!start_options.hold).then(serve_on),
-        // A long log is read for as long as it takes: half an hour. Alive means this member, not the cluster: a
-        // lost quorum must not kill those that are left.
+        lifecycle: (!start_options.hold).then(pre_stop_sleep),
+        // The startup probe allows half an hour to replay a long log. `/livez` checks only this member, because a lost
+        // quorum must not kill the survivors.
         startup_probe: Some(probe("/livez", 1, 1800)),
         liveness_probe: Some(probe("/livez", 10, 6)),
-        // Nobody is led to a member before this has been answered, so it is answered in the moment in which the
-        // member is ready. To ask more often would cost more than to run a member that has nothing to do.
+        // A member gets no clients until this probe succeeds, so the request waits and returns as soon as the member is
+        // ready. Probing more often would cost more than running an idle member.
         readiness_probe: Some(probe("/readyz?wait=4s", 5, 2)),
         security_context: Some(container_security_context(settings)),
-        // Why it ended is in the last line of its log, and the operator tells it.
+        // The last line of the log says why the server exited, and the operator reports it.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
         ..Container::default()
     }
@@ -220,9 +217,9 @@ pub(super) fn field(path: &str) -> ObjectFieldSelector {
     ObjectFieldSelector { field_path: path.to_owned(), api_version: None }
 }
 
-fn serve_on() -> Lifecycle {
+fn pre_stop_sleep() -> Lifecycle {
     let sleep = LifecycleHandler {
-        sleep: Some(SleepAction { seconds: SERVE_ON_SECONDS }),
+        sleep: Some(SleepAction { seconds: PRE_STOP_SECONDS }),
         ..LifecycleHandler::default()
     };
     Lifecycle { pre_stop: Some(sleep), ..Lifecycle::default() }

@@ -38,18 +38,18 @@ pub(crate) fn usable_bytes(capacity: f64, requested: f64) -> f64 {
     capacity.min(requested.max(5.0 * GIB))
 }
 
-/// Returns the quota for a volume of `disk` bytes, or `None` if that is the server's default.
-pub(crate) fn quota_bytes(volume: f64, values: Values) -> Option<u64> {
-    Some(default_quota_bytes(volume, values)).filter(|quota| *quota != SERVER_DEFAULT)
+/// Returns the quota for a volume of `volume_bytes`, or `None` if that is the server's default.
+pub(crate) fn quota_bytes(volume_bytes: f64, values: Values) -> Option<u64> {
+    Some(default_quota_bytes(volume_bytes, values)).filter(|quota| *quota != SERVER_DEFAULT)
 }
 
-pub(crate) fn default_quota_bytes(volume: f64, values: Values) -> u64 {
-    derived_quota(volume, values == Values::OnVolume)
+pub(crate) fn default_quota_bytes(volume_bytes: f64, values: Values) -> u64 {
+    derived_quota(volume_bytes, values == Values::OnVolume)
 }
 
-/// Returns whether `pod` must restart because its volume has grown to `disk` bytes. A quota above the server's
+/// Returns whether `pod` must restart because its volume has grown to `volume_bytes`. A quota above the server's
 /// default never causes a restart; it applies when the Pod is next created.
-pub(crate) fn is_quota_outdated(pod: &Pod, extra_args: &[String], volume: f64) -> bool {
+pub(crate) fn is_quota_outdated(pod: &Pod, extra_args: &[String], volume_bytes: f64) -> bool {
     let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
     let args = containers
         .filter(|container| container.name == MEMBER)
@@ -57,7 +57,7 @@ pub(crate) fn is_quota_outdated(pod: &Pod, extra_args: &[String], volume: f64) -
     let current = args
         .filter(|arg| !extra_args.contains(arg))
         .find_map(|arg| arg.strip_prefix("--quota-backend-bytes=")?.parse::<u64>().ok());
-    current.is_some_and(|current| current < default_quota_bytes(volume, Values::InMemory))
+    current.is_some_and(|current| current < default_quota_bytes(volume_bytes, Values::InMemory))
 }
 
 #[cfg(test)]

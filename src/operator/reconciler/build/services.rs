@@ -1,4 +1,4 @@
-//! How members find each other, and how clients find members.
+//! The Services through which peers and clients reach the members.
 
 use std::collections::BTreeMap;
 
@@ -16,9 +16,9 @@ use super::{
     CLUSTER_LABEL, METRICS_PORT, ROLE_LABEL, SETTINGS, VOTER, client_name, headless_name, labels, map, owned,
 };
 
-/// Gives each member the name `MEMBER.SERVICE.NAMESPACE.svc`, also before it is ready: members
-/// become ready by talking to each other. By the names of its ports DNS has SRV records of the members,
-/// `_etcd-server._tcp` and `_etcd-client._tcp`, with the suffix `-ssl` once TLS is enforced.
+/// Builds the Service that gives each member the DNS name `MEMBER.SERVICE.NAMESPACE.svc`. It includes unready members,
+/// because they need their peers to become ready. Its port names create the SRV records `_etcd-server._tcp` and
+/// `_etcd-client._tcp`, with the suffix `-ssl` once TLS is enforced.
 pub fn headless_service(effective: &EffectiveSpec) -> Service {
     let tls = effective.settings.tls();
     let peer_ssl = if tls.mode == kvorum_planner::tls::TlsMode::Strict { "-ssl" } else { "" };

@@ -46,8 +46,11 @@ pub(crate) fn identity_access(secret: Option<&str>) -> Access {
 
 /// Returns the access of a job that reads the source of a restore. A survey decrypts nothing, and gets no private key.
 pub(crate) fn restore_access(store: &BackupStore, restore: &RestoreBootstrap, kind: JobKind) -> Access {
-    let secret = restore.identity_secret.as_deref().or(store.identity_secret());
-    store_access(store, true).and(identity_access(secret.filter(|_| kind != JobKind::Survey)))
+    let access = store_access(store, true);
+    if kind == JobKind::Survey {
+        return access;
+    }
+    access.and(identity_access(restore.identity_secret.as_deref().or(store.identity_secret())))
 }
 
 /// Returns the flags that refer to no mounted Secret.

@@ -70,7 +70,7 @@ fn image() -> Image {
 }
 
 #[test]
-fn a_member_with_the_default_spec() {
+fn the_default_pod_and_pvc_match_their_snapshots() {
     let effective = effective(KvorumClusterSpec::default());
     let start_options = start_options(&effective, 1, InitialClusterState::New);
     assert_yaml_snapshot!("default_pod", pod(&effective, &start_options, &image(), None));
@@ -97,16 +97,16 @@ fn the_progress_interval_is_short_unless_the_user_sets_it() {
 }
 
 #[test]
-fn what_stands_around_the_members() {
+fn the_default_services_and_budget_match_their_snapshots() {
     let effective = effective(KvorumClusterSpec::default());
     assert_yaml_snapshot!("headless_service", headless_service(&effective));
     assert_yaml_snapshot!("client_service", client_service(&effective));
     assert_yaml_snapshot!("budget", budget(&effective, 2));
 }
 
-/// The user's settings are taken over; where they meet the operator's own, the operator's win.
+/// If a label or annotation conflicts with one of the operator's, the operator's value wins.
 #[test]
-fn a_member_with_settings_of_the_user() {
+fn a_pod_gets_the_users_settings() {
     let pod_settings = PodSettings {
         labels: map(&[("team", "storage"), (CLUSTER_LABEL, "mine")]),
         annotations: map(&[("note", "yes"), (SETTINGS, "{}")]),
@@ -143,12 +143,12 @@ fn a_member_with_settings_of_the_user() {
     let args = container.args.as_ref().unwrap();
     assert_eq!(args.last().unwrap(), "--log-level=debug", "the user's arguments come last");
     assert!(args.contains(&"--initial-cluster-state=existing".to_owned()));
-    // Half of what 1 GiB has beside the log.
+    // The quota is half of the space that the log leaves on 1 GiB.
     assert!(args.contains(&"--quota-backend-bytes=268435456".to_owned()), "{args:?}");
 }
 
 #[test]
-fn a_mark_survives_its_annotations() {
+fn volume_annotations_survive_a_round_trip() {
     let grant = Some("1f".to_owned());
     let uninitialized =
         VolumeAnnotations { cluster_id: None, member_id: None, attempt: 2, grant, ..annotations() };
@@ -173,7 +173,7 @@ fn a_mark_survives_its_annotations() {
 }
 
 #[test]
-fn a_mark_that_somebody_spoiled_is_an_error() {
+fn a_malformed_volume_annotation_is_an_error() {
     let cases = [
         ("kvorum.dev/cluster-id", "none", "must be a hexadecimal ID"),
         ("kvorum.dev/voters", "0,1,two", "must be a comma-separated list of ordinals"),
@@ -200,8 +200,8 @@ fn the_feature_level_is_a_variable_and_never_a_flag() {
     let limit = |value: &str| {
         vec![EnvVar { name: "KVORUM_MAX_FEATURE_LEVEL".into(), value: Some(value.into()), value_from: None }]
     };
-    let (unset, deferred) =
-        (container(None, PodSettings::default()), container(Some(0), PodSettings::default()));
+    let unset = container(None, PodSettings::default());
+    let deferred = container(Some(0), PodSettings::default());
     assert_eq!(unset.args, deferred.args);
     let limits = |container: k8s_openapi::api::core::v1::Container| {
         Vec::from_iter(container.env.into_iter().flatten().filter(|set| set.name.contains("FEATURE_LEVEL")))

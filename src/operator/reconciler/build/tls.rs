@@ -20,9 +20,10 @@ pub(crate) fn secret_volume(name: &str, secret: &str) -> (Volume, VolumeMount) {
 }
 
 pub(super) fn mount_certificates(pod: &mut Pod, start_options: &StartOptions, host: String) {
-    let Some(spec) = pod.spec.as_mut().filter(|_| !start_options.settings.tls().mode.is_off()) else {
+    if start_options.settings.tls().mode.is_off() {
         return;
-    };
+    }
+    let Some(spec) = &mut pod.spec else { return };
     let (volume, mount) = secret_volume("kvorum-tls", &member_secret_name(start_options.member.cluster()));
     spec.volumes.get_or_insert_default().push(volume);
     let member = &mut spec.containers[0];
@@ -30,8 +31,8 @@ pub(super) fn mount_certificates(pod: &mut Pod, start_options: &StartOptions, ho
     member.volume_mounts.get_or_insert_default().push(mount);
 }
 
-/// Returns the variables with which `kubectl exec ... -- kvorumctl` needs no flags. They are no `Settings`, so a running
-/// Pod is not restarted for them. They are no `ETCDCTL_` variables either, because etcdctl refuses a flag beside those.
+/// Returns the variables with which `kubectl exec ... -- kvorumctl` needs no flags. They are not part of `Settings`, so
+/// they restart no Pod. They are not `ETCDCTL_` variables, because etcdctl rejects a flag whose variable is also set.
 fn client_defaults(directory: &str, host: String) -> [EnvVar; 4] {
     let defaults = [
         ("CACERT", format!("{directory}/server-ca.crt")),

@@ -1,5 +1,5 @@
-//! What is written on a claim, so that it can be understood when nothing else is left: each part
-//! of a [`VolumeAnnotations`] as an annotation that people can read.
+//! Stores [`VolumeAnnotations`] as human-readable annotations of a PVC, so that the PVC can be identified even if no other
+//! object is left.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,23 +24,23 @@ const RESTORE_POINT: &str = "kvorum.dev/restore-point";
 const AWAITS_RESTORE: &str = "kvorum.dev/awaits-restore";
 const RETIRED: &str = "kvorum.dev/retired";
 
-/// An annotation that is not what we write. It is never overlooked: a disk whose mark cannot be
-/// read may be the only one that knows to which cluster it belongs.
+/// An annotation with a value that the operator never writes. It is never ignored, because this PVC may be the only record
+/// of which cluster the data belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("annotation {annotation} is {value:?}: must be {right}")]
+#[error("annotation {annotation} is {value:?}: must be {expected}")]
 pub struct AnnotationError {
     pub annotation: &'static str,
     pub value: String,
-    pub right: &'static str,
+    pub expected: &'static str,
 }
 
-/// The mark as annotations.
+/// Returns the annotations to set on a new PVC.
 pub fn annotations_of(annotations: &VolumeAnnotations) -> BTreeMap<String, String> {
     let all = every_annotation_of(annotations).into_iter();
     all.filter_map(|(annotation, value)| Some((annotation.to_owned(), value?))).collect()
 }
 
-/// All that may be in a mark, so that nothing of an earlier one stays; `None` is not in this one.
+/// Returns every annotation key, with `None` for those that are unset. As a merge patch, it removes all earlier values.
 pub fn every_annotation_of(annotations: &VolumeAnnotations) -> BTreeMap<&'static str, Option<String>> {
     let voters: Vec<_> = annotations.voters.iter().map(u32::to_string).collect();
     let sections: Vec<_> = annotations.protections.sections.iter().map(|section| section.name()).collect();
@@ -64,17 +64,17 @@ pub fn every_annotation_of(annotations: &VolumeAnnotations) -> BTreeMap<&'static
     ])
 }
 
-/// The mark in these annotations; `None` where nobody wrote one.
+/// Parses the annotations of a PVC. Returns `None` if the operator has not annotated it.
 ///
 /// # Errors
-/// When one of ours holds something that we never write.
+/// Fails if one of the operator's annotations is malformed.
 pub fn parse_annotations(
     annotations: &BTreeMap<String, String>,
 ) -> Result<Option<VolumeAnnotations>, AnnotationError> {
     let Some(owner) = annotations.get(OWNER) else { return Ok(None) };
-    let right =
+    let expected =
         "Strict or Permissive, optionally followed by a comma and Mutual, Peers or Omitted; or absent";
-    let (tls, protections) = read(annotations, TLS, right, parse_tls)?.unwrap_or_default();
+    let (tls, protections) = read(annotations, TLS, expected, parse_tls)?.unwrap_or_default();
     let sections =
         read(annotations, PROTECTIONS, "a comma-separated list of auth, tls and networkPolicy", |text| {
             text.split(',').map(Protection::named).collect()
@@ -83,7 +83,7 @@ pub fn parse_annotations(
         owner: owner.clone(),
         cluster_id: read(annotations, CLUSTER_ID, "a hexadecimal ID", |text| text.parse().ok())?,
         member_id: read(annotations, MEMBER_ID, "a hexadecimal ID", |text| text.parse().ok())?,
-        voters: read(annotations, VOTERS, "a comma-separated list of ordinals", ordinals)?
+        voters: read(annotations, VOTERS, "a comma-separated list of ordinals", parse_ordinals)?
             .unwrap_or_default(),
         next_ordinal: read(annotations, NEXT_ORDINAL, "an ordinal", |text| text.parse().ok())?
             .unwrap_or_default(),
@@ -99,22 +99,22 @@ pub fn parse_annotations(
         origin: annotations.get(ORIGIN).cloned(),
         restore: RestoreRecord {
             point: annotations.get(RESTORE_POINT).cloned(),
-            is_pending: read(annotations, AWAITS_RESTORE, "true, or absent", only_true)?.unwrap_or_default(),
+            is_pending: read(annotations, AWAITS_RESTORE, "true, or absent", parse_true)?.unwrap_or_default(),
         },
-        retired: read(annotations, RETIRED, "true, or absent", only_true)?.unwrap_or_default(),
+        retired: read(annotations, RETIRED, "true, or absent", parse_true)?.unwrap_or_default(),
     }))
 }
 
 fn read<T>(
     annotations: &BTreeMap<String, String>,
     annotation: &'static str,
-    right: &'static str,
+    expected: &'static str,
     parse: impl FnOnce(&str) -> Option<T>,
 ) -> Result<Option<T>, AnnotationError> {
     let Some(value) = annotations.get(annotation) else { return Ok(None) };
     match parse(value) {
         Some(parsed) => Ok(Some(parsed)),
-        None => Err(AnnotationError { annotation, value: value.clone(), right }),
+        None => Err(AnnotationError { annotation, value: value.clone(), expected }),
     }
 }
 
@@ -142,11 +142,11 @@ fn parse_tls(text: &str) -> Option<(TlsMode, Protections)> {
     Some((mode, protections))
 }
 
-fn only_true(text: &str) -> Option<bool> {
+fn parse_true(text: &str) -> Option<bool> {
     (text == "true").then_some(true)
 }
 
-fn ordinals(text: &str) -> Option<BTreeSet<u32>> {
+fn parse_ordinals(text: &str) -> Option<BTreeSet<u32>> {
     let parts = text.split(',').filter(|part| !part.is_empty());
     parts.map(|part| part.parse().ok()).collect()
 }

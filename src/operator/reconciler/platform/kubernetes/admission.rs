@@ -48,10 +48,8 @@ impl Kubernetes {
         helper: Option<Pod>,
         found: &Found,
     ) -> Result<Option<String>, PlatformError> {
-        let claim = match self
-            .dry_run_create(build::claim(effective, &start_options.member, &start_options.annotations))
-            .await?
-        {
+        let claim = build::claim(effective, &start_options.member, &start_options.annotations);
+        let claim = match self.dry_run_create(claim).await? {
             Ok(claim) => claim,
             Err(rejection) => return Ok(Some(rejection)),
         };

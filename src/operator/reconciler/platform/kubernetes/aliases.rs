@@ -42,7 +42,8 @@ pub(super) fn is_alias(service: &Service, cluster: &str, uid: &str) -> bool {
 pub(super) fn changes(services: &BTreeMap<String, Service>, effective: &EffectiveSpec) -> Vec<AliasChange> {
     let mut live: BTreeMap<_, _> =
         services.iter().filter(|(_, service)| is_alias(service, &effective.name, &effective.uid)).collect();
-    let (mut changes, mut obsolete) = (Vec::new(), Vec::new());
+    let mut changes = Vec::new();
+    let mut obsolete = Vec::new();
     for desired in alias_services(effective) {
         match live.remove(&desired.name_any()) {
             None => changes.push(AliasChange::Create(Box::new(desired))),
@@ -94,9 +95,10 @@ mod tests {
 
     #[test]
     fn only_the_clusters_own_alias_is_updated_or_deleted() {
-        let (before, moved) =
-            (cluster(json!([{ "name": "etcd" }])), cluster(json!([{ "name": "etcd", "port": 4001 }])));
-        let (own, removed) = (alias_services(&before).remove(0), cluster(json!([])));
+        let before = cluster(json!([{ "name": "etcd" }]));
+        let moved = cluster(json!([{ "name": "etcd", "port": 4001 }]));
+        let removed = cluster(json!([]));
+        let own = alias_services(&before).remove(0);
         let changes =
             |live: &Service, effective| changes(&[("etcd".to_owned(), live.clone())].into(), effective);
         assert_eq!(changes(&own, &before), []);
@@ -108,10 +110,12 @@ mod tests {
         assert!(matches!(changes(&own, &headless)[..], [AliasChange::Delete(_)]));
         assert_eq!(changes(&alias_services(&headless)[0], &headless), []);
 
-        let (mut orphan, mut unlabeled, mut foreign) = (own.clone(), own.clone(), own);
+        let mut orphan = own.clone();
         orphan.metadata.owner_references = None;
         assert!(matches!(changes(&orphan, &before)[..], [AliasChange::Update { .. }]));
+        let mut unlabeled = own.clone();
         unlabeled.labels_mut().remove(ALIAS_LABEL);
+        let mut foreign = own;
         foreign.owner_references_mut()[0].uid = "another".to_owned();
         for service in [unlabeled, foreign] {
             assert!(matches!(changes(&service, &moved)[..], [AliasChange::Create(_)]));

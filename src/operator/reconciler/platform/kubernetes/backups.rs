@@ -22,17 +22,20 @@ type Read = (Backups, Result<Vec<Schedule>, String>);
 pub(super) type LastRead = Arc<Mutex<Option<(Timestamp, Read)>>>;
 
 impl Kubernetes {
-    /// Makes requests only while the cluster has no quorum, or while it may have yet to get its data. An error must not
-    /// hold up its repair.
+    /// Makes requests only while the cluster has no quorum or may still need to import its data. An error is part of the
+    /// result, because it must not block the cluster's repair.
     pub(super) async fn read_backups(&self, cluster: &KvorumCluster, observed: &Observed) -> Read {
-        let (now, status) = (self.server.clock.now(), &observed.last_status);
+        let now = self.server.clock.now();
+        let status = &observed.last_status;
         let has_quorum = status.recovery.as_ref().is_none_or(|recovery| recovery.since.is_none());
-        let is_following =
-            status.migration.as_ref().is_some_and(|found| found.import.phase == ImportPhase::Following);
+        let is_following = status
+            .migration
+            .as_ref()
+            .is_some_and(|migration| migration.import.phase == ImportPhase::Following);
         if has_quorum && (!observed.may_lack_data() || is_following) {
             return (Backups::None, Ok(Vec::new()));
         }
-        // A manifest may have the schedule after its cluster, so no earlier read will do.
+        // A manifest may list the schedule after its cluster, so a cached result could miss it.
         if observed.awaits_grants() {
             let schedules = self.list_schedules().await.map_err(|error| chain(&error));
             return (Backups::None, schedules.map(|schedules| own_schedules(cluster, &[], &schedules)));
@@ -84,7 +87,8 @@ fn own_schedules(
 ) -> Vec<Schedule> {
     let own = schedules.iter().filter(|schedule| schedule.spec.cluster_name == cluster.name_any());
     let describe = |schedule: &KvorumBackupSchedule| {
-        let (name, has_archive) = (schedule.name_any(), schedule.spec.archive.is_some());
+        let name = schedule.name_any();
+        let has_archive = schedule.spec.archive.is_some();
         let is_reported = match has_archive {
             true => schedule.status.as_ref().is_some_and(|status| status.recoverable_window.is_some()),
             false => backups.iter().any(|backup| {
@@ -181,8 +185,8 @@ mod tests {
             backup("other", "c2", 90, None),
             backup("bad", "c1", 80, Some("x")),
         ];
-        let (earlier, current) =
-            (archive("old", 70, "2026-03-01T00:00:00Z"), archive("new", 20, "2026-03-04T00:00:00Z"));
+        let earlier = archive("old", 70, "2026-03-01T00:00:00Z");
+        let current = archive("new", 20, "2026-03-04T00:00:00Z");
         let revision =
             |schedules: &[KvorumBackupSchedule]| newest(&cluster, &backups, schedules).unwrap().revision;
         assert_eq!(revision(std::slice::from_ref(&earlier)), 10);

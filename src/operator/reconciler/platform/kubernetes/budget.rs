@@ -73,8 +73,12 @@ impl Kubernetes {
             .await
         {
             Err(error) if is_refusal(&error) => {
-                let (namespace, name) = (&self.namespace, &self.name);
-                tracing::warn!(namespace, name, error = %error.source, "API server refused to close the PodDisruptionBudget");
+                tracing::warn!(
+                    namespace = self.namespace,
+                    name = self.name,
+                    error = %error.source,
+                    "API server refused to close the PodDisruptionBudget"
+                );
                 Ok(())
             }
             result => result,
@@ -105,9 +109,9 @@ fn find_evicted<'a>(
 /// The budget lists Pods by name, so an entry that is older than the Pod is about its predecessor.
 fn has_granted_eviction(budget: &PodDisruptionBudget, pod: &Pod, now: Timestamp) -> bool {
     let disrupted = budget.status.as_ref().and_then(|status| status.disrupted_pods.as_ref());
-    let Some(granted) = disrupted.and_then(|pods| pods.get(&pod.name_any())) else { return false };
-    pod.creation_timestamp().is_none_or(|created| created < *granted)
-        && now.duration_since(granted.0) < EVICTION_TIMEOUT
+    let Some(evicted_at) = disrupted.and_then(|pods| pods.get(&pod.name_any())) else { return false };
+    pod.creation_timestamp().is_none_or(|created| created < *evicted_at)
+        && now.duration_since(evicted_at.0) < EVICTION_TIMEOUT
 }
 
 /// Returns the `minAvailable` to apply now. It stays above `wanted` while the disruption controller may still count a
@@ -185,7 +189,9 @@ mod tests {
 
     #[test]
     fn an_eviction_is_found_at_each_of_its_stages() {
-        let (planned, mut current, none) = (pods(), pods(), json!({}));
+        let planned = pods();
+        let mut current = pods();
+        let none = json!({});
         assert_eq!(evicted(&planned, &current, &none), None);
         assert_eq!(evicted(&planned, &current, &json!({ "db-2": "2026-01-01T00:59:59Z" })), Some(2));
         terminate(&mut current, 2);
@@ -215,7 +221,8 @@ mod tests {
 
     #[test]
     fn the_budget_opens_once_the_controller_no_longer_counts_the_voter() {
-        let (voters, mut pods) = ((0..3).map(member).collect(), pods());
+        let voters = (0..3).map(member).collect();
+        let mut pods = pods();
         let next = |observed_generation, healthy, voters: &BTreeSet<_>, pods: &Pods| {
             next_min_available(Some(&closed(observed_generation, healthy, &json!({}))), 2, voters, pods)
         };

@@ -183,7 +183,7 @@ fn an_empty_security_context_leaves_the_ids_to_the_platform() {
 
 #[test]
 fn a_crashing_sidecar_is_named_but_does_not_fail_a_running_member() {
-    let member_pod = |phase| {
+    let pod_in_phase = |phase| {
         let pod = json!({
             "metadata": settled().0.pods[&member(0)].metadata,
             "spec": { "containers": [], "initContainers": [{ "name": "proxy", "restartPolicy": "Always" }] },
@@ -196,7 +196,7 @@ fn a_crashing_sidecar_is_named_but_does_not_fail_a_running_member() {
         observe::describe_pod(&from_value(pod).unwrap(), &effective().uid)
     };
     let cause = Some("container proxy exited with code 3 (Error); check its log and spec.pod.sidecars");
-    assert_eq!(member_pod("Pending").down(), cause);
-    let running = member_pod("Running");
+    assert_eq!(pod_in_phase("Pending").down(), cause);
+    let running = pod_in_phase("Running");
     assert_eq!((running.down(), running.sidecar_failure.as_deref()), (None, cause));
 }

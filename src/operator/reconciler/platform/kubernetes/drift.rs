@@ -1,7 +1,6 @@
-//! Which of the objects around the members are not what they should be. Pure: it compares.
+//! Compares the owned resources with their desired state. It makes no requests.
 //!
-//! An object is right when it holds all that we want of it; what others, or defaults, put beside
-//! it is theirs.
+//! An object is up to date if it contains every desired field. Fields that other clients or defaults add are not drift.
 
 use std::fmt;
 
@@ -27,7 +26,7 @@ use crate::build::{
     left_service_at, parse_annotations, prune_protection,
 };
 
-/// One thing to bring up to date.
+/// One update of an owned resource.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Drift {
     Finalizer { wanted: bool },
@@ -63,21 +62,21 @@ impl fmt::Display for Drift {
     }
 }
 
-/// In the order in which they are to be brought up to date.
+/// Returns the updates that the owned resources need.
 pub(super) fn drifted(found: &Found, effective: &EffectiveSpec, wanted: &OwnedResources) -> Vec<Drift> {
     let mut drifts = Vec::new();
-    let has_finalizer = found.cluster.finalizers().iter().any(|held| held == FINALIZER);
+    let has_finalizer = found.cluster.finalizers().iter().any(|finalizer| finalizer == FINALIZER);
     if has_finalizer != wanted.finalizer {
         drifts.push(Drift::Finalizer { wanted: wanted.finalizer });
     }
     let services = [(headless_service(effective), wanted.names), (client_service(effective), true)];
-    for (mut service, needed) in services {
+    for (mut service, is_needed) in services {
         let live = found.services.get(&service.name_any());
         // Detects that all custom settings were removed from the spec.
         if live.is_some_and(|live| live.annotations().contains_key(SETTINGS)) {
             service.annotations_mut().entry(SETTINGS.to_owned()).or_insert_with(|| "{}".to_owned());
         }
-        if is_due(live, &service, needed) {
+        if needs_apply(live, &service, is_needed) {
             drifts.push(Drift::Service(Box::new(service)));
         }
     }
@@ -85,7 +84,7 @@ pub(super) fn drifted(found: &Found, effective: &EffectiveSpec, wanted: &OwnedRe
     let live = found.budgets.get(&effective.name);
     let budget =
         budget(effective, next_min_available(live, wanted.min_available, &wanted.voters, &found.pods));
-    if is_due(live, &budget, wanted.min_available > 0) {
+    if needs_apply(live, &budget, wanted.min_available > 0) {
         drifts.push(Drift::Budget(Box::new(budget)));
     }
     drifts.extend(network_policy::drifted(&found.policies, effective));
@@ -93,7 +92,7 @@ pub(super) fn drifted(found: &Found, effective: &EffectiveSpec, wanted: &OwnedRe
     drifts.extend(roles(found, effective, wanted));
     drifts.extend(volume_annotations(found, wanted));
     drifts.extend(sizes(found, effective, wanted));
-    // A concurrent patch would make the versioned update of a mark fail with a conflict.
+    // A concurrent patch would make the versioned update of the annotations fail with a conflict.
     if !drifts.iter().any(|drift| matches!(drift, Drift::Annotations { .. })) {
         drifts.extend(unprotected_claims(found));
         drifts.extend(claim_metadata(found, effective));
@@ -144,26 +143,26 @@ fn roles<'a>(
             (true, false) => VOTER,
             (false, _) => LEARNER,
         };
-        let labelled = pod.labels().get(ROLE_LABEL).is_some_and(|held| held == role);
-        let right = labelled
+        let has_label = pod.labels().get(ROLE_LABEL).is_some_and(|label| label == role);
+        let is_current = has_label
             && !pod.owner_references().is_empty()
             && (role != LEAVING || left_service_at(pod).is_some());
-        (!right).then(|| Drift::Role { member: member.clone(), role })
+        (!is_current).then(|| Drift::Role { member: member.clone(), role })
     })
 }
 
 fn volume_annotations<'a>(found: &'a Found, wanted: &'a OwnedResources) -> impl Iterator<Item = Drift> + 'a {
     wanted.volume_annotations.iter().filter_map(|(member, annotations)| {
         let claim = found.claims.get(member)?;
-        let stays = claim.metadata.deletion_timestamp.is_none();
-        (stays && !is_annotated(claim, annotations)).then(|| Drift::Annotations {
+        let is_terminating = claim.metadata.deletion_timestamp.is_some();
+        (!is_terminating && !is_annotated(claim, annotations)).then(|| Drift::Annotations {
             member: member.clone(),
             annotations: Box::new(annotations.clone()),
         })
     })
 }
 
-/// Only of members: what is kept of others stays as it is.
+/// Expands only the PVCs of members. Retained PVCs keep their size.
 fn sizes<'a>(
     found: &'a Found,
     effective: &'a EffectiveSpec,
@@ -172,37 +171,37 @@ fn sizes<'a>(
     let claims =
         wanted.volume_annotations.keys().filter_map(|member| Some((member, found.claims.get(member)?)));
     let staying = claims.filter(|(_, claim)| claim.metadata.deletion_timestamp.is_none());
-    let to_ask = staying.filter(|(_, claim)| needs_expansion(&found.classes, claim, &effective.spec));
+    let to_expand = staying.filter(|(_, claim)| needs_expansion(&found.classes, claim, &effective.spec));
     let size = &effective.spec.storage.size;
-    to_ask.map(|(member, _)| Drift::Size { member: member.clone(), size: size.clone() })
+    to_expand.map(|(member, _)| Drift::Size { member: member.clone(), size: size.clone() })
 }
 
-/// Whether the claim carries this mark, and nothing of another.
+/// Returns whether the PVC's volume annotations are exactly `annotations`.
 pub(super) fn is_annotated(claim: &PersistentVolumeClaim, annotations: &VolumeAnnotations) -> bool {
-    parse_annotations(claim.annotations()).is_ok_and(|held| held.as_ref() == Some(annotations))
+    parse_annotations(claim.annotations()).is_ok_and(|live| live.as_ref() == Some(annotations))
 }
 
-/// What nobody needs yet, or any more, is only kept up to date.
-fn is_due<K: Serialize>(live: Option<&K>, wanted: &K, needed: bool) -> bool {
-    let Some(live) = live else { return needed };
+/// Returns whether to apply `wanted`. An object that is not needed is updated if it exists, but is not created.
+fn needs_apply<K: Serialize>(live: Option<&K>, wanted: &K, is_needed: bool) -> bool {
+    let Some(live) = live else { return is_needed };
     match (serde_json::to_value(live), serde_json::to_value(wanted)) {
-        (Ok(live), Ok(wanted)) => !holds(&live, &wanted),
+        (Ok(live), Ok(wanted)) => !contains(&live, &wanted),
         _ => true,
     }
 }
 
-/// Whether all of `wanted` is in `live`.
-fn holds(live: &Value, wanted: &Value) -> bool {
+/// Returns whether `live` contains all of `wanted`.
+fn contains(live: &Value, wanted: &Value) -> bool {
     match (live, wanted) {
         (Value::Object(live), Value::Object(wanted)) => {
             // An extra label in a selector would deselect the members.
             let matches = |key: &str, live, wanted| {
-                if key == "selector" { live == wanted } else { holds(live, wanted) }
+                if key == "selector" { live == wanted } else { contains(live, wanted) }
             };
             wanted.iter().all(|(key, value)| live.get(key).is_some_and(|live| matches(key, live, value)))
         }
         (Value::Array(live), Value::Array(wanted)) => {
-            wanted.iter().all(|value| live.iter().any(|held| holds(held, value)))
+            wanted.iter().all(|value| live.iter().any(|item| contains(item, value)))
         }
         (live, wanted) => live == wanted,
     }

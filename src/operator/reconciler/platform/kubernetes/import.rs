@@ -40,8 +40,8 @@ impl Kubernetes {
         observed: &Observed,
         found: &Found,
     ) -> Result<(), ImportFailure> {
-        let (pod, field) =
-            (self.build_import_pod(request, observed, found).await?, job_source(observed, request).1);
+        let pod = self.build_import_pod(request, observed, found).await?;
+        let (_, field) = job_source(observed, request);
         if let Some(missing) = missing_dependency(&self.server, &pod, field).await.map_err(api_failure)? {
             return Err(job_failure(&missing));
         }

@@ -85,8 +85,10 @@ impl Kubernetes {
         let is_forbidden = matches!(&error, kube::Error::Api(status) if status.code == 403);
         let error = chain(&failed("list EndpointSlices", error));
         tracing::warn!(namespace = self.namespace, name = self.name, error, "member names may be stale");
-        for alias in aliases.iter().filter(|_| is_forbidden) {
-            self.refused_objects.note(describe(&alias.name), error.clone());
+        if is_forbidden {
+            for alias in aliases {
+                self.refused_objects.note(describe(&alias.name), error.clone());
+            }
         }
         None
     }
@@ -106,13 +108,14 @@ impl Kubernetes {
             let (SliceChange::Create(slice) | SliceChange::Update(slice) | SliceChange::Delete(slice)) =
                 &change;
             let alias = slice.labels().get(SERVICE_NAME).map_or("", String::as_str);
-            let (resource, name) = (describe(alias), slice.name_any());
+            let resource = describe(alias);
+            let name = slice.name_any();
             if found.refused.contains_key(&resource) {
                 continue;
             }
             tracing::info!(namespace = self.namespace, name = self.name, resource, "updating member names");
-            let is_ours = |held: &EndpointSlice| {
-                found.services.get(alias).is_some_and(|service| is_slice_of(held, service, &self.name))
+            let is_owned = |live: &EndpointSlice| {
+                found.services.get(alias).is_some_and(|service| is_slice_of(live, service, &self.name))
             };
             let doing = format!("update {resource}");
             // This goes first, because nothing would repeat it once the slice is current.
@@ -121,7 +124,7 @@ impl Kubernetes {
                 continue;
             }
             let written = match &change {
-                SliceChange::Create(_) => self.create(slice, format!("EndpointSlice {name}"), is_ours).await,
+                SliceChange::Create(_) => self.create(slice, format!("EndpointSlice {name}"), is_owned).await,
                 SliceChange::Update(_) => {
                     self.patch::<EndpointSlice>(&name, &Patch::Merge(slice), doing).await
                 }
@@ -280,7 +283,8 @@ fn build(service: &Service, cluster: &str, prefix: &str, pods: &[&Pod]) -> Vec<E
 
 /// The name has a part of the Service's UID, because the slice of a deleted Service may still exist.
 fn metadata(service: &Service, cluster: &str, family: &str) -> ObjectMeta {
-    let (name, uid) = (service.name_any(), service.uid().unwrap_or_default());
+    let name = service.name_any();
+    let uid = service.uid().unwrap_or_default();
     let mut labels = labels(cluster);
     for (key, value) in [MANAGED_BY, (ALIAS_LABEL, cluster), (SERVICE_NAME, &name)] {
         labels.insert(key.to_owned(), value.to_owned());
@@ -303,7 +307,8 @@ fn metadata(service: &Service, cluster: &str, family: &str) -> ObjectMeta {
 
 /// Returns whether the operator created `slice` for `service`. Restoring from a backup removes the owner.
 fn is_slice_of(slice: &EndpointSlice, service: &Service, cluster: &str) -> bool {
-    let (owners, name) = (slice.owner_references(), service.name_any());
+    let owners = slice.owner_references();
+    let name = service.name_any();
     [MANAGED_BY, (CLUSTER_LABEL, cluster), (ALIAS_LABEL, cluster), (SERVICE_NAME, &name)]
         .iter()
         .all(|(key, value)| slice.labels().get(*key).is_some_and(|label| label == value))
@@ -338,7 +343,8 @@ mod tests {
     impl Fixture {
         /// Three replicas with the alias `etcd-headless`. Member N is a ready voter at 10.0.0.N.
         fn new(ordinals: &[u32]) -> Self {
-            let ((mut found, mut wanted), mut effective) = (settled(), effective());
+            let (mut found, mut wanted) = settled();
+            let mut effective = effective();
             let aliases = json!({ "aliases": [{ "name": "etcd-headless", "memberPrefix": "etcd" }] });
             (effective.replicas, effective.spec.service) = (3, serde_json::from_value(aliases).unwrap());
             let mut service = alias_services(&effective).remove(0);
@@ -431,7 +437,8 @@ mod tests {
     #[test]
     fn foreign_services_get_no_slice_and_foreign_slices_stay() {
         let mut fixture = Fixture::new(&[0]);
-        let (mut unlabeled, mut foreign) = (fixture.created(), fixture.created());
+        let mut unlabeled = fixture.created();
+        let mut foreign = fixture.created();
         unlabeled.labels_mut().remove(ALIAS_LABEL);
         foreign.owner_references_mut()[0].uid = "another".to_owned();
         fixture.found.slices = Some(vec![unlabeled, foreign]);

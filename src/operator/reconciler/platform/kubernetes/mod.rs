@@ -171,10 +171,10 @@ impl Kubernetes {
     /// Returns the default image. A bootstrapped cluster keeps the one in its status through operator upgrades. The status
     /// loses that image when `spec.image` is set, but members that are too old for the new image still need it.
     fn image_of(&self, found: &Found) -> Image {
-        let formed = found.cluster.status.as_ref().filter(|status| status.cluster_id.is_some());
-        let held =
-            formed.and_then(|status| status.image.clone().or_else(|| running_default_image(&found.pods)));
-        Image { name: held.unwrap_or_else(|| self.image.name.clone()), ..self.image.clone() }
+        let bootstrapped = found.cluster.status.as_ref().filter(|status| status.cluster_id.is_some());
+        let pinned = bootstrapped
+            .and_then(|status| status.image.clone().or_else(|| running_default_image(&found.pods)));
+        Image { name: pinned.unwrap_or_else(|| self.image.name.clone()), ..self.image.clone() }
     }
 
     fn scope(&self) -> Scope<'_> {
@@ -349,10 +349,10 @@ impl Platform for Kubernetes {
 
     async fn publish_unseen(
         &self,
-        tell: impl FnOnce(&KvorumClusterStatus, Timestamp) -> Report + Send,
+        build_report: impl FnOnce(&KvorumClusterStatus, Timestamp) -> Report + Send,
     ) -> Result<(), PlatformError> {
         let cluster = self.cluster(Freshness::Watched).await?;
-        let report = tell(&cluster.status.clone().unwrap_or_default(), self.server.clock.now());
-        publish::make_known(self, &report, &cluster).await
+        let report = build_report(&cluster.status.clone().unwrap_or_default(), self.server.clock.now());
+        publish::write_report(self, &report, &cluster).await
     }
 }

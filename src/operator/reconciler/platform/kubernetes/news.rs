@@ -1,5 +1,5 @@
-//! What of the objects around members a pass reads. Kubernetes writes to them far more often than any of this
-//! changes, and only a change of this calls for a pass.
+//! Watch predicates: each function returns the parts of an object that a reconcile reads. Kubernetes updates these objects
+//! far more often than those parts change, and only such a change triggers a reconcile.
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -10,26 +10,26 @@ use kvorum_planner::pod_status;
 use super::{observe, volumes};
 use crate::build::{ROLE_LABEL, parse_annotations};
 
-/// A Pod as a process. How far it is on its way to run is looked at in any case while that is waited for.
+/// Ignores the progress of a starting Pod, because the operator polls while it waits for one.
 pub fn of_pod(pod: &Pod) -> impl PartialEq + Send + use<> {
     let owner = pod.owner_references().first().map(|owner| owner.uid.clone()).unwrap_or_default();
-    let member_pod = observe::describe_pod(pod, &owner);
-    let member_pod = match member_pod.state {
+    let described = observe::describe_pod(pod, &owner);
+    let described = match described.state {
         PodState::Starting { .. } => {
-            MemberPod { state: PodState::Starting { detail: String::new() }, node: None, ..member_pod }
+            MemberPod { state: PodState::Starting { detail: String::new() }, node: None, ..described }
         }
-        _ => member_pod,
+        _ => described,
     };
-    (pod.uid(), member_pod, pod.labels().get(ROLE_LABEL).cloned(), pod_status::ip(pod).map(str::to_owned))
+    (pod.uid(), described, pod.labels().get(ROLE_LABEL).cloned(), pod_status::ip(pod).map(str::to_owned))
 }
 
-/// A claim as a disk. To whom it is bound is told by the Pod that gets it.
+/// Ignores the binding of the PVC, because the Pod that mounts it shows that.
 pub fn of_claim(claim: &PersistentVolumeClaim) -> impl PartialEq + Send + use<> {
     let annotations = parse_annotations(claim.annotations()).ok().flatten();
     (claim.uid(), claim.metadata.deletion_timestamp.is_some(), annotations, volumes::is_expanding(claim))
 }
 
-/// Its status is Kubernetes' own.
+/// Ignores the status, which the disruption controller writes.
 pub fn of_budget(budget: &PodDisruptionBudget) -> impl PartialEq + Send + use<> {
     (budget.uid(), budget.metadata.generation, budget.labels().clone())
 }

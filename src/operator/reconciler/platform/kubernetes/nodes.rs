@@ -1,4 +1,4 @@
-//! What a Node means for members, and which node a volume is bound to.
+//! Classifies Nodes, and finds the node that a volume is bound to.
 
 use k8s_openapi::api::core::v1::{Node as KubeNode, PersistentVolume, Taint, Toleration};
 use kube::ResourceExt;
@@ -52,8 +52,8 @@ pub(super) fn state(node: Option<&KubeNode>, tolerations: &[Toleration]) -> Node
         return Node::Gone;
     }
     let cordon = Taint { key: CORDON.to_owned(), effect: "NoSchedule".to_owned(), ..Taint::default() };
-    let is_open = tolerations.iter().any(|toleration| tolerates(toleration, &cordon));
-    let cordoned = spec.unschedulable == Some(true) && !is_open;
+    let tolerates_cordon = tolerations.iter().any(|toleration| tolerates(toleration, &cordon));
+    let cordoned = spec.unschedulable == Some(true) && !tolerates_cordon;
     let evicts = |taint: &Taint| {
         let is_custom = !taint.key.starts_with(CONDITION_PREFIX) && taint.effect != "PreferNoSchedule";
         is_custom && !tolerations.iter().any(|toleration| tolerates(toleration, taint))
@@ -68,10 +68,10 @@ pub(super) fn state(node: Option<&KubeNode>, tolerations: &[Toleration]) -> Node
 }
 
 pub(super) fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let any = |of: &Option<String>| of.as_deref().unwrap_or_default().is_empty();
-    let equals = |of: &Option<String>, to: &str| of.as_deref() == Some(to);
-    let effect = any(&toleration.effect) || equals(&toleration.effect, &taint.effect);
-    let key = any(&toleration.key) || equals(&toleration.key, &taint.key);
+    let is_wildcard = |field: &Option<String>| field.as_deref().unwrap_or_default().is_empty();
+    let equals = |field: &Option<String>, value: &str| field.as_deref() == Some(value);
+    let effect = is_wildcard(&toleration.effect) || equals(&toleration.effect, &taint.effect);
+    let key = is_wildcard(&toleration.key) || equals(&toleration.key, &taint.key);
     let exists = equals(&toleration.operator, "Exists");
     effect
         && key

@@ -68,16 +68,16 @@ pub(super) fn observed(found: &Found) -> Result<Observed, PlatformError> {
 fn registry(found: &Found) -> Registry {
     let owner = found.cluster.uid().unwrap_or_default();
     let pod = found.discovery.as_ref().map(|pod| {
-        let member_pod = pod_at(found.now, pod, &owner);
-        let running = member_pod.client_url.as_deref().and_then(|url| Some(url.rsplit_once(':')?.0));
+        let described = pod_at(found.now, pod, &owner);
+        let host = described.client_url.as_deref().and_then(|url| Some(url.rsplit_once(':')?.0));
         Service {
-            settings: member_pod.settings,
-            client_url: running.map(|host| format!("{host}:{DISCOVERY_PORT}")),
-            state: member_pod.state,
+            settings: described.settings,
+            client_url: host.map(|host| format!("{host}:{DISCOVERY_PORT}")),
+            state: described.state,
         }
     });
-    let is_named = found.services.contains_key(&discovery_name(&found.cluster.name_any()));
-    Registry { service: pod.or_else(|| is_named.then(Service::only_named)), token: None }
+    let has_service = found.services.contains_key(&discovery_name(&found.cluster.name_any()));
+    Registry { service: pod.or_else(|| has_service.then(Service::only_named)), token: None }
 }
 
 fn volume(found: &Found, name: &MemberName, claim: &PersistentVolumeClaim) -> Result<Volume, PlatformError> {
@@ -98,10 +98,11 @@ fn volume(found: &Found, name: &MemberName, claim: &PersistentVolumeClaim) -> Re
         )),
         growth => growth,
     };
+    let is_in_use = annotations.as_ref().is_some_and(|annotations| !annotations.retired);
     Ok(Volume {
         state,
         // A retired volume is not expanded.
-        smaller: smaller.filter(|_| annotations.as_ref().is_some_and(|annotations| !annotations.retired)),
+        smaller: if is_in_use { smaller } else { None },
         node: found.topology.bound.get(name).cloned(),
         persistent_volume: claim.spec.as_ref().and_then(|spec| spec.volume_name.clone()),
         claim: Some(Claim {
@@ -123,18 +124,19 @@ fn volume(found: &Found, name: &MemberName, claim: &PersistentVolumeClaim) -> Re
 
 /// Describes a member's Pod, including the facts that depend on its PVC.
 fn member_pod(found: &Found, name: &MemberName, pod: &Pod, owner: &str) -> MemberPod {
-    let (mut member_pod, claim) = (pod_at(found.now, pod, owner), found.claims.get(name));
-    member_pod.quota_outdated = claim.is_some_and(|claim| {
+    let mut described = pod_at(found.now, pod, owner);
+    let claim = found.claims.get(name);
+    described.quota_outdated = claim.is_some_and(|claim| {
         volumes::needs_larger_quota(pod, claim, &found.cluster.spec)
             || volumes::offline_resize(claim, pod, found.now) == Some(OfflineResize::NeedsRestart)
     });
-    if member_pod.state.is_starting()
-        && member_pod.node.is_none()
+    if described.state.is_starting()
+        && described.node.is_none()
         && let Some(detail) = causes::unscheduled(pod, claim, &found.classes)
     {
-        member_pod.state = PodState::Starting { detail };
+        described.state = PodState::Starting { detail };
     }
-    member_pod
+    described
 }
 
 /// Returns the annotation [`RESTART`] of the resource or of a Pod. An empty value requests nothing.
@@ -151,17 +153,18 @@ pub(super) fn describe_pod(pod: &Pod, owner: &str) -> MemberPod {
     let state = state(pod, owner);
     // A terminating member may still respond, and be gone a moment later.
     let is_queried = pod_status::phase(pod) == Some("Running") && !state.is_stopping();
+    let is_active = !state.is_stopping() && !state.is_terminated();
     MemberPod {
         created: pod.creation_timestamp().map(|created| created.0),
         quota_outdated: false,
         restart: restart_value(&pod.metadata).cloned(),
-        sidecar_failure: sidecars::unready_sidecar(pod).filter(|_| state == PodState::Running),
-        file_restore: sidecars::file_restore(pod).filter(|_| !state.is_stopping() && !state.is_terminated()),
+        sidecar_failure: if state == PodState::Running { sidecars::unready_sidecar(pod) } else { None },
+        file_restore: if is_active { sidecars::file_restore(pod) } else { None },
         has_restarted: own_container(pod)
             .is_some_and(|container| pod_status::is_unready_since_restart(pod, container)),
         settings: settings_of(pod),
         holds: pod.annotations().get(HOLDS).is_some_and(|holds| holds == "true"),
-        client_url: pod_status::ip(pod).filter(|_| is_queried).map(client_url),
+        client_url: if is_queried { pod_status::ip(pod).map(client_url) } else { None },
         ready: pod_status::condition(pod, "Ready", true).is_some(),
         left_service_at: left_service_at(pod),
         node: pod_status::node(pod).map(str::to_owned),
@@ -172,14 +175,14 @@ pub(super) fn describe_pod(pod: &Pod, owner: &str) -> MemberPod {
 /// A Pod that terminates at once was rejected by its node, for example under disk pressure. It counts as failing for a
 /// while, because an immediate replacement would be rejected too.
 fn pod_at(now: Timestamp, pod: &Pod, owner: &str) -> MemberPod {
-    let member_pod = describe_pod(pod, owner);
+    let described = describe_pod(pod, owner);
     let is_new =
-        member_pod.created.is_some_and(|created| now.duration_since(created).abs() < REJECTION_BACKOFF);
-    let state = match member_pod.state {
+        described.created.is_some_and(|created| now.duration_since(created).abs() < REJECTION_BACKOFF);
+    let state = match described.state {
         PodState::Terminated { detail } if is_new => PodState::Failing { detail },
         state => state,
     };
-    MemberPod { state, ..member_pod }
+    MemberPod { state, ..described }
 }
 
 fn client_url(address: &str) -> String {

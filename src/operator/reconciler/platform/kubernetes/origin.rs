@@ -14,13 +14,12 @@ impl Kubernetes {
     pub(super) async fn add_origins(&self, observed: &mut Observed) -> Result<(), PlatformError> {
         let uid = observed.cluster.uid.as_str();
         let volumes = observed.members.values_mut().filter_map(|member| member.volume.as_mut());
-        let volume_annotations = volumes.filter_map(|volume| volume.annotations.as_mut());
-        let volume_annotations = volume_annotations.filter(|annotations| {
-            annotations.origin.is_none() && annotations.cluster_id.is_some() && !annotations.retired
-        });
-        let volume_annotations: Vec<_> =
-            volume_annotations.filter(|annotations| annotations.owner != uid).collect();
-        if volume_annotations.is_empty() {
+        let without_origin: Vec<_> = volumes
+            .filter_map(|volume| volume.annotations.as_mut())
+            .filter(|annotations| annotations.origin.is_none() && annotations.cluster_id.is_some())
+            .filter(|annotations| !annotations.retired && annotations.owner != uid)
+            .collect();
+        if without_origin.is_empty() {
             return Ok(());
         }
         let namesakes = ListParams::default().fields(&format!("metadata.name={}", self.name));
@@ -30,7 +29,7 @@ impl Kubernetes {
             Err(kube::Error::Api(status)) if status.code == 403 => return Ok(()),
             Err(error) => return Err(failed("list KvorumClusters", error)),
         };
-        for annotations in volume_annotations {
+        for annotations in without_origin {
             let owner = clusters.iter().find(|cluster| cluster.uid().as_ref() == Some(&annotations.owner));
             annotations.origin =
                 owner.and_then(|owner| Some(format!("{}/{}", owner.namespace()?, self.name)));

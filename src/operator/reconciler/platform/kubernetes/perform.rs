@@ -1,4 +1,4 @@
-//! Carries a step out. Each call either has the effect, or had it already, or is an error.
+//! Performs a step through the Kubernetes API. Each call is idempotent: it makes its change, finds it made, or fails.
 
 use std::fmt::Debug;
 
@@ -27,24 +27,24 @@ use crate::build::{
 };
 use crate::platform::PlatformError;
 
-/// An object of ours stands under a name that somebody else took.
+/// An object that the cluster does not own has a name that the operator needs.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "{object} already exists and does not belong to this cluster; remove it only if nothing uses it, and otherwise choose another name"
 )]
-struct Taken {
+struct NameTaken {
     object: String,
 }
 
-/// By a webhook, by rights or a quota; or because it is not valid, as beside what somebody else has set. To ask again at
-/// once would be to hear the same.
+/// Returns whether a write was rejected by a webhook, RBAC, a quota or validation, or because its name is taken. An
+/// immediate retry would be rejected too.
 pub(super) fn is_refusal(error: &PlatformError) -> bool {
     let refused = |Refused(status): &Refused| matches!(status.code, 400 | 403 | 422);
-    error.source.downcast_ref().is_some_and(refused) || error.source.is::<Taken>()
+    error.source.downcast_ref().is_some_and(refused) || error.source.is::<NameTaken>()
 }
 
 pub(super) async fn perform(
-    place: &Kubernetes,
+    platform: &Kubernetes,
     step: &Step,
     effective: &EffectiveSpec,
     observed: &Observed,
@@ -52,41 +52,43 @@ pub(super) async fn perform(
 ) -> Result<(), PlatformError> {
     match step {
         Step::Apply { owned_resources, .. } => {
-            place.apply_all(effective, found, owned_resources, false).await
+            platform.apply_all(effective, found, owned_resources, false).await
         }
-        Step::Annotate { volume_annotations } => try_join_all(
-            volume_annotations.iter().map(|(member, annotations)| place.annotate(found, member, annotations)),
-        )
-        .await
-        .map(drop),
+        Step::Annotate { volume_annotations } => {
+            let patches = volume_annotations
+                .iter()
+                .map(|(member, annotations)| platform.annotate(found, member, annotations));
+            try_join_all(patches).await.map(drop)
+        }
         Step::Form { owned_resources, initial_members } => {
-            // Names first: members look each other up as soon as they run.
-            place.apply_all(effective, found, owned_resources, true).await?;
-            try_join_all(
-                initial_members.iter().map(|start_options| place.start(effective, found, start_options)),
-            )
-            .await?;
-            Ok(())
+            // The Services come first, because members resolve each other's names as soon as they start.
+            platform.apply_all(effective, found, owned_resources, true).await?;
+            let starts = initial_members.iter().map(|options| platform.start(effective, found, options));
+            try_join_all(starts).await.map(drop)
         }
-        Step::ServeDiscovery { token, size } => place.serve_discovery(effective, found, token, *size).await,
-        Step::EndDiscovery => place.end_discovery(effective, found).await,
+        Step::ServeDiscovery { token, size } => {
+            platform.serve_discovery(effective, found, token, *size).await
+        }
+        Step::EndDiscovery => platform.end_discovery(effective, found).await,
         Step::Grant { grants } => {
-            try_join_all(grants.iter().map(|grant| place.annotate(found, &grant.member, &grant.annotations)))
-                .await?;
-            Ok(())
+            let patches =
+                grants.iter().map(|grant| platform.annotate(found, &grant.member, &grant.annotations));
+            try_join_all(patches).await.map(drop)
         }
-        Step::Start(start_options) => place.start(effective, found, start_options).await,
+        Step::Start(start_options) => platform.start(effective, found, start_options).await,
         Step::Stop { member } => match found.pods.get(member) {
-            Some(pod) => place.delete(pod, format!("delete Pod {member}")).await,
+            Some(pod) => platform.delete(pod, format!("delete Pod {member}")).await,
             None => Ok(()),
         },
-        Step::ReleaseVolume { member, policy } => place.release(observed, found, member, *policy).await,
+        Step::ReleaseVolume { member, policy } => {
+            platform.release_volume(observed, found, member, *policy).await
+        }
         Step::Hibernate { members } => {
             let pods = members.iter().filter_map(|member| Some((member, found.pods.get(member)?)));
-            let deleted = pods.map(|(member, pod)| place.delete(pod, format!("delete Pod {member}")));
+            let deleted = pods.map(|(member, pod)| platform.delete(pod, format!("delete Pod {member}")));
             try_join_all(deleted).await.map(drop)
         }
-        Step::Dismantle { policy } => place.dismantle(observed, found, *policy).await,
+        Step::Dismantle { policy } => platform.clean_up(observed, found, *policy).await,
         // These change the membership, not the platform.
         Step::Nothing
         | Step::AddLearner { .. }
@@ -103,7 +105,7 @@ impl Kubernetes {
         effective: &EffectiveSpec,
         found: &Found,
         wanted: &OwnedResources,
-        forms: bool,
+        is_bootstrap: bool,
     ) -> Result<(), PlatformError> {
         let drifts = drifted(found, effective, wanted);
         let sets_owner = |drift: &Drift| match drift {
@@ -115,33 +117,42 @@ impl Kubernetes {
         if drifts.iter().any(sets_owner) {
             self.check_can_adopt(found).await?;
         }
-        try_join_all(drifts.into_iter().map(|drift| self.mend(found, drift, forms))).await.map(drop)
+        try_join_all(drifts.into_iter().map(|drift| self.correct_drift(found, drift, is_bootstrap)))
+            .await
+            .map(drop)
     }
 
-    /// What is refused and can wait is told as such: see [`super::refusals`].
-    async fn mend(&self, found: &Found, drift: Drift, forms: bool) -> Result<(), PlatformError> {
-        let (asked, refusals) = (drift.to_string(), self.refusals_of(found, &drift, forms));
-        match (self.bring_up(found, drift).await, refusals) {
+    /// Corrects one drift. If the update is rejected and can wait, it is recorded instead of failing the step (see
+    /// [`super::refusals`]).
+    async fn correct_drift(
+        &self,
+        found: &Found,
+        drift: Drift,
+        is_bootstrap: bool,
+    ) -> Result<(), PlatformError> {
+        let resource = drift.to_string();
+        let refusals = self.refusals_of(found, &drift, is_bootstrap);
+        match (self.write_update(found, drift).await, refusals) {
             (Err(error), Some(refusals)) if is_refusal(&error) => {
-                let why = error.source.to_string();
+                let message = error.source.to_string();
                 tracing::warn!(
                     namespace = self.namespace,
-                    resource = asked,
-                    error = why,
+                    resource,
+                    error = message,
                     "API server rejected update of owned resource"
                 );
-                refusals.note(asked, why);
+                refusals.note(resource, message);
                 Ok(())
             }
-            (response, _) => response,
+            (result, _) => result,
         }
     }
 
-    /// Where it is noted that this was refused; `None` of what cannot wait. A cluster that forms needs its Services, and
-    /// members that are to join could never meet without the one that names them.
-    fn refusals_of(&self, found: &Found, drift: &Drift, forms: bool) -> Option<&Refusals> {
-        let is_there = |service: &Service| found.services.contains_key(&service.name_any());
-        let names = |service: &Service| service.name_any() == build::headless_name(&self.name);
+    /// Returns where to record a rejection of this update, or `None` if the update cannot wait. A bootstrap needs both
+    /// Services, and a joining member cannot find its peers without the headless Service.
+    fn refusals_of(&self, found: &Found, drift: &Drift, is_bootstrap: bool) -> Option<&Refusals> {
+        let exists = |service: &Service| found.services.contains_key(&service.name_any());
+        let is_headless = |service: &Service| service.name_any() == build::headless_name(&self.name);
         match drift {
             Drift::Size { .. } => Some(&self.refused_sizes),
             Drift::Alias(_) | Drift::Budget(_) | Drift::PruneProtection { .. } => Some(&self.refused_objects),
@@ -149,36 +160,36 @@ impl Kubernetes {
                 Some(&self.refused_objects)
             }
             // A new cluster must not start unprotected.
-            Drift::Policy(_) if !forms => Some(&self.refused_objects),
-            Drift::Service(service) if !forms && (is_there(service) || !names(service)) => {
+            Drift::Policy(_) if !is_bootstrap => Some(&self.refused_objects),
+            Drift::Service(service) if !is_bootstrap && (exists(service) || !is_headless(service)) => {
                 Some(&self.refused_objects)
             }
             _ => None,
         }
     }
 
-    async fn bring_up(&self, found: &Found, drift: Drift) -> Result<(), PlatformError> {
+    async fn write_update(&self, found: &Found, drift: Drift) -> Result<(), PlatformError> {
         let doing = format!("update {drift}");
         tracing::info!(namespace = self.namespace, name = self.name, resource = %drift, "updating owned resource");
         match drift {
             Drift::Finalizer { wanted } => self.set_finalizer(found.cluster.uid(), wanted).await,
             Drift::Service(service) => {
-                self.surround(&*service, found.services.contains_key(&service.name_any()), doing).await
+                self.apply_owned(&*service, found.services.contains_key(&service.name_any()), doing).await
             }
             Drift::Alias(AliasChange::Create(service)) => {
                 let uid = found.cluster.uid().unwrap_or_default();
-                let ours = |held: &Service| is_alias(held, &self.name, &uid);
-                self.create(&*service, format!("Service {}", service.name_any()), ours).await
+                let is_owned = |live: &Service| is_alias(live, &self.name, &uid);
+                self.create(&*service, format!("Service {}", service.name_any()), is_owned).await
             }
             Drift::Alias(AliasChange::Update { name, patch }) => {
                 self.patch::<Service>(&name, &Patch::Merge(&patch), doing).await
             }
             Drift::Alias(AliasChange::Delete(service)) => self.delete(&*service, doing).await,
             Drift::Budget(budget) => {
-                self.surround(&*budget, found.budgets.contains_key(&budget.name_any()), doing).await
+                self.apply_owned(&*budget, found.budgets.contains_key(&budget.name_any()), doing).await
             }
             Drift::Policy(policy) => {
-                self.surround(&*policy, found.policies.live.contains_key(&policy.name_any()), doing).await
+                self.apply_owned(&*policy, found.policies.live.contains_key(&policy.name_any()), doing).await
             }
             Drift::ObsoletePolicy(policy) => self.delete(&*policy, doing).await,
             Drift::PodMetadata { member, patch } => {
@@ -191,9 +202,7 @@ impl Kubernetes {
                 Some(pod) => self.set_role(found, pod, role, doing).await,
                 None => Ok(()),
             },
-            Drift::Annotations { member, annotations: recorded } => {
-                self.annotate(found, &member, &recorded).await
-            }
+            Drift::Annotations { member, annotations } => self.annotate(found, &member, &annotations).await,
             Drift::PruneProtection { member } => {
                 let Some(claim) = found.claims.get(&member) else { return Ok(()) };
                 let annotations = build::prune_protection(claim.annotations());
@@ -226,17 +235,17 @@ impl Kubernetes {
             Some(_) => self.annotate(found, member, &start_options.annotations).await?,
             None => {
                 let claim = build::claim(effective, member, &start_options.annotations);
-                let ours = |held: &PersistentVolumeClaim| held.annotations() == claim.annotations();
-                self.create(&claim, format!("PVC {member}"), ours).await?;
+                let is_owned = |live: &PersistentVolumeClaim| live.annotations() == claim.annotations();
+                self.create(&claim, format!("PVC {member}"), is_owned).await?;
             }
         }
-        if let Some(ended) = found.pods.get(member) {
-            self.delete(ended, format!("delete terminated Pod {member}")).await?;
+        if let Some(terminated) = found.pods.get(member) {
+            self.delete(terminated, format!("delete terminated Pod {member}")).await?;
         }
         let pod = self.build_pod(effective, found, start_options);
-        let ours =
-            |held: &Pod| held.owner_references().iter().any(|reference| reference.uid == effective.uid);
-        self.create(&pod, format!("Pod {member}"), ours).await
+        let is_owned =
+            |live: &Pod| live.owner_references().iter().any(|reference| reference.uid == effective.uid);
+        self.create(&pod, format!("Pod {member}"), is_owned).await
     }
 
     /// Builds a member's Pod for the actual size of its volume, which may be smaller than the spec's.
@@ -250,9 +259,10 @@ impl Kubernetes {
         let requested =
             bytes(&effective.spec.storage.size).zip(new_size).map(|(desired, new)| desired.max(new));
         let capacity = found.claims.get(&start_options.member).and_then(size).or(new_size);
-        let volume = capacity.map(|capacity| build::usable_bytes(capacity, requested.unwrap_or(capacity)));
+        let volume_bytes =
+            capacity.map(|capacity| build::usable_bytes(capacity, requested.unwrap_or(capacity)));
         let values = build::Values::of(&found.cluster);
-        let quota = effective.default_quota(volume.and_then(|volume| build::quota_bytes(volume, values)));
+        let quota = effective.default_quota(volume_bytes.and_then(|bytes| build::quota_bytes(bytes, values)));
         let mut pod = build::pod_with_quota(effective, start_options, &self.image_of(found), quota);
         let eviction =
             Eviction { loses_volume: found.local_volumes.contains(&start_options.member), is_denied: false };
@@ -263,7 +273,7 @@ impl Kubernetes {
         pod
     }
 
-    /// Its name first: members look it up as soon as they run.
+    /// Creates the Service first, because members resolve its name as soon as they start.
     async fn serve_discovery(
         &self,
         effective: &EffectiveSpec,
@@ -273,12 +283,12 @@ impl Kubernetes {
     ) -> Result<(), PlatformError> {
         let service = build::discovery_service(effective);
         let doing = "create the discovery Service".to_owned();
-        let is_there = found.services.contains_key(&service.name_any());
-        self.surround(&service, is_there, doing).await?;
+        let exists = found.services.contains_key(&service.name_any());
+        self.apply_owned(&service, exists, doing).await?;
         let pod = build::discovery_pod(effective, token, size, &self.image_of(found));
-        let ours =
-            |held: &Pod| held.owner_references().iter().any(|reference| reference.uid == effective.uid);
-        self.create(&pod, format!("Pod {}", pod.name_any()), ours).await
+        let is_owned =
+            |live: &Pod| live.owner_references().iter().any(|reference| reference.uid == effective.uid);
+        self.create(&pod, format!("Pod {}", pod.name_any()), is_owned).await
     }
 
     async fn end_discovery(&self, effective: &EffectiveSpec, found: &Found) -> Result<(), PlatformError> {
@@ -301,7 +311,7 @@ impl Kubernetes {
         if is_annotated(claim, annotations) {
             return Ok(());
         }
-        // Of the version that was looked at: nobody is to put back what another operator has written since.
+        // The observed version is a precondition, so that this never reverts what another operator has written since.
         let mut patch = json!({ "metadata": {
             "uid": claim.uid(),
             "resourceVersion": claim.resource_version(),
@@ -314,7 +324,7 @@ impl Kubernetes {
         self.patch::<PersistentVolumeClaim>(&claim.name_any(), &Patch::Merge(&patch), doing).await
     }
 
-    async fn release(
+    async fn release_volume(
         &self,
         observed: &Observed,
         found: &Found,
@@ -325,7 +335,7 @@ impl Kubernetes {
         if policy == RetentionPolicy::Delete {
             // A PVC that is deleted because it is empty must not have been bound or given to a member since.
             let is_empty = !was_bound(claim) || observed.is_reservation(member);
-            let version = claim.resource_version().filter(|_| is_empty);
+            let version = if is_empty { claim.resource_version() } else { None };
             return self.delete_version(claim, version, format!("delete PVC {member}")).await;
         }
         let annotations = observed.member(member).annotations().cloned();
@@ -333,8 +343,8 @@ impl Kubernetes {
         self.annotate(found, member, &annotations.retired(observed.now)).await
     }
 
-    /// Members first, then the disks that were theirs.
-    async fn dismantle(
+    /// Deletes the Pods. Once they are gone, a later call deletes the cluster's PVCs, unless they are retained.
+    async fn clean_up(
         &self,
         observed: &Observed,
         found: &Found,
@@ -349,35 +359,35 @@ impl Kubernetes {
         if policy == RetentionPolicy::Retain {
             return Ok(());
         }
-        let ours = found.claims.iter().filter(|(member, _)| {
+        let owned = found.claims.iter().filter(|(member, _)| {
             let annotations = observed.member(*member).annotations();
             annotations.is_some_and(|annotations| annotations.owner == observed.cluster.uid)
         });
-        let deletions = ours.map(|(member, claim)| self.delete(claim, format!("delete PVC {member}")));
+        let deletions = owned.map(|(member, claim)| self.delete(claim, format!("delete PVC {member}")));
         try_join_all(deletions).await.map(drop)
     }
 
-    /// Once nothing is left to wait for, the resource may go.
-    pub(super) async fn let_go(&self, observed: &Observed) -> Result<(), PlatformError> {
-        let kept = observed.spec.storage.retention.on_delete == RetentionPolicy::Retain;
-        let ours = |annotations: &VolumeAnnotations| annotations.owner == observed.cluster.uid;
-        let held = !kept && observed.annotations().map(|(_, annotations)| annotations).any(ours);
-        let is_done = observed.orphaning || (!held && !observed.has_pods());
+    /// Removes the finalizer from a deleted KvorumCluster once its cleanup is complete.
+    pub(super) async fn remove_finalizer_if_done(&self, observed: &Observed) -> Result<(), PlatformError> {
+        let retains_pvcs = observed.spec.storage.retention.on_delete == RetentionPolicy::Retain;
+        let has_pvcs_to_delete = !retains_pvcs
+            && observed.annotations().any(|(_, annotations)| annotations.owner == observed.cluster.uid);
+        let is_done = observed.orphaning || (!has_pvcs_to_delete && !observed.has_pods());
         if !observed.deleting || !is_done {
             return Ok(());
         }
         self.set_finalizer(Some(observed.cluster.uid.clone()), false).await
     }
 
-    /// Of the resource as it is now, since others have finalizers, too; then a merge on that version, and no
-    /// server-side apply, which would make a resource again that somebody has deleted meanwhile.
+    /// Adds or removes the finalizer. It reads the KvorumCluster again and patches that version, because other controllers
+    /// have finalizers too. Server-side apply would recreate a resource that was deleted in the meantime.
     async fn set_finalizer(&self, uid: Option<String>, wanted: bool) -> Result<(), PlatformError> {
         let clusters = self.api::<KvorumCluster>();
         let cluster = clusters.get_opt(&self.name).await;
         let cluster = cluster.map_err(|error| failed("read the KvorumCluster", error))?;
         let Some(cluster) = cluster.filter(|cluster| cluster.uid() == uid) else { return Ok(()) };
         let mut finalizers: Vec<_> =
-            cluster.finalizers().iter().filter(|held| *held != FINALIZER).cloned().collect();
+            cluster.finalizers().iter().filter(|finalizer| *finalizer != FINALIZER).cloned().collect();
         if wanted {
             finalizers.push(FINALIZER.to_owned());
         }
@@ -394,29 +404,29 @@ impl Kubernetes {
 
     /// Creates or updates an owned resource. Another owner's object with that name stays as it is. It is looked up first,
     /// because server-side apply would merge into it unless a field conflicts.
-    async fn surround<K: Object + Serialize>(
+    async fn apply_owned<K: Object + Serialize>(
         &self,
         object: &K,
-        is_there: bool,
+        exists: bool,
         doing: String,
     ) -> Result<(), PlatformError> {
         let name = object.name_any();
-        if is_there {
+        if exists {
             return self.apply::<K>(&name, object, doing).await;
         }
         let taken = || {
             let kind = K::kind(&());
-            PlatformError::new(format!("create {kind}"), Taken { object: format!("{kind} {name}") })
+            PlatformError::new(format!("create {kind}"), NameTaken { object: format!("{kind} {name}") })
         };
         let live = self.api::<K>().get_opt(&name).await.map_err(|error| failed(doing.clone(), error))?;
-        let is_ours = |live: &K| {
+        let is_owned = |live: &K| {
             live.labels().get(CLUSTER_LABEL) == Some(&self.name)
                 || live
                     .owner_references()
                     .iter()
                     .any(|owner| object.owner_references().iter().any(|own| own.uid == owner.uid))
         };
-        if live.is_some_and(|live| !is_ours(&live)) {
+        if live.is_some_and(|live| !is_owned(&live)) {
             return Err(taken());
         }
         match self.server.apply_new(self.scope(), &name, object).await {
@@ -444,8 +454,8 @@ impl Kubernetes {
         response.map_err(|error| failed(doing, error))
     }
 
-    /// With another role the annotation goes by itself, being no longer applied. The identity keeps the patch from
-    /// reaching a later Pod of the same name.
+    /// Sets a Pod's role and owner. For any role but [`LEAVING`], server-side apply removes [`LEFT_SERVICE_AT`]. The UID
+    /// keeps the patch from reaching a later Pod with the same name.
     async fn set_role(
         &self,
         found: &Found,
@@ -468,22 +478,22 @@ impl Kubernetes {
         self.apply::<Pod>(&name, &patch, doing).await
     }
 
-    /// Makes the object, unless it is there already and `ours` says so.
+    /// Creates an object. If one with that name exists, it succeeds only if `is_owned` accepts that one.
     pub(super) async fn create<K: Object>(
         &self,
         object: &K,
         what: String,
-        ours: impl Fn(&K) -> bool,
+        is_owned: impl Fn(&K) -> bool,
     ) -> Result<(), PlatformError> {
         let error = match self.server.create(self.scope(), object).await {
             Ok(()) => return Ok(()),
             Err(kube::Error::Api(status)) if status.is_already_exists() => {
-                let held = self.api::<K>().get_opt(&object.name_any()).await;
-                match held.map_err(|error| failed(format!("read {what}"), error))? {
-                    Some(held) if !ours(&held) => {
+                let live = self.api::<K>().get_opt(&object.name_any()).await;
+                match live.map_err(|error| failed(format!("read {what}"), error))? {
+                    Some(live) if !is_owned(&live) => {
                         return Err(PlatformError::new(
                             format!("create {}", K::kind(&())),
-                            Taken { object: what },
+                            NameTaken { object: what },
                         ));
                     }
                     _ => return Ok(()),
@@ -494,7 +504,7 @@ impl Kubernetes {
         Err(failed(format!("create {what}"), error))
     }
 
-    /// Deletes this very object, and no later one of the same name. Never by force.
+    /// Deletes this object, but not a later one with the same name. It never forces the deletion.
     pub(super) async fn delete<K: Object>(&self, object: &K, doing: String) -> Result<(), PlatformError> {
         self.delete_version(object, None, doing).await
     }
@@ -509,9 +519,11 @@ impl Kubernetes {
         if object.meta().deletion_timestamp.is_some() {
             return Ok(());
         }
-        let this = Preconditions { uid: object.uid(), resource_version };
-        let response =
-            self.api::<K>().delete(&object.name_any(), &DeleteParams::default().preconditions(this)).await;
+        let preconditions = Preconditions { uid: object.uid(), resource_version };
+        let response = self
+            .api::<K>()
+            .delete(&object.name_any(), &DeleteParams::default().preconditions(preconditions))
+            .await;
         // The response does not say whether the object is gone or only terminating.
         self.server.invalidate::<K>(self.scope());
         match response {

@@ -21,7 +21,8 @@ pub(super) fn summarize(all: &BTreeMap<String, Node>, observed: &Observed) -> No
     let running = observed.pods().filter_map(|(_, pod)| pod.node.as_ref());
     let used: Vec<_> =
         running.chain(observed.volumes().filter_map(|(_, volume)| volume.node.as_ref())).collect();
-    let (mut nodes, mut per_zone) = (Nodes::default(), BTreeMap::<_, i32>::new());
+    let mut nodes = Nodes::default();
+    let mut per_zone = BTreeMap::<_, i32>::new();
     for (name, node) in all {
         nodes.has_karpenter |= node.labels().contains_key(KARPENTER_POOL);
         let zone = node.labels().get(ZONE);
@@ -34,7 +35,9 @@ pub(super) fn summarize(all: &BTreeMap<String, Node>, observed: &Observed) -> No
             *count += i32::from(!is_used);
             nodes.suitable.push(name.clone());
         }
-        nodes.zones.extend(zone.filter(|_| is_suitable || is_used).map(|zone| (name.clone(), zone.clone())));
+        if is_suitable || is_used {
+            nodes.zones.extend(zone.map(|zone| (name.clone(), zone.clone())));
+        }
     }
     nodes
 }
@@ -49,7 +52,8 @@ fn is_ready(node: &Node, observed: &Observed) -> bool {
 }
 
 fn accepts(name: &str, node: &Node, pod: &PodSettings) -> bool {
-    let (spec, labels) = (node.spec.as_ref(), node.labels());
+    let spec = node.spec.as_ref();
+    let labels = node.labels();
     let taints = spec.iter().flat_map(|spec| spec.taints.iter().flatten());
     let mut taints = taints.filter(|taint| taint.effect != "PreferNoSchedule");
     let affinity = pod.affinity.as_ref().and_then(|affinity| affinity.node_affinity.as_ref());
@@ -102,7 +106,8 @@ mod tests {
             let node = json!({ "metadata": { "labels": labels }, "spec": spec, "status": { "conditions": conditions } });
             serde_json::from_value(node).unwrap()
         };
-        let (long_ago, just_now) = ("2026-03-01T00:00:00Z", "2026-03-01T11:59:50Z");
+        let long_ago = "2026-03-01T00:00:00Z";
+        let just_now = "2026-03-01T11:59:50Z";
         let labels = || json!({ "pool": "db", "cores": "8", ZONE: "a" });
         let taint = |key: &str, effect: &str| json!({ "taints": [{ "key": key, "effect": effect }] });
         let all = [

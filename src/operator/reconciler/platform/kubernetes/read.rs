@@ -29,7 +29,7 @@ struct Dependents {
 }
 
 impl Kubernetes {
-    /// Makes every read of the cluster check the claim, because the controller's watch may be behind.
+    /// Makes every read of the cluster check that [`MANAGED_BY`] is `claim`, because the controller's watch may be behind.
     pub(crate) fn with_claim(self, claim: Option<&str>) -> Self {
         Self { claim: claim.map(str::to_owned), ..self }
     }
@@ -107,9 +107,9 @@ impl Kubernetes {
         cluster: &KvorumCluster,
         labeled: &BTreeMap<MemberName, PersistentVolumeClaim>,
     ) -> Result<BTreeMap<MemberName, PersistentVolumeClaim>, PlatformError> {
-        let mut volume_annotations =
+        let mut parsed =
             labeled.values().filter_map(|claim| build::parse_annotations(claim.annotations()).ok()?);
-        if volume_annotations.any(|annotations| Some(&annotations.owner) == cluster.metadata.uid.as_ref()) {
+        if parsed.any(|annotations| Some(&annotations.owner) == cluster.metadata.uid.as_ref()) {
             return Ok(BTreeMap::new());
         }
         let unlabeled = ListParams::default().labels(&format!("!{CLUSTER_LABEL}"));

@@ -58,7 +58,8 @@ pub(super) fn fits_quota_without(old: &Pod, error: &str) -> Option<bool> {
     let (_, rest) = error.split_once("exceeded quota: ")?.1.split_once(", requested: ")?;
     let (requested, rest) = rest.split_once(", used: ")?;
     let (used, limited) = rest.split_once(", limited: ")?;
-    let (used, limited) = (parse_amounts(used)?, parse_amounts(limited)?);
+    let used = parse_amounts(used)?;
+    let limited = parse_amounts(limited)?;
     for (resource, requested) in parse_amounts(requested)? {
         let used = *used.get(resource)?;
         // If the quota counts less than the old Pod uses, that Pod is outside its scope.
@@ -91,7 +92,8 @@ fn usage(pod: &Pod, resource: &str) -> u128 {
         let amounts = if limit.is_some() { &resources.limits } else { &resources.requests };
         parse_millis(&amounts.as_ref()?.get(name)?.0)
     };
-    let (mut sidecars, mut init_peak) = (0_u128, 0_u128);
+    let mut sidecars = 0_u128;
+    let mut init_peak = 0_u128;
     for container in spec.init_containers.iter().flatten() {
         let total = sidecars + amount(container).unwrap_or(0);
         init_peak = init_peak.max(total);

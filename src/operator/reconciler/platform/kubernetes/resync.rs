@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::api::Patch;
 use kvorum_core::types::MemberId;
-use kvorum_planner::observed::{Observed, Response};
+use kvorum_planner::observed::Observed;
 use kvorum_planner::pod_status::{self, node, scheduled_at};
 use serde_json::json;
 
@@ -21,8 +21,8 @@ use crate::platform::chain;
 /// The annotation with the time of the last request.
 const TRIED_AGAIN_AT: &str = "kvorum.dev/tried-again-at";
 
-/// Most Pods have a container this long after scheduling, whose time is in whole seconds. Each other Pod that starts on the
-/// node adds as much.
+/// Most Pods have a container this long after their scheduling time, which is in whole seconds. Each other Pod that is
+/// starting on the node adds the same delay.
 const FIRST_DELAY: SignedDuration = SignedDuration::from_millis(1500);
 
 /// A kubelet syncs each Pod at least this often.
@@ -42,20 +42,16 @@ impl Kubernetes {
         let starts_on =
             |pod: &Pod| awaits_container(pod, found.now).then(|| node(pod).map(ToOwned::to_owned));
         let nodes = self.server.scan(&self.namespace, starts_on);
-        let beside = |pod: &Pod| nodes.iter().filter(|other| other.as_deref() == node(pod)).count();
-        for pod in found.pods.values().filter(|pod| is_due(pod, found.now, beside(pod))) {
+        let starting_pods = |pod: &Pod| nodes.iter().filter(|other| other.as_deref() == node(pod)).count();
+        for pod in found.pods.values().filter(|pod| is_due(pod, found.now, starting_pods(pod))) {
             self.resync(pod, found.now).await;
         }
     }
 
     /// Asks for a resync of each member that has no link to a new Pod, although that Pod's member is healthy.
     pub(super) async fn resync_missed_hints(&self, observed: &Observed, found: &Found) {
-        let running = || {
-            found.pods.iter().filter_map(|(name, pod)| match observed.response(name)? {
-                Response::Running(status) => Some((status, pod)),
-                _ => None,
-            })
-        };
+        let running =
+            || found.pods.iter().filter_map(|(name, pod)| Some((observed.member(name).running()?, pod)));
         let is_new = |pod| pod_status::is_scheduled_within(pod, found.now, KUBELET_PERIOD);
         let new = running().filter(|(status, pod)| status.healthy && is_new(pod));
         let new: Vec<_> = new.map(|(status, _)| status.member).collect();
@@ -98,11 +94,14 @@ fn requested_at(pod: &Pod) -> Option<Timestamp> {
     pod.annotations().get(TRIED_AGAIN_AT)?.parse().ok()
 }
 
-/// Returns whether to request a resync of a new Pod without a container. The delay doubles with each request. `beside`
-/// counts the Pods that are starting on its node.
-fn is_due(pod: &Pod, now: Timestamp, beside: usize) -> bool {
-    let Some(scheduled_at) = scheduled_at(pod).filter(|_| awaits_container(pod, now)) else { return false };
-    let first_delay = FIRST_DELAY * i32::try_from(beside.max(1)).unwrap_or(i32::MAX);
+/// Returns whether to request a resync of a new Pod without a container. The delay doubles with each request.
+/// `starting_pods` counts the Pods that are starting on its node.
+fn is_due(pod: &Pod, now: Timestamp, starting_pods: usize) -> bool {
+    if !awaits_container(pod, now) {
+        return false;
+    }
+    let Some(scheduled_at) = scheduled_at(pod) else { return false };
+    let first_delay = FIRST_DELAY * i32::try_from(starting_pods.max(1)).unwrap_or(i32::MAX);
     let after = requested_at(pod).map_or(first_delay, |at| at.duration_since(scheduled_at) * 2);
     now.duration_since(scheduled_at) >= after
 }
@@ -122,7 +121,7 @@ mod tests {
         Timestamp::from_second(second).expect("a time")
     }
 
-    /// A Pod that was given a node in second 100.
+    /// A Pod that was scheduled at second 100.
     fn pod(container: Option<&str>, requested_at: Option<i64>) -> Pod {
         let mut pod = Pod::default();
         let annotation = requested_at.map(|second| (TRIED_AGAIN_AT.to_owned(), at(second).to_string()));
@@ -157,9 +156,9 @@ mod tests {
         assert!(!is_due(&pod(None, None), at(105), 4), "four take longer than one");
         assert!(is_due(&pod(None, None), at(106), 4));
         assert!(!is_due(&Pod::default(), at(103), 1), "it has no node");
-        let mut going = pod(None, None);
-        going.metadata.deletion_timestamp = Some(Time(at(101)));
-        assert!(!is_due(&going, at(103), 1));
+        let mut terminating = pod(None, None);
+        terminating.metadata.deletion_timestamp = Some(Time(at(101)));
+        assert!(!is_due(&terminating, at(103), 1));
     }
 
     #[test]

@@ -112,10 +112,10 @@ impl Kubernetes {
 
     /// Goes by labels, because orphaning and restoring from a backup remove owner references.
     pub(super) fn manages(&self, object: &impl ResourceExt) -> bool {
-        let ours = build::labels(&self.name);
+        let expected = build::labels(&self.name);
         [CLUSTER_LABEL, "app.kubernetes.io/managed-by"]
             .iter()
-            .all(|label| object.labels().get(*label) == ours.get(*label))
+            .all(|label| object.labels().get(*label) == expected.get(*label))
     }
 
     pub(super) fn owned_metadata(&self, owner: &Identity, name: &str) -> ObjectMeta {

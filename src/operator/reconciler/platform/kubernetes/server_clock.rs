@@ -1,5 +1,5 @@
-//! What time it is by the API server. Times in objects are of its clock, and what is kept for hours or counted by the
-//! hour must not go because the operator's own clock is wrong, or another replica's is.
+//! Tracks the API server's clock. Timestamps in objects come from that clock, so a wrong clock on this or another operator
+//! replica must not end a retention period or an hourly limit early.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,23 +8,25 @@ use jiff::fmt::rfc2822;
 use jiff::{SignedDuration, Timestamp};
 use parking_lot::Mutex;
 
-/// Answers tell the time in whole seconds and take a moment; so much more or less is no difference.
-const SAME_SECONDS: i64 = 2;
+/// Two times this close count as equal, because a `Date` header has whole seconds and a response takes time to arrive.
+const TOLERANCE_SECONDS: i64 = 2;
 
-/// So long every answer has to tell another time before that counts, unless this machine has slept. There may be several API servers, each with a clock
-/// of its own, and whoever followed each of them would take a member that has just gone for one that went long ago.
-const FOLLOWED_AFTER: Duration = Duration::from_secs(600);
+/// A different time is adopted only after every response has shown a different time for this long, unless this machine was
+/// suspended. Several API servers may have different clocks. Following each of them could make a member that has just
+/// failed look as if it failed long ago.
+const ADOPT_AFTER: Duration = Duration::from_secs(600);
 
-/// The clock of the API server: set by its first answer, and going by itself from then on. Until that it is ours.
+/// The API server's clock. The first response sets it, and it then advances monotonically. Until then it is the system
+/// clock.
 #[derive(Clone, Default)]
 pub struct ServerClock(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    /// The time, ours then, and when it was that.
-    set: Option<(Timestamp, Timestamp, Instant)>,
-    /// Since when every answer has told another one.
-    apart_since: Option<Instant>,
+    /// The adopted time, and the system time and the instant at which it was adopted.
+    anchor: Option<(Timestamp, Timestamp, Instant)>,
+    /// Since when every response has disagreed with this clock.
+    differs_since: Option<Instant>,
 }
 
 impl ServerClock {
@@ -32,52 +34,53 @@ impl ServerClock {
         self.0.lock().at(Instant::now()).unwrap_or_else(Timestamp::now)
     }
 
-    /// An answer came now, with this header `Date` (RFC 9110, section 6.6.1). One that cannot be read says nothing.
+    /// Records the `Date` header (RFC 9110, section 6.6.1) of a response that has just arrived. Ignores a malformed date.
     pub fn heard(&self, date: &[u8]) {
-        let status = std::str::from_utf8(date).ok().and_then(|date| rfc2822::parse(date).ok());
-        if let Some(status) = status {
-            self.0.lock().compare(status.timestamp(), Timestamp::now(), Instant::now());
+        if let Some(date) = std::str::from_utf8(date).ok().and_then(|date| rfc2822::parse(date).ok()) {
+            self.0.lock().compare(date.timestamp(), Timestamp::now(), Instant::now());
         }
     }
 }
 
 impl State {
     fn at(&self, when: Instant) -> Option<Timestamp> {
-        let (time, _, set) = self.set?;
-        after(time, set, when)
+        let (time, _, set_at) = self.anchor?;
+        advance(time, set_at, when)
     }
 
-    /// Ours has not gone on like everything else: this machine has slept, or somebody has turned it.
-    fn has_ours_leapt(&self, ours: Timestamp, now: Instant) -> bool {
-        let expected = self.set.and_then(|(_, then, set)| after(then, set, now));
-        expected.is_some_and(|expected| !is_same(expected, ours))
+    /// Returns whether the system clock has departed from the monotonic clock, because it was set or the machine was
+    /// suspended.
+    fn has_system_clock_jumped(&self, system_time: Timestamp, now: Instant) -> bool {
+        let expected = self.anchor.and_then(|(_, then, set_at)| advance(then, set_at, now));
+        expected.is_some_and(|expected| !is_same(expected, system_time))
     }
 
-    fn compare(&mut self, theirs: Timestamp, ours: Timestamp, now: Instant) {
-        // Ours is the finer one.
-        let right = if is_same(theirs, ours) { ours } else { theirs };
-        let held = self.at(now);
-        if held.is_some_and(|held| is_same(theirs, held)) {
-            self.apart_since = None;
+    fn compare(&mut self, server_time: Timestamp, system_time: Timestamp, now: Instant) {
+        // The system clock has a finer resolution than the header.
+        let new_time = if is_same(server_time, system_time) { system_time } else { server_time };
+        let current = self.at(now);
+        if current.is_some_and(|current| is_same(server_time, current)) {
+            self.differs_since = None;
             return;
         }
-        let since = *self.apart_since.get_or_insert(now);
-        let has_slept = is_same(theirs, ours) && self.has_ours_leapt(ours, now);
-        if held.is_none() || has_slept || now.saturating_duration_since(since) >= FOLLOWED_AFTER {
-            if let Some(held) = held {
-                tracing::warn!(expected = %held, actual = %right, "API server clock jumped; using its new time");
+        let since = *self.differs_since.get_or_insert(now);
+        let was_suspended =
+            is_same(server_time, system_time) && self.has_system_clock_jumped(system_time, now);
+        if current.is_none() || was_suspended || now.saturating_duration_since(since) >= ADOPT_AFTER {
+            if let Some(current) = current {
+                tracing::warn!(expected = %current, actual = %new_time, "API server clock jumped; using its new time");
             }
-            *self = State { set: Some((right, ours, now)), apart_since: None };
+            *self = State { anchor: Some((new_time, system_time, now)), differs_since: None };
         }
     }
 }
 
 fn is_same(one: Timestamp, other: Timestamp) -> bool {
-    (one.as_second() - other.as_second()).abs() <= SAME_SECONDS
+    (one.as_second() - other.as_second()).abs() <= TOLERANCE_SECONDS
 }
 
-fn after(time: Timestamp, set: Instant, when: Instant) -> Option<Timestamp> {
-    time.saturating_add(SignedDuration::try_from(when.saturating_duration_since(set)).ok()?).ok()
+fn advance(time: Timestamp, set_at: Instant, when: Instant) -> Option<Timestamp> {
+    time.saturating_add(SignedDuration::try_from(when.saturating_duration_since(set_at)).ok()?).ok()
 }
 
 #[cfg(test)]
@@ -85,30 +88,34 @@ mod tests {
     use super::*;
 
     fn at(second: i64) -> Timestamp {
-        Timestamp::from_second(second).expect("it is a time")
+        Timestamp::from_second(second).expect("a valid time")
     }
 
     #[test]
-    fn the_api_server_tells_the_time() {
-        let (start, mut near, mut far) = (Instant::now(), State::default(), State::default());
+    fn the_clock_follows_the_api_server() {
+        let start = Instant::now();
+        let mut near = State::default();
+        let mut far = State::default();
         near.compare(at(1_001), at(1_000), start);
-        assert_eq!(near.at(start), Some(at(1_000)), "a second is no difference");
+        assert_eq!(near.at(start), Some(at(1_000)), "one second is within the tolerance");
         far.compare(at(5_000), at(1_000), start);
         assert_eq!(far.at(start), Some(at(5_000)));
-        // Ours is turned meanwhile, which changes nothing.
+        // A jump of the system clock alone changes nothing.
         far.compare(at(5_010), at(9_000), start + Duration::from_secs(10));
         assert_eq!(far.at(start + Duration::from_secs(20)), Some(at(5_020)));
-        // The machine has slept for an hour, in which nothing but the clocks went on.
+        // The machine was suspended for an hour, during which the monotonic clock stood still.
         near.compare(at(4_601), at(4_601), start + Duration::from_secs(1));
         assert_eq!(near.at(start + Duration::from_secs(1)), Some(at(4_601)));
     }
 
     #[test]
-    fn one_of_several_that_has_another_time_is_not_followed() {
-        let (start, mut clock) = (Instant::now(), State::default());
-        let mut hear = |ahead: i64, second: u64| {
-            let (now, time) = (start + Duration::from_secs(second), at(1_000 + second as i64));
-            // Ours is right, and the first answer was not.
+    fn a_different_time_is_adopted_only_if_every_response_has_it() {
+        let start = Instant::now();
+        let mut clock = State::default();
+        let mut respond = |ahead: i64, second: u64| {
+            let now = start + Duration::from_secs(second);
+            let time = at(1_000 + second as i64);
+            // The system clock is right, and the first response was wrong.
             clock.compare(
                 time + SignedDuration::from_secs(ahead),
                 time + SignedDuration::from_secs(300),
@@ -117,21 +124,21 @@ mod tests {
             clock.at(now).expect("it is set").duration_since(time).as_secs()
         };
         for second in 0..2_000 {
-            assert_eq!(hear(if second % 60 == 0 { 0 } else { 300 }, second), 0, "{second}");
+            assert_eq!(respond(if second % 60 == 0 { 0 } else { 300 }, second), 0, "{second}");
         }
-        // Nobody tells the old one any more.
+        // No server reports the old time any more.
         for second in 2_000..2_600 {
-            hear(300, second);
+            respond(300, second);
         }
-        assert_eq!(hear(300, 2_601), 300);
+        assert_eq!(respond(300, 2_601), 300);
     }
 
     #[test]
-    fn a_date_is_read_as_http_writes_it() {
+    fn an_http_date_sets_the_clock() {
         let clock = ServerClock::default();
         clock.heard(b"Sun, 06 Nov 1994 08:49:37 GMT");
-        let status: Timestamp = "1994-11-06T08:49:37Z".parse().expect("it is a time");
-        assert!((clock.now() - status).get_seconds() < 60, "{}", clock.now());
+        let date: Timestamp = "1994-11-06T08:49:37Z".parse().expect("a valid time");
+        assert!((clock.now() - date).get_seconds() < 60, "{}", clock.now());
         let before = clock.now();
         clock.heard(b"yesterday");
         assert!(clock.now() >= before);

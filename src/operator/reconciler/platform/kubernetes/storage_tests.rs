@@ -1,4 +1,4 @@
-//! What nodes, volumes and classes mean for members.
+//! Tests the classification of nodes, the node affinity of volumes, and the expansion of PVCs.
 
 use k8s_openapi::api::core::v1::{
     Node as KubeNode, PersistentVolume, PersistentVolumeClaim, Pod, Toleration,
@@ -16,7 +16,7 @@ fn node(spec: Value) -> KubeNode {
 }
 
 #[test]
-fn a_node_is_emptied_only_when_more_than_a_cordon_says_so() {
+fn a_cordon_alone_is_not_a_drain() {
     let taint = |key: &str, effect: &str| json!({ "key": key, "value": "", "effect": effect });
     let cordon = taint("node.kubernetes.io/unschedulable", "NoSchedule");
     let cases = [
@@ -28,7 +28,7 @@ fn a_node_is_emptied_only_when_more_than_a_cordon_says_so() {
             Node::Cordoned,
         ),
         (json!({ "unschedulable": true, "taints": [taint("upgrade", "NoExecute")] }), Node::Draining),
-        // Members may live on nodes that are kept for them.
+        // Members may run on dedicated nodes, whose taint they tolerate.
         (json!({ "unschedulable": true, "taints": [taint("for-members", "NoSchedule")] }), Node::Cordoned),
         (json!({ "taints": [taint("upgrade", "NoExecute")] }), Node::Usable),
         (json!({ "taints": [taint("ToBeDeletedByClusterAutoscaler", "NoSchedule")] }), Node::Draining),
@@ -48,7 +48,7 @@ fn a_node_is_emptied_only_when_more_than_a_cordon_says_so() {
 }
 
 #[test]
-fn a_volume_is_bound_to_a_node_when_it_names_just_one() {
+fn a_volume_is_pinned_if_its_affinity_names_one_node() {
     let volume = |expressions: Value| -> PersistentVolume {
         let affinity = json!({ "required": { "nodeSelectorTerms": [{ "matchExpressions": expressions }] } });
         serde_json::from_value(json!({ "metadata": {}, "spec": { "nodeAffinity": affinity } }))
@@ -64,25 +64,24 @@ fn a_volume_is_bound_to_a_node_when_it_names_just_one() {
         (one("topology.kubernetes.io/zone", json!(["a"])), None),
     ];
     for (expressions, expected) in cases {
-        let place = pin_of(&volume(expressions.clone())).map(|place| place.node);
-        assert_eq!(place.as_deref(), expected, "{expressions}");
+        let node = pin_of(&volume(expressions.clone())).map(|pin| pin.node);
+        assert_eq!(node.as_deref(), expected, "{expressions}");
     }
     assert_eq!(pin_of(&PersistentVolume::default()), None);
 }
 
 #[test]
-fn a_claim_grows_where_its_class_allows_it() {
-    let claim = |asked: &str, held: &str| -> PersistentVolumeClaim {
+fn a_pvc_is_expanded_if_its_class_allows_it() {
+    let claim = |requested: &str, capacity: &str| -> PersistentVolumeClaim {
         serde_json::from_value(json!({
             "metadata": { "name": "db-0" },
-            "spec": { "storageClassName": "fast", "resources": { "requests": { "storage": asked } } },
-            "status": { "capacity": { "storage": held } },
+            "spec": { "storageClassName": "fast", "resources": { "requests": { "storage": requested } } },
+            "status": { "capacity": { "storage": capacity } },
         }))
         .expect("a claim")
     };
-    let classes = |grows: bool| {
-        let class =
-            json!({ "metadata": { "name": "fast" }, "provisioner": "p", "allowVolumeExpansion": grows });
+    let classes = |allows_expansion: bool| {
+        let class = json!({ "metadata": { "name": "fast" }, "provisioner": "p", "allowVolumeExpansion": allows_expansion });
         let class = serde_json::from_value(class).expect("a class");
         Classes { found: [("fast".to_owned(), class)].into(), ..Classes::default() }
     };
@@ -92,44 +91,44 @@ fn a_claim_grows_where_its_class_allows_it() {
     assert_eq!(
         growth(&classes(true), &claim("1Gi", "10Gi"), &spec),
         None,
-        "it is larger than it was asked to be"
+        "the volume is larger than its request"
     );
     assert_eq!(growth(&classes(true), &claim("1Gi", "1Gi"), &spec), Some(Growth::Growing));
     assert!(needs_expansion(&classes(true), &claim("1Gi", "1Gi"), &spec));
     assert_eq!(growth(&classes(true), &claim("2Gi", "1Gi"), &spec), Some(Growth::Growing));
-    assert!(!needs_expansion(&classes(true), &claim("2Gi", "1Gi"), &spec), "it was asked already");
+    assert!(!needs_expansion(&classes(true), &claim("2Gi", "1Gi"), &spec), "the size is already requested");
     let refused = Growth::Refused("StorageClass fast does not allow volume expansion".to_owned());
     assert_eq!(growth(&classes(false), &claim("1Gi", "1Gi"), &spec), Some(refused));
-    let failing = |asked: &str| {
-        let mut claim = claim(asked, "1Gi");
+    let failing = |requested: &str| {
+        let mut claim = claim(requested, "1Gi");
         let failed = json!([{ "type": "ControllerResizeError", "status": "True", "message": "no quota" }]);
         claim.status.as_mut().unwrap().conditions = serde_json::from_value(failed).expect("conditions");
         growth(&classes(true), &claim, &spec)
     };
     assert_eq!(failing("2Gi"), Some(Growth::Refused("no quota".to_owned())));
-    assert_eq!(failing("1Gi"), Some(Growth::Growing), "it is asked for more than it failed of");
+    assert_eq!(failing("1Gi"), Some(Growth::Growing), "the error is about an earlier request");
     assert!(
         needs_expansion(&classes(true), &claim("500Gi", "1Gi"), &spec),
         "an oversized request is lowered"
     );
-    let hidden = Classes { forbidden: Some("the operator may not".to_owned()), ..Classes::default() };
+    let forbidden = Classes { forbidden: Some("the operator may not".to_owned()), ..Classes::default() };
     let refused = Growth::Refused("the operator may not".to_owned());
-    assert_eq!(growth(&hidden, &claim("1Gi", "1Gi"), &spec), Some(refused));
-    assert!(!needs_expansion(&hidden, &claim("1Gi", "1Gi"), &spec));
-    let over = Classes {
+    assert_eq!(growth(&forbidden, &claim("1Gi", "1Gi"), &spec), Some(refused));
+    assert!(!needs_expansion(&forbidden, &claim("1Gi", "1Gi"), &spec));
+    let over_quota = Classes {
         rejected_sizes: [("size of PVC db-0 to 2Gi".to_owned(), "exceeded quota".to_owned())].into(),
         ..classes(true)
     };
     assert_eq!(
-        growth(&over, &claim("1Gi", "1Gi"), &spec),
+        growth(&over_quota, &claim("1Gi", "1Gi"), &spec),
         Some(Growth::Refused("exceeded quota".to_owned()))
     );
     let unbound = PersistentVolumeClaim { status: None, ..claim("1Gi", "1Gi") };
-    assert!(!needs_expansion(&classes(true), &unbound, &spec), "only what has a volume may grow");
+    assert!(!needs_expansion(&classes(true), &unbound, &spec), "an unbound PVC cannot be expanded");
 }
 
 #[test]
-fn a_pod_that_was_just_given_a_node_is_on_its_way() {
+fn a_recently_scheduled_pod_is_starting() {
     let pod = |status: &str, since: &str| -> Pod {
         let scheduled = json!({ "type": "PodScheduled", "status": status, "lastTransitionTime": since });
         serde_json::from_value(json!({ "metadata": {}, "status": { "conditions": [scheduled] } }))

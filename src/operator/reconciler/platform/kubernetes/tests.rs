@@ -72,7 +72,7 @@ fn pod(ordinal: u32) -> Pod {
     build::pod(&effective, &start_options, &image, None)
 }
 
-/// A cluster of two voters and a learner whose objects are all as they should be.
+/// Returns a cluster of two voters and a learner, without any drift.
 pub(super) fn settled() -> (Found, OwnedResources) {
     let effective = effective();
     let claim = |ordinal| (member(ordinal), build::claim(&effective, &member(ordinal), &annotations()));
@@ -119,9 +119,8 @@ fn a_settled_cluster_has_no_drift() {
     assert_eq!(drifts(|_, _| {}), [""; 0]);
 }
 
-/// Defaults of the API server and labels of others are theirs.
 #[test]
-fn what_others_add_is_no_drift() {
+fn defaults_and_foreign_metadata_are_not_drift() {
     let drifts = drifts(|found, _| {
         let service = found.services.get_mut("db-client").unwrap();
         service.spec.as_mut().unwrap().cluster_ip = Some("198.19.0.7".into());
@@ -134,8 +133,8 @@ fn what_others_add_is_no_drift() {
 
 #[test]
 fn each_difference_is_named() {
-    type Spoil = fn(&mut Found, &mut OwnedResources);
-    let cases: [(&str, Spoil); 8] = [
+    type Change = fn(&mut Found, &mut OwnedResources);
+    let cases: [(&str, Change); 8] = [
         ("the finalizer", |_, wanted| wanted.finalizer = true),
         ("the finalizer", |found, _| found.cluster.metadata.finalizers = Some(vec![build::FINALIZER.into()])),
         ("Service db-members", |found, _| drop(found.services.remove("db-members"))),
@@ -158,7 +157,6 @@ fn each_difference_is_named() {
     }
 }
 
-/// A Service of an earlier resource of the same name is taken over, or it would go with that one.
 #[test]
 fn an_extra_label_in_a_selector_is_drift() {
     let drifts = drifts(|found, _| {
@@ -177,6 +175,7 @@ fn an_extra_label_in_a_selector_is_drift() {
     assert_eq!(drifts, ["Service db-client", "PodDisruptionBudget db"]);
 }
 
+/// A Service of an earlier resource with the same name is adopted, or it would be garbage-collected.
 #[test]
 fn another_owner_is_drift() {
     let drifts = drifts(|found, _| {
@@ -186,7 +185,7 @@ fn another_owner_is_drift() {
     assert_eq!(drifts, ["Service db-client"]);
 }
 
-/// One that was made when there were more members is made to let the last one go.
+/// A budget that is left from a larger cluster is lowered, so that the last member can be evicted.
 #[test]
 fn a_single_member_needs_no_budget() {
     let alone = |found: &mut Found, wanted: &mut OwnedResources| {
@@ -198,18 +197,18 @@ fn a_single_member_needs_no_budget() {
 }
 
 #[test]
-fn names_that_nobody_asks_for_yet_are_not_made() {
+fn the_headless_service_is_not_created_until_it_is_wanted() {
     let unnamed = |found: &mut Found, wanted: &mut OwnedResources| {
         wanted.names = false;
         found.services.remove("db-members");
     };
     assert_eq!(drifts(unnamed), [""; 0]);
-    assert_eq!(drifts(|_, wanted| wanted.names = false), [""; 0], "those that are there stay");
+    assert_eq!(drifts(|_, wanted| wanted.names = false), [""; 0], "an existing Service stays");
 }
 
-/// Its volume was deleted or taken away: the claim stays, and Kubernetes binds it to no other.
+/// If a volume is deleted, its PVC stays, and Kubernetes never binds it again.
 #[test]
-fn a_claim_that_has_lost_its_volume_is_a_lost_disk() {
+fn a_pvc_in_phase_lost_is_a_lost_volume() {
     let (mut found, _) = settled();
     for (phase, state) in
         [("Bound", VolumeState::Usable), ("Pending", VolumeState::Usable), ("Lost", VolumeState::Lost)]
@@ -221,9 +220,8 @@ fn a_claim_that_has_lost_its_volume_is_a_lost_disk() {
     }
 }
 
-/// A Pod or claim that is going keeps the label and the mark that it has.
 #[test]
-fn what_is_going_is_left_alone() {
+fn terminating_pods_and_pvcs_are_not_updated() {
     let drifts = drifts(|found, wanted| {
         found.pods.get_mut(&member(1)).unwrap().metadata.deletion_timestamp = Some(now());
         found.claims.get_mut(&member(1)).unwrap().metadata.deletion_timestamp = Some(now());
@@ -241,7 +239,7 @@ pub(super) fn status(phase: &str, state: Option<ContainerState>) -> PodStatus {
     PodStatus {
         phase: Some(phase.into()),
         pod_ip: Some("198.18.1.7".into()),
-        // Somebody else's comes first, and is well.
+        // A healthy container of another program comes first.
         container_statuses: Some(vec![
             ContainerStatus {
                 name: "a-proxy".into(),
@@ -257,25 +255,25 @@ pub(super) fn status(phase: &str, state: Option<ContainerState>) -> PodStatus {
     }
 }
 
-fn waits(reason: &str, message: &str) -> Option<ContainerState> {
+fn waiting(reason: &str, message: &str) -> Option<ContainerState> {
     let waiting = ContainerStateWaiting { reason: Some(reason.into()), message: Some(message.into()) };
     Some(ContainerState { waiting: Some(waiting), ..ContainerState::default() })
 }
 
-fn ended(exit_code: i32) -> Option<ContainerState> {
+fn exited(exit_code: i32) -> Option<ContainerState> {
     let terminated = ContainerStateTerminated { exit_code, ..ContainerStateTerminated::default() };
     Some(ContainerState { terminated: Some(terminated), ..ContainerState::default() })
 }
 
-/// Of a container that fails Kubernetes keeps the end of the log.
-fn ended_saying(exit_code: i32, log: &str) -> Option<ContainerState> {
-    let mut state = ended(exit_code);
+/// Kubernetes keeps the end of a failed container's log as its termination message.
+fn exited_with_log(exit_code: i32, log: &str) -> Option<ContainerState> {
+    let mut state = exited(exit_code);
     state.as_mut()?.terminated.as_mut()?.message = Some(log.into());
     state
 }
 
 #[test]
-fn how_far_a_pod_is() {
+fn the_pod_state_follows_the_phase_and_the_container() {
     let unscheduled = PodStatus {
         phase: Some("Pending".into()),
         conditions: Some(vec![PodCondition {
@@ -288,30 +286,30 @@ fn how_far_a_pod_is() {
     };
     let starting = |detail: &str| PodState::Starting { detail: detail.into() };
     let failing = |detail: &str| PodState::Failing { detail: detail.into() };
-    let over = |detail: &str| PodState::Terminated { detail: detail.into() };
-    let full = ended_saying(1, "starting\n{\"level\":\"error\",\"error\":\"No space left on device\"}\n");
-    let pulled = "Back-off pulling image \"kvorum:1\": ErrImagePull: not found";
+    let terminated = |detail: &str| PodState::Terminated { detail: detail.into() };
+    let full = exited_with_log(1, "starting\n{\"level\":\"error\",\"error\":\"No space left on device\"}\n");
+    let pull_backoff = "Back-off pulling image \"kvorum:1\": ErrImagePull: not found";
     let why = "invalid value \"x\" for flag -heartbeat-interval: parse error";
-    let misled = ended_saying(2, &format!("{why}\nUsage:\n\n  etcd [flags]\n    Start a server.\n\n"));
-    let crashing = waits("CrashLoopBackOff", "back-off 10s restarting failed container=member");
-    let mut again = status("Running", crashing.clone());
-    again.container_statuses.as_mut().unwrap()[1].last_state = ended(1);
+    let bad_flag = exited_with_log(2, &format!("{why}\nUsage:\n\n  etcd [flags]\n    Start a server.\n\n"));
+    let crashing = waiting("CrashLoopBackOff", "back-off 10s restarting failed container=member");
+    let mut restarted = status("Running", crashing.clone());
+    restarted.container_statuses.as_mut().unwrap()[1].last_state = exited(1);
     let cases = [
         (PodStatus::default(), starting("the Pod is not scheduled yet")),
         (unscheduled, starting("0/3 nodes are available")),
-        (status("Pending", waits("ContainerCreating", "why")), starting("ContainerCreating: why")),
-        (status("Pending", waits("ErrImagePull", "not found")), failing("ErrImagePull: not found")),
-        (status("Pending", waits("ImagePullBackOff", pulled)), failing("ErrImagePull: not found")),
-        (status("Pending", waits("ImagePullBackOff", "why")), failing("ImagePullBackOff: why")),
+        (status("Pending", waiting("ContainerCreating", "why")), starting("ContainerCreating: why")),
+        (status("Pending", waiting("ErrImagePull", "not found")), failing("ErrImagePull: not found")),
+        (status("Pending", waiting("ImagePullBackOff", pull_backoff)), failing("ErrImagePull: not found")),
+        (status("Pending", waiting("ImagePullBackOff", "why")), failing("ImagePullBackOff: why")),
         (status("Running", Some(ContainerState::default())), PodState::Running),
         (status("Running", crashing), failing("CrashLoopBackOff")),
-        (status("Running", ended(1)), failing("the container exited with code 1")),
-        (status("Failed", ended(137)), over("the container exited with code 137")),
-        (status("Succeeded", ended(0)), over("the container exited with code 0")),
-        (PodStatus { message: Some("Evicted".into()), ..status("Failed", None) }, over("Evicted")),
+        (status("Running", exited(1)), failing("the container exited with code 1")),
+        (status("Failed", exited(137)), terminated("the container exited with code 137")),
+        (status("Succeeded", exited(0)), terminated("the container exited with code 0")),
+        (PodStatus { message: Some("Evicted".into()), ..status("Failed", None) }, terminated("Evicted")),
         (status("Running", full), failing("the container exited with code 1: No space left on device")),
-        (status("Running", misled), failing(&format!("the container exited with code 2: {why}"))),
-        (again, failing("the container exited with code 1")),
+        (status("Running", bad_flag), failing(&format!("the container exited with code 2: {why}"))),
+        (restarted, failing("the container exited with code 1")),
     ];
     for (status, state) in cases {
         let pod = Pod { status: Some(status.clone()), ..pod(1) };
@@ -319,11 +317,11 @@ fn how_far_a_pod_is() {
     }
 }
 
-/// One that ends again and again runs for a moment each time; one that was ready since has come up.
+/// A container in a crash loop runs briefly each time. It has recovered only if it was ready since its restart.
 #[test]
-fn a_container_that_was_restarted_has_yet_to_come_up() {
+fn a_restart_counts_until_the_container_is_ready() {
     let at = |second| Some(Time(jiff::Timestamp::from_second(second).unwrap()));
-    let is_tried_again = |restart_count, ready: &str, since| {
+    let has_restarted = |restart_count, ready: &str, since| {
         let running = Some(ContainerStateRunning { started_at: at(100) });
         let mut status = status("Running", Some(ContainerState { running, ..ContainerState::default() }));
         status.container_statuses.as_mut().unwrap()[1].restart_count = restart_count;
@@ -336,48 +334,49 @@ fn a_container_that_was_restarted_has_yet_to_come_up() {
         status.conditions = Some(vec![ready]);
         observe::describe_pod(&Pod { status: Some(status), ..pod(1) }, UID).has_restarted
     };
-    assert!(is_tried_again(3, "False", 100), "unready since it ended");
-    assert!(!is_tried_again(0, "False", 90), "it starts for the first time");
-    assert!(!is_tried_again(3, "True", 105));
-    assert!(!is_tried_again(3, "False", 500), "it was ready, and is not any more");
+    assert!(has_restarted(3, "False", 100), "unready since it ended");
+    assert!(!has_restarted(0, "False", 90), "it starts for the first time");
+    assert!(!has_restarted(3, "True", 105));
+    assert!(!has_restarted(3, "False", 500), "it was ready, and is not any more");
 }
 
-/// Told to go, it counts as going whatever its phase: on a dead node the phase means nothing. And it is not
-/// asked: its node may be slow to stop it, and by its answer it would serve, and the next could be stopped.
+/// The phase is ignored, because it means nothing on a dead node. The member is not queried either: if its node is slow to
+/// stop it, it would seem to serve, and the next member could be stopped.
 #[test]
-fn a_pod_that_was_told_to_go_is_going() {
-    let runs = status("Running", Some(ContainerState::default()));
-    for status in [runs, status("Running", None), status("Failed", None), status("Pending", None)] {
+fn a_terminating_pod_is_stopping_in_every_phase() {
+    let running = status("Running", Some(ContainerState::default()));
+    for status in [running, status("Running", None), status("Failed", None), status("Pending", None)] {
         let mut pod = Pod { status: Some(status), ..pod(1) };
         pod.metadata.deletion_timestamp = Some(now());
-        let member_pod = observe::describe_pod(&pod, UID);
-        assert_eq!((member_pod.state, member_pod.client_url), (PodState::Stopping, None));
+        let described = observe::describe_pod(&pod, UID);
+        assert_eq!((described.state, described.client_url), (PodState::Stopping, None));
     }
-    let of_earlier = Pod { status: Some(status("Running", Some(ContainerState::default()))), ..pod(1) };
-    assert_eq!(observe::describe_pod(&of_earlier, "another").state, PodState::Stopping);
+    let of_earlier_cluster =
+        Pod { status: Some(status("Running", Some(ContainerState::default()))), ..pod(1) };
+    assert_eq!(observe::describe_pod(&of_earlier_cluster, "another").state, PodState::Stopping);
 }
 
-/// A backup brings Pods back without their owner, and a resource can be deleted without them.
+/// Pods lose their owner in a restore from backup, or in an orphaning deletion.
 #[test]
-fn a_pod_without_an_owner_is_taken_over() {
-    let mut left = Pod { status: Some(status("Running", Some(ContainerState::default()))), ..pod(1) };
-    left.metadata.owner_references = None;
-    assert_eq!(observe::describe_pod(&left, UID).state, PodState::Running);
+fn a_pod_without_an_owner_is_adopted() {
+    let mut orphan = Pod { status: Some(status("Running", Some(ContainerState::default()))), ..pod(1) };
+    orphan.metadata.owner_references = None;
+    assert_eq!(observe::describe_pod(&orphan, UID).state, PodState::Running);
     assert_eq!(
-        drifts(|found, _| drop(found.pods.insert(member(1), left))),
+        drifts(|found, _| drop(found.pods.insert(member(1), orphan))),
         ["role label of Pod db-1 to voter"]
     );
 }
 
-/// Made again at once it would be refused again, as long as the node's disk is full.
+/// The node would reject a new Pod too, for as long as its disk is full.
 #[test]
-fn a_pod_that_its_node_does_not_take_is_not_made_again_at_once() {
+fn a_pod_that_its_node_rejects_is_recreated_after_a_backoff() {
     let (mut found, _) = settled();
     let rejected = found.pods.get_mut(&member(1)).unwrap();
     rejected.status = Some(PodStatus { message: Some("Evicted".into()), ..status("Failed", None) });
     let mut state_after = |seconds| {
-        let made = found.now - jiff::SignedDuration::from_secs(seconds);
-        found.pods.get_mut(&member(1)).unwrap().metadata.creation_timestamp = Some(Time(made));
+        let created = found.now - jiff::SignedDuration::from_secs(seconds);
+        found.pods.get_mut(&member(1)).unwrap().metadata.creation_timestamp = Some(Time(created));
         observe::observed(&found).unwrap().pod(&member(1)).unwrap().state.clone()
     };
     assert_eq!(state_after(2), PodState::Failing { detail: "Evicted".into() });
@@ -385,7 +384,7 @@ fn a_pod_that_its_node_does_not_take_is_not_made_again_at_once() {
 }
 
 #[test]
-fn a_running_pod_is_asked_at_its_address() {
+fn a_running_pod_is_queried_at_its_ip_address() {
     let running = |ip: &str| {
         let status =
             PodStatus { pod_ip: Some(ip.into()), ..status("Running", Some(ContainerState::default())) };
@@ -397,9 +396,9 @@ fn a_running_pod_is_asked_at_its_address() {
     assert_eq!(observe::describe_pod(&failed, UID).client_url, None);
 }
 
-/// A Pod that clients were led away from says so itself, so that a new operator knows.
+/// The Pod records when it left the client Service, so that the time survives a restart of the operator.
 #[test]
-fn a_leaving_voter_is_right_once_it_tells_since_when() {
+fn a_leaving_voter_is_drift_until_its_pod_has_a_timestamp() {
     let relabel = |since: Option<&str>| {
         drifts(|found, wanted| {
             wanted.leaving.insert(member(1));
@@ -414,9 +413,9 @@ fn a_leaving_voter_is_right_once_it_tells_since_when() {
     assert_eq!(relabel(Some("a while ago")), ["role label of Pod db-1 to leaving"]);
 }
 
-/// A member that came back in time is no longer one that has failed.
+/// A member that has returned in time must not stay quarantined.
 #[test]
-fn a_mark_that_says_more_than_it_should_is_drift() {
+fn an_outdated_volume_annotation_is_drift() {
     let drifts = drifts(|found, _| {
         let annotations = found.claims.get_mut(&member(1)).unwrap().metadata.annotations.as_mut().unwrap();
         annotations.insert("kvorum.dev/quarantined".into(), "2026-11-22T21:00:00Z".into());

@@ -1,4 +1,4 @@
-//! Reads the cluster-scoped objects below the members: Nodes, PersistentVolumes and StorageClasses.
+//! Reads the cluster-scoped objects that members depend on: Nodes, PersistentVolumes and StorageClasses.
 //!
 //! The operator may lack the permission. It then neither detects drained or lost nodes nor expands volumes.
 
@@ -131,7 +131,8 @@ impl Kubernetes {
 
     /// Returns the members' nodes without a request, if the node watch shows that all are usable.
     fn cached_volume_nodes(&self, cluster: &KvorumCluster, claims: &Claims<'_>) -> Option<VolumeNodes> {
-        let (mut topology, pins) = (VolumeNodes::default(), self.volume_pins.lock());
+        let mut topology = VolumeNodes::default();
+        let pins = self.volume_pins.lock();
         for (name, claim) in claims {
             let Some(pin) = pins.get(claim.spec.as_ref()?.volume_name.as_ref()?)? else { continue };
             let node = self.server.nodes.find(self.server.client(), pin)?;
@@ -149,7 +150,8 @@ impl Kubernetes {
         cluster: &KvorumCluster,
         claims: &Claims<'_>,
     ) -> Result<VolumeNodes, PlatformError> {
-        let (mut topology, mut pins) = (VolumeNodes::default(), BTreeSet::new());
+        let mut topology = VolumeNodes::default();
+        let mut pins = BTreeSet::new();
         self.volume_pins.lock().clear();
         for (name, claim) in claims {
             let Some(volume) = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref()) else {
@@ -200,10 +202,9 @@ impl Kubernetes {
         if let Some(reason) = forbidden
             && !self.has_logged_forbidden.swap(true, Ordering::Relaxed)
         {
-            let (namespace, name) = (&self.namespace, &self.name);
             tracing::warn!(
-                namespace,
-                name,
+                namespace = self.namespace,
+                name = self.name,
                 reason,
                 "node drain detection, node loss detection and volume expansion are disabled"
             );

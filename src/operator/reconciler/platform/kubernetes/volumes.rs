@@ -100,22 +100,26 @@ pub(super) fn growth(
     if !is_smaller(claim, spec) {
         return None;
     }
-    if let Some(why) = classes.rejected_sizes.get(&expansion_name(&claim.name_any(), &spec.storage.size)) {
-        return Some(Growth::Refused(why.clone()));
+    if let Some(message) = classes.rejected_sizes.get(&expansion_name(&claim.name_any(), &spec.storage.size))
+    {
+        return Some(Growth::Refused(message.clone()));
     }
     if capacity(claim).is_none() {
         return Some(Growth::Refused("the PVC cannot be expanded until it is bound".to_owned()));
     }
-    if let Some(why) = expansion_error(claim).filter(|_| !request_differs(claim, spec)) {
-        return Some(Growth::Refused(why));
+    if !request_differs(claim, spec)
+        && let Some(message) = expansion_error(claim)
+    {
+        return Some(Growth::Refused(message));
     }
     let Some(class) = class_of(claim) else {
         return Some(Growth::Refused("the PVC cannot be expanded because it has no StorageClass".to_owned()));
     };
-    let grows = classes.found.get(class).is_some_and(|class| class.allow_volume_expansion == Some(true));
+    let allows_expansion =
+        classes.found.get(class).is_some_and(|class| class.allow_volume_expansion == Some(true));
     match &classes.forbidden {
-        Some(why) if !classes.found.contains_key(class) => Some(Growth::Refused(why.clone())),
-        _ if grows => Some(Growth::Growing),
+        Some(message) if !classes.found.contains_key(class) => Some(Growth::Refused(message.clone())),
+        _ if allows_expansion => Some(Growth::Growing),
         _ => Some(Growth::Refused(format!("StorageClass {class} does not allow volume expansion"))),
     }
 }
