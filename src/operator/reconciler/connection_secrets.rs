@@ -72,7 +72,9 @@ impl<P: Platform> ConnectionSync<'_, P> {
             );
             return Err(Problem { reason: ConsentMissing, message });
         }
-        let (sources, mut data, mut outdated) = (self.read_sources(&layout).await?, SecretData::new(), None);
+        let sources = self.read_sources(&layout).await?;
+        let mut data = SecretData::new();
+        let mut outdated = None;
         for (key, parts) in layout {
             let values: Result<Vec<_>, _> = parts.iter().map(|part| self.value(part, &sources)).collect();
             let value = match (values, stored.as_ref().and_then(|secret| secret.data.get(&key))) {

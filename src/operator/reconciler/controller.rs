@@ -1,7 +1,7 @@
-//! The operator in a Pod: which clusters to pass over, and when.
+//! Runs the operator on Kubernetes, and decides which clusters to reconcile and when.
 //!
-//! Each change of a cluster or of an object of its own calls for a pass; so does the time that the
-//! last one asked for. What a pass does is decided in [`super::reconcile`].
+//! A reconcile starts when a cluster or one of its objects changes, or when the last reconcile's requeue delay ends.
+//! [`super::reconcile`] defines what a reconcile does.
 
 mod backups;
 mod changes;
@@ -76,7 +76,7 @@ pub enum Error {
 /// A cluster that may have failed to deserialize.
 type GuardedCluster = Guarded<KvorumCluster>;
 
-/// What all passes share.
+/// The state that all reconciles share.
 struct Context {
     server: ApiServer,
     image: Image,
@@ -86,18 +86,18 @@ struct Context {
     ownership: Ownership,
     reconcilers: Mutex<HashMap<ObjectRef<GuardedCluster>, Arc<Reconciler<Kubernetes>>>>,
     failures: Mutex<HashMap<ObjectRef<GuardedCluster>, u32>>,
-    /// For each pass that may be under way at the same time. The controller's own limit would take those first that
-    /// came last, and whoever came first would wait for as long as others have something to do.
+    /// One permit for each concurrent reconcile. The controller's own limit would start the newest request first, so the
+    /// oldest would starve while other clusters have work.
     turns: Semaphore,
     /// Limits the reconciles that have released their turn while they wait for a member.
     waiting: Semaphore,
     operator_namespace: String,
 }
 
-/// Runs until `stop`; the passes under way are finished, and the Lease is given back.
+/// Runs until `stop` is cancelled. It then finishes the running reconciles, and releases the Lease.
 ///
 /// # Errors
-/// See [`Error`]; on any of them the process should end and be started again.
+/// See [`Error`]. After any error, the process should exit and be restarted.
 pub async fn run(options: Options, stop: CancellationToken) -> Result<(), Error> {
     raise_file_limit();
     let metrics = Metrics::new().map_err(Error::Metrics)?;
@@ -110,7 +110,7 @@ pub async fn run(options: Options, stop: CancellationToken) -> Result<(), Error>
     let readiness = Readiness::default();
     let address = options.listen_address;
     let serving = health::serve(address, readiness.clone(), metrics.clone());
-    let working = work(server, &options, readiness, metrics, stop);
+    let working = run_as_leader(server, &options, readiness, metrics, stop);
     tokio::select! {
         served = serving => served.map_err(|source| Error::Listen { address, source }),
         worked = working => worked,
@@ -126,8 +126,8 @@ fn raise_file_limit() {
     }
 }
 
-/// Stands by for the Lease, then works until `stop` or until the Lease is lost.
-async fn work(
+/// Waits for the Lease, and then runs the controllers until `stop` is cancelled or the Lease is lost.
+async fn run_as_leader(
     server: ApiServer,
     options: &Options,
     readiness: Readiness,
@@ -135,7 +135,7 @@ async fn work(
     stop: CancellationToken,
 ) -> Result<(), Error> {
     if !options.leader_elect {
-        control(server, options, readiness, metrics, LeaderLease::Unbounded, stop).await;
+        run_controllers(server, options, readiness, metrics, LeaderLease::Unbounded, stop).await;
         return Ok(());
     }
     let name = &options.lease_name;
@@ -158,7 +158,7 @@ async fn work(
     readiness.set(false);
     let leader_lease = election.leader_lease();
     let lost = tokio::select! {
-        () = control(server, options, readiness, metrics, leader_lease, stop) => false,
+        () = run_controllers(server, options, readiness, metrics, leader_lease, stop) => false,
         () = election.lost() => true,
     };
     if lost {
@@ -168,8 +168,8 @@ async fn work(
     Ok(())
 }
 
-/// One controller for each watched namespace, or one for all of them.
-async fn control(
+/// Runs one controller for each watched namespace, or one for all namespaces.
+async fn run_controllers(
     server: ApiServer,
     options: &Options,
     readiness: Readiness,
@@ -179,7 +179,8 @@ async fn control(
 ) {
     let reporter =
         Reporter { controller: FIELD_MANAGER.to_owned(), instance: Some(options.identity.clone()) };
-    let (recorder, identity) = (Recorder::new(server.client(), reporter), Identity::of(options));
+    let recorder = Recorder::new(server.client(), reporter);
+    let identity = Identity::of(options);
     let context = Arc::new(Context {
         ownership: Ownership::new(
             identity,
@@ -200,16 +201,16 @@ async fn control(
         waiting: Semaphore::new(usize::from(options.concurrency) * WAITING_PER_TURN),
     });
     let namespaces = options.namespaces();
-    let places: Vec<_> =
+    let scopes: Vec<_> =
         if namespaces.is_empty() { vec![None] } else { namespaces.into_iter().map(Some).collect() };
     let (stores, reconciles): (Vec<_>, Vec<_>) =
-        places.iter().map(|place| reconciles(context.clone(), *place, stop.clone())).unzip();
-    let backups = futures::future::join_all(places.iter().zip(&stores).map(|(namespace, clusters)| {
+        scopes.iter().map(|scope| reconciles(context.clone(), *scope, stop.clone())).unzip();
+    let backups = futures::future::join_all(scopes.iter().zip(&stores).map(|(namespace, clusters)| {
         backups::run(context.clone(), clusters.clone(), *namespace, stop.clone())
     }));
-    let in_view = async {
+    let report_ready = async {
         for store in &stores {
-            // The only failure is the end of the watch, which ends the passes too.
+            // This fails only if the watch has ended, which also ends the reconciles.
             let _ = store.wait_until_ready().await;
         }
         readiness.set(true);
@@ -218,19 +219,19 @@ async fn control(
     let all = futures::stream::select_all(reconciles.into_iter().map(StreamExt::boxed));
     tokio::select! {
         _ = futures::future::join(all.for_each(|()| async {}), backups) => {}
-        () = in_view => {}
+        () = report_ready => {}
     }
 }
 
-/// The passes over the clusters of one namespace, or of all.
+/// Starts the controller of one namespace, or of all. Returns its cache and the stream that drives its reconciles.
 fn reconciles(
     context: Arc<Context>,
     namespace: Option<&str>,
     stop: CancellationToken,
 ) -> (Store<GuardedCluster>, impl Stream<Item = ()> + use<>) {
     let server = &context.server.clone();
-    let ending = context.clone();
-    // What people change, and not the status that each pass writes: that would call for the next one.
+    let shutdown_context = context.clone();
+    // Ignore changes of the status. Reconciles write it, so each one would trigger the next.
     let changed = predicates::generation.combine(predicates::annotations).combine(predicates::finalizers);
     // Fixing an unreadable status does not change the generation.
     let changed = changed.combine(|cluster: &GuardedCluster| Some(u64::from(cluster.0.is_ok())));
@@ -254,14 +255,14 @@ fn reconciles(
             .trigger_backoff(NoBackoff)
             .graceful_shutdown_on(async move {
                 stop.cancelled().await;
-                // Those that wait for their turn do not get it any more.
-                ending.turns.close();
+                // Reconciles that still wait for a turn do not run.
+                shutdown_context.turns.close();
             });
     let store = controller.store();
     let ended = controller.run(reconcile, after_failure, context.clone()).map(move |ended| {
         use kube::runtime::controller::Error::{ObjectNotFound, ReconcilerFailed};
         match ended {
-            // A failed pass has told of itself.
+            // `after_failure` has already handled a failed reconcile.
             Ok(_) | Err(ReconcilerFailed(..)) => {}
             Err(ObjectNotFound(gone)) => {
                 context.forget(
@@ -288,14 +289,14 @@ async fn reconcile(cluster: Arc<GuardedCluster>, context: Arc<Context>) -> Resul
     {
         return Ok(Box::pin(unreadable::report(&context, &cluster, &invalid.error)).await);
     }
-    let called = Instant::now();
+    let queued_at = Instant::now();
     let Ok(turn) = context.turns.acquire().await else { return Ok(Action::await_change()) };
     if decision != Decision::Manage {
         context.forget(&ObjectRef::from_obj(&*cluster));
         let delay = Box::pin(context.ownership.apply(&*cluster, decision)).await;
         return Ok(delay.map_or_else(Action::await_change, Action::requeue));
     }
-    Box::pin(reconcile_in_turn(&cluster, &context, turn, called.elapsed())).await
+    Box::pin(reconcile_in_turn(&cluster, &context, turn, queued_at.elapsed())).await
 }
 
 async fn reconcile_in_turn(
@@ -304,10 +305,11 @@ async fn reconcile_in_turn(
     turn: SemaphorePermit<'_>,
     queued: Duration,
 ) -> Result<Action, PlatformError> {
-    let began = Instant::now();
+    let started = Instant::now();
     context.metrics.reconcile_began();
     let reconciler = context.reconciler(cluster);
-    let (waits_for_member, mut running) = (reconciler.waits_for_member(), Box::pin(reconciler.reconcile()));
+    let waits_for_member = reconciler.waits_for_member();
+    let mut running = Box::pin(reconciler.reconcile());
     let outcome = tokio::select! {
         outcome = &mut running => outcome,
         () = waits_for_member => {
@@ -317,14 +319,14 @@ async fn reconcile_in_turn(
         }
     };
     let failed = outcome.as_ref().map_or(true, |reconcile| reconcile.failure.is_some());
-    let waits =
+    let has_operation =
         |reconcile: &Reconciliation| reconcile.plan.as_ref().is_some_and(|plan| plan.operation.is_some());
     let result = match &outcome {
         _ if failed => "error",
-        Ok(reconcile) if waits(reconcile) => "requeue_after",
+        Ok(reconcile) if has_operation(reconcile) => "requeue_after",
         _ => "success",
     };
-    context.metrics.reconcile_ended(result, began.elapsed());
+    context.metrics.reconcile_ended(result, started.elapsed());
     if reconciler.is_blind() {
         context.metrics.unseen(&cluster.namespace().unwrap_or_default(), &cluster.name_any());
     }
@@ -338,18 +340,19 @@ async fn reconcile_in_turn(
 }
 
 impl Context {
-    /// The one that keeps the connections to this cluster's members.
+    /// Returns the cluster's reconciler, which keeps the connections to its members.
     fn reconciler(&self, cluster: &GuardedCluster) -> Arc<Reconciler<Kubernetes>> {
-        let mut all = self.reconcilers.lock();
-        let kept = all.entry(ObjectRef::from_obj(cluster)).or_insert_with(|| {
+        let mut reconcilers = self.reconcilers.lock();
+        let reconciler = reconcilers.entry(ObjectRef::from_obj(cluster)).or_insert_with(|| {
             let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
             let recorder = self.recorder.clone();
-            let place = Kubernetes::new(self.server.clone(), &namespace, &name, self.image.clone(), recorder);
-            let place = place.with_operator_namespace(&self.operator_namespace);
-            let place = place.with_claim(self.ownership.identity.claim());
-            Arc::new(Reconciler::new(place, self.leader_lease.clone()))
+            let platform =
+                Kubernetes::new(self.server.clone(), &namespace, &name, self.image.clone(), recorder);
+            let platform = platform.with_operator_namespace(&self.operator_namespace);
+            let platform = platform.with_claim(self.ownership.identity.claim());
+            Arc::new(Reconciler::new(platform, self.leader_lease.clone()))
         });
-        kept.clone()
+        reconciler.clone()
     }
 
     fn forget(&self, cluster: &ObjectRef<GuardedCluster>) {
@@ -359,14 +362,14 @@ impl Context {
     }
 }
 
-/// Waits longer with each failure in a row, and never as long as others that failed with it.
+/// Requeues a failed reconcile with exponential backoff. Jitter spreads out clusters that failed together.
 fn after_failure(cluster: Arc<GuardedCluster>, error: &PlatformError, context: Arc<Context>) -> Action {
-    let of = ObjectRef::from_obj(&*cluster);
+    let key = ObjectRef::from_obj(&*cluster);
     if is_gone(error) {
-        context.forget(&of);
+        context.forget(&key);
         return Action::await_change();
     }
-    if is_outrun(error) {
+    if is_conflict(error) {
         tracing::debug!(
             namespace = cluster.namespace(),
             name = cluster.name_any(),
@@ -375,8 +378,8 @@ fn after_failure(cluster: Arc<GuardedCluster>, error: &PlatformError, context: A
         return Action::requeue(MIN_INTERVAL);
     }
     let failures = {
-        let mut all = context.failures.lock();
-        let failures = all.entry(of).or_default();
+        let mut counts = context.failures.lock();
+        let failures = counts.entry(key).or_default();
         *failures += 1;
         *failures
     };
@@ -394,8 +397,8 @@ fn after_failure(cluster: Arc<GuardedCluster>, error: &PlatformError, context: A
     Action::requeue(wait)
 }
 
-/// The resource was deleted between the call for a pass and the pass. Something else may be missing, too: what a webhook
-/// looks for, or a namespace.
+/// Returns whether the KvorumCluster was deleted after the reconcile was queued. A NotFound error can also be about a
+/// namespace, or about an object that a webhook needs.
 fn is_gone(error: &PlatformError) -> bool {
     error.source.downcast_ref().is_some_and(|Refused(status)| {
         let missing = status.details.as_ref().map(|details| &*details.kind);
@@ -403,8 +406,8 @@ fn is_gone(error: &PlatformError) -> bool {
     })
 }
 
-/// Somebody has written to the resource since the pass looked at it.
-fn is_outrun(error: &PlatformError) -> bool {
+/// Returns whether the resource has changed since the reconcile read it.
+fn is_conflict(error: &PlatformError) -> bool {
     error.source.downcast_ref().is_some_and(|Refused(status)| status.is_conflict())
 }
 

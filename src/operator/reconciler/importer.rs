@@ -96,8 +96,8 @@ impl Importer {
         observed: &Observed,
         found: &P::Found,
     ) -> Duration {
-        let (Transfers { import: decision, in_place, .. }, actions) =
-            (transfers, transfers.actions(observed));
+        let Transfers { import: decision, in_place, .. } = transfers;
+        let actions = transfers.actions(observed);
         let has_no_jobs = observed.import.jobs.as_ref().map_or(*self.cleaned_up.lock(), Jobs::is_empty);
         *self.cleaned_up.lock() = has_no_jobs
             && !observed.awaits_import()
@@ -155,7 +155,8 @@ impl Importer {
     async fn follower_status(&self, jobs: &Jobs) -> Option<MigrationStatus> {
         let job = jobs.get(&JobKind::Follow).filter(|job| job.state == JobState::Running)?;
         let address = job.address.clone()?;
-        let (sample, job_created) = (Arc::clone(&self.sample), job.since);
+        let sample = Arc::clone(&self.sample);
+        let job_created = job.since;
         let request = tokio::spawn(async move {
             if let Some(status) = helper_status::fetch(&address).await {
                 *sample.lock() = Some(FollowerSample { job_created, received: Instant::now(), status });

@@ -1,4 +1,4 @@
-//! Whether this operator is the one that works.
+//! Tracks whether this replica is still the leader, and so may act.
 
 use std::sync::Arc;
 
@@ -7,21 +7,21 @@ use tokio::time::Instant;
 
 use super::platform::PlatformError;
 
-/// How long this operator may act; asked before every step. Clones share it.
+/// The deadline until which this replica may act. It is checked before every step. Clones share it.
 #[derive(Clone, Debug)]
 pub enum LeaderLease {
-    /// As long as it runs: there is no other.
+    /// There is no leader election, so there is no deadline.
     Unbounded,
-    /// Until then. It ends by itself, so that one who slept meanwhile finds it over.
+    /// The deadline passes without any call, so a process that has stalled finds it expired.
     Until(Arc<Mutex<Instant>>),
 }
 
 #[derive(Debug, thiserror::Error)]
 #[error("the leader election Lease was not renewed in time; another replica may take over")]
-struct Over;
+struct Expired;
 
 impl LeaderLease {
-    /// One that is over until it is extended.
+    /// Returns a lease that is expired until it is extended.
     pub fn over(now: Instant) -> LeaderLease {
         LeaderLease::Until(Arc::new(Mutex::new(now)))
     }
@@ -33,9 +33,9 @@ impl LeaderLease {
     }
 
     /// # Errors
-    /// When it is over. `doing` is what is not to be done then.
+    /// Fails if the lease has expired. `doing` names the action for the error message.
     pub fn require(&self, doing: impl Into<String>) -> Result<(), PlatformError> {
-        if self.holds_at(Instant::now()) { Ok(()) } else { Err(PlatformError::new(doing, Over)) }
+        if self.holds_at(Instant::now()) { Ok(()) } else { Err(PlatformError::new(doing, Expired)) }
     }
 
     pub fn holds_at(&self, now: Instant) -> bool {
@@ -57,15 +57,15 @@ mod tests {
     use kvorum_api::KvorumClusterStatus;
     use kvorum_planner::{EffectiveSpec, Observed, OwnedResources, Report, Step};
 
-    /// Where no member is yet, and some sleep while they write.
-    struct Place {
+    /// A platform without members. If `expires_on_publish` is set, the lease expires while the status is written.
+    struct MockPlatform {
         leader_lease: LeaderLease,
-        sleeps: bool,
-        status: Mutex<usize>,
+        expires_on_publish: bool,
+        status_writes: Mutex<usize>,
         performed: Mutex<Vec<Step>>,
     }
 
-    impl Platform for Place {
+    impl Platform for MockPlatform {
         type Found = ();
 
         async fn observe(&self) -> Result<(Observed, ()), PlatformError> {
@@ -90,8 +90,8 @@ mod tests {
         }
 
         async fn publish(&self, _: &Report, _: &Observed, (): &()) -> Result<(), PlatformError> {
-            *self.status.lock() += 1;
-            if self.sleeps {
+            *self.status_writes.lock() += 1;
+            if self.expires_on_publish {
                 self.leader_lease.extend(Instant::now());
             }
             Ok(())
@@ -101,36 +101,41 @@ mod tests {
             &self,
             _: impl FnOnce(&KvorumClusterStatus, Timestamp) -> Report + Send,
         ) -> Result<(), PlatformError> {
-            panic!("every look is answered")
+            panic!("observing never fails")
         }
     }
 
-    /// How often a status was written in one pass, which steps were performed, and what failed.
-    async fn reconcile(leader_lease: LeaderLease, sleeps: bool) -> (usize, Vec<String>, Option<String>) {
-        let (status, performed) = (Mutex::default(), Mutex::default());
-        let place = Place { leader_lease: leader_lease.clone(), sleeps, status, performed };
-        let reconciler = Reconciler::new(place, leader_lease);
+    /// Reconciles once. Returns the number of status writes, the performed steps and the error.
+    async fn reconcile(
+        leader_lease: LeaderLease,
+        expires_on_publish: bool,
+    ) -> (usize, Vec<String>, Option<String>) {
+        let status_writes = Mutex::default();
+        let performed = Mutex::default();
+        let platform =
+            MockPlatform { leader_lease: leader_lease.clone(), expires_on_publish, status_writes, performed };
+        let reconciler = Reconciler::new(platform, leader_lease);
         let failure = reconciler.reconcile().await.map_or_else(Some, |reconcile| reconcile.failure);
-        let Place { status, performed, .. } = &reconciler.platform;
+        let MockPlatform { status_writes, performed, .. } = &reconciler.platform;
         let performed = performed.lock().iter().map(ToString::to_string).collect();
-        (*status.lock(), performed, failure.map(|failure| failure.to_string()))
+        (*status_writes.lock(), performed, failure.map(|failure| failure.to_string()))
     }
 
     #[tokio::test]
-    async fn whose_tenure_is_over_performs_no_step() {
-        let held = || {
+    async fn no_step_is_performed_after_the_lease_has_expired() {
+        let valid = || {
             let leader_lease = LeaderLease::over(Instant::now());
             leader_lease.extend(Instant::now() + Duration::from_secs(3_600));
             leader_lease
         };
-        let (status, performed, failure) = reconcile(held(), false).await;
-        assert_eq!((status, performed.len(), failure), (1, 1, None));
+        let (status_writes, performed, failure) = reconcile(valid(), false).await;
+        assert_eq!((status_writes, performed.len(), failure), (1, 1, None));
         let step = performed[0].clone();
-        assert_eq!(reconcile(held(), true).await, (1, Vec::new(), Some(step)));
+        assert_eq!(reconcile(valid(), true).await, (1, Vec::new(), Some(step)));
         assert_eq!(reconcile(LeaderLease::Unbounded, true).await, (1, performed, None));
-        let over = LeaderLease::over(Instant::now());
+        let expired = LeaderLease::over(Instant::now());
         assert_eq!(
-            reconcile(over, false).await,
+            reconcile(expired, false).await,
             (0, Vec::new(), Some("act on the observed state".to_owned()))
         );
     }

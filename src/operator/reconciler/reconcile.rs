@@ -156,7 +156,7 @@ impl<P: Platform> Reconciler<P> {
         secrets: &mut Option<Secrets>,
     ) -> Result<Box<Planned<P::Found>>, PlatformError> {
         let Observation { observed, found, auth_status } = *Box::pin(self.observe()).await?;
-        let synced = match secrets.take().filter(|synced| synced.apply_to(&observed)) {
+        let synced = match secrets.take().filter(|synced| synced.applies_to(&observed)) {
             Some(synced) => synced,
             None => {
                 Box::pin(Secrets::sync(&self.certificates, &self.auth(), &observed, auth_status.as_ref()))

@@ -40,7 +40,8 @@ impl PrefixScan {
             && let Ok(leader) = members.leader(observed)
         {
             *started = Some(Instant::now());
-            let (result, cluster) = (Arc::clone(&self.result), observed.cluster.name.clone());
+            let result = Arc::clone(&self.result);
+            let cluster = observed.cluster.name.clone();
             tokio::spawn(async move {
                 match scan(leader.with_call_timeout(SCAN_TIMEOUT)).await {
                     Ok(largest) => *result.lock() = Some(largest),

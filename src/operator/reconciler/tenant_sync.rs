@@ -30,7 +30,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// A restore or a recovery can rewind the auth revision.
 type AuthVersion = (Option<ClusterId>, Epoch, u64);
 
-/// What is kept between reconciles. Losing it costs one more reading of the roles.
+/// The state that is kept between reconciles. Losing it costs one more read of the roles.
 #[derive(Default)]
 pub(crate) struct TenantSync {
     roles: Mutex<Option<(AuthVersion, Arc<WritableRanges>)>>,
@@ -124,7 +124,9 @@ async fn apply_all(
     observed: &Observed,
     changes: Vec<Change>,
 ) -> Result<(), PlatformError> {
-    let (namespace, cluster, mut result) = (&observed.cluster.namespace, &observed.cluster.name, Ok(()));
+    let namespace = &observed.cluster.namespace;
+    let cluster = &observed.cluster.name;
+    let mut result = Ok(());
     for change in changes.into_iter().take(CHANGES_PER_RECONCILE) {
         leader_lease.require(change.to_string())?;
         match apply(leader, change.clone()).await {

@@ -44,7 +44,7 @@ struct Version {
     passwords: Passwords,
 }
 
-/// What is kept between reconciles. Losing it costs one more reading of the auth store.
+/// The state that is kept between reconciles. Losing it costs one more read of the auth store.
 #[derive(Default)]
 pub(crate) struct AuthCache {
     /// The operator's token, which keys the digest of the logins.

@@ -53,7 +53,8 @@ impl<P: Platform> AuthSync<'_, P> {
 
     /// Returns the usable passwords, and a message for each of the others.
     pub(super) async fn ensure_passwords(&self, observed: &Observed) -> (Passwords, Vec<String>) {
-        let (mut passwords, mut errors) = (Passwords::new(), Vec::new());
+        let mut passwords = Passwords::new();
+        let mut errors = Vec::new();
         let mut users: Vec<_> = observed.spec.auth.iter().flat_map(auth::declared_users).collect();
         users.retain(|user| user.authentication == AuthMethod::Password);
         for user in users {

@@ -82,7 +82,8 @@ impl Certificates {
         if !is_in_use(observed) {
             return TlsView::default();
         }
-        let (spec, now) = (observed.spec.tls.clone().unwrap_or_default(), observed.now.as_second());
+        let spec = observed.spec.tls.clone().unwrap_or_default();
+        let now = observed.now.as_second();
         let context = Context { platform, leader_lease, observed, spec, now: now + CLOCK_LAG_SECONDS };
         let mut faults = Faults::default();
         let Some(stored) = faults.record(context.read(&member_secret_name(context.cluster())).await) else {
@@ -97,7 +98,7 @@ impl Certificates {
         let is_read_only = observed.spec.paused || observed.deleting;
         let is_frozen =
             is_read_only || (observed.spec.tls.is_none() && deployment.as_ref().is_some_and(is_valid));
-        // The endpoints change their scheme meanwhile.
+        // The endpoints in the client Secret change their scheme while TLS is being turned off.
         if is_frozen
             && !is_read_only
             && let Some(deployment) = &deployment
@@ -163,8 +164,10 @@ impl<P: Platform> Context<'_, P> {
             return TlsView { fault: Some(fault), is_unusable: true, ..TlsView::default() };
         };
         let verified = Role::ALL.map(|role| (role, self.inspect(role, deployment, &mut faults)));
-        let client =
-            verified.iter().find_map(|(role, verified)| verified.as_ref().filter(|_| *role == Role::Client));
+        let client = verified
+            .iter()
+            .find(|(role, _)| *role == Role::Client)
+            .and_then(|(_, verified)| verified.as_ref());
         let rank = |fault: &TlsFault| match fault.reason {
             ConditionReason::CertificatePending => 2,
             ConditionReason::CertificateExpiring => 1,

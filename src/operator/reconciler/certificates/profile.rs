@@ -117,8 +117,10 @@ impl Profile {
 
 /// Returns the required and the optional hosts.
 fn peer_hosts(observed: &Observed, spec: &TlsSpec) -> (Vec<String>, Vec<String>) {
-    let (mut required, mut optional) = (spec.peer_dns_names.clone(), Vec::new());
-    let (members, srv) = (member_hosts(observed), observed.spec.bootstrap.srv.as_ref());
+    let mut required = spec.peer_dns_names.clone();
+    let mut optional = Vec::new();
+    let members = member_hosts(observed);
+    let srv = observed.spec.bootstrap.srv.as_ref();
     let domain = srv.and_then(|srv| srv.domain.as_ref());
     optional.extend(domain.map(|domain| format!("*.{}", domain.trim_end_matches('.').to_lowercase())));
     if matches!(observed.addressing, Addressing::Service { .. }) {
@@ -180,8 +182,8 @@ pub(super) fn verify(role: Role, secret: &str, bundle: &Bundle, now: i64) -> Res
     })
 }
 
-/// Returns whether the certificate or its CA expires within a fifth of its own lifetime, of the certificate's, and
-/// within 30 days. Automatic renewal happens before that.
+/// Returns whether the certificate or its CA expires soon. The margin is a fifth of the certificate's lifetime, and at
+/// most 30 days. The CA's margin is also at most a fifth of the CA's lifetime. Automatic renewal happens earlier.
 pub(super) fn is_expiring(certificate: &Verified, now: i64) -> bool {
     let margin = ((certificate.leaf_not_after - certificate.not_before) / 5).min(30 * DAY);
     let (ca_start, ca_end) = certificate.issuer_validity.clone().into_inner();

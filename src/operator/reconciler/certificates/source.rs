@@ -115,11 +115,10 @@ fn secret_name(secrets: &TlsSecrets, role: Role) -> &str {
 }
 
 fn certificate_spec(secret: &str, profile: &Profile, issuers: &CertManager, spec: &TlsSpec) -> Value {
-    let issuer = issuers
-        .peer_issuer_ref
-        .as_ref()
-        .filter(|_| profile.role == Role::Peer)
-        .unwrap_or(&issuers.issuer_ref);
+    let issuer = match &issuers.peer_issuer_ref {
+        Some(peer_issuer) if profile.role == Role::Peer => peer_issuer,
+        _ => &issuers.issuer_ref,
+    };
     let usages = profile.role.usages().iter().map(|usage| match usage {
         Usage::Server => "server auth",
         Usage::Client => "client auth",

@@ -74,7 +74,7 @@ impl<P: Platform> Context<'_, P> {
         let grace = self.spec.rotation_grace_seconds.into();
         let progress = Progress { is_delivered: is_loaded && is_published, now: self.now, grace };
         let mut next = next_deployment(current.as_ref(), &desired, progress)?;
-        if let Some(current) = current.as_ref().filter(|_| !is_published) {
+        if !is_published && let Some(current) = &current {
             next.users.extend(current.users.clone());
             next.extras.tenant_ca |= current.extras.tenant_ca;
         }
@@ -101,7 +101,8 @@ impl<P: Platform> Context<'_, P> {
             desired.roles.retain(|role, _| *role == Role::Server);
         }
         let can_issue = !matches!(source, Source::Secrets(_));
-        let users: Vec<_> = certificate_users(&self.observed.spec).filter(|_| can_issue).collect();
+        let users: Vec<_> =
+            if can_issue { certificate_users(&self.observed.spec).collect() } else { Vec::new() };
         for user in users {
             let bundle = self.obtain_for_client(source, &Profile::of_user(self.cluster(), user)).await;
             desired.users.insert(user.to_owned(), faults.record(bundle));
@@ -123,7 +124,7 @@ impl<P: Platform> Context<'_, P> {
         if desired.extras.tenant_ca {
             desired.tenant_ca = faults.record(self.renew_tenant_ca().await);
             if desired.tenant_ca.is_none() {
-                // Client CAs without it would retire the deployed one.
+                // Deploying the client CAs without the tenant CA would retire the deployed tenant CA.
                 desired.roles.remove(&Role::Client);
             }
         }
@@ -147,11 +148,8 @@ impl<P: Platform> Context<'_, P> {
         let bundle = |role| desired.roles.get(&role).or(current.map(|current| current.bundle(role)));
         let Some((client, peer)) = bundle(Role::Client).zip(bundle(Role::Peer)) else { return Ok(()) };
         let observed = self.observed;
-        let members = observed
-            .volumes()
-            .map(|(name, _)| name)
-            .cloned()
-            .chain([observed.member_name(observed.next_ordinal())]);
+        let members = observed.volumes().map(|(name, _)| name.clone());
+        let members = members.chain([observed.member_name(observed.next_ordinal())]);
         let mut hosts = members.map(|member| observed.addressing.host(&member));
         // The check against the peer CA usually fails, and failures are not cached. Harmless names make it unnecessary.
         let own = verify_cached(client, Role::Client.usages(), self.now);
@@ -174,7 +172,8 @@ impl<P: Platform> Context<'_, P> {
     /// Writes the client Secrets that correspond to `deployment`, and deletes those that are no longer wanted. Returns
     /// whether all of that succeeded.
     async fn publish(&self, deployment: &Deployment, desired: &Desired, faults: &mut Faults) -> bool {
-        let (shared, client) = (deployment.for_clients(), &deployment.roles[&Role::Client]);
+        let shared = deployment.for_clients();
+        let client = &deployment.roles[&Role::Client];
         let is_accepted = |bundle: &&Bundle, usages| {
             !matches!(client.phase, Phase::Trusting { .. })
                 && verify_cached(&bundle.with_ca(&client.bundle.ca), usages, self.now).is_ok()

@@ -110,7 +110,8 @@ impl Cluster {
 
     /// Returns whether an application with this client Secret and the members accept each other.
     fn accepts(&self, client: &Bundle) -> bool {
-        let (deployed, now) = (self.deployed(), self.now());
+        let deployed = self.deployed();
+        let now = self.now();
         client.with_ca(&deployed.bundle(Role::Client).ca).verify(Role::Client.usages(), now).is_ok()
             && deployed.bundle(Role::Server).with_ca(&client.ca).verify(Role::Server.usages(), now).is_ok()
     }
@@ -179,7 +180,8 @@ async fn rotation_waits_for_members_and_then_for_applications() {
     cluster.spec().ca_generation = 1;
     cluster.step(0).await;
 
-    let (spec, now) = (cluster.spec().clone(), cluster.now() + 9 * DAY);
+    let spec = cluster.spec().clone();
+    let now = cluster.now() + 9 * DAY;
     let context = Context {
         platform: &cluster,
         leader_lease: &LeaderLease::Unbounded,
@@ -187,7 +189,8 @@ async fn rotation_waits_for_members_and_then_for_applications() {
         spec,
         now,
     };
-    let (stored, trusting) = (cluster.secrets().read("db-member-tls").unwrap(), cluster.deployed());
+    let stored = cluster.secrets().read("db-member-tls").unwrap();
+    let trusting = cluster.deployed();
     assert!(context.sync(stored.as_ref(), false, &mut Faults::default()).await == Some(trusting));
     assert!(cluster.bundle("db-user-app-tls").certificate == old[1].certificate);
 
@@ -226,7 +229,8 @@ async fn the_tenant_ca_signs_only_after_members_trust_it() {
 
     cluster.spec().ca_generation = 1;
     cluster.step(0).await;
-    let (spec, now) = (cluster.spec().clone(), cluster.now() + 9 * DAY);
+    let spec = cluster.spec().clone();
+    let now = cluster.now() + 9 * DAY;
     let context = Context {
         platform: &cluster,
         leader_lease: &LeaderLease::Unbounded,
@@ -273,7 +277,8 @@ async fn expired_certificates_heal_in_one_reconcile() {
 
 #[tokio::test]
 async fn bad_user_certificates_are_named_and_never_deployed() {
-    let (mut cluster, spec) = (Cluster::new(), TlsSpec::default());
+    let mut cluster = Cluster::new();
+    let spec = TlsSpec::default();
     let [peer_secret_name, server_secret_name, client_secret_name] =
         Role::ALL.map(|role| role.name().to_owned());
     cluster.spec().secrets = Some(TlsSecrets { peer_secret_name, server_secret_name, client_secret_name });
@@ -282,7 +287,8 @@ async fn bad_user_certificates_are_named_and_never_deployed() {
         view.is_unusable && view.fault.unwrap().message.contains("Secret peer: the Secret does not exist")
     );
 
-    let (now, past) = (cluster.now(), cluster.now() - 400 * DAY);
+    let now = cluster.now();
+    let past = cluster.now() - 400 * DAY;
     let cas = Authorities::renew(None, "user", &spec, past).unwrap();
     let issue = |profile: &Profile, at| cas.issue(profile, None, &spec, at).unwrap();
     let profiles = Role::ALL.map(|role| Profile::of(role, &cluster.observed, &spec));

@@ -1,4 +1,4 @@
-//! What happens to the objects around members, as far as it calls for a pass.
+//! Filters the watch events of a cluster's objects, so that only relevant changes trigger a reconcile.
 
 use std::collections::HashMap;
 use std::future::ready;
@@ -10,8 +10,8 @@ use kube::runtime::watcher::{self, Event};
 
 use crate::platform::kubernetes::{ApiServer, Object};
 
-/// The objects of clusters in one namespace, or in all, whenever something changes that `read` reads of them, and when
-/// they are gone. The pass that this calls for sees it.
+/// Watches the clusters' objects in one namespace, or in all. Yields an object when it is deleted, or when the value that
+/// `read` returns for it changes. The resulting reconcile sees that change.
 pub(super) fn changes<K: Object, R>(
     server: &ApiServer,
     namespace: Option<&str>,
@@ -21,10 +21,10 @@ where
     R: PartialEq + Send + 'static,
 {
     let mut known = Known::default();
-    server.watch::<K>(namespace).try_filter_map(move |event| ready(Ok(known.news(event, &read))))
+    server.watch::<K>(namespace).try_filter_map(move |event| ready(Ok(known.update(event, &read))))
 }
 
-/// What was last read of each object.
+/// The value that `read` last returned for each object.
 struct Known<K: Resource<DynamicType = ()>, R>(HashMap<ObjectRef<K>, R>);
 
 impl<K: Resource<DynamicType = ()>, R> Default for Known<K, R> {
@@ -34,19 +34,20 @@ impl<K: Resource<DynamicType = ()>, R> Default for Known<K, R> {
 }
 
 impl<K: Resource<DynamicType = ()>, R: PartialEq> Known<K, R> {
-    fn news(&mut self, event: Event<K>, read: impl Fn(&K) -> R) -> Option<K> {
+    fn update(&mut self, event: Event<K>, read: impl Fn(&K) -> R) -> Option<K> {
         match event {
             Event::Apply(object) | Event::InitApply(object) => {
-                let (at, now) = (ObjectRef::from_obj(&object), read(&object));
-                let is_known = self.0.get(&at) == Some(&now);
-                self.0.insert(at, now);
+                let key = ObjectRef::from_obj(&object);
+                let value = read(&object);
+                let is_known = self.0.get(&key) == Some(&value);
+                self.0.insert(key, value);
                 (!is_known).then_some(object)
             }
             Event::Delete(object) => {
                 self.0.remove(&ObjectRef::from_obj(&object));
                 Some(object)
             }
-            // A watch that begins anew may have missed something.
+            // A restarted watch may have missed events.
             Event::Init => {
                 self.0.clear();
                 None
@@ -86,24 +87,25 @@ mod tests {
     }
 
     #[test]
-    fn only_what_a_pass_reads_is_news() {
+    fn only_relevant_changes_trigger_a_reconcile() {
         let mut known = Known::default();
-        let mut news = |event| known.news(event, news::of_pod).and_then(|pod: Pod| pod.resource_version());
-        let status = [
+        let mut changed_version =
+            |event| known.update(event, news::of_pod).and_then(|pod: Pod| pod.resource_version());
+        let events = [
             Event::Init,
             Event::InitApply(pod(1, "Pending", None)),
             Event::InitDone,
-            // Its node has taken it.
+            // The kubelet has accepted the Pod.
             Event::Apply(pod(2, "Pending", Some("10.0.0.1"))),
             Event::Apply(pod(3, "Running", Some("10.0.0.1"))),
             Event::Apply(pod(4, "Running", Some("10.0.0.2"))),
             Event::Delete(pod(5, "Running", None)),
             Event::Apply(pod(6, "Running", None)),
-            // The watch was broken meanwhile.
+            // The watch restarts.
             Event::Init,
             Event::InitApply(pod(6, "Running", None)),
         ];
-        let status: Vec<_> = status.into_iter().filter_map(&mut news).collect();
-        assert_eq!(status, ["1", "3", "5", "6", "6"]);
+        let versions: Vec<_> = events.into_iter().filter_map(&mut changed_version).collect();
+        assert_eq!(versions, ["1", "3", "5", "6", "6"]);
     }
 }

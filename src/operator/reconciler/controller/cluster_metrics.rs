@@ -68,7 +68,8 @@ const GAUGES: &[Gauge] = &[
 
 impl ClusterMetrics {
     pub(super) fn observe(&self, reconcile: &Reconciliation) {
-        let (cluster, status) = (&reconcile.observed.cluster, &reconcile.report.status);
+        let cluster = &reconcile.observed.cluster;
+        let status = &reconcile.report.status;
         let logs = reconcile
             .observed
             .running()
@@ -89,7 +90,7 @@ impl ClusterMetrics {
     }
 
     /// Reports the cluster as not ready, and drops its other series.
-    pub(super) fn annotate_unknown(&self, namespace: &str, name: &str) {
+    pub(super) fn mark_unknown(&self, namespace: &str, name: &str) {
         self.set(namespace, name, Sample::default());
     }
 
@@ -196,7 +197,7 @@ mod tests {
             metrics.set("prod", name, sample);
         }
         metrics.remove("prod", "gone");
-        metrics.annotate_unknown("prod", "hidden");
+        metrics.mark_unknown("prod", "hidden");
         let mut text = Vec::new();
         metrics.encode(&mut text).unwrap();
         let text = String::from_utf8(text).unwrap();

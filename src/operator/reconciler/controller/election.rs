@@ -1,4 +1,4 @@
-//! Only one replica works at a time: the one that holds the Lease. What to do about it is decided in [`lease`].
+//! Leader election: only the replica that holds the Lease reconciles. [`lease`] has the decisions.
 
 mod lease;
 
@@ -21,31 +21,31 @@ use crate::leader_lease::LeaderLease;
 use crate::platform::chain;
 use crate::platform::kubernetes::{ApiServer, ServerClock};
 
-/// An API server that needs longer for a Lease is asked anew.
-const CALL_WITHIN: Duration = Duration::from_secs(5);
+/// The timeout of a Lease request. A request that takes longer is retried.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A Lease that is unchanged for this long has no holder that may still act.
 pub(super) const LEASE_DURATION: Duration = Duration::from_secs(lease::LEASE_SECONDS as u64);
 
-/// A place in the line for the Lease.
+/// This replica's state in the leader election.
 pub(super) struct Election {
     leases: Api<Lease>,
     name: String,
     identity: String,
     clock: Arc<dyn Clock>,
-    /// For the times in the Lease.
-    time_of_day: ServerClock,
+    /// The API server's clock, for the timestamps in the Lease.
+    server_clock: ServerClock,
     metrics: Metrics,
     seen: Seen,
-    /// Of the Lease as it was seen; `None` where there is none yet.
+    /// The Lease's last observed resource version, or `None` if the Lease does not exist.
     version: Option<String>,
-    leads: bool,
+    is_leader: bool,
     leader_lease: LeaderLease,
 }
 
 impl Election {
     /// # Errors
-    /// When the Lease cannot be looked at.
+    /// Fails if the Lease cannot be read.
     pub(super) async fn enter(
         server: &ApiServer,
         options: &Options,
@@ -58,52 +58,53 @@ impl Election {
             name: options.lease_name.clone(),
             identity: options.identity.clone(),
             clock,
-            time_of_day: server.clock.clone(),
+            server_clock: server.clock.clone(),
             metrics,
             seen: Seen { record: LeaseSpec::default(), since: now },
             version: None,
-            leads: false,
+            is_leader: false,
             leader_lease: LeaderLease::over(now),
         };
-        election.look().await?;
+        election.fetch().await?;
         Ok(election)
     }
 
-    /// How long this replica may act; extended while it holds the Lease.
+    /// Returns the deadline until which this replica may act. Each renewal extends it.
     pub(super) fn leader_lease(&self) -> LeaderLease {
         self.leader_lease.clone()
     }
 
     /// Returns once this replica holds the Lease.
     pub(super) async fn won(&mut self) {
-        while let Some(wait) = self.turn().await
-            && !self.leads
+        while let Some(wait) = self.poll().await
+            && !self.is_leader
         {
             self.pause(wait).await;
         }
     }
 
-    /// Renews the Lease; returns once another replica may hold it.
+    /// Keeps renewing the Lease, and returns once another replica may hold it.
     pub(super) async fn lost(&mut self) {
-        // It has just been won.
+        // The Lease has just been acquired, so no renewal is due yet.
         let mut wait = Some(RENEW_EVERY);
-        while let Some(some) = wait {
-            self.pause(some).await;
-            wait = self.turn().await;
+        while let Some(delay) = wait {
+            self.pause(delay).await;
+            wait = self.poll().await;
         }
     }
 
-    /// Gives the Lease back, so that the next one need not wait for its end.
+    /// Releases the Lease, so that the next replica need not wait for it to expire.
     pub(super) async fn resign(mut self) {
-        if let Err(error) = self.give_back().await {
+        if let Err(error) = self.release().await {
             tracing::warn!(error = chain(&error), "failed to release leader lease");
         }
     }
 
-    /// Looks at the Lease and does what is due. Returns how long to wait for the next turn; `None` once it is lost.
-    async fn turn(&mut self) -> Option<Duration> {
-        let next = self.look_and_claim().await.unwrap_or_else(|error| {
-            // Two that reach for it at the same time are no failure.
+    /// Reads the Lease, and acquires or renews it if possible. Returns the delay until the next poll, or `None` if the
+    /// Lease is lost.
+    async fn poll(&mut self) -> Option<Duration> {
+        let next = self.fetch_and_claim().await.unwrap_or_else(|error| {
+            // A conflict is expected if two replicas write the Lease at the same time.
             if !matches!(&error, kube::Error::Api(status) if status.code == 409) {
                 tracing::warn!(
                     lease = self.name,
@@ -113,65 +114,65 @@ impl Election {
             }
             Some(LOOK_EVERY)
         });
-        self.metrics.leads(&self.name, self.leader_lease.holds_at(self.clock.now()));
+        self.metrics.set_leader(&self.name, self.leader_lease.holds_at(self.clock.now()));
         next
     }
 
-    async fn look_and_claim(&mut self) -> kube::Result<Option<Duration>> {
-        self.look().await?;
-        let began = self.clock.now();
-        match self.seen.next(&self.identity, self.leads, began) {
+    async fn fetch_and_claim(&mut self) -> kube::Result<Option<Duration>> {
+        self.fetch().await?;
+        let started = self.clock.now();
+        match self.seen.next(&self.identity, self.is_leader, started) {
             Move::Lost => Ok(None),
             Move::Wait(wait) => Ok(Some(wait)),
             Move::Claim => {
-                self.write(self.seen.claimed(&self.identity, self.time_of_day.now())).await?;
-                self.leads = true;
-                self.leader_lease.extend(began + ACTS_FOR);
+                self.write(self.seen.claimed(&self.identity, self.server_clock.now())).await?;
+                self.is_leader = true;
+                self.leader_lease.extend(started + ACTS_FOR);
                 Ok(Some(RENEW_EVERY))
             }
         }
     }
 
-    async fn give_back(&mut self) -> kube::Result<()> {
-        self.look().await?;
+    async fn release(&mut self) -> kube::Result<()> {
+        self.fetch().await?;
         if self.seen.is_held_by(&self.identity) {
-            self.write(self.seen.given_back(self.time_of_day.now())).await?;
+            self.write(self.seen.given_back(self.server_clock.now())).await?;
         }
         Ok(())
     }
 
-    async fn look(&mut self) -> kube::Result<()> {
+    async fn fetch(&mut self) -> kube::Result<()> {
         let lease = in_time(self.leases.get_opt(&self.name)).await?;
-        self.read(lease.unwrap_or_default());
+        self.observe(lease.unwrap_or_default());
         Ok(())
     }
 
-    /// Refused if anybody has written to the Lease since it was looked at.
+    /// Fails with a conflict if the Lease has changed since it was read.
     async fn write(&mut self, record: LeaseSpec) -> kube::Result<()> {
-        let ours = Some(FIELD_MANAGER.to_owned());
+        let field_manager = Some(FIELD_MANAGER.to_owned());
         let written = match &self.version {
             Some(version) => {
                 let changes = json!({ "metadata": { "resourceVersion": version }, "spec": record });
-                let by_us = PatchParams { field_manager: ours, ..PatchParams::default() };
-                in_time(self.leases.patch(&self.name, &by_us, &Patch::Merge(changes))).await?
+                let params = PatchParams { field_manager, ..PatchParams::default() };
+                in_time(self.leases.patch(&self.name, &params, &Patch::Merge(changes))).await?
             }
             None => {
                 let metadata = ObjectMeta { name: Some(self.name.clone()), ..ObjectMeta::default() };
-                let by_us = PostParams { field_manager: ours, ..PostParams::default() };
-                in_time(self.leases.create(&by_us, &Lease { metadata, spec: Some(record) })).await?
+                let params = PostParams { field_manager, ..PostParams::default() };
+                in_time(self.leases.create(&params, &Lease { metadata, spec: Some(record) })).await?
             }
         };
-        self.read(written);
+        self.observe(written);
         Ok(())
     }
 
-    fn read(&mut self, lease: Lease) {
+    fn observe(&mut self, lease: Lease) {
         self.version = lease.metadata.resource_version;
         self.seen.update(lease.spec.unwrap_or_default(), self.clock.now());
         self.metrics.lease_changed(&self.name, self.seen.since);
     }
 
-    /// Never as long as others do.
+    /// Sleeps with jitter, so that the replicas do not poll at the same time.
     async fn pause(&self, wait: Duration) {
         let wait = wait.mul_f64(rand::rng().random_range(1.0..1.2));
         self.clock.sleep(wait).await;
@@ -179,7 +180,7 @@ impl Election {
 }
 
 pub(super) async fn in_time<T>(call: impl Future<Output = kube::Result<T>>) -> kube::Result<T> {
-    timeout(CALL_WITHIN, call).await.unwrap_or_else(|late| Err(kube::Error::Service(late.into())))
+    timeout(REQUEST_TIMEOUT, call).await.unwrap_or_else(|elapsed| Err(kube::Error::Service(elapsed.into())))
 }
 
 #[cfg(test)]

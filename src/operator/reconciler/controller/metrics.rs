@@ -1,4 +1,4 @@
-//! What the operator counts: the names that dashboards of other controllers know, and our own.
+//! The operator's metrics: those of controller-runtime and client-go, which dashboards expect, and Kvorum's own.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,16 +18,16 @@ use crate::reconcile::Reconciliation;
 /// The `controller` label of the cluster controller.
 const CONTROLLER: &str = "kvorumcluster";
 
-/// As client-go has them, so that dashboards and alerts fit.
+/// The buckets of client-go, so that existing dashboards and alerts work.
 const REQUEST_SECONDS: &[f64] = &[0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0, 30.0, 60.0];
 
-/// A pass asks members and the API server; a change of the membership may take seconds.
+/// A reconcile queries the members and the API server, and a membership change can take seconds.
 const RECONCILE_SECONDS: &[f64] = &[
     0.005, 0.01, 0.025, 0.05, 0.1, 0.15, 0.2, 0.25, 0.3, 0.4, 0.5, 0.75, 1.0, 1.5, 2.0, 3.0, 5.0, 10.0, 20.0,
     60.0,
 ];
 
-/// Typed handles; clones share the numbers.
+/// The handles of all metrics. Clones share the values.
 #[derive(Clone)]
 pub(super) struct Metrics {
     registry: Registry,
@@ -49,7 +49,7 @@ pub(super) struct Metrics {
 
 impl Metrics {
     /// # Errors
-    /// When a name is registered twice, which the tests rule out.
+    /// Fails if a name is registered twice, which the tests rule out.
     pub(super) fn new() -> Result<Metrics, prometheus::Error> {
         let registry = Registry::new();
         let metrics = Metrics {
@@ -124,14 +124,14 @@ impl Metrics {
         self.registry.register(Box::new(self.active.clone()))?;
         self.registry.register(Box::new(self.leader.clone()))?;
         self.registry.register(Box::new(self.lease_age.clone()))?;
-        let pod = prometheus::process_collector::ProcessCollector::for_self();
-        self.registry.register(Box::new(pod))
+        let process = prometheus::process_collector::ProcessCollector::for_self();
+        self.registry.register(Box::new(process))
     }
 
-    /// A call to the API server; `code` is its status, or `<error>` when none came.
-    pub(super) fn request(&self, host: &str, method: &str, code: &str, took: Duration) {
+    /// Records an API server request. `code` is the HTTP status, or `<error>` if there was no response.
+    pub(super) fn request(&self, host: &str, method: &str, code: &str, duration: Duration) {
         self.requests.with_label_values(&[code, host, method]).inc();
-        self.request_seconds.with_label_values(&[host, method]).observe(took.as_secs_f64());
+        self.request_seconds.with_label_values(&[host, method]).observe(duration.as_secs_f64());
     }
 
     pub(super) fn concurrency(&self, reconciles: u16) {
@@ -142,30 +142,31 @@ impl Metrics {
         self.active.with_label_values(&[CONTROLLER]).inc();
     }
 
-    /// `result` is `success`, `requeue_after` when more is to be done, or `error`.
-    pub(super) fn reconcile_ended(&self, result: &str, took: Duration) {
+    /// `result` is `success`, `error`, or `requeue_after` if an operation is in progress.
+    pub(super) fn reconcile_ended(&self, result: &str, duration: Duration) {
         self.active.with_label_values(&[CONTROLLER]).dec();
-        self.reconciled(CONTROLLER, result, took);
+        self.reconciled(CONTROLLER, result, duration);
     }
 
-    pub(super) fn reconciled(&self, controller: &str, result: &str, took: Duration) {
+    pub(super) fn reconciled(&self, controller: &str, result: &str, duration: Duration) {
         self.reconciles.with_label_values(&[controller, result]).inc();
-        self.seconds.with_label_values(&[controller]).observe(took.as_secs_f64());
+        self.seconds.with_label_values(&[controller]).observe(duration.as_secs_f64());
         if result == "error" {
             self.errors.with_label_values(&[controller]).inc();
         }
     }
 
-    pub(super) fn leads(&self, lease: &str, leads: bool) {
-        self.leader.with_label_values(&[lease]).set(i64::from(leads));
+    pub(super) fn set_leader(&self, lease: &str, is_leader: bool) {
+        self.leader.with_label_values(&[lease]).set(i64::from(is_leader));
     }
 
-    /// What the Lease says now it said first then, as far as this replica has seen.
+    /// Records when this replica first observed the Lease's current contents.
     pub(super) fn lease_changed(&self, lease: &str, at: Instant) {
         self.leases.lock().insert(lease.to_owned(), at);
     }
 
-    /// What is only numbers, and moves with the load of clients, is here and not in the status.
+    /// Records a reconcile's steps and the cluster's gauges. Values that change with client load belong here, and not in
+    /// the status.
     pub(super) fn cluster(&self, reconcile: &Reconciliation) {
         self.steps(reconcile);
         self.clusters.observe(reconcile);
@@ -174,27 +175,27 @@ impl Metrics {
     fn steps(&self, reconcile: &Reconciliation) {
         let step = reconcile.plan.as_ref().map(|plan| &plan.step).filter(|step| **step != Step::Nothing);
         let step = step.map(|step| (step.kind(), reconcile.failure.is_none()));
-        let sync = reconcile.sync.map(|went_well| ("Apply", went_well));
-        for (kind, went_well) in sync.into_iter().chain(step) {
-            let result = if went_well { "success" } else { "error" };
+        let sync = reconcile.sync.map(|succeeded| ("Apply", succeeded));
+        for (kind, succeeded) in sync.into_iter().chain(step) {
+            let result = if succeeded { "success" } else { "error" };
             self.steps.with_label_values(&[kind, result]).inc();
         }
     }
 
-    /// Nobody knows how it is, and to call it ready would lie.
+    /// Reports a cluster as not ready, because its state is unknown.
     pub(super) fn unseen(&self, namespace: &str, name: &str) {
-        self.clusters.annotate_unknown(namespace, name);
+        self.clusters.mark_unknown(namespace, name);
     }
 
-    /// Nothing more is told of this cluster: a series that nobody feeds any more would lie.
+    /// Removes the cluster's series, which would otherwise go stale.
     pub(super) fn forget(&self, namespace: &str, name: &str) {
         self.clusters.remove(namespace, name);
     }
 
-    /// All numbers in the text format.
+    /// Returns all metrics in Prometheus' text format.
     ///
     /// # Errors
-    /// When a collector gives what the format cannot hold.
+    /// Fails if a metric cannot be encoded.
     pub(super) fn text(&self) -> Result<Vec<u8>, prometheus::Error> {
         for (lease, changed) in &*self.leases.lock() {
             let age = i64::try_from(changed.elapsed().as_secs()).unwrap_or(i64::MAX);
@@ -230,14 +231,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_names_that_dashboards_ask_for_are_there() {
+    fn the_metrics_that_dashboards_use_are_exported() {
         let metrics = Metrics::new().unwrap();
         metrics.reconcile_began();
         metrics.reconcile_ended("error", Duration::from_millis(3));
-        metrics.leads("kvorum-operator", true);
+        metrics.set_leader("kvorum-operator", true);
         metrics.concurrency(8);
         let a_minute_ago = Instant::now().checked_sub(Duration::from_secs(60));
-        metrics.lease_changed("kvorum-operator", a_minute_ago.expect("this machine runs for longer"));
+        metrics.lease_changed("kvorum-operator", a_minute_ago.expect("the uptime is over a minute"));
         metrics.request("10.0.0.1:443", "PATCH", "200", Duration::from_millis(3));
         let text = String::from_utf8(metrics.text().unwrap()).unwrap();
         for line in [

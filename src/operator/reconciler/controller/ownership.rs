@@ -42,7 +42,7 @@ const LEASE_READ_INTERVAL: Duration = Duration::from_secs(2);
 const FIRST_WARNING_AFTER: Duration = Duration::from_secs(30);
 const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Who this operator is.
+/// This operator's name and Lease.
 #[derive(Clone, Debug)]
 pub(super) struct Identity {
     /// Empty for the default operator.
@@ -208,7 +208,8 @@ impl Ownership {
             }
             None => None,
         };
-        let (mut leases, read_at) = (self.leases.lock(), self.clock.now());
+        let mut leases = self.leases.lock();
+        let read_at = self.clock.now();
         // A Lease could have been created and deleted since an older read.
         leases.retain(|_, seen| read_at.duration_since(seen.read_at) < LEASE_DURATION);
         let unchanged = leases.get(holder).filter(|seen| seen.version == version);
@@ -259,7 +260,8 @@ impl Ownership {
     }
 
     fn is_warning_due(&self, uid: String) -> bool {
-        let (mut warnings, now) = (self.warnings.lock(), self.clock.now());
+        let mut warnings = self.warnings.lock();
+        let now = self.clock.now();
         // An entry that is long overdue belongs to an object that no longer waits.
         warnings.retain(|_, due| now < *due + FIRST_WARNING_AFTER);
         let due = warnings.entry(uid).or_insert(now + FIRST_WARNING_AFTER);

@@ -15,33 +15,32 @@ use tower::{BoxError, Layer, Service};
 use super::metrics::Metrics;
 use crate::platform::kubernetes::ServerClock;
 
-/// How long an answer may take to begin: a little longer than an API server may, which may wait for webhooks. A
-/// machine that vanishes with a connection to it says nothing any more, and whoever waits for it would wait for as long
-/// as TCP does.
-const ANSWER_WITHIN: Duration = Duration::from_secs(65);
+/// The timeout for the response headers. It is a little longer than the API server's own, which includes webhooks.
+/// Without it, a request to a machine that has vanished would hang until TCP gives up.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(65);
 
-/// The same from one piece of an answer to the next. A watch hears something every minute.
-const PIECE_WITHIN: Duration = Duration::from_secs(300);
+/// The timeout between two reads of a response. A watch receives data every minute.
+const READ_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Upper bound for a delay that the API server requests.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 
-/// A client of the API server that `config` names, whose calls are counted; `clock` hears all answers.
+/// Returns an API server client that records its requests in `metrics`, and passes each Date header to `clock`.
 ///
 /// # Errors
-/// When the configuration cannot be used.
+/// Fails if the configuration is unusable.
 pub(super) fn counted(
     mut config: Config,
     metrics: Metrics,
     clock: ServerClock,
 ) -> Result<Client, kube::Error> {
-    config.read_timeout = Some(PIECE_WITHIN);
+    config.read_timeout = Some(READ_TIMEOUT);
     config.reset_reader_on_write = true;
-    // A pass that failed is told of, and tried again after a pause of its own.
+    // A failed reconcile is logged, and is retried with its own backoff.
     config.default_retry = false;
     let host = config.cluster_url.authority().map(ToString::to_string).unwrap_or_default();
     Ok(ClientBuilder::try_from(config)?
-        .with_layer(&Counted { host, metrics, clock, within: ANSWER_WITHIN })
+        .with_layer(&Counted { host, metrics, clock, limit: RESPONSE_TIMEOUT })
         .build())
 }
 
@@ -50,8 +49,8 @@ struct Counted {
     host: String,
     metrics: Metrics,
     clock: ServerClock,
-    /// How long an answer may take to begin.
-    within: Duration,
+    /// The timeout for the response headers.
+    limit: Duration,
 }
 
 #[derive(Clone)]
@@ -83,10 +82,12 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let (counted, method, began) = (self.counted.clone(), request.method().clone(), Instant::now());
-        let within = counted.within;
-        let response = timeout(within, self.service.call(request)).map(move |response| {
-            response.unwrap_or_else(|_| Err(format!("request timed out after {within:?}").into()))
+        let counted = self.counted.clone();
+        let method = request.method().clone();
+        let started = Instant::now();
+        let limit = counted.limit;
+        let response = timeout(limit, self.service.call(request)).map(move |response| {
+            response.unwrap_or_else(|_| Err(format!("request timed out after {limit:?}").into()))
         });
         let count = move |response: Result<S::Response, S::Error>| {
             if let Some(date) = response.as_ref().ok().and_then(|response| response.headers().get(DATE)) {
@@ -94,7 +95,7 @@ where
             }
             let code = response.as_ref().map(|response| response.status().as_str().to_owned());
             let code = code.unwrap_or_else(|_| "<error>".to_owned());
-            counted.metrics.request(&counted.host, method.as_str(), &code, began.elapsed());
+            counted.metrics.request(&counted.host, method.as_str(), &code, started.elapsed());
             response
         };
         response.map(count).then(delay_retry).boxed()
@@ -136,18 +137,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_not_answered_is_given_up() {
+    async fn a_request_without_a_response_times_out() {
         let silent = tower::service_fn(|_: Request<Body>| async {
             std::future::pending::<Result<Response<Body>, BoxError>>().await
         });
         let metrics = Metrics::new().expect("metrics");
-        let counted = Counted {
-            host: "api".to_owned(),
-            metrics,
-            clock: ServerClock::default(),
-            within: Duration::ZERO,
-        };
+        let counted =
+            Counted { host: "api".to_owned(), metrics, clock: ServerClock::default(), limit: Duration::ZERO };
         let response = counted.layer(silent).call(Request::new(Body::empty())).await;
-        assert_eq!(response.expect_err("nobody answers").to_string(), "request timed out after 0ns");
+        assert_eq!(
+            response.expect_err("the server never responds").to_string(),
+            "request timed out after 0ns"
+        );
     }
 }

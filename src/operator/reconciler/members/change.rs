@@ -29,7 +29,7 @@ fn url_to_drain(id: MemberId, observed: &Observed) -> Option<&str> {
         Some(status) => !status.learner && (status.healthy || is_connected),
         None => is_connected,
     };
-    observed.pod(&name).filter(|_| may_serve)?.client_url.as_deref()
+    if may_serve { observed.member(&name).client_url() } else { None }
 }
 
 /// Returns whether the membership change failed because it had already been made.
@@ -64,7 +64,7 @@ impl Members {
         let requests = grants.iter().map(|grant| async move {
             let fail =
                 |error| PlatformError::new(format!("issue a bootstrap grant to {}", grant.member), error);
-            let url = observed.pod(&grant.member).and_then(|pod| pod.client_url.as_deref());
+            let url = observed.member(&grant.member).client_url();
             let client = self.client(url.ok_or(Error::NoEndpoint).map_err(fail)?).map_err(fail)?;
             client.give_leave(&grant.directory_id).await.map_err(fail)
         });
@@ -107,7 +107,7 @@ impl Members {
         Some(url)
     }
 
-    /// Performs a step that changes the membership: AddLearner, Promote, Remove or MoveLeader.
+    /// Performs a step through the leader: AddLearner, UpdatePeerUrl, Promote, Remove or MoveLeader.
     ///
     /// # Errors
     /// Fails if the change was rejected or its outcome is unknown. The next reconcile observes the outcome.

@@ -36,8 +36,8 @@ impl Members {
 
     /// Returns a client of the leader. Only the leader can promote a learner or transfer leadership.
     pub(crate) fn leader(&self, observed: &Observed) -> Result<Client, Error> {
-        let leading = observed.running().find(|(_, status)| status.leader == Some(status.member));
-        let url = leading.and_then(|(name, _)| observed.member(name).client_url());
+        let leader = observed.running().find(|(_, status)| status.leader == Some(status.member));
+        let url = leader.and_then(|(name, _)| observed.member(name).client_url());
         self.client(url.ok_or(Error::NoEndpoint)?)
     }
 

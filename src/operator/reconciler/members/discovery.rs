@@ -22,9 +22,9 @@ impl Members {
                 (_, Some(url), _) => read_v2_token(url).await,
                 (_, _, Some(etcd)) => read_v3_token(etcd).await,
                 (Some(service), ..) => {
-                    let at = service.client_url.as_deref().ok_or(Error::NoEndpoint)?;
+                    let url = service.client_url.as_deref().ok_or(Error::NoEndpoint)?;
                     let (token, _) = service.settings.token().ok_or(Error::NoEndpoint)?;
-                    read_v2_token(&format!("{at}/{token}")).await
+                    read_v2_token(&format!("{url}/{token}")).await
                 }
                 (None, None, None) => Err(Error::NoEndpoint),
             }

@@ -24,7 +24,10 @@ pub(super) fn links(links: &[Link]) -> Links {
 }
 
 pub(super) fn measured(from: MemberId, link: &Link) -> Option<Measured> {
-    let measured = link.measured.filter(|_| link.up)?;
+    if !link.up {
+        return None;
+    }
+    let measured = link.measured?;
     Some(Measured {
         from,
         to: link.member.parse().ok()?,
@@ -85,10 +88,10 @@ pub(super) fn not_serving(member: MemberState) -> Option<Response> {
             position: None,
         });
     }
-    if let Some(stage) = progress(&member) {
-        let volume = Some(member.position.disk).filter(|volume| !volume.is_empty());
+    if let Some(stage) = bootstrap_stage(&member) {
+        let directory_id = Some(member.position.disk).filter(|directory_id| !directory_id.is_empty());
         return Some(Response::Uninitialized(Uninitialized {
-            directory_id: volume,
+            directory_id,
             stage,
             reason: member.reason,
             reason_code: member.reason_code,
@@ -112,7 +115,7 @@ pub(super) fn not_serving(member: MemberState) -> Option<Response> {
             if position.is_whole() {
                 position.checksum.clone_from(&detail);
             }
-            let position = Some(position).filter(|_| is_member && fault == DataFault::Corrupt);
+            let position = if is_member && fault == DataFault::Corrupt { Some(position) } else { None };
             Some(Response::Unusable { fault, detail, position })
         }
         ServerState::Starting
@@ -123,9 +126,9 @@ pub(super) fn not_serving(member: MemberState) -> Option<Response> {
     }
 }
 
-/// Returns the progress of a member that has never run on its data directory. That includes stage `joining`, which
+/// Returns the stage of a member that has never run on its data directory. That includes stage `joining`, which
 /// precedes the first write to the WAL, so an emptied directory is recognized even if no peer responds.
-fn progress(member: &MemberState) -> Option<BootstrapStage> {
+fn bootstrap_stage(member: &MemberState) -> Option<BootstrapStage> {
     match (member.state, member.position.stage.as_str()) {
         (_, "member") => None,
         (ServerState::Starting, "founding") => Some(BootstrapStage::Meeting),
@@ -173,13 +176,13 @@ mod tests {
             matches!(&emptied, Some(Response::Uninitialized(uninitialized)) if uninitialized.stage == BootstrapStage::Refused),
             "{emptied:?}"
         );
-        for (state, bootstrap_stage) in [
+        for (state, expected) in [
             (ServerState::Starting, BootstrapStage::Searching),
             (ServerState::Refused, BootstrapStage::Refused),
         ] {
             let joining = response(state, "joining", CHECKSUM_OK);
             assert!(
-                matches!(&joining, Some(Response::Uninitialized(uninitialized)) if uninitialized.stage == bootstrap_stage),
+                matches!(&joining, Some(Response::Uninitialized(uninitialized)) if uninitialized.stage == expected),
                 "{joining:?}"
             );
         }

@@ -61,7 +61,7 @@ pub trait Platform: Send + Sync {
     fn exclude_evictions(
         &self,
         _disruption: &Disruption,
-        _validated: &EffectiveSpec,
+        _effective: &EffectiveSpec,
         _found: &Self::Found,
     ) -> impl Future<Output = Result<(), PlatformError>> + Send {
         std::future::ready(Ok(()))
@@ -71,22 +71,22 @@ pub trait Platform: Send + Sync {
     /// writes nothing if both are current.
     fn sync_member_names(
         &self,
-        _validated: &EffectiveSpec,
+        _effective: &EffectiveSpec,
         _observed: &Observed,
         _found: &Self::Found,
     ) -> impl Future<Output = Result<(), PlatformError>> + Send {
         std::future::ready(Ok(()))
     }
 
-    /// Checks whether the platform would accept `launch` once the member's current process has stopped, and
-    /// returns the rejection message if not. Changes nothing. The default accepts every launch.
+    /// Checks whether the platform would accept a Pod with these start options once the member's current Pod has stopped.
+    /// Returns the rejection message if not. It changes nothing, and the default accepts every Pod.
     ///
     /// # Errors
     /// Fails if the check could not be made. The member is not stopped in that case either.
     fn dry_run(
         &self,
         _start_options: &StartOptions,
-        _validated: &EffectiveSpec,
+        _effective: &EffectiveSpec,
         _found: &Self::Found,
     ) -> impl Future<Output = Result<Option<String>, PlatformError>> + Send {
         std::future::ready(Ok(None))
@@ -197,13 +197,14 @@ pub trait Platform: Send + Sync {
         found: &Self::Found,
     ) -> impl Future<Output = Result<(), PlatformError>> + Send;
 
-    /// Publishes what `tell` returns for the last status and the time. This is for a cluster that cannot be observed.
+    /// Publishes the report that `build_report` returns for the last status and the current time. This is for a cluster
+    /// that cannot be observed.
     ///
     /// # Errors
     /// Fails if the status cannot be read or written.
     fn publish_unseen(
         &self,
-        tell: impl FnOnce(&KvorumClusterStatus, Timestamp) -> Report + Send,
+        build_report: impl FnOnce(&KvorumClusterStatus, Timestamp) -> Report + Send,
     ) -> impl Future<Output = Result<(), PlatformError>> + Send;
 }
 

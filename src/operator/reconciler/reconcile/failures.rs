@@ -53,7 +53,8 @@ mod tests {
     #[test]
     fn a_failure_is_kept_until_the_step_succeeds_or_expires() {
         let stop = |ordinal| Step::Stop { member: MemberName::new("db", ordinal) };
-        let (mut failures, now) = (Failures::default(), Instant::now());
+        let mut failures = Failures::default();
+        let now = Instant::now();
         for ordinal in [0, 1, 1] {
             failures.record(&stop(ordinal), Some(format!("error {ordinal}")), now);
         }

@@ -74,7 +74,7 @@ impl Secrets {
     }
 
     /// Returns whether this result also holds for a later observation. It does not if the spec was edited in between.
-    pub(super) fn apply_to(&self, observed: &Observed) -> bool {
+    pub(super) fn applies_to(&self, observed: &Observed) -> bool {
         self.inputs == Inputs::of(observed)
     }
 
@@ -86,14 +86,16 @@ impl Secrets {
         status: Option<AuthStatusResponse>,
     ) -> Observed {
         // The store is compared with the passwords, so it is unknown without them.
-        let store =
-            status.filter(|_| self.password_errors.is_some()).map(|status| auth.view(&status, &observed));
+        let store = match status {
+            Some(status) if self.password_errors.is_some() => auth.view(&status, &observed),
+            _ => AuthView::default(),
+        };
         Observed {
             tls: self.tls.clone(),
             auth: AuthView {
                 credential_error: self.credential_error.clone(),
                 password_errors: self.password_errors.clone().unwrap_or_default(),
-                ..store.unwrap_or_default()
+                ..store
             },
             connection_secrets: self.connection_secrets.clone(),
             ..observed

@@ -56,7 +56,8 @@ impl Server {
         let url = format!("https://{}", listener.local_addr().unwrap());
         let task = tokio::spawn(async move {
             loop {
-                let (socket, acceptor) = (listener.accept().await.unwrap().0, acceptor.clone());
+                let socket = listener.accept().await.unwrap().0;
+                let acceptor = acceptor.clone();
                 tokio::spawn(async move { drop(acceptor.accept(socket.into(), offered).await) });
             }
         });
@@ -90,7 +91,7 @@ async fn handshake_error(members: &Members, url: &str) -> Option<String> {
     cluster.observed.member_mut(&member).pod = Some(pod);
     members.probe(&mut cluster.observed).await;
     let status = &cluster.observed.member(&member).status;
-    assert!(status.error().is_some(), "it responded");
+    assert!(status.error().is_some(), "the member responded");
     status.failure(ProbeErrorKind::HandshakeFailed).map(str::to_owned)
 }
 

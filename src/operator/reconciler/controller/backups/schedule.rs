@@ -29,7 +29,8 @@ impl Reconcile for KvorumBackupSchedule {
     async fn reconcile(&self, context: &BackupContext) -> Result<Duration, PlatformError> {
         let namespace = self.namespace().unwrap_or_default();
         let cluster = context.cached_cluster(&namespace, &self.spec.cluster_name);
-        let (backups, pods) = (cached_children(&context.backups, self), cached_children(&context.pods, self));
+        let backups = cached_children(&context.backups, self);
+        let pods = cached_children(&context.pods, self);
         let inputs = Inputs::new(context, self, cluster, backups, pods).await;
         context.metrics().observe_schedule(self, inputs.archive.as_ref(), inputs.now);
         let plan = schedule::plan(&inputs.observed(self));
@@ -65,7 +66,9 @@ async fn apply(
     let cluster = context.get_own_cluster(namespace, &schedule.spec.cluster_name).await?;
     let backups = context.children(&schedule, &format!("{SCHEDULE_LABEL}={}", schedule.name_any())).await?;
     let pods = context.owned_pods(&schedule, &schedule.spec.cluster_name).await?;
-    if let Some(cluster) = cluster.as_ref().filter(|_| schedule.spec.store.age().is_some()) {
+    if schedule.spec.store.age().is_some()
+        && let Some(cluster) = &cluster
+    {
         // The hash of the archiver's Secrets includes this one. A rejection is reported when a Pod needs it.
         context.ensure_digest_key(cluster).await?;
     }
@@ -75,14 +78,16 @@ async fn apply(
     if let Some(backup) = &plan.create_backup {
         observed.rejection = context.create(backup, "BackupRejected").await?;
     }
-    if let Some(mut pod) = inputs.desired_pod.clone().filter(|_| plan.create_archiver)
+    if plan.create_archiver
+        && let Some(mut pod) = inputs.desired_pod.clone()
         && let Some(cluster) = &inputs.cluster
     {
         pod.annotations_mut().extend(inputs.secrets_hash.clone().map(|hash| (SECRETS_HASH.to_owned(), hash)));
-        let (spec, mut elsewhere) = (&schedule.spec, pod.clone());
-        avoid_lost(&mut elsewhere, &plan.lost_archivers);
+        let spec = &schedule.spec;
+        let mut with_anti_affinity = pod.clone();
+        avoid_lost(&mut with_anti_affinity, &plan.lost_archivers);
         observed.archiver.rejection =
-            context.create_writer(elsewhere, cluster, &spec.store, &spec.pod).await?;
+            context.create_writer(with_anti_affinity, cluster, &spec.store, &spec.pod).await?;
         // GKE Autopilot rejects an anti-affinity on a small Pod.
         if observed.archiver.rejection.is_some() && !plan.lost_archivers.is_empty() {
             observed.archiver.rejection = context.create_writer(pod, cluster, &spec.store, &spec.pod).await?;

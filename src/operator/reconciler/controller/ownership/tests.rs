@@ -48,10 +48,14 @@ fn a_claim_cannot_name_another_url() {
 /// Waits for a minute for an operator whose Lease has the status code and version `lease(seconds)`. Returns the time, method
 /// and body of the first write.
 async fn first_write(lease: fn(u64) -> (u16, u64)) -> (u64, Method, Value) {
-    let (clock, write) = (ManualClock::default(), Arc::new(Mutex::new(None)));
-    let (start, time, written) = (clock.now(), clock.clone(), write.clone());
+    let clock = ManualClock::default();
+    let write = Arc::new(Mutex::new(None));
+    let start = clock.now();
+    let time = clock.clone();
+    let written = write.clone();
     let service = tower::service_fn(move |request: Request<Body>| {
-        let (seconds, written) = (time.now().duration_since(start).as_secs(), written.clone());
+        let seconds = time.now().duration_since(start).as_secs();
+        let written = written.clone();
         async move {
             let (head, body) = request.into_parts();
             let (code, version) = if head.method == Method::GET {

@@ -1,5 +1,5 @@
-//! The file that people edit. It is read again whenever its text has changed; what cannot be
-//! carried out is told and leaves the cluster as it is.
+//! The manifest file. It is read again whenever its text changes. An invalid edit is reported, and leaves the cluster
+//! unchanged.
 
 use std::path::{Path, PathBuf};
 
@@ -7,32 +7,32 @@ use kvorum_api::{KvorumCluster, KvorumClusterSpec, KvorumClusterStatus};
 use kvorum_core::yaml::{self, InvalidBytes};
 use kvorum_planner::validate::{Invalid, document_with_status, empty_protections};
 
-/// The watched document.
+/// The watched manifest.
 pub(super) struct Document {
     path: PathBuf,
-    seen: Option<String>,
-    /// What is wrong with it now.
+    last_text: Option<String>,
+    /// Why the manifest was invalid when it was last read.
     pub(super) problem: Option<String>,
 }
 
 impl Document {
     pub(super) fn new(path: &Path) -> Self {
-        Self { path: path.to_owned(), seen: None, problem: None }
+        Self { path: path.to_owned(), last_text: None, problem: None }
     }
 
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Whether the text differs from the one that was last read.
+    /// Returns whether the text has changed since it was last read.
     pub(super) fn changed(&self) -> bool {
-        yaml::read_file(&self.path, InvalidBytes::Replace).ok() != self.seen
+        yaml::read_file(&self.path, InvalidBytes::Replace).ok() != self.last_text
     }
 
-    /// Reads it, as a change of `old`.
+    /// Reads the manifest, and validates it as an update of the name and spec in `old`.
     ///
     /// # Errors
-    /// Everything that is wrong with it.
+    /// Returns all problems of the manifest.
     pub(super) fn read(
         &mut self,
         old: Option<(&str, &KvorumClusterSpec)>,
@@ -49,7 +49,7 @@ impl Document {
         status: &KvorumClusterStatus,
     ) -> Result<KvorumCluster, Invalid> {
         let read = yaml::read_file(&self.path, InvalidBytes::Replace);
-        self.seen = read.as_ref().ok().cloned();
+        self.last_text = read.as_ref().ok().cloned();
         let text = read.map_err(|error| Invalid(vec![format!("cannot read the file: {error}")]))?;
         let cluster = document_with_status(&text, old.map(|(_, spec)| spec), status)?;
         let empty = empty_protections(&text);
@@ -58,8 +58,8 @@ impl Document {
         }
         let name = cluster.metadata.name.as_deref().unwrap_or_default();
         match old {
-            Some((held, _)) if held != name => Err(Invalid(vec![format!(
-                "metadata.name is {name}: this directory contains cluster {held}; revert the name, or \
+            Some((old_name, _)) if old_name != name => Err(Invalid(vec![format!(
+                "metadata.name is {name}: this directory contains cluster {old_name}; revert the name, or \
                  use another --dir"
             )])),
             _ => Ok(cluster),

@@ -1,4 +1,4 @@
-//! The folder that a local cluster lives in. Documents are written whole or not at all.
+//! The state directory of a local cluster. Its JSON files are replaced atomically.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -16,61 +16,62 @@ use kvorum_planner::observed::{Volume, VolumeAnnotations};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-/// The first port that is tried: where clients look for a member when nobody tells them. The next
-/// clusters on this machine come after it.
+/// The first base port to try, which is etcd's default client port. Further clusters on this machine get higher ports.
 pub(crate) const FIRST_BASE_PORT: u16 = 2379;
 
-/// Ports that a cluster may come to use soon; looked at when a base is chosen.
-const PORTS: u16 = 40;
+/// The number of ports that must be free when a base port is chosen.
+const FREE_PORTS_MIN: u16 = 40;
 
-/// From one cluster's first port to the next one's: names are not used again, and so neither are ports.
-const BLOCK: u16 = 200;
+/// The distance between two base ports. Member names are never reused, so their ports are not either.
+const BLOCK_PORTS: u16 = 200;
 
-/// What a local cluster is.
+/// The contents of `cluster.json`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Cluster {
     pub(super) name: String,
-    /// Tells this cluster from a later one in the same folder.
+    /// Distinguishes this cluster from a later one in the same directory.
     pub(super) uid: String,
-    /// Members have two ports each from here on.
+    /// Each member has two ports, counted from this one.
     pub(super) base_port: u16,
-    /// Grows with every accepted change of the spec.
+    /// Increases with every accepted change of the spec or the annotations.
     pub(super) generation: i64,
-    /// What the document asks for by annotations of ours.
+    /// The manifest's `kvorum.dev/` annotations.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) asks: BTreeMap<String, String>,
     /// The spec that was last accepted.
     pub(super) spec: KvorumClusterSpec,
 }
 
-/// A folder with one cluster in it, held against other operators.
+/// The directory of one cluster, locked against other operators.
 pub(super) struct Folder {
     path: PathBuf,
     cluster: Mutex<Cluster>,
-    /// Locked for as long as this lives: the folder, and the ports of the cluster.
+    /// The locks on the directory and on the cluster's ports. Dropping them releases both.
     _locks: [File; 2],
 }
 
 impl Folder {
-    /// The cluster of the folder, if there is one already.
+    /// Returns the cluster that is stored in the directory, if there is one.
     pub(super) fn read(path: &Path) -> io::Result<Option<Cluster>> {
         read(&path.join("cluster.json"))
     }
 
-    /// Opens the folder for `cluster`, which is written down in it.
+    /// Locks the directory and the ports, and stores `cluster` in the directory.
     ///
     /// # Errors
-    /// `WouldBlock` when another operator holds it; `AddrInUse` when another holds its ports.
+    /// Fails with `WouldBlock` if another operator has locked the directory, and with `AddrInUse` if one has locked the
+    /// ports.
     pub(super) fn open(path: &Path, cluster: Cluster, ports: Option<File>) -> io::Result<Self> {
         fs::create_dir_all(path.join("members"))?;
-        // Processes are found again by the path that they were given, whichever way to the folder is called next.
+        // A later run finds the processes by the path in their arguments, even if it is given another path to this
+        // directory.
         let path = path.canonicalize()?;
         let lock = File::create(path.join("lock"))?;
         lock.try_lock()?;
         let taken = || io::Error::new(io::ErrorKind::AddrInUse, format!("ports from {}", cluster.base_port));
         let ports =
-            ports.map_or_else(|| claim(cluster.base_port), |held| Ok(Some(held)))?.ok_or_else(taken)?;
+            ports.map_or_else(|| claim(cluster.base_port), |lock| Ok(Some(lock)))?.ok_or_else(taken)?;
         write(&path.join("cluster.json"), &cluster)?;
         ports.set_len(0)?;
         (&ports).write_all(path.as_os_str().as_encoded_bytes())?;
@@ -85,10 +86,15 @@ impl Folder {
         &self.path
     }
 
-    /// From now on `spec` is the one to follow, and `asks` what annotations ask for.
-    pub(super) fn accept(&self, spec: KvorumClusterSpec, asks: BTreeMap<String, String>) -> io::Result<()> {
+    /// Stores a new spec and new annotations as the next generation.
+    pub(super) fn accept(
+        &self,
+        spec: KvorumClusterSpec,
+        annotations: BTreeMap<String, String>,
+    ) -> io::Result<()> {
         let mut cluster = self.cluster.lock();
-        let changed = Cluster { generation: cluster.generation + 1, spec, asks, ..cluster.clone() };
+        let changed =
+            Cluster { generation: cluster.generation + 1, spec, asks: annotations, ..cluster.clone() };
         write(&self.path.join("cluster.json"), &changed)?;
         *cluster = changed;
         Ok(())
@@ -106,17 +112,16 @@ impl Folder {
         write(&self.path.join("status.json"), status)
     }
 
-    /// Where the folders of all members are.
+    /// Returns the parent of the members' directories.
     pub(super) fn members(&self) -> PathBuf {
         self.path.join("members")
     }
 
-    /// The folder of one member.
     pub(super) fn member(&self, member: &MemberName) -> PathBuf {
         self.path.join("members").join(member.to_string())
     }
 
-    /// Where what belongs to a process lies.
+    /// Returns the directory of a member, a job or the discovery service.
     pub(super) fn home(&self, name: &str) -> PathBuf {
         let cluster = self.cluster.lock().name.clone();
         if name == discovery_name(&cluster) {
@@ -126,12 +131,12 @@ impl Folder {
         self.path.join(if is_job { "jobs" } else { "members" }).join(name)
     }
 
-    /// What the process itself writes.
+    /// Returns the directory in which the process stores its data.
     pub(super) fn data(&self, name: &str) -> PathBuf {
         self.home(name).join("data")
     }
 
-    /// A fresh place for the discovery service, whose tokens are used once.
+    /// Creates an empty directory for the discovery service, because a token can be used only once.
     pub(super) fn make_discovery(&self) -> io::Result<()> {
         self.delete_discovery()?;
         fs::create_dir_all(self.path.join("discovery"))
@@ -144,7 +149,7 @@ impl Folder {
         }
     }
 
-    /// Every member's folder that was finished; one without a mark holds nothing yet.
+    /// Returns the members' volumes. A directory that has neither `mark.json` nor `data` is skipped.
     pub(super) fn volumes(&self) -> io::Result<BTreeMap<MemberName, Volume>> {
         let name = self.cluster.lock().name.clone();
         let mut volumes = BTreeMap::new();
@@ -156,8 +161,8 @@ impl Folder {
             };
             let annotations: Option<VolumeAnnotations> = read(&entry.path().join("mark.json"))?;
             if annotations.is_some() || entry.path().join("data").exists() {
-                let volume = volume(&entry.path().join("data"));
-                volumes.insert(member, Volume { persistent_volume: volume, ..Volume::usable(annotations) });
+                let persistent_volume = inode_id(&entry.path().join("data"));
+                volumes.insert(member, Volume { persistent_volume, ..Volume::usable(annotations) });
             }
         }
         Ok(volumes)
@@ -179,7 +184,7 @@ impl Folder {
     ) -> io::Result<()> {
         let path = self.member(member).join("mark.json");
         match read::<VolumeAnnotations>(&path)? {
-            Some(held) if held == *annotations => Ok(()),
+            Some(stored) if stored == *annotations => Ok(()),
             _ => write(&path, annotations),
         }
     }
@@ -192,27 +197,28 @@ impl Folder {
         }
     }
 
-    /// Out of sight first, so that no half of it is ever taken for a disk.
+    /// Renames the directory first, so that a partly deleted one is never taken for a volume.
     pub(super) fn delete_volume(&self, member: &MemberName) -> io::Result<()> {
-        let going = self.path.join("members").join(format!(".deleted-{member}"));
-        if going.exists() {
-            fs::remove_dir_all(&going)?;
+        let renamed = self.path.join("members").join(format!(".deleted-{member}"));
+        if renamed.exists() {
+            fs::remove_dir_all(&renamed)?;
         }
-        match fs::rename(self.member(member), &going) {
-            Ok(()) => fs::remove_dir_all(&going),
+        match fs::rename(self.member(member), &renamed) {
+            Ok(()) => fs::remove_dir_all(&renamed),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(error) => Err(error),
         }
     }
 }
 
-/// The first block of ports that no cluster of ours claims and nobody listens on, with the claim. Those of
-/// clusters that are stopped are taken last: they may be started again.
+/// Claims the first block of ports that is neither claimed nor in use. Returns its base port and the lock. The blocks of
+/// stopped clusters come last, because those clusters may be started again.
 pub(super) fn free_base_port(first: u16) -> io::Result<(u16, File)> {
-    let bases = || (0..100).map(|block| first + block * BLOCK);
-    let (of_stopped, others): (Vec<u16>, Vec<u16>) = bases().partition(|base| is_of_stopped(*base));
-    for base in others.into_iter().chain(of_stopped) {
-        let free = || (base..base + PORTS).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok());
+    let bases = || (0..100).map(|block| first + block * BLOCK_PORTS);
+    let (owned, others): (Vec<u16>, Vec<u16>) = bases().partition(|base| has_owner(*base));
+    for base in others.into_iter().chain(owned) {
+        let free =
+            || (base..base + FREE_PORTS_MIN).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok());
         if let Some(claim) = claim(base)?
             && free()
         {
@@ -222,28 +228,28 @@ pub(super) fn free_base_port(first: u16) -> io::Result<(u16, File)> {
     Err(io::Error::other(format!("no free port range at or above {first}")))
 }
 
-/// Whether the cluster that last claimed the ports from `base` on is still there. The claim holds its folder.
-fn is_of_stopped(base: u16) -> bool {
+/// Returns whether the cluster that last claimed this block still exists. The claim file contains its directory's path.
+fn has_owner(base: u16) -> bool {
     let folder = fs::read(claims().join(base.to_string())).unwrap_or_default();
     let cluster: Option<Cluster> = Folder::read(Path::new(OsStr::from_bytes(&folder))).ok().flatten();
     cluster.is_some_and(|cluster| cluster.base_port == base)
 }
 
-/// One folder for each user: nobody may write into another's.
+/// Returns the directory of the claim files. Each user has one, because users cannot write to each other's.
 fn claims() -> PathBuf {
     let user = rustix::process::geteuid().as_raw();
     std::env::temp_dir().join(format!("kvorum-local-ports-{user}"))
 }
 
-/// A claim of the ports from `base` on, held while the file is; `None` when another process has it.
+/// Locks the block of ports at `base` until the file is dropped. Returns `None` if another process has the lock.
 fn claim(base: u16) -> io::Result<Option<File>> {
     fs::create_dir_all(claims())?;
     let file = File::options().create(true).append(true).open(claims().join(base.to_string()))?;
     Ok(file.try_lock().is_ok().then_some(file))
 }
 
-/// A folder that is put in the place of another has another number.
-fn volume(data: &Path) -> Option<String> {
+/// Returns the device and inode numbers, which change if the directory is replaced.
+fn inode_id(data: &Path) -> Option<String> {
     let metadata = fs::metadata(data).ok()?;
     Some(format!("{:x}.{:x}", metadata.dev(), metadata.ino()))
 }
@@ -264,9 +270,9 @@ pub(super) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
 pub(super) fn write<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
     let mut bytes = serde_json::to_vec_pretty(value)?;
     bytes.push(b'\n');
-    let fresh = path.with_extension("new");
-    let mut file = File::create(&fresh)?;
+    let temporary = path.with_extension("new");
+    let mut file = File::create(&temporary)?;
     file.write_all(&bytes)?;
     file.sync_data()?;
-    fs::rename(&fresh, path)
+    fs::rename(&temporary, path)
 }

@@ -57,8 +57,8 @@ impl Local {
     }
 
     pub(super) fn start_job(&self, request: &JobRequest, observed: &Observed) -> Result<(), ImportFailure> {
-        let (name, (bootstrap, field)) =
-            (request.kind.name(&observed.cluster.name), job_source(observed, request));
+        let name = request.kind.name(&observed.cluster.name);
+        let (bootstrap, field) = job_source(observed, request);
         let target = if request.kind.is_read_only() { Access::default() } else { member_access(observed) };
         let mut access = target.and(source_access(&bootstrap, request.kind, field)?);
         access.env.extend(bootstrap.transfer_pod.iter().flat_map(|pod| pod.env.clone()));
@@ -68,7 +68,8 @@ impl Local {
     }
 
     fn spawn_job(&self, name: &str, request: &JobRequest, access: &Access) -> io::Result<()> {
-        let (home, scratch) = (self.folder.home(name), self.folder.data(name));
+        let home = self.folder.home(name);
+        let scratch = self.folder.data(name);
         let mut command = Command::new(&self.ctl);
         for (variable, _) in std::env::vars_os() {
             if CLIENT_VARIABLES.iter().any(|prefix| variable.to_string_lossy().starts_with(prefix)) {

@@ -1,15 +1,14 @@
-//! Members as child processes on loopback, state in a folder, the spec in a file that people edit.
-//! The same observe, plan, perform and report as in Kubernetes, with nothing but this program and
-//! the server beside it.
+//! The local platform: members are child processes on loopback, the state is in a directory, and the spec is in a
+//! manifest file. It reconciles as on Kubernetes, and needs only this program and the server beside it.
 //!
 //! ```text
-//! DIR/cluster.json           what the cluster is, and the spec that was last accepted
+//! DIR/cluster.json           the cluster's identity, and the spec that was last accepted
 //! DIR/status.json            the status, as `kubectl get -o json` would show it
-//! DIR/members/NAME/mark.json what is known of the disk from outside
-//! DIR/members/NAME/data      the member's own
-//! DIR/members/NAME/log       what it printed
+//! DIR/members/NAME/mark.json the volume's annotations
+//! DIR/members/NAME/data      the member's data directory
+//! DIR/members/NAME/log       the member's output
 //! DIR/secrets/NAME/KEY       certificates and credentials
-//! DIR/discovery              the same of a discovery service, while the cluster forms by one
+//! DIR/discovery              the data and log of the discovery service, if the bootstrap uses one
 //! DIR/jobs/NAME              the log, result and scratch space of a restore or migration
 //! ```
 
@@ -53,12 +52,12 @@ pub use run::{Error, Options, run};
 struct Local {
     folder: Folder,
     server: PathBuf,
-    /// For the discovery service.
+    /// The path of `kvorumctl`, which runs the discovery service and the import jobs.
     ctl: PathBuf,
     processes: Processes,
-    /// What is to be shown to whoever watches, oldest first.
-    news: Mutex<Vec<Event>>,
-    /// There is a new status, or news.
+    /// The events that have not been printed yet, oldest first.
+    events: Mutex<Vec<Event>>,
+    /// Notified when a status or an event is published.
     published: Notify,
     status: Mutex<KvorumClusterStatus>,
 }
@@ -92,9 +91,10 @@ impl Local {
         let env = environment(&effective.spec).into_iter();
         let env = env.filter_map(|env| Some((env.name, env.value?)));
         let mut command = tokio::process::Command::new(&self.server);
-        // What is set for another server here would shadow these arguments, and a member refuses that.
-        let set = std::env::vars_os().map(|(name, _)| name);
-        for name in set.filter(|name| name.as_encoded_bytes().starts_with(b"ETCD_")) {
+        // Inherited `ETCD_` variables are meant for another server. A member rejects a variable that conflicts with a
+        // flag.
+        let inherited = std::env::vars_os().map(|(name, _)| name);
+        for name in inherited.filter(|name| name.as_encoded_bytes().starts_with(b"ETCD_")) {
             command.env_remove(name);
         }
         command.args(arguments).envs(env);
@@ -122,7 +122,7 @@ impl Local {
     }
 
     fn registry(&self) -> Registry {
-        let service = self.processes.look_at_discovery(&self.folder.cluster().name, &self.addressing());
+        let service = self.processes.discovery_service(&self.folder.cluster().name, &self.addressing());
         Registry { service, token: None }
     }
 
@@ -132,20 +132,21 @@ impl Local {
         token: &str,
         size: usize,
     ) -> Result<(), PlatformError> {
-        let (name, url) = (self.discovery(), self.addressing().discovery_url(&self.folder.cluster().name));
+        let name = self.discovery();
+        let url = self.addressing().discovery_url(&self.folder.cluster().name);
         let mut command = tokio::process::Command::new(&self.ctl);
         command.args(["discovery", "serve"]);
         command.arg(format!("--listen={}", url.strip_prefix("http://").unwrap_or(&url)));
         command.arg(format!("--data-dir={}", self.folder.data(&name).display()));
         command.arg(format!("--token={token}={size}"));
-        let made = self.folder.make_discovery();
+        let created = self.folder.make_discovery();
         let settings = effective.settings.of_discovery(token, size);
         let started_with = StartedWith { settings, ..StartedWith::default() };
-        let started = made.and_then(|()| self.processes.start(&self.folder, &name, command, started_with));
+        let started = created.and_then(|()| self.processes.start(&self.folder, &name, command, started_with));
         started.map_err(|error| PlatformError::new("start the discovery service", error))
     }
 
-    /// What it holds goes with the next one, or when the cluster is formed.
+    /// Its data is deleted when the next discovery service starts.
     fn end_discovery(&self) {
         self.processes.stop(&self.discovery());
     }
@@ -170,7 +171,7 @@ impl Local {
         released.map_err(|error| failed("release the data directory of", member, error))
     }
 
-    fn make_known(&self, report: &Report) -> Result<(), PlatformError> {
+    fn publish_report(&self, report: &Report) -> Result<(), PlatformError> {
         // The other warnings also change the Ready condition, which is already shown.
         let mut warnings = report.warnings(&self.status.lock());
         let shown = ["AuthWithoutTLS", "RestoreRefused", "RestoreWarning", "LargestPrefixes"];
@@ -180,7 +181,7 @@ impl Local {
             written.map_err(|error| PlatformError::new("write the status", error))?;
             *self.status.lock() = report.status.clone();
         }
-        self.news.lock().extend(warnings.into_iter().chain(report.event.clone()));
+        self.events.lock().extend(warnings.into_iter().chain(report.event.clone()));
         self.published.notify_one();
         Ok(())
     }
@@ -191,13 +192,13 @@ fn failed(doing: &str, member: &MemberName, error: std::io::Error) -> PlatformEr
 }
 
 impl Platform for Local {
-    /// The marks of the disks.
+    /// The annotations of the volumes.
     type Found = Vec<(MemberName, VolumeAnnotations)>;
 
     async fn observe(&self) -> Result<(Observed, Self::Found), PlatformError> {
         let cluster = self.folder.cluster();
-        // Processes first: whatever runs then has its disk.
-        let processes = self.processes.look(&cluster.name, &self.addressing());
+        // Read the processes first, so that each observed process has its volume.
+        let processes = self.processes.members(&cluster.name, &self.addressing());
         let volumes = self
             .folder
             .volumes()
@@ -207,8 +208,9 @@ impl Platform for Local {
             .filter_map(|(name, volume)| Some((name.clone(), volume.annotations.clone()?)))
             .collect();
         let name = cluster.name;
-        let asked = |annotation: &str| cluster.asks.get(annotation).cloned();
-        let (mut spec, status) = (cluster.spec, self.status.lock().clone());
+        let annotation = |key: &str| cluster.asks.get(key).cloned();
+        let mut spec = cluster.spec;
+        let status = self.status.lock().clone();
         // A directory has no size that could stand in for a lost status.
         kvorum_planner::space::apply(&mut spec.storage, Some(&status), 0.0, 0.0);
         let observed = Observed {
@@ -219,20 +221,25 @@ impl Platform for Local {
             now: Timestamp::now(),
             addressing: self.addressing(),
             members: Member::join(processes, volumes),
-            replace_annotation: asked(REPLACE),
+            replace_annotation: annotation(REPLACE),
             restart: self.restart_value(),
             registry: self.registry(),
-            confirmed: Confirmed { plan: asked(CONFIRM_RECOVERY), empty: asked(CONFIRM_EMPTY), token: None },
+            confirmed: Confirmed {
+                plan: annotation(CONFIRM_RECOVERY),
+                empty: annotation(CONFIRM_EMPTY),
+                token: None,
+            },
             ..Observed::empty()
         };
         Ok((observed, volume_annotations))
     }
 
     fn drifted(&self, found: &Self::Found, _: &EffectiveSpec, wanted: &OwnedResources) -> Vec<String> {
-        let held = |name: &MemberName, annotations: &VolumeAnnotations| {
-            found.iter().any(|(at, held)| at == name && held == annotations)
+        let is_current = |name: &MemberName, annotations: &VolumeAnnotations| {
+            found.iter().any(|(member, stored)| member == name && stored == annotations)
         };
-        let drifted = wanted.volume_annotations.iter().filter(|(name, annotations)| !held(name, annotations));
+        let drifted =
+            wanted.volume_annotations.iter().filter(|(name, annotations)| !is_current(name, annotations));
         drifted.map(|(name, _)| format!("the volume metadata of {name}")).collect()
     }
 
@@ -273,15 +280,11 @@ impl Platform for Local {
                 Ok(())
             }
             Step::Dismantle { policy } => {
-                observed
-                    .pods()
-                    .map(|(name, _)| name)
-                    .for_each(|member| self.processes.stop(&member.to_string()));
+                for (member, _) in observed.pods() {
+                    self.processes.stop(&member.to_string());
+                }
                 match !observed.has_pods() && *policy == RetentionPolicy::Delete {
-                    true => observed
-                        .volumes()
-                        .map(|(name, _)| name)
-                        .try_for_each(|member| self.release(member, *policy)),
+                    true => observed.volumes().try_for_each(|(member, _)| self.release(member, *policy)),
                     false => Ok(()),
                 }
             }
@@ -332,14 +335,14 @@ impl Platform for Local {
     }
 
     async fn publish(&self, report: &Report, _: &Observed, _: &Self::Found) -> Result<(), PlatformError> {
-        self.make_known(report)
+        self.publish_report(report)
     }
 
     async fn publish_unseen(
         &self,
-        tell: impl FnOnce(&KvorumClusterStatus, Timestamp) -> Report + Send,
+        build_report: impl FnOnce(&KvorumClusterStatus, Timestamp) -> Report + Send,
     ) -> Result<(), PlatformError> {
-        let report = tell(&self.status.lock(), Timestamp::now());
-        self.make_known(&report)
+        let report = build_report(&self.status.lock(), Timestamp::now());
+        self.publish_report(&report)
     }
 }

@@ -1,4 +1,4 @@
-//! Child processes: started, watched, told to stop, found again after this program was killed.
+//! Starts, watches and stops child processes, and adopts those that a killed operator has left running.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -24,14 +24,13 @@ use tokio::sync::Notify;
 use super::folder::{self, Folder};
 use crate::platform::last_error;
 
-/// A member that has not gone this long after it was told to is killed. Handing over and closing
-/// take well under a second.
-const STOP_WITHIN: Duration = Duration::from_secs(10);
+/// A process is killed this long after SIGTERM. A leadership transfer and a shutdown take well under a second.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A process that ran this long did come up; what ended it is not what it was started with.
-const CAME_UP_AFTER: Duration = Duration::from_secs(10);
+/// A process that ran this long has started successfully, so its settings did not cause its exit.
+const STARTED_AFTER: Duration = Duration::from_secs(10);
 
-/// The wait before a process that never comes up is tried again doubles from here to the limit.
+/// The restart delay of a process that keeps failing to start doubles from `RETRY_FIRST` to `RETRY_MAX`.
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(10);
 
@@ -39,14 +38,14 @@ const RETRY_MAX: Duration = Duration::from_secs(10);
 #[derive(Clone, Default)]
 pub(super) struct Processes {
     entries: Arc<Mutex<BTreeMap<String, Entry>>>,
-    /// Something ended.
+    /// Notified when a process exits.
     pub(super) changed: Arc<Notify>,
 }
 
 struct Entry {
     state: State,
     started_with: StartedWith,
-    /// Times in a row that it ended without having come up.
+    /// The number of consecutive runs that were shorter than `STARTED_AFTER`.
     failures: u32,
     /// The first start with these settings. Like a Pod's creation time, it survives crashes.
     created: Option<jiff::Timestamp>,
@@ -55,13 +54,14 @@ struct Entry {
 enum State {
     Running { pid: Pid, since: Instant },
     Stopping { pid: Pid },
-    Ended { detail: String, again_at: Instant },
+    Exited { detail: String, restart_at: Instant },
 }
 
-/// What is written beside a process, to know it by when this program comes back.
+/// The contents of `process.json`, by which a restarted operator finds the process.
 #[derive(Serialize, Deserialize)]
-struct Note {
-    /// 0 until the process has begun: one that began without a word of it is found by what it was told.
+struct ProcessRecord {
+    /// 0 until the process has been spawned. If the operator dies before it stores the PID, the process is found by its
+    /// arguments.
     pid: i32,
     #[serde(flatten)]
     started_with: StartedWith,
@@ -78,34 +78,36 @@ pub(super) struct StartedWith {
 }
 
 impl Processes {
-    /// Takes up processes that an earlier run of this program left behind.
-    pub(super) fn find(&self, folder: &Folder, names: impl IntoIterator<Item = String>) -> io::Result<()> {
+    /// Adopts the processes that an earlier run of the operator has left running.
+    pub(super) fn adopt(&self, folder: &Folder, names: impl IntoIterator<Item = String>) -> io::Result<()> {
         for name in names {
-            let Some(note) = folder::read::<Note>(&folder.home(&name).join("process.json"))? else {
+            let Some(record) = folder::read::<ProcessRecord>(&folder.home(&name).join("process.json"))?
+            else {
                 continue;
             };
-            let pids = if note.pid == 0 { all_pids()? } else { vec![note.pid] };
-            let mut found = pids.into_iter().filter_map(|pid| left_behind(pid, folder, &name).transpose());
+            let pids = if record.pid == 0 { all_pids()? } else { vec![record.pid] };
+            let mut found = pids.into_iter().filter_map(|pid| find_orphan(pid, folder, &name).transpose());
             let Some((pid, process)) = found.next().transpose()? else { continue };
             let state = State::Running { pid, since: Instant::now() };
-            let entry = Entry { state, started_with: note.started_with, failures: 0, created: None };
+            let entry = Entry { state, started_with: record.started_with, failures: 0, created: None };
             self.entries.lock().insert(name.clone(), entry);
             let processes = self.clone();
-            // A thread, for it is nobody's child that the runtime could wait for.
+            // The process is not a child of this one, so the runtime cannot wait for it.
             std::thread::spawn(move || {
-                let detail =
-                    over(&process).err().map(|error| format!("cannot wait for the process: {error}"));
-                processes.ended(&name, detail.unwrap_or_else(|| "process exited".to_owned()));
+                let detail = wait_for_exit(&process)
+                    .err()
+                    .map(|error| format!("cannot wait for the process: {error}"));
+                processes.record_exit(&name, detail.unwrap_or_else(|| "process exited".to_owned()));
             });
         }
         Ok(())
     }
 
-    /// The members' processes.
-    pub(super) fn look(&self, cluster: &str, addressing: &Addressing) -> BTreeMap<MemberName, MemberPod> {
+    /// Returns the members' processes.
+    pub(super) fn members(&self, cluster: &str, addressing: &Addressing) -> BTreeMap<MemberName, MemberPod> {
         let entries = self.entries.lock();
-        let members = entries.iter();
-        let members = members.filter_map(|(name, entry)| Some((MemberName::parse(cluster, name)?, entry)));
+        let members =
+            entries.iter().filter_map(|(name, entry)| Some((MemberName::parse(cluster, name)?, entry)));
         let processes = members.map(|(name, entry)| {
             let process = MemberPod {
                 created: entry.created,
@@ -113,14 +115,14 @@ impl Processes {
                 sidecar_failure: None,
                 file_restore: None,
                 state: entry.pod_state(),
-                has_restarted: entry.is_tried_again(),
+                has_restarted: entry.is_retrying(),
                 settings: entry.started_with.settings.clone(),
                 holds: entry.started_with.holds,
                 restart: entry.started_with.restart.clone(),
                 client_url: matches!(entry.state, State::Running { .. })
                     .then(|| addressing.client_url(&name)),
                 ready: matches!(entry.state, State::Running { .. }),
-                // Clients have the members' addresses; nobody leads them.
+                // There is no client Service, because clients use the members' addresses.
                 left_service_at: Some(jiff::Timestamp::MIN),
                 node: None,
             };
@@ -129,8 +131,7 @@ impl Processes {
         processes.collect()
     }
 
-    /// The discovery service's process.
-    pub(super) fn look_at_discovery(&self, cluster: &str, addressing: &Addressing) -> Option<Service> {
+    pub(super) fn discovery_service(&self, cluster: &str, addressing: &Addressing) -> Option<Service> {
         let entries = self.entries.lock();
         let entry = entries.get(&discovery_name(cluster))?;
         let running = matches!(entry.state, State::Running { .. });
@@ -151,7 +152,7 @@ impl Processes {
         Some(pid.as_raw_nonzero().get())
     }
 
-    /// Starts the process, unless it runs. Its output goes to its log.
+    /// Starts the process, unless it is running or stopping. Its output is appended to its log.
     pub(super) fn start(
         &self,
         folder: &Folder,
@@ -167,18 +168,19 @@ impl Processes {
         };
         let path = folder.home(name).join("log");
         let log = File::options().create(true).append(true).open(&path)?;
-        // A group of its own: Ctrl-C on the terminal is for us, and members are told in order.
+        // With its own process group, it does not get the terminal's Ctrl-C, so the operator can stop the members in
+        // order.
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0);
-        let note = |pid| Note { pid, started_with: started_with.clone() };
-        let note_path = folder.home(name).join("process.json");
-        folder::write(&note_path, &note(0))?;
+        let record = |pid| ProcessRecord { pid, started_with: started_with.clone() };
+        let record_path = folder.home(name).join("process.json");
+        folder::write(&record_path, &record(0))?;
         let child = command.spawn().map_err(|error| {
             let program = command.as_std().get_program().display().to_string();
             io::Error::new(error.kind(), format!("{program}: {error}"))
         })?;
         let pid = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
         let pid = pid.ok_or_else(|| io::Error::other("process exited immediately"))?;
-        folder::write(&note_path, &note(pid.as_raw_nonzero().get()))?;
+        folder::write(&record_path, &record(pid.as_raw_nonzero().get()))?;
         let state = State::Running { pid, since: Instant::now() };
         let crashed = entries.get(name).filter(|entry| entry.started_with.settings == started_with.settings);
         let created = crashed.map_or_else(|| Some(jiff::Timestamp::now()), |entry| entry.created);
@@ -199,10 +201,10 @@ impl Processes {
             }
             Err(error) => format!("cannot wait for the process: {error}"),
         };
-        self.ended(&name, detail);
+        self.record_exit(&name, detail);
     }
 
-    fn ended(&self, name: &str, detail: String) {
+    fn record_exit(&self, name: &str, detail: String) {
         let mut entries = self.entries.lock();
         if let Some(entry) = entries.get_mut(name) {
             match entry.state {
@@ -210,63 +212,64 @@ impl Processes {
                 State::Stopping { .. } => {
                     entries.remove(name);
                 }
-                State::Ended { .. } => {}
+                State::Exited { .. } => {}
             }
         }
         drop(entries);
         self.changed.notify_one();
     }
 
-    /// Tells the process to stop; kills it if it does not. One that has ended is forgotten.
+    /// Sends SIGTERM, and SIGKILL after `STOP_TIMEOUT`. If the process has already exited, removes its entry.
     pub(super) fn stop(&self, name: &str) {
         let mut entries = self.entries.lock();
         let Some(entry) = entries.get_mut(name) else { return };
         let State::Running { pid, .. } = entry.state else {
-            if matches!(entry.state, State::Ended { .. }) {
+            if matches!(entry.state, State::Exited { .. }) {
                 entries.remove(name);
             }
             return;
         };
         entry.state = State::Stopping { pid };
         signal(pid, Signal::TERM);
-        let (processes, name) = (self.clone(), name.to_owned());
+        let processes = self.clone();
+        let name = name.to_owned();
         tokio::spawn(async move {
-            tokio::time::sleep(STOP_WITHIN).await;
+            tokio::time::sleep(STOP_TIMEOUT).await;
             let entries = processes.entries.lock();
-            let stays = entries
-                .get(&name)
-                .is_some_and(|entry| matches!(entry.state, State::Stopping { pid: held } if held == pid));
-            if stays {
+            let is_still_running = entries.get(&name).is_some_and(
+                |entry| matches!(entry.state, State::Stopping { pid: current } if current == pid),
+            );
+            if is_still_running {
                 signal(pid, Signal::KILL);
             }
         });
     }
 
-    /// Stops all processes and waits until they are gone. `last`, the leader, is told when the others
-    /// are gone: it then has nobody to hand over to, and nobody elects one who is about to go.
+    /// Stops all processes, and waits for them to exit. The leader, `last`, stops after the others, so that leadership
+    /// never moves to a member that is about to stop.
     pub(super) async fn stop_all(&self, last: Option<&str>) {
         let names: Vec<_> = self.entries.lock().keys().cloned().collect();
         let (last, others): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| Some(&**name) == last);
         others.iter().for_each(|name| self.stop(name));
-        self.gone(|held| last.iter().any(|last| last == held)).await;
+        self.wait_until_only(|name| last.iter().any(|last| last == name)).await;
         last.iter().for_each(|name| self.stop(name));
-        self.gone(|_| false).await;
+        self.wait_until_only(|_| false).await;
     }
 
-    /// Kills all processes and waits until they are gone.
+    /// Kills all processes, and waits for them to exit.
     pub(super) async fn kill_all(&self) {
         for entry in self.entries.lock().values() {
             if let State::Running { pid, .. } | State::Stopping { pid } = entry.state {
                 signal(pid, Signal::KILL);
             }
         }
-        // Now those are told that were not before: nobody makes them again.
+        // Mark the remaining processes as stopping, so that their entries are removed when they exit.
         self.stop_all(None).await;
     }
 
-    /// Returns when only those are left that `stay`.
-    async fn gone(&self, stay: impl Fn(&str) -> bool) {
-        while !self.entries.lock().keys().all(|name| stay(name)) {
+    /// Waits until `may_remain` is true for every remaining process.
+    async fn wait_until_only(&self, may_remain: impl Fn(&str) -> bool) {
+        while !self.entries.lock().keys().all(|name| may_remain(name)) {
             self.changed.notified().await;
         }
     }
@@ -277,55 +280,54 @@ impl Entry {
         match &self.state {
             State::Running { .. } => PodState::Running,
             State::Stopping { .. } => PodState::Stopping,
-            State::Ended { detail, again_at } if Instant::now() < *again_at => {
+            State::Exited { detail, restart_at } if Instant::now() < *restart_at => {
                 PodState::Failing { detail: detail.clone() }
             }
-            State::Ended { detail, .. } => PodState::Terminated { detail: detail.clone() },
+            State::Exited { detail, .. } => PodState::Terminated { detail: detail.clone() },
         }
     }
 
-    /// It has ended too soon the last time, and may do so again.
-    fn is_tried_again(&self) -> bool {
+    /// Returns whether the last run exited early, and the current one is still young enough to do the same.
+    fn is_retrying(&self) -> bool {
         let State::Running { since, .. } = self.state else { return false };
-        self.failures > 0 && since.elapsed() < CAME_UP_AFTER
+        self.failures > 0 && since.elapsed() < STARTED_AFTER
     }
 
-    /// It ended by itself. The first time it is made again at once, then after longer and longer.
+    /// Records an unexpected exit. The first restart is immediate, and later ones back off exponentially.
     fn fail(&mut self, ran: Duration, detail: String) {
-        self.failures = if ran >= CAME_UP_AFTER { 0 } else { self.failures + 1 };
+        self.failures = if ran >= STARTED_AFTER { 0 } else { self.failures + 1 };
         let wait = match self.failures {
             0 | 1 => Duration::ZERO,
             times => (RETRY_FIRST * 2u32.saturating_pow(times - 2)).min(RETRY_MAX),
         };
-        self.state = State::Ended { detail, again_at: Instant::now() + wait };
+        self.state = State::Exited { detail, restart_at: Instant::now() + wait };
     }
 }
 
-/// Of all processes on this machine.
 fn all_pids() -> io::Result<Vec<i32>> {
     let pid = |entry: io::Result<fs::DirEntry>| entry.ok()?.file_name().to_str()?.parse().ok();
     Ok(fs::read_dir("/proc")?.filter_map(pid).collect())
 }
 
-/// The process of an earlier run, if it is still there and no later one with its number.
-fn left_behind(pid: i32, folder: &Folder, name: &str) -> io::Result<Option<(Pid, OwnedFd)>> {
+/// Returns the process of an earlier run, unless it has exited or its PID has been reused.
+fn find_orphan(pid: i32, folder: &Folder, name: &str) -> io::Result<Option<(Pid, OwnedFd)>> {
     let Some(pid) = Pid::from_raw(pid) else { return Ok(None) };
-    // Held first, looked at then: from here on the number means this process.
+    // Open the pidfd before reading the command line, so that a later reuse of the PID does not matter.
     let process = match pidfd_open(pid, PidfdFlags::empty()) {
         Ok(process) => process,
-        // Nobody's any more, or by now a thread's.
+        // The PID is unused, or now belongs to a thread.
         Err(Errno::SRCH | Errno::INVAL | Errno::NOENT) => return Ok(None),
         Err(error) => return Err(error.into()),
     };
     let line = fs::read(format!("/proc/{}/cmdline", pid.as_raw_nonzero())).unwrap_or_default();
     let flags = ["data-dir", "scratch-dir"].map(|flag| format!("--{flag}={}", folder.data(name).display()));
-    let ours =
+    let is_match =
         String::from_utf8_lossy(&line).split('\0').any(|argument| flags.iter().any(|flag| flag == argument));
-    Ok(ours.then_some((pid, process)))
+    Ok(is_match.then_some((pid, process)))
 }
 
-/// Returns when all of the process is over, and its files and ports are free.
-fn over(process: &OwnedFd) -> Result<(), Errno> {
+/// Blocks until the process has fully exited, and its files and ports are free.
+fn wait_for_exit(process: &OwnedFd) -> Result<(), Errno> {
     loop {
         match poll(&mut [PollFd::new(process, PollFlags::IN)], None) {
             Err(Errno::INTR) => {}
@@ -334,7 +336,7 @@ fn over(process: &OwnedFd) -> Result<(), Errno> {
     }
 }
 
-/// A process that is gone already needs no signal.
+/// A failure is only logged, because the process may have exited already.
 fn signal(pid: Pid, signal: Signal) {
     if let Err(error) = kill_process(pid, signal) {
         tracing::debug!(%error, pid = pid.as_raw_nonzero().get(), "failed to send signal");

@@ -14,10 +14,10 @@ use tokio::net::UdpSocket;
 const SERVICE: &str = "_etcd-server._tcp";
 const TLS_SERVICE: &str = "_etcd-server-ssl._tcp";
 
-/// No question is larger.
-const QUESTION_BYTES_MAX: usize = 1024;
+/// The size of the receive buffer, which fits any query.
+const QUERY_BYTES_MAX: usize = 1024;
 
-/// The members whose folders lie in one place.
+/// Serves the SRV records of the members that have a directory in `members`.
 pub(super) struct Records {
     socket: UdpSocket,
     members: PathBuf,
@@ -26,28 +26,28 @@ pub(super) struct Records {
 }
 
 impl Records {
-    /// Takes the port; nobody is answered yet.
+    /// Binds the port. Queries get no response until [`Self::serve`] runs.
     ///
     /// # Errors
-    /// When another program has it.
+    /// Fails if the port is in use.
     pub(super) async fn open(members: PathBuf, cluster: &str, addressing: Addressing) -> io::Result<Records> {
-        let at = addressing
+        let address = addressing
             .name_server()
             .ok_or_else(|| io::Error::other("the built-in DNS server requires loopback addressing"))?;
-        let socket = UdpSocket::bind(at).await?;
+        let socket = UdpSocket::bind(address).await?;
         Ok(Records { socket, members, cluster: cluster.to_owned(), addressing })
     }
 
-    /// Answers for as long as it is polled.
+    /// Responds to queries for as long as it is polled.
     pub(super) async fn serve(self) {
         let domain = self.addressing.records_domain(&self.cluster);
-        let mut question = [0; QUESTION_BYTES_MAX];
+        let mut query = [0; QUERY_BYTES_MAX];
         loop {
-            let Ok((length, from)) = self.socket.recv_from(&mut question).await else { continue };
+            let Ok((length, from)) = self.socket.recv_from(&mut query).await else { continue };
             let name = format!("{}.{domain}", if self.uses_tls() { TLS_SERVICE } else { SERVICE });
-            // Who is not answered asks again.
+            // Errors are ignored, because the client retries.
             let ports = self.ports().unwrap_or_default();
-            if let Some(response) = respond(&question[..length], &name, &ports) {
+            if let Some(response) = respond(&query[..length], &name, &ports) {
                 let _ = self.socket.send_to(&response, from).await;
             }
         }
@@ -62,11 +62,12 @@ impl Records {
         })
     }
 
-    /// The peer ports of the members that were begun.
+    /// Returns the peer ports of the members whose volumes have annotations.
     fn ports(&self) -> io::Result<Vec<u16>> {
-        let begun = |path: &Path| path.join("mark.json").exists();
-        let folders = fs::read_dir(&self.members)?.flatten().filter(|entry| begun(&entry.path()));
-        let names = folders.filter_map(|entry| MemberName::parse(&self.cluster, entry.file_name().to_str()?));
+        let is_annotated = |path: &Path| path.join("mark.json").exists();
+        let directories = fs::read_dir(&self.members)?.flatten().filter(|entry| is_annotated(&entry.path()));
+        let names =
+            directories.filter_map(|entry| MemberName::parse(&self.cluster, entry.file_name().to_str()?));
         let port = |name: MemberName| self.addressing.peer_url(&name).rsplit_once(':')?.1.parse().ok();
         Ok(names.filter_map(port).collect())
     }
@@ -100,35 +101,35 @@ mod tests {
     use kvorum_client::{Names, SrvTarget};
 
     #[tokio::test]
-    async fn members_that_were_begun_are_listed() {
-        let folder = tempfile::tempdir().expect("a folder");
+    async fn members_with_annotations_are_listed() {
+        let folder = tempfile::tempdir().expect("create a directory");
         for name in ["db-0", "db-2", "other-1"] {
-            fs::create_dir_all(folder.path().join(name)).expect("a folder");
-            fs::write(folder.path().join(name).join("mark.json"), "{}").expect("a mark");
+            fs::create_dir_all(folder.path().join(name)).expect("create a directory");
+            fs::write(folder.path().join(name).join("mark.json"), "{}").expect("write the annotations");
         }
-        fs::create_dir_all(folder.path().join("db-1")).expect("a folder");
+        fs::create_dir_all(folder.path().join("db-1")).expect("create a directory");
         let addressing = Addressing::Loopback { base_port: 28_379 };
-        let server = addressing.name_server().expect("there is one");
+        let server = addressing.name_server().expect("loopback has a DNS server");
         let records = Records::open(folder.path().to_owned(), "db", addressing).await.expect("a free port");
         let serving = tokio::spawn(records.serve());
         let names = Names::asking([server]);
         let target = |port| SrvTarget { host: "127.0.0.1".to_owned(), port };
-        let found = names.targets("_etcd-server._tcp.db.kvorum.internal").await.expect("an answer");
+        let found = names.targets("_etcd-server._tcp.db.kvorum.internal").await.expect("a response");
         assert_eq!(found, [target(28_380), target(28_384)]);
-        let others = names.targets("_etcd-server-ssl._tcp.db.kvorum.internal").await.expect("an answer");
+        let others = names.targets("_etcd-server-ssl._tcp.db.kvorum.internal").await.expect("a response");
         assert_eq!(others, []);
         serving.abort();
     }
 
     #[test]
-    fn what_is_no_question_is_not_answered() {
-        let question = b"\x00\x07\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x01a\x00\x00\x21\x00\x01";
-        assert!(respond(question, "a", &[1]).is_some());
-        for length in 0..question.len() {
-            assert_eq!(respond(&question[..length], "a", &[1]), None, "{length}");
+    fn only_a_complete_query_gets_a_response() {
+        let query = b"\x00\x07\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x01a\x00\x00\x21\x00\x01";
+        assert!(respond(query, "a", &[1]).is_some());
+        for length in 0..query.len() {
+            assert_eq!(respond(&query[..length], "a", &[1]), None, "{length}");
         }
-        let mut answered = question.to_vec();
-        answered[2] |= 0x80;
-        assert_eq!(respond(&answered, "a", &[1]), None);
+        let mut response = query.to_vec();
+        response[2] |= 0x80;
+        assert_eq!(respond(&response, "a", &[1]), None);
     }
 }

@@ -1,4 +1,4 @@
-//! The loop of the local platform: a pass, then wait for the document, a process, the clock or a
+//! The main loop of the local platform. It reconciles, and then waits for a manifest edit, a process exit, a timer or a
 //! signal.
 
 use std::collections::BTreeMap;
@@ -24,27 +24,25 @@ use crate::leader_lease::LeaderLease;
 use crate::platform::chain;
 use crate::reconcile::Reconciler;
 
-/// How often the document is looked at.
-const DOCUMENT_EVERY: Duration = Duration::from_millis(250);
+const MANIFEST_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Asking three processes on this machine costs nothing, and people watch.
+/// The longest delay between reconciles. Local members are cheap to query, and the user is watching the table.
 const CHECK_AGAIN_MAX: Duration = Duration::from_secs(2);
 
-/// Members that have not gone this long after the whole cluster was told to stop are killed. What
-/// they acknowledged is safe.
-const STOP_WITHIN: Duration = Duration::from_secs(5);
+/// Members that still run this long after the shutdown began are killed. No acknowledged write is lost by that.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// After a pass that could not look or publish.
-const AFTER_ERROR: Duration = Duration::from_secs(1);
+/// The delay after a reconcile that failed to observe or to publish.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// What to run.
+/// The paths that a local cluster needs.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The KvorumCluster document.
+    /// The KvorumCluster manifest.
     pub document: PathBuf,
-    /// Where state and data go.
+    /// The directory for the state and the data.
     pub folder: PathBuf,
-    /// The program of the members; kvorumctl is beside it.
+    /// The server binary. `kvorumctl` must be in the same directory.
     pub server: PathBuf,
 }
 
@@ -70,11 +68,11 @@ fn io_error(doing: impl Into<String>) -> impl FnOnce(io::Error) -> Error {
     move |source| Error::Io { doing, source }
 }
 
-/// Runs the cluster of the document until SIGINT, SIGTERM or SIGHUP, then stops its members. Their
-/// data stay; a later run goes on with them.
+/// Runs the manifest's cluster until SIGINT, SIGTERM or SIGHUP, and then stops its members. Their data is kept for the
+/// next run.
 ///
 /// # Errors
-/// When it cannot be begun; a running cluster is never given up.
+/// Fails only at startup. Later errors are printed, and the cluster keeps running.
 pub async fn run(options: Options) -> Result<(), Error> {
     run_from_port(options, super::FIRST_BASE_PORT).await
 }
@@ -85,27 +83,28 @@ pub(crate) async fn run_from_port(options: Options, first_port: u16) -> Result<(
     let mut screen = Screen::new();
     let (mut document, local) = open(&options, first_port)?;
     let members = local.folder.volumes().map_err(io_error("read the member directories"))?;
-    let (processes, folder) = (local.processes.clone(), &local.folder);
+    let processes = local.processes.clone();
+    let folder = &local.folder;
     let names = members.into_keys().map(|member| member.to_string());
     let names = names.chain([discovery_name(&folder.cluster().name)]);
     let names = names.chain(JobKind::all().map(|kind| kind.name(&folder.cluster().name)));
-    processes.find(folder, names).map_err(io_error("find processes"))?;
-    let held = local.folder.cluster();
-    if held.spec.bootstrap.srv.as_ref().is_some_and(|srv| srv.own.is_some()) {
-        let records = Records::open(local.folder.members(), &held.name, local.addressing());
+    processes.adopt(folder, names).map_err(io_error("find processes"))?;
+    let stored = local.folder.cluster();
+    if stored.spec.bootstrap.srv.as_ref().is_some_and(|srv| srv.own.is_some()) {
+        let records = Records::open(local.folder.members(), &stored.name, local.addressing());
         tokio::spawn(records.await.map_err(io_error("serve the SRV records"))?.serve());
     }
     let reconciler = Reconciler::new(local, LeaderLease::Unbounded);
-    tell_problem(&mut screen, &document);
-    let mut teller = Teller::default();
+    print_problem(&mut screen, &document);
+    let mut printed = Printed::default();
     loop {
-        // A pass waits for members; whoever ends the program does not wait for them.
+        // A reconcile can wait for members, so a signal interrupts it.
         let wait = tokio::select! {
             biased;
             () = signals.next() => break,
-            wait = reconcile(&reconciler, &document, &mut screen, &mut teller) => wait,
+            wait = reconcile(&reconciler, &document, &mut screen, &mut printed) => wait,
         };
-        if wait_for_news(&processes, &document, &mut signals, wait).await {
+        if wait_for_change(&processes, &document, &mut signals, wait).await {
             break;
         }
         if document.changed() {
@@ -116,53 +115,54 @@ pub(crate) async fn run_from_port(options: Options, first_port: u16) -> Result<(
     Ok(())
 }
 
-/// Returns when no member's process is left.
+/// Stops all processes, and waits for them to exit.
 async fn stop(processes: &Processes, local: &Local, signals: &mut Signals, screen: &mut Screen) {
     screen.clear();
     let note = "stopping the members; press Ctrl-C again to kill them".to_owned();
-    screen.say(&Event { warning: false, reason: "Stopping".to_owned(), note });
+    screen.print_event(&Event { warning: false, reason: "Stopping".to_owned(), note });
     let leader = local.status.lock().leader.clone();
     let killed = tokio::select! {
         () = processes.stop_all(leader.as_deref()) => false,
         () = signals.next() => true,
-        () = tokio::time::sleep(STOP_WITHIN) => true,
+        () = tokio::time::sleep(STOP_TIMEOUT) => true,
     };
     if killed {
         processes.kill_all().await;
     }
     if let Err(error) = shell::update(local) {
-        screen.say(&warning("Failed", format!("cannot remove leader.pid: {error}")));
+        screen.print_event(&warning("Failed", format!("cannot remove leader.pid: {error}")));
     }
     let how = if killed { "were killed" } else { "have stopped" };
     let note = format!("all members {how}; their data is kept, run the same command to resume");
-    screen.say(&Event { warning: false, reason: "Stopped".to_owned(), note });
+    screen.print_event(&Event { warning: false, reason: "Stopped".to_owned(), note });
 }
 
-/// What was said already, so that it is said once.
+/// Remembers what has been printed, so that each message appears once.
 #[derive(Default)]
-struct Teller {
-    began: bool,
+struct Printed {
+    has_started: bool,
     has_suggested: bool,
     failure: Option<String>,
 }
 
-impl Teller {
-    /// At the start where the cluster stands, if nothing else is said.
+impl Printed {
+    /// After the first reconcile, returns the Ready condition as an event, unless the report has its own event.
     fn at_start(&mut self, report: &Report) -> Option<Event> {
-        let first = !std::mem::replace(&mut self.began, true) && report.event.is_none();
-        let held = report.status.conditions.iter().find(|held| held.kind == ConditionType::Ready)?;
-        first.then(|| Event {
-            warning: held.status != ConditionStatus::True,
-            reason: format!("{:?}", held.reason),
-            note: held.message.clone(),
+        let is_first = !std::mem::replace(&mut self.has_started, true) && report.event.is_none();
+        let ready =
+            report.status.conditions.iter().find(|condition| condition.kind == ConditionType::Ready)?;
+        is_first.then(|| Event {
+            warning: ready.status != ConditionStatus::True,
+            reason: format!("{:?}", ready.reason),
+            note: ready.message.clone(),
         })
     }
 
-    /// A failure, unless it is the one of the pass before.
+    /// Returns a warning, unless the previous reconcile failed in the same way.
     fn failed(&mut self, failure: Option<String>) -> Option<Event> {
-        let news = failure.clone().filter(|text| self.failure.as_ref() != Some(text));
+        let new_failure = failure.clone().filter(|text| self.failure.as_ref() != Some(text));
         self.failure = failure;
-        news.map(|note| warning("Failed", note))
+        new_failure.map(|note| warning("Failed", note))
     }
 }
 
@@ -170,47 +170,48 @@ async fn reconcile(
     reconciler: &Reconciler<Local>,
     document: &Document,
     screen: &mut Screen,
-    teller: &mut Teller,
+    printed: &mut Printed,
 ) -> Duration {
     let local = &reconciler.platform;
-    let mut passing = std::pin::pin!(reconciler.reconcile());
-    // A step may take long, and is told before it is performed.
-    let passed = loop {
+    let mut running = std::pin::pin!(reconciler.reconcile());
+    // A step can take long, so it is shown as soon as it is published.
+    let outcome = loop {
         tokio::select! {
             biased;
-            passed = &mut passing => break passed,
+            outcome = &mut running => break outcome,
             () = local.published.notified() => show(local, document, screen),
         }
     };
     show(local, document, screen);
-    match passed {
+    match outcome {
         Ok(reconcile) => {
             let failure = reconcile.failure.as_ref().map(|failure| chain(failure));
-            let unwritten =
+            let write_error =
                 shell::update(local).err().map(|error| format!("cannot write env.sh or leader.pid: {error}"));
             let is_running = reconcile.report.status.phase == Some(kvorum_api::Phase::Running);
             let suggestion = (is_running
                 && screen.terminal
-                && !std::mem::replace(&mut teller.has_suggested, true))
+                && !std::mem::replace(&mut printed.has_suggested, true))
             .then(|| Event {
                 warning: false,
                 reason: "Try next".to_owned(),
                 note: shell::suggestion(local, document.path()),
             });
-            let news = [teller.at_start(&reconcile.report), teller.failed(failure.or(unwritten)), suggestion];
-            news.iter().flatten().for_each(|event| screen.say(event));
+            let events =
+                [printed.at_start(&reconcile.report), printed.failed(failure.or(write_error)), suggestion];
+            events.iter().flatten().for_each(|event| screen.print_event(event));
             reconcile.check_again_after.min(CHECK_AGAIN_MAX)
         }
         Err(error) => {
-            teller.failed(Some(chain(&error))).iter().for_each(|event| screen.say(event));
-            AFTER_ERROR
+            printed.failed(Some(chain(&error))).iter().for_each(|event| screen.print_event(event));
+            RETRY_DELAY
         }
     }
 }
 
 fn show(local: &Local, document: &Document, screen: &mut Screen) {
-    let news = std::mem::take(&mut *local.news.lock());
-    news.iter().for_each(|event| screen.say(event));
+    let events = std::mem::take(&mut *local.events.lock());
+    events.iter().for_each(|event| screen.print_event(event));
     screen.show(&View {
         name: &local.folder.cluster().name,
         status: &local.status.lock(),
@@ -223,8 +224,8 @@ fn warning(reason: &str, note: String) -> Event {
     Event { warning: true, reason: reason.to_owned(), note }
 }
 
-/// Whether it is time to stop.
-async fn wait_for_news(
+/// Waits until the next reconcile is due. Returns true if a signal asks the operator to stop.
+async fn wait_for_change(
     processes: &Processes,
     document: &Document,
     signals: &mut Signals,
@@ -241,29 +242,29 @@ async fn wait_for_news(
 
 async fn edited(document: &Document) {
     while !document.changed() {
-        tokio::time::sleep(DOCUMENT_EVERY).await;
+        tokio::time::sleep(MANIFEST_POLL_INTERVAL).await;
     }
 }
 
-/// The cluster of the folder goes on with the spec that it last accepted, whatever is wrong with
-/// the document now; a new one needs a good document.
+/// Opens or creates the cluster. If the manifest is invalid, an existing cluster keeps its last accepted spec, and a new
+/// one is not created.
 fn open(options: &Options, first_port: u16) -> Result<(Document, Local), Error> {
     let folder = std::path::absolute(&options.folder).map_err(io_error("resolve the directory"))?;
-    let at = folder.display().to_string();
+    let shown_path = folder.display().to_string();
     let mut document = Document::new(&options.document);
-    let held = Folder::read(&folder).map_err(io_error(format!("read {at}")))?;
-    let status = Folder::read_status(&folder).map_err(io_error(format!("read {at}")))?;
-    let read = document.read(held.as_ref().map(|held| (held.name.as_str(), &held.spec)), &status);
-    let (cluster, ports) = match (held, read) {
-        (Some(held), Ok(cluster)) if !differs(&cluster, &held) => (held, None),
-        (Some(held), Ok(cluster)) => {
-            let asks = asks(&cluster);
-            (Cluster { spec: cluster.spec, asks, generation: held.generation + 1, ..held }, None)
+    let stored = Folder::read(&folder).map_err(io_error(format!("read {shown_path}")))?;
+    let status = Folder::read_status(&folder).map_err(io_error(format!("read {shown_path}")))?;
+    let read = document.read(stored.as_ref().map(|stored| (stored.name.as_str(), &stored.spec)), &status);
+    let (cluster, ports) = match (stored, read) {
+        (Some(stored), Ok(cluster)) if !differs(&cluster, &stored) => (stored, None),
+        (Some(stored), Ok(cluster)) => {
+            let asks = own_annotations(&cluster);
+            (Cluster { spec: cluster.spec, asks, generation: stored.generation + 1, ..stored }, None)
         }
-        (Some(held), Err(_)) => (held, None),
+        (Some(stored), Err(_)) => (stored, None),
         (None, Ok(cluster)) => {
             let (base_port, claim) = free_base_port(first_port).map_err(io_error("find free ports"))?;
-            (found(cluster, base_port), Some(claim))
+            (new_cluster(cluster, base_port), Some(claim))
         }
         (None, Err(invalid)) => {
             let path = options.document.display().to_string();
@@ -271,13 +272,13 @@ fn open(options: &Options, first_port: u16) -> Result<(Document, Local), Error> 
         }
     };
     let folder = open_folder(&folder, cluster, ports)?;
-    let status = folder.status().map_err(io_error(format!("read the status in {at}")))?;
+    let status = folder.status().map_err(io_error(format!("read the status in {shown_path}")))?;
     let local = Local {
         folder,
         server: options.server.clone(),
         ctl: options.server.with_file_name("kvorumctl"),
         processes: Processes::default(),
-        news: Default::default(),
+        events: Default::default(),
         published: Default::default(),
         status: parking_lot::Mutex::new(status),
     };
@@ -285,16 +286,16 @@ fn open(options: &Options, first_port: u16) -> Result<(Document, Local), Error> 
 }
 
 fn open_folder(path: &Path, cluster: Cluster, ports: Option<File>) -> Result<Folder, Error> {
-    let at = path.display().to_string();
+    let shown_path = path.display().to_string();
     Folder::open(path, cluster, ports).map_err(|error| match error.kind() {
-        io::ErrorKind::WouldBlock => Error::InUse { path: at },
+        io::ErrorKind::WouldBlock => Error::InUse { path: shown_path },
         io::ErrorKind::AddrInUse => Error::PortsInUse { ports: error.to_string() },
-        _ => Error::Io { doing: format!("open {at}"), source: error },
+        _ => Error::Io { doing: format!("open {shown_path}"), source: error },
     })
 }
 
-fn found(cluster: KvorumCluster, base_port: u16) -> Cluster {
-    let asks = asks(&cluster);
+fn new_cluster(cluster: KvorumCluster, base_port: u16) -> Cluster {
+    let asks = own_annotations(&cluster);
     Cluster {
         name: cluster.metadata.name.unwrap_or_default(),
         uid: format!("{:032x}", rand::rng().random::<u128>()),
@@ -306,34 +307,34 @@ fn found(cluster: KvorumCluster, base_port: u16) -> Cluster {
 }
 
 fn reread(local: &Local, document: &mut Document, screen: &mut Screen) {
-    let held = local.folder.cluster();
+    let stored = local.folder.cluster();
     let status = local.status.lock().clone();
-    if let Ok(cluster) = document.read(Some((&held.name, &held.spec)), &status)
-        && differs(&cluster, &held)
-        && let Err(error) = local.folder.accept(cluster.spec.clone(), asks(&cluster))
+    if let Ok(cluster) = document.read(Some((&stored.name, &stored.spec)), &status)
+        && differs(&cluster, &stored)
+        && let Err(error) = local.folder.accept(cluster.spec.clone(), own_annotations(&cluster))
     {
-        screen.say(&warning("Failed", format!("cannot save the spec: {error}")));
+        screen.print_event(&warning("Failed", format!("cannot save the spec: {error}")));
     }
-    tell_problem(screen, document);
+    print_problem(screen, document);
 }
 
-fn differs(document: &KvorumCluster, held: &Cluster) -> bool {
-    document.spec != held.spec || asks(document) != held.asks
+fn differs(document: &KvorumCluster, stored: &Cluster) -> bool {
+    document.spec != stored.spec || own_annotations(document) != stored.asks
 }
 
-/// What the document asks for by annotations of ours.
-fn asks(document: &KvorumCluster) -> BTreeMap<String, String> {
-    let ours = |annotation: &str| annotation.split_once('/').is_some_and(|(prefix, _)| prefix == GROUP);
+/// Returns the manifest's `kvorum.dev/` annotations.
+fn own_annotations(document: &KvorumCluster) -> BTreeMap<String, String> {
+    let is_own = |annotation: &str| annotation.split_once('/').is_some_and(|(prefix, _)| prefix == GROUP);
     let all = document.metadata.annotations.iter().flatten();
-    all.filter(|(annotation, _)| ours(annotation))
-        .map(|(at, value)| (at.clone(), value.trim().to_owned()))
+    all.filter(|(annotation, _)| is_own(annotation))
+        .map(|(key, value)| (key.clone(), value.trim().to_owned()))
         .collect()
 }
 
-fn tell_problem(screen: &mut Screen, document: &Document) {
+fn print_problem(screen: &mut Screen, document: &Document) {
     if let Some(problem) = &document.problem {
         let note = format!("ignoring changes to {}: {problem}", document.path().display());
-        screen.say(&warning("Refused", note));
+        screen.print_event(&warning("Refused", note));
     }
 }
 

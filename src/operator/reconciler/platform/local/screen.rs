@@ -1,8 +1,8 @@
-//! What whoever started the program sees: on a terminal a table that is drawn over itself, with
-//! the history of steps above it; otherwise one line for each step.
+//! The output of the local platform. A terminal shows a table that is redrawn in place, below the history of steps. Any
+//! other output gets one line for each step.
 //!
-//! A frame is one write: lines are written over the old ones and what is left is cleared after
-//! them, so nothing flickers, and nothing is torn by what is written beside it.
+//! A frame is one write, which overwrites the old lines and then clears the rest. So the table does not flicker, and
+//! other output cannot split it.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -11,35 +11,35 @@ use kvorum_planner::names::{Addressing, MemberName};
 
 use crate::platform::Event;
 
-/// A terminal that does not tell its size is taken for this one.
-const SIZE: Size = Size { columns: 80, rows: 24 };
+/// The size to assume if the terminal reports none.
+const DEFAULT_SIZE: Size = Size { columns: 80, rows: 24 };
 
-/// Narrower than this no table can be read.
+/// A narrower table would be unreadable.
 const COLUMNS_MIN: usize = 40;
 
-/// Terminals that know it show what stands between the two at once; others ignore it.
+/// Synchronized output: a terminal shows everything between these two sequences at once, or ignores them.
 const FRAME_BEGINS: &str = "\x1b[?2026h";
 const FRAME_ENDS: &str = "\x1b[?2026l";
 
-/// Characters of a terminal.
+/// The size of a terminal, in characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Size {
     columns: usize,
     rows: usize,
 }
 
-/// What the table is made of.
+/// The contents of the table.
 pub(super) struct View<'a> {
     pub(super) name: &'a str,
     pub(super) status: &'a KvorumClusterStatus,
     pub(super) addressing: &'a Addressing,
-    /// Why the document is not followed.
+    /// Why the manifest is being ignored.
     pub(super) problem: Option<&'a str>,
 }
 
 pub(super) struct Screen {
     pub(super) terminal: bool,
-    /// Lines of the table that stand there now, to be drawn over.
+    /// The number of table lines on the screen, which the next frame overwrites.
     drawn: usize,
     table: Vec<String>,
     /// The client URLs that were printed last. A terminal shows them in the table instead.
@@ -51,8 +51,8 @@ impl Screen {
         Self { terminal: io::stdout().is_terminal(), drawn: 0, table: Vec::new(), endpoints: Vec::new() }
     }
 
-    /// A line of history, which stays.
-    pub(super) fn say(&mut self, event: &Event) {
+    /// Prints an event in the history above the table.
+    pub(super) fn print_event(&mut self, event: &Event) {
         let time = jiff::Zoned::now().strftime("%H:%M:%S");
         let sign = if event.warning { "!" } else { " " };
         // Scripts read the released reasons.
@@ -71,7 +71,7 @@ impl Screen {
         if !self.terminal {
             if !view.status.endpoints.is_empty() && self.endpoints != view.status.endpoints {
                 self.endpoints.clone_from(&view.status.endpoints);
-                self.say(&Event {
+                self.print_event(&Event {
                     warning: false,
                     reason: "Endpoints".to_owned(),
                     note: self.endpoints.join(","),
@@ -81,22 +81,22 @@ impl Screen {
         }
         let size = size();
         let mut table = table(view, size.columns);
-        // What does not fit could not be drawn over.
+        // Lines that scroll off the screen could not be overwritten.
         table.truncate(size.rows.saturating_sub(1));
         if table != self.table {
             self.frame(&[], table);
         }
     }
 
-    /// The table goes; the history stays.
+    /// Erases the table, and keeps the history.
     pub(super) fn clear(&mut self) {
         self.frame(&[], Vec::new());
     }
 
-    /// History, and the table below it, in place of the table that stands there.
+    /// Replaces the current table with new history lines and a new table below them.
     fn frame(&mut self, history: &[String], table: Vec<String>) {
         let text = match self.terminal {
-            true => over(self.drawn, history, &table),
+            true => overwrite(self.drawn, history, &table),
             false => history.iter().map(|line| format!("{line}\n")).collect(),
         };
         let mut out = io::stdout().lock();
@@ -107,9 +107,9 @@ impl Screen {
     }
 }
 
-/// One write that puts these lines over the last `drawn` ones. The cursor may stand anywhere in its
-/// line: a terminal shows `^C` where it is typed.
-fn over(drawn: usize, history: &[String], table: &[String]) -> String {
+/// Returns the text that overwrites the last `drawn` lines. The cursor may be in any column, because a terminal echoes
+/// `^C`.
+fn overwrite(drawn: usize, history: &[String], table: &[String]) -> String {
     let up = if drawn > 0 { format!("\x1b[{drawn}A") } else { String::new() };
     let lines: String = history.iter().chain(table).map(|line| format!("{line}\x1b[K\n")).collect();
     format!("{FRAME_BEGINS}\r{up}{lines}\x1b[J{FRAME_ENDS}")
@@ -125,9 +125,10 @@ fn plain_label(reason: &str) -> &str {
 }
 
 fn size() -> Size {
-    let status = rustix::termios::tcgetwinsize(io::stdout()).ok();
-    let status = status.filter(|size| size.ws_col > 0 && size.ws_row > 0);
-    let size = status.map_or(SIZE, |size| Size { columns: size.ws_col.into(), rows: size.ws_row.into() });
+    let reported = rustix::termios::tcgetwinsize(io::stdout()).ok();
+    let reported = reported.filter(|size| size.ws_col > 0 && size.ws_row > 0);
+    let size =
+        reported.map_or(DEFAULT_SIZE, |size| Size { columns: size.ws_col.into(), rows: size.ws_row.into() });
     Size { columns: size.columns.max(COLUMNS_MIN), ..size }
 }
 
@@ -139,9 +140,9 @@ fn table(view: &View<'_>, columns: usize) -> Vec<String> {
     let operation = status.operation.as_ref();
     let doing = operation.map_or("idle", |operation| &operation.step);
     lines.extend(hanging("Step   ", doing, columns));
-    let ready = status.conditions.iter().find(|held| held.kind == ConditionType::Ready);
-    let why = operation.map(|operation| &operation.reason).or(ready.map(|held| &held.message));
-    lines.extend(why.into_iter().flat_map(|why| hanging("Reason ", why, columns)));
+    let ready = status.conditions.iter().find(|condition| condition.kind == ConditionType::Ready);
+    let reason = operation.map(|operation| &operation.reason).or(ready.map(|condition| &condition.message));
+    lines.extend(reason.into_iter().flat_map(|reason| hanging("Reason ", reason, columns)));
     let until = operation.and_then(|operation| operation.waiting_on.as_ref());
     lines.extend(until.into_iter().flat_map(|until| hanging("Until  ", until, columns)));
     let problem = problem.map(|problem| format!("ignoring changes to the manifest: {problem}"));
@@ -157,14 +158,14 @@ fn headline(name: &str, status: &KvorumClusterStatus) -> String {
     format!("{name}: {phase}, {members} members{version}{id}")
 }
 
-/// The members, in columns as wide as what stands in them; names that are too long lose their
-/// beginning, which is the cluster's name.
+/// Formats the members in aligned columns. A name that is too long loses its beginning, which is the cluster's name.
 fn rows(cluster: &str, status: &KvorumClusterStatus, addressing: &Addressing, columns: usize) -> Vec<String> {
     let header = ["MEMBER", "ROLE", "STATE", "ENDPOINT"].map(str::to_owned);
     let members = status.members.iter().map(|member| row(cluster, status, member, addressing));
     let rows: Vec<_> = std::iter::once(header).chain(members).collect();
-    let mut widths: [usize; 4] =
-        std::array::from_fn(|at| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or_default());
+    let mut widths: [usize; 4] = std::array::from_fn(|index| {
+        rows.iter().map(|row| row[index].chars().count()).max().unwrap_or_default()
+    });
     let all = widths.iter().sum::<usize>() + 2 * widths.len();
     widths[0] -= (all + 1).saturating_sub(columns).min(widths[0] - 1);
     let line = |row: &[String; 4]| {
@@ -209,7 +210,7 @@ fn row(
     ]
 }
 
-/// The last `width` characters, with a sign that there were more.
+/// Shortens the text to `width` characters by replacing its beginning with an ellipsis.
 fn tail(text: &str, width: usize) -> String {
     let count = text.chars().count();
     if count <= width {
@@ -218,8 +219,8 @@ fn tail(text: &str, width: usize) -> String {
     std::iter::once('…').chain(text.chars().skip(count + 1 - width)).collect()
 }
 
-/// The text below and beside its head, in lines shorter than `columns`: in the last column terminals
-/// differ.
+/// Wraps the text with a hanging indent after `head`. Lines are shorter than `columns`, because terminals differ in how
+/// they treat the last column.
 fn hanging(head: &str, text: &str, columns: usize) -> Vec<String> {
     let indent = head.chars().count();
     let room = columns.saturating_sub(indent + 1).max(1);
@@ -227,7 +228,8 @@ fn hanging(head: &str, text: &str, columns: usize) -> Vec<String> {
         let letters: Vec<char> = word.chars().collect();
         letters.chunks(room).map(String::from_iter).collect::<Vec<_>>()
     };
-    let (mut lines, mut line) = (Vec::new(), String::new());
+    let mut lines = Vec::new();
+    let mut line = String::new();
     for part in join_commands(&words(text), room).iter().flat_map(cut) {
         let needed = line.chars().count() + 1 + part.chars().count();
         if !line.is_empty() && needed > room {
@@ -239,11 +241,11 @@ fn hanging(head: &str, text: &str, columns: usize) -> Vec<String> {
         line.push_str(&part);
     }
     lines.push(line);
-    let beside = |(at, line): (usize, String)| match at {
+    let indent_line = |(index, line): (usize, String)| match index {
         0 => format!("{head}{line}").trim_end().to_owned(),
         _ => format!("{:indent$}{line}", ""),
     };
-    lines.into_iter().enumerate().map(beside).collect()
+    lines.into_iter().enumerate().map(indent_line).collect()
 }
 
 /// Keeps a command in backticks on one line if it fits, so that it can be copied.
@@ -260,7 +262,7 @@ fn join_commands(words: &[String], room: usize) -> Vec<String> {
     words.split_inclusive(ends_group).flat_map(join).collect()
 }
 
-/// What comes from documents and programs may hold anything; a terminal obeys some of it.
+/// Splits the text into words without control characters, because a terminal would interpret those.
 fn words(text: &str) -> Vec<String> {
     let plain = text.split_whitespace().map(|word| word.chars().filter(|c| !c.is_control()).collect());
     plain.filter(|word: &String| !word.is_empty()).collect()
@@ -320,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_says_what_is_done_and_why() {
+    fn the_table_shows_the_step_and_its_reason() {
         let expected = "
 db: Changing, 3/5 members, etcd API 3.7.3, cluster 9319eea9827e0f3a
   MEMBER  ROLE      STATE        ENDPOINT
@@ -347,9 +349,9 @@ Reason the cluster has 3 members, spec.replicas is 5";
     #[test]
     fn a_frame_is_drawn_over_the_last_one() {
         let lines = ["a".to_owned(), "b".to_owned()];
-        assert_eq!(over(0, &[], &lines[..1]), "\x1b[?2026h\ra\x1b[K\n\x1b[J\x1b[?2026l");
+        assert_eq!(overwrite(0, &[], &lines[..1]), "\x1b[?2026h\ra\x1b[K\n\x1b[J\x1b[?2026l");
         assert_eq!(
-            over(1, &lines[..1], &lines[1..]),
+            overwrite(1, &lines[..1], &lines[1..]),
             "\x1b[?2026h\r\x1b[1Aa\x1b[K\nb\x1b[K\n\x1b[J\x1b[?2026l"
         );
     }
