@@ -18,12 +18,12 @@ use std::time::Instant;
 use kvorum_api::{OnDrain, RecoveryPolicy};
 
 use self::moves::Span;
-use self::search::{Exploration, Ways};
+use self::search::{Exploration, Paths};
 use super::model::World;
 use crate::reason::WaitingOn;
 use crate::step::Plan;
 
-/// What may still happen to a world.
+/// How many more faults, edits and races may happen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Budget {
     faults: u8,
@@ -31,25 +31,25 @@ struct Budget {
     races: u8,
 }
 
-/// What is explored: nothing else happens.
+/// The limits of an exploration.
 #[derive(Clone, Copy)]
 struct Bounds {
     scope: Scope,
-    most: Budget,
+    max: Budget,
 }
 
-/// Whom faults hit.
+/// What the faults affect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Scope {
-    /// Members and disks, as long as the others can decide without whom they hit.
-    Spared,
-    /// Nodes and processes, with the same bound.
+    /// Members and volumes, as long as the other members keep a quorum.
+    Members,
+    /// Nodes and Pods, with the same bound.
     Nodes,
-    /// Pods and nodes of a site with zones and scarce room, with the same bound. No data is lost.
+    /// Pods and nodes of a site with zones and little capacity, with the same bound. No data is lost.
     Site,
-    /// Members, disks, nodes and links, whoever is left; whoever is merely away may come back at any time, and
-    /// clients write all the while. What befalls the operator counts as a race.
-    Lost,
+    /// Members, volumes, nodes and connections, even if quorum is lost. An unreachable member may return at any time,
+    /// and clients keep writing. A fault of the operator counts as a race.
+    QuorumLoss,
 }
 
 impl Budget {
@@ -59,48 +59,52 @@ impl Budget {
         usize::from(self.faults + self.edits + self.races)
     }
 
-    fn all(most: Budget) -> impl Iterator<Item = Budget> {
-        (0..=most.faults).flat_map(move |faults| {
-            (0..=most.edits)
-                .flat_map(move |edits| (0..=most.races).map(move |races| Budget { faults, edits, races }))
+    fn all(max: Budget) -> impl Iterator<Item = Budget> {
+        (0..=max.faults).flat_map(move |faults| {
+            (0..=max.edits)
+                .flat_map(move |edits| (0..=max.races).map(move |races| Budget { faults, edits, races }))
         })
     }
 
-    fn is_within(self, most: Budget) -> bool {
-        self.faults <= most.faults && self.edits <= most.edits && self.races <= most.races
+    fn is_within(self, max: Budget) -> bool {
+        self.faults <= max.faults && self.edits <= max.edits && self.races <= max.races
     }
 
-    /// One of at most thirty-two, of which `most` is the greatest.
-    fn bit(self, most: Budget) -> u32 {
-        let at = (self.faults * (most.edits + 1) + self.edits) * (most.races + 1) + self.races;
+    /// Returns this budget's bit in a set of the budgets up to `max`. There can be at most 32 of them.
+    fn bit(self, max: Budget) -> u32 {
+        let at = (self.faults * (max.edits + 1) + self.edits) * (max.races + 1) + self.races;
         1 << at
     }
 
-    /// Budgets with which no more may happen.
-    fn covers(self, most: Budget) -> u32 {
-        Budget::all(most).filter(|less| less.is_within(self)).fold(0, |all, less| all | less.bit(most))
+    /// Returns the set of budgets that allow at most as much as this one.
+    fn covers(self, max: Budget) -> u32 {
+        Budget::all(max).filter(|less| less.is_within(self)).fold(0, |all, less| all | less.bit(max))
     }
 
-    /// Budgets with which at least as much may happen.
-    fn is_covered_by(self, most: Budget) -> u32 {
-        Budget::all(most).filter(|more| self.is_within(*more)).fold(0, |all, more| all | more.bit(most))
+    /// Returns the set of budgets that allow at least as much as this one.
+    fn is_covered_by(self, max: Budget) -> u32 {
+        Budget::all(max).filter(|more| self.is_within(*more)).fold(0, |all, more| all | more.bit(max))
     }
 }
 
 impl Scope {
-    /// What a world is to be from which nothing goes on by itself.
+    /// Checks a world that makes no more progress on its own.
     fn assert_at_rest(self, world: &World, plan: &Plan) {
         match self {
             Scope::Site => world.assert_no_worse(),
             _ if world.can_be_mended() => world.assert_as_specified(),
-            Scope::Spared | Scope::Nodes if !world.list.is_empty() => {}
-            // People have done all that a recovery asked them for.
-            Scope::Lost if world.status.cluster_id.is_some() => {
-                panic!("it does not serve, but {}: {:?}", plan.reason, plan.waiting_on)
+            Scope::Members | Scope::Nodes if !world.list.is_empty() => {}
+            // The user has done everything that the recovery asked for.
+            Scope::QuorumLoss if world.status.cluster_id.is_some() => {
+                panic!("the cluster does not serve, and the plan is {}: {:?}", plan.reason, plan.waiting_on)
             }
-            Scope::Spared | Scope::Nodes | Scope::Lost => {
-                let asks = matches!(plan.waiting_on, Some(WaitingOn::Person { .. }));
-                assert!(asks, "nobody is told what to do, but {}: {:?}", plan.reason, plan.waiting_on);
+            Scope::Members | Scope::Nodes | Scope::QuorumLoss => {
+                let asks_user = matches!(plan.waiting_on, Some(WaitingOn::Person { .. }));
+                assert!(
+                    asks_user,
+                    "the user gets no advice, and the plan is {}: {:?}",
+                    plan.reason, plan.waiting_on
+                );
             }
         }
     }
@@ -110,7 +114,7 @@ fn explore(replicas: i32, scope: Scope, budget: Budget) {
     explore_from(World::new(replicas), scope, budget);
 }
 
-/// As it was when nobody had lost anything, and nothing is waited for any more.
+/// Returns a healthy cluster in which every timeout has expired.
 fn settled(replicas: i32) -> World {
     let mut world = World::settled(replicas);
     world.wait(Span::Hours.seconds());
@@ -127,42 +131,44 @@ fn watched(mut world: World) -> World {
 /// Reduces the state space further than [`watched`]: the order of members is ignored, and clients stop writing after
 /// the last fault.
 fn coarse(mut world: World) -> World {
-    (world.has_no_order, world.falls_silent) = (true, true);
+    (world.ignores_order, world.stops_writes_after_faults) = (true, true);
     watched(world)
 }
 
 fn explore_from(world: World, scope: Scope, budget: Budget) {
-    explore_by(Ways::First, [world], Bounds { scope, most: budget });
+    explore_by(Paths::First, [world], Bounds { scope, max: budget });
 }
 
-/// From all of these, which meet what comes of each other. They are equal but for what has happened.
-fn explore_by<const N: usize>(ways: Ways, mut worlds: [World; N], bounds: Bounds) {
+/// Explores from all `worlds` in one search, so that they share states. They must differ only in what has happened.
+fn explore_by<const N: usize>(paths: Paths, mut worlds: [World; N], bounds: Bounds) {
     for world in &mut worlds {
-        world.stand_still();
+        world.freeze_clock();
         world.spec.replacement.max_per_hour = 2;
-        // Minutes that go by never add up to it, and hours are more: no more is told apart, see `key`.
+        // Short waits never add up to this timeout, and `Span::Hours` exceeds it. The key distinguishes no more than that.
         world.spec.replacement.unhealthy_after_seconds = 3_600;
     }
     let spec = worlds[0].spec.clone();
-    let (replicas, policy, began) = (spec.replicas, spec.recovery.policy, Instant::now());
-    let exploration = Exploration::of(worlds, bounds, ways);
+    let replicas = spec.replicas;
+    let policy = spec.recovery.policy;
+    let start = Instant::now();
+    let exploration = Exploration::of(worlds, bounds, paths);
     exploration.assert_no_cycle();
     // Writes to stderr directly, so that passing tests also report their size.
     let _ = writeln!(
         std::io::stderr(),
         "{replicas} members, {:?}, {policy:?}, {:?}: {} worlds, {} transitions, {} s",
         bounds.scope,
-        bounds.most,
+        bounds.max,
         exploration.worlds(),
         exploration.transitions,
-        began.elapsed().as_secs()
+        start.elapsed().as_secs()
     );
 }
 
 /// Expands a state along every path to it, to check that states with equal keys behave the same.
 /// The other explorations rely on that to expand each state only once.
 fn check_state_keys(world: World, scope: Scope, budget: Budget) {
-    explore_by(Ways::Every, [world], Bounds { scope, most: budget });
+    explore_by(Paths::Every, [world], Bounds { scope, max: budget });
 }
 
 /// Cordons, drains and loses the nodes of a three-member cluster.
@@ -174,7 +180,7 @@ fn explore_nodes(on_drain: OnDrain, budget: Budget) {
 
 /// Lets the cluster lose quorum under writes. Quorum may return, or be recovered according to `policy`.
 fn explore_quorum_loss(replicas: i32, policy: RecoveryPolicy, budget: Budget) {
-    explore_from(under_writes(replicas, policy), Scope::Lost, budget);
+    explore_from(under_writes(replicas, policy), Scope::QuorumLoss, budget);
 }
 
 fn under_writes(replicas: i32, policy: RecoveryPolicy) -> World {
@@ -193,37 +199,37 @@ const TWO_FAULTS_RACE: Budget = Budget { faults: 2, edits: 0, races: 1 };
 
 #[test]
 fn one_member() {
-    explore(1, Scope::Spared, TWO_FAULTS_RACE);
+    explore(1, Scope::Members, TWO_FAULTS_RACE);
 }
 
 #[test]
 fn one_member_with_an_edit() {
-    explore(1, Scope::Spared, FAULT_EDIT_RACE);
+    explore(1, Scope::Members, FAULT_EDIT_RACE);
 }
 
 #[test]
 fn two_members() {
-    explore(2, Scope::Spared, TWO_FAULTS_RACE);
+    explore(2, Scope::Members, TWO_FAULTS_RACE);
 }
 
 #[test]
 fn two_members_with_an_edit() {
-    explore(2, Scope::Spared, FAULT_EDIT);
+    explore(2, Scope::Members, FAULT_EDIT);
 }
 
 #[test]
 fn three_members_with_a_race() {
-    explore(3, Scope::Spared, FAULT_RACE);
+    explore(3, Scope::Members, FAULT_RACE);
 }
 
 #[test]
 fn five_members() {
-    explore(5, Scope::Spared, FAULT_RACE);
+    explore(5, Scope::Members, FAULT_RACE);
 }
 
 #[test]
 fn state_keys_of_three_members() {
-    check_state_keys(World::new(3), Scope::Spared, FAULT_RACE);
+    check_state_keys(World::new(3), Scope::Members, FAULT_RACE);
 }
 
 #[test]
@@ -251,6 +257,6 @@ fn recreated_on_some_of_its_volumes() {
     for fates in ["kkl", "kll", "hkl"] {
         let mut world = under_writes(3, RecoveryPolicy::Automatic);
         world.recreate(fates);
-        explore_from(world, Scope::Lost, Budget { faults: 0, edits: 0, races: 1 });
+        explore_from(world, Scope::QuorumLoss, Budget { faults: 0, edits: 0, races: 1 });
     }
 }

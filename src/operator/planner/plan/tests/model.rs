@@ -1,11 +1,11 @@
-//! A model of everything around the planner: platform, disks, servers. Servers obey the rules of
-//! strict reconfiguration; the model asserts, at every step, what must never happen.
+//! A model of the planner's environment: the platform, the volumes and the servers. The servers enforce strict
+//! reconfiguration checks, and the model asserts its invariants at every step.
 
 mod key;
 mod logs;
 mod look;
 mod lost;
-mod mishaps;
+mod faults;
 mod reconcile;
 mod perform;
 mod rest;
@@ -43,13 +43,13 @@ use kvorum_core::types::{ClusterId, MemberId, Release, Term};
 
 pub(super) const CLUSTER: ClusterId = ClusterId(0xc1);
 
-/// As the servers have it, see `membership::rules`.
+/// The servers count a member as settled after this long. See `membership::rules::HEALTH_INTERVAL`.
 const SETTLED_AFTER: SignedDuration = SignedDuration::from_secs(5);
 
-/// The last entry of the leader's log, for ever: load is not what is modelled.
+/// The leader's last log index. It is constant, because the model has no load.
 const LAST: u64 = 50_000;
 
-/// What of the model's world is kept from step to step.
+/// The state of the model.
 #[derive(Clone, PartialEq)]
 pub(super) struct World {
     pub(super) spec: Shared<KvorumClusterSpec>,
@@ -60,52 +60,52 @@ pub(super) struct World {
     pub(super) volumes: Shared<BTreeMap<MemberName, WorldVolume>>,
     pub(super) pods: Shared<BTreeMap<MemberName, WorldPod>>,
     pub(super) cluster: ClusterId,
-    /// So often the list has changed: where in the log it last did.
+    /// The number of membership changes. It stands in for the log index of the last change.
     changes: u64,
-    /// Lists of lives that have ended.
+    /// The member lists of past epochs.
     pub(super) old_lists: Shared<Vec<(Epoch, Vec<Listed>)>>,
-    /// All that clients were told to be kept, and nothing else.
+    /// Exactly the entries that were acknowledged to clients.
     pub(super) log: Log,
-    /// That of the last leader.
+    /// The term of the last leader.
     term: Term,
-    /// Which life of the cluster those are in that are listed.
+    /// The recovery epoch of the listed members.
     pub(super) epoch: Epoch,
-    /// What a person has agreed to.
+    /// The user's confirmations.
     pub(super) confirmed: Confirmed,
-    /// The members as committed; empty until the cluster is formed.
+    /// The committed membership. It is empty until the cluster is bootstrapped.
     pub(super) list: Shared<Vec<Listed>>,
     pub(super) leader: Option<MemberId>,
     /// Learners that have caught up, and every voter.
-    in_step: BTreeSet<MemberId>,
-    /// Since when the others are connected to each member.
+    in_sync: BTreeSet<MemberId>,
+    /// When each member connected to its peers.
     connected_since: BTreeMap<MemberId, jiff::Timestamp>,
     next_id: u64,
-    /// Ordinals whose disks have ever held data.
+    /// The ordinals whose volumes have ever held data.
     used: Shared<BTreeSet<u32>>,
-    /// The ordinal of the member that a person asks to be moved.
+    /// The ordinal of the member that the user has asked to replace.
     pub(super) member_to_replace: Option<u32>,
-    /// Members that are cut off: they run, and nobody hears of them.
+    /// Members that run, but that neither their peers nor the operator can reach.
     pub(super) cut_off: BTreeSet<MemberName>,
-    /// Members that the others hear and the operator does not.
+    /// Members that their peers can reach, but the operator cannot.
     pub(super) out_of_sight: BTreeSet<MemberName>,
-    /// Members that people made and that serve.
+    /// Serving members that were added by hand.
     pub(super) strangers: BTreeSet<MemberId>,
-    /// For how long those that serve have been connected, as they tell; `None`: for as long as it is so.
+    /// The connection age that members report. If `None`, they report the real age.
     pub(super) together_for: Option<Duration>,
-    /// What the leader found when it compared the members' data.
+    /// The result of the leader's comparison of the members' data.
     pub(super) compared: Option<Compared>,
-    /// What members measure between any two of them.
+    /// The round-trip time between any two members.
     pub(super) round_trip: Duration,
-    /// How the node is that a member's disk is bound to; usable where nothing stands.
+    /// The state of the node that each member's volume is bound to. A node without an entry is usable.
     pub(super) nodes: BTreeMap<MemberName, Node>,
     pub(super) site: Option<Site>,
-    /// Why the operator may not see nodes.
+    /// Why the operator cannot read nodes.
     pub(super) nodes_hidden: Option<String>,
     /// Members that never catch up.
     pub(super) slow: BTreeSet<MemberName>,
-    /// Members whose processes do not end, as on a dead node.
+    /// Members whose Pods never finish terminating, as on a dead node.
     pub(super) stuck: BTreeSet<MemberName>,
-    /// Members whose disk is not to be trusted, as they say themselves.
+    /// Members that report corrupt data.
     pub(super) unfit: BTreeSet<MemberName>,
     /// The faults that running members report about their volumes.
     pub(super) volume_faults: BTreeMap<MemberName, VolumeFault>,
@@ -113,57 +113,57 @@ pub(super) struct World {
     pub(super) unreadable: BTreeSet<MemberName>,
     /// The value of the annotation `kvorum.dev/restart`.
     pub(super) restart: Option<String>,
-    /// Of the members in `unfit`, whose log can be read up to some entry, and to which.
+    /// The last readable log index of each member in `unfit` whose log is partly readable.
     pub(super) readable: BTreeMap<MemberName, u64>,
-    /// A process made with these settings never comes to serve: it ends again and again, ...
+    /// A Pod with these settings never serves. By default, it fails repeatedly.
     pub(super) broken: Option<Settings>,
-    /// ... or it runs and says nothing.
+    /// A Pod with the `broken` settings runs, but does not respond.
     pub(super) hangs: bool,
-    /// Or its Pod fits on no node.
+    /// A Pod with the `broken` settings fits on no node.
     pub(super) is_unschedulable: bool,
     /// The disks are so slow that a candidate needs this election timeout.
     pub(super) election_ms_min: i32,
     /// If set, members have PVCs, and no volume is or can become larger than this.
     pub(super) volume_bytes_max: Option<u64>,
     pub(super) used_bytes: i64,
-    /// The release of the processes that are started with these settings.
+    /// The release that Pods with these settings run.
     pub(super) releases: Vec<(Settings, Release)>,
-    /// The oldest that understands what is on the disks.
+    /// The oldest release that can read the data on the volumes.
     pub(super) needs: Release,
     /// The cluster's feature level. Peers refuse a member whose release does not support it.
     pub(super) feature_level: FeatureLevel,
-    /// The release of processes whose settings are not in `releases`.
+    /// The release of Pods whose settings are not in `releases`.
     pub(super) default_release: Release,
-    /// Disks, their lives, and processes, counted.
-    made: u32,
-    /// Lives that have leave to found the cluster, as their members remember.
-    grant: Shared<BTreeSet<String>>,
-    /// Who has registered under which token, and with which disk.
+    /// The last serial number given to a volume, a data directory or a Pod.
+    last_serial: u32,
+    /// The IDs of the data directories whose members have a bootstrap grant in memory.
+    grants: Shared<BTreeSet<String>>,
+    /// For each discovery token, the registered members and the IDs of their data directories.
     pub(super) registered: BTreeMap<String, BTreeMap<MemberName, String>>,
     /// The operator's own discovery service.
     pub(super) service: Option<Service>,
-    /// The number of its process.
-    service_made: u32,
-    /// Members are made one after the other, and not all at once.
+    /// The serial number of the discovery service's Pod.
+    service_serial: u32,
+    /// The platform creates the initial members one by one instead of all at once.
     pub(super) on_one_machine: bool,
-    /// What a discovery service of others says of the token.
+    /// What an external discovery service reports about the token.
     pub(super) token: Option<TokenState>,
-    /// What members say that no waiting helps.
+    /// The permanent bootstrap errors that members report.
     pub(super) refused: BTreeMap<MemberName, (ReasonCode, String)>,
-    /// Something has happened since the operator looked, so that servers may refuse what it asks.
-    overtaken: bool,
+    /// The operator acts on a stale observation, so the servers may reject its requests.
+    is_observation_stale: bool,
     pub(super) now: jiff::Timestamp,
-    /// The operator passes before any time goes by. Since when it misses somebody is not told apart until that is long.
+    /// The operator reconciles before any time passes. The state key then ignores member timers that have just started.
     pub(super) is_watched: bool,
-    /// Worlds in which the same members came in another order are the same.
-    pub(super) has_no_order: bool,
-    /// Clients write until the last fault: who holds what counts only where a majority is lost after that.
-    pub(super) falls_silent: bool,
-    /// By which `now` grows with each pass.
+    /// The state key ignores the order in which the members were created.
+    pub(super) ignores_order: bool,
+    /// Clients stop writing after the last fault, because differences between logs matter only if quorum is lost later.
+    pub(super) stops_writes_after_faults: bool,
+    /// How far each reconcile advances `now`.
     seconds_per_reconcile: i64,
-    /// All that happened, in order, as long as somebody listens.
+    /// Everything that has happened while `is_recorded` was set, in order.
     pub(super) history: Vec<String>,
-    /// What the last pass made known, as long as somebody listens.
+    /// The event of the last reconcile, if `is_recorded` is set.
     pub(super) event: Option<Event>,
     pub(super) is_recorded: bool,
 }
@@ -178,37 +178,37 @@ pub(super) enum VolumeFault {
 
 #[derive(Clone, PartialEq)]
 pub(super) struct WorldVolume {
-    /// Another one under the same name has another number.
-    made: u32,
+    /// Distinguishes it from other objects that have had the same name.
+    serial: u32,
     pub(super) annotations: VolumeAnnotations,
-    /// Whether the PVC has `mark`. A hand-made one does not.
+    /// Whether the PVC has `annotations`. A hand-made one does not.
     pub(super) is_annotated: bool,
     pub(super) requested_bytes: u64,
-    /// The identity that is on it.
+    /// The ID of the member whose data it contains.
     data: Option<MemberId>,
-    /// A wiped disk has another life.
-    life: String,
+    /// Changes when the volume is wiped.
+    directory_id: String,
     epoch: Epoch,
     pub(super) log: Log,
     pub(super) state: VolumeState,
-    /// The node of the site that its volume is on.
+    /// The node of the site that the volume is bound to.
     node: Option<NodeName>,
 }
 
 #[derive(Clone, PartialEq)]
 pub(super) struct WorldPod {
-    /// Another one under the same name has another number.
-    made: u32,
+    /// Distinguishes it from other objects that have had the same name.
+    serial: u32,
     pub(super) state: PodState,
     has_restarted: bool,
     pub(super) created: Option<jiff::Timestamp>,
     pub(super) settings: Settings,
     pub(super) holds: bool,
     token: Option<String>,
-    /// It does not take its token, and runs only to say so.
-    refuses: bool,
+    /// The member has rejected its recovery token, and runs only to report that.
+    has_rejected_token: bool,
     initial_cluster_state: InitialClusterState,
-    way: PeerDiscovery,
+    discovery: PeerDiscovery,
     initial_members: usize,
     /// Its node on the site.
     pub(super) node: Option<NodeName>,
@@ -238,7 +238,7 @@ impl World {
             confirmed: Confirmed::default(),
             list: Shared::default(),
             leader: None,
-            in_step: BTreeSet::new(),
+            in_sync: BTreeSet::new(),
             connected_since: BTreeMap::new(),
             next_id: 1,
             used: Shared::default(),
@@ -269,19 +269,19 @@ impl World {
             needs: Release::default(),
             feature_level: FeatureLevel::BASE,
             default_release: Release::own(),
-            made: 0,
-            grant: Shared::default(),
+            last_serial: 0,
+            grants: Shared::default(),
             registered: BTreeMap::new(),
             service: None,
-            service_made: 0,
+            service_serial: 0,
             on_one_machine: false,
             token: None,
             refused: BTreeMap::new(),
             now: jiff::Timestamp::UNIX_EPOCH,
             is_watched: false,
-            has_no_order: false,
-            falls_silent: false,
-            overtaken: false,
+            ignores_order: false,
+            stops_writes_after_faults: false,
+            is_observation_stale: false,
             seconds_per_reconcile: 1,
             history: Vec::new(),
             event: None,
@@ -289,7 +289,7 @@ impl World {
         }
     }
 
-    /// A cluster of that size at rest.
+    /// Returns a converged cluster of this size.
     pub(super) fn settled(replicas: i32) -> Self {
         let mut world = Self::new(replicas);
         world.settle();
@@ -306,9 +306,9 @@ impl World {
         Addressing::Service { service: "db-members".to_owned(), namespace: "prod".to_owned() }
     }
 
-    // --- what is so ---
+    // --- queries ---
 
-    /// The member that the operator made and that is found there.
+    /// Returns the name in the member's peer URL, or `None` if the operator did not create the member.
     fn name_of(&self, listed: &Listed) -> Option<MemberName> {
         let host = listed.peer_urls[0].split_once("://")?.1.strip_suffix(".db-members.prod.svc:2380")?;
         MemberName::parse("db", host)
@@ -331,7 +331,7 @@ impl World {
         named.map_or(self.default_release, |(_, release)| *release)
     }
 
-    /// It is refused by any disk that holds something.
+    /// Returns whether the Pod's release is too old to open a volume that has data.
     fn is_too_old(&self, pod: &WorldPod) -> bool {
         self.release_of(pod) < self.needs
     }
@@ -365,15 +365,15 @@ impl World {
         self.volume_faults.get(name) == Some(&VolumeFault::Hung)
     }
 
-    /// Its process runs on its data, and reaches its peers.
+    /// Returns whether the member runs on its own data and reaches its peers.
     fn is_connected(&self, listed: &Listed) -> bool {
         let Some(name) = self.name_of(listed) else { return self.strangers.contains(&listed.id) };
         let volume = self.volumes.get(&name).filter(|volume| volume.data == Some(listed.id));
         let pod = self.pods.get(&name).filter(|pod| pod.state == PodState::Running);
         volume.is_some_and(|volume| volume.epoch == self.epoch)
             && pod.is_some_and(|pod| {
-                let may = !pod.holds && !pod.refuses;
-                may && !self.is_refused_by_peers(pod) && !self.is_broken(pod) && !self.is_too_old(pod)
+                let may_serve = !pod.holds && !pod.has_rejected_token;
+                may_serve && !self.is_refused_by_peers(pod) && !self.is_broken(pod) && !self.is_too_old(pod)
             })
             && !self.cut_off.contains(&name)
             && !self.unfit.contains(&name)
@@ -395,8 +395,8 @@ impl World {
         self.voters() - self.serving_voters()
     }
 
-    /// Whether the others decide without it, so that what is lost is lost by the operator. Of one or two
-    /// nobody is spared.
+    /// Returns whether the cluster keeps its quorum without the member, so that any loss of quorum is the operator's
+    /// fault. With one or two voters it always returns true, so that faults still hit such clusters.
     pub(super) fn survives_without(&self, member: &MemberName) -> bool {
         let voter = self.list.iter().find(|listed| listed.name == member.to_string() && !listed.learner);
         voter.is_none_or(|voter| {
@@ -414,51 +414,51 @@ impl World {
             && (self.election_ms_min == 0 || self.pods.values().any(can_win))
     }
 
-    // --- what is done to it ---
+    // --- changes ---
 
-    fn count(&mut self) -> u32 {
-        self.made += 1;
-        self.made
+    fn next_serial(&mut self) -> u32 {
+        self.last_serial += 1;
+        self.last_serial
     }
 
-    fn fresh_life(&mut self) -> String {
-        format!("life-{}", self.count())
+    fn fresh_directory_id(&mut self) -> String {
+        format!("life-{}", self.next_serial())
     }
 
-    /// Its process is over and its disk empty, but there.
+    /// Kills the member and empties its volume.
     pub(super) fn wipe(&mut self, member: &MemberName) {
-        let life = self.fresh_life();
+        let directory_id = self.fresh_directory_id();
         if let Some(volume) = self.volumes.get_mut(member) {
-            (volume.data, volume.life) = (None, life);
+            (volume.data, volume.directory_id) = (None, directory_id);
         }
         self.kill(member);
     }
 
-    /// The list stands in the log like all that is written.
+    /// Records a membership change, which is a log entry like any other write.
     pub(super) fn changed(&mut self) {
         self.changes += 1;
         self.write(None);
     }
 
-    // --- what happens by itself ---
+    // --- progress without the operator ---
 
-    /// Every member that can go on does so by one move; how many did.
+    /// Advances every member by one step, and returns how many made progress.
     pub(super) fn advance_all(&mut self) -> usize {
         let names: Vec<_> = self.pods.keys().cloned().collect();
         names.iter().filter(|name| self.advance(name)).count()
     }
 
-    /// Whatever can go on with the member goes on by one move. `false` when there is nothing.
+    /// Advances the member by one step. Returns false if it cannot make progress.
     pub(super) fn advance(&mut self, member: &MemberName) -> bool {
-        let volume = self.volumes.get(member).map(|volume| volume.state);
+        let volume_state = self.volumes.get(member).map(|volume| volume.state);
         if self.site.is_some() && self.pending_pods().contains(&member) {
             return self.schedule(member);
         }
-        let has_place = self.has_place(member);
+        let can_run = self.can_run(member);
         let is_broken = self.pods.get(member).is_some_and(|pod| self.is_broken(pod));
         let is_too_old = self.pods.get(member).is_some_and(|pod| self.is_too_old(pod));
         let state = self.pods.get(member).map(|pod| pod.state.clone());
-        self.tell(|| format!("{member} goes on from {state:?}"));
+        self.record(|| format!("{member} advances from {state:?}"));
         let Some(pod) = self.pods.get_mut(member) else { return false };
         match &pod.state {
             PodState::Starting { .. } if is_broken && self.is_unschedulable => return false,
@@ -466,19 +466,22 @@ impl World {
                 pod.state = PodState::Failing { detail: "ImagePullBackOff".to_owned() };
             }
             PodState::Running if is_broken => return false,
-            PodState::Starting { .. } if !has_place => return false,
+            PodState::Starting { .. } if !can_run => return false,
             PodState::Starting { .. } => {
                 pod.state = PodState::Running;
-                if let Some(token) = pod.token.clone().filter(|_| !is_too_old) {
-                    let refuses = !self.begin_anew(member, &token);
-                    self.pods.get_mut(member).into_iter().for_each(|pod| pod.refuses = refuses);
+                if !is_too_old && let Some(token) = pod.token.clone() {
+                    let has_rejected_token = !self.apply_recovery_token(member, &token);
+                    self.pods
+                        .get_mut(member)
+                        .into_iter()
+                        .for_each(|pod| pod.has_rejected_token = has_rejected_token);
                 }
             }
             PodState::Stopping if self.stuck.contains(member) => return false,
             PodState::Stopping => {
                 self.pods.remove(member);
-                // It was waited for by whoever deleted that.
-                if volume == Some(VolumeState::Terminating) {
+                // The deletion of the volume was waiting for this Pod.
+                if volume_state == Some(VolumeState::Terminating) {
                     self.volumes.remove(member);
                 }
             }
@@ -490,7 +493,7 @@ impl World {
         true
     }
 
-    fn has_place(&self, member: &MemberName) -> bool {
+    fn can_run(&self, member: &MemberName) -> bool {
         self.node(member) == Node::Usable
             && self
                 .volumes
@@ -504,17 +507,17 @@ impl World {
         }
         let Some(listed) = self.listed(member) else { return false };
         let id = listed.id;
-        let may = !self.slow.contains(member);
-        if !may || self.data(member) != Some(id) || !self.quorate() {
+        if self.slow.contains(member) || self.data(member) != Some(id) || !self.quorate() {
             return false;
         }
-        let hears = self.serves(listed);
-        let new = self.in_step.insert(id);
-        let lacked = hears && self.catch_up(member, id);
-        new || lacked
+        let serves = self.serves(listed);
+        let is_newly_in_sync = self.in_sync.insert(id);
+        let has_caught_up = serves && self.catch_up(member, id);
+        is_newly_in_sync || has_caught_up
     }
 
-    /// An empty disk: joins where it is listed and never started, or forms when all are there.
+    /// Starts a member on an empty volume. It joins if it is listed and has never started. An initial member bootstraps
+    /// the cluster once all initial members are ready.
     fn first_start(&mut self, member: &MemberName) -> bool {
         let initial_cluster_state = self.pods[member].initial_cluster_state;
         if let Some(at) = self.list.iter().position(|listed| self.name_of(listed).as_ref() == Some(member)) {
@@ -524,29 +527,29 @@ impl World {
             assert_eq!(
                 initial_cluster_state,
                 InitialClusterState::Existing,
-                "{member} joins with the flags of a founder"
+                "{member} joins with the flags of an initial member"
             );
             self.list[at].name = member.to_string();
             let id = self.list[at].id;
             self.give_data(member, id);
             return true;
         }
-        initial_cluster_state == InitialClusterState::New && (self.register(member) || self.form())
+        initial_cluster_state == InitialClusterState::New && (self.register(member) || self.bootstrap())
     }
 
     fn register(&mut self, member: &MemberName) -> bool {
-        let PeerDiscovery::Token { url } = &self.pods[member].way else { return false };
+        let PeerDiscovery::Token { url } = &self.pods[member].discovery else { return false };
         let serves = self.service.is_none() || self.registry().token.is_some();
-        let life = self.volumes[member].life.clone();
+        let directory_id = self.volumes[member].directory_id.clone();
         let entries = self.registered.entry(url.clone()).or_default();
-        let new = serves && !entries.contains_key(member);
-        if new {
-            entries.insert(member.clone(), life);
+        let is_new = serves && !entries.contains_key(member);
+        if is_new {
+            entries.insert(member.clone(), directory_id);
         }
-        new
+        is_new
     }
 
-    fn form(&mut self) -> bool {
+    fn bootstrap(&mut self) -> bool {
         let initial_members = self.pods.iter().filter(|(name, pod)| {
             pod.initial_cluster_state == InitialClusterState::New
                 && pod.state == PodState::Running
@@ -554,21 +557,22 @@ impl World {
         });
         let initial_members: Vec<_> =
             initial_members.map(|(name, pod)| (name.clone(), pod.initial_members)).collect();
-        let ready = |name: &MemberName| {
+        let is_ready = |name: &MemberName| {
             let uninitialized = self.uninitialized(name);
             uninitialized.stage == BootstrapStage::Meeting && uninitialized.directory_id.is_some()
         };
-        let all = initial_members.iter().all(|(name, count)| *count == initial_members.len() && ready(name));
-        if !all {
+        let are_all_ready =
+            initial_members.iter().all(|(name, count)| *count == initial_members.len() && is_ready(name));
+        if !are_all_ready {
             return false;
         }
         if self.confirmed.empty.as_deref() == Some(self.cluster.to_string().as_str()) {
-            let over = (self.epoch.clone(), std::mem::take(&mut *self.list));
-            self.old_lists.push(over);
+            let ended = (self.epoch.clone(), std::mem::take(&mut *self.list));
+            self.old_lists.push(ended);
             self.cluster.0 += 1;
             self.epoch = Epoch::default();
         }
-        assert!(self.list.is_empty(), "a second cluster is formed");
+        assert!(self.list.is_empty(), "a second cluster is bootstrapped");
         for (name, _) in &initial_members {
             let id = self.fresh_id();
             self.list.push(Listed {
@@ -577,7 +581,7 @@ impl World {
                 peer_urls: vec![self.pods[name].settings.tls().mode.url(&Self::addressing().peer_url(name))],
                 learner: false,
             });
-            self.in_step.insert(id);
+            self.in_sync.insert(id);
             self.give_data(name, id);
         }
         self.elect();
@@ -585,13 +589,14 @@ impl World {
     }
 
     fn give_data(&mut self, member: &MemberName, id: MemberId) {
-        let new = self.used.insert(member.ordinal());
-        assert!(new, "the name {member} is used again");
-        let (epoch, log) = (self.epoch.clone(), self.log.clone());
+        let is_new = self.used.insert(member.ordinal());
+        assert!(is_new, "the name {member} is used again");
+        let epoch = self.epoch.clone();
+        let log = self.log.clone();
         if let Some(volume) = self.volumes.get_mut(member) {
             (volume.data, volume.epoch, volume.log) = (Some(id), epoch, log);
-            // Nobody asks for it again.
-            self.grant.remove(&volume.life);
+            // The grant is no longer needed.
+            self.grants.remove(&volume.directory_id);
         }
     }
 
@@ -600,24 +605,24 @@ impl World {
         MemberId(self.next_id)
     }
 
-    /// A leader that is gone is followed by the first voter that serves and lacks nothing that was acknowledged.
+    /// If the leader is gone and there is a quorum, elects the first serving voter with the most up-to-date log.
     fn elect(&mut self) {
-        let fit = |listed: &Listed| !listed.learner && self.serves(listed);
-        let stays = self.list.iter().any(|listed| Some(listed.id) == self.leader && fit(listed));
+        let can_lead = |listed: &Listed| !listed.learner && self.serves(listed);
+        let stays = self.list.iter().any(|listed| Some(listed.id) == self.leader && can_lead(listed));
         let last = |listed: &Listed| {
             self.name_of(listed).and_then(|name| self.volumes.get(&name)).map(|volume| volume.log.end())
         };
         if !stays && self.quorate() {
-            let fit = self.list.iter().rev().filter(|listed| fit(listed));
-            let elected = fit.max_by_key(|listed| last(listed)).map(|listed| listed.id);
+            let candidates = self.list.iter().rev().filter(|listed| can_lead(listed));
+            let elected = candidates.max_by_key(|listed| last(listed)).map(|listed| listed.id);
             elected.into_iter().for_each(|leader| self.lead(leader));
         }
         self.connect();
     }
 
-    // --- what must never be, and what must come to be ---
+    // --- history and invariants ---
 
-    fn tell(&mut self, line: impl FnOnce() -> String) {
+    fn record(&mut self, line: impl FnOnce() -> String) {
         if self.is_recorded {
             self.history.push(line());
         }

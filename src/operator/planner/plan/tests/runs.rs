@@ -1,7 +1,6 @@
-//! The planner against the model, for many seeds: processes start, stop and die, the spec is
-//! edited, the operator is killed in the middle of a step, all in any order. The model asserts at
-//! every step what must never be; at the end, when nothing disturbs any more, the cluster must be
-//! as the spec says and quiet.
+//! Randomized tests of the planner against the model. Pods start, stop and die, the spec is edited, and the operator
+//! crashes in the middle of a step, in any order. The model asserts its invariants at every step. Once the faults stop,
+//! the cluster must converge to the spec.
 
 use kvorum_api::{OnDrain, RetentionPolicy};
 use rand::rngs::StdRng;
@@ -11,7 +10,7 @@ use rand::{Rng, SeedableRng};
 use super::model::World;
 use crate::names::MemberName;
 
-/// Enough to meet every pair of disturbances many times, in seconds.
+/// Enough to cover every pair of faults many times, and few enough to run in seconds.
 const SEEDS: u64 = 400;
 
 const MOVES: usize = 120;
@@ -22,11 +21,11 @@ fn any_pod(world: &World, random: &mut StdRng) -> Option<MemberName> {
 
 fn disturb(world: &mut World, random: &mut StdRng) {
     match random.random_range(0..100) {
-        // The operator passes, whole.
+        // A complete reconcile.
         0..40 => drop(world.reconcile(1.0, true)),
-        // It is killed in the middle of performing.
+        // The operator crashes in the middle of its step.
         40..46 => drop(world.reconcile(random.random_range(0.0..1.0), true)),
-        // Its status is not written.
+        // The status is not written.
         46..50 => drop(world.reconcile(1.0, false)),
         50..90 => {
             if let Some(member) = any_pod(world, random) {
@@ -49,10 +48,10 @@ fn disturb(world: &mut World, random: &mut StdRng) {
             }
         }
         96 => {
-            // Of three or more the others still decide; of fewer the data would be gone.
-            let spare = world.voters() > 2;
+            // With fewer than three voters, the loss of a volume would cost the quorum or the data.
+            let has_redundancy = world.voters() > 2;
             if let Some(member) =
-                any_pod(world, random).filter(|member| spare && world.survives_without(member))
+                any_pod(world, random).filter(|member| has_redundancy && world.survives_without(member))
             {
                 world.lose_volume(&member);
             }
@@ -66,7 +65,7 @@ fn disturb(world: &mut World, random: &mut StdRng) {
 }
 
 #[test]
-fn whatever_happens_quorum_is_kept_and_rest_is_found() {
+fn random_faults_keep_the_quorum_and_the_cluster_converges() {
     for seed in 0..SEEDS {
         let mut random = StdRng::seed_from_u64(seed);
         let mut world = World::new(*[1, 2, 3, 5].choose(&mut random).unwrap_or(&3));
@@ -90,9 +89,9 @@ fn whatever_happens_quorum_is_kept_and_rest_is_found() {
     }
 }
 
-/// Everywhere the operator may die, once: before, in the middle of, and after each step.
+/// Crashes the operator once in each run: before, during or after one of its steps.
 #[test]
-fn the_operator_may_die_at_any_step() {
+fn the_operator_may_crash_at_any_step() {
     let edits: [fn(&mut World); 3] = [
         |world| world.spec.replicas = 5,
         |world| world.spec.replicas = 1,

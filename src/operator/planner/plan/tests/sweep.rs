@@ -1,101 +1,101 @@
-//! Every mishap at every pass of every scenario, one at a time: the operator dies after each call of a
-//! step, a list is older than what is, a pass does not happen, a call fails after it took effect, an operator that
-//! slept goes on where it was. The end is that of a run without mishap, but for names and identities.
+//! Injects every operator fault into every reconcile of every scenario, one fault in each run. The operator crashes
+//! after any call of a step, reads a stale list, misses a reconcile, repeats a call that took effect, or resumes an old
+//! step after a suspension. Each run must end like the run without a fault, apart from names and IDs.
 
-mod mishaps;
+mod faults;
 mod scenarios;
 
-use self::mishaps::{MISHAPS, Mishap};
+use self::faults::{FAULTS, Fault};
 use self::scenarios::{SCENARIOS, Scenario, When};
 use super::model::{Look, World};
 use crate::step::{Plan, Step};
 
-/// More passes than any scenario takes.
+/// More reconciles than any scenario needs.
 const RECONCILES_MAX: usize = 600;
 
-/// So much is told of a run that does not end as it should.
-const STORY_MAX: usize = 100;
+/// The number of plans that are printed for a failed run.
+const PLANS_MAX: usize = 100;
 
-/// A scenario under way, between two passes.
+/// A scenario in progress, between two reconciles.
 #[derive(Clone, PartialEq)]
 struct Run {
     world: World,
-    /// So much of what is to happen has.
+    /// How many of the scenario's events have happened.
     happened: usize,
-    /// How long nothing has gone on, in waits.
-    quiet: u8,
+    /// The number of consecutive reconciles without progress.
+    idle_reconciles: u8,
     is_over: bool,
 }
 
 impl Run {
     fn of(scenario: &Scenario) -> Run {
         let mut world = if scenario.members == 0 { World::new(1) } else { World::settled(scenario.members) };
-        world.stand_still();
+        world.freeze_clock();
         (scenario.begin)(&mut world);
-        Run { world, happened: 0, quiet: 0, is_over: false }
+        Run { world, happened: 0, idle_reconciles: 0, is_over: false }
     }
 
-    /// What comes after a pass, until the next one.
-    fn go_on(&mut self, scenario: &Scenario, plan: Option<&Plan>, is_disturbed: bool) {
+    /// Runs everything that happens between two reconciles.
+    fn advance(&mut self, scenario: &Scenario, plan: Option<&Plan>, is_disturbed: bool) {
         self.world.wait(1);
         let moved = self.world.advance_all();
         let acts = plan.is_some_and(|plan| plan.step != Step::Nothing);
         let next = scenario.then.get(self.happened);
         let is_due = match next {
-            Some((When::Once(is_so), _)) => is_so(&self.world),
-            Some((When::Soon, _)) => self.quiet == 1,
-            Some((When::Late, _)) => self.quiet == 3,
+            Some((When::Once(condition), _)) => condition(&self.world),
+            Some((When::Soon, _)) => self.idle_reconciles == 1,
+            Some((When::Late, _)) => self.idle_reconciles == 3,
             None => false,
         };
-        let is_quiet = !acts && moved == 0 && !is_disturbed;
-        if let Some((_, happens)) = next.filter(|(when, _)| is_due && (is_quiet || when.is_at_once())) {
-            happens(&mut self.world);
-            (self.happened, self.quiet) = (self.happened + 1, 0);
+        let is_idle = !acts && moved == 0 && !is_disturbed;
+        if let Some((_, event)) = next.filter(|(when, _)| is_due && (is_idle || when.is_immediate())) {
+            event(&mut self.world);
+            (self.happened, self.idle_reconciles) = (self.happened + 1, 0);
             return;
         }
-        if !is_quiet {
-            self.quiet = 0;
+        if !is_idle {
+            self.idle_reconciles = 0;
             return;
         }
-        // People wait for a while, and help then.
-        match self.quiet {
+        // The user waits for a minute, and then follows the advice.
+        match self.idle_reconciles {
             0 => self.world.wait(60),
             1 if self.world.help() => {
-                self.quiet = 0;
+                self.idle_reconciles = 0;
                 return;
             }
             1 => {}
             2 => self.world.wait(7_200),
             _ => self.is_over = true,
         }
-        self.quiet += 1;
+        self.idle_reconciles += 1;
     }
 
-    /// Without any further mishap; `tell` hears every plan.
-    fn finish(mut self, scenario: &Scenario, mut tell: impl FnMut(&Plan)) -> World {
+    /// Runs to the end without further faults, and passes every plan to `on_plan`.
+    fn finish(mut self, scenario: &Scenario, mut on_plan: impl FnMut(&Plan)) -> World {
         for _ in 0..RECONCILES_MAX {
             if self.is_over {
                 return self.world;
             }
             let plan = self.world.reconcile(1.0, true);
-            tell(&plan);
-            self.go_on(scenario, Some(&plan), false);
+            on_plan(&plan);
+            self.advance(scenario, Some(&plan), false);
         }
-        panic!("it never comes to rest");
+        panic!("the cluster never converges");
     }
 }
 
-/// A pass of a run in which nothing goes wrong.
+/// One reconcile of the run without faults.
 struct Reconciliation {
-    /// As all was before it.
+    /// The state before the reconcile.
     run: Run,
     look: Look,
     plan: Plan,
-    /// What was there when its step was performed.
+    /// The observation right after its step.
     after: Look,
 }
 
-/// The run in which nothing goes wrong.
+/// The run without faults.
 struct Undisturbed {
     reconciles: Vec<Reconciliation>,
     end: Run,
@@ -104,130 +104,140 @@ struct Undisturbed {
 
 impl Undisturbed {
     fn of(scenario: &Scenario) -> Undisturbed {
-        let (mut run, mut reconciles) = (Run::of(scenario), Vec::new());
+        let mut run = Run::of(scenario);
+        let mut reconciles = Vec::new();
         while !run.is_over {
-            assert!(reconciles.len() < RECONCILES_MAX, "it never comes to rest");
-            let (before, look) = (run.clone(), run.world.look());
+            assert!(reconciles.len() < RECONCILES_MAX, "the cluster never converges");
+            let before = run.clone();
+            let look = run.world.look();
             let plan = run.world.reconcile(1.0, true);
             let after = run.world.look();
-            run.go_on(scenario, Some(&plan), false);
+            run.advance(scenario, Some(&plan), false);
             reconciles.push(Reconciliation { run: before, look, plan, after });
         }
-        assert_eq!(run.happened, scenario.then.len(), "not all of it takes place");
+        assert_eq!(run.happened, scenario.then.len(), "an event of the scenario never happens");
         let mut world = run.world.clone();
         world.assert_at_rest();
         Undisturbed { reconciles, outcome: world.outcome(), end: run }
     }
 
-    /// The passes in which something may go wrong: up to the first one after the last step.
-    fn counting(&self) -> usize {
+    /// Returns how many reconciles get a fault: all up to the first one after the last step.
+    fn injectable(&self) -> usize {
         let last = self.reconciles.iter().rposition(|reconcile| reconcile.plan.step != Step::Nothing);
         last.map_or(1, |last| (last + 2).min(self.reconciles.len()))
     }
 
-    /// How it stands after this pass.
+    /// Returns the state after the reconcile `at`.
     fn after(&self, at: usize) -> &Run {
         self.reconciles.get(at + 1).map_or(&self.end, |next| &next.run)
     }
 
-    /// The run after its pass `at` with this mishap; `None` when that would change nothing.
-    fn disturbed(&self, scenario: &Scenario, at: usize, mishap: Mishap) -> Option<Run> {
+    /// Returns the state after the reconcile `at` with this fault, or `None` if the fault would change nothing.
+    fn disturbed(&self, scenario: &Scenario, at: usize, fault: Fault) -> Option<Run> {
         let mut run = self.reconciles[at].run.clone();
-        let plan = mishap.reconcile(&mut run.world, &self.reconciles[..=at])?;
-        run.go_on(scenario, plan.as_ref(), true);
+        let plan = fault.reconcile(&mut run.world, &self.reconciles[..=at])?;
+        run.advance(scenario, plan.as_ref(), true);
         Some(run)
     }
 }
 
-/// What went wrong with a run, if anything did.
-fn fault(run: impl FnOnce()) -> Option<String> {
+/// Returns the panic message of `run`, if it panics.
+fn catch_panic(run: impl FnOnce()) -> Option<String> {
     let panic = std::panic::catch_unwind(std::panic::AssertUnwindSafe(run)).err()?;
-    let said = panic.downcast_ref::<String>().cloned();
-    Some(said.or_else(|| panic.downcast_ref::<&str>().map(|said| (*said).to_owned())).unwrap_or_default())
+    let message = panic.downcast_ref::<String>().cloned();
+    Some(
+        message
+            .or_else(|| panic.downcast_ref::<&str>().map(|message| (*message).to_owned()))
+            .unwrap_or_default(),
+    )
 }
 
-/// So many mishaps, so many of which led somewhere else than all others of their pass.
+/// The number of injected faults, and of those that led to a new state for their reconcile.
 #[derive(Default)]
 struct Count {
-    mishaps: usize,
+    faults: usize,
     runs: usize,
 }
 
-/// Something that went wrong.
-struct Wrong {
-    what: String,
-    /// What the operator did, where nothing went wrong before.
-    story: Vec<String>,
+/// A failed run.
+struct Failure {
+    summary: String,
+    /// The operator's plans. Only the first failure has them.
+    plans: Vec<String>,
 }
 
-/// Plays it with every mishap.
-fn sweep(scenario: &Scenario, count: &mut Count, wrong: &mut Vec<Wrong>) {
+/// Runs the scenario with every fault at every reconcile.
+fn sweep(scenario: &Scenario, count: &mut Count, failures: &mut Vec<Failure>) {
     let mut undisturbed = None;
-    if let Some(said) = fault(|| undisturbed = Some(Undisturbed::of(scenario))) {
-        wrong.push(Wrong { what: format!("{}, undisturbed: {said}", scenario.name), story: Vec::new() });
+    if let Some(message) = catch_panic(|| undisturbed = Some(Undisturbed::of(scenario))) {
+        failures.push(Failure {
+            summary: format!("{}, undisturbed: {message}", scenario.name),
+            plans: Vec::new(),
+        });
     }
     let Some(undisturbed) = undisturbed else { return };
-    for at in 0..undisturbed.counting() {
-        // Worlds that are the same have the same end.
-        let mut met = vec![undisturbed.after(at).clone()];
-        for mishap in MISHAPS {
-            let fault = fault(|| {
-                let Some(run) = undisturbed.disturbed(scenario, at, mishap) else { return };
-                count.mishaps += 1;
-                if met.contains(&run) {
+    for at in 0..undisturbed.injectable() {
+        // Equal states have the same outcome, so each runs only once.
+        let mut visited = vec![undisturbed.after(at).clone()];
+        for fault in FAULTS {
+            let panic = catch_panic(|| {
+                let Some(run) = undisturbed.disturbed(scenario, at, fault) else { return };
+                count.faults += 1;
+                if visited.contains(&run) {
                     return;
                 }
                 count.runs += 1;
-                met.push(run.clone());
+                visited.push(run.clone());
                 let mut world = run.finish(scenario, |_| {});
                 world.assert_at_rest();
                 assert_eq!(world.outcome(), undisturbed.outcome);
             });
-            if let Some(said) = fault {
-                let is_first = wrong.iter().all(|wrong| wrong.story.is_empty());
-                let story = if is_first { tell(&undisturbed, scenario, at, mishap) } else { Vec::new() };
-                wrong.push(Wrong {
-                    what: format!("{}, {mishap:?} at pass {at}: {said}", scenario.name),
-                    story,
+            if let Some(message) = panic {
+                let is_first = failures.iter().all(|failure| failure.plans.is_empty());
+                let plans = if is_first { describe(&undisturbed, scenario, at, fault) } else { Vec::new() };
+                failures.push(Failure {
+                    summary: format!("{}, {fault:?} at reconcile {at}: {message}", scenario.name),
+                    plans,
                 });
             }
         }
     }
 }
 
-/// The same again, for people to read.
-fn tell(undisturbed: &Undisturbed, scenario: &Scenario, at: usize, mishap: Mishap) -> Vec<String> {
-    let mut story = Vec::new();
-    let mut tell = |plan: &Plan| {
-        if story.len() < STORY_MAX {
-            story.push(format!("{}: {} {:?}", plan.step, plan.reason, plan.waiting_on));
+/// Repeats a failed run, and returns a line for each plan.
+fn describe(undisturbed: &Undisturbed, scenario: &Scenario, at: usize, fault: Fault) -> Vec<String> {
+    let mut plans = Vec::new();
+    let mut on_plan = |plan: &Plan| {
+        if plans.len() < PLANS_MAX {
+            plans.push(format!("{}: {} {:?}", plan.step, plan.reason, plan.waiting_on));
         }
     };
-    let _told_already = fault(|| {
-        undisturbed.reconciles[..at].iter().for_each(|reconcile| tell(&reconcile.plan));
-        let run = undisturbed.disturbed(scenario, at, mishap).expect("it went wrong");
-        run.finish(scenario, &mut tell);
+    let _already_reported = catch_panic(|| {
+        undisturbed.reconciles[..at].iter().for_each(|reconcile| on_plan(&reconcile.plan));
+        let run = undisturbed.disturbed(scenario, at, fault).expect("the fault had an effect before");
+        run.finish(scenario, &mut on_plan);
     });
-    story
+    plans
 }
 
 #[test]
-#[expect(clippy::print_stdout, reason = "how much was played tells how much was shown")]
-fn whatever_goes_wrong_once_the_end_is_the_same() {
-    let (mut count, mut wrong) = (Count::default(), Vec::new());
+#[expect(clippy::print_stdout, reason = "the counts show how much the sweep covers")]
+fn no_single_operator_fault_changes_the_outcome() {
+    let mut count = Count::default();
+    let mut failures = Vec::new();
     for scenario in SCENARIOS {
-        sweep(scenario, &mut count, &mut wrong);
+        sweep(scenario, &mut count, &mut failures);
     }
-    let Count { mishaps, runs } = count;
-    let all: Vec<_> = wrong.iter().map(|wrong| wrong.what.as_str()).collect();
-    let story: Vec<_> = wrong.iter().flat_map(|wrong| &wrong.story).map(String::as_str).collect();
+    let Count { faults, runs } = count;
+    let all: Vec<_> = failures.iter().map(|failure| failure.summary.as_str()).collect();
+    let plans: Vec<_> = failures.iter().flat_map(|failure| &failure.plans).map(String::as_str).collect();
     assert!(
         all.is_empty(),
-        "{} of {mishaps}:\n{}\none of them:\n{}",
+        "{} of {faults}:\n{}\none of them:\n{}",
         all.len(),
         all.join("\n"),
-        story.join("\n")
+        plans.join("\n")
     );
-    println!("{} scenarios, {mishaps} mishaps, {runs} runs", SCENARIOS.len());
+    println!("{} scenarios, {faults} faults, {runs} runs", SCENARIOS.len());
     assert!(runs > 1_000, "{runs}");
 }

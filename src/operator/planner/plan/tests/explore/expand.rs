@@ -1,4 +1,4 @@
-//! All that may come of one world next. Pure, so that many are gone on from at the same time.
+//! Computes the successors of one state. This is pure, so that many states can be expanded in parallel.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -6,99 +6,106 @@ use super::super::model::{Decision, World};
 use super::moves::{Move, disturbances, take, try_undisturbed};
 use super::{Bounds, Budget, Scope, swaps};
 
-/// What comes of a world.
+/// The result of expanding one state.
 pub(super) struct Expansion {
-    pub(super) next: Vec<Next>,
+    pub(super) successors: Vec<Successor>,
     pub(super) onward: Onward,
-    pub(super) wrong: Vec<Wrong>,
+    pub(super) violations: Vec<Violation>,
 }
 
-/// A world that a move leads to.
-pub(super) struct Next {
+/// A state that a move leads to.
+pub(super) struct Successor {
     pub(super) by: Move,
     pub(super) key: u128,
-    /// `None` for one that was met before with as much to come.
+    /// `None` if the state was already visited with at least this budget.
     pub(super) world: Option<Box<World>>,
-    /// What may still happen to it.
+    /// The budget that remains after the move.
     pub(super) budget: Budget,
 }
 
-/// Where a world goes when nothing disturbs it any more.
+/// Where a state leads without further faults, edits or races.
 #[derive(Clone, Copy)]
 pub(super) enum Onward {
-    /// To this one of the next.
+    /// To the successor with this index.
     To(usize),
     Rests,
-    /// Something went wrong before.
+    /// An invariant was violated first.
     Unknown,
 }
 
-/// What must not be, and the move that brought it about, if it took one.
-pub(super) struct Wrong {
-    pub(super) said: String,
+/// A violated invariant, and the move that caused it, if any.
+pub(super) struct Violation {
+    pub(super) message: String,
     pub(super) by: Option<Move>,
 }
 
-/// Where all moves begin.
-struct Here<'a, Met> {
+/// The state that is being expanded.
+struct Origin<'a, IsVisited> {
     world: &'a World,
-    /// What the operator makes of it: the same for every move.
+    /// The operator's decision in this state, which is the same for every move.
     decision: Decision,
-    is_met: &'a Met,
+    is_visited: &'a IsVisited,
 }
 
-/// Takes every move that is possible. `is_met` tells whether a world was met before with as much to come.
+/// Tries every possible move. `is_visited` returns whether a state was already visited with at least this budget.
 pub(super) fn expand(
     world: &World,
     bounds: Bounds,
     budget: Budget,
-    is_met: &impl Fn(u128, Budget) -> bool,
+    is_visited: &impl Fn(u128, Budget) -> bool,
 ) -> Expansion {
-    let mut all = Expansion { next: Vec::new(), onward: Onward::Unknown, wrong: Vec::new() };
-    let decided = all.guarded(Some(&Move::Reconciliation), || world.clone().decide());
-    let Some(decision) = decided else { return all };
-    let here = Here { world, decision, is_met };
-    try_undisturbed(world, &here.decision, bounds.scope, |what| all.go(&here, what, budget));
+    let mut expansion = Expansion { successors: Vec::new(), onward: Onward::Unknown, violations: Vec::new() };
+    let decided = expansion.catch_violation(Some(&Move::Reconciliation), || world.clone().decide());
+    let Some(decision) = decided else { return expansion };
+    let origin = Origin { world, decision, is_visited };
+    try_undisturbed(world, &origin.decision, bounds.scope, |what| expansion.try_move(&origin, what, budget));
     let key = world.key();
-    if world.has_no_order
-        && all.wrong.is_empty()
-        && all.next.iter().all(|next| next.key == key)
-        && let Some(moves) = all.guarded(None, || swaps::path_to_progress(world, bounds.scope)).flatten()
+    if world.ignores_order
+        && expansion.violations.is_empty()
+        && expansion.successors.iter().all(|next| next.key == key)
+        && let Some(moves) =
+            expansion.catch_violation(None, || swaps::path_to_progress(world, bounds.scope)).flatten()
     {
-        all.go(&here, Move::Sequence(moves), budget);
+        expansion.try_move(&origin, Move::Sequence(moves), budget);
     }
-    // Where it went wrong, nobody knows how it would have gone on.
-    if !all.wrong.is_empty() {
-        return all;
+    // After a violation, the undisturbed successor is unknown.
+    if !expansion.violations.is_empty() {
+        return expansion;
     }
-    all.onward = all.undisturbed(world, key, bounds.scope, &here.decision);
-    for (what, left) in disturbances(world, bounds, budget) {
-        all.go(&here, what, left);
+    expansion.onward = expansion.undisturbed(world, key, bounds.scope, &origin.decision);
+    for (what, remaining) in disturbances(world, bounds, budget) {
+        expansion.try_move(&origin, what, remaining);
     }
-    all
+    expansion
 }
 
 impl Expansion {
-    /// `false` when there is nothing of the kind to do, or when it must not be.
-    fn go<Met: Fn(u128, Budget) -> bool>(&mut self, here: &Here<'_, Met>, by: Move, budget: Budget) -> bool {
-        let mut world = here.world.clone();
-        let taken = self.guarded(Some(&by), || take(&mut world, &by, &here.decision)).unwrap_or(false);
+    /// Adds the successor of a move. Returns false if the move is not possible, or if it violates an invariant.
+    fn try_move<IsVisited: Fn(u128, Budget) -> bool>(
+        &mut self,
+        origin: &Origin<'_, IsVisited>,
+        by: Move,
+        budget: Budget,
+    ) -> bool {
+        let mut world = origin.world.clone();
+        let taken =
+            self.catch_violation(Some(&by), || take(&mut world, &by, &origin.decision)).unwrap_or(false);
         if taken {
             let key = world.key();
-            let world = (!(here.is_met)(key, budget)).then(|| Box::new(world));
-            self.next.push(Next { by, key, world, budget });
+            let world = (!(origin.is_visited)(key, budget)).then(|| Box::new(world));
+            self.successors.push(Successor { by, key, world, budget });
         }
         taken
     }
 
-    /// Until here nothing disturbed it. If nothing goes on by itself, it is as the spec says, or a person is told what
-    /// to do.
+    /// Picks the first successor that differs from this state, so it must run before any disturbance is added. If there
+    /// is none, checks the state with [`Scope::assert_at_rest`].
     fn undisturbed(&mut self, world: &World, key: u128, scope: Scope, decision: &Decision) -> Onward {
-        match self.next.iter().position(|next| next.key != key) {
+        match self.successors.iter().position(|next| next.key != key) {
             Some(next) => Onward::To(next),
             None => {
-                self.guarded(None, || {
-                    // With what this pass tells.
+                self.catch_violation(None, || {
+                    // The check needs the status of this reconcile.
                     let mut world = world.clone();
                     world.act(decision, 1.0, true);
                     scope.assert_at_rest(&world, &decision.plan);
@@ -108,13 +115,14 @@ impl Expansion {
         }
     }
 
-    /// Nobody goes on from what must not be.
-    fn guarded<T>(&mut self, by: Option<&Move>, run: impl FnOnce() -> T) -> Option<T> {
+    /// Runs `run`. If it panics, records a violation and returns `None`.
+    fn catch_violation<T>(&mut self, by: Option<&Move>, run: impl FnOnce() -> T) -> Option<T> {
         catch_unwind(AssertUnwindSafe(run))
             .map_err(|panic| {
-                let said = panic.downcast_ref::<String>().cloned();
-                let said = said.or_else(|| panic.downcast_ref::<&str>().map(|said| (*said).to_owned()));
-                self.wrong.push(Wrong { said: said.unwrap_or_default(), by: by.cloned() });
+                let message = panic.downcast_ref::<String>().cloned();
+                let message =
+                    message.or_else(|| panic.downcast_ref::<&str>().map(|message| (*message).to_owned()));
+                self.violations.push(Violation { message: message.unwrap_or_default(), by: by.cloned() });
             })
             .ok()
     }

@@ -23,36 +23,36 @@ macro_rules! part {
 }
 
 fn explore_coarse_quorum_loss(replicas: i32, policy: RecoveryPolicy, budget: Budget) {
-    explore_from(coarse(under_writes(replicas, policy)), Scope::Lost, budget);
+    explore_from(coarse(under_writes(replicas, policy)), Scope::QuorumLoss, budget);
 }
 
 part!(small {
-    one_member: explore(1, Scope::Spared, FULL);
+    one_member: explore(1, Scope::Members, FULL);
     // A step that was considered lost takes effect, and a later reconcile acts on a stale observation.
-    one_member_with_two_races: explore(1, Scope::Spared, Budget { races: 2, ..FULL });
-    two_members: explore(2, Scope::Spared, FULL);
-    three_members_with_two_faults: explore(3, Scope::Spared, TWO_FAULTS);
-    three_members_with_an_edit: explore(3, Scope::Spared, FAULT_EDIT);
-    state_keys_of_one_member: check_state_keys(World::new(1), Scope::Spared, FAULT_EDIT_RACE);
-    state_keys_of_one_watched_member: check_state_keys(watched(World::new(1)), Scope::Spared, FULL);
-    state_keys_in_quorum_loss: check_state_keys(under_writes(2, Automatic), Scope::Lost, FAULT_RACE);
+    one_member_with_two_races: explore(1, Scope::Members, Budget { races: 2, ..FULL });
+    two_members: explore(2, Scope::Members, FULL);
+    three_members_with_two_faults: explore(3, Scope::Members, TWO_FAULTS);
+    three_members_with_an_edit: explore(3, Scope::Members, FAULT_EDIT);
+    state_keys_of_one_member: check_state_keys(World::new(1), Scope::Members, FAULT_EDIT_RACE);
+    state_keys_of_one_watched_member: check_state_keys(watched(World::new(1)), Scope::Members, FULL);
+    state_keys_in_quorum_loss: check_state_keys(under_writes(2, Automatic), Scope::QuorumLoss, FAULT_RACE);
 });
 
 part!(three {
-    full_budget: explore(3, Scope::Spared, FULL);
+    full_budget: explore(3, Scope::Members, FULL);
 });
 
 part!(five {
-    with_an_edit: explore(5, Scope::Spared, FAULT_EDIT_RACE);
-    with_two_faults: explore(5, Scope::Spared, TWO_FAULTS_RACE);
+    with_an_edit: explore(5, Scope::Members, FAULT_EDIT_RACE);
+    with_two_faults: explore(5, Scope::Members, TWO_FAULTS_RACE);
 });
 
 part!(five_full {
     // One search, because a new cluster reaches many of the states of a running one.
     running_and_new: explore_by(
-        Ways::First,
+        Paths::First,
         [settled(5), World::new(5)].map(coarse),
-        Bounds { scope: Scope::Spared, most: FULL },
+        Bounds { scope: Scope::Members, max: FULL },
     );
 });
 

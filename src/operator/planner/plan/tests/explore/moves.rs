@@ -1,4 +1,4 @@
-//! What may happen to a world, and what happens then.
+//! The moves of the model checker, and their effects.
 
 use std::collections::BTreeSet;
 
@@ -8,37 +8,37 @@ use crate::names::MemberName;
 use crate::observed::{Node, PodState};
 use crate::step::Step;
 
-/// One thing that happens.
+/// One transition of the model.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Move {
-    /// The operator passes, whole.
+    /// A complete reconcile.
     Reconciliation,
     /// These moves in a row, each on a new observation.
     Sequence(Vec<Move>),
-    /// A member goes on by one step: it runs, serves, catches up, or is gone.
+    /// A member advances by one step: it starts, joins, catches up, or finishes terminating.
     Advance(MemberName),
     Time(Span),
-    /// A person does what the status asks for, and nodes are usable again.
-    Help,
+    /// The user does what the status asks for, and nodes become usable again.
+    FollowAdvice,
     Fault(Fault),
     Edit(Edit),
-    /// Who was out of reach is there again, with all that it had.
+    /// An unreachable member returns with its data.
     Return(MemberName),
-    /// Clients write; this member has yet to get it.
+    /// A write commits on every serving member except this one.
     Write(Option<MemberName>),
-    /// The leader writes what nobody else gets from it yet.
-    WriteAlone,
-    /// The operator looks, then this happens, then it acts on what it saw.
+    /// The leader appends a write, but does not replicate it yet.
+    WriteUnreplicated,
+    /// This move happens between the operator's observation and its action.
     Race(Box<Move>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Span {
-    /// Ends what is waited for briefly, twice also what a [`Span::Minute`] ends: no more is told apart, see `key`.
+    /// Ends the short waits. Two of them also end what a [`Span::Minute`] ends, and the key distinguishes no more.
     Seconds,
-    /// Ends elections, starts, and what disks are given to answer.
+    /// Ends the waits for an election, for a start, and for responses in a recovery.
     Minute,
-    /// Ends all that is waited for.
+    /// Ends every wait.
     Hours,
 }
 
@@ -54,31 +54,31 @@ impl Span {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Fault {
-    /// Its process ends.
+    /// Its Pod terminates.
     Kill(MemberName),
-    /// Its process vanishes.
+    /// Its Pod is deleted at once.
     LosePod(MemberName),
-    LoseDisk(MemberName),
+    LoseVolume(MemberName),
     CutOff(MemberName),
-    /// As cut off, and nobody can end its process either.
+    /// It is cut off, and its Pod cannot finish terminating.
     Isolate(MemberName),
-    /// It says itself that its disk is not to be trusted.
+    /// It reports that its data is corrupt.
     Corrupt(MemberName),
-    /// Its node takes nobody new.
+    /// Its node accepts no new Pods.
     Cordon(MemberName),
-    /// Its node takes nobody new, and it is told to go.
+    /// Its node is cordoned, and its Pod is evicted.
     Drain(MemberName),
-    /// Its node takes nobody new, and whoever serves there is to go.
-    Empty(MemberName),
-    /// Its node is gone, and its process with it; its disk can be used nowhere else.
+    /// Its node is being drained, but its Pod has not been evicted yet.
+    StartDrain(MemberName),
+    /// Its node and its Pod are gone. No other node can mount its volume.
     LoseNode(MemberName),
     /// Its Pod is evicted, and its node on the site is down until the user repairs it.
     Outage(MemberName),
-    /// All of it at once.
+    /// All of these faults at once.
     Together(Vec<Fault>),
-    /// The operator dies when so much of its step is done, in hundredths; its status is written.
+    /// The operator writes its status, and crashes after this percentage of its step.
     Crash(u8),
-    /// The status is not written, and the step is done.
+    /// The step is performed, but the status is not written.
     StatusLost,
 }
 
@@ -86,10 +86,10 @@ pub(super) enum Fault {
 pub(super) enum Edit {
     Replicas(i32),
     Settings,
-    Move(u32),
+    Replace(u32),
 }
 
-/// Performs it upon the world on which the operator has decided. `false` when there is nothing of the kind to do.
+/// Applies the move to the world that `decision` was made on. Returns false if the move is not possible.
 pub(super) fn take(world: &mut World, what: &Move, decision: &Decision) -> bool {
     let taken = perform(world, what, decision);
     world.connect();
@@ -114,22 +114,22 @@ fn perform(world: &mut World, what: &Move, decision: &Decision) -> bool {
             world.wait(span.seconds());
             true
         }
-        Move::Help => world.help(),
+        Move::FollowAdvice => world.help(),
         Move::Fault(fault) => {
-            fail(world, fault, decision);
+            inject(world, fault, decision);
             true
         }
         Move::Edit(edit) => {
             match edit {
                 Edit::Replicas(replicas) => world.spec.replicas = *replicas,
                 Edit::Settings => world.spec.timing.election_timeout_ms = 2_000,
-                Edit::Move(ordinal) => world.member_to_replace = Some(*ordinal),
+                Edit::Replace(ordinal) => world.member_to_replace = Some(*ordinal),
             }
             true
         }
         Move::Return(member) => world.come_back(member),
-        Move::Write(lacks) => world.write(lacks.as_ref()),
-        Move::WriteAlone => world.write_alone(),
+        Move::Write(lagging) => world.write(lagging.as_ref()),
+        Move::WriteUnreplicated => world.write_unreplicated(),
         Move::Race(meanwhile) => {
             take(world, meanwhile, decision) && {
                 world.act_late(decision);
@@ -147,29 +147,29 @@ pub(super) fn try_undisturbed(
     mut try_move: impl FnMut(Move) -> bool,
 ) {
     try_move(Move::Reconciliation);
-    let mut members_go_on = false;
+    let mut members_advance = false;
     for what in advances(world) {
-        members_go_on |= try_move(what);
+        members_advance |= try_move(what);
     }
     let is_idle = decision.plan.step == Step::Nothing;
-    for what in times(scope, is_idle, members_go_on).chain([Move::Help]) {
+    for what in times(scope, is_idle, members_advance).chain([Move::FollowAdvice]) {
         try_move(what);
     }
 }
 
-/// How much time may go by: little while the operator has nothing to do, hours when nobody has. Only of a majority that
-/// is lost anything is asked after seconds and again after a minute.
-fn times(scope: Scope, is_idle: bool, members_go_on: bool) -> impl Iterator<Item = Move> {
-    let little = if scope == Scope::Lost { Span::Seconds } else { Span::Minute };
-    let spans = [(little, is_idle), (Span::Hours, is_idle && !members_go_on)];
-    spans.into_iter().filter(|(_, may)| *may).map(|(span, _)| Move::Time(span))
+/// Returns the moves that pass time. A short time may pass while the operator is idle, and hours if the members are
+/// idle too. Only quorum loss needs to distinguish seconds from a minute.
+fn times(scope: Scope, is_idle: bool, members_advance: bool) -> impl Iterator<Item = Move> {
+    let short = if scope == Scope::QuorumLoss { Span::Seconds } else { Span::Minute };
+    let spans = [(short, is_idle), (Span::Hours, is_idle && !members_advance)];
+    spans.into_iter().filter(|(_, is_possible)| *is_possible).map(|(span, _)| Move::Time(span))
 }
 
-fn fail(world: &mut World, fault: &Fault, decision: &Decision) {
+fn inject(world: &mut World, fault: &Fault, decision: &Decision) {
     match fault {
         Fault::Kill(member) => world.kill(member),
         Fault::LosePod(member) => world.lose_pod(member),
-        Fault::LoseDisk(member) => world.lose_volume(member),
+        Fault::LoseVolume(member) => world.lose_volume(member),
         Fault::CutOff(member) => world.cut_off(member),
         Fault::Isolate(member) => {
             world.stuck.insert(member.clone());
@@ -178,68 +178,70 @@ fn fail(world: &mut World, fault: &Fault, decision: &Decision) {
         Fault::Corrupt(member) => drop(world.unfit.insert(member.clone())),
         Fault::Cordon(member) => world.set_node(member, Node::Cordoned),
         Fault::Drain(member) => world.drain(member),
-        Fault::Empty(member) => world.set_node(member, Node::Draining),
+        Fault::StartDrain(member) => world.set_node(member, Node::Draining),
         Fault::LoseNode(member) => world.lose_node(member),
         Fault::Outage(member) => world.start_outage(member),
-        Fault::Together(faults) => faults.iter().for_each(|fault| fail(world, fault, decision)),
-        Fault::Crash(hundredths) => world.act(decision, f64::from(*hundredths) / 100.0, true),
+        Fault::Together(faults) => faults.iter().for_each(|fault| inject(world, fault, decision)),
+        Fault::Crash(percent) => world.act(decision, f64::from(*percent) / 100.0, true),
         Fault::StatusLost => world.act(decision, 1.0, false),
     }
 }
 
-/// What members do by themselves: in this order when nothing disturbs, after the operator's pass. Time and
-/// people come after it.
+/// Returns the members' own moves. In an undisturbed run they come after the reconcile, and before time and the user.
 fn advances(world: &World) -> impl Iterator<Item = Move> {
     world.pods.keys().cloned().map(Move::Advance)
 }
 
-/// What may come in between, with what may come after it.
+/// Returns the possible disturbances, each with the budget that remains after it.
 pub(super) fn disturbances(world: &World, bounds: Bounds, budget: Budget) -> Vec<(Move, Budget)> {
     let scope = bounds.scope;
     let mut moves = Vec::new();
-    let free = if scope == Scope::Lost { by_themselves(world, budget) } else { Vec::new() };
+    let free = if scope == Scope::QuorumLoss { free_moves(world, budget) } else { Vec::new() };
     if budget.races > 0 {
-        let left = Budget { races: budget.races - 1, ..budget };
+        let remaining = Budget { races: budget.races - 1, ..budget };
         let members = world.pods.keys().cloned().map(Move::Advance);
-        // A step that was given up as lost took effect: the one that looked before it does the same again.
+        // A race with a reconcile models a step that was considered lost but took effect, and is then repeated.
         let meanwhile = members.chain(free.iter().cloned()).chain([Move::Reconciliation]);
-        moves.extend(meanwhile.map(|what| (Move::Race(Box::new(what)), left)));
-        if scope == Scope::Lost {
-            moves.extend(MISHAPS.map(|fault| (Move::Fault(fault), left)));
+        moves.extend(meanwhile.map(|what| (Move::Race(Box::new(what)), remaining)));
+        if scope == Scope::QuorumLoss {
+            moves.extend(OPERATOR_FAULTS.map(|fault| (Move::Fault(fault), remaining)));
         }
     }
     moves.extend(free.into_iter().map(|what| (what, budget)));
     if budget.faults > 0 {
-        let left = Budget { faults: budget.faults - 1, ..budget };
-        moves.extend(faults(world, scope).into_iter().map(|fault| (Move::Fault(fault), left)));
+        let remaining = Budget { faults: budget.faults - 1, ..budget };
+        moves.extend(faults(world, scope).into_iter().map(|fault| (Move::Fault(fault), remaining)));
     }
     if budget.edits > 0 {
-        let left = Budget { edits: budget.edits - 1, ..budget };
+        let remaining = Budget { edits: budget.edits - 1, ..budget };
         let edits = edits(world).into_iter();
-        moves.extend(edits.map(|edit| (Move::Edit(edit), left)));
+        moves.extend(edits.map(|edit| (Move::Edit(edit), remaining)));
     }
     moves
 }
 
-/// What befalls the operator.
-const MISHAPS: [Fault; 4] = [Fault::Crash(0), Fault::Crash(30), Fault::Crash(60), Fault::StatusLost];
+const OPERATOR_FAULTS: [Fault; 4] = [Fault::Crash(0), Fault::Crash(30), Fault::Crash(60), Fault::StatusLost];
 
-/// What may happen at any time, as often as it likes.
-fn by_themselves(world: &World, budget: Budget) -> Vec<Move> {
-    let away: BTreeSet<_> = world.cut_off.iter().chain(world.nodes.keys()).cloned().collect();
-    let writes = world.pods.keys().cloned().map(Some).chain([None]).map(Move::Write);
-    let writes = writes.chain([Move::WriteAlone]).filter(|_| budget.faults > 0 || !world.falls_silent);
-    away.into_iter().map(Move::Return).chain(writes).collect()
+/// Returns the moves that cost no budget, and so can happen any number of times.
+fn free_moves(world: &World, budget: Budget) -> Vec<Move> {
+    let unreachable: BTreeSet<_> = world.cut_off.iter().chain(world.nodes.keys()).cloned().collect();
+    let mut moves: Vec<_> = unreachable.into_iter().map(Move::Return).collect();
+    if budget.faults > 0 || !world.stops_writes_after_faults {
+        moves.extend(world.pods.keys().cloned().map(Some).chain([None]).map(Move::Write));
+        moves.push(Move::WriteUnreplicated);
+    }
+    moves
 }
 
-/// What one member is hit by.
+/// A kind of fault that affects one member.
 type Hit = fn(MemberName) -> Fault;
 
-/// Every majority of a cluster that is whole, hit in one way; of one or two members each alone is one.
+/// Returns a fault of each kind for each smallest majority of a healthy cluster. With one or two voters, the fault of a
+/// single member already costs the quorum.
 fn majorities(world: &World) -> Vec<Fault> {
-    let hits: [Hit; 4] = [Fault::LoseDisk, Fault::LoseNode, Fault::Isolate, Fault::Corrupt];
-    let (voters, members) = (world.voters(), world.pods.keys());
-    let members: Vec<_> = members.filter(|member| world.votes(member)).collect();
+    let hits: [Hit; 4] = [Fault::LoseVolume, Fault::LoseNode, Fault::Isolate, Fault::Corrupt];
+    let voters = world.voters();
+    let members: Vec<_> = world.pods.keys().filter(|member| world.votes(member)).collect();
     if voters < 3 || world.serving_voters() < voters {
         return Vec::new();
     }
@@ -254,35 +256,35 @@ fn majorities(world: &World) -> Vec<Fault> {
 }
 
 fn faults(world: &World, scope: Scope) -> Vec<Fault> {
-    let mut faults = if scope == Scope::Lost { majorities(world) } else { Vec::from(MISHAPS) };
-    // Of those that the operator spares, only what runs can be hit.
+    let mut faults = if scope == Scope::QuorumLoss { majorities(world) } else { Vec::from(OPERATOR_FAULTS) };
+    // Only the quorum-loss scope hits members that have a volume but no Pod.
     let volumes =
-        world.volumes.iter().filter(|(_, volume)| scope == Scope::Lost && !volume.annotations.retired);
+        world.volumes.iter().filter(|(_, volume)| scope == Scope::QuorumLoss && !volume.annotations.retired);
     let members: BTreeSet<_> = world.pods.keys().chain(volumes.map(|(name, _)| name)).collect();
     for member in members {
         let pod = world.pods.get(member);
         let running = pod.is_some_and(|pod| pod.state == PodState::Running);
-        // Of three or more the others still decide; of fewer the data would be gone, once there are any.
-        let spared = world.voters() > 2 || world.list.is_empty();
+        // With fewer than three voters, these faults would cost the quorum or the data, unless there is no cluster yet.
+        let has_redundancy = world.voters() > 2 || world.list.is_empty();
         let hits: &[(bool, &[Hit])] = match scope {
-            Scope::Lost => &[
+            Scope::QuorumLoss => &[
                 (pod.is_some(), &[Fault::LosePod]),
-                (true, &[Fault::LoseDisk, Fault::LoseNode]),
+                (true, &[Fault::LoseVolume, Fault::LoseNode]),
                 (running, &[Fault::CutOff, Fault::Isolate, Fault::Corrupt]),
             ],
             _ if !world.survives_without(member) => &[],
-            Scope::Site => &[(true, &[Fault::LosePod]), (running && spared, &[Fault::Outage])],
+            Scope::Site => &[(true, &[Fault::LosePod]), (running && has_redundancy, &[Fault::Outage])],
             Scope::Nodes => &[
-                (spared, &[Fault::LoseNode]),
-                (running, &[Fault::Kill, Fault::Cordon, Fault::Drain, Fault::Empty]),
+                (has_redundancy, &[Fault::LoseNode]),
+                (running, &[Fault::Kill, Fault::Cordon, Fault::Drain, Fault::StartDrain]),
             ],
-            Scope::Spared => &[
+            Scope::Members => &[
                 (true, &[Fault::LosePod]),
                 (running, &[Fault::Kill]),
-                (running && spared, &[Fault::LoseDisk, Fault::CutOff, Fault::Corrupt]),
+                (running && has_redundancy, &[Fault::LoseVolume, Fault::CutOff, Fault::Corrupt]),
             ],
         };
-        let hits = hits.iter().filter(|(may, _)| *may).flat_map(|(_, hits)| *hits);
+        let hits = hits.iter().filter(|(is_possible, _)| *is_possible).flat_map(|(_, hits)| *hits);
         faults.extend(hits.map(|hit| hit(member.clone())));
     }
     faults
@@ -291,6 +293,6 @@ fn faults(world: &World, scope: Scope) -> Vec<Fault> {
 fn edits(world: &World) -> Vec<Edit> {
     let wanted = world.spec.replicas;
     let sizes = [wanted - 1, wanted + 1, wanted + 2].into_iter().filter(|size| *size > 0);
-    let oldest = world.pods.keys().next().map(|member| Edit::Move(member.ordinal()));
+    let oldest = world.pods.keys().next().map(|member| Edit::Replace(member.ordinal()));
     sizes.map(Edit::Replicas).chain([Edit::Settings]).chain(oldest).collect()
 }

@@ -1,4 +1,4 @@
-//! How all worlds are met, and what is kept of each: the way there, and where it goes when it is left alone.
+//! The search over all reachable states. For each state it keeps only the path to it and its undisturbed successor.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasherDefault, Hasher};
@@ -8,77 +8,77 @@ use std::sync::Mutex;
 use std::{iter, mem, thread};
 
 use super::super::model::World;
-use super::expand::{Expansion, Next, Onward, expand};
+use super::expand::{Expansion, Onward, Successor, expand};
 use super::moves::{Move, take};
 use super::{Bounds, Budget};
 
-/// So many worlds wait at most to be gone on from: some gigabytes. With fewer, more are gone on from twice.
-const WAITING_MAX: usize = 500_000;
+/// The soft limit of the queue, which then takes a few gigabytes. With a lower limit, more states are expanded twice.
+const QUEUED_MAX: usize = 500_000;
 
-/// So many worlds are gone on from side by side.
+/// The number of states that are expanded in parallel.
 const BATCH: usize = 500;
 
-/// After so many worlds more it is told how far it is.
-const TOLD_EVERY: usize = 1_000_000;
+/// The search prints its progress after this many new states.
+const PROGRESS_EVERY: usize = 1_000_000;
 
-/// So much that is wrong is enough to begin with.
-const WRONG_MAX: usize = 12;
+/// The search stops after this many distinct violations.
+const VIOLATIONS_MAX: usize = 12;
 
-/// The keys of worlds are made of too little then.
-const NOT_THE_SAME: &str = "worlds are taken for the same and go on differently";
+/// This violation means that the state key omits something that matters.
+const KEY_TOO_COARSE: &str = "states with equal keys have different successors";
 
-/// Nobody has gone on from it yet.
+/// The successor of a state that has not been expanded yet.
 const UNKNOWN: u32 = u32::MAX;
 
-/// From which instances of a world it is gone on.
+/// Which of the worlds with the same key are expanded.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Ways {
-    /// From the first that is met: the others are the same.
+pub(super) enum Paths {
+    /// Only the first. The others are assumed to behave the same.
     First,
-    /// From that of every way there, to see whether they are.
+    /// The world of every path, to check that assumption.
     Every,
 }
 
-/// A world that was met. There are very many: no more is kept than is needed.
-struct Met {
-    /// Itself where everything began.
+/// A visited state. It is kept small, because there are very many.
+struct Visited {
+    /// The index of the predecessor. An initial state has its own index.
     from: u32,
-    /// Counts the moves.
+    /// The move from the predecessor, as an index into `Exploration::moves`.
     by: u16,
-    /// With how much to come it was met, as bits of [`Budget::covers`].
+    /// The budgets that its visits have covered, as bits of [`Budget::covers`].
     covered: u32,
-    /// Where it goes when nothing disturbs it any more; itself when it rests.
+    /// The index of the undisturbed successor. A state at rest has its own index.
     onward: u32,
 }
 
-/// A world by its number, to be gone on from, and what may still happen to it.
-type Waiting = (u32, Box<World>, Budget);
+/// A state to expand: its index, its world, and its remaining budget.
+type Queued = (u32, Box<World>, Budget);
 
-/// Every world that can be met from one.
+/// All states that are reachable from the initial ones.
 pub(super) struct Exploration {
     bounds: Bounds,
-    met: Vec<Met>,
-    known: HashMap<u128, u32, BuildHasherDefault<Hashed>>,
+    visited: Vec<Visited>,
+    index_by_key: HashMap<u128, u32, BuildHasherDefault<IdentityHasher>>,
     moves: Vec<Move>,
-    numbers: HashMap<Move, u16>,
-    /// Worlds yet to be gone on from, by how much may still happen to them.
-    next: Vec<Vec<Waiting>>,
-    waiting: usize,
-    ways: Ways,
-    /// Other instances of worlds that were met.
-    again: Vec<Waiting>,
+    move_indexes: HashMap<Move, u16>,
+    /// The states to expand, grouped by the sum of their remaining budget.
+    queues: Vec<Vec<Queued>>,
+    queued: usize,
+    paths: Paths,
+    /// Further worlds with the key of a visited state, for [`Paths::Every`].
+    duplicates: Vec<Queued>,
     pub(super) transitions: u64,
-    /// Where everything began; each world's number is its place here.
-    first: Vec<World>,
-    /// What must not be and is.
-    wrong: BTreeSet<String>,
+    /// The initial worlds. Each has the same index here and in `visited`.
+    initial: Vec<World>,
+    /// The messages of the violated invariants.
+    violations: BTreeSet<String>,
 }
 
 /// Keys are hashes already.
 #[derive(Default)]
-struct Hashed(u64);
+struct IdentityHasher(u64);
 
-impl Hasher for Hashed {
+impl Hasher for IdentityHasher {
     fn write(&mut self, bytes: &[u8]) {
         let (half, _) = bytes.split_at(8);
         self.0 = half.iter().fold(0, |all, byte| all << 8 | u64::from(*byte));
@@ -90,112 +90,121 @@ impl Hasher for Hashed {
 }
 
 impl Exploration {
-    #[expect(clippy::print_stdout, reason = "whoever waits for minutes wants to see that it goes on")]
-    pub(super) fn of<const N: usize>(worlds: [World; N], bounds: Bounds, ways: Ways) -> Exploration {
-        let next = (0..=bounds.most.sum()).map(|_| Vec::new()).collect();
+    #[expect(clippy::print_stdout, reason = "a search that takes minutes must show its progress")]
+    pub(super) fn of<const N: usize>(worlds: [World; N], bounds: Bounds, paths: Paths) -> Exploration {
+        let queues = (0..=bounds.max.sum()).map(|_| Vec::new()).collect();
         let mut exploration = Exploration {
             bounds,
-            met: Vec::new(),
-            known: HashMap::default(),
+            visited: Vec::new(),
+            index_by_key: HashMap::default(),
             moves: Vec::new(),
-            numbers: HashMap::new(),
-            next,
-            waiting: 0,
-            ways,
-            again: Vec::new(),
+            move_indexes: HashMap::new(),
+            queues,
+            queued: 0,
+            paths,
+            duplicates: Vec::new(),
             transitions: 0,
-            first: worlds.to_vec(),
-            wrong: BTreeSet::new(),
+            initial: worlds.to_vec(),
+            violations: BTreeSet::new(),
         };
         for (at, world) in (0..).zip(worlds) {
-            let (by, key) = (Move::Reconciliation, world.key());
-            let first = Next { by, key, world: Some(Box::new(world)), budget: bounds.most };
-            assert_eq!(exploration.meet(first, at), at, "it begins twice with the same");
+            let by = Move::Reconciliation;
+            let key = world.key();
+            let first = Successor { by, key, world: Some(Box::new(world)), budget: bounds.max };
+            assert_eq!(exploration.visit(first, at), at, "two initial states have the same key");
         }
-        while exploration.wrong.len() < WRONG_MAX {
+        while exploration.violations.len() < VIOLATIONS_MAX {
             let batch = exploration.batch();
             if batch.is_empty() {
                 break;
             }
-            let before = exploration.met.len();
-            exploration.go_on(&batch, ways);
-            let again = mem::take(&mut exploration.again);
-            again.chunks(BATCH).for_each(|again| exploration.go_on(again, Ways::First));
-            if exploration.met.len() / TOLD_EVERY > before / TOLD_EVERY {
-                println!("{} worlds, {} wait", exploration.met.len(), exploration.waiting);
+            let before = exploration.visited.len();
+            exploration.process_batch(&batch, paths);
+            let duplicates = mem::take(&mut exploration.duplicates);
+            duplicates
+                .chunks(BATCH)
+                .for_each(|duplicates| exploration.process_batch(duplicates, Paths::First));
+            if exploration.visited.len() / PROGRESS_EVERY > before / PROGRESS_EVERY {
+                println!("{} worlds, {} queued", exploration.visited.len(), exploration.queued);
             }
         }
-        assert!(exploration.wrong.is_empty(), "it goes wrong, as told above: {:#?}", exploration.wrong);
+        assert!(
+            exploration.violations.is_empty(),
+            "invariants are violated on the paths above: {:#?}",
+            exploration.violations
+        );
         exploration
     }
 
     pub(super) fn worlds(&self) -> usize {
-        self.met.len()
+        self.visited.len()
     }
 
-    /// Those with most to come first, for a world that was met with more to come needs no second look with
-    /// less. When too many wait, those with least: they lead to the fewest others.
-    fn next(&mut self) -> Option<Waiting> {
+    /// Returns the next state to expand. The largest budget comes first, because it makes visits with smaller budgets
+    /// unnecessary. If the queue is too long, the smallest comes first, because it leads to the fewest new states.
+    fn pop(&mut self) -> Option<Queued> {
         loop {
-            let next = match self.waiting > WAITING_MAX {
-                true => self.next.iter_mut().find_map(Vec::pop)?,
-                false => self.next.iter_mut().rev().find_map(Vec::pop)?,
+            let next = match self.queued > QUEUED_MAX {
+                true => self.queues.iter_mut().find_map(Vec::pop)?,
+                false => self.queues.iter_mut().rev().find_map(Vec::pop)?,
             };
-            self.waiting -= 1;
+            self.queued -= 1;
             let (at, _, budget) = &next;
-            let with_more = budget.is_covered_by(self.bounds.most) & !budget.bit(self.bounds.most);
-            if self.met[*at as usize].covered & with_more == 0 {
+            let with_more = budget.is_covered_by(self.bounds.max) & !budget.bit(self.bounds.max);
+            if self.visited[*at as usize].covered & with_more == 0 {
                 return Some(next);
             }
         }
     }
 
-    /// Those to go on from next.
-    fn batch(&mut self) -> Vec<Waiting> {
-        iter::from_fn(|| self.next()).take(BATCH).collect()
+    fn batch(&mut self) -> Vec<Queued> {
+        iter::from_fn(|| self.pop()).take(BATCH).collect()
     }
 
-    fn go_on(&mut self, batch: &[Waiting], ways: Ways) {
-        let expanded = self.expanded(batch, ways);
+    fn process_batch(&mut self, batch: &[Queued], paths: Paths) {
+        let expansions = self.expand_batch(batch, paths);
         batch
             .iter()
-            .zip(expanded)
-            .for_each(|((at, world, _), expansion)| self.take_in(*at, world, expansion));
+            .zip(expansions)
+            .for_each(|((at, world, _), expansion)| self.record_expansion(*at, world, expansion));
     }
 
-    /// All processors share the work, and its order is the same however many there are.
-    fn expanded(&self, batch: &[Waiting], ways: Ways) -> Vec<Expansion> {
+    /// Expands the batch on all CPUs. The order of the results does not depend on the number of CPUs.
+    fn expand_batch(&self, batch: &[Queued], paths: Paths) -> Vec<Expansion> {
         let threads = thread::available_parallelism().map_or(1, NonZero::get);
-        let is_met = |key, budget: Budget| {
-            let at = self.known.get(&key);
-            let is_met =
-                at.is_some_and(|at| self.met[*at as usize].covered & budget.bit(self.bounds.most) != 0);
-            is_met && ways == Ways::First
+        let is_visited = |key, budget: Budget| {
+            let at = self.index_by_key.get(&key);
+            let is_visited =
+                at.is_some_and(|at| self.visited[*at as usize].covered & budget.bit(self.bounds.max) != 0);
+            is_visited && paths == Paths::First
         };
-        let left = Mutex::new(batch.iter().enumerate());
+        let remaining = Mutex::new(batch.iter().enumerate());
         let work = || {
-            let next = || left.lock().expect("nobody panics with it").next();
-            let expand = |(at, (_, world, budget)): (usize, &Waiting)| {
-                (at, expand(world, self.bounds, *budget, &is_met))
+            let next = || remaining.lock().expect("no worker panics while it holds the lock").next();
+            let expand = |(at, (_, world, budget)): (usize, &Queued)| {
+                (at, expand(world, self.bounds, *budget, &is_visited))
             };
             iter::from_fn(next).map(expand).collect::<Vec<_>>()
         };
-        let mut expanded: Vec<_> = thread::scope(|scope| {
+        let mut expansions: Vec<_> = thread::scope(|scope| {
             let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
-            workers.into_iter().flat_map(|worker| worker.join().expect("what is wrong is caught")).collect()
+            workers
+                .into_iter()
+                .flat_map(|worker| worker.join().expect("`expand` catches violations"))
+                .collect()
         });
-        expanded.sort_unstable_by_key(|(at, _)| *at);
-        expanded.into_iter().map(|(_, expansion)| expansion).collect()
+        expansions.sort_unstable_by_key(|(at, _)| *at);
+        expansions.into_iter().map(|(_, expansion)| expansion).collect()
     }
 
-    fn take_in(&mut self, at: u32, world: &World, expansion: Expansion) {
-        self.transitions += expansion.next.len() as u64;
-        let next: Vec<_> = expansion.next.into_iter().map(|next| self.meet(next, at)).collect();
-        for wrong in expansion.wrong {
-            let said = wrong.said.replace(|letter: char| letter.is_ascii_digit(), "N");
-            if !self.wrong.contains(&said) {
-                let status = self.describe(at, wrong.by.as_ref());
-                self.go_wrong(said, &status);
+    fn record_expansion(&mut self, at: u32, world: &World, expansion: Expansion) {
+        self.transitions += expansion.successors.len() as u64;
+        let next: Vec<_> = expansion.successors.into_iter().map(|next| self.visit(next, at)).collect();
+        for violation in expansion.violations {
+            let message = violation.message.replace(|letter: char| letter.is_ascii_digit(), "N");
+            if !self.violations.contains(&message) {
+                let path = self.describe(at, violation.by.as_ref());
+                self.report_violation(message, &path);
             }
         }
         let onward = match expansion.onward {
@@ -203,51 +212,52 @@ impl Exploration {
             Onward::Rests => at,
             Onward::Unknown => return,
         };
-        let before = mem::replace(&mut self.met[at as usize].onward, onward);
-        // The planner goes by the order in which members came, so that it goes on differently where that is not told apart.
-        let is_same = before == UNKNOWN || before == onward || self.first[0].has_no_order;
-        if !is_same && !self.wrong.contains(NOT_THE_SAME) {
-            let ways = [at, before, onward].map(|at| self.describe(at, None)).join("\n--- goes on as ---\n");
+        let before = mem::replace(&mut self.visited[at as usize].onward, onward);
+        // The planner depends on the order of members, so successors may differ if the key ignores that order.
+        let is_same = before == UNKNOWN || before == onward || self.initial[0].ignores_order;
+        if !is_same && !self.violations.contains(KEY_TOO_COARSE) {
+            let described =
+                [at, before, onward].map(|at| self.describe(at, None)).join("\n--- continues as ---\n");
             let first = describe_reconcile("first", &self.replay(at, None));
-            self.go_wrong(
-                NOT_THE_SAME.to_owned(),
-                &format!("{ways}\n{first}\n{}", describe_reconcile("other", world)),
+            self.report_violation(
+                KEY_TOO_COARSE.to_owned(),
+                &format!("{described}\n{first}\n{}", describe_reconcile("other", world)),
             );
         }
     }
 
-    /// How it first came about is told at once: the end may be hours away.
-    #[expect(clippy::print_stdout, reason = "whoever waits for hours can begin to mend it")]
-    fn go_wrong(&mut self, said: String, status: &str) {
-        println!("{said}, after\n{status}\n");
-        self.wrong.insert(said);
+    /// Prints the first path to a violation at once, because the search may run for hours more.
+    #[expect(clippy::print_stdout, reason = "a search that takes hours must show a violation at once")]
+    fn report_violation(&mut self, message: String, path: &str) {
+        println!("{message}, after\n{path}\n");
+        self.violations.insert(message);
     }
 
-    fn number(&mut self, what: &Move) -> u16 {
-        if let Some(known) = self.numbers.get(what) {
-            return *known;
+    fn move_index(&mut self, what: &Move) -> u16 {
+        if let Some(index) = self.move_indexes.get(what) {
+            return *index;
         }
-        let number = u16::try_from(self.moves.len()).expect("there are not so many kinds of moves");
+        let move_index = u16::try_from(self.moves.len()).expect("there are fewer than 2^16 distinct moves");
         self.moves.push(what.clone());
-        self.numbers.insert(what.clone(), number);
-        number
+        self.move_indexes.insert(what.clone(), move_index);
+        move_index
     }
 
-    fn meet(&mut self, next: Next, from: u32) -> u32 {
-        let met = u32::try_from(self.met.len()).expect("so many worlds do not fit into memory");
-        let at = *self.known.entry(next.key).or_insert(met);
-        if at == met {
-            let by = self.number(&next.by);
-            self.met.push(Met { from, by, covered: 0, onward: UNKNOWN });
+    fn visit(&mut self, next: Successor, from: u32) -> u32 {
+        let new_index = u32::try_from(self.visited.len()).expect("2^32 states do not fit into memory");
+        let at = *self.index_by_key.entry(next.key).or_insert(new_index);
+        if at == new_index {
+            let by = self.move_index(&next.by);
+            self.visited.push(Visited { from, by, covered: 0, onward: UNKNOWN });
         }
-        let covered = &mut self.met[at as usize].covered;
+        let covered = &mut self.visited[at as usize].covered;
         match next.world {
-            Some(world) if *covered & next.budget.bit(self.bounds.most) == 0 => {
-                *covered |= next.budget.covers(self.bounds.most);
-                self.next[next.budget.sum()].push((at, world, next.budget));
-                self.waiting += 1;
+            Some(world) if *covered & next.budget.bit(self.bounds.max) == 0 => {
+                *covered |= next.budget.covers(self.bounds.max);
+                self.queues[next.budget.sum()].push((at, world, next.budget));
+                self.queued += 1;
             }
-            Some(world) if self.ways == Ways::Every => self.again.push((at, world, Budget::NONE)),
+            Some(world) if self.paths == Paths::Every => self.duplicates.push((at, world, Budget::NONE)),
             _ => {}
         }
         at
@@ -261,17 +271,17 @@ impl Exploration {
     /// Repeats the path to a state and the move `then`, and records the history.
     fn replay(&self, mut at: u32, then: Option<&Move>) -> World {
         let mut moves: Vec<_> = then.into_iter().collect();
-        let mut met = &self.met[at as usize];
-        while met.from != at {
-            moves.push(&self.moves[usize::from(met.by)]);
-            at = met.from;
-            met = &self.met[at as usize];
+        let mut state = &self.visited[at as usize];
+        while state.from != at {
+            moves.push(&self.moves[usize::from(state.by)]);
+            at = state.from;
+            state = &self.visited[at as usize];
         }
-        let mut world = self.first[at as usize].clone();
+        let mut world = self.initial[at as usize].clone();
         world.is_recorded = true;
         for what in moves.into_iter().rev() {
             world.history.push(format!("{what:?}"));
-            // What must not be is where it ends.
+            // The last move may panic on the violation.
             let _taken = catch_unwind(AssertUnwindSafe(|| {
                 let decision = world.decide();
                 take(&mut world, what, &decision)
@@ -280,36 +290,36 @@ impl Exploration {
         world
     }
 
-    /// Without disturbance every world leads to one that rests.
+    /// Asserts that every state leads to a state at rest if nothing disturbs it.
     pub(super) fn assert_no_cycle(&self) {
         #[derive(Clone, Copy, PartialEq)]
         enum Seen {
             No,
-            OnTheWay,
+            OnPath,
             Rests,
         }
-        let mut seen = vec![Seen::No; self.met.len()];
-        for start in 0..self.met.len() {
+        let mut seen = vec![Seen::No; self.visited.len()];
+        for start in 0..self.visited.len() {
             let mut path = Vec::new();
             let mut at = start;
             while seen[at] == Seen::No {
-                seen[at] = Seen::OnTheWay;
+                seen[at] = Seen::OnPath;
                 path.push(at);
-                at = self.met[at].onward as usize;
+                at = self.visited[at].onward as usize;
             }
             let is_last = path.last() == Some(&at);
-            let comes_to_rest = is_last || seen[at] == Seen::Rests;
-            assert!(comes_to_rest, "it never comes to rest:\n{}", self.cycle(at));
+            let converges = is_last || seen[at] == Seen::Rests;
+            assert!(converges, "the cluster never converges:\n{}", self.cycle(at));
             path.into_iter().for_each(|at| seen[at] = Seen::Rests);
         }
     }
 
-    /// How all that is on a circle was met.
+    /// Describes the path to each state of a cycle.
     fn cycle(&self, start: usize) -> String {
         let mut around = Vec::new();
         let mut at = start;
         while around.is_empty() || at != start {
-            let to = self.met[at].onward as usize;
+            let to = self.visited[at].onward as usize;
             around.push(self.describe(u32::try_from(to).unwrap_or_default(), None));
             at = to;
         }

@@ -1,4 +1,4 @@
-//! Changes of members on nodes that are in zones and have little room.
+//! Explores membership changes on nodes that are in zones and have little capacity.
 
 use super::super::model::{Site, World};
 use super::{Budget, FAULT, Scope, explore_from};
@@ -53,7 +53,7 @@ fn an_outage_without_a_spare_volume_costs_no_voter() {
 }
 
 #[test]
-fn a_sick_member_on_the_only_eligible_node_is_replaced() {
+fn an_unhealthy_member_on_the_only_eligible_node_is_replaced() {
     let mut world = without_a_spare_node();
     world.cut_off(&world.name(1));
     explore_from(world, Scope::Site, FAULT);

@@ -10,8 +10,10 @@ use crate::step::Step;
 
 /// Returns the undisturbed moves up to the first that changes the key, or `None` if the cluster comes to rest before.
 pub(super) fn path_to_progress(start: &World, scope: Scope) -> Option<Vec<Move>> {
-    let (key, mut world) = (start.key(), start.clone());
-    let (mut path, mut seen) = (Vec::new(), BTreeSet::new());
+    let key = start.key();
+    let mut world = start.clone();
+    let mut path = Vec::new();
+    let mut seen = BTreeSet::new();
     while world.key() == key {
         assert!(seen.insert(ordered_key(&world)), "members swap their roles forever");
         let (what, next) = first_change(&world, scope)?;
@@ -23,7 +25,8 @@ pub(super) fn path_to_progress(start: &World, scope: Scope) -> Option<Vec<Move>>
 
 /// Returns the first undisturbed move that changes anything, including the order of members, and its result.
 fn first_change(world: &World, scope: Scope) -> Option<(Move, World)> {
-    let (key, decision) = (ordered_key(world), world.clone().decide());
+    let key = ordered_key(world);
+    let decision = world.clone().decide();
     let mut first = None;
     try_undisturbed(world, &decision, scope, |what| {
         let mut next = world.clone();
@@ -38,13 +41,13 @@ fn first_change(world: &World, scope: Scope) -> Option<(Move, World)> {
 
 fn ordered_key(world: &World) -> u128 {
     let mut world = world.clone();
-    world.has_no_order = false;
+    world.ignores_order = false;
     world.key()
 }
 
 /// Checks that after `moves` the next step is `swap`, that it keeps the key, and that the cluster still converges.
 fn assert_converges_after_swap(mut world: World, moves: Vec<Move>, swap: &str) {
-    world.stand_still();
+    world.freeze_clock();
     let decision = world.decide();
     assert!(take(&mut world, &Move::Sequence(moves), &decision), "a move is not possible");
 
@@ -54,7 +57,7 @@ fn assert_converges_after_swap(mut world: World, moves: Vec<Move>, swap: &str) {
     assert_eq!(decision.plan.step.to_string(), swap);
     assert_eq!(next.key(), world.key());
 
-    explore_from(world, Scope::Spared, Budget::NONE);
+    explore_from(world, Scope::Members, Budget::NONE);
 }
 
 #[test]
@@ -86,7 +89,7 @@ fn a_scale_in_that_switches_to_another_damaged_member_completes() {
 #[test]
 fn a_settled_cluster_has_no_path_to_progress() {
     let mut world = coarse(settled(5));
-    world.stand_still();
+    world.freeze_clock();
     assert_eq!(world.reconcile(1.0, true).step, Step::Nothing);
-    assert_eq!(path_to_progress(&world, Scope::Spared), None);
+    assert_eq!(path_to_progress(&world, Scope::Members), None);
 }

@@ -1,6 +1,5 @@
-//! One world among all that behave alike: names and identities by their rank, times by whether the
-//! operator's patience has run out since, logs by who holds what of whom. What is merely told to people
-//! does not count.
+//! The state key, which is equal for worlds that behave alike. It reduces names and IDs to their ranks, times to the
+//! timeouts that have expired since, and logs to their common prefixes. It omits what is only shown to the user.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -16,14 +15,14 @@ use super::{World, WorldPod, WorldVolume};
 use crate::names::MemberName;
 use crate::observed::{Listed, Memory, RememberedMember};
 
-/// What clients are led away in, links settle in, and `spec.recovery.detectionWindowSeconds`, ...
+/// Covers the removal of an endpoint, the settling of a connection, and `spec.recovery.detectionWindowSeconds`.
 const SHORT: SignedDuration = SignedDuration::from_secs(10);
-/// ... what an election, a start and answers to a recovery may take, ...
+/// Covers an election, the start of a member, and the wait for responses in a recovery.
 const MEDIUM: SignedDuration = SignedDuration::from_secs(40);
-/// ... and what is borne of a member, or counted against the budget of replacements.
+/// Covers the timeout of an unhealthy member, and the window of the replacement budget.
 const LONG: SignedDuration = SignedDuration::from_hours(1);
 
-/// All that is to be told apart. Hashed at the end: in small pieces it takes longer.
+/// The bytes that identify a state. They are hashed once at the end, which is faster than hashing each piece.
 struct Key(Vec<u8>);
 
 impl Hasher for Key {
@@ -45,8 +44,8 @@ impl Key {
 }
 
 impl World {
-    /// Equal for worlds from which the same things can happen: at a hundred million worlds two others share
-    /// one by a chance of one in 10^22.
+    /// Returns a key that is equal for worlds with the same possible futures. Among a hundred million worlds, the
+    /// chance of a collision is one in 10^22.
     pub(in crate::plan::tests) fn key(&self) -> u128 {
         let ranks = Ranks::of(self);
         let mut key = Key(Vec::with_capacity(2048));
@@ -59,12 +58,12 @@ impl World {
             discriminant(&recovery.policy),
             lost,
         ));
-        let given_up = self.confirmed.empty.as_ref().map(|given_up| *given_up == self.cluster.to_string());
-        key.put((given_up, self.confirmed.plan.is_some()));
-        // Founders that are made again have the same names; nobody else has.
-        let asked = self.member_to_replace.map(|ordinal| ranks.ordinal(ordinal));
-        key.put(asked.filter(|asked| asked.is_some() || self.list.is_empty()));
-        // Strangers stand behind those that the operator made.
+        let is_discarded = self.confirmed.empty.as_ref().map(|id| *id == self.cluster.to_string());
+        key.put((is_discarded, self.confirmed.plan.is_some()));
+        // Only initial members are recreated under the same name.
+        let to_replace = self.member_to_replace.map(|ordinal| ranks.ordinal(ordinal));
+        key.put(to_replace.filter(|to_replace| to_replace.is_some() || self.list.is_empty()));
+        // Members that were added by hand have no rank.
         let place = |listed: &&Listed| self.name_of(listed).and_then(|name| ranks.name(&name));
         for listed in ranks.in_order(self.list.iter(), place) {
             key.put(self.listed_key(&ranks, listed));
@@ -81,7 +80,7 @@ impl World {
         self.put_old_epochs(&ranks, &mut key);
         self.put_status(&ranks, &mut key);
         self.put_site(&ranks, &mut key);
-        if self.is_written() {
+        if self.has_writes() {
             self.put_logs(&ranks, &mut key);
         }
         let first = key.finish();
@@ -90,7 +89,7 @@ impl World {
         u128::from(first) << 64 | u128::from(key.finish())
     }
 
-    /// As the operator makes it out from all that it sees.
+    /// Returns the next ordinal, as the operator derives it from its observation.
     fn next_ordinal(&self) -> u32 {
         let objects = self
             .pods
@@ -113,28 +112,29 @@ impl World {
         })
     }
 
-    /// Nobody uses a retired disk again.
+    /// Omits retired volumes, which are never used again.
     fn volumes_in_use(&self) -> impl Iterator<Item = (&MemberName, &WorldVolume)> {
         self.volumes.iter().filter(|(_, volume)| !volume.annotations.retired)
     }
 
-    /// All that is to be told apart of one member but its name, and whom others mean by it.
-    fn nature(&self, ordinal: u32) -> u64 {
-        let (nobody, mut key) = (Ranks::default(), Key(Vec::with_capacity(256)));
+    /// Hashes the state of one member, without its name and without the references of other members to it.
+    fn member_hash(&self, ordinal: u32) -> u64 {
+        let no_ranks = Ranks::default();
+        let mut key = Key(Vec::with_capacity(256));
         let name = self.name(ordinal);
         if let Some(listed) = self.listed(&name) {
-            key.put(self.listed_key(&nobody, listed));
+            key.put(self.listed_key(&no_ranks, listed));
         }
         if let Some(volume) = self.volumes.get(&name) {
-            self.put_volume(&nobody, &name, volume, 0, &mut key);
+            self.put_volume(&no_ranks, &name, volume, 0, &mut key);
         }
         if let Some(pod) = self.pods.get(&name) {
-            self.put_pod(&nobody, &name, pod, &mut key);
+            self.put_pod(&no_ranks, &name, pod, &mut key);
         }
         let text = name.to_string();
-        let status = self.memory().members.get(&name);
-        key.put(status.map(|status| self.status_key(status, true)));
-        // The newest leave first.
+        let remembered = self.memory().members.get(&name);
+        key.put(remembered.map(|member| self.status_key(member, true)));
+        // A scale-in removes the newest members first.
         let stay = usize::try_from(self.spec.replicas).unwrap_or_default();
         let older = self.pods.keys().filter(|other| other.ordinal() < ordinal).count();
         key.put((self.member_to_replace == Some(ordinal), self.refused.contains_key(&name), older >= stay));
@@ -146,8 +146,8 @@ impl World {
         key.finish()
     }
 
-    /// How much of the cluster's log is on its disk, and where its own ends.
-    fn held(&self, ordinal: u32) -> Option<(u64, LogId)> {
+    /// Returns how much of the acknowledged log the member has, and where its own log ends.
+    fn log_progress(&self, ordinal: u32) -> Option<(u64, LogId)> {
         let volume = self.volumes.get(&self.name(ordinal))?;
         Some((volume.log.common(&self.log), volume.log.end()))
     }
@@ -157,9 +157,9 @@ impl World {
             self.name_of(listed).and_then(|name| ranks.name(&name)),
             listed.started(),
             listed.learner,
-            self.in_step.contains(&listed.id),
+            self.in_sync.contains(&listed.id),
             self.leader == Some(listed.id),
-            self.connected_since.get(&listed.id).map(|since| self.over(*since, SHORT)),
+            self.connected_since.get(&listed.id).map(|since| self.has_elapsed(*since, SHORT)),
         )
     }
 
@@ -170,7 +170,7 @@ impl World {
             annotations.owner == self.uid,
             annotations.owner == crate::observed::previous::UNKNOWN_OWNER,
         ));
-        // With those that are gone: as long as they stand there, there is something to do.
+        // Removed voters count too, because the operator has work to do while the annotations list them.
         let mut voters: Vec<_> = annotations.voters.iter().map(|ordinal| ranks.ordinal(*ordinal)).collect();
         voters.sort_unstable();
         key.put((
@@ -180,9 +180,9 @@ impl World {
             annotations.member_id.map(|id| ranks.id(id)),
             voters,
             annotations.next_ordinal.cmp(&next),
-            annotations.grant.as_ref().map(|life| *life == volume.life),
+            annotations.grant.as_ref().map(|directory_id| *directory_id == volume.directory_id),
             annotations.quarantined.is_some(),
-            self.grant.contains(&volume.life),
+            self.grants.contains(&volume.directory_id),
         ));
         if self.is_reserved(name) {
             key.put(name.ordinal() >= next);
@@ -193,7 +193,7 @@ impl World {
             annotations.epoch == self.epoch,
         ));
         key.put(annotations.epoch.counter().cmp(&self.epoch.counter()));
-        key.put((annotations.token.is_some(), self.nodes.get(name).map(discriminant), self.afflicted(name)));
+        key.put((annotations.token.is_some(), self.nodes.get(name).map(discriminant), self.faults_of(name)));
         key.put((discriminant(&volume.state), self.readable.get(name)));
     }
 
@@ -205,9 +205,9 @@ impl World {
             self.data(name)
                 .is_none()
                 .then_some((discriminant(&pod.initial_cluster_state), pod.initial_members)),
-            pod.left_service_at.map(|since| self.over(since, SHORT)),
-            self.afflicted(name),
-            (pod.holds, pod.refuses, pod.token.is_some()),
+            pod.left_service_at.map(|since| self.has_elapsed(since, SHORT)),
+            self.faults_of(name),
+            (pod.holds, pod.has_rejected_token, pod.token.is_some()),
         ));
     }
 
@@ -219,8 +219,12 @@ impl World {
         self.volumes_in_use().for_each(|(_, volume)| key.put(volume.node));
         for (name, pod) in self.pods.iter() {
             // The age of a serving member's Pod can only delay a step.
-            let created = pod.created.filter(|_| self.listed(name).is_none_or(|listed| !self.serves(listed)));
-            key.put((pod.node, created.map(|created| [MEDIUM, LONG].map(|span| self.over(created, span)))));
+            let serves = self.listed(name).is_some_and(|listed| self.serves(listed));
+            let created = if serves { None } else { pod.created };
+            key.put((
+                pod.node,
+                created.map(|created| [MEDIUM, LONG].map(|span| self.has_elapsed(created, span))),
+            ));
         }
         for name in self.pending_pods() {
             key.put((ranks.name(name), &self.pods[name].avoid.occupied_nodes));
@@ -233,26 +237,27 @@ impl World {
         let name = self.name(self.member_to_replace?);
         self.listed(&name)?;
         let requested = self.volumes.get(&name)?.annotations.quarantined?;
-        let reported = self.memory().members.get(&name);
-        let unhealthy_since = reported.and_then(|member| member.unhealthy_since);
-        let fell_ill = unhealthy_since.filter(|since| *since > requested).map(|since| self.over(since, LONG));
+        let remembered = self.memory().members.get(&name);
+        let unhealthy_since = remembered.and_then(|member| member.unhealthy_since);
+        let became_unhealthy =
+            unhealthy_since.filter(|since| *since > requested).map(|since| self.has_elapsed(since, LONG));
         let has_restarted = self.pods.get(&name).is_some_and(|pod| pod.created > Some(requested));
-        Some((self.now > requested, fell_ill, has_restarted))
+        Some((self.now > requested, became_unhealthy, has_restarted))
     }
 
     fn memory(&self) -> Memory<'_> {
         Memory::of(&self.status)
     }
 
-    /// What is wrong with it, whether it runs or not.
-    fn afflicted(&self, name: &MemberName) -> [bool; 3] {
+    /// Returns the faults that apply to the member whether or not it runs.
+    fn faults_of(&self, name: &MemberName) -> [bool; 3] {
         [&self.cut_off, &self.stuck, &self.unfit].map(|all| all.contains(name))
     }
 
-    /// Lives that are over, as far as anybody could still go on with them.
+    /// Adds the past epochs that still have volumes from which a member could start.
     fn put_old_epochs(&self, ranks: &Ranks, key: &mut Key) {
         for (epoch, list) in self.old_lists.iter() {
-            let left = list.iter().filter_map(|listed| {
+            let remaining = list.iter().filter_map(|listed| {
                 let name = self.name_of(listed)?;
                 let volume = self
                     .volumes
@@ -260,15 +265,15 @@ impl World {
                     .filter(|volume| !volume.annotations.retired && volume.epoch == *epoch)?;
                 (volume.data == Some(listed.id)).then(|| (ranks.name(&name), listed.learner))
             });
-            let mut left: Vec<_> = left.collect();
-            left.sort_unstable();
-            if !left.is_empty() {
-                key.put((left, list.len()));
+            let mut remaining: Vec<_> = remaining.collect();
+            remaining.sort_unstable();
+            if !remaining.is_empty() {
+                key.put((remaining, list.len()));
             }
         }
     }
 
-    /// What the planner reads of its own last status, and what people are asked for there.
+    /// Adds what the planner reads from its last status, and what the status asks of the user.
     fn put_status(&self, ranks: &Ranks, key: &mut Key) {
         let Memory {
             cluster_id,
@@ -312,12 +317,12 @@ impl World {
         key.put((cluster_id.is_some(), kind.map(|kind| discriminant(&kind))));
         // A member that does not return halts an update even if no other member is outdated.
         key.put(open_operation == Some(OperationKind::Roll));
-        let reported = epoch.and_then(|reported| reported.parse::<Epoch>().ok());
-        let reported =
-            reported.map(|reported| (reported == self.epoch, reported.counter().cmp(&self.epoch.counter())));
+        let last_epoch = epoch.and_then(|text| text.parse::<Epoch>().ok());
+        let last_epoch =
+            last_epoch.map(|last| (last == self.epoch, last.counter().cmp(&self.epoch.counter())));
         // The user can fix a Pod only by reverting a broken spec.
         key.put((
-            reported,
+            last_epoch,
             self.asked().filter(|action| *action != kvorum_api::NextAction::FixPod || self.broken.is_some()),
         ));
         // An outdated message may not name the member that is unreachable now.
@@ -325,48 +330,49 @@ impl World {
             !self.cut_off.is_empty() && self.asked() == Some(kvorum_api::NextAction::ReturnMembers);
         let named = asks_for_members.then(|| self.named_in_advice());
         // A removed member stays cut off, and must not change the key.
-        let away = named.iter().flatten().filter(|name| self.cut_off.contains(*name));
-        key.put(ranks.in_order(away.filter_map(|name| ranks.name(name)), |rank| Some(*rank)));
-        let grant = bootstrap.into_iter().flat_map(|founding| &founding.leave).map(|grant| {
+        let unreachable = named.iter().flatten().filter(|name| self.cut_off.contains(*name));
+        key.put(ranks.in_order(unreachable.filter_map(|name| ranks.name(name)), |rank| Some(*rank)));
+        let grants = bootstrap.into_iter().flat_map(|founding| &founding.leave).map(|grant| {
             let volume = MemberName::parse("db", &grant.member).and_then(|name| self.volumes.get(&name));
-            (ranks.named(&grant.member), volume.map(|volume| volume.life == grant.disk))
+            (ranks.named(&grant.member), volume.map(|volume| volume.directory_id == grant.disk))
         });
-        let mut grant: Vec<_> = grant.collect();
-        grant.sort_unstable();
-        key.put(grant);
+        let mut grants: Vec<_> = grants.collect();
+        grants.sort_unstable();
+        key.put(grants);
         if let Some(recovery) = recovery {
             self.put_recovery(ranks, recovery, key);
         }
         for member in ranks.in_order(members.iter(), |member| ranks.named(member.name)) {
             let rank = ranks.named(member.name);
-            // Of those that have left it is asked no more, unless they are founders: these are made again by their names.
-            let initial_member = self.list.is_empty().then_some(member.name).filter(|_| rank.is_none());
+            // A removed member's timer no longer matters, except during bootstrap: initial members are recreated by name.
+            let initial_member = (self.list.is_empty() && rank.is_none()).then_some(member.name);
             key.put((
                 rank,
                 initial_member,
                 self.status_key(member, rank.is_some() || initial_member.is_some()),
             ));
         }
-        let counted = replaced.iter().filter(|replaced| !self.over(replaced.at.0, LONG));
+        let counted = replaced.iter().filter(|replaced| !self.has_elapsed(replaced.at.0, LONG));
         let (learners, voters): (Vec<_>, Vec<_>) = counted.partition(|replaced| replaced.learner);
-        let most = usize::try_from(self.spec.replacement.max_per_hour).unwrap_or_default();
-        key.put([learners, voters].map(|counted| counted.len().min(most)));
+        let max_per_hour = usize::try_from(self.spec.replacement.max_per_hour).unwrap_or_default();
+        key.put([learners, voters].map(|counted| counted.len().min(max_per_hour)));
     }
 
-    /// What the status tells of a member, who may still be asked for.
-    fn status_key(&self, member: RememberedMember<'_>, asked: bool) -> impl Hash + use<> {
+    /// Returns the key of an entry of `status.members`. `unhealthy_since` counts only if the member `may_return`.
+    fn status_key(&self, member: RememberedMember<'_>, may_return: bool) -> impl Hash + use<> {
         // The key has the IDs of the list and of the volumes, and the caller adds the name.
         let RememberedMember { role, unhealthy_since, unreachable_since, name: _, id: _ } = member;
         let counts = |is_over: &bool| *is_over || !self.is_watched;
-        let since = unreachable_since.map(|since| self.over(since, LONG));
-        let sick = unhealthy_since.filter(|_| asked);
-        let sick = sick.map(|since| [SHORT, MEDIUM, LONG].map(|span| self.over(since, span)));
-        (discriminant(&role), since.filter(counts), sick.filter(|[is_over, ..]| counts(is_over)))
+        let since = unreachable_since.map(|since| self.has_elapsed(since, LONG));
+        let unhealthy = if may_return { unhealthy_since } else { None };
+        let unhealthy =
+            unhealthy.map(|since| [SHORT, MEDIUM, LONG].map(|span| self.has_elapsed(since, span)));
+        (discriminant(&role), since.filter(counts), unhealthy.filter(|[is_over, ..]| counts(is_over)))
     }
 
     fn put_recovery(&self, ranks: &Ranks, recovery: &RecoveryStatus, key: &mut Key) {
         let spans = [SHORT, MEDIUM, LONG];
-        key.put(recovery.since.as_ref().map(|since| spans.map(|span| self.over(since.0, span))));
+        key.put(recovery.since.as_ref().map(|since| spans.map(|span| self.has_elapsed(since.0, span))));
         // `retime` waits up to two minutes for a restart that began during the outage.
         let restart = self.memory().operation.filter(|last| {
             last.kind == OperationKind::Roll
@@ -374,7 +380,7 @@ impl World {
         });
         key.put(restart.and_then(|restart| {
             let start = restart.started_at.as_ref()?.0;
-            let age = [1, 2].map(|minutes| self.over(start, SignedDuration::from_mins(minutes)));
+            let age = [1, 2].map(|minutes| self.has_elapsed(start, SignedDuration::from_mins(minutes)));
             Some((ranks.named(restart.member.as_ref()?), age))
         }));
         key.put(recovery.managed_since.is_some());
@@ -390,7 +396,8 @@ impl World {
             ));
         }
         key.put(recovery.plan.as_ref().map(|plan| self.plan_key(ranks, plan)));
-        let counted = recovery.history.iter().filter(|done| done.automatic && !self.over(done.at.0, LONG));
+        let counted =
+            recovery.history.iter().filter(|done| done.automatic && !self.has_elapsed(done.at.0, LONG));
         key.put(counted.count());
         key.put(recovery.history.last().map(|last| last.whole_at.is_some()));
     }
@@ -414,7 +421,7 @@ impl World {
         )
     }
 
-    /// Which log holds what of which, and in which order they end.
+    /// Adds the common prefix of each pair of logs, and the order of their last entries.
     fn put_logs(&self, ranks: &Ranks, key: &mut Key) {
         let volumes =
             self.volumes_in_use().filter(|(_, volume)| volume.data.is_some() && volume.epoch == self.epoch);
@@ -430,13 +437,13 @@ impl World {
         let common = logs.iter().flat_map(|one| logs.iter().map(move |other| one.common(other)));
         let common: Vec<_> = common.collect();
         let all: BTreeSet<_> = common.iter().copied().collect();
-        let rank = |index: u64| all.iter().position(|held| *held == index);
+        let rank = |index: u64| all.iter().position(|other| *other == index);
         key.put(logs.iter().map(|log| end(log.end())).collect::<Vec<_>>());
         key.put((last.map(end), common.into_iter().map(rank).collect::<Vec<_>>()));
         self.put_configs(ranks, &logs, key);
     }
 
-    /// Who belonged to the cluster by each of the logs, where that is not as it is today.
+    /// Adds the membership in each log, unless all logs have the current one.
     fn put_configs(&self, ranks: &Ranks, logs: &[&Log], key: &mut Key) {
         let configs = || logs.iter().filter_map(|log| log.config());
         if configs().all(|config| config.index == self.changes) {
@@ -445,7 +452,7 @@ impl World {
         let recovery = self.memory().recovery;
         let recorded = recovery.and_then(|recovery| u64::try_from(recovery.membership.as_ref()?.index).ok());
         let all: BTreeSet<_> = configs().map(|config| config.index).chain(recorded).collect();
-        let at = |index: u64| all.iter().position(|held| *held == index);
+        let at = |index: u64| all.iter().position(|other| *other == index);
         let of = |ids: &[String]| {
             let ids = ids.iter().map(|id| id.parse::<MemberId>().ok().and_then(|id| ranks.id(id)));
             ranks.in_order(ids, |rank| *rank)
@@ -456,19 +463,18 @@ impl World {
         }
     }
 
-    /// Whether so much time has passed since then.
-    fn over(&self, since: jiff::Timestamp, wait: SignedDuration) -> bool {
+    /// Returns whether at least `wait` has passed since that time.
+    fn has_elapsed(&self, since: jiff::Timestamp, wait: SignedDuration) -> bool {
         self.now.duration_since(since) >= wait
     }
 }
 
-/// Who is there, by the order in which they came; in worlds that are alike for the planner but for that order, by what
-/// they are.
+/// Ranks the existing members in the order of their creation, or by their state if the world ignores that order.
 #[derive(Default)]
 struct Ranks {
     ordinals: Vec<u32>,
     ids: Vec<MemberId>,
-    by_nature: bool,
+    by_state: bool,
 }
 
 impl Ranks {
@@ -483,34 +489,35 @@ impl Ranks {
         ordinals.dedup();
         ids.sort_unstable();
         ids.dedup();
-        let by_nature = world.has_no_order;
-        if by_nature {
-            // Which numbers logs have reached differs where all else is the same; the order of those does not.
-            ordinals.sort_by_cached_key(|ordinal| (world.nature(*ordinal), world.held(*ordinal)));
+        let by_state = world.ignores_order;
+        if by_state {
+            // Log indexes differ between otherwise equal worlds, but their order does not.
+            ordinals
+                .sort_by_cached_key(|ordinal| (world.member_hash(*ordinal), world.log_progress(*ordinal)));
             let place = |id: &MemberId| {
-                let is_its = |ordinal: &u32| {
+                let has_id = |ordinal: &u32| {
                     let name = world.name(*ordinal);
                     let listed = world.listed(&name).map(|listed| listed.id);
                     world.data(&name).or(listed) == Some(*id)
                 };
-                ordinals.iter().position(is_its)
+                ordinals.iter().position(has_id)
             };
             ids.sort_by_cached_key(place);
         }
-        Ranks { ordinals, ids, by_nature }
+        Ranks { ordinals, ids, by_state }
     }
 
-    /// As they stand, unless they came in no order: then by their ranks.
+    /// Collects the items, and sorts them by rank if the world ignores the order of members.
     fn in_order<T>(&self, all: impl Iterator<Item = T>, rank: impl Fn(&T) -> Option<usize>) -> Vec<T> {
         let mut all: Vec<_> = all.collect();
-        if self.by_nature {
+        if self.by_state {
             all.sort_by_key(rank);
         }
         all
     }
 
     fn ordinal(&self, ordinal: u32) -> Option<usize> {
-        self.ordinals.iter().position(|held| *held == ordinal)
+        self.ordinals.iter().position(|other| *other == ordinal)
     }
 
     fn name(&self, name: &MemberName) -> Option<usize> {
@@ -522,6 +529,6 @@ impl Ranks {
     }
 
     fn id(&self, id: MemberId) -> Option<usize> {
-        self.ids.iter().position(|held| *held == id)
+        self.ids.iter().position(|other| *other == id)
     }
 }

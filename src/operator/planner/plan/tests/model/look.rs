@@ -1,4 +1,4 @@
-//! What the operator sees of the model's world, and what the members say.
+//! The operator's observation of the model, including the members' responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -21,25 +21,25 @@ use crate::observed::{
 };
 use crate::step::{InitialClusterState, OwnedResources, PeerDiscovery};
 
-/// What a member says of a disk that is not to be trusted.
+/// The message of a member whose data is corrupt.
 const DAMAGE: &str = "a checksum of the log does not fit";
 
-/// What a pass of the operator goes by.
+/// The input of one reconcile.
 #[derive(Clone)]
 pub(in crate::plan::tests) struct Look {
     pub(in crate::plan::tests) seen: Observed,
-    pub(in crate::plan::tests) found: Found,
+    pub(in crate::plan::tests) found: ObservedObjects,
 }
 
-/// The very objects that were found.
+/// The model's objects at the time of an observation.
 #[derive(Clone)]
-pub(in crate::plan::tests) struct Found {
+pub(in crate::plan::tests) struct ObservedObjects {
     pub(in crate::plan::tests) pods: Shared<BTreeMap<MemberName, WorldPod>>,
     pub(in crate::plan::tests) volumes: Shared<BTreeMap<MemberName, WorldVolume>>,
-    pub(super) service_made: u32,
+    pub(super) service_serial: u32,
 }
 
-/// What is not as it should be around the members.
+/// A difference between an owned resource and its desired state.
 pub(super) enum Drift<'a> {
     Role { member: &'a MemberName, leaving: bool },
     Annotations { member: &'a MemberName, annotations: &'a VolumeAnnotations },
@@ -55,8 +55,8 @@ impl fmt::Display for Drift<'_> {
     }
 }
 
-impl Found {
-    /// Where clients are led first, then what disks carry.
+impl ObservedObjects {
+    /// Returns the drifts of the Pods' roles, and then those of the volumes' annotations.
     pub(super) fn drifts<'a>(&'a self, wanted: &'a OwnedResources) -> Vec<Drift<'a>> {
         let stay = self.pods.iter().filter(|(_, pod)| !pod.state.is_stopping());
         let roles = stay.filter_map(|(member, pod)| {
@@ -76,11 +76,15 @@ impl Found {
 }
 
 impl World {
-    /// What the operator would see now.
+    /// Returns what the operator would observe now.
     pub(in crate::plan::tests) fn look(&mut self) -> Look {
         self.connect();
-        let (pods, volumes) = (self.pods.clone(), self.volumes.clone());
-        Look { seen: self.observe(), found: Found { pods, volumes, service_made: self.service_made } }
+        let pods = self.pods.clone();
+        let volumes = self.volumes.clone();
+        Look {
+            seen: self.observe(),
+            found: ObservedObjects { pods, volumes, service_serial: self.service_serial },
+        }
     }
 
     pub(in crate::plan::tests) fn observe(&self) -> Observed {
@@ -90,7 +94,7 @@ impl World {
             let is_new = pod.state.is_starting()
                 && pod.initial_cluster_state == InitialClusterState::Existing
                 && self.data(name).is_none();
-            let is_placed = is_new && self.has_place(name) && !(self.is_unschedulable && self.is_broken(pod));
+            let is_placed = is_new && self.can_run(name) && !(self.is_unschedulable && self.is_broken(pod));
             let pod = MemberPod {
                 created: pod.created,
                 quota_outdated: false,
@@ -108,12 +112,12 @@ impl World {
             };
             (name.clone(), pod)
         });
-        let sees = self.nodes_hidden.is_none();
+        let sees_nodes = self.nodes_hidden.is_none();
         let volumes = self.volumes.iter().map(|(name, volume)| {
             let usable = Volume::usable(volume.is_annotated.then(|| volume.annotations.clone()));
-            (name.clone(), Volume { node: sees.then(|| node_of(name)), state: volume.state, ..usable })
+            (name.clone(), Volume { node: sees_nodes.then(|| node_of(name)), state: volume.state, ..usable })
         });
-        let nodes = self.volumes.keys().filter(|_| sees).map(|name| (node_of(name), self.node(name)));
+        let nodes = self.volumes.keys().filter(|_| sees_nodes).map(|name| (node_of(name), self.node(name)));
         let mut observed = Observed {
             schedules: Ok(Vec::new()),
             declared_storage: None,
@@ -142,7 +146,7 @@ impl World {
             replace_annotation: self.member_to_replace.map(|ordinal| self.name(ordinal).to_string()),
             registry: self.registry(),
             confirmed: self.confirmed.clone(),
-            links: self.leader.filter(|_| self.quorate()).map(|_| self.links()),
+            links: (self.leader.is_some() && self.quorate()).then(|| self.links()),
             measured: self.measured(),
             restart: self.restart.clone(),
             import: Default::default(),
@@ -192,19 +196,19 @@ impl World {
 
     pub(super) fn registry(&self) -> Registry {
         let serving = self.service.as_ref().filter(|service| service.state == PodState::Running);
-        let held = serving.and_then(|service| service.settings.token());
-        let own = held.map(|(_, size)| TokenState::Size(size));
+        let token = serving.and_then(|service| service.settings.token());
+        let own = token.map(|(_, size)| TokenState::Size(size));
         Registry { service: self.service.clone(), token: own.or_else(|| self.token.clone()) }
     }
 
-    /// As the leader tells them: without itself.
+    /// Returns the connections that the leader reports, which exclude the leader itself.
     fn links(&self) -> Links {
         let others = self.connected_since.iter().filter(|(id, _)| Some(**id) != self.leader);
         let settled = others.clone().filter(|(_, since)| self.is_settled(**since));
         Links { up: others.map(|(id, _)| *id).collect(), settled: settled.map(|(id, _)| *id).collect() }
     }
 
-    /// What those that are connected have measured of each other.
+    /// Returns the measurements between each pair of connected members.
     fn measured(&self) -> Vec<Measured> {
         let all = &self.connected_since;
         let pairs = all.iter().flat_map(|from| all.iter().map(move |to| (from, to)));
@@ -227,7 +231,7 @@ impl World {
         self.now.duration_since(since) >= SETTLED_AFTER
     }
 
-    /// The servers' own rule: so many voters have to have been connected for long enough.
+    /// Counts the voters that pass the servers' check: the leader, and those that have been connected for long enough.
     pub(super) fn settled_voters(&self) -> usize {
         let settled = |listed: &Listed| {
             let since = self.connected_since.get(&listed.id);
@@ -238,10 +242,10 @@ impl World {
 
     /// Records since when each member has been connected.
     pub(in crate::plan::tests) fn connect(&mut self) {
-        let serving: BTreeSet<_> =
+        let connected: BTreeSet<_> =
             self.list.iter().filter(|listed| self.is_connected(listed)).map(|listed| listed.id).collect();
-        self.connected_since.retain(|id, _| serving.contains(id));
-        for id in serving {
+        self.connected_since.retain(|id, _| connected.contains(id));
+        for id in connected {
             self.connected_since.entry(id).or_insert(self.now);
         }
     }
@@ -254,14 +258,14 @@ impl World {
             return Err("connection refused");
         }
         if self.unfit.contains(name) {
-            let position = Some(Box::new(self.position(name))).filter(|_| self.data(name).is_some());
+            let position = self.data(name).is_some().then(|| Box::new(self.position(name)));
             return Ok(Response::Unusable { fault: DataFault::Corrupt, detail: DAMAGE.to_owned(), position });
         }
         let pod = &self.pods[name];
         if self.is_too_old(pod) && self.data(name).is_some() {
             return Ok(Response::TooOld { needs: self.needs.to_string() });
         }
-        if pod.refuses && self.data(name).is_none() {
+        if pod.has_rejected_token && self.data(name).is_none() {
             let reason = "no member has started on this disk".to_owned();
             return Ok(Response::Uninitialized(Uninitialized {
                 directory_id: None,
@@ -270,24 +274,24 @@ impl World {
                 reason_code: None,
             }));
         }
-        if pod.holds || pod.refuses {
-            let refused = pod.refuses.then(|| "the token is for another disk".to_owned());
+        if pod.holds || pod.has_rejected_token {
+            let refused = pod.has_rejected_token.then(|| "the token is for another disk".to_owned());
             return Ok(Response::Held { position: Box::new(self.position(name)), refused });
         }
-        // By its disk it knows who it is, whatever it is called.
+        // A member gets its ID from its volume, not from its name.
         let id = self.data(name);
         let Some(listed) = self.list.iter().find(|listed| Some(listed.id) == id) else {
             return match id {
-                // It hears that it was removed, and ends.
+                // The member learns that it was removed, and exits.
                 Some(_) => Err("connection refused"),
                 None => Ok(Response::Uninitialized(self.uninitialized(name))),
             };
         };
         let quorate = self.quorate();
-        let leader = self.leader.filter(|_| quorate && !self.is_refused_by_peers(pod));
+        let leader = if quorate && !self.is_refused_by_peers(pod) { self.leader } else { None };
         let supported = FeatureLevel::supported_by(self.release_of(pod));
         let stored = self.feature_level.min(supported);
-        let lag = if self.in_step.contains(&listed.id) { 0 } else { LAST / 2 };
+        let lag = if self.in_sync.contains(&listed.id) { 0 } else { LAST / 2 };
         Ok(Response::Running(RunningStatus {
             cluster: self.cluster,
             member: listed.id,
@@ -311,46 +315,53 @@ impl World {
         }))
     }
 
-    /// What a member says whose disk holds nothing of a cluster.
+    /// Returns the response of a member whose volume has no cluster data.
     pub(super) fn uninitialized(&self, name: &MemberName) -> Uninitialized {
         let pod = &self.pods[name];
-        let life = self.volumes.get(name).map(|volume| volume.life.clone());
-        let says = |stage, volume, reason: &str| Uninitialized {
-            directory_id: volume,
+        let directory_id = self.volumes.get(name).map(|volume| volume.directory_id.clone());
+        let response = |stage, directory_id, reason: &str| Uninitialized {
+            directory_id,
             stage,
             reason: reason.to_owned(),
             reason_code: None,
         };
         if let Some((code, reason)) = self.refused.get(name) {
-            return Uninitialized { reason_code: Some(*code), ..says(BootstrapStage::Refused, life, reason) };
+            return Uninitialized {
+                reason_code: Some(*code),
+                ..response(BootstrapStage::Refused, directory_id, reason)
+            };
         }
         if pod.initial_cluster_state == InitialClusterState::Existing {
-            return says(BootstrapStage::Searching, None, "waits for the member list");
+            return response(BootstrapStage::Searching, None, "waits for the member list");
         }
-        if let PeerDiscovery::Token { url } = &pod.way {
+        if let PeerDiscovery::Token { url } = &pod.discovery {
             let entries = self.registered.get(url);
             match entries.and_then(|entries| entries.get(name)) {
-                None => return says(BootstrapStage::Searching, None, "it has yet to register"),
-                Some(held) if Some(held) != life.as_ref() => {
-                    let refused = says(BootstrapStage::Refused, None, "(discovery: found duplicate id)");
+                None => return response(BootstrapStage::Searching, None, "it has yet to register"),
+                Some(registered) if Some(registered) != directory_id.as_ref() => {
+                    let refused = response(BootstrapStage::Refused, None, "(discovery: found duplicate id)");
                     return Uninitialized { reason_code: Some(ReasonCode::DiscoveryDuplicateId), ..refused };
                 }
                 Some(_) if entries.map_or(0, BTreeMap::len) < pod.initial_members => {
-                    return says(BootstrapStage::Searching, life, "waits until all are registered");
+                    return response(
+                        BootstrapStage::Searching,
+                        directory_id,
+                        "waits until all are registered",
+                    );
                 }
                 Some(_) => {}
             }
         }
-        let has_grant = life.as_ref().is_some_and(|life| self.grant.contains(life));
+        let has_grant = directory_id.as_ref().is_some_and(|directory_id| self.grants.contains(directory_id));
         let stage = if has_grant { BootstrapStage::Meeting } else { BootstrapStage::AwaitsGrant };
-        says(stage, life, "waits for leave, or for the others")
+        response(stage, directory_id, "waits for leave, or for the others")
     }
 
     pub(super) fn node(&self, name: &MemberName) -> Node {
         self.nodes.get(name).copied().unwrap_or(Node::Usable)
     }
 
-    /// Where its disk stands.
+    /// Returns the log position of the member's volume.
     pub(super) fn position(&self, name: &MemberName) -> Position {
         let Some((volume, id)) = self.volumes.get(name).and_then(|volume| Some((volume, volume.data?)))
         else {
@@ -358,8 +369,9 @@ impl World {
         };
         let readable = self.readable.get(name).copied();
         let log = volume.log.up_to(readable.unwrap_or(volume.log.last));
-        // What is committed a member learns with the next entry.
-        let (last, committed) = (log.end(), log.at(log.common(&self.log) - 1));
+        // A member learns that an entry is committed only with the next entry.
+        let last = log.end();
+        let committed = log.at(log.common(&self.log) - 1);
         Position {
             cluster_id: self.cluster.to_string(),
             epoch: volume.epoch.clone(),

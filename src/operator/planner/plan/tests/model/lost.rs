@@ -1,6 +1,7 @@
-//! A majority that is lost, on the model's side: one disk begins anew, and people help where the
-//! operator asks them to. What must never be: two lives of a cluster that can both decide, and an
-//! acknowledged write that is given up unsaid.
+//! Quorum-loss recovery in the model: one member forces a new cluster from its volume, with a token or by hand.
+//!
+//! The model asserts that two epochs of a cluster never both have a quorum, and that no acknowledged write is discarded
+//! without a warning.
 
 use kvorum_api::RecoveryVerdict;
 use kvorum_core::recovery::{self, CHECKSUM_OK, Epoch, Evidence, Survivor, Token};
@@ -11,46 +12,46 @@ use crate::observed::{Listed, Node, Observed, VolumeState};
 use crate::plan::safety::quorum;
 
 impl World {
-    /// The server's own rule: once, and only on the very disk that the token is for, as it was when that was
-    /// made. `false` when it does not take the token.
-    pub(super) fn begin_anew(&mut self, member: &MemberName, token: &str) -> bool {
+    /// Applies a recovery token as the server does: only once, and only to the volume that it was issued for, with an
+    /// unchanged log. Returns false if the member rejects the token.
+    pub(super) fn apply_recovery_token(&mut self, member: &MemberName, token: &str) -> bool {
         let token: Token = token.parse().expect("the operator writes tokens that can be read");
         let position = self.position(member);
-        // It has begun already, or says that it cannot be read.
+        // The member has already applied the token, or reports that its data is unreadable.
         if position.epoch == token.epoch || !self.can_be_source(member) {
             return true;
         }
-        let right = position.member_id == token.member.to_string()
+        let is_valid = position.member_id == token.member.to_string()
             && u64::from_str_radix(&position.disk, 16) == Ok(token.disk)
             && position.epoch.counter() < token.epoch.counter()
             && position.last() == token.last;
-        if right {
-            self.mend(member);
-            self.assert_kept(member);
-            self.live_on(member, token);
+        if is_valid {
+            self.salvage(member);
+            self.assert_no_silent_loss(member);
+            self.start_epoch(member, token);
         }
-        right
+        is_valid
     }
 
-    /// Its disk is whole, or a part of it can be read.
+    /// Returns whether the member's data is intact or partly readable.
     fn can_be_source(&self, member: &MemberName) -> bool {
         !self.unfit.contains(member) || self.readable.contains_key(member)
     }
 
-    /// What cannot be read of its disk is gone.
-    fn mend(&mut self, member: &MemberName) {
+    /// Discards the unreadable part of the member's log.
+    fn salvage(&mut self, member: &MemberName) {
         if let Some((last, volume)) = self.readable.remove(member).zip(self.volumes.get_mut(member)) {
             volume.log = volume.log.up_to(last);
             self.unfit.remove(member);
         }
     }
 
-    /// All of the cluster but this member is over.
-    fn live_on(&mut self, member: &MemberName, token: Token) {
+    /// Starts the token's epoch, with this member as the only voter.
+    fn start_epoch(&mut self, member: &MemberName, token: Token) {
         self.assert_fenced(member);
-        self.tell(|| format!("{member} begins the cluster anew"));
-        let over = (self.epoch.clone(), (*self.list).clone());
-        self.old_lists.push(over);
+        self.record(|| format!("{member} forces a new cluster"));
+        let ended = (self.epoch.clone(), (*self.list).clone());
+        self.old_lists.push(ended);
         let peer_urls = vec![Self::addressing().peer_url(member)];
         self.list.set(vec![Listed { id: token.member, name: member.to_string(), peer_urls, learner: false }]);
         self.epoch = token.epoch.clone();
@@ -59,19 +60,19 @@ impl World {
             volume.epoch = token.epoch;
             self.log = volume.log.clone();
         }
-        self.in_step = [token.member].into();
+        self.in_sync = [token.member].into();
         self.lead(token.member);
     }
 
-    /// As docs/operations/majority-lost.md says: the operator pauses, nothing runs any more, the directories that can
-    /// be had come to a plan, the other disks are taken away, and the operator goes on. `false` when there is nothing
-    /// to begin anew with.
+    /// Follows docs/operations/majority-lost.md: pauses the operator, stops all Pods, plans a recovery from the
+    /// available data directories, deletes the other volumes, and resumes. Returns false if no volume can be the
+    /// source.
     pub(in crate::plan::tests) fn recover_by_hand(&mut self) -> bool {
-        let can_be_had = |(name, volume): &(&MemberName, &WorldVolume)| {
+        let is_available = |(name, volume): &(&MemberName, &WorldVolume)| {
             let is_there = volume.state == VolumeState::Usable && self.node(name) != Node::Gone;
             is_there && volume.data.is_some() && !volume.annotations.retired && !self.cut_off.contains(*name)
         };
-        let survivors = self.volumes.iter().filter(can_be_had).filter(|(name, _)| self.can_be_source(name));
+        let survivors = self.volumes.iter().filter(is_available).filter(|(name, _)| self.can_be_source(name));
         let survivors =
             survivors.map(|(name, _)| Survivor { name: name.to_string(), position: self.position(name) });
         let mut survivors: Vec<_> = survivors.collect();
@@ -82,81 +83,95 @@ impl World {
         let Ok(plan) = recovery::plan(&survivors, &Evidence { epoch, ..Evidence::default() }) else {
             return false;
         };
-        let source = MemberName::parse("db", &plan.source.name).expect("it is one of ours");
+        let source = MemberName::parse("db", &plan.source.name).expect("the operator created the source");
         self.spec.paused = true;
         let _paused = self.reconcile(1.0, true);
         self.pods.clear();
         self.volumes.retain(|name, volume| *name == source || volume.annotations.retired);
-        self.mend(&source);
-        self.live_on(&source, plan.token().expect("it says who it is"));
-        self.begin_log(&source);
+        self.salvage(&source);
+        self.start_epoch(&source, plan.token().expect("the source has valid IDs"));
+        self.append_forced_membership(&source);
         self.spec.paused = false;
         true
     }
 
-    /// Whoever merely does not answer is not lost: so many are known to be, by what is so or by a person's
-    /// word, that the others are no majority. Asked when a recovery begins.
+    /// Asserts, when a recovery begins, that the voters that are not known to be lost are no quorum. A voter is lost if
+    /// its data is gone or the user has declared it lost. It is not enough that it does not respond.
     pub(super) fn assert_majority_is_lost(&self, seen: &Observed) {
         let is_lost = |listed: &&Listed| {
             let treated_as_lost = seen.spec.recovery.treat_as_lost.contains(&listed.name);
             let Some(name) = self.name_of(listed) else { return treated_as_lost };
             let volume = self.volumes.get(&name).filter(|volume| volume.data == Some(listed.id));
-            // A member's disk is retired by a person's word only, see `release`.
+            // A member's volume is retired only after the user's confirmation. See `release`.
             let volume =
                 volume.filter(|volume| volume.state != VolumeState::Lost && !volume.annotations.retired);
             let node_gone = seen.volume(&name).is_some_and(|volume| seen.gone_with(volume).is_some());
             volume.is_none() || self.unfit.contains(&name) || node_gone || treated_as_lost
         };
         let lost: Vec<_> = self.list.iter().filter(|listed| !listed.learner).filter(is_lost).collect();
-        // A life that was begun on one disk may have been, for all that anybody knows, and is over with that disk.
+        // An earlier recovery may have started its epoch unobserved. That epoch ends when its source is lost.
         let is_later = seen.epoch().counter() > self.epoch.counter();
-        let begun = seen.last_status.recovery.as_ref().and_then(|recovery| recovery.history.last());
-        let is_over = begun.is_some_and(|last| lost.iter().any(|listed| listed.name == last.source));
-        let (lost, voters) = (lost.len(), self.voters());
+        let last_recovery = seen.last_status.recovery.as_ref().and_then(|recovery| recovery.history.last());
+        let is_source_lost =
+            last_recovery.is_some_and(|last| lost.iter().any(|listed| listed.name == last.source));
+        let lost = lost.len();
+        let voters = self.voters();
         assert!(
-            seen.adoption_obstacle().is_some() || (is_later && is_over) || voters - lost < quorum(voters),
-            "{lost} of {voters} are lost, and the others are given up"
+            seen.adoption_obstacle().is_some()
+                || (is_later && is_source_lost)
+                || voters - lost < quorum(voters),
+            "{lost} of {voters} voters are lost, but the others are discarded"
         );
     }
 
-    /// Whoever of the old voters could still take part could not decide anything.
+    /// Asserts that the old voters that could still take part are no quorum.
     pub(super) fn assert_fenced(&self, source: &MemberName) {
-        let loose = self.list.iter().filter(|listed| !listed.learner && self.may_take_part(listed, source));
-        let (loose, voters) = (loose.count(), self.voters());
-        assert!(loose < quorum(voters), "{loose} of {voters} old voters could decide without {source}");
+        let unfenced =
+            self.list.iter().filter(|listed| !listed.learner && self.may_take_part(listed, source));
+        let unfenced = unfenced.count();
+        let voters = self.voters();
+        assert!(
+            unfenced < quorum(voters),
+            "{unfenced} of {voters} old voters could form a quorum without {source}"
+        );
     }
 
-    /// What was acknowledged is in the source's log, or the plan says that it may not be. And whatever else
-    /// is lost: what a disk holds that the plan was made on is not, if it was acknowledged.
-    fn assert_kept(&self, source: &MemberName) {
+    /// Asserts that the source has every acknowledged entry if the plan claims to be lossless. In any case, the source
+    /// must have every acknowledged entry of the plan's intact survivors.
+    fn assert_no_silent_loss(&self, source: &MemberName) {
         let recovery = self.status.recovery.as_ref();
-        let recorded = recovery.and_then(|status| status.history.last());
-        let unsaid = recorded.is_some_and(|last| last.verdict == RecoveryVerdict::Lossless);
+        let last_recovery = recovery.and_then(|status| status.history.last());
+        let claims_lossless = last_recovery.is_some_and(|last| last.verdict == RecoveryVerdict::Lossless);
         let log = &self.volumes[source].log;
         assert!(
-            log.holds_all_of(&self.log) || !unsaid,
-            "{source} ends with {}, {} was acknowledged, and nothing is said to be lost",
+            log.holds_all_of(&self.log) || !claims_lossless,
+            "{source} ends with {}, {} was acknowledged, but the plan claims to be lossless",
             log.end(),
             self.log.end()
         );
         let plan = recovery.and_then(|status| status.plan.as_ref());
-        let whole = plan.iter().flat_map(|plan| &plan.survivors).filter(|left| left.checksum == CHECKSUM_OK);
-        for survivor in whole {
+        let intact =
+            plan.iter().flat_map(|plan| &plan.survivors).filter(|survivor| survivor.checksum == CHECKSUM_OK);
+        for survivor in intact {
             let volume = MemberName::parse("db", &survivor.member).and_then(|name| self.volumes.get(&name));
-            let held = volume.map_or(0, |volume| volume.log.common(&self.log));
+            let acknowledged = volume.map_or(0, |volume| volume.log.common(&self.log));
             let kept = log.common(&self.log);
-            assert!(kept >= held, "{source} begins anew with {kept}, and {} has {held}", survivor.member);
+            assert!(
+                kept >= acknowledged,
+                "{source} forces a new cluster at index {kept}, but {} has {acknowledged}",
+                survivor.member
+            );
         }
     }
 
-    /// Its process is there, or cut off where nobody sees it, on data of the life that is about to end.
+    /// Returns whether the member has a Pod, even an unreachable one, that can run on data of the ending epoch.
     fn may_take_part(&self, listed: &Listed, except: &MemberName) -> bool {
         let Some(name) = self.name_of(listed) else { return self.strangers.contains(&listed.id) };
-        let pod = self.pods.get(&name).filter(|pod| !pod.holds && !pod.refuses);
+        let pod = self.pods.get(&name).filter(|pod| !pod.holds && !pod.has_rejected_token);
         name != *except && self.data(&name).is_some() && pod.is_some() && !self.unfit.contains(&name)
     }
 
-    /// Of no life that has ended there are so many processes that they could decide.
+    /// Asserts that no past epoch has enough running voters for a quorum.
     pub(super) fn assert_old_epochs_are_over(&self) {
         for (epoch, list) in self.old_lists.iter() {
             let voters = || list.iter().filter(|listed| !listed.learner);
@@ -169,7 +184,7 @@ impl World {
         let Some(name) = self.name_of(listed) else { return self.strangers.contains(&listed.id) };
         let old =
             self.volumes.get(&name).filter(|volume| volume.data == Some(listed.id) && volume.epoch == *epoch);
-        let pod = self.pods.get(&name).filter(|pod| !pod.holds && !pod.refuses);
+        let pod = self.pods.get(&name).filter(|pod| !pod.holds && !pod.has_rejected_token);
         old.is_some() && pod.is_some() && !self.unfit.contains(&name)
     }
 }

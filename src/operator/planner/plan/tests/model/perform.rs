@@ -1,12 +1,14 @@
-//! What the operator does to the model's world, call by call. A platform reaches no object but the very one that was
-//! found, and writes no mark over one that has changed since; servers change no membership but the one that was seen.
+//! Performs the operator's steps on the model, one call at a time.
+//!
+//! The calls have the real preconditions. The platform changes only the object that was observed, and does not
+//! overwrite annotations that have changed since. The servers change only the membership that was observed.
 
 use std::collections::BTreeMap;
 
 use kvorum_api::RetentionPolicy;
 use kvorum_core::types::{LogIndex, MemberId};
 
-use super::look::{Drift, Found, Look};
+use super::look::{Drift, Look, ObservedObjects};
 use super::{World, WorldPod, WorldVolume};
 use crate::disruption::Disruption;
 use crate::names::MemberName;
@@ -16,7 +18,7 @@ use crate::plan::safety::quorum;
 use crate::settings::Settings;
 use crate::step::{Grant, Plan, StartOptions, Step};
 
-/// `false` when it failed. That ends the step.
+/// One call of a step. It returns false if it failed, which ends the step.
 type Call<'a> = Box<dyn FnOnce(&mut World) -> bool + 'a>;
 
 fn call<'a>(call: impl FnOnce(&mut World) -> bool + 'a) -> Call<'a> {
@@ -24,15 +26,15 @@ fn call<'a>(call: impl FnOnce(&mut World) -> bool + 'a) -> Call<'a> {
 }
 
 impl World {
-    /// The step of a plan that was made known long ago, by an operator that has slept since.
+    /// Performs the step of an old plan, as an operator does that was suspended after it published the plan.
     pub(in crate::plan::tests) fn perform_late(&mut self, plan: &Plan, look: &Look) {
-        self.overtaken = true;
+        self.is_observation_stale = true;
         self.perform(&plan.step, 1.0, look);
         self.check();
-        self.overtaken = false;
+        self.is_observation_stale = false;
     }
 
-    /// Makes so many of its calls.
+    /// Makes the fraction `part` of the step's calls.
     pub(super) fn perform(&mut self, step: &Step, part: f64, look: &Look) {
         if Disruption::of(step, &look.seen)
             .is_some_and(|disruption| self.has_missed_eviction(&disruption, look))
@@ -40,8 +42,8 @@ impl World {
             return;
         }
         let calls = self.calls(step, look);
-        let made = ((calls.len() as f64) * part).round() as usize;
-        for call in calls.into_iter().take(made) {
+        let count = ((calls.len() as f64) * part).round() as usize;
+        for call in calls.into_iter().take(count) {
             if !call(self) {
                 break;
             }
@@ -54,7 +56,7 @@ impl World {
         disruption.others().any(|voter| {
             let before = look.found.pods.get(voter).filter(|pod| !pod.state.is_stopping());
             before.is_some_and(|before| {
-                self.pods.get(voter).is_none_or(|pod| pod.made != before.made || pod.state.is_stopping())
+                self.pods.get(voter).is_none_or(|pod| pod.serial != before.serial || pod.state.is_stopping())
             })
         })
     }
@@ -65,26 +67,26 @@ impl World {
             Step::Nothing => Vec::new(),
             Step::Apply { owned_resources, .. } => {
                 let drifts = found.drifts(owned_resources).into_iter();
-                drifts.map(|drift| call(move |world| world.bring_up(&drift, found))).collect()
+                drifts.map(|drift| call(move |world| world.correct_drift(&drift, found))).collect()
             }
             Step::Annotate { volume_annotations } => volume_annotations
                 .iter()
                 .map(|(member, annotations)| call(move |world| world.annotate(member, annotations, found)))
                 .collect(),
-            Step::Form { initial_members, .. } => self.initial_members(initial_members, found),
-            Step::Start(start_options) => self.initial_members(std::slice::from_ref(start_options), found),
-            // Whoever comes after must know all that had leave.
+            Step::Form { initial_members, .. } => self.create_members(initial_members, found),
+            Step::Start(start_options) => self.create_members(std::slice::from_ref(start_options), found),
+            // All grants are recorded first, so that a later reconcile knows every volume that may have one.
             Step::Grant { grants } => {
-                let annotations = |grant: &'a Grant| {
+                let record = |grant: &'a Grant| {
                     call(move |world| world.annotate(&grant.member, &grant.annotations, found))
                 };
-                let granted = |grant: &'a Grant| call(move |world| world.issue_grant(grant, found));
-                grants.iter().map(annotations).chain(grants.iter().map(granted)).collect()
+                let issue = |grant: &'a Grant| call(move |world| world.issue_grant(grant, found));
+                grants.iter().map(record).chain(grants.iter().map(issue)).collect()
             }
             Step::Stop { member } => vec![call(move |world| world.stop(member, found))],
-            // On purpose, however many are left.
+            // Hibernation gives up the quorum on purpose, so it skips the check in `stop`.
             Step::Hibernate { members } => {
-                members.iter().map(|member| call(move |world| world.end(member, found))).collect()
+                members.iter().map(|member| call(move |world| world.terminate(member, found))).collect()
             }
             Step::Dismantle { policy } => dismantle(*policy, look),
             Step::ServeDiscovery { token, size } => {
@@ -104,42 +106,41 @@ impl World {
             | Step::Promote { .. }
             | Step::MoveLeader { .. }
             | Step::UpdatePeerUrl { .. }
-            | Step::Remove { .. } => vec![call(move |world| world.change(step, look))],
+            | Step::Remove { .. } => vec![call(move |world| world.reconfigure(step, look))],
         }
     }
 
-    /// Of each its disk and its process. Kubernetes is asked for all at once, and most likely has all disks first; on
-    /// one machine each member is begun before the next.
-    fn initial_members<'a>(&self, initial_members: &'a [StartOptions], found: &'a Found) -> Vec<Call<'a>> {
+    /// Returns the calls that create a volume and a Pod for each member. Kubernetes gets all requests at once, and most
+    /// likely creates the volumes first. On one machine, each member starts before the next is created.
+    fn create_members<'a>(&self, members: &'a [StartOptions], found: &'a ObservedObjects) -> Vec<Call<'a>> {
         let volume =
-            |start_options: &'a StartOptions| call(move |world| world.make_volume(start_options, found));
-        let pod = |start_options: &'a StartOptions| call(move |world| world.make_pod(start_options, found));
+            |start_options: &'a StartOptions| call(move |world| world.create_volume(start_options, found));
+        let pod = |start_options: &'a StartOptions| call(move |world| world.create_pod(start_options, found));
         match self.on_one_machine {
-            true => initial_members
-                .iter()
-                .flat_map(|start_options| [volume(start_options), pod(start_options)])
-                .collect(),
-            false => initial_members.iter().map(volume).chain(initial_members.iter().map(pod)).collect(),
+            true => {
+                members.iter().flat_map(|start_options| [volume(start_options), pod(start_options)]).collect()
+            }
+            false => members.iter().map(volume).chain(members.iter().map(pod)).collect(),
         }
     }
 
     // --- on the platform ---
 
-    /// The process that stands under this name, if it is the one that was found.
-    fn pod(&mut self, member: &MemberName, found: &Found) -> Option<&mut WorldPod> {
-        let made = found.pods.get(member)?.made;
-        // To look for it first leaves what is shared as it is.
-        self.pods.get(member).filter(|pod| pod.made == made)?;
+    /// Returns the member's Pod if it is still the one that was observed.
+    fn pod(&mut self, member: &MemberName, found: &ObservedObjects) -> Option<&mut WorldPod> {
+        let serial = found.pods.get(member)?.serial;
+        // Checks first, because `get_mut` copies the shared map.
+        self.pods.get(member).filter(|pod| pod.serial == serial)?;
         self.pods.get_mut(member)
     }
 
-    fn has_volume(&self, member: &MemberName, found: &Found) -> bool {
-        let made =
-            |volumes: &BTreeMap<MemberName, WorldVolume>| volumes.get(member).map(|volume| volume.made);
-        made(&found.volumes).is_some() && made(&found.volumes) == made(&self.volumes)
+    fn has_volume(&self, member: &MemberName, found: &ObservedObjects) -> bool {
+        let serial =
+            |volumes: &BTreeMap<MemberName, WorldVolume>| volumes.get(member).map(|volume| volume.serial);
+        serial(&found.volumes).is_some() && serial(&found.volumes) == serial(&self.volumes)
     }
 
-    fn bring_up(&mut self, drift: &Drift<'_>, found: &Found) -> bool {
+    fn correct_drift(&mut self, drift: &Drift<'_>, found: &ObservedObjects) -> bool {
         match drift {
             Drift::Role { member, leaving } => {
                 let left_service_at = leaving.then_some(self.now);
@@ -150,43 +151,55 @@ impl World {
         }
     }
 
-    /// `false` when the disk that was found is gone, or somebody else has marked it since.
-    fn annotate(&mut self, member: &MemberName, annotations: &VolumeAnnotations, found: &Found) -> bool {
+    /// Returns false if the observed volume is gone, or if its annotations have changed since.
+    fn annotate(
+        &mut self,
+        member: &MemberName,
+        annotations: &VolumeAnnotations,
+        found: &ObservedObjects,
+    ) -> bool {
         let Some(seen) = found.volumes.get(member) else { return true };
         if seen.is_annotated && seen.annotations == *annotations {
             return true;
         }
         let is_as_seen =
             self.has_volume(member, found) && self.volumes[member].annotations == seen.annotations;
-        let volume = self.volumes.get_mut(member).filter(|_| is_as_seen);
+        if !is_as_seen {
+            return false;
+        }
+        let volume = self.volumes.get_mut(member);
         volume.map(|volume| (volume.annotations, volume.is_annotated) = (annotations.clone(), true)).is_some()
     }
 
-    /// Marks the one that was found, even if it has gone since, and makes one where none was.
-    fn make_volume(&mut self, start_options: &StartOptions, found: &Found) -> bool {
+    /// Annotates the observed volume, which fails if it has gone since. Creates a volume if none was observed.
+    fn create_volume(&mut self, start_options: &StartOptions, found: &ObservedObjects) -> bool {
         let member = &start_options.member;
         if found.volumes.contains_key(member) {
             return start_options
                 .annotations_to_write()
                 .is_none_or(|annotations| self.annotate(member, annotations, found));
         }
-        if let Some(held) = self.volumes.get(member) {
-            return held.annotations == start_options.annotations;
+        if let Some(existing) = self.volumes.get(member) {
+            return existing.annotations == start_options.annotations;
         }
-        let (made, life, annotations) = (self.count(), self.fresh_life(), start_options.annotations.clone());
-        let (log, epoch, state) = (self.log.clone(), self.epoch.clone(), VolumeState::Usable);
+        let serial = self.next_serial();
+        let directory_id = self.fresh_directory_id();
+        let annotations = start_options.annotations.clone();
+        let log = self.log.clone();
+        let epoch = self.epoch.clone();
+        let state = VolumeState::Usable;
         let requested_bytes = self.new_claim_bytes();
-        // It is made where there is room.
+        // A new volume is provisioned on a usable node.
         self.nodes.remove(member);
         self.volumes.insert(
             member.clone(),
             WorldVolume {
-                made,
+                serial,
                 annotations,
                 is_annotated: true,
                 requested_bytes,
                 data: None,
-                life,
+                directory_id,
                 epoch,
                 log,
                 state,
@@ -196,15 +209,15 @@ impl World {
         true
     }
 
-    /// The one that was found is over, and cleared away first.
-    fn make_pod(&mut self, start_options: &StartOptions, found: &Found) -> bool {
+    /// Creates the member's Pod. It replaces an existing Pod only if that is the observed one and has terminated.
+    fn create_pod(&mut self, start_options: &StartOptions, found: &ObservedObjects) -> bool {
         let member = &start_options.member;
-        let is_over = |pod: &mut WorldPod| pod.state.is_terminated();
-        if self.pods.contains_key(member) && !self.pod(member, found).is_some_and(is_over) {
+        let is_terminated = |pod: &mut WorldPod| pod.state.is_terminated();
+        if self.pods.contains_key(member) && !self.pod(member, found).is_some_and(is_terminated) {
             return true;
         }
         let pod = WorldPod {
-            made: self.count(),
+            serial: self.next_serial(),
             state: PodState::Starting { detail: "it has no node yet".to_owned() },
             has_restarted: false,
             // The state keys of the explorations cover the age of a Pod only on a site.
@@ -213,10 +226,10 @@ impl World {
             avoid: start_options.avoid.clone().into(),
             settings: start_options.settings.clone(),
             holds: start_options.hold,
-            token: start_options.annotations.token.clone().filter(|_| !start_options.hold),
-            refuses: false,
+            token: if start_options.hold { None } else { start_options.annotations.token.clone() },
+            has_rejected_token: false,
             initial_cluster_state: start_options.initial_cluster_state,
-            way: start_options.way.clone(),
+            discovery: start_options.way.clone(),
             initial_members: start_options.initial_cluster.len(),
             left_service_at: None,
             restart: self.restart.clone(),
@@ -225,71 +238,76 @@ impl World {
         true
     }
 
-    /// Whoever has another disk by now, or another process, does not take it; the others do.
-    fn issue_grant(&mut self, grant: &Grant, found: &Found) -> bool {
-        let hears = self.pod(&grant.member, found).is_some_and(|pod| pod.state == PodState::Running);
-        let volume =
-            self.volumes.get(&grant.member).filter(|volume| hears && volume.life == grant.directory_id);
+    /// A member ignores the grant if its data directory or its Pod has changed. The other members still get theirs.
+    fn issue_grant(&mut self, grant: &Grant, found: &ObservedObjects) -> bool {
+        let is_running = self.pod(&grant.member, found).is_some_and(|pod| pod.state == PodState::Running);
+        let volume = self
+            .volumes
+            .get(&grant.member)
+            .filter(|volume| is_running && volume.directory_id == grant.directory_id);
         if let Some(volume) = volume {
             assert_eq!(
                 volume.annotations.grant.as_ref(),
                 Some(&grant.directory_id),
-                "leave is not written down"
+                "the grant is not recorded on the volume"
             );
-            self.grant.insert(grant.directory_id.clone());
+            self.grants.insert(grant.directory_id.clone());
         }
         true
     }
 
-    fn end(&mut self, member: &MemberName, found: &Found) -> bool {
+    fn terminate(&mut self, member: &MemberName, found: &ObservedObjects) -> bool {
         if let Some(pod) = self.pod(member, found) {
             pod.state = PodState::Stopping;
         }
         true
     }
 
-    fn stop(&mut self, member: &MemberName, found: &Found) -> bool {
+    fn stop(&mut self, member: &MemberName, found: &ObservedObjects) -> bool {
         let voter = self.listed(member).is_some_and(|listed| !listed.learner && self.serves(listed));
         let is_found = self.pod(member, found).is_some();
         if is_found && voter && self.voters() > 2 && self.quorate() {
             let left = self.serving_voters() - 1;
             assert!(left >= quorum(self.voters()), "stopping {member} leaves {left} of {}", self.voters());
         }
-        self.end(member, found)
+        self.terminate(member, found)
     }
 
     fn release(&mut self, member: &MemberName, policy: RetentionPolicy, look: &Look) -> bool {
-        let Some(seen) = look.found.volumes.get(member).filter(|_| self.has_volume(member, &look.found))
-        else {
+        if !self.has_volume(member, &look.found) {
             return false;
-        };
+        }
+        let seen = &look.found.volumes[member];
         if look.seen.is_reservation(member) && self.volumes[member].annotations != seen.annotations {
             return false;
         }
-        let given_up = self.confirmed.empty.is_some();
+        let is_discarded = self.confirmed.empty.is_some();
         let is_unbound = look.seen.volume(member).is_some_and(claims::is_unbound) && seen.data.is_none();
         assert!(
-            self.listed(member).is_none() || given_up || is_unbound,
-            "the disk of member {member} was released"
+            self.listed(member).is_none() || is_discarded || is_unbound,
+            "the volume of member {member} was released"
         );
         if policy == RetentionPolicy::Retain {
             return self.annotate(member, &seen.annotations.clone().retired(look.seen.now), &look.found);
         }
-        let kept = seen.annotations.quarantined;
-        let well = self.serving_voters() == self.voters();
-        assert!(kept.is_none() || well, "the disk of {member} is deleted while not all is well");
-        assert!(kept != Some(self.now), "the disk of {member}, which has just failed, is deleted");
+        let quarantined = seen.annotations.quarantined;
+        let is_healthy = self.serving_voters() == self.voters();
+        assert!(
+            quarantined.is_none() || is_healthy,
+            "the volume of {member} is deleted while a voter is down"
+        );
+        assert!(quarantined != Some(self.now), "the volume of {member}, which has just failed, is deleted");
         self.delete_volume(member, &look.found)
     }
 
-    fn delete_volume(&mut self, member: &MemberName, found: &Found) -> bool {
+    fn delete_volume(&mut self, member: &MemberName, found: &ObservedObjects) -> bool {
         if self.has_volume(member, found) {
             self.volumes.remove(member);
         }
         true
     }
 
-    /// Members are to find it by its name as soon as it runs.
+    /// Creates the discovery service's name first, so that members can resolve it as soon as the service runs.
     fn name_discovery(&mut self) -> bool {
         self.service.get_or_insert_with(Service::only_named);
         true
@@ -299,21 +317,21 @@ impl World {
         if self.service.as_ref().is_none_or(|service| service.settings.token().is_none()) {
             let client_url = Some("http://10.0.0.1:8087".to_owned());
             self.service = Some(Service { state: PodState::Running, settings, client_url });
-            self.service_made = self.count();
+            self.service_serial = self.next_serial();
         }
         true
     }
 
-    fn end_discovery(&mut self, found: &Found) -> bool {
-        if self.service_made == found.service_made {
+    fn end_discovery(&mut self, found: &ObservedObjects) -> bool {
+        if self.service_serial == found.service_serial {
             self.service = None;
             self.name_discovery();
         }
         true
     }
 
-    fn forget_discovery(&mut self, found: &Found) -> bool {
-        if self.service_made == found.service_made {
+    fn forget_discovery(&mut self, found: &ObservedObjects) -> bool {
+        if self.service_serial == found.service_serial {
             self.service = None;
         }
         true
@@ -321,17 +339,16 @@ impl World {
 
     // --- on the members ---
 
-    /// Whether the servers do what they are asked. An operator that has looked at the world as it is
-    /// asks for nothing that they refuse.
-    fn grants(&self, granted: bool, refusal: impl FnOnce() -> String) -> bool {
-        assert!(granted || self.overtaken, "the servers refuse: {}", refusal());
-        granted
+    /// Returns `is_valid`. Asserts that the servers reject a request only if the operator's observation is stale.
+    fn accepts(&self, is_valid: bool, refusal: impl FnOnce() -> String) -> bool {
+        assert!(is_valid || self.is_observation_stale, "the servers refuse: {}", refusal());
+        is_valid
     }
 
-    fn change(&mut self, step: &Step, look: &Look) -> bool {
+    fn reconfigure(&mut self, step: &Step, look: &Look) -> bool {
         let seen = look.seen.list().and_then(|list| list.seen);
         if step.changes_membership()
-            && !self.grants(seen == Some(LogIndex(self.changes)), || {
+            && !self.accepts(seen == Some(LogIndex(self.changes)), || {
                 format!("{step}: the membership has changed")
             })
         {
@@ -345,31 +362,33 @@ impl World {
             }
             Step::Promote { id, .. } => self.promote(*id),
             Step::Remove { id, .. } => self.remove(*id),
-            Step::MoveLeader { to_id, .. } => self.hand_over(*to_id, look),
+            Step::MoveLeader { to_id, .. } => self.transfer_leadership(*to_id, look),
             _ => {}
         }
         true
     }
 
-    /// The one that led is asked to.
-    fn hand_over(&mut self, to: MemberId, look: &Look) {
-        let led = look
+    /// Asks the observed leader to transfer leadership.
+    fn transfer_leadership(&mut self, to: MemberId, look: &Look) {
+        let was_leader = look
             .seen
             .running()
             .any(|(_, status)| Some(status.member) == self.leader && status.leader == self.leader);
-        let fit = self.list.iter().any(|listed| listed.id == to && !listed.learner && self.serves(listed));
-        if self.grants(led && fit, || format!("{to} cannot lead")) {
+        let can_lead =
+            self.list.iter().any(|listed| listed.id == to && !listed.learner && self.serves(listed));
+        if self.accepts(was_leader && can_lead, || format!("{to} cannot lead")) {
             self.lead(to);
         }
     }
 
     fn add_learner(&mut self, member: &MemberName, peer_url: &str) {
-        let alone = self.list.iter().all(|listed| !listed.learner);
-        let (settled, voters) = (self.settled_voters(), self.voters());
+        let has_no_learner = self.list.iter().all(|listed| !listed.learner);
+        let settled = self.settled_voters();
+        let voters = self.voters();
         let healthy = voters == 1 || settled >= quorum(voters + 1);
-        if !(self.grants(self.quorate(), || format!("there is no quorum to add {member}"))
-            && self.grants(alone, || format!("a second learner: {member}"))
-            && self.grants(healthy, || format!("unhealthy cluster: {settled} of {voters}")))
+        if !(self.accepts(self.quorate(), || format!("there is no quorum to add {member}"))
+            && self.accepts(has_no_learner, || format!("a second learner: {member}"))
+            && self.accepts(healthy, || format!("unhealthy cluster: {settled} of {voters}")))
         {
             return;
         }
@@ -385,12 +404,12 @@ impl World {
     }
 
     fn promote(&mut self, id: MemberId) {
-        if !self.grants(self.in_step.contains(&id), || format!("{id} is not in step")) {
+        if !self.accepts(self.in_sync.contains(&id), || format!("{id} is not in sync")) {
             return;
         }
         let after = quorum(self.voters() + 1);
         let Some(learner) = self.list.iter().position(|listed| listed.id == id && listed.learner) else {
-            assert!(self.overtaken, "{id} is no learner");
+            assert!(self.is_observation_stale, "{id} is not a learner");
             return;
         };
         let serving = self.serving_voters() + usize::from(self.serves(&self.list[learner]));
@@ -400,39 +419,46 @@ impl World {
     }
 
     fn remove(&mut self, id: MemberId) {
-        let (settled, voters) = (self.settled_voters(), self.voters());
+        let settled = self.settled_voters();
+        let voters = self.voters();
         let target = self.list.iter().find(|listed| listed.id == id && !listed.learner);
         let is_up = target.is_some_and(|target| self.serves(target));
         let healthy = !is_up || settled > quorum(voters - 1);
-        if !(self.grants(self.quorate(), || format!("there is no quorum to remove {id}"))
-            && self.grants(healthy, || format!("unhealthy cluster: {settled} of {voters}")))
+        if !(self.accepts(self.quorate(), || format!("there is no quorum to remove {id}"))
+            && self.accepts(healthy, || format!("unhealthy cluster: {settled} of {voters}")))
         {
             return;
         }
         let Some(gone) = self.list.iter().position(|listed| listed.id == id) else {
-            assert!(self.overtaken, "{id} has left already");
+            assert!(self.is_observation_stale, "{id} was already removed");
             return;
         };
         let gone = self.list.remove(gone);
         let name = self.name_of(&gone);
         let pod = name.and_then(|name| self.pods.get(&name));
-        let led = pod.is_some_and(|pod| pod.left_service_at.is_none() && !gone.learner);
-        assert!(!(led && self.serves(&gone)) || self.overtaken, "clients are led to {id} while it leaves");
-        let (serving, voters) = (self.serving_voters(), self.voters());
+        let is_in_service = pod.is_some_and(|pod| pod.left_service_at.is_none() && !gone.learner);
+        assert!(
+            !(is_in_service && self.serves(&gone)) || self.is_observation_stale,
+            "{id} is removed while it is still in the Service"
+        );
+        let serving = self.serving_voters();
+        let voters = self.voters();
         assert!(gone.learner || serving >= quorum(voters), "removing {id} leaves {serving} of {voters}");
-        assert!(self.leader != Some(id), "the leader was removed without handing over");
-        self.in_step.remove(&id);
+        assert!(self.leader != Some(id), "the leader was removed without a leadership transfer");
+        self.in_sync.remove(&id);
         self.changed();
     }
 }
 
-/// Members first, then the disks that were theirs.
+/// Stops the Pods. Once none is left, deletes the resource's volumes if the policy says so.
 fn dismantle(policy: RetentionPolicy, look: &Look) -> Vec<Call<'_>> {
     let found = &look.found;
     if !found.pods.is_empty() {
-        return found.pods.keys().map(|member| call(move |world| world.end(member, found))).collect();
+        return found.pods.keys().map(|member| call(move |world| world.terminate(member, found))).collect();
     }
-    let ours = found.volumes.iter().filter(|(_, volume)| volume.annotations.owner == look.seen.cluster.uid);
-    let ours = ours.filter(|_| policy == RetentionPolicy::Delete);
-    ours.map(|(member, _)| call(move |world| world.delete_volume(member, found))).collect()
+    if policy != RetentionPolicy::Delete {
+        return Vec::new();
+    }
+    let owned = found.volumes.iter().filter(|(_, volume)| volume.annotations.owner == look.seen.cluster.uid);
+    owned.map(|(member, _)| call(move |world| world.delete_volume(member, found))).collect()
 }

@@ -1,4 +1,4 @@
-//! A pass of the operator: it looks, makes up its mind, and acts on that, whatever has happened since.
+//! One reconcile: the operator observes, decides, and then acts, even if the world has changed in between.
 
 use jiff::SignedDuration;
 use kvorum_api::KvorumClusterStatus;
@@ -14,29 +14,30 @@ use crate::report::{Outcome, report};
 use crate::step::{Plan, Step};
 use crate::validate::validate;
 
-/// What the operator makes of a look, before it does anything. All that depends on nothing else stands here, so that
-/// whoever tries what may happen in between makes it out once.
+/// What the operator decides from an observation, before it acts. It depends only on the observation, so an exploration
+/// computes it once for all the moves that can come before the action.
 pub(in crate::plan::tests) struct Decision {
     look: Look,
     pub(in crate::plan::tests) plan: Plan,
-    status: (Shared<KvorumClusterStatus>, Option<Event>),
+    status: Shared<KvorumClusterStatus>,
+    event: Option<Event>,
 }
 
 impl World {
-    /// From now on time passes only when it is told to, and nobody takes down what happens.
-    pub(in crate::plan::tests) fn stand_still(&mut self) {
+    /// Stops reconciles from advancing the clock, and stops recording the history.
+    pub(in crate::plan::tests) fn freeze_clock(&mut self) {
         (self.seconds_per_reconcile, self.is_recorded) = (0, false);
     }
 
-    /// One pass of the operator. `part` below 1.0 stops it in the middle of performing, as a crash
-    /// does; `published` tells whether it came to write its status.
+    /// Runs one reconcile. If `part` is below 1.0, the operator crashes after that fraction of its step. If `published`
+    /// is false, the status is not written.
     pub(in crate::plan::tests) fn reconcile(&mut self, part: f64, published: bool) -> Plan {
         let decision = self.decide();
         self.act(&decision, part, published);
         decision.plan
     }
 
-    /// A whole pass that acts on what was seen, which may be over.
+    /// Runs a complete reconcile on an observation that may be stale.
     pub(in crate::plan::tests) fn reconcile_seeing(&mut self, look: &Look) -> Plan {
         let decision = self.decide_on(look.clone());
         self.act_late(&decision);
@@ -61,7 +62,7 @@ impl World {
         let drifted: Vec<_> = look.found.drifts(&wanted).iter().map(Drift::to_string).collect();
         let plan = plan(&effective, observed, &drifted);
         let report = match plan.is_sync() {
-            // Nobody is told of it, but the next look goes on from this one, see `reconcile`.
+            // A sync reports nothing, but the next observation starts from the recorded guard, as in the reconciler.
             true => {
                 let mut status = observed.last_status.clone();
                 record_guard(&effective, observed, &mut status.recovery);
@@ -75,21 +76,22 @@ impl World {
         };
         let mut status = self.status.clone();
         status.set(report.status);
-        let reported = (status, report.event.filter(|_| self.is_recorded));
-        Decision { look, plan, status: reported }
+        let event = if self.is_recorded { report.event } else { None };
+        Decision { look, plan, status, event }
     }
 
-    /// Performs what was decided on this very world.
+    /// Performs a decision that was made on the current state.
     pub(in crate::plan::tests) fn act(&mut self, decision: &Decision, part: f64, published: bool) {
-        let Decision { look, plan, status } = decision;
+        let Decision { look, plan, status, event } = decision;
         self.now += SignedDuration::from_secs(self.seconds_per_reconcile);
         self.event = None;
         if published {
-            (self.status, self.event) = status.clone();
+            self.status = status.clone();
+            self.event.clone_from(event);
         }
-        self.tell(|| format!("pass, {part:.1} of: {}: {}", plan.step, plan.reason));
-        // A status that cannot be written ends a pass. Most steps do no harm all the same; whose disks have
-        // leave, nothing else remembers.
+        self.record(|| format!("reconcile, {part:.1} of: {}: {}", plan.step, plan.reason));
+        // A failed status update ends a reconcile. The model still performs most steps, because they must be harmless
+        // even then. A grant is the exception, because only the status remembers which volumes have one.
         let part = if published || !matches!(plan.step, Step::Grant { .. }) { part } else { 0.0 };
         if matches!(plan.reason, Reason::Recover { stage: RecoveryStage::Begun { .. }, .. }) {
             self.assert_majority_is_lost(&look.seen);
@@ -98,10 +100,10 @@ impl World {
         self.check();
     }
 
-    /// Something has happened since the operator looked.
+    /// Performs a decision that was made on an earlier state.
     pub(in crate::plan::tests) fn act_late(&mut self, decision: &Decision) {
-        self.overtaken = true;
+        self.is_observation_stale = true;
         self.act(decision, 1.0, true);
-        self.overtaken = false;
+        self.is_observation_stale = false;
     }
 }

@@ -1,4 +1,4 @@
-//! How a world comes to rest, and what it has to be then.
+//! Runs a world until it converges, and checks the result.
 
 use kvorum_api::RetentionPolicy;
 
@@ -7,23 +7,23 @@ use crate::effective::EffectiveSpec;
 use crate::reason::WaitingOn;
 use crate::step::{Plan, Step};
 
-/// More moves than any story takes.
-const MOVES_MAX: usize = 500;
+/// More reconciles than any test needs.
+const RECONCILES_MAX: usize = 500;
 
 impl World {
-    /// Passes and moves, all that are possible, until the operator has nothing to do. Returns the
-    /// story: each step and what was waited for, once.
+    /// Reconciles and advances the members until the operator has nothing to do. Returns a line for each step and each
+    /// wait, without consecutive duplicates.
     pub(in crate::plan::tests) fn settle(&mut self) -> Vec<String> {
         self.settle_until(|_| false)
     }
 
-    /// The same, unless a pass comes to what is waited for before.
+    /// Like [`Self::settle`], but stops after the first plan that matches `is_awaited`.
     pub(in crate::plan::tests) fn settle_until(
         &mut self,
-        mut is_it: impl FnMut(&Plan) -> bool,
+        mut is_awaited: impl FnMut(&Plan) -> bool,
     ) -> Vec<String> {
-        let mut story: Vec<String> = Vec::new();
-        for _ in 0..MOVES_MAX {
+        let mut lines: Vec<String> = Vec::new();
+        for _ in 0..RECONCILES_MAX {
             let before = self.status.clone();
             let plan = self.reconcile(1.0, true);
             let line = match (&plan.step, &plan.waiting_on) {
@@ -31,11 +31,11 @@ impl World {
                 (Step::Nothing, None) => format!("rests: {}", plan.reason),
                 (step, _) => format!("{step}: {}", plan.reason),
             };
-            if story.last() != Some(&line) {
-                story.push(line);
+            if lines.last() != Some(&line) {
+                lines.push(line);
             }
-            if is_it(&plan) {
-                return story;
+            if is_awaited(&plan) {
+                return lines;
             }
             if plan.step != Step::Nothing {
                 continue;
@@ -45,15 +45,15 @@ impl World {
                 plan.waiting_on,
                 Some(WaitingOn::EndpointRemoval { .. } | WaitingOn::Settled { .. })
             );
-            // What was seen in one pass may count from the next one on.
+            // A change of the status may affect only the next reconcile.
             if moved == 0 && !time_passes && self.status == before {
-                return story;
+                return lines;
             }
         }
-        panic!("never comes to rest:\n{}", story.join("\n"));
+        panic!("the cluster never converges:\n{}", lines.join("\n"));
     }
 
-    /// As the spec says, and quiet: another pass plans nothing and changes no status.
+    /// Asserts that the cluster matches the spec, and that another reconcile plans nothing and keeps the status.
     pub(in crate::plan::tests) fn assert_at_rest(&mut self) {
         let status = self.status.clone();
         let plan = self.reconcile(1.0, true);
@@ -62,8 +62,8 @@ impl World {
         self.assert_as_specified();
     }
 
-    /// Whether the operator can bring the cluster to what the spec says without a person: a majority
-    /// serves, and of one or two members none is lost.
+    /// Returns whether the operator can make the cluster match the spec without the user. That needs a quorum, and all
+    /// voters if there are only one or two.
     pub(in crate::plan::tests) fn can_be_mended(&self) -> bool {
         self.quorate() && (self.voters() > 2 || self.serving_voters() == self.voters())
     }
@@ -77,22 +77,22 @@ impl World {
         }
         assert_eq!(self.voters(), usize::try_from(self.spec.replicas).unwrap_or_default());
         assert_eq!(self.serving_voters(), self.voters());
-        // With the timing that mode Auto has set.
+        // The effective settings include the timing that mode Auto has chosen.
         let wanted = EffectiveSpec::of(&self.observe()).settings;
         let settings: Vec<_> = self.pods.values().map(|pod| pod.settings.clone()).collect();
-        assert!(settings.iter().all(|settings| *settings == wanted), "settings are not everywhere");
-        // But for what never comes, as a move of a member that never was.
+        assert!(settings.iter().all(|settings| *settings == wanted), "a Pod has outdated settings");
+        // Only a change that cannot happen may stay pending, such as the replacement of a member that never existed.
         assert!(self.status.pending_changes.iter().all(|change| change.because.is_some()));
     }
 
-    /// What became of it all, but for names and identities: members, disks, processes and what is told.
+    /// Summarizes the members, volumes, Pods and status, without names and IDs.
     pub(in crate::plan::tests) fn outcome(&self) -> String {
         let members: Vec<_> = self.list.iter().map(|listed| (listed.started(), listed.learner)).collect();
-        // What an operator that slept makes for a member that has left is empty, and goes after a while.
-        let goes = |volume: &&WorldVolume| {
+        // A suspended operator may create a volume for a removed member. That volume is empty, and is deleted later.
+        let is_transient = |volume: &&WorldVolume| {
             volume.data.is_none() && volume.annotations.retired && volume.annotations.quarantined.is_some()
         };
-        let mut volumes: Vec<_> = self.volumes.values().filter(|volume| !goes(volume)).collect();
+        let mut volumes: Vec<_> = self.volumes.values().filter(|volume| !is_transient(volume)).collect();
         volumes.sort_by_key(|volume| (volume.annotations.retired, volume.data));
         let volumes: Vec<_> = volumes
             .iter()
@@ -107,8 +107,11 @@ impl World {
             .collect();
         let pods: Vec<_> = self.pods.values().map(|pod| (&pod.state, pod.holds)).collect();
         let status = &self.status;
-        let conditions: Vec<_> =
-            status.conditions.iter().map(|held| (held.kind, held.status, held.reason)).collect();
+        let conditions: Vec<_> = status
+            .conditions
+            .iter()
+            .map(|condition| (condition.kind, condition.status, condition.reason))
+            .collect();
         let recoveries = status.recovery.iter().flat_map(|recovery| &recovery.history);
         let recoveries: Vec<_> = recoveries.map(|done| (done.verdict, done.automatic)).collect();
         format!(

@@ -1,4 +1,4 @@
-//! What copies of a world have in common takes room once: an exploration holds very many of them.
+//! Copy-on-write fields. An exploration keeps many copies of a world, and this stores their common parts once.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 pub(in crate::plan::tests) struct Shared<T>(Arc<T>);
 
 impl<T: PartialEq> Shared<T> {
-    /// What is the same stays shared.
+    /// Sets the value. An unchanged value stays shared.
     pub(super) fn set(&mut self, value: T) {
         if *self.0 != value {
             self.0 = Arc::new(value);

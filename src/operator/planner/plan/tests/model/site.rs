@@ -67,7 +67,7 @@ impl World {
     pub(super) fn pending_pods(&self) -> Vec<&MemberName> {
         let pending = self.pods.iter().filter(|(_, pod)| pod.state.is_starting() && pod.node.is_none());
         let mut pending: Vec<_> = pending.collect();
-        pending.sort_by_key(|(_, pod)| pod.made);
+        pending.sort_by_key(|(_, pod)| pod.serial);
         pending.into_iter().map(|(name, _)| name).collect()
     }
 
@@ -152,7 +152,11 @@ impl World {
             let in_use = self.volumes.values().filter(|volume| !volume.annotations.retired).count();
             assert_eq!([self.pods.len(), in_use], [replicas; 2], "a Pod or a PVC is left over");
         } else {
-            assert_eq!(self.fitting_nodes(None).next(), None, "the change waits although there is room");
+            assert_eq!(
+                self.fitting_nodes(None).next(),
+                None,
+                "the change waits although a node has capacity"
+            );
             assert!(self.asked().is_some(), "the user is not told what is missing");
         }
     }

@@ -22,7 +22,7 @@ use crate::validate::document_with_status;
 
 pub(in crate::plan::tests) const HISTORY: &str = "00000000000000aa";
 
-/// What the members hold.
+/// The data that the members have.
 #[derive(Clone, Debug, PartialEq)]
 pub(in crate::plan::tests) enum Data {
     /// They refuse clients until a restore.
@@ -88,7 +88,7 @@ pub(in crate::plan::tests) struct Namespace {
 impl Namespace {
     pub(in crate::plan::tests) fn new(replicas: i32, store: Store, restore: Value) -> Self {
         let mut world = World::new(replicas);
-        world.stand_still();
+        world.freeze_clock();
         world.volume_bytes_max = Some(u64::MAX);
         world.spec.bootstrap.restore = serde_json::from_value(restore).unwrap();
         Self {
@@ -159,7 +159,7 @@ impl Namespace {
         let before = self.world.status.clone();
         let decision = self.world.decide_on(look.clone());
         self.world.act(&decision, if acts { 1.0 } else { 0.0 }, true);
-        // It would make every path a state of its own.
+        // The history would make every path a separate state.
         self.world.status.history.clear();
         let mut actions = Vec::new();
         if acts && !decision.plan.is_sync() {
@@ -179,7 +179,9 @@ impl Namespace {
 
     pub(in crate::plan::tests) fn is_ready(&self) -> bool {
         let mut conditions = self.world.status.conditions.iter();
-        conditions.any(|found| found.kind == ConditionType::Ready && found.status == ConditionStatus::True)
+        conditions.any(|condition| {
+            condition.kind == ConditionType::Ready && condition.status == ConditionStatus::True
+        })
     }
 
     fn check_status(&self, look: &Look) {
@@ -204,8 +206,8 @@ impl Namespace {
         if !members.iter().any(is_retired) {
             return;
         }
-        let is_given_up = self.data == Some(Data::Waiting) || world.confirmed.empty.is_some();
-        assert!(is_given_up, "volumes with {:?} were discarded", self.data);
+        let may_discard = self.data == Some(Data::Waiting) || world.confirmed.empty.is_some();
+        assert!(may_discard, "volumes with {:?} were discarded", self.data);
         if members.iter().all(|name| is_retired(name) && !world.pods.contains_key(name)) {
             self.forget_cluster();
         }
@@ -363,7 +365,7 @@ impl Namespace {
                 return;
             }
         }
-        panic!("it does not come to rest: {:#?}", *self.world.status);
+        panic!("the cluster does not converge: {:#?}", *self.world.status);
     }
 }
 
@@ -394,8 +396,8 @@ impl Model for Namespace {
             Event::AdvanceMembers => drop(self.advance_members()),
             Event::AdvanceJob(kind) => self.advance_job(kind),
             Event::CreateSchedule => self.schedule = Some(Vec::new()),
-            Event::Paste(way) => {
-                let command = self.ways().swap_remove(way);
+            Event::Paste(choice) => {
+                let command = self.ways().swap_remove(choice);
                 assert!(self.paste(&command), "the API server rejects {command}");
             }
             Event::KillMember => {
@@ -409,7 +411,7 @@ impl Model for Namespace {
             Event::LoseStatus => self.world.status = Default::default(),
             Event::Recreate => {
                 self.world.recreate("");
-                self.world.grant.clear();
+                self.world.grants.clear();
                 self.world.confirmed.token = None;
                 *self.world.spec = self.manifest.clone();
                 self.jobs.clear();
@@ -430,20 +432,21 @@ impl Model for Namespace {
         let pods: Vec<_> =
             world.pods.iter().map(|(name, pod)| (name, &pod.state, pod.holds, &pod.settings)).collect();
         let resource = serde_json::to_string(&(&world.uid, &world.spec.bootstrap, &*world.status)).unwrap();
-        let members = (volumes, pods, &*world.grant, &self.standby, &self.data, self.is_loaded, world.leader);
+        let members =
+            (volumes, pods, &*world.grants, &self.standby, &self.data, self.is_loaded, world.leader);
         let rest =
             (&self.jobs, &self.schedule, self.is_readable, &world.confirmed, self.has_confirmed, world.now);
         format!("{resource}{members:?}{rest:?}")
     }
 
-    /// Whichever way the user takes, the cluster becomes Ready.
+    /// Asserts that the cluster becomes Ready, whichever command the user chooses.
     fn settle(mut self) {
         self.is_readable = true;
-        for way in 0..2 {
+        for choice in 0..2 {
             let mut namespace = self.clone();
             let is_ready = (0..8).any(|_| {
                 namespace.rest();
-                match namespace.ways().iter().take(way + 1).next_back() {
+                match namespace.ways().iter().take(choice + 1).next_back() {
                     Some(command) if !namespace.is_ready() => assert!(namespace.paste(command), "{command}"),
                     _ => drop(namespace.world.help()),
                 }
@@ -451,7 +454,7 @@ impl Model for Namespace {
                 namespace.rest();
                 namespace.is_ready()
             });
-            assert!(is_ready, "it does not become Ready: {:#?}", *namespace.world.status);
+            assert!(is_ready, "the cluster does not become Ready: {:#?}", *namespace.world.status);
             assert!(namespace.jobs.is_empty() && namespace.world.observe().store_check().is_none());
         }
     }

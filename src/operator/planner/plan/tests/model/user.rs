@@ -51,8 +51,8 @@ impl World {
             NextAction::ConfirmRecovery => self.confirmed.plan = plan.map(|plan| plan.id),
             NextAction::ReturnMembers => self.return_or_declare_lost(&named),
             NextAction::FenceMembers => {
-                let away = self.cut_off.clone();
-                self.pods.retain(|name, _| !(named.contains(name) && away.contains(name)));
+                let unreachable = self.cut_off.clone();
+                self.pods.retain(|name, _| !(named.contains(name) && unreachable.contains(name)));
             }
             NextAction::RecoverManually => _ = self.recover_by_hand(),
             NextAction::ReturnSource => {
@@ -89,13 +89,13 @@ impl World {
     /// The user gives up unreachable members only if others are lost already.
     fn return_or_declare_lost(&mut self, named: &[MemberName]) {
         self.revert_broken_spec();
-        let away: Vec<_> = named.iter().filter(|name| self.cut_off.contains(name)).collect();
+        let unreachable: Vec<_> = named.iter().filter(|name| self.cut_off.contains(name)).collect();
         let has_losses = self
             .status
             .conditions
             .iter()
-            .any(|found| found.reason == kvorum_api::ConditionReason::AwaitingUnknown);
-        for member in away {
+            .any(|condition| condition.reason == kvorum_api::ConditionReason::AwaitingUnknown);
+        for member in unreachable {
             if !has_losses {
                 self.come_back(member);
             } else if !self.spec.recovery.treat_as_lost.contains(&member.to_string()) {

@@ -31,8 +31,8 @@ impl World {
         crate::space::apply(&mut observed.spec.storage, Some(&self.status), largest, largest);
         for (name, member) in &mut observed.members {
             let Some(volume) = &mut member.volume else { continue };
-            let (requested_bytes, ever_bound) =
-                (self.volumes[name].requested_bytes, self.is_bound(&self.volumes[name]));
+            let requested_bytes = self.volumes[name].requested_bytes;
+            let ever_bound = self.is_bound(&self.volumes[name]);
             let capacity_bytes = ever_bound.then_some(requested_bytes);
             volume.claim = Some(Claim {
                 class: None,
@@ -46,11 +46,11 @@ impl World {
                 && !self.volumes[name].annotations.retired;
             volume.smaller =
                 is_smaller.then(|| Growth::Refused("the class does not allow expansion".to_owned()));
-            if let Some(Response::Running(member)) = member.status.value_mut() {
+            if let Some(Response::Running(status)) = member.status.value_mut() {
                 let quota =
                     self.pods[name].settings.quota().map_or(requested_bytes / 4, |quota| parse(&quota));
-                (member.used_bytes, member.quota_bytes) = (self.used_bytes, quota.cast_signed());
-                assert!(member.used_bytes < member.quota_bytes, "{name} got a quota that stops all puts");
+                (status.used_bytes, status.quota_bytes) = (self.used_bytes, quota.cast_signed());
+                assert!(status.used_bytes < status.quota_bytes, "{name} got a quota that stops all puts");
             }
         }
     }

@@ -1,4 +1,4 @@
-//! What happens to members, their disks and their nodes without anybody's asking.
+//! Faults of members, their volumes and their nodes.
 
 use jiff::SignedDuration;
 
@@ -9,11 +9,11 @@ use crate::observed::{Node, PodState};
 use crate::plan::owned_resources;
 
 impl World {
-    /// Its process is gone, its disk stays.
+    /// Terminates the member's Pod, and keeps its volume.
     pub(in crate::plan::tests) fn kill(&mut self, member: &MemberName) {
-        self.tell(|| format!("{member} is killed"));
+        self.record(|| format!("{member} is killed"));
         if let Some(volume) = self.volumes.get(member) {
-            self.grant.remove(&volume.life);
+            self.grants.remove(&volume.directory_id);
         }
         if let Some(pod) = self.pods.get_mut(member) {
             pod.state = PodState::Terminated { detail: "exit code 137".to_owned() };
@@ -21,23 +21,23 @@ impl World {
         self.elect();
     }
 
-    /// What ends again and again runs for a moment.
+    /// Lets a crash-looping Pod run for a moment.
     pub(in crate::plan::tests) fn try_again(&mut self, member: &MemberName) {
         if let Some(pod) = self.pods.get_mut(member) {
             (pod.state, pod.has_restarted) = (PodState::Running, true);
         }
     }
 
-    /// In place of its disk it is given a copy of another member's.
-    pub(in crate::plan::tests) fn mistake_volume(&mut self, member: &MemberName, others: &MemberName) {
-        let data = self.data(others);
+    /// Replaces the member's data with a copy of the data of `source`.
+    pub(in crate::plan::tests) fn mistake_volume(&mut self, member: &MemberName, source: &MemberName) {
+        let data = self.data(source);
         if let Some(volume) = self.volumes.get_mut(member) {
             volume.data = data;
         }
         self.elect();
     }
 
-    /// Its process and its disk are gone.
+    /// Deletes the member's volume, and terminates its Pod.
     pub(in crate::plan::tests) fn lose_volume(&mut self, member: &MemberName) {
         self.volumes.remove(member);
         self.kill(member);
@@ -47,33 +47,32 @@ impl World {
         self.nodes.insert(member.clone(), node);
     }
 
-    /// It runs, and nobody hears of it.
+    /// Partitions the member from its peers and from the operator.
     pub(in crate::plan::tests) fn cut_off(&mut self, member: &MemberName) {
         self.cut_off.insert(member.clone());
         self.elect();
     }
 
-    /// Nothing keeps it from the others any more, nor them from it. `false` when nothing did.
+    /// Heals the member's partition, and repairs its node. Returns false if there was no such fault.
     pub(in crate::plan::tests) fn come_back(&mut self, member: &MemberName) -> bool {
-        let away =
+        let healed =
             [self.cut_off.remove(member), self.stuck.remove(member), self.nodes.remove(member).is_some()];
         self.elect();
-        away.contains(&true)
+        healed.contains(&true)
     }
 
-    /// So much time goes by.
     pub(in crate::plan::tests) fn wait(&mut self, seconds: i64) {
         self.now += SignedDuration::from_secs(seconds);
     }
 
-    /// Its process is gone, and nothing tells that it was ever there.
+    /// Deletes the member's Pod at once, so that no terminated Pod remains.
     pub(in crate::plan::tests) fn lose_pod(&mut self, member: &MemberName) {
-        self.tell(|| format!("the process of {member} vanishes"));
+        self.record(|| format!("the Pod of {member} is deleted"));
         self.pods.remove(member);
         self.elect();
     }
 
-    /// Its node is gone, and its process with it.
+    /// Deletes the member's node and its Pod.
     pub(in crate::plan::tests) fn lose_node(&mut self, member: &MemberName) {
         self.set_node(member, Node::Gone);
         self.lose_pod(member);
@@ -88,15 +87,15 @@ impl World {
         if !ready.contains(&voter) || ready.len() <= budget.min_available as usize {
             return false;
         }
-        self.tell(|| format!("{voter} is evicted"));
+        self.record(|| format!("{voter} is evicted"));
         self.pods.get_mut(voter).unwrap().state = PodState::Stopping;
         self.elect();
         true
     }
 
-    /// As `kubectl drain` does: the node takes nobody, and the member is told to go.
+    /// Cordons the member's node and evicts its Pod, as `kubectl drain` does.
     pub(in crate::plan::tests) fn drain(&mut self, name: &MemberName) {
-        self.tell(|| format!("the node of {name} is drained"));
+        self.record(|| format!("the node of {name} is drained"));
         self.nodes.insert(name.clone(), Node::Cordoned);
         if let Some(pod) = self.pods.get_mut(name) {
             pod.state = PodState::Stopping;
