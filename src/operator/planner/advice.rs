@@ -121,7 +121,7 @@ impl Advice {
 impl fmt::Display for Advice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::FixBootstrap { refusal, size } => f.write_str(&refusal.way_out(*size)),
+            Self::FixBootstrap { refusal, size } => f.write_str(&refusal.describe_fix(*size)),
             Self::RecreateCluster => f.write_str("if the data is not needed, delete the KvorumCluster and its volumes, then recreate it"),
             Self::ChooseCluster => f.write_str("decide which cluster to keep, and stop the members of the other"),
             Self::ChooseOldOrRestored => f.write_str(

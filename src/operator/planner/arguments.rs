@@ -140,7 +140,7 @@ fn bootstrap_flags(start_options: &StartOptions) -> Vec<(&'static str, Option<St
         let is_alone = start_options.initial_cluster.len() == 1;
         return if is_alone { vec![list, stay_up] } else { vec![list] };
     }
-    let mut flags = match &start_options.way {
+    let mut flags = match &start_options.peer_discovery {
         PeerDiscovery::List => vec![list],
         PeerDiscovery::Token { url } => vec![("discovery", Some(url.clone()))],
         PeerDiscovery::Keys { endpoints, token } => {
@@ -151,8 +151,8 @@ fn bootstrap_flags(start_options: &StartOptions) -> Vec<(&'static str, Option<St
             ("kvorum-name-servers", server.map(|server| server.to_string())),
         ],
     };
-    let size =
-        (start_options.way != PeerDiscovery::List).then(|| start_options.initial_cluster.len().to_string());
+    let size = (start_options.peer_discovery != PeerDiscovery::List)
+        .then(|| start_options.initial_cluster.len().to_string());
     flags.extend([
         ("kvorum-discovery-size", size),
         ("kvorum-await-founding-grant", Some("true".to_owned())),

@@ -52,7 +52,7 @@ impl<'o> Placement<'o> {
             Topology::Known(nodes) => Some(nodes),
             Topology::Pending | Topology::Unreadable(_) => None,
         };
-        (size >= 3 && membership.foreign.is_empty()).then_some(Self {
+        (size >= 3 && membership.unmanaged.is_empty()).then_some(Self {
             voters: voters.collect::<Option<_>>()?,
             nodes,
             size,

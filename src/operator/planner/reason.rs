@@ -38,7 +38,7 @@ pub enum Reason {
     /// An initial member's node is gone, together with its volume, which held no data yet.
     InitialMemberNodeGone { member: MemberName, node: String },
     /// A volume was lost during bootstrap, which starts over with a new discovery token.
-    BeginAgain { member: MemberName, attempt: u32 },
+    RetryBootstrap { member: MemberName, attempt: u32 },
     /// The volumes of a bootstrapped cluster are missing, empty or corrupt.
     DataLost { members: Vec<String>, voters: usize },
     /// The discovery service is no longer needed.
@@ -72,7 +72,7 @@ pub enum Reason {
     /// A removed member has left its volume.
     VolumeWithoutMember { member: MemberName },
     /// A learner has caught up.
-    LearnerInStep { member: MemberName },
+    LearnerInSync { member: MemberName },
     /// A learner was added and has not caught up.
     LearnerCatchesUp { member: MemberName },
     /// Fewer members than `spec.replicas`.
@@ -94,7 +94,7 @@ pub enum Reason {
     /// The quarantine of a replaced member's volume has ended.
     QuarantineOver { member: MemberName, why: String },
     /// The user has asked to replace the member.
-    AskedToMove { member: MemberName },
+    ReplacementRequested { member: MemberName },
     /// Members are unhealthy, and there is no other work.
     MemberUnhealthy { members: Vec<MemberName> },
     /// The `lost` voters leave no quorum, or leave one only with members whose state is unknown.
@@ -106,7 +106,7 @@ pub enum Reason {
         plan: Option<Box<recovery::Plan>>,
     },
     /// A member is in inspect-only mode, and could help to restore the quorum.
-    HoldOver { member: MemberName },
+    EndInspection { member: MemberName },
     /// A new cluster replaces this one. If it `is_lost`, the user has confirmed the loss of its data.
     BeginEmpty { cluster: ClusterId, is_lost: bool },
     /// A previous resource has left a PVC on which no cluster was ever bootstrapped.
@@ -161,7 +161,7 @@ pub enum Reason {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Halt {
     /// The member has been unhealthy since this time, and no healthy member has its settings.
-    NotBack {
+    Unhealthy {
         since: Timestamp,
         /// The fields that differ from a Pod with older settings. Empty if there is no such Pod.
         fields: Vec<String>,
@@ -234,7 +234,7 @@ pub enum WaitingOn {
     /// A voter has to be able to take over leadership.
     Successor { leader: MemberName },
     /// The quorum may return until this time. Then recovery planning starts.
-    Judgement { at: Timestamp },
+    DetectionWindow { at: Timestamp },
     /// The Pod has to run. `detail` says why it does not.
     Pod { member: MemberName, detail: String },
     /// An initial member has to discover its peers.
@@ -248,7 +248,7 @@ pub enum WaitingOn {
     /// The volume has to be deleted.
     VolumeTerminating { member: MemberName },
     /// The user must act. `what` is the text of the advice.
-    Person { what: String, advice: Advice },
+    ManualAction { what: String, advice: Advice },
     /// A damaged member is repairing its files.
     Repair { member: MemberName },
     /// A voter that serves has to respond to the request for its state.
@@ -288,7 +288,7 @@ impl fmt::Display for Reason {
                 "node {node} was lost with the volume of {member} before bootstrap completed; \
                  recreating the volume on another node"
             ),
-            Self::BeginAgain { member, attempt } => write!(
+            Self::RetryBootstrap { member, attempt } => write!(
                 f,
                 "{member} lost its volume during bootstrap; restarting with a new discovery token \
                  (attempt {attempt})"
@@ -355,7 +355,7 @@ impl fmt::Display for Reason {
             Self::PodWithoutMember { member } => write!(f, "{member} is no longer a member"),
             Self::DiskMissing { member } => write!(f, "the volume of {member} is missing"),
             Self::VolumeWithoutMember { member } => write!(f, "{member} was removed from the cluster"),
-            Self::LearnerInStep { member } => write!(f, "learner {member} is in sync"),
+            Self::LearnerInSync { member } => write!(f, "learner {member} is in sync"),
             Self::LearnerCatchesUp { member } => write!(f, "learner {member} is catching up"),
             Self::TooFew { have, want } | Self::TooMany { have, want } => {
                 let plural = if *have == 1 { "" } else { "s" };
@@ -381,7 +381,7 @@ impl fmt::Display for Reason {
             Self::QuarantineOver { member, why } => {
                 write!(f, "the quarantine of volume {member} has ended: {why}")
             }
-            Self::AskedToMove { member } => write!(f, "{REPLACE} requests replacement of {member}"),
+            Self::ReplacementRequested { member } => write!(f, "{REPLACE} requests replacement of {member}"),
             Self::MemberUnhealthy { members } => write!(f, "unhealthy members: {}", join_names(members)),
             Self::Recover { lost, voters, stage, plan } => {
                 if !lost.is_empty() {
@@ -394,7 +394,7 @@ impl fmt::Display for Reason {
                     write!(f, "; plan {}, source {}, {}", plan.id, plan.source.name, plan.verdict)
                 })
             }
-            Self::HoldOver { member } => {
+            Self::EndInspection { member } => {
                 write!(f, "{member} is in inspect-only mode and can help restore quorum")
             }
             Self::UnboundClaim { member } => write!(f, "PVC {member} never bound and is out of date"),
@@ -429,7 +429,7 @@ impl fmt::Display for Reason {
 
 impl From<Advice> for WaitingOn {
     fn from(advice: Advice) -> Self {
-        Self::Person { what: advice.to_string(), advice }
+        Self::ManualAction { what: advice.to_string(), advice }
     }
 }
 
@@ -437,7 +437,7 @@ impl WaitingOn {
     /// Returns what the user must do, if only the user can end the wait.
     pub(crate) fn manual_action(&self) -> Option<String> {
         match self {
-            Self::Person { what, .. } => Some(what.clone()),
+            Self::ManualAction { what, .. } => Some(what.clone()),
             Self::Retry { at, what } => Some(format!("{what}; next retry at {}", at.strftime(TO_THE_SECOND))),
             _ => None,
         }
@@ -460,13 +460,13 @@ impl WaitingOn {
             Self::Settled { .. } => "wait for stable connections",
             Self::Node { .. } | Self::NodeOpen { .. } => "wait for a cordoned node",
             Self::Budget { .. } => "wait for the replacement rate limit",
-            Self::Quorum | Self::Judgement { .. } => "wait for quorum",
+            Self::Quorum | Self::DetectionWindow { .. } => "wait for quorum",
             Self::Leader => "wait for leader election",
             Self::Stores => "wait for the backup stores",
             Self::Search { .. } | Self::Discovery { .. } => "wait for discovery",
             Self::Formation { .. } => "wait for bootstrap",
             Self::VolumeTerminating { .. } => "wait for volume deletion",
-            Self::Retry { .. } | Self::Person { .. } => "wait for manual action",
+            Self::Retry { .. } | Self::ManualAction { .. } => "wait for manual action",
         }
     }
 }
@@ -529,7 +529,7 @@ impl fmt::Display for WaitingOn {
             }
             Self::Leader => f.write_str("a leader to be elected"),
             Self::Stores => f.write_str("the backup stores to be read"),
-            Self::Judgement { at } => {
+            Self::DetectionWindow { at } => {
                 write!(f, "quorum to be restored; recovery planning starts at {}", at.strftime(TO_THE_SECOND))
             }
             Self::Pod { member, detail } => write!(f, "{member} to run: {detail}"),
@@ -537,7 +537,7 @@ impl fmt::Display for WaitingOn {
             Self::Formation { members } => write!(f, "{} to complete bootstrap", join_names(members)),
             Self::Discovery { detail } => write!(f, "the discovery service: {detail}"),
             Self::VolumeTerminating { member } => write!(f, "the volume of {member} to be deleted"),
-            Self::Retry { .. } | Self::Person { .. } => {
+            Self::Retry { .. } | Self::ManualAction { .. } => {
                 write!(f, "manual action: {}", self.manual_action().unwrap_or_default())
             }
         }
@@ -566,9 +566,9 @@ impl fmt::Display for RecoveryStage {
 
 impl Halt {
     /// Returns what the user must do to end the halt, if there is a specific fix.
-    pub fn way_out(&self) -> Option<String> {
+    pub fn describe_fix(&self) -> Option<String> {
         match self {
-            Self::NotBack { .. } => None,
+            Self::Unhealthy { .. } => None,
             Self::Rejected { .. } => Some("fix the cause of the rejection, or revert the change".to_owned()),
             Self::Older { cluster, .. } => Some(format!("set spec.image to Kvorum {cluster} or later")),
             Self::Ahead { others, .. } if crate::old_members::is_old_release(*others) => Some(
@@ -587,13 +587,13 @@ impl Halt {
 
     /// Returns the manual action that ends the halt, if one is required.
     pub(crate) fn manual_action(&self) -> Option<WaitingOn> {
-        self.way_out().map(|message| Advice::Reported { action: NextAction::FixUpdate, message }.into())
+        self.describe_fix().map(|message| Advice::Reported { action: NextAction::FixUpdate, message }.into())
     }
 
     /// Returns the reason that the conditions report.
     pub fn condition(&self) -> ConditionReason {
         match self {
-            Self::NotBack { .. } | Self::Rejected { .. } => ConditionReason::Halted,
+            Self::Unhealthy { .. } | Self::Rejected { .. } => ConditionReason::Halted,
             Self::Older { .. } | Self::TooOld { .. } => ConditionReason::DowngradeRefused,
             Self::Ahead { .. } => ConditionReason::VersionSkew,
         }
@@ -601,7 +601,7 @@ impl Halt {
 
     fn describe(&self, member: &MemberName, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotBack { since, fields } => {
+            Self::Unhealthy { since, fields } => {
                 let since = since.strftime(TO_THE_SECOND);
                 let fields = if fields.is_empty() { "spec".to_owned() } else { fields.join(", ") };
                 write!(

@@ -19,7 +19,7 @@ pub enum Refusal {
     /// Two members have the same name.
     DuplicateName,
     /// The discovery service rejects the user, or denies it access to the token's keys.
-    NotLetIn,
+    Denied,
     /// Another data directory has registered this member, or the member's data is unusable.
     VolumeLost,
     /// The member's release is too old for its data.
@@ -35,7 +35,7 @@ impl Refusal {
             Some(ReasonCode::DiscoveryTokenUsed) => Self::TokenUsed,
             Some(ReasonCode::DiscoverySizeWrong) => Self::SizeWrong,
             Some(ReasonCode::DiscoveryUnreachable) => Self::Away,
-            Some(ReasonCode::DiscoveryDenied) => Self::NotLetIn,
+            Some(ReasonCode::DiscoveryDenied) => Self::Denied,
             Some(ReasonCode::DiscoveryDuplicateId) => Self::VolumeLost,
             Some(ReasonCode::RecordsIncomplete) => Self::RecordsIncomplete,
             Some(ReasonCode::DuplicateName) => Self::DuplicateName,
@@ -55,12 +55,12 @@ impl Refusal {
             Self::DuplicateName => ConditionReason::DuplicateName,
             Self::VolumeLost => ConditionReason::FoundingDiskLost,
             Self::TooOld => ConditionReason::DowngradeRefused,
-            Self::NotLetIn | Self::Other => ConditionReason::FoundingRefused,
+            Self::Denied | Self::Other => ConditionReason::FoundingRefused,
         }
     }
 
-    /// Returns what the user must do. If [`Self::may_pass`] holds, the operator then retries by itself.
-    pub fn way_out(self, members: usize) -> String {
+    /// Returns what the user must do. If [`Self::may_be_temporary`] holds, the operator then retries by itself.
+    pub fn describe_fix(self, members: usize) -> String {
         match self {
             Self::TokenUnknown => {
                 format!(
@@ -71,7 +71,7 @@ impl Refusal {
             Self::SizeWrong => format!("recreate the cluster with a token for {members} members"),
             Self::TokenUsed | Self::VolumeLost => "recreate the cluster with an unused token".to_owned(),
             Self::TooOld => "revert spec.image, or set it to a later release".to_owned(),
-            Self::NotLetIn => {
+            Self::Denied => {
                 "give the discovery user read and write access to the token's keys, or set another user \
                  in spec.pod.extraArgs"
                     .to_owned()
@@ -85,8 +85,8 @@ impl Refusal {
     }
 
     /// Returns whether a retry may succeed without a change to the spec.
-    pub fn may_pass(self) -> bool {
-        matches!(self, Self::Away | Self::NotLetIn | Self::RecordsIncomplete | Self::TokenUnknown)
+    pub fn may_be_temporary(self) -> bool {
+        matches!(self, Self::Away | Self::Denied | Self::RecordsIncomplete | Self::TokenUnknown)
     }
 }
 
@@ -101,7 +101,7 @@ mod tests {
             (ReasonCode::DiscoveryTokenUsed, Refusal::TokenUsed),
             (ReasonCode::DiscoverySizeWrong, Refusal::SizeWrong),
             (ReasonCode::DiscoveryUnreachable, Refusal::Away),
-            (ReasonCode::DiscoveryDenied, Refusal::NotLetIn),
+            (ReasonCode::DiscoveryDenied, Refusal::Denied),
             (ReasonCode::DiscoveryDuplicateId, Refusal::VolumeLost),
             (ReasonCode::RecordsIncomplete, Refusal::RecordsIncomplete),
             (ReasonCode::DuplicateName, Refusal::DuplicateName),

@@ -88,7 +88,7 @@ pub struct StartOptions {
     pub member: MemberName,
     pub initial_cluster_state: InitialClusterState,
     /// How it finds its peers if it bootstraps the cluster.
-    pub way: PeerDiscovery,
+    pub peer_discovery: PeerDiscovery,
     /// The value of `--initial-cluster`. A member that has data ignores it.
     pub initial_cluster: Vec<(String, String)>,
     /// The value of `--initial-cluster-token`.

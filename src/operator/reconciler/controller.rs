@@ -327,7 +327,7 @@ async fn reconcile_in_turn(
         _ => "success",
     };
     context.metrics.reconcile_ended(result, started.elapsed());
-    if reconciler.is_blind() {
+    if reconciler.cannot_observe() {
         context.metrics.unseen(&cluster.namespace().unwrap_or_default(), &cluster.name_any());
     }
     let reconcile = outcome?;

@@ -97,7 +97,7 @@ mod tests {
             Ok(())
         }
 
-        async fn publish_unseen(
+        async fn publish_unobserved(
             &self,
             _: impl FnOnce(&KvorumClusterStatus, Timestamp) -> Report + Send,
         ) -> Result<(), PlatformError> {

@@ -117,7 +117,7 @@ impl<P: Platform> Reconciler<P> {
     }
 
     /// Returns whether the status says that the cluster cannot be observed.
-    pub fn is_blind(&self) -> bool {
+    pub fn cannot_observe(&self) -> bool {
         self.stale.is_reported()
     }
 

@@ -48,8 +48,8 @@ pub(super) fn blocker(observed: &Observed) -> Option<String> {
     if let Some((_, cause)) = blockers.into_iter().find(|(applies, _)| *applies) {
         return Some(cause.to_owned());
     }
-    if let Some(membership) = Membership::of(observed).filter(|membership| !membership.foreign.is_empty()) {
-        let names = membership.foreign_names().join(", ");
+    if let Some(membership) = Membership::of(observed).filter(|membership| !membership.unmanaged.is_empty()) {
+        let names = membership.unmanaged_names().join(", ");
         return Some(format!("the operator cannot stop the unmanaged members {names}; remove them"));
     }
     let (name, _) = observed

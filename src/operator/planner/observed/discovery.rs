@@ -24,7 +24,7 @@ pub struct Service {
 
 impl Service {
     /// Returns the state of a Service without a Pod.
-    pub fn only_named() -> Self {
+    pub fn without_pod() -> Self {
         let state = PodState::Terminated { detail: "its Service exists but its Pod is missing".to_owned() };
         Service { state, settings: Settings::default(), client_url: None }
     }

@@ -18,7 +18,7 @@ pub(crate) struct Membership<'a> {
     /// The members that the operator created, by ordinal.
     pub(crate) members: Vec<ListedMember<'a>>,
     /// The members that the operator did not create.
-    pub(crate) foreign: Vec<&'a Listed>,
+    pub(crate) unmanaged: Vec<&'a Listed>,
 }
 
 /// One member.
@@ -39,11 +39,11 @@ impl<'a> Membership<'a> {
     /// Returns `None` without a linearizable member list.
     pub(crate) fn of(observed: &'a Observed) -> Option<Self> {
         let list = observed.list()?;
-        let mut membership = Membership { observed, members: Vec::new(), foreign: Vec::new() };
+        let mut membership = Membership { observed, members: Vec::new(), unmanaged: Vec::new() };
         for listed in &list.members {
             match observed.name_of(listed) {
                 Some(name) => membership.members.push(ListedMember::of(observed, name, listed)),
-                None => membership.foreign.push(listed),
+                None => membership.unmanaged.push(listed),
             }
         }
         membership.members.sort_by(|a, b| a.name.cmp(&b.name));
@@ -52,31 +52,31 @@ impl<'a> Membership<'a> {
 
     /// Counts the voters, including unmanaged ones.
     pub(crate) fn voters(&self) -> usize {
-        self.managed_voters().count() + self.foreign_voters().count()
+        self.managed_voters().count() + self.unmanaged_voters().count()
     }
 
     /// Returns the unmanaged members with their peer URLs.
-    pub(crate) fn foreign_names(&self) -> Vec<String> {
+    pub(crate) fn unmanaged_names(&self) -> Vec<String> {
         let named = |listed: &&Listed| {
             let pending = if listed.is_vote_pending() { ", no vote yet" } else { "" };
-            format!("{} ({}{pending})", listed.called(), listed.peer_urls.join(", "))
+            format!("{} ({}{pending})", listed.display_name(), listed.peer_urls.join(", "))
         };
-        self.foreign.iter().map(named).collect()
+        self.unmanaged.iter().map(named).collect()
     }
 
-    fn foreign_voters(&self) -> impl Iterator<Item = &Listed> {
-        self.foreign.iter().copied().filter(|listed| !listed.learner)
+    fn unmanaged_voters(&self) -> impl Iterator<Item = &Listed> {
+        self.unmanaged.iter().copied().filter(|listed| !listed.learner)
     }
 
     /// Counts the unmanaged voters, and those of them that are known to serve.
-    pub(crate) fn foreign_votes(&self) -> (usize, usize) {
+    pub(crate) fn unmanaged_votes(&self) -> (usize, usize) {
         let leads = |id| self.observed.running().any(|(_, status)| status.leader == Some(id));
-        let serves = |listed: &&Listed| self.is_foreign_voter_healthy(listed) || leads(listed.id);
-        (self.foreign_voters().count(), self.foreign_voters().filter(serves).count())
+        let serves = |listed: &&Listed| self.is_unmanaged_voter_healthy(listed) || leads(listed.id);
+        (self.unmanaged_voters().count(), self.unmanaged_voters().filter(serves).count())
     }
 
     /// An unmanaged voter is healthy if it has received its data and the leader is connected to it.
-    fn is_foreign_voter_healthy(&self, listed: &Listed) -> bool {
+    fn is_unmanaged_voter_healthy(&self, listed: &Listed) -> bool {
         listed.started() && self.has_link(listed.id)
     }
 
@@ -88,7 +88,7 @@ impl<'a> Membership<'a> {
     /// Returns the voters that count in a strict reconfiguration check, if the leader reported its connections.
     pub(crate) fn settled_voters(&self) -> Option<BTreeSet<MemberId>> {
         let links = self.observed.links.as_ref()?;
-        let voters = self.managed_voters().map(|member| member.listed).chain(self.foreign_voters());
+        let voters = self.managed_voters().map(|member| member.listed).chain(self.unmanaged_voters());
         let counts = |id: &MemberId| self.is_leader(*id) || links.settled.contains(id);
         Some(voters.map(|listed| listed.id).filter(counts).collect())
     }
@@ -103,8 +103,8 @@ impl<'a> Membership<'a> {
 
     /// Counts the healthy voters, including unmanaged ones.
     pub(crate) fn healthy_voters(&self) -> usize {
-        let foreign = self.foreign_voters().filter(|listed| self.is_foreign_voter_healthy(listed));
-        self.managed_voters().filter(|member| member.healthy()).count() + foreign.count()
+        let unmanaged = self.unmanaged_voters().filter(|listed| self.is_unmanaged_voter_healthy(listed));
+        self.managed_voters().filter(|member| member.healthy()).count() + unmanaged.count()
     }
 
     pub(crate) fn unhealthy_voters(&self) -> Vec<MemberName> {
@@ -126,7 +126,7 @@ impl<'a> Membership<'a> {
     }
 
     /// Returns whether the member is in sync. The server's own rule, 90% of the leader's log, is too lax for a long log.
-    pub(crate) fn in_step(&self, member: &ListedMember<'_>) -> bool {
+    pub(crate) fn is_in_sync(&self, member: &ListedMember<'_>) -> bool {
         let (Some(status), Some(leader)) = (member.status, self.leader().and_then(|leader| leader.status))
         else {
             return false;
@@ -138,11 +138,11 @@ impl<'a> Membership<'a> {
 
     /// Returns the best target for a leadership transfer: a healthy voter that is in sync, has no volume fault and is
     /// not in `except`. It prefers the longest log, and then the lowest ordinal.
-    pub(crate) fn successor(&self, except: &[MemberName]) -> Option<&ListedMember<'a>> {
+    pub(crate) fn transfer_target(&self, except: &[MemberName]) -> Option<&ListedMember<'a>> {
         let is_candidate = |member: &&ListedMember<'a>| {
             member.healthy()
                 && !member.has_volume_fault()
-                && self.in_step(member)
+                && self.is_in_sync(member)
                 && !except.contains(&member.name)
                 && !self.is_leader(member.listed.id)
         };

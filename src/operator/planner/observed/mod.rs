@@ -89,7 +89,7 @@ pub struct Observed {
     /// The nodes that volumes are bound to, if they were read.
     pub nodes: BTreeMap<String, Node>,
     /// Why nodes were needed but could not be read.
-    pub nodes_hidden: Option<String>,
+    pub nodes_error: Option<String>,
     /// The updates of owned resources that the platform rejected, each with its error.
     pub refused: BTreeMap<String, String>,
     /// The value of the annotation [`crate::names::REPLACE`]. See [`Observed::member_to_replace`].
@@ -182,7 +182,7 @@ impl Observed {
             now: Default::default(),
             members: Default::default(),
             nodes: Default::default(),
-            nodes_hidden: Default::default(),
+            nodes_error: Default::default(),
             refused: Default::default(),
             replace_annotation: Default::default(),
             registry: Default::default(),
@@ -260,13 +260,13 @@ impl Observed {
     }
 
     /// Returns the node that the volume is bound to, if that node is gone.
-    pub fn gone_with<'o>(&'o self, volume: &'o Volume) -> Option<&'o str> {
+    pub fn lost_node_of<'o>(&'o self, volume: &'o Volume) -> Option<&'o str> {
         self.node_of(volume).filter(|(_, state)| *state == Node::Gone).map(|(node, _)| node)
     }
 
     /// Returns whether the volume or its node is lost.
     pub fn is_gone(&self, volume: &Volume) -> bool {
-        volume.is_lost() || self.gone_with(volume).is_some()
+        volume.is_lost() || self.lost_node_of(volume).is_some()
     }
 
     /// Returns whether the user has confirmed that an empty cluster may replace this one.

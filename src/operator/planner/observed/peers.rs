@@ -48,7 +48,7 @@ pub struct Measured {
 
 impl Measured {
     /// Returns a lower bound on the clock skew.
-    pub fn certainly_apart(&self) -> Duration {
+    pub fn min_clock_skew(&self) -> Duration {
         Duration::from_micros(self.clock_ahead_micros.unsigned_abs()).saturating_sub(self.clock_error)
     }
 

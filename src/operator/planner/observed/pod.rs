@@ -12,7 +12,7 @@ pub struct MemberPod {
     /// The settings that it was started with.
     pub settings: Settings,
     /// It runs in inspect-only mode.
-    pub holds: bool,
+    pub is_inspect_only: bool,
     /// The URL at which the operator reaches its client port. `None` while it stops, because a response would
     /// suggest that it keeps serving.
     pub client_url: Option<String>,

@@ -147,7 +147,7 @@ impl Listed {
     }
 
     /// Returns its name, or its ID if it has no name yet.
-    pub fn called(&self) -> String {
+    pub fn display_name(&self) -> String {
         if self.started() { self.name.clone() } else { self.id.to_string() }
     }
 }

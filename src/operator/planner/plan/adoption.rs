@@ -84,7 +84,7 @@ fn retire_unused(observed: &Observed, name: &MemberName, volume: &Volume) -> Opt
         return None;
     }
     let annotations = volume.annotations.clone()?;
-    let pod = observed.pod(name).filter(|pod| pod.holds);
+    let pod = observed.pod(name).filter(|pod| pod.is_inspect_only);
     let is_empty = match observed.response(name) {
         Some(Response::Held { position, .. }) => position.is_whole(),
         response => matches!(response, Some(Response::Uninitialized(_))),
@@ -106,7 +106,7 @@ fn read(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> Pl
         Some(pod) if pod.state.is_stopping() => WaitingOn::Stopping { members: vec![member] },
         Some(pod)
             if is_terminating
-                || !pod.holds
+                || !pod.is_inspect_only
                 || pod.state.is_terminated()
                 || pod.settings != effective.settings =>
         {

@@ -16,7 +16,7 @@ use crate::step::{Plan, Step};
 pub(super) fn stop_members(observed: &Observed) -> Option<Plan> {
     let origin = observed.copy_origin()?.to_owned();
     let running = observed.pods().filter(|(name, pod)| {
-        !pod.holds
+        !pod.is_inspect_only
             && !pod.file_restore.is_some_and(|restore| restore.has_strict_peer_urls)
             && !pod.state.is_stopping()
             && observed.foreign_origin(name).is_some()
@@ -33,7 +33,7 @@ pub(super) fn stop_members(observed: &Observed) -> Option<Plan> {
 
 /// Updates the peer URL of the only member before a second one joins. That one would otherwise dial the original cluster.
 pub(super) fn update_peer_url(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<Plan> {
-    let ([member], []) = (membership.members.as_slice(), membership.foreign.as_slice()) else {
+    let ([member], []) = (membership.members.as_slice(), membership.unmanaged.as_slice()) else {
         return None;
     };
     let observed = membership.observed;

@@ -61,7 +61,7 @@ fn needs_dns(effective: &EffectiveSpec, observed: &Observed, voters: usize) -> b
 /// The result is an integer, because Kubernetes computes a percentage or `maxUnavailable` from `spec.replicas`. That is
 /// not the size of the cluster during a scale-in.
 fn min_available(managed: usize, replicas: usize, membership: Option<&Membership<'_>>) -> u32 {
-    let (unmanaged, unmanaged_serving) = membership.map_or((0, 0), Membership::foreign_votes);
+    let (unmanaged, unmanaged_serving) = membership.map_or((0, 0), Membership::unmanaged_votes);
     if managed + unmanaged <= 1 {
         return 0;
     }

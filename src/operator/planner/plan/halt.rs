@@ -84,7 +84,7 @@ pub(super) fn restart_too_old(effective: &EffectiveSpec, observed: &Observed) ->
 /// Returns an updated member that is overdue while no member is healthy with the spec's settings.
 fn overdue_member(effective: &EffectiveSpec, observed: &Observed) -> Option<(MemberName, Halt)> {
     let wanted = &effective.settings;
-    let members = || observed.member_pods().filter(|(_, pod)| !pod.holds);
+    let members = || observed.member_pods().filter(|(_, pod)| !pod.is_inspect_only);
     let is_updated = |pod: &MemberPod| pod.settings == *wanted;
     let old = members().find(|(_, pod)| !is_updated(pod));
     if old.is_none() && !observed.memory().is_rolling() {
@@ -96,7 +96,7 @@ fn overdue_member(effective: &EffectiveSpec, observed: &Observed) -> Option<(Mem
         // An outage that predates the Pod says nothing about its settings.
         let since = pod.created.map_or(since, |created| since.max(created));
         let overdue = observed.now.duration_since(since) >= startup_timeout(observed, pod);
-        overdue.then(|| (name.clone(), Halt::NotBack { since, fields: fields.clone() }))
+        overdue.then(|| (name.clone(), Halt::Unhealthy { since, fields: fields.clone() }))
     })
 }
 

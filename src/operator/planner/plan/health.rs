@@ -198,7 +198,7 @@ fn fails_with_untried_settings(observed: &Observed, pod: &MemberPod) -> bool {
 /// Returns whether no healthy member runs with the settings of `pod`.
 pub(super) fn is_untried(observed: &Observed, pod: &MemberPod) -> bool {
     !observed.members.values().any(|other| {
-        other.pod.as_ref().is_some_and(|other| other.settings == pod.settings && !other.holds)
+        other.pod.as_ref().is_some_and(|other| other.settings == pod.settings && !other.is_inspect_only)
             && other.running().is_some_and(|status| status.healthy)
     })
 }

@@ -65,7 +65,7 @@ fn leader<'o>(observed: &'o Observed, membership: Option<&Membership<'_>>) -> Op
 
 /// Reports a start after hibernation, or on the volumes of a deleted resource, as waking. The members were stopped on
 /// purpose, so the quorum counts as lost only once they have had time to start.
-pub(super) fn woken(observed: &Observed, plan: Plan) -> Plan {
+pub(super) fn explain_waking(observed: &Observed, plan: Plan) -> Plan {
     let memory = observed.memory();
     let wakes = |kind| matches!(kind, OperationKind::Hibernate | OperationKind::Wake);
     let last = memory.operation.filter(|last| wakes(last.kind));

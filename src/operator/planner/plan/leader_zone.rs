@@ -36,7 +36,7 @@ pub(super) fn plan(membership: &Membership<'_>) -> Option<Plan> {
     zones.iter().take_while(|zone| !is_in(leader, *zone)).find_map(|zone| {
         let others =
             membership.members.iter().filter(|member| !is_in(member, zone)).map(|member| member.name.clone());
-        let to = membership.successor(&others.collect::<Vec<_>>())?;
+        let to = membership.transfer_target(&others.collect::<Vec<_>>())?;
         let step = Step::MoveLeader { from: leader.name.clone(), to: to.name.clone(), to_id: to.listed.id };
         Some(Plan { step, ..idle(Reason::PreferredZone { zone: zone.clone() }) })
     })

@@ -41,7 +41,7 @@ mod steady;
 mod tls;
 mod update;
 
-pub(super) use bootstrap::founding;
+pub(super) use bootstrap::bootstrap_status;
 pub use drift::owned_resources;
 pub use dry_run::{halt_on_rejection, start_to_check};
 pub(super) use health::unreachable_since;
@@ -52,7 +52,7 @@ pub(super) use membership::{is_move_stuck, misplaced_member};
 pub(super) use quarantine::{Kept, kept};
 pub(super) use recover::compare_with_backups;
 pub use recover::record_guard;
-pub(super) use recover::{record, record_change, take_back};
+pub(super) use recover::{record, record_change, withdraw_proof};
 
 use self::action::idle;
 use self::membership::{Change, Progress};
@@ -108,13 +108,15 @@ impl<'a> Cluster<'a> {
         // Members must stop if they run on another cluster's copied volumes, or if a restore replaces their data.
         Decide(|c| copy::stop_members(c.observed)),
         Decide(|c| in_place::plan(c.observed)),
-        // Later rules are held back while Velero fills a volume, or while the certificates are unusable.
+        // Hold back a step that would harm a volume that Velero is filling, or that bad certificates have provoked.
         Review(|c, plan| file_restore::guard(c.observed, plan)),
         Review(|c, plan| tls::guard(c.spec, c.observed, plan)),
-        // Create the cluster, and then keep its Services, labels and annotations current.
+        // Create the cluster, and then stop its discovery service.
         Decide(Self::bootstrap),
-        CleanUp(|c| bootstrap::discovery_over(c.observed)),
+        CleanUp(|c| bootstrap::stop_discovery(c.observed)),
+        // Keep the Services, the disruption budget, the labels and the annotations current.
         Sync(|c| drift::plan(c.spec, c.observed, c.drifted)),
+        // Stop all members if the user asks for that.
         Decide(|c| hibernate::plan(c.spec, c.observed)),
         // These two causes keep members from responding, and must not be taken for a loss of the quorum.
         Decide(|c| halt::restart_too_old(c.spec, c.observed)),
@@ -125,10 +127,10 @@ impl<'a> Cluster<'a> {
     const WITHOUT_QUORUM: &'a [Rule<Self>] = &[
         // New timing may be what lets the members elect a leader.
         Decide(|c| retime::plan(c.spec, c.observed)),
-        // These three name the cause of the outage in the status.
+        // These three change only how the status explains the outage, and what it advises.
         Review(|c, plan| recover::explain(c.spec, c.observed, plan)),
         Review(|c, plan| halt::explain(c.spec, c.observed, plan)),
-        Review(|c, plan| hibernate::woken(c.observed, plan)),
+        Review(|c, plan| hibernate::explain_waking(c.observed, plan)),
         // Restart the members. If a quorum can never return, rebuild the cluster from one volume.
         Otherwise(|c| recover::plan(c.spec, c.observed)),
     ];
@@ -139,23 +141,24 @@ impl<'a> Quorum<'a> {
         // Report an update that has halted. Retry a failed start only if there is no other work.
         Review(|c, plan| halt::explain(c.spec, c.membership.observed, plan)),
         Review(Self::retry_start_if_stuck),
-        // Delete the Pod of a member that has left, and recreate those of the members that stay.
-        CleanUp(|c| membership::release_pod(c.membership, c.change.and_then(Change::new_member))),
+        // Delete a new member's Pod if it is unneeded or in a voter's way. Then recreate the missing Pods.
+        CleanUp(|c| membership::delete_reservation_pod(c.membership, c.change.and_then(Change::new_member))),
         Decide(|c| c.restarts.due.clone()),
-        // Change nothing while fewer than a quorum of the voters are healthy.
-        Decide(|c| restart::quorum(c.membership)),
-        // Retire or delete the volume of a member that has left.
+        // Change nothing while there is no leader, or while fewer than a quorum of the voters are healthy.
+        Decide(|c| restart::wait_for_quorum(c.membership)),
+        // Delete the Pod of a member that has left, and then retire or delete its volume.
         CleanUp(|c| membership::clean_up(c.spec, c.membership, c.change)),
+        // A cluster that was rebuilt from a copied volume needs its own peer URL before another member joins.
         Decide(|c| copy::update_peer_url(c.spec, c.membership)),
+        // Add, replace or remove one member, unless `spec.image` is incompatible with the other members.
         Decide(Self::halt_for_incompatible_image),
-        // Add, replace or remove one member.
         Decide(Self::change_members),
-        // Restart one member with new settings.
+        // Restart one member with new settings, or change its peer URL for TLS.
         Decide(|c| update::plan(c.spec, c.membership)),
         // Delete the volumes of replaced members whose quarantine has ended.
         Decide(|c| quarantine::plan(c.spec, c.membership)),
-        // Report an update that cannot begin yet.
-        Decide(|c| rollout::later(c.spec, c.membership)),
+        // Report an outdated member that cannot restart, because its node is cordoned.
+        Decide(|c| rollout::wait_for_cordoned_node(c.spec, c.membership)),
         // Report unhealthy members. If there are none, move the leader to a preferred zone.
         Review(Self::move_leader_if_idle),
         Otherwise(|c| steady::check_health(c.spec, c.membership)),
@@ -182,7 +185,7 @@ impl Cluster<'_> {
         };
         let change = membership::choose(spec, membership);
         let change = change.as_ref();
-        let restarts = restart::pods(spec, membership, change);
+        let restarts = restart::with_list(spec, membership, change);
         evaluate(Quorum::WITH_QUORUM, &Quorum { spec, membership, change, restarts, failed }, failed)
     }
 }

@@ -110,7 +110,7 @@ fn stop_if_hung(
 ) -> Option<Plan> {
     let pod = observed.pod(name)?;
     let fields = outdated(pod, &effective.settings);
-    let is_running = pod.state == PodState::Running && !pod.holds;
+    let is_running = pod.state == PodState::Running && !pod.is_inspect_only;
     let since = health::unhealthy_since(observed, name)?;
     let is_silent =
         observed.response(name).is_none() && observed.now.duration_since(since) >= health::RESTARTED_WITHIN;
@@ -154,7 +154,7 @@ fn wait_for_members(
 }
 
 /// Plans the creation of missing Pods for listed members.
-pub(super) fn pods(
+pub(super) fn with_list(
     effective: &EffectiveSpec,
     membership: &Membership<'_>,
     change: Option<&Change<'_, '_>>,
@@ -183,8 +183,8 @@ pub(super) fn pods(
             return None;
         }
         // A member in inspect-only mode does not vote, so it is safe to stop.
-        if member.pod.is_some_and(|pod| pod.holds && !pod.state.is_stopping()) {
-            let reason = Reason::HoldOver { member: name.clone() };
+        if member.pod.is_some_and(|pod| pod.is_inspect_only && !pod.state.is_stopping()) {
+            let reason = Reason::EndInspection { member: name.clone() };
             return Some(act(
                 Step::Stop { member: name.clone() },
                 reason,
@@ -225,16 +225,16 @@ fn recreate(
 }
 
 /// Returns a waiting plan if fewer than a quorum of the voters are healthy, or if there is no leader.
-pub(super) fn quorum(membership: &Membership<'_>) -> Option<Plan> {
+pub(super) fn wait_for_quorum(membership: &Membership<'_>) -> Option<Plan> {
     let healthy = membership.healthy_voters();
     let voters = membership.voters();
     // Only the leader's connections show whether an unmanaged member is healthy.
-    let is_health_known = membership.foreign.is_empty() || membership.observed.links.is_some();
+    let is_health_known = membership.unmanaged.is_empty() || membership.observed.links.is_some();
     if healthy < safety::quorum(voters) && is_health_known {
         let reason = Reason::QuorumLost { healthy, voters };
         return Some(wait(reason, Some(WaitingOn::Quorum), Some(OperationKind::Restore), None));
     }
-    if membership.leader().is_none() && membership.foreign.is_empty() {
+    if membership.leader().is_none() && membership.unmanaged.is_empty() {
         let reason = Reason::MemberUnhealthy { members: membership.unhealthy_voters() };
         return Some(wait(reason, Some(WaitingOn::Leader), None, None));
     }

@@ -51,7 +51,7 @@ fn wait_for_release(
 }
 
 /// Returns a waiting plan if all voters are healthy, and an outdated member cannot restart because its node is cordoned.
-pub(super) fn later(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<Plan> {
+pub(super) fn wait_for_cordoned_node(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<Plan> {
     if membership.healthy_voters() < membership.voters() {
         return None;
     }
@@ -82,7 +82,7 @@ fn wait_for_updated_voters(effective: &EffectiveSpec, membership: &Membership<'_
     };
     let is_back = |voter: &ListedMember<'_>| {
         voter.healthy()
-            && membership.in_step(voter)
+            && membership.is_in_sync(voter)
             // Otherwise the update could leave the client Service without any ready endpoint.
             && voter.pod.is_none_or(|pod| pod.ready)
             // An unknown release may be incompatible with those of the other members.

@@ -62,7 +62,7 @@ pub(super) fn joining(
     StartOptions {
         member: member.clone(),
         initial_cluster_state: InitialClusterState::Existing,
-        way: PeerDiscovery::List,
+        peer_discovery: PeerDiscovery::List,
         initial_cluster,
         token: effective.uid.clone(),
         settings: effective.settings.clone(),
@@ -75,7 +75,7 @@ pub(super) fn joining(
 /// Takes the URLs from the member list, because SRV records may have given the initial members other ones.
 fn listed_peers(membership: &Membership<'_>) -> Vec<(String, String)> {
     let managed = membership.members.iter().map(|member| (member.name.to_string(), member.listed));
-    let all = managed.chain(membership.foreign.iter().map(|listed| (listed.called(), *listed)));
+    let all = managed.chain(membership.unmanaged.iter().map(|listed| (listed.display_name(), *listed)));
     all.flat_map(|(name, listed)| listed.peer_urls.iter().map(move |url| (name.clone(), url.clone())))
         .collect()
 }

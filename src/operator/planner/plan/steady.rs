@@ -21,8 +21,8 @@ pub(super) fn check_health(effective: &EffectiveSpec, membership: &Membership<'_
         let advice = Advice::ReplaceMember { member: name.clone(), volume: VolumeProblem::Missing };
         return wait(Reason::DiskMissing { member: name.clone() }, Some(advice.into()), None, Some(name));
     }
-    if !membership.foreign.is_empty() {
-        return idle(Reason::ForeignMembers { names: membership.foreign_names() });
+    if !membership.unmanaged.is_empty() {
+        return idle(Reason::ForeignMembers { names: membership.unmanaged_names() });
     }
     let members = membership.unhealthy_voters();
     if !members.is_empty() {

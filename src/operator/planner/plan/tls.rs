@@ -26,7 +26,7 @@ pub(super) fn update_peer_url(effective: &EffectiveSpec, membership: &Membership
     }
     let enable = effective.spec.tls.is_some();
     // An unmanaged member has no certificate to dial with.
-    if enable && !membership.foreign.is_empty() {
+    if enable && !membership.unmanaged.is_empty() {
         return None;
     }
     let member = membership.members.iter().find(|member| is_https(member.listed) != enable)?;
@@ -44,13 +44,13 @@ pub(super) fn guard(effective: &EffectiveSpec, observed: &Observed, plan: Plan) 
     let is_recovery = plan.operation == Some(OperationKind::Recover);
     // Such a wait would advise the user to declare members lost, although they may only fail the handshake.
     let suspects_members = matches!(plan.reason, Reason::QuorumLost { .. })
-        && matches!(plan.waiting_on, Some(WaitingOn::Person { .. }));
+        && matches!(plan.waiting_on, Some(WaitingOn::ManualAction { .. }));
     let detail = match &plan.step {
         Step::Apply { .. } => None,
         // If only the client certificate has expired, members still serve and their Pods must be recreated.
         Step::Start(_) if view.is_deployed && !is_recovery => None,
         _ if view.is_unusable => view.fault.as_ref().map(|fault| fault.message.clone()),
-        _ if is_recovery || suspects_members => observed.responses().find_map(|(member, _)| {
+        _ if is_recovery || suspects_members => observed.members.keys().find_map(|member| {
             Some(format!("the TLS handshake with {member} failed: {}", handshake_error(observed, member)?))
         }),
         _ => None,

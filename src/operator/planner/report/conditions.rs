@@ -169,7 +169,7 @@ fn available(observed: &Observed, membership: Option<&Membership<'_>>, outcome: 
         let healthy = membership.healthy_voters();
         let voters = membership.voters();
         // Only the leader knows the health of unmanaged voters.
-        if healthy <= voters / 2 && membership.foreign.is_empty() {
+        if healthy <= voters / 2 && membership.unmanaged.is_empty() {
             let message =
                 format!("a member reports a quorum, but only {healthy} of {voters} voters confirm it");
             return Verdict::new(ConditionStatus::Unknown, StaleView, message);
@@ -336,7 +336,7 @@ fn of_members(membership: &Membership<'_>, plan: &Plan, is_restarting: bool) -> 
     if let Some(message) = missing_volumes(membership, plan) {
         return degraded(ConditionReason::DiskMissing, message);
     }
-    if !membership.foreign.is_empty() {
+    if !membership.unmanaged.is_empty() {
         return degraded(ConditionReason::MembershipDrift, foreign(membership));
     }
     let unhealthy = membership.unhealthy_voters();
@@ -390,7 +390,7 @@ fn missing_volumes(membership: &Membership<'_>, plan: &Plan) -> Option<String> {
 }
 
 fn foreign(membership: &Membership<'_>) -> String {
-    Reason::ForeignMembers { names: membership.foreign_names() }.to_string()
+    Reason::ForeignMembers { names: membership.unmanaged_names() }.to_string()
 }
 
 /// Reports members that the operator did not create.
@@ -405,7 +405,7 @@ fn membership_drift(membership: Option<&Membership<'_>>, outcome: Outcome<'_>) -
             let message = "no member returned the member list".to_owned();
             Verdict::new(ConditionStatus::Unknown, ConditionReason::StaleView, message)
         }
-        Some(membership) if membership.foreign.is_empty() => {
+        Some(membership) if membership.unmanaged.is_empty() => {
             let message = "all members are managed by the operator".to_owned();
             Verdict::new(ConditionStatus::False, ConditionReason::Settled, message)
         }

@@ -145,7 +145,7 @@ fn state(
             (Some(status), Some((_, member))) if status.healthy && !member.listed.learner => {
                 MemberState::InStep
             }
-            (Some(_), Some((membership, member))) if membership.in_step(member) => MemberState::InStep,
+            (Some(_), Some((membership, member))) if membership.is_in_sync(member) => MemberState::InStep,
             (Some(_), _) => MemberState::CatchingUp,
         },
     }
@@ -178,7 +178,7 @@ pub(super) fn common_version(observed: &Observed) -> Option<String> {
 /// stands until every member has reported its release.
 pub(super) fn release(observed: &Observed, membership: Option<&Membership<'_>>) -> Option<String> {
     let release_of = |member: &ListedMember<'_>| observed.member(&member.name).release();
-    let membership = membership.filter(|membership| membership.foreign.is_empty());
+    let membership = membership.filter(|membership| membership.unmanaged.is_empty());
     let releases: Option<Vec<Release>> =
         membership.and_then(|membership| membership.members.iter().map(release_of).collect());
     match releases.and_then(|releases| releases.into_iter().min()) {
@@ -320,7 +320,7 @@ pub(super) fn pending_changes(effective: &EffectiveSpec, observed: &Observed) ->
     }
     let on_drain = effective.spec.replacement.on_drain;
     if on_drain != OnDrain::default()
-        && let Some(why) = observed.nodes_hidden.clone()
+        && let Some(why) = observed.nodes_error.clone()
     {
         changes.entry(("spec.replacement.onDrain", format!("\"{on_drain:?}\""), Some(why))).or_default();
     }

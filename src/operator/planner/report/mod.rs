@@ -40,7 +40,7 @@ use super::feature::cluster_level;
 use super::names::selector;
 use super::observed::Observed;
 use super::observed::membership::Membership;
-use super::plan::founding;
+use super::plan::bootstrap_status;
 use super::reason::{Reason, TO_THE_SECOND, WaitingOn};
 use super::step::{Plan, Step};
 use super::timing;
@@ -179,7 +179,7 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
         recovery: recovery::recovery(observed, membership.as_ref(), outcome),
         founding: match outcome {
             Outcome::Refused { .. } => observed.last_status.founding.clone(),
-            Outcome::Planned { effective, plan, .. } => founding(effective, observed, plan),
+            Outcome::Planned { effective, plan, .. } => bootstrap_status(effective, observed, plan),
         },
         leader: members.iter().find(|member| member.leader).map(|member| member.name.clone()),
         endpoints: tls::endpoints(observed, &members),
@@ -398,7 +398,8 @@ fn event(observed: &Observed, status: &KvorumClusterStatus, outcome: Outcome<'_>
             }
             step => (step.kind().to_owned(), format!("{step}: {}{waits}", plan.reason)),
         };
-        let needs_user = matches!(plan.waiting_on, Some(WaitingOn::Person { .. } | WaitingOn::Retry { .. }));
+        let needs_user =
+            matches!(plan.waiting_on, Some(WaitingOn::ManualAction { .. } | WaitingOn::Retry { .. }));
         // The servers routinely refuse a membership change until their connections are stable.
         let failed =
             matches!(outcome, Outcome::Planned { failed: Some(_), .. }) && !plan.step.changes_membership();
@@ -407,7 +408,7 @@ fn event(observed: &Observed, status: &KvorumClusterStatus, outcome: Outcome<'_>
             Reason::MemberFailed { .. }
                 | Reason::PodTerminated { .. }
                 | Reason::InitialMemberNodeGone { .. }
-                | Reason::BeginAgain { .. }
+                | Reason::RetryBootstrap { .. }
                 | Reason::BeginEmpty { .. }
                 | Reason::Recover { stage: RecoveryStage::Begun { .. }, .. }
         );

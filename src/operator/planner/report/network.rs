@@ -30,12 +30,12 @@ pub(super) fn clock_skew(observed: &Observed) -> Verdict {
     {
         return raised.into();
     }
-    let mut skewed: Vec<_> = pairs(observed).filter(|pair| pair.certainly_apart() > threshold).collect();
+    let mut skewed: Vec<_> = pairs(observed).filter(|pair| pair.min_clock_skew() > threshold).collect();
     if skewed.is_empty() {
         let message = "no clock skew above 1 s detected".to_owned();
         return Verdict::new(ConditionStatus::False, ConditionReason::ClocksAgree, message);
     }
-    skewed.sort_by_key(|pair| (std::cmp::Reverse(pair.certainly_apart().as_secs()), pair.from, pair.to));
+    skewed.sort_by_key(|pair| (std::cmp::Reverse(pair.min_clock_skew().as_secs()), pair.from, pair.to));
     let named: Vec<String> =
         skewed.iter().take(PAIRS_MAX).map(|pair| describe_skew(observed, pair)).collect();
     Verdict::new(ConditionStatus::True, ConditionReason::ClocksDiffer, named.join(", "))

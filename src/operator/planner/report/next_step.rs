@@ -54,7 +54,7 @@ fn reported(action: NextAction, message: impl ToString) -> Advice {
 
 fn of_plan(plan: &Plan) -> Option<Advice> {
     Some(match (&plan.reason, &plan.waiting_on) {
-        (_, Some(WaitingOn::Person { advice, .. })) => advice.clone(),
+        (_, Some(WaitingOn::ManualAction { advice, .. })) => advice.clone(),
         (_, Some(retry @ WaitingOn::Retry { .. })) => {
             reported(NextAction::FixBootstrap, retry.manual_action()?)
         }

@@ -15,7 +15,7 @@ use crate::auth::is_locked_out;
 use crate::condition::bounded;
 use crate::observed::Observed;
 use crate::observed::membership::Membership;
-use crate::plan::{compare_with_backups, record, record_change, take_back};
+use crate::plan::{compare_with_backups, record, record_change, withdraw_proof};
 use crate::reason::{Reason, RecoveryStage};
 
 /// The schema's limit for `status.recovery.history`.
@@ -42,7 +42,7 @@ pub(super) fn recovery(
             }
         }
         (None, Outcome::Planned { plan, effective, .. }) => {
-            take_back(effective, &mut status);
+            withdraw_proof(effective, &mut status);
             record_change(observed, &mut status);
             let expects_no_quorum = matches!(
                 plan.operation,

@@ -72,7 +72,7 @@ pub(crate) fn look(silent: &[u32]) -> Observed {
         sidecar_failure: None,
         file_restore: None,
         settings: Settings::default(),
-        holds: false,
+        is_inspect_only: false,
         client_url: Some(addressing.client_url(name)),
         ready: true,
         left_service_at: None,

@@ -101,7 +101,7 @@ pub(super) fn is_warning(reason: ConditionReason) -> bool {
 }
 
 fn failed_handshake(observed: &Observed) -> Option<(ConditionReason, String)> {
-    let (member, _) = observed.responses().find(|(name, _)| handshake_error(observed, name).is_some())?;
+    let member = observed.members.keys().find(|name| handshake_error(observed, name).is_some())?;
     let message =
         format!("{member} has not loaded the current certificates; if this lasts, check its kubelet");
     Some((ConditionReason::CertificatePending, message))

@@ -61,7 +61,7 @@ fn next_mode(observed: &Observed) -> TlsMode {
     let can_enable = !observed.tls.is_unusable && cluster_level(observed) >= Some(TLS_LEVEL);
     match (current, membership) {
         (TlsMode::Strict, _) => TlsMode::Permissive,
-        (TlsMode::Off, Some(membership)) if can_enable && membership.foreign.is_empty() => {
+        (TlsMode::Off, Some(membership)) if can_enable && membership.unmanaged.is_empty() => {
             TlsMode::Permissive
         }
         (TlsMode::Permissive, Some(membership)) if have_urls_moved(&membership, goal) => goal,

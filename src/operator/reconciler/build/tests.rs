@@ -37,7 +37,7 @@ fn start_options(
         initial_cluster_state,
         initial_cluster: all.map(|name| (name.to_string(), addressing.peer_url(&name))).collect(),
         token: "0f8c".into(),
-        way: PeerDiscovery::List,
+        peer_discovery: PeerDiscovery::List,
         settings: effective.settings.clone(),
         hold: false,
         avoid: Default::default(),

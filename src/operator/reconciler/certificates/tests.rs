@@ -39,7 +39,7 @@ impl Platform for Cluster {
         Ok(())
     }
 
-    async fn publish_unseen(
+    async fn publish_unobserved(
         &self,
         _: impl FnOnce(&KvorumClusterStatus, Timestamp) -> Report + Send,
     ) -> Result<(), PlatformError> {

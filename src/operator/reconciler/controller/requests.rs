@@ -91,7 +91,7 @@ where
         });
         let count = move |response: Result<S::Response, S::Error>| {
             if let Some(date) = response.as_ref().ok().and_then(|response| response.headers().get(DATE)) {
-                counted.clock.heard(date.as_bytes());
+                counted.clock.record_date(date.as_bytes());
             }
             let code = response.as_ref().map(|response| response.status().as_str().to_owned());
             let code = code.unwrap_or_else(|_| "<error>".to_owned());

@@ -53,7 +53,7 @@ pub(super) fn next_reconcile(reconcile: &Reconciliation, queued: Duration, now: 
 
 fn is_about_to_serve(pod: &MemberPod, now: Timestamp) -> bool {
     let is_new = pod.created.is_some_and(|created| now.duration_since(created).abs() < NEW_POD_AGE);
-    is_new && pod.state == PodState::Running && !pod.ready && !pod.holds
+    is_new && pod.state == PodState::Running && !pod.ready && !pod.is_inspect_only
 }
 
 /// Returns the time until the cluster's fixed slot in each `interval`. Without slots, all clusters would be checked in

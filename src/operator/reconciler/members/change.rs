@@ -160,7 +160,7 @@ mod tests {
             state: PodState::Running,
             has_restarted: false,
             settings: Default::default(),
-            holds: false,
+            is_inspect_only: false,
             client_url: Some("http://db-0".to_owned()),
             ready: true,
             left_service_at: None,

@@ -202,7 +202,7 @@ pub trait Platform: Send + Sync {
     ///
     /// # Errors
     /// Fails if the status cannot be read or written.
-    fn publish_unseen(
+    fn publish_unobserved(
         &self,
         build_report: impl FnOnce(&KvorumClusterStatus, Timestamp) -> Report + Send,
     ) -> impl Future<Output = Result<(), PlatformError>> + Send;

@@ -45,7 +45,7 @@ impl StaleView {
             return;
         }
         let cause = chain(error);
-        match platform.publish_unseen(|status, now| report::unseen(status, now, age, &cause)).await {
+        match platform.publish_unobserved(|status, now| report::unseen(status, now, age, &cause)).await {
             Ok(()) => *self.0.lock() = Some(Outage { is_reported: true, ..outage }),
             // The API server may be down. The next failed observation tries again.
             Err(error) => tracing::debug!(error = chain(&error), "failed to publish stale-view status"),

@@ -51,7 +51,7 @@ impl Attempt {
 
     pub(super) fn reason(&self) -> Reason {
         match &self.repeated_for {
-            Some(member) => Reason::BeginAgain { member: member.clone(), attempt: self.number },
+            Some(member) => Reason::RetryBootstrap { member: member.clone(), attempt: self.number },
             None => Reason::Form { members: self.names.len() },
         }
     }
@@ -129,7 +129,11 @@ fn peer_discovery(bootstrap: &Bootstrap, observed: &Observed, own_token: Option<
 }
 
 /// Returns `status.founding`, or `None` once the cluster has an ID.
-pub(crate) fn founding(effective: &EffectiveSpec, observed: &Observed, plan: &Plan) -> Option<Founding> {
+pub(crate) fn bootstrap_status(
+    effective: &EffectiveSpec,
+    observed: &Observed,
+    plan: &Plan,
+) -> Option<Founding> {
     if observed.cluster_id().is_some() {
         return None;
     }

@@ -12,7 +12,7 @@ mod stranded;
 
 use std::time::Duration;
 
-pub(crate) use attempt::founding;
+pub(crate) use attempt::bootstrap_status;
 
 use self::attempt::{Attempt, lost_after_grant};
 use super::action::{act, wait};
@@ -262,7 +262,7 @@ fn start_options(
     StartOptions {
         member: name.clone(),
         initial_cluster_state: InitialClusterState::New,
-        way: attempt.way.clone(),
+        peer_discovery: attempt.way.clone(),
         initial_cluster: attempt
             .names
             .iter()
@@ -299,7 +299,7 @@ fn start_options(
 }
 
 /// Stops the operator-managed discovery service once the cluster is bootstrapped.
-pub(super) fn discovery_over(observed: &Observed) -> Option<Plan> {
+pub(super) fn stop_discovery(observed: &Observed) -> Option<Plan> {
     // A cluster that hibernates during its bootstrap still needs the registrations when it wakes.
     observed.cluster_id()?;
     let is_up = !observed.registry.service.as_ref()?.state.is_stopping();

@@ -52,7 +52,7 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed, attempt: &Att
     let reason =
         Reason::FoundingRefused { refusal, detail: format!("{name} cannot bootstrap: {explanation}") };
     let advice = Advice::FixBootstrap { refusal, size: attempt.names.len() };
-    if !refusal.may_pass() {
+    if !refusal.may_be_temporary() {
         return Some(poll_slowly(wait(reason, Some(advice.into()), Some(OperationKind::Form), Some(name))));
     }
     let at = refused_since(observed, refusal).saturating_add(RETRY_AFTER).unwrap_or(Timestamp::MAX);

@@ -42,6 +42,6 @@ fn volume_loss(observed: &Observed, name: &MemberName) -> Option<Reason> {
     if volume.is_lost() {
         return Some(Reason::DiskMissing { member: name.clone() });
     }
-    let node = observed.gone_with(volume)?.to_owned();
+    let node = observed.lost_node_of(volume)?.to_owned();
     Some(Reason::InitialMemberNodeGone { member: name.clone(), node })
 }

@@ -81,7 +81,7 @@ pub(crate) fn choose<'r, 'o>(
         may_return.get_or_insert(failed);
     }
     // An unmanaged member means that the user is changing the membership too.
-    if !membership.foreign.is_empty() {
+    if !membership.unmanaged.is_empty() {
         return None;
     }
     let migration = migration::next(effective, membership);

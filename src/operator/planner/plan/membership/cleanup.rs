@@ -57,7 +57,7 @@ pub(crate) fn clean_up(
 fn is_removed(membership: &Membership<'_>, name: &MemberName) -> bool {
     // SRV records can give an initial member any URL. Until its ID is known, it looks like an unmanaged member.
     let annotations = membership.observed.member(name).annotations();
-    let may_be_listed = !membership.foreign.is_empty()
+    let may_be_listed = !membership.unmanaged.is_empty()
         && annotations.is_some_and(|annotations| annotations.member_id.is_none());
     membership.member(name).is_none() && !may_be_listed && !membership.observed.is_reservation(name)
 }

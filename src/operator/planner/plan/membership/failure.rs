@@ -68,7 +68,7 @@ impl Failure<'_, '_> {
                 Reason::MemberFailed { member, why }
             }
             Cause::Drained { node } => Reason::NodeDrained { member, node: node.clone() },
-            Cause::Requested => Reason::AskedToMove { member },
+            Cause::Requested => Reason::ReplacementRequested { member },
         }
     }
 
@@ -88,9 +88,9 @@ pub(super) fn failed_members<'r, 'o>(
 ) -> impl Iterator<Item = Failure<'r, 'o>> {
     let is_deferred = move || {
         let can_promote =
-            membership.learners().any(|learner| learner.healthy() && membership.in_step(learner));
+            membership.learners().any(|learner| learner.healthy() && membership.is_in_sync(learner));
         let target = migration::target_size(effective, migration::next(effective, membership).as_ref());
-        membership.foreign.is_empty() && (can_promote || membership.members.len() > target)
+        membership.unmanaged.is_empty() && (can_promote || membership.members.len() > target)
     };
     let failed = membership.members.iter().filter_map(move |member| {
         let is_requested = membership.observed.member_to_replace().as_ref() == Some(&member.name);
@@ -128,7 +128,7 @@ fn find_cause(
             Some(Cause::Data { detail: format!("its volume is bound to node {node}, which is gone") })
         }
         // An unmanaged member means that the user is changing the membership too, so a member that may return stays.
-        _ if !membership.foreign.is_empty() => None,
+        _ if !membership.unmanaged.is_empty() => None,
         _ if is_requested && must_leave_first(membership, member) => Some(Cause::Requested),
         Health::Unreachable { since } => {
             (observed.now >= health::failure_time(observed, since)).then_some(Cause::Unreachable { since })
@@ -197,7 +197,7 @@ pub(crate) fn wait_for_rate_limit(effective: &EffectiveSpec, membership: &Member
 /// Returns what a member that is down but not being replaced waits for: its node, the user, or the end of the timeout.
 pub(crate) fn wait_for_return(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<WaitingOn> {
     let observed = membership.observed;
-    let may_replace = effective.spec.replacement.enabled && membership.foreign.is_empty();
+    let may_replace = effective.spec.replacement.enabled && membership.unmanaged.is_empty();
     membership.members.iter().find_map(|candidate| {
         let member = candidate.name.clone();
         match health::classify(membership, candidate) {

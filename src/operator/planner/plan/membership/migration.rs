@@ -55,7 +55,7 @@ pub(super) fn next<'r, 'o>(
 fn requested<'r, 'o>(membership: &'r Membership<'o>) -> Option<(&'r ListedMember<'o>, Reason)> {
     let member = membership.observed.member_to_replace()?;
     let voter = membership.managed_voters().find(|voter| voter.name == member)?;
-    Some((voter, Reason::AskedToMove { member }))
+    Some((voter, Reason::ReplacementRequested { member }))
 }
 
 fn on_drained_node<'r, 'o>(

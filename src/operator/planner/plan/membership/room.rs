@@ -167,13 +167,13 @@ fn is_restarting(membership: &Membership<'_>, voter: &ListedMember<'_>, reserved
 }
 
 /// Deletes the Pod of a reservation if no change needs it, or if a voter needs its room.
-pub(crate) fn release_pod(membership: &Membership<'_>, new: Option<&NewMember>) -> Option<Plan> {
+pub(crate) fn delete_reservation_pod(membership: &Membership<'_>, new: Option<&NewMember>) -> Option<Plan> {
     let observed = membership.observed;
     observed.reservations().find_map(|(name, _)| {
         let pod = observed.pod(name).filter(|pod| !pod.state.is_stopping())?;
         let member = name.clone();
         let reason = match new {
-            Some(new) if reservation(observed) == Some(name) && !pod.holds => {
+            Some(new) if reservation(observed) == Some(name) && !pod.is_inspect_only => {
                 voter_without_room(membership, name, new).map(|_| Reason::VotersGoFirst { member })?
             }
             _ => Reason::ReservationUnused { member },

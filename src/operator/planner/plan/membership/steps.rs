@@ -54,7 +54,7 @@ pub(super) fn promote(
         }
         return plan;
     }
-    let reason = Reason::LearnerInStep { member: name.clone() };
+    let reason = Reason::LearnerInSync { member: name.clone() };
     if let Some(waiting_on) = safety::against_promoting(membership, learner) {
         return wait(reason, Some(waiting_on), Some(operation), Some(name));
     }
@@ -70,7 +70,7 @@ fn wait_for_sync(membership: &Membership<'_>, learner: &ListedMember<'_>) -> Opt
         }
         Some(PodState::Stopping) => Some(WaitingOn::Stopping { members: vec![member] }),
         Some(PodState::Running) if learner.status.is_some() => {
-            let is_in_sync = learner.healthy() && membership.in_step(learner);
+            let is_in_sync = learner.healthy() && membership.is_in_sync(learner);
             (!is_in_sync).then_some(WaitingOn::CatchUp { member })
         }
         None | Some(PodState::Starting { .. } | PodState::Running) => {
@@ -141,7 +141,7 @@ pub(crate) fn transfer_leadership(
     operation: OperationKind,
 ) -> Plan {
     let reason = Reason::LeaderGoesLast { member: leader.name.clone() };
-    match membership.successor(leaving) {
+    match membership.transfer_target(leaving) {
         Some(to) => {
             let step =
                 Step::MoveLeader { from: leader.name.clone(), to: to.name.clone(), to_id: to.listed.id };

@@ -398,7 +398,7 @@ fn classify_by_evidence<'a>(observed: &'a Observed, name: &MemberName, id: &str)
         return fate;
     }
     let Some(volume) = member.volume.as_ref().filter(|volume| !volume.is_lost()) else { return Fate::Lost };
-    if observed.gone_with(volume).is_some() {
+    if observed.lost_node_of(volume).is_some() {
         return Fate::NodeGone;
     }
     if member.is_volume_being_deleted() {

@@ -61,6 +61,6 @@ fn may_vote(observed: &Observed, voter: &Classified<'_>) -> bool {
     };
     // A Pod on a lost node may still run until Kubernetes removes it. Without a Pod, only the operator could start
     // the member again.
-    let may_run = |pod: &MemberPod| !pod.holds && !pod.state.is_terminated();
+    let may_run = |pod: &MemberPod| !pod.is_inspect_only && !pod.state.is_terminated();
     !does_not_vote && observed.pod(name).is_some_and(may_run)
 }

@@ -43,7 +43,7 @@ pub(super) fn inspect(
         let reason = || recovery_reason(members, RecoveryStage::Holding, None);
         // Outdated settings may keep an inspection from starting.
         let must_restart = |pod: &MemberPod| {
-            if pod.holds { pod.settings != effective.settings } else { !is_manual }
+            if pod.is_inspect_only { pod.settings != effective.settings } else { !is_manual }
         };
         match observed.pod(name) {
             Some(pod) if pod.state.is_stopping() => pending.push(name.clone()),

@@ -36,7 +36,7 @@ mod stalled;
 
 pub(crate) use self::backups::compare_with_backups;
 pub use self::record::record_guard;
-pub(crate) use self::record::{record, record_change, take_back};
+pub(crate) use self::record::{record, record_change, withdraw_proof};
 pub(super) use self::stalled::explain;
 
 use self::classify::{Members, Window};
@@ -91,7 +91,7 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Plan {
         let stage = if is_inspection_due { RecoveryStage::Holding } else { RecoveryStage::Suspected };
         let plan = restart::without_list(effective, observed);
         return match plan.step {
-            Step::Nothing => wait_at(&members, stage, WaitingOn::Judgement { at: end }, None),
+            Step::Nothing => wait_at(&members, stage, WaitingOn::DetectionWindow { at: end }, None),
             _ => plan,
         };
     }

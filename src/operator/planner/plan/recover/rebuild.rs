@@ -50,7 +50,7 @@ pub(super) fn rebuild(
     };
     let runs = observed.pod(source).is_some_and(|pod| pod.state == PodState::Running);
     let source_has_token = observed.volume(source).is_some_and(|volume| has_token(volume, plan));
-    if !runs && let Some(node) = observed.volume(source).and_then(|volume| observed.gone_with(volume)) {
+    if !runs && let Some(node) = observed.volume(source).and_then(|volume| observed.lost_node_of(volume)) {
         let advice = Advice::ReturnSource { member: source.clone(), node: node.to_owned() };
         return wait(reason, Some(advice.into()), Some(kind), Some(source));
     }
@@ -59,7 +59,7 @@ pub(super) fn rebuild(
             let waiting_on = WaitingOn::Stopping { members: vec![source.clone()] };
             wait(reason, Some(waiting_on), Some(kind), Some(source))
         }
-        Some(pod) if pod.holds || !source_has_token => stop(reason),
+        Some(pod) if pod.is_inspect_only || !source_has_token => stop(reason),
         Some(pod) if matches!(pod.state, PodState::Running) => {
             let waiting_on = match observed.response(source) {
                 // The old settings may be the cause.

@@ -112,7 +112,7 @@ pub(super) fn has_epoch_changed(observed: &Observed) -> bool {
 }
 
 /// Applies rule 3 while there is no quorum.
-pub(crate) fn take_back(effective: &EffectiveSpec, status: &mut RecoveryStatus) {
+pub(crate) fn withdraw_proof(effective: &EffectiveSpec, status: &mut RecoveryStatus) {
     if is_managed(&effective.spec) {
         return;
     }
@@ -134,7 +134,7 @@ fn managed_since(
     let reports_managed = |listed: &Listed| guard(listed).is_some_and(|guard| guard.managed);
     let has_open_member = membership.members.iter().any(|member| reports_open(member.listed));
     // The flags of unmanaged members are unknown.
-    if !is_managed(&effective.spec) || !membership.foreign.is_empty() || has_open_member {
+    if !is_managed(&effective.spec) || !membership.unmanaged.is_empty() || has_open_member {
         return None;
     }
     let all_are_managed = membership.managed_voters().all(|member| reports_managed(member.listed));

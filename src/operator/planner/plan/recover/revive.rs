@@ -18,7 +18,7 @@ pub(super) fn revive(effective: &EffectiveSpec, observed: &Observed, members: &M
         let inspected = members.all.iter().filter(|member| matches!(member.fate, Fate::Held(_)));
         let inspected = inspected.filter_map(|member| member.name.clone());
         if let Some(name) = inspected.min_by_key(|name| is_terminating(observed, name)) {
-            let reason = Reason::HoldOver { member: name.clone() };
+            let reason = Reason::EndInspection { member: name.clone() };
             if is_terminating(observed, &name) {
                 return wait(
                     reason,

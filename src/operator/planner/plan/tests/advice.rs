@@ -18,7 +18,7 @@ fn cluster(replicas: i32) -> World {
     world.volume_bytes_max = Some(5 << 30);
     world.settle();
     world.wait(600);
-    world.begin_to_write();
+    world.start_writes();
     world
 }
 
@@ -184,7 +184,7 @@ fn a_leaderless_cluster_gets_only_the_new_timing_one_member_at_a_time() {
 fn no_member_restarts_for_new_timing_while_a_voter_does_not_respond() {
     let mut world = cluster(3);
     (world.election_ms_min, world.spec.timing.election_timeout_ms) = (5_000, 5_000);
-    world.out_of_sight.insert(world.name(2));
+    world.hidden_from_operator.insert(world.name(2));
     for _ in 0..10 {
         assert_eq!(world.reconcile(1.0, true).step, Step::Nothing);
         world.wait(60);
@@ -202,7 +202,7 @@ fn a_pod_can_be_built_from_older_settings() {
 #[test]
 fn a_bootstrap_names_the_unresponsive_member_that_it_waits_for() {
     let mut world = World::new(3);
-    world.out_of_sight.insert(world.name(1));
+    world.hidden_from_operator.insert(world.name(1));
     for seconds in (0..=140).step_by(20) {
         let _plan = world.reconcile(1.0, true);
         assert!(seconds > 100 || world.asked().is_none());

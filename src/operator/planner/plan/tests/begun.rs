@@ -41,7 +41,7 @@ fn until_rebuilt(world: &mut World) {
 /// their volumes are intact and may return.
 pub(super) fn rebuilt_without_the_others(replicas: i32) -> (World, MemberName) {
     let mut world = World::settled(replicas);
-    world.begin_to_write();
+    world.start_writes();
     for ordinal in (0..replicas.unsigned_abs()).filter(|ordinal| *ordinal != 1) {
         let away = world.name(ordinal);
         world.lose_node(&away);

@@ -247,7 +247,7 @@ fn the_discovery_token_is_recorded_in_the_status_before_it_is_used() {
 }
 
 #[test]
-fn a_disk_that_is_lost_on_the_way_makes_all_begin_again_with_a_new_token() {
+fn a_volume_lost_during_discovery_restarts_the_bootstrap_with_a_new_token() {
     let mut world = world(3, json!({ "discovery": { "service": {} } }));
     for _ in 0..2 {
         let _plan = world.reconcile(1.0, true);

@@ -15,25 +15,25 @@ const RESTS_FOR_STRANGER: &str = "rests: found unmanaged members: stranger (http
      the operator adds no members and removes only members that lost their volume";
 
 /// Adds a healthy member that the operator does not manage.
-pub(super) fn a_stranger_joins(world: &mut World) {
+pub(super) fn add_unmanaged_member(world: &mut World) {
     world.list.push(Listed {
         id: STRANGER,
         name: "stranger".to_owned(),
         peer_urls: vec!["http://10.0.0.9:2380".to_owned()],
         learner: false,
     });
-    world.strangers.insert(STRANGER);
+    world.unmanaged.insert(STRANGER);
     world.changed();
 }
 
-pub(super) fn a_stranger_leaves(world: &mut World) {
+pub(super) fn remove_unmanaged_member(world: &mut World) {
     world.list.retain(|listed| listed.id != STRANGER);
-    world.strangers.clear();
+    world.unmanaged.clear();
     world.changed();
 }
 
 /// Removes the second member without the operator.
-pub(super) fn a_member_leaves(world: &mut World) {
+pub(super) fn remove_member_by_hand(world: &mut World) {
     world.list.remove(1);
     world.changed();
 }
@@ -41,7 +41,7 @@ pub(super) fn a_member_leaves(world: &mut World) {
 /// Returns a settled cluster of three members and a stranger.
 fn with_a_stranger() -> World {
     let mut world = World::settled(3);
-    a_stranger_joins(&mut world);
+    add_unmanaged_member(&mut world);
     world
 }
 
@@ -65,16 +65,16 @@ fn an_unmanaged_member_counts_as_a_voter_and_is_left_alone() {
     assert_eq!(ready.map(|condition| condition.reason), Some(ConditionReason::MembershipDrift));
     // The stranger counts toward the quorum, so no other member is restarted while it is down.
     world.spec.snapshot_count = 500;
-    world.strangers.clear();
+    world.unmanaged.clear();
     let story = without_syncs(world.settle());
     let waits = story.last().expect("a story");
     assert!(waits.ends_with("to be healthy (healthy voters: 3, required: 4)"), "{waits}");
     assert_eq!(world.serving_voters(), 3);
-    world.strangers.insert(STRANGER);
+    world.unmanaged.insert(STRANGER);
     let story = without_syncs(world.settle());
     assert!(story.iter().any(|line| line.starts_with("stop db-")), "{story:?}");
     // The scale-out proceeds once the stranger is removed.
-    a_stranger_leaves(&mut world);
+    remove_unmanaged_member(&mut world);
     world.settle();
     world.assert_at_rest();
     assert_drift(&world, ConditionStatus::False);
@@ -92,15 +92,15 @@ fn the_disruption_budget_accounts_for_an_unmanaged_member() {
     };
     assert_eq!(min_available(&mut world), 2);
     // The quorum is three of four voters, and the stranger is down.
-    world.strangers.clear();
+    world.unmanaged.clear();
     assert_eq!(min_available(&mut world), 3);
-    a_stranger_leaves(&mut world);
+    remove_unmanaged_member(&mut world);
     assert_eq!(min_available(&mut world), 2);
     // The only managed member must not be evicted either, because the stranger has no quorum without it.
     let mut world = World::settled(1);
-    a_stranger_joins(&mut world);
+    add_unmanaged_member(&mut world);
     assert_eq!(min_available(&mut world), 1);
-    a_stranger_leaves(&mut world);
+    remove_unmanaged_member(&mut world);
     assert_eq!(min_available(&mut world), 0);
 }
 
@@ -114,7 +114,7 @@ fn an_unreachable_member_is_not_replaced_while_an_unmanaged_member_exists() {
     world.wait(3600);
     let story = without_syncs(world.settle());
     assert!(story.iter().all(|line| line.starts_with("waits") || line.starts_with("rests")), "{story:?}");
-    a_stranger_leaves(&mut world);
+    remove_unmanaged_member(&mut world);
     world.settle();
     world.assert_at_rest();
 }
@@ -129,7 +129,7 @@ fn a_member_without_a_volume_is_removed_although_an_unmanaged_member_exists() {
     assert_eq!(story[0], "remove member db-2: db-2 has failed: its volume is missing");
     assert_eq!(story.last().map(String::as_str), Some(RESTS_FOR_STRANGER));
     assert_eq!((world.voters(), world.serving_voters()), (3, 3));
-    a_stranger_leaves(&mut world);
+    remove_unmanaged_member(&mut world);
     world.settle();
     world.assert_at_rest();
 }
@@ -137,7 +137,7 @@ fn a_member_without_a_volume_is_removed_although_an_unmanaged_member_exists() {
 #[test]
 fn a_crashed_member_is_restarted_when_a_down_unmanaged_member_costs_the_quorum() {
     let mut world = with_a_stranger();
-    world.strangers.clear();
+    world.unmanaged.clear();
     let lost = world.name(2);
     world.kill(&lost);
     assert!(!world.quorate());
@@ -148,7 +148,7 @@ fn a_crashed_member_is_restarted_when_a_down_unmanaged_member_costs_the_quorum()
 #[test]
 fn a_member_that_was_removed_by_hand_is_replaced() {
     let mut world = World::settled(3);
-    a_member_leaves(&mut world);
+    remove_member_by_hand(&mut world);
     assert_story(
         &without_syncs(world.settle()),
         "

@@ -92,14 +92,14 @@ impl Scope {
     fn assert_at_rest(self, world: &World, plan: &Plan) {
         match self {
             Scope::Site => world.assert_no_worse(),
-            _ if world.can_be_mended() => world.assert_as_specified(),
+            _ if world.can_self_heal() => world.assert_as_specified(),
             Scope::Members | Scope::Nodes if !world.list.is_empty() => {}
             // The user has done everything that the recovery asked for.
             Scope::QuorumLoss if world.status.cluster_id.is_some() => {
                 panic!("the cluster does not serve, and the plan is {}: {:?}", plan.reason, plan.waiting_on)
             }
             Scope::Members | Scope::Nodes | Scope::QuorumLoss => {
-                let asks_user = matches!(plan.waiting_on, Some(WaitingOn::Person { .. }));
+                let asks_user = matches!(plan.waiting_on, Some(WaitingOn::ManualAction { .. }));
                 assert!(
                     asks_user,
                     "the user gets no advice, and the plan is {}: {:?}",
@@ -186,7 +186,7 @@ fn explore_quorum_loss(replicas: i32, policy: RecoveryPolicy, budget: Budget) {
 fn under_writes(replicas: i32, policy: RecoveryPolicy) -> World {
     let mut world = settled(replicas);
     world.spec.recovery.policy = policy;
-    world.begin_to_write();
+    world.start_writes();
     world
 }
 

@@ -46,13 +46,13 @@ fn a_member_with_a_hung_disk_is_replaced_on_time_although_it_misses_requests() {
 #[test]
 fn a_member_that_has_reconnected_gets_a_new_timer_although_its_state_is_unknown() {
     let mut world = World::settled(3);
-    world.together_for = None;
+    world.connection_age = None;
     let member = world.name(2);
     world.cut_off(&member);
     world.settle();
     world.wait(200);
     world.come_back(&member);
-    world.out_of_sight.insert(member.clone());
+    world.hidden_from_operator.insert(member.clone());
     world.settle();
     assert_eq!(world.status.members[2].unreachable_since, None);
 }

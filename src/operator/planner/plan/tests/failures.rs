@@ -98,7 +98,7 @@ fn an_unreachable_member_is_replaced_only_after_the_timeout() {
 fn a_member_that_only_the_operator_cannot_reach_is_never_replaced() {
     let mut world = World::settled(3);
     let away = world.name(2);
-    world.out_of_sight.insert(away);
+    world.hidden_from_operator.insert(away);
     for _ in 0..5 {
         world.settle();
         world.wait(3600);
@@ -106,7 +106,7 @@ fn a_member_that_only_the_operator_cannot_reach_is_never_replaced() {
     assert!(world.list.iter().any(|listed| listed.name == "db-2"));
     let shown = world.status.members.iter().find(|member| member.name == "db-2").expect("db-2 is listed");
     assert_eq!((shown.health, shown.unreachable_since.is_some()), (MemberHealth::Unknown, false));
-    world.out_of_sight.clear();
+    world.hidden_from_operator.clear();
     world.settle();
     world.assert_at_rest();
 }
@@ -115,10 +115,10 @@ fn a_member_that_only_the_operator_cannot_reach_is_never_replaced() {
 #[test]
 fn no_change_starts_while_the_operator_cannot_reach_a_majority() {
     let mut world = World::settled(3);
-    world.out_of_sight.extend([world.name(0), world.name(1)]);
+    world.hidden_from_operator.extend([world.name(0), world.name(1)]);
     world.spec.replicas = 4;
     assert_eq!(world.settle(), ["waits for quorum to be restored"]);
-    world.out_of_sight.clear();
+    world.hidden_from_operator.clear();
     world.settle();
     world.assert_at_rest();
 }
@@ -173,13 +173,13 @@ fn an_outage_that_the_operator_missed_does_not_count_toward_the_failure_timeout(
     world.cut_off(&away);
     world.settle();
     world.wait(3600);
-    for together_for in [2, 202] {
-        world.together_for = Some(Duration::from_secs(together_for));
+    for connection_age in [2, 202] {
+        world.connection_age = Some(Duration::from_secs(connection_age));
         let story = without_syncs(world.settle());
         assert!(story.iter().all(|line| line.starts_with("waits")), "{story:?}");
         world.wait(200);
     }
-    world.together_for = Some(Duration::from_secs(402));
+    world.connection_age = Some(Duration::from_secs(402));
     let story = without_syncs(world.settle());
     assert!(story[1].starts_with("remove member db-2"), "{story:?}");
 }
@@ -189,7 +189,7 @@ fn an_outage_that_the_operator_missed_does_not_count_toward_the_failure_timeout(
 fn a_requested_replacement_removes_an_unhealthy_member_before_adding_its_successor() {
     let mut world = World::settled(3);
     let unhealthy = world.name(1);
-    world.out_of_sight.insert(unhealthy.clone());
+    world.hidden_from_operator.insert(unhealthy.clone());
     world.settle();
     world.member_to_replace = Some(1);
     world.wait(10);
@@ -225,10 +225,10 @@ fn a_requested_replacement_adds_the_successor_first_despite_a_missed_response() 
     let mut world = World::settled(3);
     world.member_to_replace = Some(1);
     let requested = world.name(1);
-    world.out_of_sight.insert(requested);
+    world.hidden_from_operator.insert(requested);
     let story = without_syncs(world.settle());
     assert!(story.iter().all(|line| line.starts_with("waits")), "{story:?}");
-    world.out_of_sight.clear();
+    world.hidden_from_operator.clear();
     let story = without_syncs(world.settle());
     assert!(story[1].starts_with("add db-3 as learner"), "{story:?}");
     world.assert_at_rest();
@@ -269,7 +269,7 @@ fn a_lagging_learner_gets_new_settings_first() {
 #[test]
 fn an_unschedulable_new_member_is_not_replaced() {
     let mut world = World::settled(3);
-    world.nodes_hidden = Some("what is full is not seen from a disk".to_owned());
+    world.nodes_error = Some("what is full is not seen from a disk".to_owned());
     world.spec.replicas = 4;
     let learner = world.name(3);
     world.settle_until(|plan| matches!(plan.step, Step::Start(_)));
@@ -348,7 +348,7 @@ fn a_member_with_the_data_of_another_is_replaced_and_its_volume_is_quarantined()
     let member = world.name(1);
     let other = world.name(2);
     let id = world.list[2].id;
-    world.mistake_volume(&member, &other);
+    world.copy_volume(&member, &other);
     let story = without_syncs(world.settle());
     let why = format!("its volume contains the data of member {id}");
     assert_eq!(story[0], format!("remove member db-1: db-1 has failed: {why}"));
@@ -361,7 +361,7 @@ fn a_member_with_the_data_of_another_is_replaced_and_its_volume_is_quarantined()
 #[test]
 fn a_member_that_does_not_start_with_proven_settings_is_replaced() {
     let mut world = World::settled(3);
-    world.nodes_hidden = Some("what is full is not seen from a disk".to_owned());
+    world.nodes_error = Some("what is full is not seen from a disk".to_owned());
     let second = world.name(2);
     world.nodes.insert(second.clone(), Node::Cordoned);
     world.spec.snapshot_count = 500;
@@ -669,8 +669,7 @@ fn a_member_with_a_terminating_pvc_is_not_stopped_if_the_quorum_needs_it() {
         world.settle();
         assert_eq!(world.pods[&name].state, PodState::Running);
         let plan = world.reconcile(1.0, true);
-        let suggests_replacement =
-            matches!(&plan.waiting_on, Some(WaitingOn::Person { what, .. }) if what.contains("replace=db-0"));
+        let suggests_replacement = matches!(&plan.waiting_on, Some(WaitingOn::ManualAction { what, .. }) if what.contains("replace=db-0"));
         assert!(suggests_replacement, "{}: {:?}", plan.reason, plan.waiting_on);
 
         world.spec.hibernate = false;
@@ -719,9 +718,9 @@ fn an_election_does_not_reset_the_failure_timer() {
     world.settle();
     world.wait(250);
     // For one reconcile, no member returns a linearizable member list.
-    world.out_of_sight.extend([one, other]);
+    world.hidden_from_operator.extend([one, other]);
     let _plan = world.reconcile(1.0, true);
-    world.out_of_sight.clear();
+    world.hidden_from_operator.clear();
     world.settle();
     world.wait(60);
     let story = without_syncs(world.settle());
@@ -733,13 +732,13 @@ fn an_election_does_not_reset_the_failure_timer() {
 fn two_unresponsive_members_are_updated_one_at_a_time() {
     let mut world = World::settled(2);
     let both = [0, 1].map(|ordinal| world.name(ordinal));
-    world.out_of_sight.extend(both.clone());
+    world.hidden_from_operator.extend(both.clone());
     world.settle();
     world.wait(60);
     world.spec.snapshot_count = 500;
     let story = without_syncs(world.settle());
     assert_eq!(story.iter().filter(|line| line.starts_with("stop ")).count(), 1, "{story:?}");
-    world.out_of_sight.clear();
+    world.hidden_from_operator.clear();
     world.settle();
     world.assert_at_rest();
 }

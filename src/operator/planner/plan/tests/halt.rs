@@ -68,7 +68,7 @@ fn a_halted_update_does_not_replace_its_first_member() {
         world.spec.replicas = replicas;
         let first = world.name(1);
         for _ in 0..3 {
-            world.try_again(&first);
+            world.restart_container(&first);
             for _ in 0..2 {
                 world.wait(400);
                 let plan = world.reconcile(1.0, true);

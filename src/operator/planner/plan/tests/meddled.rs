@@ -3,7 +3,7 @@
 use kvorum_api::RecoveryVerdict;
 
 use super::begun::until_plan_starts;
-use super::by_hand::a_stranger_joins;
+use super::by_hand::add_unmanaged_member;
 use super::model::World;
 use super::recovery::{confirm, lose_volumes, plan_of, settle, voters};
 use super::stories::{assert_story, without_syncs};
@@ -107,9 +107,9 @@ fn a_missing_pvc_does_not_prove_that_its_member_has_stopped() {
 #[test]
 fn an_unmanaged_member_that_is_declared_lost_does_not_block_a_recovery() {
     let mut world = World::settled(1);
-    a_stranger_joins(&mut world);
+    add_unmanaged_member(&mut world);
     world.settle();
-    world.strangers.clear();
+    world.unmanaged.clear();
     settle(&mut world);
     assert!(!world.quorate());
     world.spec.recovery.treat_as_lost = vec!["stranger".to_owned()];

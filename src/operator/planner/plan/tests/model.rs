@@ -87,11 +87,11 @@ pub(super) struct World {
     /// Members that run, but that neither their peers nor the operator can reach.
     pub(super) cut_off: BTreeSet<MemberName>,
     /// Members that their peers can reach, but the operator cannot.
-    pub(super) out_of_sight: BTreeSet<MemberName>,
+    pub(super) hidden_from_operator: BTreeSet<MemberName>,
     /// Serving members that were added by hand.
-    pub(super) strangers: BTreeSet<MemberId>,
+    pub(super) unmanaged: BTreeSet<MemberId>,
     /// The connection age that members report. If `None`, they report the real age.
-    pub(super) together_for: Option<Duration>,
+    pub(super) connection_age: Option<Duration>,
     /// The result of the leader's comparison of the members' data.
     pub(super) compared: Option<Compared>,
     /// The round-trip time between any two members.
@@ -100,7 +100,7 @@ pub(super) struct World {
     pub(super) nodes: BTreeMap<MemberName, Node>,
     pub(super) site: Option<Site>,
     /// Why the operator cannot read nodes.
-    pub(super) nodes_hidden: Option<String>,
+    pub(super) nodes_error: Option<String>,
     /// Members that never catch up.
     pub(super) slow: BTreeSet<MemberName>,
     /// Members whose Pods never finish terminating, as on a dead node.
@@ -244,14 +244,14 @@ impl World {
             used: Shared::default(),
             member_to_replace: None,
             cut_off: BTreeSet::new(),
-            out_of_sight: BTreeSet::new(),
-            strangers: BTreeSet::new(),
-            together_for: Some(Duration::from_secs(600)),
+            hidden_from_operator: BTreeSet::new(),
+            unmanaged: BTreeSet::new(),
+            connection_age: Some(Duration::from_secs(600)),
             compared: None,
             round_trip: Duration::from_millis(1),
             nodes: BTreeMap::new(),
             site: None,
-            nodes_hidden: None,
+            nodes_error: None,
             slow: BTreeSet::new(),
             stuck: BTreeSet::new(),
             unfit: BTreeSet::new(),
@@ -367,7 +367,7 @@ impl World {
 
     /// Returns whether the member runs on its own data and reaches its peers.
     fn is_connected(&self, listed: &Listed) -> bool {
-        let Some(name) = self.name_of(listed) else { return self.strangers.contains(&listed.id) };
+        let Some(name) = self.name_of(listed) else { return self.unmanaged.contains(&listed.id) };
         let volume = self.volumes.get(&name).filter(|volume| volume.data == Some(listed.id));
         let pod = self.pods.get(&name).filter(|pod| pod.state == PodState::Running);
         volume.is_some_and(|volume| volume.epoch == self.epoch)

@@ -143,7 +143,7 @@ fn a_member_whose_volume_is_bound_to_a_deleted_node_is_replaced_at_once() {
 #[test]
 fn no_member_is_migrated_if_the_operator_cannot_list_nodes() {
     let mut world = migrating(3);
-    world.nodes_hidden = Some("the operator may not list Nodes".to_owned());
+    world.nodes_error = Some("the operator may not list Nodes".to_owned());
     let drained = world.name(1);
     world.drain(&drained);
     let story = without_syncs(world.settle());

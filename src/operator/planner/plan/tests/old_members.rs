@@ -180,14 +180,14 @@ fn a_recovery_stops_the_last_old_member_and_so_upgrades_the_cluster() {
 #[test]
 fn the_guard_holds_while_no_member_can_be_reached() {
     let mut world = with_pending_upgrade(3);
-    world.out_of_sight = world.pods.keys().cloned().collect();
+    world.hidden_from_operator = world.pods.keys().cloned().collect();
     for ordinal in 0..3 {
         let name = world.name(ordinal);
         world.lose_pod(&name);
         world.settle();
         assert!(is_reported(&world));
     }
-    world.out_of_sight.clear();
+    world.hidden_from_operator.clear();
     world.settle();
     assert_held(&mut world);
 }

@@ -346,7 +346,7 @@ fn nodes_that_the_operator_cannot_read_do_not_count_as_deleted() {
         world.nodes.insert(name.clone(), Node::Gone);
         world.cut_off.insert(name);
     }
-    world.nodes_hidden = Some("the operator may not read Nodes".to_owned());
+    world.nodes_error = Some("the operator may not read Nodes".to_owned());
     settle(&mut world);
     world.wait(3600);
     world.settle();
@@ -647,7 +647,7 @@ fn losing_the_status_during_a_recovery_does_not_rebuild_the_cluster_twice() {
 }
 
 #[test]
-fn all_disks_lost_founds_nothing_until_a_person_gives_the_data_up() {
+fn losing_all_volumes_bootstraps_nothing_until_the_user_discards_the_data() {
     for replicas in [1, 3] {
         let mut world = World::settled(replicas);
         let names: Vec<_> = world.volumes.keys().cloned().collect();

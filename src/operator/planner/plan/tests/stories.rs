@@ -349,7 +349,7 @@ fn a_paused_cluster_is_not_changed() {
 /// Drops repeated lines, and the updates of PVC annotations, which most tests are not about.
 pub(super) fn without_syncs(story: Vec<String>) -> Vec<String> {
     let mut kept: Vec<String> = Vec::new();
-    for line in story.into_iter().filter(|line| !line.starts_with("update the mark")) {
+    for line in story.into_iter().filter(|line| !line.starts_with("update the annotations")) {
         if kept.last() != Some(&line) {
             kept.push(line);
         }

@@ -13,7 +13,7 @@ fn on_a_network(round_trip_ms: u64) -> World {
     let mut world = World::settled(3);
     world.spec.timing.mode = TimingMode::Auto;
     world.round_trip = Duration::from_millis(round_trip_ms);
-    world.together_for = None;
+    world.connection_age = None;
     world.wait(600);
     world
 }

@@ -148,7 +148,7 @@ fn describe_member(observed: &Observed, name: &MemberName) -> String {
             Some("volume retired")
         }
         Some(volume) if volume.is_terminating() => Some("volume terminating"),
-        Some(volume) if observed.gone_with(volume).is_some() => Some("node gone"),
+        Some(volume) if observed.lost_node_of(volume).is_some() => Some("node gone"),
         Some(volume) if observed.closed_node_of(volume).is_some() => Some("node cordoned"),
         Some(_) => None,
     };
@@ -242,7 +242,9 @@ fn repairs() {
         .when("The network recovers.", |world| assert!(world.come_back(&member(2))))
         .check("member-returns", "A member that returns in time is not replaced");
     running(3)
-        .when("Only the operator cannot reach db-2.", |world| assert!(world.out_of_sight.insert(member(2))))
+        .when("Only the operator cannot reach db-2.", |world| {
+            assert!(world.hidden_from_operator.insert(member(2)))
+        })
         .after(3600)
         .check("operator-partitioned", "A member that the leader still reaches has not failed");
     running(3)

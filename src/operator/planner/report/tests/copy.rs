@@ -48,7 +48,7 @@ fn one_copied_volume_does_not_stop_a_healthy_cluster() {
 fn the_members_can_reveal_a_copy_that_the_annotations_do_not() {
     let mut observed = copied("prod/db", 3);
     let copy = Response::Unusable { fault: DataFault::Copied, detail: "a copy".into(), position: None };
-    observed.responses_mut().for_each(|(_, response)| *response = copy.clone());
+    (0..3).for_each(|ordinal| observed.set_response(observed.member_name(ordinal), copy.clone()));
     for (name, annotations) in
         crate::owned_resources(&EffectiveSpec::of(&observed), &observed).volume_annotations
     {

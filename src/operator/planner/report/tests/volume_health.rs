@@ -175,7 +175,7 @@ fn a_stalled_member_that_serves_leaves_the_service_first() {
 #[test]
 fn a_damaged_member_does_not_become_leader_and_keeps_its_intact_peers() {
     let mut observed = cluster(&[], &[2, 3]);
-    let successor = |observed: &Observed| Some(Membership::of(observed)?.successor(&[])?.name.clone());
+    let successor = |observed: &Observed| Some(Membership::of(observed)?.transfer_target(&[])?.name.clone());
     assert_eq!(successor(&observed), Some(name(1)));
     damage(&mut observed, 1, 0);
     assert_eq!(successor(&observed), Some(name(2)));
@@ -207,7 +207,7 @@ fn a_copied_volume_is_replaced_only_on_request() {
 
     // Copies of all volumes are not lost data.
     let mut observed = cluster(&[0, 1, 2], &[]);
-    observed.responses_mut().for_each(|(_, response)| *response = copied.clone());
+    (0..3).for_each(|ordinal| observed.set_response(name(ordinal), copied.clone()));
     assert_eq!(plan_after_an_hour(&mut observed).step, Step::Nothing);
     assert_condition(
         &report_of(&observed),

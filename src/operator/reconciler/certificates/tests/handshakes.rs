@@ -77,7 +77,7 @@ async fn handshake_error(members: &Members, url: &str) -> Option<String> {
         state: PodState::Running,
         has_restarted: false,
         settings: Settings::default(),
-        holds: false,
+        is_inspect_only: false,
         client_url: Some(url.to_owned()),
         ready: true,
         left_service_at: None,

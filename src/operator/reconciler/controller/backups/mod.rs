@@ -64,7 +64,7 @@ pub(super) async fn run(
     if stop.run_until_cancelled(wait_for_crds(&operator, namespace)).await.is_none() {
         return;
     }
-    let (wake, woken) = mpsc::unbounded();
+    let (wake, explain_waking) = mpsc::unbounded();
     let (schedules, schedule_events) =
         watch::<KvorumBackupSchedule>(&operator, namespace, None, wake.clone());
     let (backups, backup_events) = watch::<KvorumBackup>(&operator, namespace, None, wake.clone());
@@ -79,7 +79,7 @@ pub(super) async fn run(
     });
     let backups = Controller::for_stream(backup_events, backups).owns_stream(pod_events);
     let schedules =
-        Controller::for_stream(schedule_events, schedules).reconcile_on(woken).reconcile_on(rotated);
+        Controller::for_stream(schedule_events, schedules).reconcile_on(explain_waking).reconcile_on(rotated);
     tokio::join!(drive(backups, &context, &stop), drive(schedules, &context, &stop));
 }
 

@@ -36,7 +36,7 @@ impl World {
         let server_clock = ServerClock::default();
         let now = Timestamp::now() + SignedDuration::from_hours(hours_ahead);
         let date = DateTimePrinter::new().timestamp_to_rfc9110_string(&now).expect("the date is valid");
-        server_clock.heard(date.as_bytes());
+        server_clock.record_date(date.as_bytes());
         let server = ApiServer::new(self.client(), server_clock);
         let metrics = Metrics::new().expect("metric names are unique");
         let clock = Arc::new(self.clock.clone());
@@ -151,8 +151,8 @@ async fn a_stalled_leader_stops_acting_and_detects_the_lost_lease() {
     second.won().await;
     // The Lease is lost even if the second replica has released it, because that replica may have acted.
     second.resign().await;
-    let woken = world.clock.clone();
-    tokio::join!(first.lost(), async { woken.advance(RENEW_EVERY * 2) });
+    let explain_waking = world.clock.clone();
+    tokio::join!(first.lost(), async { explain_waking.advance(RENEW_EVERY * 2) });
     assert!(!world.may_act(&first));
     assert_eq!(world.record("holderIdentity"), "");
 }

@@ -304,7 +304,7 @@ fn a_lasting_observation_failure_sets_ready_to_unknown_once() {
         message.ends_with("annotation kvorum.dev/cluster-id is \"mine\": must be a hexadecimal ID"),
         "{message}"
     );
-    assert!(reconciler.is_blind());
+    assert!(reconciler.cannot_observe());
     assert_eq!(report_after(600), []);
 }
 

@@ -347,7 +347,7 @@ impl Platform for Kubernetes {
         publish::publish(self, report, observed, found).await
     }
 
-    async fn publish_unseen(
+    async fn publish_unobserved(
         &self,
         build_report: impl FnOnce(&KvorumClusterStatus, Timestamp) -> Report + Send,
     ) -> Result<(), PlatformError> {

@@ -48,7 +48,7 @@ pub(super) fn observed(found: &Found) -> Result<Observed, PlatformError> {
         addressing: addressing(&identity.name, &identity.namespace),
         members: Member::join(pods, volumes.collect::<Result<Vec<_>, PlatformError>>()?),
         nodes: found.topology.nodes.clone(),
-        nodes_hidden: found.topology.forbidden.clone().or_else(|| found.classes.forbidden.clone()),
+        nodes_error: found.topology.forbidden.clone().or_else(|| found.classes.forbidden.clone()),
         refused: found.refused.clone(),
         declared_storage: found.declared_storage,
         replace_annotation: cluster.annotations().get(REPLACE).map(|member| member.trim().to_owned()),
@@ -77,7 +77,7 @@ fn registry(found: &Found) -> Registry {
         }
     });
     let has_service = found.services.contains_key(&discovery_name(&found.cluster.name_any()));
-    Registry { service: pod.or_else(|| has_service.then(Service::only_named)), token: None }
+    Registry { service: pod.or_else(|| has_service.then(Service::without_pod)), token: None }
 }
 
 fn volume(found: &Found, name: &MemberName, claim: &PersistentVolumeClaim) -> Result<Volume, PlatformError> {
@@ -163,7 +163,7 @@ pub(super) fn describe_pod(pod: &Pod, owner: &str) -> MemberPod {
         has_restarted: own_container(pod)
             .is_some_and(|container| pod_status::is_unready_since_restart(pod, container)),
         settings: settings_of(pod),
-        holds: pod.annotations().get(HOLDS).is_some_and(|holds| holds == "true"),
+        is_inspect_only: pod.annotations().get(HOLDS).is_some_and(|holds| holds == "true"),
         client_url: if is_queried { pod_status::ip(pod).map(client_url) } else { None },
         ready: pod_status::condition(pod, "Ready", true).is_some(),
         left_service_at: left_service_at(pod),

@@ -35,7 +35,7 @@ impl ServerClock {
     }
 
     /// Records the `Date` header (RFC 9110, section 6.6.1) of a response that has just arrived. Ignores a malformed date.
-    pub fn heard(&self, date: &[u8]) {
+    pub fn record_date(&self, date: &[u8]) {
         if let Some(date) = std::str::from_utf8(date).ok().and_then(|date| rfc2822::parse(date).ok()) {
             self.0.lock().compare(date.timestamp(), Timestamp::now(), Instant::now());
         }
@@ -136,11 +136,11 @@ mod tests {
     #[test]
     fn an_http_date_sets_the_clock() {
         let clock = ServerClock::default();
-        clock.heard(b"Sun, 06 Nov 1994 08:49:37 GMT");
+        clock.record_date(b"Sun, 06 Nov 1994 08:49:37 GMT");
         let date: Timestamp = "1994-11-06T08:49:37Z".parse().expect("a valid time");
         assert!((clock.now() - date).get_seconds() < 60, "{}", clock.now());
         let before = clock.now();
-        clock.heard(b"yesterday");
+        clock.record_date(b"yesterday");
         assert!(clock.now() >= before);
     }
 }

@@ -62,7 +62,7 @@ fn pod(ordinal: u32) -> Pod {
         initial_cluster_state: InitialClusterState::Existing,
         initial_cluster: Vec::new(),
         token: UID.into(),
-        way: PeerDiscovery::List,
+        peer_discovery: PeerDiscovery::List,
         settings: effective.settings.clone(),
         hold: false,
         avoid: Default::default(),

@@ -338,7 +338,7 @@ impl Platform for Local {
         self.publish_report(report)
     }
 
-    async fn publish_unseen(
+    async fn publish_unobserved(
         &self,
         build_report: impl FnOnce(&KvorumClusterStatus, Timestamp) -> Report + Send,
     ) -> Result<(), PlatformError> {

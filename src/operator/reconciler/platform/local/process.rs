@@ -117,7 +117,7 @@ impl Processes {
                 state: entry.pod_state(),
                 has_restarted: entry.is_retrying(),
                 settings: entry.started_with.settings.clone(),
-                holds: entry.started_with.holds,
+                is_inspect_only: entry.started_with.holds,
                 restart: entry.started_with.restart.clone(),
                 client_url: matches!(entry.state, State::Running { .. })
                     .then(|| addressing.client_url(&name)),

@@ -59,7 +59,7 @@ impl Fixture {
 
     fn reconcile_without_quorum(&mut self) -> RecordedMembership {
         let effective = EffectiveSpec::of(&self.observed);
-        take_back(&effective, &mut self.status);
+        withdraw_proof(&effective, &mut self.status);
         self.status.membership.clone().expect("it was recorded")
     }
 }

@@ -22,14 +22,14 @@ impl World {
     }
 
     /// Lets a crash-looping Pod run for a moment.
-    pub(in crate::plan::tests) fn try_again(&mut self, member: &MemberName) {
+    pub(in crate::plan::tests) fn restart_container(&mut self, member: &MemberName) {
         if let Some(pod) = self.pods.get_mut(member) {
             (pod.state, pod.has_restarted) = (PodState::Running, true);
         }
     }
 
     /// Replaces the member's data with a copy of the data of `source`.
-    pub(in crate::plan::tests) fn mistake_volume(&mut self, member: &MemberName, source: &MemberName) {
+    pub(in crate::plan::tests) fn copy_volume(&mut self, member: &MemberName, source: &MemberName) {
         let data = self.data(source);
         if let Some(volume) = self.volumes.get_mut(member) {
             volume.data = data;

@@ -75,7 +75,7 @@ impl Log {
 
 impl World {
     /// Lets clients write from now on. Each new leader then starts a new term.
-    pub(in crate::plan::tests) fn begin_to_write(&mut self) {
+    pub(in crate::plan::tests) fn start_writes(&mut self) {
         self.log.config = Some(Arc::new(self.config()));
         let log = self.log.clone();
         self.volumes.values_mut().for_each(|volume| volume.log = log.clone());

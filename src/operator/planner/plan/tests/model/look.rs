@@ -104,7 +104,7 @@ impl World {
                 state: pod.state.clone(),
                 has_restarted: pod.has_restarted,
                 settings: pod.settings.clone(),
-                holds: pod.holds,
+                is_inspect_only: pod.holds,
                 client_url: running.then(|| Self::addressing().client_url(name)),
                 ready: running,
                 left_service_at: pod.left_service_at,
@@ -112,7 +112,7 @@ impl World {
             };
             (name.clone(), pod)
         });
-        let sees_nodes = self.nodes_hidden.is_none();
+        let sees_nodes = self.nodes_error.is_none();
         let volumes = self.volumes.iter().map(|(name, volume)| {
             let usable = Volume::usable(volume.is_annotated.then(|| volume.annotations.clone()));
             (name.clone(), Volume { node: sees_nodes.then(|| node_of(name)), state: volume.state, ..usable })
@@ -141,7 +141,7 @@ impl World {
             addressing: Self::addressing(),
             members: Member::join(pods, volumes),
             nodes: nodes.collect(),
-            nodes_hidden: self.nodes_hidden.clone(),
+            nodes_error: self.nodes_error.clone(),
             refused: Default::default(),
             replace_annotation: self.member_to_replace.map(|ordinal| self.name(ordinal).to_string()),
             registry: self.registry(),
@@ -174,7 +174,7 @@ impl World {
     }
 
     fn probe_state(&self, name: &MemberName, pod: &WorldPod) -> Probe<MemberState> {
-        if self.unreadable.contains(name) || self.out_of_sight.contains(name) {
+        if self.unreadable.contains(name) || self.hidden_from_operator.contains(name) {
             return Probe::no_response("request timed out");
         }
         let mut state = MemberState::default();
@@ -219,7 +219,7 @@ impl World {
                 from,
                 to,
                 round_trip: self.round_trip,
-                measured_for: self.together_for.unwrap_or(connected_for),
+                measured_for: self.connection_age.unwrap_or(connected_for),
                 clock_ahead_micros: 0,
                 clock_error: Duration::ZERO,
             }
@@ -251,7 +251,7 @@ impl World {
     }
 
     fn response(&self, name: &MemberName) -> Result<Response, &'static str> {
-        if self.cut_off.contains(name) || self.out_of_sight.contains(name) {
+        if self.cut_off.contains(name) || self.hidden_from_operator.contains(name) {
             return Err("timed out");
         }
         if self.pods.get(name).is_some_and(|pod| self.is_broken(pod)) {

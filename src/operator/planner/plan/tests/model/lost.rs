@@ -105,7 +105,7 @@ impl World {
             // A member's volume is retired only after the user's confirmation. See `release`.
             let volume =
                 volume.filter(|volume| volume.state != VolumeState::Lost && !volume.annotations.retired);
-            let node_gone = seen.volume(&name).is_some_and(|volume| seen.gone_with(volume).is_some());
+            let node_gone = seen.volume(&name).is_some_and(|volume| seen.lost_node_of(volume).is_some());
             volume.is_none() || self.unfit.contains(&name) || node_gone || treated_as_lost
         };
         let lost: Vec<_> = self.list.iter().filter(|listed| !listed.learner).filter(is_lost).collect();
@@ -166,7 +166,7 @@ impl World {
 
     /// Returns whether the member has a Pod, even an unreachable one, that can run on data of the ending epoch.
     fn may_take_part(&self, listed: &Listed, except: &MemberName) -> bool {
-        let Some(name) = self.name_of(listed) else { return self.strangers.contains(&listed.id) };
+        let Some(name) = self.name_of(listed) else { return self.unmanaged.contains(&listed.id) };
         let pod = self.pods.get(&name).filter(|pod| !pod.holds && !pod.has_rejected_token);
         name != *except && self.data(&name).is_some() && pod.is_some() && !self.unfit.contains(&name)
     }
@@ -181,7 +181,7 @@ impl World {
     }
 
     fn is_up_in(&self, listed: &Listed, epoch: &Epoch) -> bool {
-        let Some(name) = self.name_of(listed) else { return self.strangers.contains(&listed.id) };
+        let Some(name) = self.name_of(listed) else { return self.unmanaged.contains(&listed.id) };
         let old =
             self.volumes.get(&name).filter(|volume| volume.data == Some(listed.id) && volume.epoch == *epoch);
         let pod = self.pods.get(&name).filter(|pod| !pod.holds && !pod.has_rejected_token);

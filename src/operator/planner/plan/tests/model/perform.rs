@@ -229,7 +229,7 @@ impl World {
             token: if start_options.hold { None } else { start_options.annotations.token.clone() },
             has_rejected_token: false,
             initial_cluster_state: start_options.initial_cluster_state,
-            discovery: start_options.way.clone(),
+            discovery: start_options.peer_discovery.clone(),
             initial_members: start_options.initial_cluster.len(),
             left_service_at: None,
             restart: self.restart.clone(),
@@ -309,7 +309,7 @@ impl World {
 
     /// Creates the discovery service's name first, so that members can resolve it as soon as the service runs.
     fn name_discovery(&mut self) -> bool {
-        self.service.get_or_insert_with(Service::only_named);
+        self.service.get_or_insert_with(Service::without_pod);
         true
     }
 

@@ -64,7 +64,7 @@ impl World {
 
     /// Returns whether the operator can make the cluster match the spec without the user. That needs a quorum, and all
     /// voters if there are only one or two.
-    pub(in crate::plan::tests) fn can_be_mended(&self) -> bool {
+    pub(in crate::plan::tests) fn can_self_heal(&self) -> bool {
         self.quorate() && (self.voters() > 2 || self.serving_voters() == self.voters())
     }
 

@@ -120,7 +120,7 @@ impl World {
                 "a serving cluster is stopped for a spec that cannot run"
             );
         }
-        let Some(WaitingOn::Person { advice, .. }) = &plan.waiting_on else { return };
+        let Some(WaitingOn::ManualAction { advice, .. }) = &plan.waiting_on else { return };
         let mut intact = self.volumes.iter().filter(|(name, volume)| {
             let is_reachable = self.node(name) != Node::Gone
                 && !self.spec.recovery.treat_as_lost.contains(&name.to_string());

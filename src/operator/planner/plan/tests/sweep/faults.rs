@@ -115,7 +115,7 @@ impl Stale {
             // The response to a deletion does not show how recent it is.
             Stale::Services => {
                 let is_gone = now.seen.registry.service.is_none();
-                mixed.seen.registry.service = Some(Service::only_named());
+                mixed.seen.registry.service = Some(Service::without_pod());
                 is_gone && first.look.seen.registry.service.is_some()
             }
         };

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::names::MemberName;
 use crate::observed::{Agreement, Compared, Node, PodState, TokenState, VolumeState};
-use crate::plan::tests::by_hand::{a_member_leaves, a_stranger_joins, a_stranger_leaves};
+use crate::plan::tests::by_hand::{add_unmanaged_member, remove_member_by_hand, remove_unmanaged_member};
 use crate::plan::tests::model::World;
 use crate::settings::Settings;
 
@@ -199,7 +199,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("new settings for one", 1, |world| world.spec.timing.election_timeout_ms = 2_000),
     scenario("timing suits the network", 3, |world| {
         world.spec.timing.mode = TimingMode::Auto;
-        (world.round_trip, world.together_for) = (Duration::from_millis(400), None);
+        (world.round_trip, world.connection_age) = (Duration::from_millis(400), None);
         world.wait(600);
     }),
     scenario_with_events(
@@ -303,7 +303,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("a volume is wiped", 3, |world| hit(world, 1, World::wipe)),
     scenario("a volume has another member's data", 3, |world| {
         let other = world.name(2);
-        hit(world, 1, |world, name| world.mistake_volume(name, &other));
+        hit(world, 1, |world, name| world.copy_volume(name, &other));
     }),
     scenario("a PVC loses its PersistentVolume", 3, |world| hit(world, 1, lose_volume)),
     scenario("a volume is deleted while its member runs, and new settings come", 3, |world| {
@@ -370,15 +370,15 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         |world| hit(world, 2, isolate),
         &[(When::Once(|world| !world.votes(&world.name(2))), |world| hit(world, 2, come_back))],
     ),
-    scenario("a member is removed by hand", 3, a_member_leaves),
+    scenario("a member is removed by hand", 3, remove_member_by_hand),
     scenario_with_events(
         "a member is added by hand and removed again",
         3,
         |world| {
-            a_stranger_joins(world);
+            add_unmanaged_member(world);
             world.spec.replicas = 4;
         },
-        &[(When::Late, a_stranger_leaves)],
+        &[(When::Late, remove_unmanaged_member)],
     ),
     scenario_with_events(
         "a Pod is gone while the operator is paused",
@@ -435,7 +435,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     }),
     scenario("the only volume is partly readable", 1, |world| hit(world, 0, damage)),
     scenario("three of five volumes are lost while clients write", 5, |world| {
-        world.begin_to_write();
+        world.start_writes();
         let behind = world.name(1);
         world.write(Some(&behind));
         hit_all(world, &[0, 2, 4], World::lose_volume);
