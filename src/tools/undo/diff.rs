@@ -134,7 +134,10 @@ async fn diff_stored(
         if start >= compacted.last {
             break;
         }
-        let found = diff(past, keys, Point::Revision(start), Point::Now).await?;
+        let found = match diff(past, keys, Point::Revision(start), Point::Now).await {
+            Err(error) if error.reason == Reason::TargetOutsideWindow => continue,
+            found => found?,
+        };
         if !found.deletions.is_empty() || found.differences().any(|difference| difference.after.is_none()) {
             return Ok(Some(found));
         }

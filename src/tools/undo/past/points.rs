@@ -186,7 +186,14 @@ impl Past {
         let first = backups.pop_last().map_or(compacted.first, |older| compacted.first.max(older + 1));
         let mut coverage = Coverage::new(Revisions { first, ..compacted });
         self.fill_gaps(keys, &mut coverage, &mut |_: Version| {}).await?;
-        Ok(coverage.searched.first().map(|part| part.first - 1).into_iter().chain(newest).collect())
+        let start = coverage.searched.first().map(|part| part.first - 1);
+        // An archive's first segment can begin before its oldest base backup, so its first state may be a later one.
+        let windows = lineage.branches.iter().flat_map(|branch| &branch.outline.windows);
+        let base = start.and_then(|start| {
+            let reached = windows.filter(|window| window.end_revision >= start);
+            reached.map(|window| window.start_revision.max(start)).min()
+        });
+        Ok([start, base, newest].into_iter().flatten().collect())
     }
 
     /// Returns the revision of a backup, for an undo. The backup must be in the cluster's past, or in the selected history.
