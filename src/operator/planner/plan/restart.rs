@@ -7,7 +7,7 @@ use kvorum_api::OperationKind;
 
 use super::action::{act, wait};
 use super::health::{self, Health};
-use super::membership::{self, Change};
+use super::membership::{self, Change, Turn};
 use super::start_options::{join, resume};
 use super::{claims, safety};
 use crate::effective::EffectiveSpec;
@@ -191,6 +191,11 @@ pub(super) fn with_list(
                 OperationKind::Restore,
                 Some(name),
             ));
+        }
+        if let Some(Turn::Successor(plan)) =
+            new_member.map(|new| membership::next_turn(observed, new, member))
+        {
+            return plan;
         }
         recreate(effective, name, member.pod, || join(effective, membership, member))
     });

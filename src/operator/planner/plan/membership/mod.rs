@@ -64,7 +64,9 @@ pub(super) use self::choose::{Change, choose};
 pub(super) use self::cleanup::clean_up;
 pub(super) use self::failure::{wait_for_rate_limit, wait_for_return};
 pub(crate) use self::migration::{is_move_stuck, misplaced_member};
-pub(super) use self::room::{delete_reservation_pod, delete_waiting_pod, successor_needs_quota};
+pub(super) use self::room::{
+    Turn, delete_reservation_pod, delete_waiting_pod, next_turn, successor_needs_quota,
+};
 pub(super) use self::steps::transfer_leadership;
 
 use self::room::{NewMember, Room};

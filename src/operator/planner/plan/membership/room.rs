@@ -4,11 +4,12 @@
 //! *reservation*, and the server in it waits to be added. A reservation has no vote and no data, so its Pod can be
 //! deleted at any time.
 //!
-//! The scheduler gives a free node to the Pod that has waited longest. That has two consequences:
+//! The scheduler prefers older Pods, but a Pod that it has rejected may be in a backoff when a node becomes free. So the
+//! operator arranges which Pod gets a node:
 //!
-//! - A reservation's pending Pod would take the node of a restarting voter, so it is deleted until that voter is scheduled.
-//! - A pending successor gets the node of the failed voter if that voter's Pod is deleted. If the successor still does
-//!   not fit, the failed voter's next Pod returns to that node.
+//! - A reservation's pending Pod could take the node of a restarting voter, so it is deleted until that voter is scheduled.
+//! - If a successor needs the node of the failed voter, both Pods are deleted, and the successor's is created first. If
+//!   it still does not fit, the failed voter's next Pod returns to that node.
 
 use jiff::SignedDuration;
 use kvorum_api::OperationKind;
@@ -214,6 +215,35 @@ fn delete_failed_pod(membership: &Membership<'_>, successor: &MemberName, new: &
     let reason = Reason::SuccessorNeedsRoom { member: failed.clone(), successor: successor.clone() };
     let stop = Step::Stop { member: failed.clone() };
     (holds_room && has_had_time).then(|| act(stop, reason, new.operation, Some(failed)))
+}
+
+/// Which Pod is created next while a failed voter has none.
+pub(crate) enum Turn {
+    FailedVoter,
+    /// The successor's Pod is being recreated. Contains the step that deletes the old one, if that is still due.
+    Successor(Option<Plan>),
+}
+
+/// A new Pod has no backoff, so the successor gets one before the failed voter does.
+pub(crate) fn next_turn(observed: &Observed, new: &NewMember, failed: &ListedMember<'_>) -> Turn {
+    let is_about_to_start = new.replaces.as_ref() == Some(&failed.name)
+        && failed.pod.is_none()
+        && failed.record.start_failure.is_none();
+    let successor = match reservation(observed) {
+        Some(successor) if is_about_to_start && !has_yielded_to_update(observed) => successor,
+        _ => return Turn::FailedVoter,
+    };
+    if is_overdue(observed, successor) {
+        let reason = Reason::SuccessorNeedsRoom { member: failed.name.clone(), successor: successor.clone() };
+        let stop = Step::Stop { member: successor.clone() };
+        return Turn::Successor(Some(act(stop, reason, new.operation, Some(&failed.name))));
+    }
+    let has_no_pod = observed.pod(successor).is_none_or(|pod| pod.state.is_stopping() && pod.node.is_none());
+    if has_no_pod && rejection(observed, successor).is_none() {
+        Turn::Successor(None)
+    } else {
+        Turn::FailedVoter
+    }
 }
 
 /// Returns whether `new` replaces `member`, has its PVC, and lacks the ResourceQuota for its Pod.

@@ -80,6 +80,27 @@ fn an_unreachable_voter_gets_its_pod_back_if_the_successor_lacks_a_volume() {
 }
 
 #[test]
+fn a_successor_gets_a_new_pod_before_the_failed_voter_does() {
+    let mut world = three_nodes(9, 1);
+    let (failed, successor) = (world.name(1), world.name(3));
+    world.cut_off(&failed);
+    run(&mut world, 1);
+    world.wait(300);
+    world.settle();
+    world.wait(31);
+    assert_eq!(world.reconcile(1.0, true).step, Step::Stop { member: failed.clone() });
+    // The node becomes free while the successor's Pod is in the scheduler's backoff.
+    world.lose_pod(&failed);
+    assert_eq!(world.reconcile(1.0, true).step, Step::Stop { member: successor.clone() });
+    assert_eq!(world.reconcile(1.0, true).step, Step::Nothing);
+    world.advance(&successor);
+    assert_eq!([(); 2].map(|()| world.reconcile(1.0, true).step.to_string()), ["start db-3", "start db-1"]);
+    world.settle();
+    world.assert_at_rest();
+    assert!(!world.pods.contains_key(&failed));
+}
+
+#[test]
 fn an_edit_that_makes_room_does_not_cancel_the_replacement() {
     let mut world = three_nodes(9, 1);
     world.start_outage(&world.name(1));

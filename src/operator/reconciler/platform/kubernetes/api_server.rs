@@ -352,8 +352,8 @@ mod tests {
     async fn events_of_a_foreign_watch_are_applied() {
         let (server, _) = server();
         assert_eq!(versions(&server, Freshness::Watched).await, ["1"]);
-        server.record_date(&Event::Apply(pod("db-1", "8")));
-        server.record_date(&Event::Delete(pod("db-0", "10")));
+        server.heard(&Event::Apply(pod("db-1", "8")));
+        server.heard(&Event::Delete(pod("db-0", "10")));
         assert_eq!(versions(&server, Freshness::Watched).await, ["8"]);
         server.heard::<Pod>(&Event::Init);
         assert_eq!(versions(&server, Freshness::Watched).await, ["2"]);
