@@ -90,7 +90,7 @@ fn a_damaged_log_is_told_with_its_place_and_the_position_of_its_valid_part() {
         }
         all_on_disk(&mut cluster, 1).await;
         let whole = held(&mut cluster.members[1]).await;
-        assert!(whole.is_whole(), "{whole:?}");
+        assert!(whole.is_intact(), "{whole:?}");
         edit::damage_log(&cluster.members[1].data_dir, "key-30");
         cluster.members[1].start();
         let said = in_state(&cluster.members[1], "safe").await;
@@ -114,7 +114,7 @@ fn without_the_checkpoint_that_the_log_goes_on_from_a_member_stays_out_and_says_
         let said = in_state(member, "safe").await;
         assert!(said.reason.contains("the checkpoint that precedes the WAL is missing"), "{said:?}");
         // What was let go of still lies in the log's files.
-        assert!(said.position.salvageable && !said.position.is_whole(), "{said:?}");
+        assert!(said.position.salvageable && !said.position.is_intact(), "{said:?}");
     });
 }
 
@@ -513,7 +513,7 @@ async fn left_with_fifty_keys(ctx: &TestContext, members: usize, flags: &[&str])
 /// The only disk that is left is damaged, and begins anew by hand. What cannot be read of it is in the copy.
 async fn begin_damaged(ctx: &TestContext, cluster: &mut Cluster, lost: &str) {
     let said = held(&mut cluster.members[0]).await;
-    assert!(said.salvageable && !said.is_whole(), "{said:?}");
+    assert!(said.salvageable && !said.is_intact(), "{said:?}");
     let dir = cluster.members[0].data_dir.to_str().expect("a path is text").to_owned();
     let error = recover(&["inspect", &dir]).expect_err("it is damaged");
     assert!(error.contains("can use its readable part"), "{error}");

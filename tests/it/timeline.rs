@@ -106,7 +106,10 @@ fn the_only_copy_of_writes_that_a_majority_has_lost_stays_out_through_restarts()
             intact.start();
             until("the verdict", WAIT_TIMEOUT, async || {
                 let state = intact.state().await?;
-                holds(state.reason_code == Some(ReasonCode::DataDiverged) && state.position.is_whole(), state)
+                holds(
+                    state.reason_code == Some(ReasonCode::DataDiverged) && state.position.is_intact(),
+                    state,
+                )
             })
             .await;
             intact.kill();

@@ -582,7 +582,7 @@ async fn a_copy_stays_out_with_intact_data_and_serves_no_peer() {
     program.report_refusal().await;
     let report = until(&program, |report| report.state == ServerState::Safe).await;
     assert_eq!((report.reason_code, report.reason.as_str()), (Some(ReasonCode::DataCopied), "its twin runs"));
-    assert!(report.position.is_whole() && report.position.copied);
+    assert!(report.position.is_intact() && report.position.copied);
 
     // Corruption outranks the mark, because no recovery may clear it.
     program.founding.mark(&Refusal::Corrupt("its hash differs".into())).await.unwrap();

@@ -59,7 +59,7 @@ impl Client {
 
     /// Gives leave to found a cluster to the disk of this name, as the member's state shows it.
     #[doc(hidden)]
-    pub async fn give_leave(&self, disk: &str) -> Result<(), Error> {
+    pub async fn issue_grant(&self, disk: &str) -> Result<(), Error> {
         let endpoint = self.next_endpoint();
         let path = format!("/kvorum/founding/grant/{disk}");
         let answer = self.http_at(endpoint, Method::POST, &path).await?;

@@ -55,7 +55,7 @@ pub(super) fn inspect(mut session: Session) -> Result<(), Failure> {
         Format::Json => print_json(&held.iter().map(directory).collect::<Vec<_>>().into())?,
         _ => print(table::draw(&COLUMNS, &held.iter().map(row).collect::<Vec<_>>()))?,
     }
-    let damaged = held.iter().filter(|held| !held.position.is_whole()).map(|held| {
+    let damaged = held.iter().filter(|held| !held.position.is_intact()).map(|held| {
         let use_of_it = match held.position.salvageable {
             true => "`recover plan` can use its readable part",
             false => "no recovery can start from it",

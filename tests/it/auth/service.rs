@@ -84,7 +84,7 @@ fn only_the_operator_credential_grants_bootstrap_and_changes_members() {
         }
         let peer = Caller::anonymous(&member.peer_url);
         assert_eq!(peer.http("POST", &grant, "").await.0, 404);
-        client.give_leave(&disk).await.unwrap();
+        client.issue_grant(&disk).await.unwrap();
         member.ready().await;
         member.wait_for_level(FeatureLevel::LATEST).await;
         for path in

@@ -125,7 +125,7 @@ pub(super) fn copy(site: &mut Site) {
     site.stop(original);
     site.start(&[copy]);
     site.wait_for("the refusal of the copy", is_marked);
-    if !position(copy).is_whole() {
+    if !position(copy).is_intact() {
         fail("copy", format_args!("the intact copy reports {}", position(copy).checksum));
     }
     site.start(&[original]);

@@ -46,7 +46,7 @@ pub(super) fn roll_back_majority(site: &mut Site) {
     ids.iter().for_each(|id| site.stop(*id));
     site.start(&[intact]);
     site.wait_for("the stored verdict", has_verdict);
-    if !position(intact).is_whole() || position(intact).last_index < held {
+    if !position(intact).is_intact() || position(intact).last_index < held {
         fail(
             "durability",
             format_args!("the only copy had entry {held}, and now has {:?}", position(intact)),

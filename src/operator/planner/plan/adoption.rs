@@ -86,7 +86,7 @@ fn retire_unused(observed: &Observed, name: &MemberName, volume: &Volume) -> Opt
     let annotations = volume.annotations.clone()?;
     let pod = observed.pod(name).filter(|pod| pod.is_inspect_only);
     let is_empty = match observed.response(name) {
-        Some(Response::Held { position, .. }) => position.is_whole(),
+        Some(Response::Held { position, .. }) => position.is_intact(),
         response => matches!(response, Some(Response::Uninitialized(_))),
     };
     if is_empty && pod.is_some() {
@@ -120,7 +120,7 @@ fn read(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> Pl
             return act(Step::Start(start_options), reason, OPERATION, Some(name));
         }
         Some(_) => match observed.response(name) {
-            Some(Response::Held { position, .. }) if position.is_whole() => return refuse_empty(member),
+            Some(Response::Held { position, .. }) if position.is_intact() => return refuse_empty(member),
             Some(Response::Uninitialized(_)) => return refuse_empty(member),
             Some(Response::Held { position, .. }) => report_unreadable(name, &position.checksum),
             Some(Response::Unusable { detail, .. }) => report_unreadable(name, detail),

@@ -66,7 +66,7 @@ impl Members {
                 |error| PlatformError::new(format!("issue a bootstrap grant to {}", grant.member), error);
             let url = observed.member(&grant.member).client_url();
             let client = self.client(url.ok_or(Error::NoEndpoint).map_err(fail)?).map_err(fail)?;
-            client.give_leave(&grant.directory_id).await.map_err(fail)
+            client.issue_grant(&grant.directory_id).await.map_err(fail)
         });
         join_all(requests).await.into_iter().collect()
     }

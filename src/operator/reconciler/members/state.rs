@@ -102,7 +102,7 @@ pub(super) fn not_serving(member: MemberState) -> Option<Response> {
     match member.state {
         ServerState::Hold => Some(Response::Held { position, refused: None }),
         ServerState::Refused if !is_member => None,
-        ServerState::Refused if position.is_whole() => {
+        ServerState::Refused if position.is_intact() => {
             Some(Response::Held { position, refused: Some(member.reason) })
         }
         // Newer data must never be grounds for replacing the member.
@@ -112,7 +112,7 @@ pub(super) fn not_serving(member: MemberState) -> Option<Response> {
             let because = member.waiting_for.into_iter().next().map(|peer| format!(": {}", peer.because));
             let detail = format!("{}{}", member.reason, because.unwrap_or_default());
             // A missing log reads as an empty and intact one, so the position must carry the fault.
-            if position.is_whole() {
+            if position.is_intact() {
                 position.checksum.clone_from(&detail);
             }
             let position = if is_member && fault == DataFault::Corrupt { Some(position) } else { None };

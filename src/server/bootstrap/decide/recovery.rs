@@ -74,7 +74,7 @@ pub(crate) fn prepare(
             "the member is in epoch {epoch}, so the token must be for epoch {next}-PLAN or later"
         ));
     }
-    let damage = match position.is_whole() {
+    let damage = match position.is_intact() {
         true => String::new(),
         false => format!("; the data is corrupt: {}", position.checksum),
     };

@@ -256,7 +256,7 @@ impl MemberDirectory {
     pub(crate) fn inspect_data(&self) -> Position {
         let mut position = self.files.inspect();
         if let Some(checksum) =
-            self.missing_wal().filter(|_| position.is_whole() && self.mismatch().is_none())
+            self.missing_wal().filter(|_| position.is_intact() && self.mismatch().is_none())
         {
             position =
                 Position { checksum, salvageable: position.checkpoint > 0, revision: None, ..position };
@@ -270,10 +270,10 @@ impl MemberDirectory {
     fn with_mismatch(&self, position: Position) -> Position {
         match self.mismatch() {
             Some(reason) if self.may_salvage_unowned() && position.last_index > 0 => {
-                let salvageable = position.salvageable || position.is_whole();
+                let salvageable = position.salvageable || position.is_intact();
                 Position { checksum: reason, salvageable, revision: None, ..position }
             }
-            Some(reason) if position.is_whole() => Position { checksum: reason, ..position },
+            Some(reason) if position.is_intact() => Position { checksum: reason, ..position },
             Some(_) => Position { salvageable: false, ..position },
             None => position,
         }
@@ -353,7 +353,7 @@ impl MemberDirectory {
     /// Returns the pre-recovery backups. Older ones are kept if the data is damaged or a recovery is unfinished.
     pub(crate) fn backups(&self) -> Backups<'_> {
         let is_unfinished = self.document().is_some_and(|document| document.recovery.is_some());
-        let keeps_older = is_unfinished || !self.on_disk.read().is_whole();
+        let keeps_older = is_unfinished || !self.on_disk.read().is_intact();
         Original { data: &self.layout.root, wal: &self.files.wal, keeps_older }.on(&*self.host.volume)
     }
 

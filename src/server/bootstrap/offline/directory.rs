@@ -51,7 +51,7 @@ impl OfflineDirectory {
     pub fn position(&self) -> Position {
         let position = self.directory.inspect_data();
         match self.directory.why_unusable() {
-            Some(reason) if position.is_whole() => Position { checksum: reason, ..position },
+            Some(reason) if position.is_intact() => Position { checksum: reason, ..position },
             _ => position,
         }
     }

@@ -72,7 +72,7 @@ fn check_token(
     token: &Token,
 ) -> Result<PendingRecovery, StartError> {
     let position = directory.inspect_data();
-    let code = if position.is_whole() { ReasonCode::InvalidConfiguration } else { ReasonCode::DataCorrupt };
+    let code = if position.is_intact() { ReasonCode::InvalidConfiguration } else { ReasonCode::DataCorrupt };
     recovery::prepare(document, &position, token).map_err(|message| StartError::Refused(code, message))
 }
 
@@ -83,7 +83,7 @@ fn issue_token(
     document: &IdentityFile,
 ) -> Result<PendingRecovery, StartError> {
     let position = directory.inspect_data();
-    if !position.is_whole() {
+    if !position.is_intact() {
         let message = format!(
             "--force-new-cluster: the data is corrupt: {}; run `kvorumctl recover` to salvage the readable part",
             position.checksum

@@ -164,7 +164,7 @@ pub fn plan(survivors: &[Survivor], known: &Evidence) -> Result<Plan, PlanError>
         survivors.iter().filter(|survivor| is_eligible(survivor, &survivors, &membership)).collect();
     let source = source(&fit, known)?;
     // A damaged log ends at the damage, which is no sign of an old copy.
-    if let Some(not_below) = known.not_below.filter(|_| found == known.epoch && source.position.is_whole())
+    if let Some(not_below) = known.not_below.filter(|_| found == known.epoch && source.position.is_intact())
         && source.position.last() < not_below
     {
         let (source, last) = (source.name.clone(), source.position.last());
@@ -178,13 +178,13 @@ pub fn plan(survivors: &[Survivor], known: &Evidence) -> Result<Plan, PlanError>
     }
     let is_greater = |other: &&&Survivor| {
         let (other, source) = (&other.position, &source.position);
-        other.last() > source.last() && (other.is_whole() || !source.is_whole())
+        other.last() > source.last() && (other.is_intact() || !source.is_intact())
     };
     if let Some(greater) = fit.iter().find(is_greater) {
         verdict.add_risk(LossRisk::GreaterLog { source: source.name.clone(), greater: greater.name.clone() });
     }
     let epoch = if lost_epoch.is_some() { known.epoch.clone() } else { found };
-    let whole = survivors.iter().filter(|survivor| survivor.position.is_whole());
+    let whole = survivors.iter().filter(|survivor| survivor.position.is_intact());
     let held: BTreeSet<_> = whole.chain([source]).map(|survivor| &survivor.position.member_id).collect();
     let absent = voters.iter().filter(|voter| !held.contains(voter)).cloned().collect();
     let diverging = survivors.iter().filter_map(|other| diverging(source, other)).collect();
@@ -263,7 +263,7 @@ fn check_quorum_is_lost(
     let unknown = known.unknown.difference(&known.treated_as_lost);
     let unknown: BTreeSet<_> =
         unknown.filter(|member| voters.contains(*member) && !held.contains(member)).cloned().collect();
-    let is_whole = |survivor: &Survivor| survivor.position.is_whole() && membership.lists(survivor);
+    let is_whole = |survivor: &Survivor| survivor.position.is_intact() && membership.lists(survivor);
     match unknown.len() {
         0 => Ok(()),
         more if whole + more >= quorum(voters.len()) => Err(PlanError::MajorityMayReturn { unknown }),
@@ -279,7 +279,7 @@ pub(super) fn count_intact_voters<'a>(
     survivors: impl IntoIterator<Item = &'a Survivor>,
     voters: &BTreeSet<String>,
 ) -> usize {
-    let whole = survivors.into_iter().filter(|survivor| survivor.position.is_whole());
+    let whole = survivors.into_iter().filter(|survivor| survivor.position.is_intact());
     let whole: BTreeSet<_> = whole.map(|survivor| &survivor.position.member_id).collect();
     whole.into_iter().filter(|member| voters.contains(*member)).count()
 }
@@ -290,7 +290,7 @@ fn is_eligible(survivor: &Survivor, survivors: &[Survivor], membership: &Members
     let position = &survivor.position;
     let holds = |other: &Survivor| {
         let other = &other.position;
-        let counts = if position.is_whole() { other.is_whole() } else { other.can_be_source() };
+        let counts = if position.is_intact() { other.is_intact() } else { other.can_be_source() };
         !counts || (position.holds(other.committed()) && position.holds(other.applied()))
     };
     let belongs = membership.lists(survivor) && position.config.lists(&position.member_id);
@@ -305,7 +305,7 @@ fn source<'a>(fit: &[&'a Survivor], known: &Evidence) -> Result<&'a Survivor, Pl
         return found.copied().ok_or_else(|| PlanError::NotFit { named: named.clone(), why });
     }
     let reach = |survivor: &Survivor| (survivor.position.last(), survivor.position.committed());
-    let key = |survivor: &&Survivor| (survivor.position.is_whole(), reach(survivor));
+    let key = |survivor: &&Survivor| (survivor.position.is_intact(), reach(survivor));
     fit.iter().rev().copied().max_by_key(key).ok_or(PlanError::NoneFit)
 }
 

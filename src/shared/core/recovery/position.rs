@@ -120,13 +120,13 @@ impl Position {
     }
 
     /// Returns whether the data was read and found intact.
-    pub fn is_whole(&self) -> bool {
+    pub fn is_intact(&self) -> bool {
         self.checksum == CHECKSUM_OK
     }
 
     /// Returns whether a recovery can use this directory, or a part of it.
     pub fn can_be_source(&self) -> bool {
-        self.is_whole() || self.salvageable
+        self.is_intact() || self.salvageable
     }
 
     /// Returns whether this log contains the entry. Entries in a checkpoint are committed, so they match by index.

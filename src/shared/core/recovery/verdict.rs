@@ -77,7 +77,7 @@ pub(super) fn verdict(
     known: &Evidence,
 ) -> Verdict {
     let mut verdict = Verdict::Lossless;
-    if !source.position.is_whole() {
+    if !source.position.is_intact() {
         let (source, position) = (source.name.clone(), &source.position);
         verdict.add_risk(LossRisk::Damaged {
             source,
@@ -94,7 +94,7 @@ pub(super) fn verdict(
         None => verdict.add_risk(LossRisk::NothingRecorded),
         Some(recorded) => {
             let newest = survivors.iter().map(|survivor| survivor.position.config.index).max();
-            let whole = survivors.iter().filter(|survivor| survivor.position.is_whole());
+            let whole = survivors.iter().filter(|survivor| survivor.position.is_intact());
             let reach = whole.chain([source]).map(|survivor| survivor.position.last_index).max();
             // Member IDs are never reused, so equal voters mean the same membership. A survivor must also have the
             // recorded entry.

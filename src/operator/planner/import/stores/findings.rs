@@ -63,7 +63,7 @@ fn has_only_empty_volumes(observed: &Observed) -> bool {
     volumes.all(|(name, _)| {
         let member = observed.member(name);
         let is_empty = match member.status.value() {
-            Some(Response::Held { position, .. }) => position.is_whole() && position.member_id.is_empty(),
+            Some(Response::Held { position, .. }) => position.is_intact() && position.member_id.is_empty(),
             _ => member.explain(DataFault::Lost).is_some(),
         };
         let is_filling = observed.pod(name).is_some_and(|pod| pod.file_restore.is_some());

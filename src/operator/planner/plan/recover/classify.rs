@@ -193,7 +193,7 @@ impl<'a> Members<'a> {
         let candidates = || all.iter().filter(|survivor| survivor.position.can_be_source());
         let epoch = |survivor: &Survivor| survivor.position.epoch.clone();
         let last =
-            candidates().max_by_key(|survivor| (survivor.position.is_whole(), epoch(survivor).counter()));
+            candidates().max_by_key(|survivor| (survivor.position.is_intact(), epoch(survivor).counter()));
         let named = candidates().find(|survivor| self.requested_source.as_ref() == Some(&survivor.name));
         let last = last.into_iter().chain(named).map(epoch).max_by_key(Epoch::counter);
         all.retain(|survivor| last.as_ref().is_none_or(|last| survivor.position.epoch == *last));
@@ -418,13 +418,13 @@ fn classify_by_response<'a>(member: &'a Member, id: &str) -> Option<Fate<'a>> {
     let has_id = |position: &Position| id.is_empty() || position.member_id == id;
     // The volume of a learner that never received the log is empty.
     let is_empty = |position: &Position| {
-        position.member_id.is_empty() || (position.is_whole() && position.last_index == 0)
+        position.member_id.is_empty() || (position.is_intact() && position.last_index == 0)
     };
     Some(match member.status.value()? {
         Response::Running(status) => Fate::Running(status.position.as_deref()),
         Response::TooOld { .. } => Fate::Running(None),
         Response::Held { position, .. } if is_empty(position) => Fate::Lost,
-        Response::Held { position, .. } if has_id(position) && position.is_whole() => Fate::Held(position),
+        Response::Held { position, .. } if has_id(position) && position.is_intact() => Fate::Held(position),
         Response::Held { position, .. } | Response::Unusable { position: Some(position), .. }
             if has_id(position) =>
         {

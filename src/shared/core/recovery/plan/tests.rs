@@ -575,9 +575,9 @@ fn judge_damaged(state: &Raft, left: &[usize]) {
             plan => plan.expect("something can be read"),
         };
         let source = &plan.source.position;
-        assert_eq!(source.is_whole(), left.len() > 1, "{plan:?} in {state:?}");
-        assert!(source.is_whole() || plan.verdict != Verdict::Lossless, "{plan:?} in {state:?}");
-        let whole = disks.iter().filter(|disk| disk.position.is_whole());
+        assert_eq!(source.is_intact(), left.len() > 1, "{plan:?} in {state:?}");
+        assert!(source.is_intact() || plan.verdict != Verdict::Lossless, "{plan:?} in {state:?}");
+        let whole = disks.iter().filter(|disk| disk.position.is_intact());
         let kept = whole.map(|disk| disk.position.committed()).all(|committed| source.holds(committed));
         assert!(kept, "{plan:?} loses what is known, in {state:?}");
     }
