@@ -136,7 +136,7 @@ impl Member {
     }
 
     /// Returns whether its PVC is terminating and no Pod keeps it alive. No new Pod can mount such a PVC.
-    pub(crate) fn is_volume_being_deleted(&self) -> bool {
+    pub(crate) fn has_terminating_pvc_and_no_pod(&self) -> bool {
         self.volume.as_ref().is_some_and(Volume::is_terminating)
             && self.pod.as_ref().is_none_or(|pod| pod.state.is_terminated())
     }

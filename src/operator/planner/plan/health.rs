@@ -1,14 +1,15 @@
 //! The failure detector: classifies each member of a cluster that has a quorum.
 //!
-//! The operator may be partitioned from a healthy member, so a failed request of its own is no evidence. A member
-//! fails in one of two ways:
+//! The operator may be partitioned from a healthy member, so a failed request of its own is no evidence. This
+//! module finds two kinds of failure:
 //!
-//! - **At once**, if its data is gone: its volume is missing, empty or corrupt, or is bound to a deleted node.
+//! - **At once**, if its data is gone: its volume is missing, empty or corrupt, or is bound to a deleted node. A member
+//!   whose PVC is terminating serves until its Pod stops, for example in a rolling update. It fails only then.
 //! - **After a timeout**, if the leader cannot replicate to it. The timer starts at `unreachableSince` in the member's
 //!   status, and runs for `spec.replacement.unhealthyAfterSeconds`. [`unreachable_since`] lists what resets it.
 //!
 //! For example, if the network cuts db-2 off at 10:00, db-2 is [`Health::Unreachable`] since 10:00, and fails at 10:05
-//! by default. `membership::failure` decides whether and when a failed member is replaced.
+//! by default. `membership::failure` adds stalled repairs, drains and the user's requests, and decides on the replacement.
 
 use std::time::Duration;
 
@@ -41,7 +42,7 @@ pub(crate) enum Health {
     Restarting,
     /// The leader has been unable to replicate to it since this time.
     Unreachable { since: Timestamp },
-    /// Its volume is missing, empty or being deleted, or holds another member's data.
+    /// Its volume is missing, is empty, holds another member's data, or is terminating without a Pod.
     VolumeLost { detail: String },
     /// Its data has failed a checksum or a comparison.
     Corrupt { detail: String },
@@ -73,7 +74,7 @@ fn classify_volume(member: &ListedMember<'_>) -> Option<Health> {
         |volume: &Volume| has_started || volume.claim.as_ref().is_none_or(|claim| claim.ever_bound);
     let detail = match member.volume {
         None if has_started => "its volume is missing",
-        Some(volume) if may_have_data(volume) && member.record.is_volume_being_deleted() => {
+        Some(volume) if may_have_data(volume) && member.record.has_terminating_pvc_and_no_pod() => {
             "its volume is being deleted"
         }
         _ => return None,
@@ -133,11 +134,13 @@ pub(super) fn failure_time(observed: &Observed, since: Timestamp) -> Timestamp {
 /// Returns when the member's timer started, or `None` if it does not run. The status stores the result.
 ///
 /// The timer starts in the first reconcile in which replication is broken, and continues while that is unknown. It
-/// starts again from zero after any time in which the member had no fair chance to connect:
+/// survives a restart of the operator and an election. It starts again from zero after any time in which the member had
+/// no fair chance to connect:
 ///
-/// - It had one of the excuses in [`is_excused`] or [`cannot_start`].
-/// - The cluster had no leader. `report::members` resets the timer then. If the operator was down too, the age of the
-///   other members' connections shows the outage.
+/// - It had one of the excuses in [`is_excused`] or [`cannot_start`]. For example, its Pod was gone before its
+///   replacement had begun. A Pod that is still terminating is no excuse.
+/// - The cluster had no quorum for 30 seconds or more. `report::members` resets the timer then. If the operator was down
+///   too, the age of the other members' connections shows the outage.
 pub(crate) fn unreachable_since(membership: &Membership<'_>, member: &ListedMember<'_>) -> Option<Timestamp> {
     let observed = membership.observed;
     if member.healthy() || is_excused(membership, member) {
@@ -149,7 +152,7 @@ pub(crate) fn unreachable_since(membership: &Membership<'_>, member: &ListedMemb
         Replication::Unknown => previous,
         Replication::Broken if cannot_start(membership, member, previous) => None,
         Replication::Broken => match previous {
-            Some(since) if has_had_leader_since(observed, since) => Some(since),
+            Some(since) if have_peers_stayed_connected_since(observed, since) => Some(since),
             _ => Some(observed.now),
         },
     }
@@ -163,7 +166,7 @@ fn is_excused(membership: &Membership<'_>, member: &ListedMember<'_>) -> bool {
         || member.has_volume_fault()
         // It waits for the user.
         || member.record.is_set_aside()
-        // A new member would get the same bad certificates.
+        // Its certificates may be the cause, and a successor would get the same ones.
         || crate::tls::may_cause_outage(membership.observed, &member.name)
 }
 
@@ -233,7 +236,7 @@ fn may_still_hang(observed: &Observed, member: &ListedMember<'_>) -> bool {
 }
 
 /// Returns whether any two members have been connected ever since that time. A leader without peers needs no connection.
-fn has_had_leader_since(observed: &Observed, since: Timestamp) -> bool {
+fn have_peers_stayed_connected_since(observed: &Observed, since: Timestamp) -> bool {
     let is_alone = observed.links.as_ref().is_none_or(|links| links.up.is_empty());
     let oldest = observed.measured.iter().map(|link| link.measured_for).max().unwrap_or_default();
     is_alone || was_connected_at(observed, oldest, since)

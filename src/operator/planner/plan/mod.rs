@@ -2,13 +2,14 @@
 //!
 //! The rules are three ordered lists: [`Cluster::ALWAYS`], and then [`Cluster::WITHOUT_QUORUM`] or
 //! [`Quorum::WITH_QUORUM`]. The first rule that returns a plan wins. If a step is due but not safe yet, its rule returns
-//! a plan that waits, and so blocks all later rules. [`Rule`] explains the four exceptions.
+//! a plan that waits, and so blocks all later rules. `CleanUp`, `Sync` and `Review` in [`Rule`] are the exceptions,
+//! together with [`update::overtake`].
 //!
 //! For example, a member is replaced in three parts. `health` finds that it has failed, `membership` chooses the change
 //! and its next step, and `safety` makes that step wait while it would put the quorum or the data at risk.
 //!
-//! Each reconcile starts from what it observes, and remembers only [`Memory`](crate::observed::Memory). The files in
-//! `tests/transcripts/` show the resulting steps for each kind of change and repair.
+//! Each reconcile starts from what it observes, and remembers only [`Memory`](crate::observed::Memory) and the steps that
+//! have just failed. The files in `tests/transcripts/` show the resulting steps for each kind of change and repair.
 
 mod action;
 mod adoption;
@@ -144,9 +145,9 @@ impl<'a> Quorum<'a> {
         // Delete a new member's Pod if it is unneeded or in a voter's way. Then recreate the missing Pods.
         CleanUp(|c| membership::delete_reservation_pod(c.membership, c.change.and_then(Change::new_member))),
         Decide(|c| c.restarts.due.clone()),
-        // Change nothing while there is no leader, or while fewer than a quorum of the voters are healthy.
+        // One member has returned the list, but the others may show that the leader or the quorum has been lost since.
         Decide(|c| restart::wait_for_quorum(c.membership)),
-        // Delete the Pod of a member that has left, and then retire or delete its volume.
+        // Delete the Pod of a member that has left, and then retain or delete its volume.
         CleanUp(|c| membership::clean_up(c.spec, c.membership, c.change)),
         // A cluster that was rebuilt from a copied volume needs its own peer URL before another member joins.
         Decide(|c| copy::update_peer_url(c.spec, c.membership)),
@@ -159,8 +160,9 @@ impl<'a> Quorum<'a> {
         Decide(|c| quarantine::plan(c.spec, c.membership)),
         // Report an outdated member that cannot restart, because its node is cordoned.
         Decide(|c| rollout::wait_for_cordoned_node(c.spec, c.membership)),
-        // Report unhealthy members. If there are none, move the leader to a preferred zone.
+        // If the last rule finds nothing to report, move the leader to a preferred zone.
         Review(Self::move_leader_if_idle),
+        // Report unhealthy members.
         Otherwise(|c| steady::check_health(c.spec, c.membership)),
     ];
 }
@@ -198,10 +200,10 @@ impl Quorum<'_> {
         }
     }
 
-    /// An image that cannot run with the other members halts every change except the removal of a failed member.
+    /// An image that cannot run with the other members halts every change except a removal that is due at once.
     fn halt_for_incompatible_image(&self) -> Option<Plan> {
         match self.change {
-            Some(Change::RemoveFailed(_)) => None,
+            Some(Change::RemoveAtOnce(_)) => None,
             _ => halt::check_versions(self.spec, self.membership),
         }
     }

@@ -9,12 +9,14 @@ use crate::step::{Plan, Step};
 pub(super) enum Rule<C> {
     /// Wins if it returns a plan.
     Decide(fn(&C) -> Option<Plan>),
-    /// Like `Decide`, but if its step has just failed, it yields to any later work. So it cannot block a repair.
+    /// Like `Decide`, but if its step has just failed, it yields to any later plan, unless the cluster is otherwise as
+    /// specified. So it cannot block a repair.
     CleanUp(fn(&C) -> Option<Plan>),
     /// Like `Decide`, but if a sync of owned resources has just failed, it yields to the restart of a member. It yields
     /// to nothing else, because other steps rely on the labels and annotations that it writes.
     Sync(fn(&C) -> Option<Plan>),
-    /// Gets the plan of the rules below it, and may replace that plan.
+    /// Gets the plan of the rules below it, and may replace that plan. So of two reviews, the upper one has the last
+    /// word. It does not run if a rule above it wins.
     Review(fn(&C, Plan) -> Plan),
     /// Ends the list.
     Otherwise(fn(&C) -> Plan),

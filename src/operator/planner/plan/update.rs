@@ -15,7 +15,7 @@ pub(super) fn plan(effective: &EffectiveSpec, membership: &Membership<'_>) -> Op
         .or_else(|| tls::update_peer_url(effective, membership))
 }
 
-/// The one exception to the order of the rules. If a change of members has `stalled` because the new member has no
+/// An exception to the order of the rules. If a change of members has `stalled` because the new member has no
 /// room, this returns later work that goes first: an update, or the deletion of a quarantined volume. Either may make
 /// room, and neither should wait for a node that may never come.
 pub(super) fn overtake(

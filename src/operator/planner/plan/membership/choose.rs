@@ -1,12 +1,13 @@
 //! Chooses the next change of members. The first rule that applies wins:
 //!
-//! 1. Remove a failed member, unless it is a voter that is needed and may return.
+//! 1. Remove a failed member, unless it is an unreachable or drained voter that `spec.replicas` still needs. No member
+//!    counts as failed during a scale-in, or while a learner is ready for its promotion.
 //! 2. Change nothing else while the cluster has a member that the operator did not create.
 //! 3. Remove the members in excess of `spec.replicas`.
 //! 4. Transfer the leadership if the user has declared the leader's data wrong.
 //! 5. Promote the learner, or remove it if it finds no room.
 //! 6. Add a member that `spec.replicas` asks for.
-//! 7. Replace a failed voter that may return. This goes before rule 6 if too few voters are healthy for an addition.
+//! 7. Replace the voter that rule 1 has left. This goes before rule 6 if too few voters are healthy for an addition.
 //! 8. Add the successor of a voter that moves, and then remove that voter.
 
 use std::cmp::Reverse;
@@ -37,9 +38,9 @@ pub(crate) enum Change<'r, 'o> {
     /// Removes `members` in this order. The list is empty while a scale-in waits for the list of nodes.
     Remove { members: Vec<MemberName>, reason: Reason, operation: OperationKind },
     /// Removes a failed member at once.
-    RemoveFailed(Failure<'r, 'o>),
+    RemoveAtOnce(Failure<'r, 'o>),
     /// Removes a failed voter once its successor has room. Until then it keeps its vote, and may return.
-    Replace { failed: Failure<'r, 'o>, successor: NewMember },
+    RemoveOnceSuccessorHasRoom { failed: Failure<'r, 'o>, successor: NewMember },
     /// Transfers the leadership away from a member with wrong data, because a new member would copy that data.
     MoveLeader(&'r ListedMember<'o>),
 }
@@ -48,7 +49,7 @@ impl Change<'_, '_> {
     /// Returns the member that this change needs room for.
     pub(crate) fn new_member(&self) -> Option<&NewMember> {
         match self {
-            Self::Add(new) | Self::Replace { successor: new, .. } => Some(new),
+            Self::Add(new) | Self::RemoveOnceSuccessorHasRoom { successor: new, .. } => Some(new),
             _ => None,
         }
     }
@@ -76,7 +77,7 @@ pub(crate) fn choose<'r, 'o>(
     let mut may_return = None;
     for failed in failure::replaceable_members(effective, membership) {
         if !failed.may_return() || membership.voters() > effective.replicas {
-            return Some(Change::RemoveFailed(failed));
+            return Some(Change::RemoveAtOnce(failed));
         }
         may_return.get_or_insert(failed);
     }
@@ -126,7 +127,7 @@ fn replace<'r, 'o>(membership: &Membership<'o>, failed: Failure<'r, 'o>) -> Chan
         avoid: placement::for_successor(membership, &failed.member.name),
         replaces: Some(failed.member.name.clone()),
     };
-    Change::Replace { failed, successor }
+    Change::RemoveOnceSuccessorHasRoom { failed, successor }
 }
 
 /// Promotes the learner, unless it has never started and finds no room. That learner is removed, so that the search for

@@ -1,7 +1,8 @@
 //! Deletes the Pods of removed members, and retains or deletes their PVCs. Also deletes the PVC of an unused
 //! reservation (see [`room`]).
 //!
-//! Nothing waits for a terminating Pod, because a Pod on a dead node never finishes terminating.
+//! No change of members waits for a terminating Pod, because a Pod on a dead node never finishes terminating. Only the
+//! release of its PVC does.
 
 use kvorum_api::{OperationKind, RetentionPolicy};
 

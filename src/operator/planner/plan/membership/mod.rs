@@ -7,10 +7,11 @@
 //! | Choose the change | Which member joins or leaves next? | [`choose`](mod@choose), from [`failure`] and [`migration`] |
 //! | Find room | Does the new member's Pod have a node and a volume? | [`room`] |
 //! | Check safety | Do the quorum and the data survive the step? | [`safety`] |
-//! | Act | Is the step `MemberAdd`, `MemberPromote`, `MemberRemove` or `MoveLeader`? | [`steps`] |
+//! | Act | Is the step `AddLearner`, `Promote`, `Remove` or `MoveLeader`? | [`steps`] |
 //!
 //! A scale-out finds room, adds a learner and promotes it. A scale-in removes a member. After every removal,
-//! [`cleanup`] deletes the member's Pod, and retains or deletes its PVC.
+//! [`cleanup`] deletes the member's Pod. Once that is gone, it retains or deletes the PVC. The PVC of a replaced member
+//! is *quarantined*: it is annotated when the replacement begins, and retained for `quarantineHours` after the removal.
 //!
 //! # When a member is replaced
 //!
@@ -22,13 +23,14 @@
 //! | Its data is lost or corrupt, or its volume is bound to a node that is gone | At once |
 //! | Its repair has stalled for the timeout | At once |
 //! | The leader cannot replicate to it for the timeout | Once the successor has room |
-//! | A drain has evicted it from the node of its volume, and `onDrain` is `Migrate` | Once the successor has room |
-//! | The user asks to replace it, and it is down | At once |
+//! | A drain has evicted it from the node of its volume, and it is a learner or `onDrain` is `Migrate` | Once the successor has room |
+//! | The user asks to replace it, and it is down | After 10 seconds, or the timeout if it has restarted since |
 //! | The user asks to replace it, and it is healthy | Once the successor is a voter |
 //! | It moves off a draining node, or for `spec.storage` or `rebalance` | Once the successor is a voter |
 //!
-//! The timeout is `unhealthyAfterSeconds`. Like the other settings named here, it is a field of `spec.replacement`.
-//! A failed learner, or a failed voter in excess of `spec.replicas`, is always removed at once.
+//! The timeout is `unhealthyAfterSeconds`, or the time that a member needs to read a large store. The settings named here
+//! are fields of `spec.replacement`. A failed learner, or a failed voter in excess of `spec.replicas`, waits for no
+//! successor. A learner that never finds room is removed too.
 //!
 //! A failed voter is removed before its successor is added, as in etcd, because the strict reconfiguration check
 //! refuses an addition while one of three voters is down. `plan/tests/transcripts/member-unreachable.txt` shows each step.
@@ -38,10 +40,10 @@
 //! 1. **An earlier rule in [`plan`](super) wins.** For example, the cluster is paused or has no quorum, or a Pod must be
 //!    recreated. An incompatible image halts every change except a removal that is due at once.
 //! 2. **The timeout has not passed.** [`health`](super::health) lists what resets its timer.
-//! 3. **The spec limits it.** `enabled` and `maxPerHour` apply to the first three causes, unless the user has asked for
-//!    the replacement.
+//! 3. **The spec limits it.** `enabled` and `maxPerHour` apply to lost data, a stalled repair and an unreachable
+//!    member, unless the user has asked for the replacement.
 //! 4. **The cluster has a member that the operator did not create.** No member is added then, and a member is removed
-//!    only for the first cause.
+//!    only if its data is lost or corrupt, or its node is gone.
 //! 5. **Another change goes first.** Every replacement waits for a scale-in, and for the promotion of a learner that is
 //!    in sync. [`choose`](mod@choose) has the full order.
 //! 6. **The successor has no room.** A rolling update may go first meanwhile. See [`Progress::Stalled`].
@@ -98,7 +100,7 @@ pub(super) fn advance(
                 steps::add_learner(effective, membership, name, new)
             })
         }
-        Change::Replace { failed, successor } => {
+        Change::RemoveOnceSuccessorHasRoom { failed, successor } => {
             let obstacle = safety::against_removing(membership, failed.member);
             with_room(effective, membership, successor, obstacle, |_| {
                 steps::remove_failed(membership, failed)
@@ -109,7 +111,7 @@ pub(super) fn advance(
             let is_rejected = room::rejection(membership.observed, &learner.name).is_some();
             if is_rejected { Progress::Stalled(plan) } else { Progress::Active(plan) }
         }
-        Change::RemoveFailed(failed) => Progress::Active(steps::remove_failed(membership, failed)),
+        Change::RemoveAtOnce(failed) => Progress::Active(steps::remove_failed(membership, failed)),
         Change::Remove { members, reason, operation } => {
             Progress::Active(steps::remove_gracefully(membership, members, reason.clone(), *operation))
         }
@@ -150,7 +152,7 @@ fn with_room(
 pub(super) fn leaving_voters(effective: &EffectiveSpec, membership: &Membership<'_>) -> BTreeSet<MemberName> {
     let members = match choose(effective, membership) {
         Some(Change::Remove { members, .. }) => members,
-        Some(Change::RemoveFailed(failed)) if failed.may_have_clients() => vec![failed.member.name.clone()],
+        Some(Change::RemoveAtOnce(failed)) if failed.may_have_clients() => vec![failed.member.name.clone()],
         _ => Vec::new(),
     };
     let first = members.first().and_then(|name| membership.member(name));
@@ -160,7 +162,7 @@ pub(super) fn leaving_voters(effective: &EffectiveSpec, membership: &Membership<
     members.into_iter().filter(|name| steps::ready_voter_pod(membership, name).is_some()).collect()
 }
 
-/// Returns the members that have failed or are moving. Their PVCs are quarantined when they are removed.
+/// Returns the members that have failed or are moving. Their PVCs get the quarantine annotation at once.
 pub(super) fn replaced_members(
     effective: &EffectiveSpec,
     membership: &Membership<'_>,

@@ -43,7 +43,7 @@ pub(super) enum Room {
     Found(MemberName),
     /// The search is making progress.
     Pending(Plan),
-    /// Kubernetes rejects the Pod or the PVC, or has not placed them in the usual time.
+    /// Kubernetes rejects the Pod or the PVC, or the Pod has been pending for longer than [`health::slow_start`] allows.
     Missing(Plan),
 }
 

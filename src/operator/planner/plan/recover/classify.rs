@@ -401,7 +401,7 @@ fn classify_by_evidence<'a>(observed: &'a Observed, name: &MemberName, id: &str)
     if observed.lost_node_of(volume).is_some() {
         return Fate::NodeGone;
     }
-    if member.is_volume_being_deleted() {
+    if member.has_terminating_pvc_and_no_pod() {
         return Fate::Lost;
     }
     match member.pod.as_ref().map(|pod| &pod.state) {
