@@ -45,7 +45,7 @@ pub struct PasswordSecretRef {
 
     /// Key of the password, which must be 1 to 72 bytes of UTF-8. Defaults to `password`.
     #[serde(default = "default_password_key")]
-    #[schemars(length(min = 1, max = 253))]
+    #[schemars(length(min = 1, max = 253), transform = without_default)]
     pub key: String,
 }
 
@@ -54,6 +54,11 @@ impl PasswordSecretRef {
     pub fn new(name: String) -> Self {
         Self { name, key: default_password_key() }
     }
+}
+
+/// Argo CD compares a list as a whole, so a default that the API server adds to an item is a permanent difference.
+fn without_default(schema: &mut schemars::Schema) {
+    schema.remove("default");
 }
 
 fn default_password_key() -> String {
@@ -67,7 +72,7 @@ fn default_password_key() -> String {
     .message("spec.auth.users lists root, which always exists: remove it, and use spec.auth.rootPasswordSecretRef to set its password"))]
 #[x_kube(validation = Rule::new("has(self.passwordSecretRef) || self.name.matches('^[a-z0-9]+((-+|[.])[a-z0-9]+)*$') && !self.name.endsWith('-tls')")
     .message(Message::Expression("'spec.auth.users lists %s, which becomes part of a Secret name: use lowercase letters, digits, dashes and dots without the suffix -tls, or set passwordSecretRef'.format([self.name])".into())))]
-#[x_kube(validation = Rule::new("self.authentication == 'Password' || !has(self.passwordSecretRef)")
+#[x_kube(validation = Rule::new("!has(self.authentication) || self.authentication == 'Password' || !has(self.passwordSecretRef)")
     .message(Message::Expression("'spec.auth.users gives the Certificate user %s a passwordSecretRef: remove it, or set authentication to Password'.format([self.name])".into())))]
 pub struct AuthUser {
     /// Name of the user. Unless `passwordSecretRef` is set, it may contain only lowercase letters, digits,
@@ -84,6 +89,7 @@ pub struct AuthUser {
     /// name of a client certificate. The certificate is issued into the Secret `NAME-user-USER-tls`, unless
     /// `spec.tls.secrets` is set.
     #[serde(default)]
+    #[schemars(transform = without_default)]
     pub authentication: AuthMethod,
 
     /// Secret with the password. Defaults to a generated password in the Secret `NAME-user-USER`.

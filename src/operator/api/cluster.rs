@@ -56,8 +56,8 @@ pub const NAME_CHARACTERS_MAX: usize = 40;
     validation = Rule::new("!has(self.spec.featureLevel) || self.spec.featureLevel > 1 || !has(self.spec.bootstrap.migrate) || !(has(self.spec.bootstrap.migrate.forward) && self.spec.bootstrap.migrate.forward || has(self.spec.bootstrap.migrate.fence) && self.spec.bootstrap.migrate.fence || has(self.spec.bootstrap.migrate.standby) && self.spec.bootstrap.migrate.standby)")
         .message("spec.featureLevel is below 2: spec.bootstrap.migrate.forward, fence and standby need level 2; remove the field")
         .reason(Reason::FieldValueInvalid),
-    validation = Rule::new("!has(self.spec.auth) || !has(self.spec.auth.users) || has(self.spec.tls) && self.spec.tls.requireClientCertificate || self.spec.auth.users.all(user, user.authentication == 'Password')")
-        .message(Message::Expression("'spec.auth.users lists the Certificate user %s: set spec.tls, with requireClientCertificate true'.format([self.spec.auth.users.filter(user, user.authentication != 'Password')[0].name])".into()))
+    validation = Rule::new("!has(self.spec.auth) || !has(self.spec.auth.users) || has(self.spec.tls) && self.spec.tls.requireClientCertificate || self.spec.auth.users.all(user, !has(user.authentication) || user.authentication == 'Password')")
+        .message(Message::Expression("'spec.auth.users lists the Certificate user %s: set spec.tls, with requireClientCertificate true'.format([self.spec.auth.users.filter(user, has(user.authentication) && user.authentication != 'Password')[0].name])".into()))
         .reason(Reason::FieldValueInvalid),
     validation = Rule::new("!has(self.spec.tenants) || has(self.spec.auth)")
         .message("spec.tenants needs spec.auth, because a tenant is a role: set auth: {}, or remove spec.tenants")

@@ -340,6 +340,12 @@ pub enum ConditionReason {
     NewerBackupExists,
     /// A new cluster does not start empty, because the store of its schedule has a history that is not acknowledged.
     BackupsExist,
+    /// A new cluster does not start empty, because the PVC of the etcd that it replaces still exists.
+    PredecessorHasData,
+    /// Clients were sent to a cluster whose migration has not been promoted, so their writes are refused.
+    CutOverBeforePromotion,
+    /// The members are a standby that was never promoted, and the spec has no restore or migration to continue.
+    StandbyAbandoned,
     /// A new cluster does not start empty, because a backup store cannot be read or lacks the selected data.
     StoreUnreadable,
     /// The retained volumes were restored from another point than `spec.bootstrap.restore` selects.

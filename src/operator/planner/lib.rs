@@ -34,6 +34,7 @@ pub mod tenants;
 pub mod plan;
 pub mod import;
 pub mod in_place;
+pub mod retired;
 mod placement;
 pub mod space;
 pub mod report;

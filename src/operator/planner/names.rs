@@ -84,6 +84,12 @@ pub const REPLACE: &str = "kvorum.dev/replace";
 /// The annotation of the resource whose new value restarts every member once. A Pod has the value that it was created for.
 pub const RESTART: &str = "kvorum.dev/restart";
 
+/// The annotation that names a PVC of the etcd that a cluster replaces. The cluster does not start empty while it exists.
+pub const PREDECESSOR_CLAIM: &str = "kvorum.dev/predecessor-claim";
+
+/// The annotation with which a chart says that it has pointed the clients of a migration at the cluster.
+pub const CUT_OVER: &str = "kvorum.dev/cut-over";
+
 /// The annotation of the resource that confirms a recovery. Its value is the plan's ID.
 pub const CONFIRM_RECOVERY: &str = "kvorum.dev/confirm-recovery";
 

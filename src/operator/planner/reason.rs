@@ -121,6 +121,8 @@ pub enum Reason {
     VotersGoFirst { member: MemberName },
     /// The Pod or the PVC of a member that was never added is not needed, or cannot be used.
     ReservationUnused { member: MemberName },
+    /// Another program has created a Pod on a retired volume.
+    VolumeRetired { member: MemberName },
     /// The Pod of a failed member may hold the capacity that its successor lacks.
     SuccessorNeedsRoom { member: MemberName, successor: MemberName },
     /// A learner that never started has no node or no volume.
@@ -408,6 +410,9 @@ impl fmt::Display for Reason {
                 write!(f, "{member} is not a member yet, and must not take the room of a voter")
             }
             Self::ReservationUnused { member } => write!(f, "{member} was never added and is not needed now"),
+            Self::VolumeRetired { member } => {
+                write!(f, "the volume of {member} is retired, and must not serve again")
+            }
             Self::SuccessorNeedsRoom { member, successor } => {
                 write!(f, "{member} has failed, and its Pod may hold the room that {successor} needs")
             }

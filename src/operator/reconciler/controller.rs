@@ -240,7 +240,8 @@ fn reconciles(
     let helpers = watch(server.api::<Pod>(namespace), Some(HELPER_LABEL.to_owned())).touched_objects();
     let controller =
         Controller::for_stream(clusters.predicate_filter(changed, PredicateConfig::default()), store)
-            .owns_stream(changes(server, namespace, news::of_pod))
+            // A Pod that another program has created has no owner.
+            .watches_stream(changes(server, namespace, news::of_pod), cluster_of)
             .owns_stream(changes(server, namespace, Service::resource_version))
             .owns_stream(changes(server, namespace, news::of_budget))
             .watches_stream(changes(server, namespace, news::of_claim), cluster_of)

@@ -47,8 +47,12 @@ const CLUSTER_WAITING: &str = "ClusterWaiting";
 pub const CLUSTER_HIBERNATED: &str = "ClusterHibernated";
 
 /// The reasons of a cluster that make its schedule report [`CLUSTER_WAITING`].
-const WAITING_REASONS: [ConditionReason; 3] =
-    [ConditionReason::BackupsExist, ConditionReason::StoreUnreadable, ConditionReason::RestorePointDiffers];
+const WAITING_REASONS: [ConditionReason; 4] = [
+    ConditionReason::BackupsExist,
+    ConditionReason::PredecessorHasData,
+    ConditionReason::StoreUnreadable,
+    ConditionReason::RestorePointDiffers,
+];
 
 /// Returns the store's URL as seen from a Pod.
 pub fn store_url(store: &BackupStore) -> String {

@@ -122,6 +122,7 @@ fn in_place_command(observed: &Observed, restore: &RestoreBootstrap) -> Option<S
         (None, None) => format!("{} --to-time={}", schedule?, time?),
     };
     flags.extend(restore.history.as_ref().map(|id| format!(" --history={id}")));
+    flags += observed.role_flag();
     Some(or_run(observed, &format!("kvorum restore {} --in-place {flags}", observed.cluster.name)))
 }
 

@@ -7,7 +7,7 @@ use super::command::transfer;
 use super::point::point_of;
 use crate::arguments::names;
 use crate::observed::import::{JobKind, StandbyPhase};
-use crate::observed::{Observed, RestoreRecord};
+use crate::observed::{Member, Observed, RestoreRecord};
 
 /// Returns the record of an initial member's volume.
 pub(crate) fn for_new_cluster(observed: &Observed) -> RestoreRecord {
@@ -55,4 +55,17 @@ pub(super) fn is_unused_standby(observed: &Observed) -> bool {
     (observed.import.is_waiting || is_interrupted)
         && !observed.spec.bootstrap.imports_data()
         && !names(&observed.spec, &["kvorum-standby"])
+}
+
+/// Returns whether the leader is a standby that nothing will promote, for example after an interrupted migration whose
+/// section was removed. The operator handles volumes that wait for a restore itself.
+pub(crate) fn is_abandoned_standby(observed: &Observed) -> bool {
+    let is_standby_leader = |member: &Member| {
+        member.running().is_some_and(|status| status.leader == Some(status.member))
+            && member.state.value().is_some_and(|state| state.is_standby)
+    };
+    observed.members.values().any(is_standby_leader)
+        && !observed.spec.bootstrap.imports_data()
+        && !names(&observed.spec, &["kvorum-standby"])
+        && !for_members(observed).is_pending
 }

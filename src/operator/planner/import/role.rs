@@ -3,7 +3,7 @@
 //! Neither a schedule nor a store shows that: a rehearsal in another namespace has the same manifests, and a staging
 //! cluster is refreshed in place from production's backups. So each backup records the namespace and name that wrote
 //! it, and `kvorumctl` compares those of the history that it chooses. Older backups record none. They are the cluster's
-//! own only in a restore in place, and if they have the ID of the cluster that it replaces.
+//! own only in a restore in place, and if they have the ID of the cluster that it replaces, unless that is a copy.
 
 use kvorum_api::{KvorumClusterSpec, RestoreRole};
 
@@ -21,7 +21,10 @@ pub fn succeeded(observed: &Observed, spec: &KvorumClusterSpec) -> Option<String
         return None;
     }
     let mut identities = vec![owner(&observed.cluster.namespace, &observed.cluster.name)];
-    let replaced = observed.current_restore().and_then(|current| current.replaced.as_ref());
-    identities.extend(replaced.and_then(|replaced| replaced.cluster_id.clone()));
+    // Copied volumes have the cluster ID of their original.
+    if observed.copied_from().is_none() {
+        let replaced = observed.current_restore().and_then(|current| current.replaced.as_ref());
+        identities.extend(replaced.and_then(|replaced| replaced.cluster_id.clone()));
+    }
     Some(identities.join(","))
 }

@@ -709,3 +709,21 @@ fn a_used_source_can_be_removed_and_added_again() {
     assert!(!edit(observed, "{restore: {directory: /b}}"));
     assert!(edit(observed, "{migrate: {endpoints: ['http://etcd:2379']}}"));
 }
+
+#[test]
+fn a_cut_over_before_the_promotion_is_degraded() {
+    let mut observed = following();
+    let mut degraded = |is_cut_over| {
+        observed.is_cut_over = is_cut_over;
+        reconcile(&mut observed);
+        observed
+            .memory()
+            .conditions
+            .if_true(kvorum_api::ConditionType::Degraded)
+            .map(|degraded| degraded.reason)
+    };
+    assert_eq!(
+        [false, true, false].map(&mut degraded),
+        [None, Some(ConditionReason::CutOverBeforePromotion), None]
+    );
+}

@@ -196,6 +196,15 @@ fn a_restore_in_place_succeeds_the_cluster_id_that_it_replaces() {
 }
 
 #[test]
+fn a_copy_does_not_succeed_the_cluster_id_of_its_original() {
+    let mut cluster = Cluster::restoring();
+    let (_, volume) = cluster.0.volumes_mut().next().unwrap();
+    volume.annotations.as_mut().unwrap().origin = Some("original/db".to_owned());
+    let succeeded = crate::import::role::succeeded(&view(cluster.0.clone()), &cluster.0.spec);
+    assert_eq!(succeeded.as_deref(), Some("prod/db"));
+}
+
+#[test]
 fn a_confirmation_does_not_wait_for_a_paused_cluster_or_a_stuck_job() {
     let mut paused = Cluster::requested();
     paused.0.spec.paused = true;

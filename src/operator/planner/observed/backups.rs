@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use kvorum_api::BackupStore;
 
-use super::Identity;
+use super::Observed;
 
 /// The newest backup or archived revision. It is read only while the cluster has no quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,12 +34,25 @@ pub enum BackupSource {
 
 impl BackupSource {
     /// Returns the command that restores its latest point in place.
-    pub(crate) fn restore_command(&self, cluster: &Identity) -> String {
+    pub(crate) fn restore_command(&self, observed: &Observed) -> String {
         let source = match self {
             Self::Archive { schedule } => format!("--schedule={schedule}"),
             Self::Backup { name } => format!("--backup={name}"),
         };
-        format!("kubectl kvorum restore {} --in-place {source} -n {}", cluster.name, cluster.namespace)
+        let cluster = &observed.cluster;
+        format!(
+            "kubectl kvorum restore {} --in-place {source}{} -n {}",
+            cluster.name,
+            observed.role_flag(),
+            cluster.namespace
+        )
+    }
+}
+
+impl Observed {
+    /// Returns the flag with which an advised restore keeps a copy from replacing its original.
+    pub(crate) fn role_flag(&self) -> &'static str {
+        if self.copied_from().is_some() { " --copy" } else { "" }
     }
 }
 

@@ -34,13 +34,28 @@ impl Observed {
             .filter(|annotations| annotations.token.is_none())?
             .origin
             .as_deref()?;
-        let (place, persistent_volume) =
-            origin.split_once(" on ").map_or((origin, None), |(at, on)| (at, Some(on)));
-        let is_here = place.split_once('/') == Some((&self.cluster.namespace, &self.cluster.name))
+        let persistent_volume = origin.split_once(" on ").map(|(_, name)| name);
+        let is_here = self.is_here(origin)
             && persistent_volume
                 .zip(volume.persistent_volume.as_deref())
                 .is_none_or(|(recorded, actual)| recorded == actual);
         (!is_here).then_some(origin)
+    }
+
+    /// Returns where the cluster was once copied from. That outlasts a recovery and a restore in place, so that a copy
+    /// never declares itself the replacement of its original.
+    pub(crate) fn copied_from(&self) -> Option<&str> {
+        let replaced = self.replaced_volumes.values().filter_map(|volume| volume.annotations.as_ref());
+        self.active_annotations().chain(replaced).find_map(|annotations| {
+            let origin = annotations.origin.as_deref().filter(|origin| !self.is_here(origin));
+            annotations.copied_from.as_deref().or(origin.filter(|origin| *origin != UNKNOWN_ORIGIN))
+        })
+    }
+
+    /// Returns whether an origin has this cluster's namespace and name.
+    fn is_here(&self, origin: &str) -> bool {
+        let place = origin.split_once(" on ").map_or(origin, |(place, _)| place);
+        place.split_once('/') == Some((&self.cluster.namespace, &self.cluster.name))
     }
 
     /// Returns where the cluster was copied from, if all volumes of its latest epoch are copies.

@@ -96,6 +96,11 @@ pub struct Observed {
     pub replace_annotation: Option<String>,
     /// The value of the annotation [`crate::names::RESTART`].
     pub restart: Option<String>,
+    /// The PVC that the annotation [`crate::names::PREDECESSOR_CLAIM`] names, if it exists. It is read only until the
+    /// bootstrap grants are issued.
+    pub predecessor_claim: Option<String>,
+    /// Whether the annotation [`crate::names::CUT_OVER`] is `true`.
+    pub is_cut_over: bool,
     /// The state of discovery during bootstrap.
     pub registry: Registry,
     /// The user's confirmations.
@@ -201,6 +206,8 @@ impl Observed {
             links: Default::default(),
             measured: Default::default(),
             restart: None,
+            predecessor_claim: None,
+            is_cut_over: false,
             import: Default::default(),
             compared: Default::default(),
             tls: Default::default(),
@@ -413,7 +420,14 @@ impl Observed {
         if self.copy_origin().is_some() {
             return None;
         }
-        let statuses = || self.running().map(|(_, status)| status);
+        // If two clusters respond, only the one that the status names counts.
+        let named = self.memory().cluster_id.and_then(|id| id.parse().ok());
+        let named = named.filter(|id| self.running().any(|(_, status)| status.cluster == *id));
+        let statuses = || {
+            self.running()
+                .map(|(_, status)| status)
+                .filter(|status| named.is_none_or(|id| status.cluster == id))
+        };
         let healthy = || statuses().filter(|status| status.healthy && status.list.is_some());
         healthy().find(|status| status.leader == Some(status.member)).or_else(|| healthy().next())
     }

@@ -20,6 +20,8 @@ pub struct MemberState {
     pub guard: Option<Guard>,
     /// `None` unless it has also returned its status.
     pub space: Option<MemberSpace>,
+    /// It is a standby that has not been promoted, so it refuses writes.
+    pub is_standby: bool,
     /// It has confirmed the operator's credential.
     pub accepts_operator: bool,
     /// It refuses clients unless auth is enabled.

@@ -156,6 +156,9 @@ pub struct VolumeAnnotations {
     /// platform record none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<String>,
+    /// The origin of the volumes that this cluster began with, if they were copies. Every later volume inherits it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copied_from: Option<String>,
     /// Where its data came from.
     #[serde(default, skip_serializing_if = "RestoreRecord::is_empty")]
     pub restore: RestoreRecord,
@@ -205,6 +208,7 @@ impl VolumeAnnotations {
             tls: TlsMode::default(),
             protections: observed.protections_to_record(),
             origin: None,
+            copied_from: observed.copied_from().map(str::to_owned),
             restore: observed.recorded_restore(),
         }
     }

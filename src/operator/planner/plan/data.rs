@@ -13,6 +13,7 @@ use crate::advice::Advice;
 use crate::backup::whole_seconds;
 use crate::import::point;
 use crate::import::stores::{Clearance, Purpose, clearance, purpose};
+use crate::names::PREDECESSOR_CLAIM;
 use crate::observed::{Member, Observed, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
@@ -43,6 +44,11 @@ pub(super) fn hold_empty_start(observed: &Observed, reason: Reason) -> Option<Pl
     if observed.spec.bootstrap.imports_data() {
         return None;
     }
+    if let Some(claim) = &observed.predecessor_claim
+        && !observed.has_granted()
+    {
+        return Some(refuse_beside(claim));
+    }
     match clearance(observed)? {
         Clearance::Empty => None,
         Clearance::Reading | Clearance::Restore => Some(wait_for_stores(reason)),
@@ -53,6 +59,20 @@ pub(super) fn hold_empty_start(observed: &Observed, reason: Reason) -> Option<Pl
             Some(poll_slowly(wait(reason, Some(advice.into()), Some(OperationKind::Form), None)))
         }
     }
+}
+
+/// A chart that Argo CD renders cannot see the PVC itself.
+fn refuse_beside(claim: &str) -> Plan {
+    let detail = format!(
+        "PVC {claim} holds the data of the etcd that this cluster replaces, so it does not start empty"
+    );
+    let message = format!(
+        "to copy the data, bring that etcd back, delete this KvorumCluster and set the chart's migration.enabled; to \
+         start empty, set migration.ignoreSource, which removes the annotation {PREDECESSOR_CLAIM}"
+    );
+    let advice = Advice::Reported { action: NextAction::RestoreOrStartEmpty, message };
+    let reason = Reason::EmptyStartRefused { reason: ConditionReason::PredecessorHasData, detail };
+    poll_slowly(wait(reason, Some(advice.into()), Some(OperationKind::Form), None))
 }
 
 fn wait_for_stores(reason: Reason) -> Plan {

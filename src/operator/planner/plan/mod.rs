@@ -39,6 +39,7 @@ mod rollout;
 mod rules;
 mod safety;
 mod steady;
+mod strays;
 mod tls;
 mod update;
 
@@ -106,7 +107,8 @@ impl<'a> Cluster<'a> {
         Decide(|c| deletion::plan(c.spec, c.observed)),
         Decide(|c| omission::plan(c.observed)),
         Decide(|c| c.spec.paused.then(|| idle(Reason::Paused))),
-        // Members must stop if they run on another cluster's copied volumes, or if a restore replaces their data.
+        // Members must stop if they run on retired or copied volumes, or if a restore replaces their data.
+        CleanUp(|c| strays::plan(c.observed)),
         Decide(|c| copy::stop_members(c.observed)),
         Decide(|c| in_place::plan(c.observed)),
         // Hold back a step that would harm a volume that Velero is filling, or that bad certificates have provoked.

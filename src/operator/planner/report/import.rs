@@ -11,7 +11,8 @@ use kvorum_api::{
 use crate::condition::{Event, Verdict};
 use crate::import::stores::{self, Clearance};
 use crate::import::{Decision, record};
-use crate::observed::Observed;
+use crate::names::CLUSTER_LABEL;
+use crate::observed::{Identity, Observed};
 
 /// Returns `status.restore` and `status.migration`.
 pub(super) fn status(
@@ -48,17 +49,29 @@ pub(super) fn adjust(
     kind: ConditionType,
     verdict: Verdict,
 ) -> Verdict {
-    let abandoned = match kind {
+    let unusable = match kind {
         ConditionType::Ready | ConditionType::Available => Some(False),
         ConditionType::Degraded => Some(True),
         _ => None,
     };
     if observed.is_abandoned()
-        && let Some(status) = abandoned
+        && let Some(status) = unusable
     {
         let message = "an emergency return has made the source the primary, so this cluster refuses clients; back it \
              up if you need its last writes, and delete it; to undo that, run the step Finish with step.reclaim";
         return Verdict::new(status, ConditionReason::Abandoned, message);
+    }
+    if let Some(status) = unusable
+        && record::is_abandoned_standby(observed)
+    {
+        return Verdict::new(status, ConditionReason::StandbyAbandoned, describe_abandoned_standby(observed));
+    }
+    let is_early =
+        observed.is_cut_over && observed.spec.bootstrap.migrate.is_some() && observed.awaits_import();
+    if kind == ConditionType::Degraded && !verdict.is_true() && is_early && !observed.is_forwarding() {
+        let message = "clients are sent to this cluster, but it refuses writes until its migration is promoted; set the \
+             chart's migration.cutOver to false until then";
+        return Verdict::new(True, ConditionReason::CutOverBeforePromotion, message);
     }
     let is_unused = import.is_none() && record::for_members(observed).is_pending;
     if is_unused && matches!(kind, ConditionType::Ready | ConditionType::Available) && verdict.is_true() {
@@ -88,6 +101,15 @@ pub(super) fn adjust(
         _ => return verdict,
     };
     Verdict::new(status, reason, message)
+}
+
+fn describe_abandoned_standby(observed: &Observed) -> String {
+    let Identity { name, namespace, .. } = &observed.cluster;
+    format!(
+        "the members are an unpromoted standby and refuse writes, but the spec has no restore or migration. To continue \
+         it, delete the KvorumCluster, keep its PVCs, and create it with that section of spec.bootstrap again. To start \
+         empty, also run `kubectl delete pvc -n {namespace} -l {CLUSTER_LABEL}={name}`"
+    )
 }
 
 /// Names the import instead of `Unavailable` while the members have a quorum. A bootstrap that waits because backups

@@ -362,6 +362,7 @@ fn phase(conditions: &[kvorum_api::Condition], outcome: Outcome<'_>) -> Phase {
         (_, Some(OperationKind::Hibernate | OperationKind::Wake)) => Phase::Changing,
         (Reason::ForeignDisks { .. } | Reason::SplitIdentity { .. }, _) => Phase::Refused,
         (Reason::ProtectionOmitted { .. }, _) => Phase::Refused,
+        (Reason::EmptyStartRefused { reason: ConditionReason::PredecessorHasData, .. }, _) => Phase::Refused,
         (Reason::FoundingRefused { .. } | Reason::FoundingDiskLost { .. }, _) => Phase::Refused,
         (_, Some(OperationKind::Form)) => Phase::Forming,
         _ if is(ConditionType::Available, ConditionStatus::Unknown) => Phase::Pending,

@@ -90,6 +90,8 @@ fn action_for(reason: ConditionReason) -> Option<NextAction> {
         | R::DiskNearlyFull
         | R::MemoryNearlyFull
         | R::StorageLimitReached => NextAction::FreeSpace,
+        R::StandbyAbandoned => NextAction::KeepOrDiscardVolumes,
+        R::CutOverBeforePromotion => NextAction::FixSpec,
         R::CompactionDisabled => NextAction::EnableCompaction,
         R::SourceCorrupt
         | R::SourceDenied

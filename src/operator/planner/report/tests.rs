@@ -1,6 +1,7 @@
 //! The status and the events for a cluster in various states.
 
 mod copy;
+mod restored_objects;
 mod data;
 mod diagnosis;
 mod network;
@@ -93,6 +94,7 @@ pub(crate) fn look(silent: &[u32]) -> Observed {
         protections: Default::default(),
         tls: Default::default(),
         origin: None,
+        copied_from: None,
         restore: Default::default(),
     };
     let member = |name: &MemberName| Member {

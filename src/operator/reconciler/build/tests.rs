@@ -48,6 +48,7 @@ fn start_options(
 fn annotations() -> VolumeAnnotations {
     VolumeAnnotations {
         origin: None,
+        copied_from: None,
         owner: "0f8c".into(),
         cluster_id: Some(ClusterId(0xcafe)),
         member_id: Some(MemberId(0xbeef)),

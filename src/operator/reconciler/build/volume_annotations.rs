@@ -20,6 +20,7 @@ const QUARANTINED: &str = "kvorum.dev/quarantined";
 const TLS: &str = "kvorum.dev/tls";
 const PROTECTIONS: &str = "kvorum.dev/protections";
 const ORIGIN: &str = "kvorum.dev/origin";
+const COPIED_FROM: &str = "kvorum.dev/copied-from";
 const RESTORE_POINT: &str = "kvorum.dev/restore-point";
 const AWAITS_RESTORE: &str = "kvorum.dev/awaits-restore";
 const RETIRED: &str = "kvorum.dev/retired";
@@ -58,6 +59,7 @@ pub fn every_annotation_of(annotations: &VolumeAnnotations) -> BTreeMap<&'static
         (TLS, format_tls(annotations)),
         (PROTECTIONS, (!sections.is_empty()).then(|| sections.join(","))),
         (ORIGIN, annotations.origin.clone()),
+        (COPIED_FROM, annotations.copied_from.clone()),
         (RESTORE_POINT, annotations.restore.point.clone()),
         (AWAITS_RESTORE, annotations.restore.is_pending.then(|| "true".to_owned())),
         (RETIRED, annotations.retired.then(|| "true".to_owned())),
@@ -97,6 +99,7 @@ pub fn parse_annotations(
         tls,
         protections: Protections { sections: sections.unwrap_or_default(), ..protections },
         origin: annotations.get(ORIGIN).cloned(),
+        copied_from: annotations.get(COPIED_FROM).cloned(),
         restore: RestoreRecord {
             point: annotations.get(RESTORE_POINT).cloned(),
             is_pending: read(annotations, AWAITS_RESTORE, "true, or absent", parse_true)?.unwrap_or_default(),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_client::{Link, MemberState, Membership, Observation, ServerState};
+use kvorum_client::{Link, MemberState, Membership, Observation, ServerState, StandbyPhase};
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::MemberId;
 use kvorum_core::verdict::{Cause, Verdict};
@@ -61,6 +61,7 @@ pub(super) fn member_state(state: &MemberState) -> observed::MemberState {
         verdict: classify(state),
         blocked: state.blocked.clone(),
         is_running: matches!(state.state, ServerState::Voter | ServerState::Learner),
+        is_standby: state.standby.as_ref().is_some_and(|standby| standby.phase != StandbyPhase::Promoted),
         repair: Repair {
             damage: Some(repair.damage).filter(|damage| !damage.is_empty()),
             stalled_for: Duration::from_secs(repair.stalled_seconds),

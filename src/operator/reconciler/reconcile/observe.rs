@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kvorum_planner::names::MemberName;
 use kvorum_planner::observed::{Observed, Registry};
-use kvorum_planner::{in_place, protection};
+use kvorum_planner::{in_place, protection, retired};
 use kvorum_proto::etcdserverpb::AuthStatusResponse;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -45,8 +45,9 @@ impl<P: Platform> Observer<'_, P> {
     ) -> Result<Box<Observation<P::Found>>, PlatformError> {
         let (platform, members) = (self.auth.platform, self.auth.members);
         let (observed, found) = Box::pin(platform.observe()).await?;
-        let mut observed =
-            with_https(protection::view(kvorum_planner::import::view(in_place::view(observed))));
+        let mut observed = with_https(protection::view(kvorum_planner::import::view(retired::view(
+            in_place::view(observed),
+        ))));
         members.set_tls(self.certificates.connector(platform, &observed).await);
         self.auth.load_credential(&observed).await;
         self.notify_if_slow(members.probe(&mut observed)).await;

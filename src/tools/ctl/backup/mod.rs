@@ -27,7 +27,10 @@ pub(super) async fn save(session: Session) -> Result<(), Failure> {
         let (store, warning) = options::store_for_writing(flags)?;
         output::warn(warning.as_slice());
         let store = if request.adopt { store.open()? } else { store.create()? };
-        crate::first_contact::wait(session).await;
+        // An adoption reads only the store, and its cluster may not exist yet.
+        if !request.adopt {
+            crate::first_contact::wait(session).await;
+        }
         let mut saved = kvorum_backup::save(&client, &store, request, &progress()).await?;
         saved.result.prune_error = ambiguity.or(saved.result.prune_error);
         output::warn(&saved.warnings);

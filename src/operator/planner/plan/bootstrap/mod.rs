@@ -293,6 +293,7 @@ fn start_options(
             tls: effective.settings.tls().mode,
             protections: observed.protections_to_record(),
             origin: observed.own_origin(None),
+            copied_from: observed.copied_from().map(str::to_owned),
             restore,
         },
     }

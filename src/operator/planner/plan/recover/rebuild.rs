@@ -122,6 +122,7 @@ fn start_options(
         protections: observed.protections_to_record(),
         // A copy stays one if it refuses the token.
         origin: previous.and_then(|annotations| annotations.origin.clone()),
+        copied_from: observed.copied_from().map(str::to_owned),
         restore: previous.map(|annotations| annotations.restore.clone()).unwrap_or_default(),
     };
     let initial_cluster =

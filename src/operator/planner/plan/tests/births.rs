@@ -524,3 +524,24 @@ fn an_initial_member_whose_volume_is_lost_gets_a_new_one() {
     world.settle();
     world.assert_at_rest();
 }
+
+#[test]
+fn a_cluster_does_not_start_empty_beside_the_pvc_of_its_predecessor() {
+    let mut world = World::new(3);
+    world.predecessor_claim = Some("data-etcd-0".to_owned());
+    world.settle();
+    assert_eq!(
+        (world.status.cluster_id.as_ref(), world.status.phase),
+        (None, Some(kvorum_api::Phase::Refused))
+    );
+    assert_eq!(world.asked(), Some(kvorum_api::NextAction::RestoreOrStartEmpty));
+    let claim = world.predecessor_claim.take();
+    world.settle();
+    world.assert_at_rest();
+
+    // A cluster that has served is never held.
+    world.predecessor_claim = claim;
+    world.lose_pod(&world.name(0));
+    world.settle();
+    world.assert_at_rest();
+}

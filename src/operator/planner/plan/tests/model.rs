@@ -113,6 +113,8 @@ pub(super) struct World {
     pub(super) unreadable: BTreeSet<MemberName>,
     /// The value of the annotation `kvorum.dev/restart`.
     pub(super) restart: Option<String>,
+    /// The PVC of the etcd that the cluster replaces, if it exists.
+    pub(super) predecessor_claim: Option<String>,
     /// The last readable log index of each member in `unfit` whose log is partly readable.
     pub(super) readable: BTreeMap<MemberName, u64>,
     /// A Pod with these settings never serves. By default, it fails repeatedly.
@@ -258,6 +260,7 @@ impl World {
             volume_faults: BTreeMap::new(),
             unreadable: BTreeSet::new(),
             restart: None,
+            predecessor_claim: None,
             readable: BTreeMap::new(),
             broken: None,
             hangs: false,

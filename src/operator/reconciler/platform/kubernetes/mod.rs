@@ -211,6 +211,9 @@ impl Platform for Kubernetes {
         observed.topology = self.server.nodes.topology(self.server.client(), &observed);
         (observed.backups, observed.schedules) = self.read_backups(&found.cluster, &observed).await;
         Box::pin(self.add_origins(&mut observed)).await?;
+        if observed.awaits_grants() {
+            observed.predecessor_claim = Box::pin(self.predecessor_claim(&found.cluster)).await?;
+        }
         Ok((observed, found))
     }
 

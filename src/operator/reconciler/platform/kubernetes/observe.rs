@@ -5,8 +5,8 @@ use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pers
 use kube::ResourceExt;
 use kube::core::ObjectMeta;
 use kvorum_planner::names::{
-    CLIENT_PORT, CONFIRM, CONFIRM_EMPTY, CONFIRM_RECOVERY, DISCOVERY_PORT, MemberName, REPLACE, RESTART,
-    discovery_name,
+    CLIENT_PORT, CONFIRM, CONFIRM_EMPTY, CONFIRM_RECOVERY, CUT_OVER, DISCOVERY_PORT, MemberName, REPLACE,
+    RESTART, discovery_name,
 };
 use kvorum_planner::observed::{
     Claim, Confirmed, Growth, Identity, Member, MemberPod, Observed, PodState, Registry, Service, Volume,
@@ -53,6 +53,7 @@ pub(super) fn observed(found: &Found) -> Result<Observed, PlatformError> {
         declared_storage: found.declared_storage,
         replace_annotation: cluster.annotations().get(REPLACE).map(|member| member.trim().to_owned()),
         restart: restart_value(&cluster.metadata).cloned(),
+        is_cut_over: cluster.annotations().get(CUT_OVER).is_some_and(|value| value == "true"),
         registry: registry(found),
         confirmed: Confirmed {
             plan: cluster.annotations().get(CONFIRM_RECOVERY).map(|plan| plan.trim().to_owned()),

@@ -8,7 +8,7 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt;
 use kube::api::ListParams;
 use kvorum_api::KvorumCluster;
-use kvorum_planner::names::{CLUSTER_LABEL, MemberName, discovery_name};
+use kvorum_planner::names::{CLUSTER_LABEL, MemberName, PREDECESSOR_CLAIM, discovery_name};
 use kvorum_planner::observed::DeclaredStorage;
 use kvorum_planner::space;
 
@@ -115,6 +115,21 @@ impl Kubernetes {
         let unlabeled = ListParams::default().labels(&format!("!{CLUSTER_LABEL}"));
         let claims = self.api().list(&unlabeled).await.map_err(|error| failed("list PVCs", error))?;
         Ok(self.by_member(claims.into_iter().filter(volumes::may_hold_member).collect()))
+    }
+
+    /// Returns the name of the PVC that [`PREDECESSOR_CLAIM`] names, unless it is missing or terminating.
+    pub(super) async fn predecessor_claim(
+        &self,
+        cluster: &KvorumCluster,
+    ) -> Result<Option<String>, PlatformError> {
+        let Some(name) = cluster.annotations().get(PREDECESSOR_CLAIM) else { return Ok(None) };
+        let unlabeled = ListParams::default().labels(&format!("!{CLUSTER_LABEL}"));
+        let claims = self.api::<PersistentVolumeClaim>().list_metadata(&unlabeled).await;
+        let claims = claims.map_err(|error| failed("list PVCs", error))?;
+        let exists = claims
+            .iter()
+            .any(|claim| claim.name_any() == *name && claim.metadata.deletion_timestamp.is_none());
+        Ok(exists.then(|| name.clone()))
     }
 
     async fn dependents(&self, freshness: Freshness) -> Result<Dependents, PlatformError> {

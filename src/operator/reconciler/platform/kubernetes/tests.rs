@@ -38,6 +38,7 @@ pub(super) fn member(ordinal: u32) -> MemberName {
 fn annotations() -> VolumeAnnotations {
     VolumeAnnotations {
         origin: None,
+        copied_from: None,
         owner: UID.into(),
         cluster_id: None,
         member_id: None,

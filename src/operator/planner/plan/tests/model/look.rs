@@ -149,6 +149,8 @@ impl World {
             links: (self.leader.is_some() && self.quorate()).then(|| self.links()),
             measured: self.measured(),
             restart: self.restart.clone(),
+            predecessor_claim: self.predecessor_claim.clone(),
+            is_cut_over: false,
             import: Default::default(),
             compared: self.compared.clone(),
             tls: Default::default(),
@@ -163,7 +165,7 @@ impl World {
         self.observe_volumes(&mut observed);
         self.observe_site(&mut observed);
         self.observe_verification(&mut observed);
-        crate::protection::view(observed)
+        crate::protection::view(crate::retired::view(observed))
     }
 
     fn probe_status(&self, name: &MemberName) -> Probe<Response> {

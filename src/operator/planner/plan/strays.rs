@@ -1,0 +1,16 @@
+//! Stops the Pods that another program has created on retired volumes. See [`crate::retired`].
+
+use kvorum_api::OperationKind;
+
+use super::action::act;
+use crate::observed::Observed;
+use crate::reason::Reason;
+use crate::retired::has_stray_pod;
+use crate::step::{Plan, Step};
+
+pub(super) fn plan(observed: &Observed) -> Option<Plan> {
+    let (member, _) =
+        observed.pods().find(|(name, pod)| !pod.state.is_stopping() && has_stray_pod(observed, name))?;
+    let reason = Reason::VolumeRetired { member: member.clone() };
+    Some(act(Step::Stop { member: member.clone() }, reason, OperationKind::Maintain, Some(member)))
+}
