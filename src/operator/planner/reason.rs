@@ -121,6 +121,8 @@ pub enum Reason {
     VotersGoFirst { member: MemberName },
     /// The Pod or the PVC of a member that was never added is not needed, or cannot be used.
     ReservationUnused { member: MemberName },
+    /// The members run without TLS, because their PVCs had outdated annotations.
+    DataRequiresTls,
     /// Another program has created a Pod on a retired volume.
     VolumeRetired { member: MemberName },
     /// The Pod of a failed member may hold the capacity that its successor lacks.
@@ -410,6 +412,9 @@ impl fmt::Display for Reason {
                 write!(f, "{member} is not a member yet, and must not take the room of a voter")
             }
             Self::ReservationUnused { member } => write!(f, "{member} was never added and is not needed now"),
+            Self::DataRequiresTls => {
+                f.write_str("the data requires TLS, but the annotations of its PVCs were outdated")
+            }
             Self::VolumeRetired { member } => {
                 write!(f, "the volume of {member} is retired, and must not serve again")
             }

@@ -62,6 +62,8 @@ pub struct RunningStatus {
     pub feature_level: Option<FeatureLevel>,
     /// The member's own levels, if known.
     pub levels: Option<MemberLevels>,
+    /// Its data lists it at an `https` peer URL. It reports that also without a quorum.
+    pub has_https_peer_url: bool,
     /// The member list from a linearizable read.
     pub list: Option<MemberList>,
 }

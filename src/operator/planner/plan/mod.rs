@@ -103,8 +103,11 @@ struct Quorum<'a> {
 
 impl<'a> Cluster<'a> {
     const ALWAYS: &'a [Rule<Self>] = &[
-        // The user has deleted the resource, dropped a protection from the spec, or paused the operator.
+        // The user has deleted the resource.
         Decide(|c| deletion::plan(c.spec, c.observed)),
+        // Stop the members if they run without the TLS that their data requires.
+        Decide(|c| tls::follow_data(c.observed)),
+        // The user has dropped a protection from the spec, or paused the operator.
         Decide(|c| omission::plan(c.observed)),
         Decide(|c| c.spec.paused.then(|| idle(Reason::Paused))),
         // Members must stop if they run on retired or copied volumes, or if a restore replaces their data.

@@ -1,5 +1,6 @@
 //! Moves peer URLs between `http` and `https`, and holds back steps that are unsafe without valid certificates.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kvorum_api::OperationKind;
@@ -7,14 +8,39 @@ use kvorum_api::OperationKind;
 use super::action::{act, wait};
 use crate::effective::EffectiveSpec;
 use crate::names::with_scheme;
-use crate::observed::Observed;
 use crate::observed::membership::{ListedMember, Membership};
+use crate::observed::{Member, Observed, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
-use crate::tls::{TlsMode, handshake_error, is_https};
+use crate::tls::{TlsMode, handshake_error, is_https, is_record_outdated};
 
 /// Not every fix causes a watch event, for example installing cert-manager.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
+
+/// Corrects the PVCs of members that run without the TLS of their data, and then stops those members. They return with
+/// TLS, unless the spec omits it. The status then names that omission.
+pub(super) fn follow_data(observed: &Observed) -> Option<Plan> {
+    let is_paused_by_user = observed.spec.paused && observed.omitted_protections.is_empty();
+    if is_paused_by_user || !is_record_outdated(observed) {
+        return None;
+    }
+    let outdated = observed
+        .annotations()
+        .filter(|(_, annotations)| annotations.tls.is_off() && observed.is_in_use(annotations));
+    let corrected = outdated.map(|(name, annotations)| {
+        (name.clone(), VolumeAnnotations { tls: TlsMode::Strict, ..annotations.clone() })
+    });
+    let volume_annotations: BTreeMap<_, _> = corrected.collect();
+    let step = if volume_annotations.is_empty() {
+        let is_open = |member: &Member| {
+            !member.is_stopping() && member.pod.as_ref().is_some_and(|pod| pod.settings.tls().mode.is_off())
+        };
+        Step::Hibernate { members: observed.names_of(is_open) }
+    } else {
+        Step::Annotate { volume_annotations }
+    };
+    Some(act(step, Reason::DataRequiresTls, OperationKind::Maintain, None))
+}
 
 /// Updates one peer URL once all members serve both schemes.
 pub(super) fn update_peer_url(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<Plan> {

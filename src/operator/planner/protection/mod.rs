@@ -125,7 +125,12 @@ pub(crate) fn sections_to_publish(observed: &Observed) -> Vec<String> {
         Protection::Auth => observed.spec.auth.is_some() || observed.auth.enabled != Some(false),
         Protection::Tls | Protection::NetworkPolicy => true,
     };
-    observed.protections.iter().filter(is_published).map(|section| section.name().to_owned()).collect()
+    let mut sections: BTreeSet<_> = observed.protections.iter().filter(is_published).copied().collect();
+    // The data overrules an outdated record.
+    if crate::tls::is_record_outdated(observed) {
+        sections.insert(Protection::Tls);
+    }
+    sections.into_iter().map(|section| section.name().to_owned()).collect()
 }
 
 /// Returns the errors of a spec that sets a section and also disables it.

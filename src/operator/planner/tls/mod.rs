@@ -5,7 +5,7 @@
 mod mode;
 
 pub use self::mode::is_in_use;
-pub(crate) use self::mode::{desired, is_https, staged};
+pub(crate) use self::mode::{desired, is_https, is_record_outdated, staged};
 use crate::names::MemberName;
 pub use crate::names::member_secret_name;
 pub use crate::observed::tls::{TlsFault, TlsView};

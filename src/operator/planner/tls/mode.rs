@@ -12,7 +12,7 @@ use kvorum_api::{ConditionType, DefaultTls, KvorumClusterSpec};
 
 use crate::feature::{TLS_LEVEL, cluster_level};
 use crate::observed::membership::{ListedMember, Membership};
-use crate::observed::{Listed, Observed};
+use crate::observed::{Listed, Member, Observed};
 use crate::settings::{TlsMode, TlsSettings};
 
 pub(crate) fn is_https(member: &Listed) -> bool {
@@ -26,6 +26,19 @@ pub fn is_in_use(observed: &Observed) -> bool {
             .annotations()
             .any(|(_, annotations)| !annotations.tls.is_off() && observed.is_in_use(annotations))
         || observed.pods().any(|(_, pod)| !pod.settings.tls().mode.is_off())
+}
+
+/// Returns whether most voters run without TLS although their data requires it. No change of the mode leads there, so
+/// their PVCs have outdated annotations, for example from an export that is older than the volumes.
+pub(crate) fn is_record_outdated(observed: &Observed) -> bool {
+    let is_too_open = |member: &&Member| {
+        member.pod.as_ref().is_some_and(|pod| pod.settings.tls().mode.is_off())
+            && member.running().is_some_and(|status| status.has_https_peer_url && !status.learner)
+    };
+    let too_open = observed.members.values().filter(is_too_open);
+    let voters =
+        too_open.clone().filter_map(Member::annotations).map(|annotations| annotations.voters.len()).max();
+    voters.is_some_and(|voters| too_open.count() * 2 > voters)
 }
 
 /// Returns the settings that members have once the spec is fully applied.

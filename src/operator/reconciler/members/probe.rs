@@ -161,11 +161,18 @@ async fn read_status(client: &Client) -> Result<RunningStatus, Error> {
         true => None,
         false => client.membership(Consistency::Linearizable).await.ok(),
     };
-    let position = match leader {
-        None => client.state().await.ok().map(|state| Box::new(state.position)),
-        Some(_) => None,
+    let (position, local_list) = match leader {
+        None => {
+            let (state, list) = tokio::join!(client.state(), client.membership(Consistency::Serializable));
+            (state.ok().map(|state| Box::new(state.position)), list.ok())
+        }
+        Some(_) => (None, None),
     };
     let header = status.header.unwrap_or_default();
+    let entries = list.iter().chain(&local_list).flat_map(|membership| &membership.list.members);
+    let mut own_urls =
+        entries.filter(|entry| entry.id == header.member_id).flat_map(|entry| &entry.peer_ur_ls);
+    let has_https_peer_url = own_urls.any(|url| url.starts_with("https://"));
     Ok(RunningStatus {
         cluster: ClusterId(header.cluster_id),
         member: MemberId(header.member_id),
@@ -184,6 +191,7 @@ async fn read_status(client: &Client) -> Result<RunningStatus, Error> {
         epoch: None,
         feature_level: None,
         levels: None,
+        has_https_peer_url,
         list: list.map(state::member_list),
     })
 }

@@ -98,6 +98,30 @@ fn retained_volumes_are_adopted_with_or_without_tls() {
 }
 
 #[test]
+fn the_data_overrules_an_export_from_before_tls() {
+    for (replicas, is_in_spec) in [(1, false), (3, false), (3, true)] {
+        let mut world = cluster(replicas, true);
+        world.pods.clear();
+        (*world.status, world.uid) = (Default::default(), "second".to_owned());
+        for volume in world.volumes.values_mut() {
+            volume.annotations.tls = TlsMode::Off;
+            volume.annotations.protections = Default::default();
+        }
+        if !is_in_spec {
+            world.spec.tls = None;
+            world.settle();
+            assert!(world.pods.is_empty() && world.list.iter().all(is_https), "{:?}", world.status.operation);
+            assert!(
+                world.status.next_step.as_ref().unwrap().message.contains("add spec.tls to the spec again")
+            );
+            set_tls(&mut world, true);
+        }
+        world.settle();
+        assert_converges(&mut world, true);
+    }
+}
+
+#[test]
 fn tls_is_not_enabled_at_feature_level_zero() {
     let mut world = World::settled(3);
     set_tls(&mut world, true);
