@@ -70,9 +70,13 @@ pub(crate) fn ancestry(own: Option<&Leaderships>, stored: Option<&Leaderships>, 
     }
     let known = revision.min(stored.last_revision());
     let overlap = |a: &Row, b: &Row| a.first.max(b.first) <= a.last.min(b.last).min(known);
+    // No leadership writes the revisions that a recovery skips, so they show no fork.
+    let has_write_after = |shared: i64| {
+        own.rows.iter().chain(&stored.rows).any(|row| row.first.max(shared + 1) <= row.last.min(known))
+    };
     match own.shared_revision(stored) {
         Some(shared) if revision <= shared => Ancestry::Yes,
-        Some(shared) if shared < known => Ancestry::No,
+        Some(shared) if has_write_after(shared) => Ancestry::No,
         None if stored.rows.iter().any(|a| own.rows.iter().any(|b| overlap(a, b))) => Ancestry::No,
         _ => Ancestry::Unknown,
     }
@@ -170,6 +174,18 @@ pub(crate) mod tests {
             Row { id: id.to_string(), first: last - writes + 1, last }
         });
         Leaderships { rows: rows.collect() }
+    }
+
+    #[test]
+    fn skipped_revisions_show_no_fork() {
+        let after_jump = |id: &str| {
+            let mut table = table(&[(1, 3)]);
+            table.rows.push(Row { id: id.to_owned(), first: 1005, last: 1006 });
+            table
+        };
+        let (own, stored) = (after_jump("own"), after_jump("discarded"));
+        let answers = [4, 1004, 1005].map(|revision| ancestry(Some(&own), Some(&stored), revision));
+        assert_eq!(answers, [Ancestry::Yes, Ancestry::Unknown, Ancestry::No]);
     }
 
     proptest! {
