@@ -78,7 +78,7 @@ storage:
   labels: {}
   annotations: {}
   retention:
-    # Retain or Delete
+    # Retain or Delete. With onDelete: Delete, an automatic uninstall, such as Flux's remediation, also deletes the data.
     onDelete: Retain
     onScaleIn: Retain
 
@@ -108,10 +108,11 @@ pod: {}
 # Secrets with endpoints and credentials for clients, as in spec.connectionSecrets.
 connectionSecrets: []
 
-paused: false
+# Stop the operator from making changes. With null, you can set this and hibernate with kubectl.
+paused: null
 
 # Stop all members and keep their PVCs. A hibernated cluster is not Ready, so upgrade without --wait.
-hibernate: false
+hibernate: null
 
 # Make the API server reject deletion of the cluster, its PVCs and its schedules. Once it is true, only false lifts it.
 deletionProtection: null

@@ -21,6 +21,7 @@ spec:
       # Delete the PVCs of members removed by scaling in.
       onScaleIn: Delete
       # Keep the PVCs when the cluster is deleted. A new cluster with the same name adopts them.
+      # With Delete, an automatic uninstall or prune also deletes the data.
       onDelete: Retain
   pod:
     resources:

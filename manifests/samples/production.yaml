@@ -4,6 +4,9 @@ apiVersion: kvorum.dev/v1alpha1
 kind: KvorumCluster
 metadata:
   name: production
+  annotations:
+    # Goes with deletionProtection. Argo CD would otherwise delete the rest of an Application, such as the store's Secret.
+    argocd.argoproj.io/sync-options: Delete=confirm
 spec:
   replicas: 3
   deletionProtection: true

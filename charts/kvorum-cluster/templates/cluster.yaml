@@ -1,19 +1,11 @@
+{{- $shared := dict }}
+{{- include "kvorum-cluster.sharedFields" (list . $shared) -}}
 apiVersion: kvorum.dev/v1alpha1
 kind: KvorumCluster
-{{ include "kvorum-cluster.metadata" . }}
+{{ include "kvorum-cluster.metadata" (list . $shared (dict "kvorum.dev/chart-fields" (keys $shared | sortAlpha | join ","))) }}
 spec:
-  {{- /* If unset, these keep their live values. Omitting them would reset them in a client-side upgrade. */}}
-  {{- $live := dict }}
-  {{- if .Release.IsUpgrade }}
-  {{- $live = (lookup "kvorum.dev/v1alpha1" "KvorumCluster" .Release.Namespace (include "kvorum-cluster.name" .)).spec | default dict }}
-  {{- end }}
-  {{- range $field := list "replicas" "deletionProtection" }}
-  {{- if not (kindIs "invalid" (index $.Values $field)) }}
-  {{ $field }}: {{ index $.Values $field }}
-  {{- /* Helm would store a live false, and a rollback to this revision would then lift the protection. */}}
-  {{- else if get $live $field }}
-  {{ $field }}: {{ index $live $field }}
-  {{- end }}
+  {{- with $shared }}
+  {{- toYaml . | nindent 2 }}
   {{- end }}
   {{- /* "with" would skip {}, which enables a feature with its defaults. */}}
   {{- range $field := list "tls" "auth" "tenants" "networkPolicy" "service" "headlessService" "leader" }}
@@ -81,5 +73,3 @@ spec:
   {{- if .Values.auditLog }}
   auditLog: true
   {{- end }}
-  paused: {{ .Values.paused }}
-  hibernate: {{ .Values.hibernate }}
