@@ -152,7 +152,7 @@ crds:
 
 # Moves the data of a release that used Bitnami's chart. See docs/move/move-from-bitnami.md.
 migration:
-  # Copy and follow the old etcd. Leave it on afterwards.
+  # Copy and follow the old etcd. Leave it on afterwards. An uninstall then keeps the Service and the password.
   enabled: false
   # Send clients to Kvorum. Set it after the promotion.
   cutOver: false

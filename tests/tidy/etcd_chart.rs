@@ -98,17 +98,18 @@ fn only_an_explicit_value_disables_a_protection() {
 }
 
 #[test]
-fn argo_cd_prunes_the_secrets_last() {
+fn argo_cd_keeps_the_password_and_prunes_its_copy_last() {
     const OPTIONS: &str = "argocd.argoproj.io/sync-options";
-    for (common, expected) in
-        [(json!({}), "PruneLast=true"), (json!({ OPTIONS: "Delete=false" }), "Delete=false,PruneLast=true")]
-    {
+    for (common, expected) in [
+        (json!({}), ["Prune=false", "PruneLast=true"]),
+        (json!({ OPTIONS: "Delete=false" }), ["Delete=false,Prune=false", "Delete=false,PruneLast=true"]),
+    ] {
         let auth = json!({ "rbac": { "rootPassword": "x" } });
         let values = json!({ "auth": auth, "migration": { "enabled": true }, "commonAnnotations": common });
         let objects = render(&values.to_string()).unwrap();
         let secrets = objects.iter().filter(|object| object["kind"] == "Secret");
         let options = Vec::from_iter(secrets.map(|secret| &secret["metadata"]["annotations"][OPTIONS]));
-        assert_eq!(options, [expected; 2]);
+        assert_eq!(options, expected);
     }
 }
 

@@ -130,7 +130,7 @@ extraEnvVars sets {{ .name }} to {{ toJson .value }}, but auth.rbac.create is fa
 {{- if and $cluster (ne (dig "spec" "bootstrap" "migrate" "" $cluster | empty) (not $migration.enabled)) }}
 migration.enabled cannot change after the cluster was created: set it to {{ not $migration.enabled }}
 {{- else if not $migration.enabled -}}
-  {{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" $name) -}}
+  {{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (include "kvorum-etcd.predecessorClaim" .) -}}
   {{- if and (or $set $claim) (not $cluster) (not $migration.ignoreSource) }}
 the StatefulSet {{ $name }} or its PVCs hold etcd's data, and the new cluster would be empty: set migration.enabled to copy the data, or migration.ignoreSource
   {{- end -}}

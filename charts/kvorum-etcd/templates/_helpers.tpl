@@ -20,6 +20,11 @@ result for any Bitnami chart in the same release.
 {{- $name }}-kv
 {{- end -}}
 
+{{/* The first PVC of Bitnami's StatefulSet. */}}
+{{- define "kvorum-etcd.predecessorClaim" -}}
+data-{{ include "common.names.fullname" . }}-0
+{{- end -}}
+
 {{- define "kvorum-etcd.operator" -}}
 {{- include "kvorum-etcd.cluster" . }}-operator
 {{- end -}}
@@ -38,6 +43,42 @@ result for any Bitnami chart in the same release.
 {{- $_ = set $metadata "annotations" . -}}
 {{- end -}}
 {{- dict "metadata" $metadata | toYaml -}}
+{{- end -}}
+
+{{/* Returns the live KvorumCluster as JSON. It is empty without access to Kubernetes, as in `helm template`. */}}
+{{- define "kvorum-etcd.liveCluster" -}}
+{{- $cluster := dict -}}
+{{- if .Capabilities.APIVersions.Has "kvorum.dev/v1alpha1" -}}
+{{- $cluster = lookup "kvorum.dev/v1alpha1" "KvorumCluster" .Release.Namespace (include "kvorum-etcd.cluster" .) -}}
+{{- end -}}
+{{- toJson $cluster -}}
+{{- end -}}
+
+{{/* Prints "true" if the cluster has deletionProtection, from the values or from kubectl. */}}
+{{- define "kvorum-etcd.isProtected" -}}
+{{- $isProtected := (.Values.kvorum).deletionProtection -}}
+{{- if kindIs "invalid" $isProtected -}}
+{{- $isProtected = ((include "kvorum-etcd.liveCluster" . | fromJson).spec).deletionProtection -}}
+{{- end -}}
+{{- if $isProtected }}true{{ end -}}
+{{- end -}}
+
+{{/* Adds an option for Argo CD to those that the values give. Called with (list root annotations "sync" option), or with "compare". */}}
+{{- define "kvorum-etcd.addArgoOption" -}}
+{{- $annotations := index . 1 -}}
+{{- $key := printf "argocd.argoproj.io/%s-options" (index . 2) -}}
+{{- $given := get $annotations $key | default (get ((index . 0).Values.commonAnnotations | default dict) $key) -}}
+{{- $_ := append (splitList "," $given) (index . 3) | compact | uniq | join "," | set $annotations $key -}}
+{{- end -}}
+
+{{/*
+Makes an object outlive its place in the release. Called with (list root annotations isKeptByHelm).
+`helm uninstall` reads keep from the stored manifest, and ignores it on the live object. Argo CD ignores keep when it prunes.
+*/}}
+{{- define "kvorum-etcd.keep" -}}
+{{- include "kvorum-etcd.addArgoOption" (list (index . 0) (index . 1) "sync" "Prune=false") -}}
+{{- include "kvorum-etcd.addArgoOption" (list (index . 0) (index . 1) "compare" "IgnoreExtraneous") -}}
+{{- if index . 2 }}{{ $_ := set (index . 1) "helm.sh/resource-policy" "keep" }}{{ end -}}
 {{- end -}}
 
 {{/* Matches the registry at the start of a repository, where the published chart has it. */}}
@@ -130,6 +171,10 @@ operator cannot take over each other's Secret, so the one that created it keeps 
 {{- if $published -}}
 {{- $name = printf "%s-password" (include "kvorum-etcd.cluster" .) -}}
 {{- $live = lookup "v1" "Secret" .Release.Namespace $name -}}
+{{- /* A kept Secret that the cluster no longer uses, as after a rollback, holds an outdated password. */ -}}
+{{- with (include "kvorum-etcd.liveCluster" . | fromJson).spec -}}
+{{- if ne (((.auth).rootPasswordSecretRef).name | default "") $name }}{{ $live = dict }}{{ end -}}
+{{- end -}}
 {{- end -}}
 {{- $data := $rbac.rootPassword | default "" | b64enc | default (get ($live.data | default dict) $password.key) -}}
 {{- if and $live (not $data) -}}

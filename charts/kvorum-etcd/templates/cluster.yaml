@@ -6,6 +6,17 @@
 {{- $annotations := dict "kvorum.dev/chart" $context.Path }}
 {{- if .Values.operator.enabled }}
 {{- $_ := set $annotations "kvorum.dev/operator-name" (include "kvorum-etcd.operator" .) }}
+{{- end }}
+{{- /* With these two, the operator repeats the checks that need lookup, which finds nothing under Argo CD. */}}
+{{- if not .Values.migration.ignoreSource }}
+{{- $_ := set $annotations "kvorum.dev/predecessor-claim" (include "kvorum-etcd.predecessorClaim" .) }}
+{{- end }}
+{{- if .Values.migration.cutOver }}
+{{- $_ := set $annotations "kvorum.dev/cut-over" "true" }}
+{{- end }}
+{{- /* Argo CD would delete the rest of the Application, and then hang on the cluster. With this option, it deletes nothing. */}}
+{{- if $spec.deletionProtection }}
+{{- include "kvorum-etcd.addArgoOption" (list . $annotations "sync" "Delete=confirm") }}
 {{- end -}}
 apiVersion: kvorum.dev/v1alpha1
 kind: KvorumCluster

@@ -1,9 +1,13 @@
 {{- if include "kvorum-etcd.hasAuth" . }}
 {{- $password := include "kvorum-etcd.password" . | fromJson }}
-{{- /* Argo CD prunes before it applies, so a rejected update of the cluster would otherwise have deleted its password. */}}
-{{- $options := get (.Values.commonAnnotations | default dict) "argocd.argoproj.io/sync-options" | splitList "," }}
-{{- $annotations := dict "argocd.argoproj.io/sync-options" (append $options "PruneLast=true" | compact | uniq | join ",") }}
+{{- $isProtected := include "kvorum-etcd.isProtected" . }}
 {{- if $password.data }}
+{{- /*
+Argo CD never prunes this Secret. Without lookup, it leaves the manifest with rootPassword, and the operator then imports the
+password from it. Helm keeps it if the old etcd or a protected cluster still needs it, or if the values have no copy.
+*/}}
+{{- $annotations := dict }}
+{{- include "kvorum-etcd.keep" (list . $annotations (or .Values.migration.enabled $isProtected (not .Values.auth.rbac.rootPassword))) }}
 apiVersion: v1
 kind: Secret
 {{ include "kvorum-etcd.metadata" (list . $password.secret $annotations) }}
@@ -11,6 +15,12 @@ type: Opaque
 data: {{ dict $password.key $password.data | toJson }}
 {{- end }}
 {{- with include "kvorum-etcd.sourceSecret" . }}
+{{- /* Argo CD prunes before it applies, so a rejected update of the cluster would otherwise have deleted its credentials. */}}
+{{- $annotations := dict }}
+{{- include "kvorum-etcd.addArgoOption" (list $ $annotations "sync" "PruneLast=true") }}
+{{- if $isProtected }}
+{{- $_ := set $annotations "helm.sh/resource-policy" "keep" }}
+{{- end }}
 ---
 apiVersion: v1
 kind: Secret

@@ -6,10 +6,15 @@
 {{- if and .Values.migration.enabled (not .Values.migration.cutOver) }}
 {{- $bitnami := dict "app.kubernetes.io/name" (.Values.nameOverride | default .Chart.Name) "app.kubernetes.io/instance" .Release.Name }}
 {{- $selector = .Values.migration.podLabels | default $bitnami }}
+{{- end }}
+{{- /* The old etcd and a protected cluster both survive an uninstall, and their clients need this Service. */}}
+{{- $annotations := deepCopy ($service.annotations | default dict) }}
+{{- if or .Values.migration.enabled (include "kvorum-etcd.isProtected" $context) }}
+{{- include "kvorum-etcd.keep" (list . $annotations true) }}
 {{- end -}}
 apiVersion: v1
 kind: Service
-{{ include "kvorum-etcd.metadata" (list . (include "common.names.fullname" .) $service.annotations) }}
+{{ include "kvorum-etcd.metadata" (list . (include "common.names.fullname" .) $annotations) }}
 spec:
   {{- range $field, $value := pick $service "type" "clusterIP" "externalIPs" "externalTrafficPolicy" "ipFamilyPolicy" "loadBalancerClass" "loadBalancerIP" "loadBalancerSourceRanges" "sessionAffinity" "sessionAffinityConfig" }}
   {{- if $value }}

@@ -8,10 +8,8 @@
 {{- $problems = print $problems (include "kvorum-etcd.spec" (list $context $spec)) }}
 {{- $problems = print $problems (include "kvorum-etcd.check.spec" (list $context $spec)) }}
 {{- /* Without access to Kubernetes, as in `helm template`, lookup finds nothing. */}}
-{{- $cluster := dict }}
-{{- if .Capabilities.APIVersions.Has "kvorum.dev/v1alpha1" }}
-{{- $cluster = lookup "kvorum.dev/v1alpha1" "KvorumCluster" .Release.Namespace (include "kvorum-etcd.cluster" $context) }}
-{{- else if and .Release.IsUpgrade (lookup "v1" "ConfigMap" .Release.Namespace "kube-root-ca.crt") }}
+{{- $cluster := include "kvorum-etcd.liveCluster" $context | fromJson }}
+{{- if and .Release.IsUpgrade (not (.Capabilities.APIVersions.Has "kvorum.dev/v1alpha1")) (lookup "v1" "ConfigMap" .Release.Namespace "kube-root-ca.crt") }}
 {{- $problems = print $problems "\nKvorum's CRDs are missing, and helm upgrade does not install CRDs: run `helm show crds CHART | kubectl apply --server-side --field-manager=helm -f -` with the chart kvorum-etcd" }}
 {{- end }}
 {{- range list "source" "names" }}
