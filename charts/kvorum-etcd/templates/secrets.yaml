@@ -3,8 +3,8 @@
 {{- $isProtected := include "kvorum-etcd.isProtected" . }}
 {{- if $password.data }}
 {{- /*
-Argo CD never prunes this Secret. Without lookup, it leaves the manifest with rootPassword, and the operator then imports the
-password from it. Helm keeps it if the old etcd or a protected cluster still needs it, or if the values have no copy.
+If you remove rootPassword under Argo CD, this Secret is no longer rendered. Argo CD must not prune it, because the operator imports the
+password from it. Helm keeps the Secret if the old etcd or a protected cluster still needs it, or if the values have no copy.
 */}}
 {{- $annotations := dict }}
 {{- include "kvorum-etcd.keep" (list . $annotations (or .Values.migration.enabled $isProtected (not .Values.auth.rbac.rootPassword))) }}
