@@ -18,7 +18,8 @@ test_migration() {
   await_crd
   refuses "the new cluster would be empty" release app
   refuses "would delete the old etcd's StatefulSet" release app "$values"
-  k annotate statefulset,service,secret,configmap,serviceaccount --selector $old helm.sh/resource-policy=keep
+  k annotate statefulset,service,secret,configmap,serviceaccount --selector $old --overwrite helm.sh/resource-policy=keep \
+    argocd.argoproj.io/sync-options=Prune=false argocd.argoproj.io/compare-options=IgnoreExtraneous
   release app "$values"
   await "the cluster follows" has_field kvc/app-etcd-kv .status.migration.phase Following
 

@@ -19,17 +19,18 @@ source "$root/tests/packaging/subchart/aliases.sh"
 source "$root/tests/packaging/subchart/names.sh"
 source "$root/tests/packaging/subchart/permissions.sh"
 source "$root/tests/packaging/subchart/template.sh"
+source "$root/tests/packaging/subchart/remediation.sh"
 
 main() {
   [[ $# -ge 2 ]] || fail "usage: run.sh PROGRAMS IMAGES [SCENARIO...]"
   local programs images=$2 name scenario scenarios=("${@:3}")
-  local known=(releases operators migration aliases names permissions template)
+  local known=(releases operators migration aliases names permissions template remediation)
   programs=$(realpath "$1")
   [[ ${#scenarios[@]} != 0 ]] || scenarios=("${known[@]}")
   for scenario in "${scenarios[@]}"; do
     [[ " ${known[*]} " == *" $scenario "* ]] || fail "unknown scenario '$scenario': use one of ${known[*]}"
   done
-  for name in kvorum-etcd kvorum-operator; do
+  for name in kvorum-cluster kvorum-etcd kvorum-operator; do
     [[ -e $(chart $name) ]] || fail "KVORUM_RELEASE_FILES lacks $(chart $name): build it with make dist"
   done
   work=$(mktemp -d)
