@@ -12621,6 +12621,65 @@ spec:
       message: "a section of the spec has no value, which would turn it off: write {} to keep it, or remove the key"
       reason: Forbidden
 ---
+# Source: kvorum-operator/templates/admission-updates.yaml
+# Rejects the Pod of a retired member, which would serve its old data behind the client Service. A backup tool such as Velero
+# creates Pods without owners, and the operator never does. Without a KvorumCluster, every Pod is admitted.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: kvorum-operator-member-protection
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
+    app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.7.0
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+spec:
+  # The API server looks for the cluster before it evaluates the match conditions, so Fail could block the operator's own Pods.
+  failurePolicy: Ignore
+  paramKind:
+    apiVersion: kvorum.dev/v1alpha1
+    kind: KvorumCluster
+  matchConstraints:
+    objectSelector:
+      matchExpressions:
+        - {key: kvorum.dev/cluster, operator: Exists}
+        - {key: kvorum.dev/member, operator: Exists}
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [CREATE]
+        resources: [pods]
+  matchConditions:
+    - name: has-no-owner
+      expression: "object.metadata.?ownerReferences.orValue([]).size() == 0"
+    - name: is-its-cluster
+      expression: "params.metadata.name == object.metadata.labels['kvorum.dev/cluster']"
+  variables:
+    - name: member
+      expression: "object.metadata.labels['kvorum.dev/member']"
+    # A restore in place has no cluster ID between the stop of the old members and the bootstrap of the new ones.
+    - name: isEstablished
+      expression: "params.?status.?clusterId.hasValue() || params.?status.?inPlaceRestore.?current.hasValue()"
+    - name: entries
+      expression: "params.?status.?members.orValue([])"
+    # A removed member keeps an entry with the role Unlisted while it has a Pod. All have that role until one of them responds.
+    - name: isMember
+      expression: >-
+        variables.entries.exists(entry, entry.name == variables.member &&
+          (entry.role != 'Unlisted' || variables.entries.all(other, other.role == 'Unlisted')))
+    - name: isQuarantined
+      expression: "params.?status.?quarantined.orValue([]).exists(volume, volume.name == variables.member)"
+  validations:
+    - expression: "!variables.isQuarantined && (variables.isMember || !variables.isEstablished)"
+      messageExpression: >-
+        variables.member + ' is not a member of KvorumCluster ' + params.metadata.name + ', so this Pod could serve outdated data. ' +
+        'The operator creates the Pods that the cluster needs. To inspect the volume, use a Pod without labels that start with kvorum.dev/'
+      message: "this Pod is not a member of its KvorumCluster: to inspect the volume, use a Pod without labels that start with kvorum.dev/"
+      reason: Forbidden
+---
 # Source: kvorum-operator/templates/admission.yaml
 # Rejects deletion of a cluster or a schedule with spec.deletionProtection, including through namespace deletion.
 # Only an explicit false lifts it. Deleting the CRD bypasses this policy.
@@ -12667,7 +12726,8 @@ spec:
 ---
 # Source: kvorum-operator/templates/admission.yaml
 # A schedule without spec.deletionProtection inherits it from its cluster. Otherwise a refused `helm uninstall` would
-# leave the cluster running without backups.
+# leave the cluster running without backups. A schedule that has stored nothing inherits nothing, so Helm can roll back the
+# upgrade that added it.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -12691,6 +12751,12 @@ spec:
         apiVersions: ["*"]
         operations: [DELETE]
         resources: [kvorumbackupschedules]
+  matchConditions:
+    # A suspect backup is stored, but counts as a failure.
+    - name: has-stored-data
+      expression: >-
+        oldObject.?status.?lastSuccessfulTime.hasValue() || oldObject.?status.?recoverableWindow.hasValue() ||
+        oldObject.?status.?lastFailure.?reason.orValue('') == 'BackupSuspect'
   validations:
     - expression: >-
         oldObject.spec.?deletionProtection.orValue(null) != null || params.metadata.name != oldObject.spec.clusterName ||
@@ -12967,6 +13033,26 @@ metadata:
 spec:
   policyName: kvorum-operator-null-sections
   validationActions: [Deny]
+---
+# Source: kvorum-operator/templates/admission-updates.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: kvorum-operator-member-protection
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
+    app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.7.0
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+spec:
+  policyName: kvorum-operator-member-protection
+  validationActions: [Deny]
+  paramRef:
+    selector: {}
+    parameterNotFoundAction: Allow
 
 ---
 # Source: kvorum-operator/templates/admission.yaml

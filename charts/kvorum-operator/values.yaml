@@ -49,8 +49,8 @@ deletionProtection:
   enabled: true
 
 # Install the admission policies that reject an update which omits tls, auth, networkPolicy or a schedule's encryption, which
-# sets a retention of 1m to 24m, or which selects another point for a finished restore. Turn them off only if you may not create
-# cluster-wide objects.
+# sets a retention of 1m to 24m, or which selects another point for a finished restore. Another rejects the restored Pod of a
+# retired member. Turn them off only if you may not create cluster-wide objects.
 updateProtection:
   enabled: true
 

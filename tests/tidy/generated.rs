@@ -57,10 +57,10 @@ fn install_yaml_has_no_policy_that_lapses_without_its_parameters() {
     policies.retain(|policy| policy["spec"]["paramKind"].is_object());
     assert!(!policies.is_empty());
     for policy in policies {
-        // Only the policy for PVCs without the label may lapse, because it also sees those of unprotected clusters.
-        let selector = policy["spec"]["matchConstraints"]["objectSelector"].to_string();
-        let expected = if selector.contains("DoesNotExist") { "Ignore" } else { "Fail" };
-        assert_eq!(policy["spec"]["failurePolicy"], expected, "{}", policy["metadata"]["name"]);
+        // These two must lapse, because they also see the PVCs of unprotected clusters and the operator's own Pods.
+        let name = policy["metadata"]["name"].as_str().expect("a policy has a name");
+        let lapses = name.ends_with("-unlabeled-volume-protection") || name.ends_with("-member-protection");
+        assert_eq!(policy["spec"]["failurePolicy"], if lapses { "Ignore" } else { "Fail" }, "{name}");
     }
 }
 

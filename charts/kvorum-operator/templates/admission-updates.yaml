@@ -259,4 +259,53 @@ spec:
       reason: Forbidden
 ---
 {{ include "kvorum.binding" (list . "null-sections") }}
+---
+# Rejects the Pod of a retired member, which would serve its old data behind the client Service. A backup tool such as Velero
+# creates Pods without owners, and the operator never does. Without a KvorumCluster, every Pod is admitted.
+{{ include "kvorum.policy" (list . "member-protection") }}
+spec:
+  # The API server looks for the cluster before it evaluates the match conditions, so Fail could block the operator's own Pods.
+  failurePolicy: Ignore
+  paramKind:
+    apiVersion: kvorum.dev/v1alpha1
+    kind: KvorumCluster
+  matchConstraints:
+    objectSelector:
+      matchExpressions:
+        - {key: kvorum.dev/cluster, operator: Exists}
+        - {key: kvorum.dev/member, operator: Exists}
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [CREATE]
+        resources: [pods]
+  matchConditions:
+    - name: has-no-owner
+      expression: "object.metadata.?ownerReferences.orValue([]).size() == 0"
+    - name: is-its-cluster
+      expression: "params.metadata.name == object.metadata.labels['kvorum.dev/cluster']"
+  variables:
+    - name: member
+      expression: "object.metadata.labels['kvorum.dev/member']"
+    # A restore in place has no cluster ID between the stop of the old members and the bootstrap of the new ones.
+    - name: isEstablished
+      expression: "params.?status.?clusterId.hasValue() || params.?status.?inPlaceRestore.?current.hasValue()"
+    - name: entries
+      expression: "params.?status.?members.orValue([])"
+    # A removed member keeps an entry with the role Unlisted while it has a Pod. All have that role until one of them responds.
+    - name: isMember
+      expression: >-
+        variables.entries.exists(entry, entry.name == variables.member &&
+          (entry.role != 'Unlisted' || variables.entries.all(other, other.role == 'Unlisted')))
+    - name: isQuarantined
+      expression: "params.?status.?quarantined.orValue([]).exists(volume, volume.name == variables.member)"
+  validations:
+    - expression: "!variables.isQuarantined && (variables.isMember || !variables.isEstablished)"
+      messageExpression: >-
+        variables.member + ' is not a member of KvorumCluster ' + params.metadata.name + ', so this Pod could serve outdated data. ' +
+        'The operator creates the Pods that the cluster needs. To inspect the volume, use a Pod without labels that start with kvorum.dev/'
+      message: "this Pod is not a member of its KvorumCluster: to inspect the volume, use a Pod without labels that start with kvorum.dev/"
+      reason: Forbidden
+---
+{{ include "kvorum.clusterBinding" (list . "member-protection") }}
 {{- end }}

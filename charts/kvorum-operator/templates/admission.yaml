@@ -34,7 +34,8 @@ spec:
 {{ include "kvorum.binding" (list . "deletion-protection") }}
 ---
 # A schedule without spec.deletionProtection inherits it from its cluster. Otherwise a refused `helm uninstall` would
-# leave the cluster running without backups.
+# leave the cluster running without backups. A schedule that has stored nothing inherits nothing, so Helm can roll back the
+# upgrade that added it.
 {{ include "kvorum.policy" (list . "schedule-protection") }}
 spec:
   failurePolicy: Fail
@@ -47,6 +48,12 @@ spec:
         apiVersions: ["*"]
         operations: [DELETE]
         resources: [kvorumbackupschedules]
+  matchConditions:
+    # A suspect backup is stored, but counts as a failure.
+    - name: has-stored-data
+      expression: >-
+        oldObject.?status.?lastSuccessfulTime.hasValue() || oldObject.?status.?recoverableWindow.hasValue() ||
+        oldObject.?status.?lastFailure.?reason.orValue('') == 'BackupSuspect'
   validations:
     - expression: >-
         oldObject.spec.?deletionProtection.orValue(null) != null || params.metadata.name != oldObject.spec.clusterName ||
