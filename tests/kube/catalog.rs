@@ -80,7 +80,7 @@ const STANDALONE: &[(&str, &str, Standalone)] = &[
     ("backups", "restore-drill", crate::drills::damaged_segment),
     ("backups", "restore-drill-compacted", crate::drills::compacted),
     ("backups", "encrypted-undo", crate::encryption::undo_and_restore),
-    ("backups", "gitops-health-rules", crate::gitops::health_rules),
+    ("backups", "gitops-policies", crate::gitops::policies),
     ("backups", "gitops-helm", crate::gitops::helm),
     ("backups", "gitops-plugin-requests", crate::gitops::plugin_requests),
     ("basics", "protections", crate::sections::protections),

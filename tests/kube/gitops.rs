@@ -1,82 +1,23 @@
-//! Helm's waiting, deletion protection, the plugin's requests under Flux, and the health checks in manifests/gitops.
-//!
-//! Argo CD's checks run in Lua 5.1 without its libraries, and Flux's in the CEL evaluator that the operator uses.
+//! Helm's waiting, deletion protection, restored Pods, and the plugin's requests under Flux.
 
-use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, ensure};
-use kube::core::cel::cel;
+use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
 use crate::backups::{Resource, SCHEDULE};
 use crate::bench::{Bench, NAMESPACE};
 use crate::cluster::Cluster;
+use crate::health;
 use crate::plugin::Plugin;
 use crate::restores::{ensure_value, start_etcd};
 use crate::scenes::{STEP, text};
 use crate::sections::send;
 
-fn read_rules(bench: &Bench, tool: &str) -> Result<Value> {
-    Ok(serde_yaml::from_str(&fs::read_to_string(
-        bench.path(&format!("manifests/gitops/{tool}-health.yaml")),
-    )?)?)
-}
-
-fn to_lua(value: &Value) -> String {
-    let string =
-        |text: &str| format!("'{}'", String::from_iter(text.bytes().map(|byte| format!("\\{byte:03}"))));
-    let table = |entries: Vec<String>| format!("{{{}}}", entries.join(","));
-    match value {
-        Value::Null => "nil".to_owned(),
-        Value::Bool(_) | Value::Number(_) => value.to_string(),
-        Value::String(text) => string(text),
-        Value::Array(items) => table(items.iter().map(to_lua).collect()),
-        Value::Object(fields) => table(
-            fields.iter().map(|(name, value)| format!("[{}]={}", string(name), to_lua(value))).collect(),
-        ),
-    }
-}
-
-fn argo_health(bench: &Bench, object: &Value) -> Result<String> {
-    let key = format!("resource.customizations.health.kvorum.dev_{}", text(&object["kind"]));
-    let script = tempfile::NamedTempFile::new()?;
-    let program = format!(
-        "local check = assert(loadstring({}))\nlocal health = setfenv(check, {{obj = {}, ipairs = ipairs}})()\n\
-         assert(type(health.message) == 'string')\nio.write(health.status)",
-        to_lua(&read_rules(bench, "argocd")?["data"][&key]),
-        to_lua(object)
-    );
-    fs::write(&script, program)?;
-    bench.run(Command::new("lua5.1").arg(script.path()))
-}
-
-/// Follows the order of Flux's status evaluator.
-fn flux_health(bench: &Bench, object: &Value) -> Result<&'static str> {
-    if object["status"]["observedGeneration"] != object["metadata"]["generation"] {
-        return Ok("InProgress");
-    }
-    let rules = read_rules(bench, "flux")?;
-    let mut rules = rules["spec"]["healthCheckExprs"].as_array().into_iter().flatten();
-    let rule = rules.find(|rule| rule["kind"] == object["kind"]).context("the kind has no rule")?;
-    let mut context = cel::Context::default();
-    context.add_variable("status", &object["status"]).map_err(|error| anyhow!("{error}"))?;
-    for (field, health) in [("failed", "Failed"), ("current", "Current")] {
-        let program =
-            cel::Program::compile(&text(&rule[field])).map_err(|error| anyhow!("{field}: {error}"))?;
-        match program.execute(&context) {
-            Ok(cel::Value::Bool(true)) => return Ok(health),
-            Ok(cel::Value::Bool(false)) => {}
-            other => return Err(anyhow!("{field} is {other:?}")),
-        }
-    }
-    Ok("InProgress")
-}
-
 /// `expected` has Argo CD's health and then Flux's.
 pub(crate) fn ensure_health(bench: &Bench, object: &Value, expected: &str) -> Result<()> {
-    let actual = format!("{} {}", argo_health(bench, object)?, flux_health(bench, object)?);
+    let actual = health::evaluate(&bench.path(""), std::slice::from_ref(object))?.concat();
     ensure!(
         actual == expected,
         "the health of this {} is {actual}, not {expected}: {}",
@@ -86,68 +27,11 @@ pub(crate) fn ensure_health(bench: &Bench, object: &Value, expected: &str) -> Re
     Ok(())
 }
 
-/// The health checks classify the states that are slow to produce in a real cluster.
-pub(crate) fn health_rules(bench: &'static Bench) -> Result<()> {
-    let (cluster, backup) = ("KvorumCluster", "KvorumBackup");
-    for (kind, phase, conditions, expected) in [
-        (cluster, "", "", "Progressing InProgress"),
-        (cluster, "Changing", "Ready=False/Rolling", "Progressing InProgress"),
-        (
-            cluster,
-            "Degraded",
-            "Ready=False/MemberUnhealthy Degraded=True/MemberUnhealthy",
-            "Degraded InProgress",
-        ),
-        (cluster, "Unavailable", "Ready=False/QuorumLost", "Degraded InProgress"),
-        (cluster, "Halted", "Ready=False/Halted", "Degraded Failed"),
-        (cluster, "Refused", "Ready=False/InvalidSpec", "Degraded Failed"),
-        (cluster, "Paused", "Ready=True/AsSpecified", "Suspended Current"),
-        (
-            cluster,
-            "Restoring",
-            "Ready=False/LoadingData DataImported=False/LoadingData",
-            "Progressing InProgress",
-        ),
-        (
-            cluster,
-            "Restoring",
-            "Ready=False/SourceCorrupt DataImported=False/SourceCorrupt",
-            "Degraded InProgress",
-        ),
-        (cluster, "Migrating", "Ready=False/AwaitingPromotion", "Suspended Current"),
-        (SCHEDULE, "", "", "Progressing InProgress"),
-        (SCHEDULE, "", "Ready=Unknown/FirstBackup", "Progressing InProgress"),
-        (SCHEDULE, "", "Ready=False/ClusterImporting", "Healthy Current"),
-        (SCHEDULE, "", "Ready=False/ClusterWaiting Archiving=False/ClusterWaiting", "Healthy Current"),
-        (SCHEDULE, "", "Ready=False/InvalidSpec", "Degraded Failed"),
-        (SCHEDULE, "", "Ready=False/StoreAccessDenied", "Degraded InProgress"),
-        (SCHEDULE, "", "Ready=True/Scheduled Archiving=False/ArchiveLagging", "Degraded Current"),
-        (SCHEDULE, "", "Ready=True/Suspended RestoreVerified=False/DigestMismatch", "Degraded Current"),
-        (backup, "Running", "Succeeded=Unknown/Running", "Progressing InProgress"),
-        (backup, "Failed", "Succeeded=False/TimedOut", "Degraded Failed"),
-        (backup, "Succeeded", "Succeeded=True/Verified", "Healthy Current"),
-    ] {
-        let mut object =
-            json!({ "kind": kind, "metadata": { "generation": 2 }, "status": { "observedGeneration": 2 } });
-        if !phase.is_empty() {
-            object["status"]["phase"] = json!(phase);
-        }
-        if !conditions.is_empty() {
-            let parts = conditions.split(' ').map(|condition| Vec::from_iter(condition.split(['=', '/'])));
-            object["status"]["conditions"] = parts
-                .map(|part| json!({ "type": part[0], "status": part[1], "reason": part[2], "message": "text" }))
-                .collect();
-        }
-        ensure_health(bench, &object, expected)?;
-        if kind == backup {
-            object["status"]["suspect"] = json!("CORRUPT");
-            ensure_health(bench, &object, "Degraded Failed")?;
-        } else {
-            object["metadata"]["generation"] = json!(3);
-            ensure_health(bench, &object, "Progressing InProgress")?;
-        }
-    }
-    Ok(())
+/// The admission policies that read a status reject a retired member's Pod, and the deletion of a schedule with backups.
+pub(crate) fn policies(bench: &'static Bench) -> Result<()> {
+    let mut script = Command::new(bench.path("tests/kube/policies.sh"));
+    script.env("KUBECONFIG", bench.kubeconfig()).env("PATH", bench.path_with_tools());
+    bench.run(script.arg(NAMESPACE)).map(drop)
 }
 
 /// `helm --wait` accepts a suspended schedule, hibernation raises no Warning, and a refused uninstall deletes nothing.
@@ -168,14 +52,14 @@ pub(crate) fn helm(bench: &'static Bench) -> Result<()> {
     upgrade(true, "--wait")?;
     schedule.wait("Ready", "Suspended")?;
     ensure_health(bench, &db.get()?, "Healthy Current")?;
-    ensure_health(bench, &schedule.get()?, "Suspended Current")?;
+    ensure_health(bench, &schedule.get()?, "Healthy Current")?;
 
     upgrade(false, "--set=hibernate=true")?;
     bench.wait("the cluster is hibernated", STEP * 2, || Ok(db.get()?["status"]["phase"] == "Hibernated"))?;
     let status = schedule.wait("Ready", "ClusterHibernated")?;
     ensure!(status["nextScheduleTime"].is_null(), "a backup is announced: {status}");
-    ensure_health(bench, &db.get()?, "Suspended Current")?;
-    ensure_health(bench, &schedule.get()?, "Suspended Current")?;
+    ensure_health(bench, &db.get()?, "Healthy Current")?;
+    ensure_health(bench, &schedule.get()?, "Healthy Current")?;
     let warnings = bench.kubectl(&["events", "--for=kvbs/from-git", "--types=Warning"])?;
     ensure!(!warnings.contains("ClusterHibernated"), "{warnings}");
 
@@ -196,6 +80,9 @@ pub(crate) fn helm(bench: &'static Bench) -> Result<()> {
     // Omitting the field does not lift the schedule's own protection.
     schedule.patch("{deletionProtection: false}")?;
     schedule.patch("{deletionProtection: null}")?;
+    wait_for_refusal(None)?;
+    let stored = "--patch=status: {lastSuccessfulTime: '2001-01-01T00:00:00Z'}";
+    bench.kubectl(&["patch", "kvbs", db.name, "--subresource=status", "--type=merge", stored])?;
     wait_for_refusal(Some("backs up KvorumCluster from-git"))?;
     let uninstall = bench.helm(&["uninstall", db.name, "--namespace", NAMESPACE]);
     ensure!(uninstall.is_err(), "a protected release was uninstalled");

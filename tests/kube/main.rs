@@ -30,6 +30,7 @@ mod figures;
 mod flux;
 mod gitops;
 mod growth;
+mod health;
 mod hints;
 mod in_place;
 mod install;

@@ -4,6 +4,7 @@ mod architecture;
 mod etcd_chart;
 mod gate;
 mod generated;
+mod gitops;
 mod imports;
 mod long_tests;
 mod machine_check;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::source::{collect, root};
+use crate::source::{collect, root, variants};
 
 fn read(page: &Path) -> String {
     fs::read_to_string(page).unwrap_or_else(|error| panic!("{}: {error}", page.display()))
@@ -87,18 +87,6 @@ fn the_summary_lists_every_page() {
     let pages = all_pages().into_iter().filter(|page| *page != summary).map(canonical);
     let missing: Vec<_> = pages.filter(|page| !listed.contains(page)).collect();
     assert!(missing.is_empty(), "docs/SUMMARY.md does not list {missing:#?}");
-}
-
-/// Returns the names of an enum's variants, from a source file that rustfmt has formatted.
-fn variants(file: &str, name: &str) -> Vec<String> {
-    let source = read(&root().join(file));
-    let (_, rest) = source.split_once(&format!("pub enum {name} {{")).expect("the file has the enum");
-    let lines = rest.lines().take_while(|line| *line != "}");
-    let names = lines.filter_map(|line| line.trim().strip_suffix(','));
-    let names: Vec<_> =
-        names.filter(|name| name.chars().all(char::is_alphanumeric)).map(str::to_owned).collect();
-    assert!(!names.is_empty(), "{name} has no variants");
-    names
 }
 
 fn assert_mentioned(names: &[String], pages: &[&str]) {

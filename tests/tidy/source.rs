@@ -22,6 +22,18 @@ pub(crate) fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
+/// Returns the names of an enum's variants, from a source file that rustfmt has formatted.
+pub(crate) fn variants(file: &str, name: &str) -> Vec<String> {
+    let source = fs::read_to_string(root().join(file)).expect("the file exists");
+    let (_, rest) = source.split_once(&format!("pub enum {name} {{")).expect("the file has the enum");
+    let lines = rest.lines().take_while(|line| *line != "}");
+    let names = lines.filter_map(|line| line.trim().strip_suffix(','));
+    let names: Vec<_> =
+        names.filter(|name| name.chars().all(char::is_alphanumeric)).map(str::to_owned).collect();
+    assert!(!names.is_empty(), "{name} has no variants");
+    names
+}
+
 /// Every Rust file under src that is not test code.
 pub(crate) fn all() -> Vec<Source> {
     let src = root().join("src");
