@@ -102,7 +102,7 @@ pub struct KvorumBackupScheduleSpec {
     pub drill: Option<DrillSettings>,
 
     /// Makes the API server reject deletion of this schedule. Defaults to the cluster's
-    /// `spec.deletionProtection`.
+    /// `spec.deletionProtection`, once the schedule has stored a backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deletion_protection: Option<bool>,
 
