@@ -140,7 +140,6 @@ spec:
                     nullable: true
                     properties:
                       key:
-                        default: password
                         description: Key of the password, which must be 1 to 72 bytes of UTF-8. Defaults to `password`.
                         maxLength: 253
                         minLength: 1
@@ -162,7 +161,6 @@ spec:
                       description: A user.
                       properties:
                         authentication:
-                          default: Password
                           description: '`Password` (default), or `Certificate` for a user without a password, who is identified by the common name of a client certificate. The certificate is issued into the Secret `NAME-user-USER-tls`, unless `spec.tls.secrets` is set.'
                           enum:
                           - Password
@@ -178,7 +176,6 @@ spec:
                           nullable: true
                           properties:
                             key:
-                              default: password
                               description: Key of the password, which must be 1 to 72 bytes of UTF-8. Defaults to `password`.
                               maxLength: 253
                               minLength: 1
@@ -211,7 +208,7 @@ spec:
                       - messageExpression: '''spec.auth.users lists %s, which becomes part of a Secret name: use lowercase letters, digits, dashes and dots without the suffix -tls, or set passwordSecretRef''.format([self.name])'
                         rule: has(self.passwordSecretRef) || self.name.matches('^[a-z0-9]+((-+|[.])[a-z0-9]+)*$') && !self.name.endsWith('-tls')
                       - messageExpression: '''spec.auth.users gives the Certificate user %s a passwordSecretRef: remove it, or set authentication to Password''.format([self.name])'
-                        rule: self.authentication == 'Password' || !has(self.passwordSecretRef)
+                        rule: '!has(self.authentication) || self.authentication == ''Password'' || !has(self.passwordSecretRef)'
                     maxItems: 64
                     type: array
                 type: object
@@ -5853,7 +5850,6 @@ spec:
                     description: Location of the root password.
                     properties:
                       key:
-                        default: password
                         description: Key of the password, which must be 1 to 72 bytes of UTF-8. Defaults to `password`.
                         maxLength: 253
                         minLength: 1
@@ -7826,9 +7822,9 @@ spec:
         - message: 'spec.featureLevel is below 2: spec.bootstrap.migrate.forward, fence and standby need level 2; remove the field'
           reason: FieldValueInvalid
           rule: '!has(self.spec.featureLevel) || self.spec.featureLevel > 1 || !has(self.spec.bootstrap.migrate) || !(has(self.spec.bootstrap.migrate.forward) && self.spec.bootstrap.migrate.forward || has(self.spec.bootstrap.migrate.fence) && self.spec.bootstrap.migrate.fence || has(self.spec.bootstrap.migrate.standby) && self.spec.bootstrap.migrate.standby)'
-        - messageExpression: '''spec.auth.users lists the Certificate user %s: set spec.tls, with requireClientCertificate true''.format([self.spec.auth.users.filter(user, user.authentication != ''Password'')[0].name])'
+        - messageExpression: '''spec.auth.users lists the Certificate user %s: set spec.tls, with requireClientCertificate true''.format([self.spec.auth.users.filter(user, has(user.authentication) && user.authentication != ''Password'')[0].name])'
           reason: FieldValueInvalid
-          rule: '!has(self.spec.auth) || !has(self.spec.auth.users) || has(self.spec.tls) && self.spec.tls.requireClientCertificate || self.spec.auth.users.all(user, user.authentication == ''Password'')'
+          rule: '!has(self.spec.auth) || !has(self.spec.auth.users) || has(self.spec.tls) && self.spec.tls.requireClientCertificate || self.spec.auth.users.all(user, !has(user.authentication) || user.authentication == ''Password'')'
         - message: 'spec.tenants needs spec.auth, because a tenant is a role: set auth: {}, or remove spec.tenants'
           reason: FieldValueInvalid
           rule: '!has(self.spec.tenants) || has(self.spec.auth)'

@@ -1388,7 +1388,8 @@ spec:
                   rule: self == oldSelf
               deletionProtection:
                 description: Makes the API server reject deletion of this schedule.
-                  Defaults to the cluster's `spec.deletionProtection`.
+                  Defaults to the cluster's `spec.deletionProtection`, once the schedule
+                  has stored a backup.
                 nullable: true
                 type: boolean
               disable:
@@ -3132,7 +3133,6 @@ spec:
                     nullable: true
                     properties:
                       key:
-                        default: password
                         description: Key of the password, which must be 1 to 72 bytes
                           of UTF-8. Defaults to `password`.
                         maxLength: 253
@@ -3158,7 +3158,6 @@ spec:
                       description: A user.
                       properties:
                         authentication:
-                          default: Password
                           description: '`Password` (default), or `Certificate` for
                             a user without a password, who is identified by the common
                             name of a client certificate. The certificate is issued
@@ -3181,7 +3180,6 @@ spec:
                           nullable: true
                           properties:
                             key:
-                              default: password
                               description: Key of the password, which must be 1 to
                                 72 bytes of UTF-8. Defaults to `password`.
                               maxLength: 253
@@ -3225,7 +3223,8 @@ spec:
                       - messageExpression: '''spec.auth.users gives the Certificate
                           user %s a passwordSecretRef: remove it, or set authentication
                           to Password''.format([self.name])'
-                        rule: self.authentication == 'Password' || !has(self.passwordSecretRef)
+                        rule: '!has(self.authentication) || self.authentication ==
+                          ''Password'' || !has(self.passwordSecretRef)'
                     maxItems: 64
                     type: array
                 type: object
@@ -9656,7 +9655,6 @@ spec:
                     description: Location of the root password.
                     properties:
                       key:
-                        default: password
                         description: Key of the password, which must be 1 to 72 bytes
                           of UTF-8. Defaults to `password`.
                         maxLength: 253
@@ -11854,11 +11852,11 @@ spec:
             || has(self.spec.bootstrap.migrate.standby) && self.spec.bootstrap.migrate.standby)'
         - messageExpression: '''spec.auth.users lists the Certificate user %s: set
             spec.tls, with requireClientCertificate true''.format([self.spec.auth.users.filter(user,
-            user.authentication != ''Password'')[0].name])'
+            has(user.authentication) && user.authentication != ''Password'')[0].name])'
           reason: FieldValueInvalid
           rule: '!has(self.spec.auth) || !has(self.spec.auth.users) || has(self.spec.tls)
             && self.spec.tls.requireClientCertificate || self.spec.auth.users.all(user,
-            user.authentication == ''Password'')'
+            !has(user.authentication) || user.authentication == ''Password'')'
         - message: 'spec.tenants needs spec.auth, because a tenant is a role: set
             auth: {}, or remove spec.tenants'
           reason: FieldValueInvalid

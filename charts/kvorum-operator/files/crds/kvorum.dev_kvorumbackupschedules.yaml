@@ -101,7 +101,7 @@ spec:
                 - message: spec.clusterName is immutable; create another KvorumBackupSchedule
                   rule: self == oldSelf
               deletionProtection:
-                description: Makes the API server reject deletion of this schedule. Defaults to the cluster's `spec.deletionProtection`.
+                description: Makes the API server reject deletion of this schedule. Defaults to the cluster's `spec.deletionProtection`, once the schedule has stored a backup.
                 nullable: true
                 type: boolean
               disable:
