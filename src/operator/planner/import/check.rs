@@ -183,7 +183,7 @@ fn doubt(observed: &Observed, check: &SourceCheck, is_complete: bool) -> Option<
         "KvorumBackupSchedule {schedule} has revision {}{}, which may be newer than the source; to restore it, run `{}`",
         newest.revision?,
         time.unwrap_or_default(),
-        BackupSource::Archive { schedule: schedule.clone() }.restore_command(observed),
+        observed.restore_command(&BackupSource::Archive { schedule: schedule.clone() }),
     ))
 }
 

@@ -3,8 +3,6 @@
 use jiff::Timestamp;
 use kvorum_api::BackupStore;
 
-use super::Observed;
-
 /// The newest backup or archived revision. It is read only while the cluster has no quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Backups {
@@ -30,30 +28,6 @@ pub struct RestorePoint {
 pub enum BackupSource {
     Archive { schedule: String },
     Backup { name: String },
-}
-
-impl BackupSource {
-    /// Returns the command that restores its latest point in place.
-    pub(crate) fn restore_command(&self, observed: &Observed) -> String {
-        let source = match self {
-            Self::Archive { schedule } => format!("--schedule={schedule}"),
-            Self::Backup { name } => format!("--backup={name}"),
-        };
-        let cluster = &observed.cluster;
-        format!(
-            "kubectl kvorum restore {} --in-place {source}{} -n {}",
-            cluster.name,
-            observed.role_flag(),
-            cluster.namespace
-        )
-    }
-}
-
-impl Observed {
-    /// Returns the flag with which an advised restore keeps a copy from replacing its original.
-    pub(crate) fn role_flag(&self) -> &'static str {
-        if self.copied_from().is_some() { " --copy" } else { "" }
-    }
 }
 
 /// A KvorumBackupSchedule of the cluster.

@@ -3,7 +3,7 @@
 //! The data on a copy lists the original's peer URLs. Each PVC therefore records where its member runs, and a copy
 //! carries that annotation with it. A member that has found its original running also reports that itself.
 
-use super::{Observed, Volume, VolumeAnnotations};
+use super::{BackupSource, Identity, Observed, Volume, VolumeAnnotations};
 use crate::names::{Addressing, MemberName};
 
 /// The origin of volumes that only their members have recognized as copies.
@@ -50,6 +50,21 @@ impl Observed {
             let origin = annotations.origin.as_deref().filter(|origin| !self.is_here(origin));
             annotations.copied_from.as_deref().or(origin.filter(|origin| *origin != UNKNOWN_ORIGIN))
         })
+    }
+
+    /// Returns the flag with which an advised restore keeps a copy from replacing its original.
+    pub(crate) fn role_flag(&self) -> &'static str {
+        if self.copied_from().is_some() { " --copy" } else { "" }
+    }
+
+    /// Returns the command that restores the latest point of `source` in place.
+    pub(crate) fn restore_command(&self, source: &BackupSource) -> String {
+        let source = match source {
+            BackupSource::Archive { schedule } => format!("--schedule={schedule}"),
+            BackupSource::Backup { name } => format!("--backup={name}"),
+        };
+        let Identity { name, namespace, .. } = &self.cluster;
+        format!("kubectl kvorum restore {name} --in-place {source}{} -n {namespace}", self.role_flag())
     }
 
     /// Returns whether an origin has this cluster's namespace and name.

@@ -62,8 +62,8 @@ pub struct RunningStatus {
     pub feature_level: Option<FeatureLevel>,
     /// The member's own levels, if known.
     pub levels: Option<MemberLevels>,
-    /// Its data lists it at an `https` peer URL. It reports that also without a quorum.
-    pub has_https_peer_url: bool,
+    /// Its data lists it at an `https` peer URL or, without a leader, all the peers that it cannot reach.
+    pub has_https_peer_urls: bool,
     /// The member list from a linearizable read.
     pub list: Option<MemberList>,
 }

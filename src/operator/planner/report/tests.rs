@@ -58,7 +58,7 @@ pub(crate) fn look(silent: &[u32]) -> Observed {
         epoch: None,
         feature_level: None,
         levels: None,
-        has_https_peer_url: false,
+        has_https_peer_urls: false,
         list: healthy.then(|| list.clone()),
     };
     let probe = |name: &MemberName| match silent.contains(&name.ordinal()) {

@@ -33,7 +33,7 @@ pub fn is_in_use(observed: &Observed) -> bool {
 pub(crate) fn is_record_outdated(observed: &Observed) -> bool {
     let is_too_open = |member: &&Member| {
         member.pod.as_ref().is_some_and(|pod| pod.settings.tls().mode.is_off())
-            && member.running().is_some_and(|status| status.has_https_peer_url && !status.learner)
+            && member.running().is_some_and(|status| status.has_https_peer_urls && !status.learner)
     };
     let too_open = observed.members.values().filter(is_too_open);
     let voters =

@@ -161,18 +161,17 @@ async fn read_status(client: &Client) -> Result<RunningStatus, Error> {
         true => None,
         false => client.membership(Consistency::Linearizable).await.ok(),
     };
-    let (position, local_list) = match leader {
-        None => {
-            let (state, list) = tokio::join!(client.state(), client.membership(Consistency::Serializable));
-            (state.ok().map(|state| Box::new(state.position)), list.ok())
-        }
-        Some(_) => (None, None),
+    let state = match leader {
+        None => client.state().await.ok(),
+        Some(_) => None,
     };
     let header = status.header.unwrap_or_default();
-    let entries = list.iter().chain(&local_list).flat_map(|membership| &membership.list.members);
-    let mut own_urls =
-        entries.filter(|entry| entry.id == header.member_id).flat_map(|entry| &entry.peer_ur_ls);
-    let has_https_peer_url = own_urls.any(|url| url.starts_with("https://"));
+    // A member without a leader returns no list, but names the peers that it waits for.
+    let entries = list.iter().flat_map(|membership| &membership.list.members);
+    let own_urls = entries.filter(|entry| entry.id == header.member_id).flat_map(|entry| &entry.peer_ur_ls);
+    let peer_urls = state.iter().flat_map(|state| &state.waiting_for).flat_map(|peer| &peer.peer_urls);
+    let mut urls = own_urls.chain(peer_urls).peekable();
+    let has_https_peer_urls = urls.peek().is_some() && urls.all(|url| url.starts_with("https://"));
     Ok(RunningStatus {
         cluster: ClusterId(header.cluster_id),
         member: MemberId(header.member_id),
@@ -187,11 +186,11 @@ async fn read_status(client: &Client) -> Result<RunningStatus, Error> {
         quota_bytes: status.db_size_quota,
         no_space: status.errors.iter().any(|error| error.ends_with(" alarm:NOSPACE")),
         corrupt: status.errors.iter().any(|error| error.ends_with(" alarm:CORRUPT")),
-        position,
+        position: state.map(|state| Box::new(state.position)),
         epoch: None,
         feature_level: None,
         levels: None,
-        has_https_peer_url,
+        has_https_peer_urls,
         list: list.map(state::member_list),
     })
 }

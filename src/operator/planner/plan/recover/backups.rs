@@ -32,7 +32,7 @@ pub(crate) fn compare_with_backups(observed: &Observed, plan: &recovery::Plan) -
         }
         (Backups::Newest(point), revision) => {
             let backup = describe(point);
-            let restore = point.source.restore_command(observed);
+            let restore = observed.restore_command(&point.source);
             let (newer, message) = match revision.map(|revision| (revision, revision - point.revision)) {
                 None => (
                     NewerSource::Unknown,
@@ -86,12 +86,12 @@ pub(super) fn restore_advice(observed: &Observed) -> String {
     let point = if let Backups::Newest(point) = &observed.backups { Some(point) } else { None };
     match (unreported(observed), point) {
         (Some(Schedule { name, .. }), point) => {
-            let command = BackupSource::Archive { schedule: name.clone() }.restore_command(observed);
+            let command = observed.restore_command(&BackupSource::Archive { schedule: name.clone() });
             let known = point.map(|point| format!("; {}", describe(point))).unwrap_or_default();
             format!("run {command} (it restores the latest point in that schedule's store{known})")
         }
         (None, Some(point)) => {
-            format!("run {} ({})", point.source.restore_command(observed), describe(point))
+            format!("run {} ({})", observed.restore_command(&point.source), describe(point))
         }
         (None, None) => "restore a backup with spec.recovery.restore".to_owned(),
     }

@@ -67,7 +67,7 @@ fn a_pod_on_a_volume_that_is_not_retired_is_left_to_the_user() {
 #[test]
 fn a_copy_stays_a_copy_on_new_volumes() {
     let command =
-        |observed: &Observed| BackupSource::Backup { name: "b".to_owned() }.restore_command(observed);
+        |observed: &Observed| observed.restore_command(&BackupSource::Backup { name: "b".to_owned() });
     let mut observed = running();
     observed.addressing = Addressing::Service { service: "db-members".into(), namespace: "prod".into() };
     let set_origin = |observed: &mut Observed, origin: &str| {

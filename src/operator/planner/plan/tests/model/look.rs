@@ -312,7 +312,7 @@ impl World {
                 .then(|| MemberList { members: (*self.list).clone(), seen: Some(LogIndex(self.changes)) }),
             position: leader.is_none().then(|| Box::new(self.position(name))),
             epoch: Some(self.epoch.clone()),
-            has_https_peer_url: crate::tls::is_https(listed),
+            has_https_peer_urls: crate::tls::is_https(listed),
             feature_level: Some(stored),
             levels: Some(MemberLevels { stored, allowed: supported, supported }),
         }))
