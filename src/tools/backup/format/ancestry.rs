@@ -77,6 +77,8 @@ pub(crate) fn ancestry(own: Option<&Leaderships>, stored: Option<&Leaderships>, 
     match own.shared_revision(stored) {
         Some(shared) if revision <= shared => Ancestry::Yes,
         Some(shared) if has_write_after(shared) => Ancestry::No,
+        // Both tables reach the revision, so both have skipped it.
+        Some(_) if revision <= own.last_revision().min(stored.last_revision()) => Ancestry::Yes,
         None if stored.rows.iter().any(|a| own.rows.iter().any(|b| overlap(a, b))) => Ancestry::No,
         _ => Ancestry::Unknown,
     }
@@ -185,7 +187,7 @@ pub(crate) mod tests {
         };
         let (own, stored) = (after_jump("own"), after_jump("discarded"));
         let answers = [4, 1004, 1005].map(|revision| ancestry(Some(&own), Some(&stored), revision));
-        assert_eq!(answers, [Ancestry::Yes, Ancestry::Unknown, Ancestry::No]);
+        assert_eq!(answers, [Ancestry::Yes, Ancestry::Yes, Ancestry::No]);
     }
 
     proptest! {
