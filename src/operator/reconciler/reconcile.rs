@@ -358,8 +358,7 @@ impl<P: Platform> Reconciler<P> {
         observed: &Observed,
         found: &P::Found,
     ) -> Result<(), PlatformError> {
-        let mut current = Box::new(observed.clone());
-        self.members.probe(&mut current).await;
+        let current = Box::pin(self.members.probe(observed.clone())).await;
         self.leader_lease.require(step.to_string())?;
         if self.choose_step(effective, &current, found).step != *step {
             return Err(PlatformError::new(step.to_string(), PlanChanged));

@@ -22,8 +22,8 @@ const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 const TIMED_OUT: &str = "request timed out";
 
 impl Members {
-    /// Queries every member that has an address, and replaces all earlier results in `observed`.
-    pub(crate) async fn probe(&self, observed: &mut Observed) {
+    /// Queries every member that has an address. Returns `observed` with these results in place of any earlier ones.
+    pub(crate) async fn probe(&self, mut observed: Observed) -> Observed {
         self.retain(&observed.members.values().filter_map(Member::client_url).collect::<Vec<_>>());
         (observed.links, observed.compared) = (None, None);
         observed.measured.clear();
@@ -37,18 +37,24 @@ impl Members {
         .await;
 
         // The states are read after all statuses, so the leader's connections are the most recent fact.
-        self.read_states(observed, |member| member.running().is_some(), QUERY_TIMEOUT).await;
+        let observed = self.read_states(observed, |member| member.running().is_some(), QUERY_TIMEOUT).await;
         // A raised feature level may be keeping members of an older release out.
         if observed.running().any(|(_, status)| status.levels.is_some_and(|levels| !levels.stored.is_base()))
         {
             let is_unjoined =
                 |member: &Member| member.status.error().is_some() || member.uninitialized().is_some();
-            self.read_states(observed, is_unjoined, RELEASE_TIMEOUT).await;
+            return self.read_states(observed, is_unjoined, RELEASE_TIMEOUT).await;
         }
+        observed
     }
 
     /// Reads `/kvorum/state` from the selected members.
-    async fn read_states(&self, observed: &mut Observed, is_selected: fn(&Member) -> bool, limit: Duration) {
+    async fn read_states(
+        &self,
+        mut observed: Observed,
+        is_selected: fn(&Member) -> bool,
+        limit: Duration,
+    ) -> Observed {
         let mut requests = Vec::new();
         for (name, member) in &observed.members {
             if is_selected(member)
@@ -67,9 +73,15 @@ impl Members {
             }
         }
         for (name, state, at) in join_all(requests).await {
-            let state = state.map(|state| absorb_state(observed, &name, &state));
-            observed.member_mut(&name).state = Probe::of(state, at);
+            observed = match state {
+                Ok(state) => with_state(observed, &name, &state, at),
+                Err(error) => {
+                    observed.member_mut(&name).state = Probe::Failed(error);
+                    observed
+                }
+            };
         }
+        observed
     }
 
     async fn query(&self, url: &str) -> Result<Response, ProbeError> {
@@ -87,12 +99,8 @@ impl Members {
     }
 }
 
-/// Converts a member's state. It also completes the member's status, and stores what the state says about its peers.
-fn absorb_state(
-    observed: &mut Observed,
-    name: &MemberName,
-    state: &MemberState,
-) -> kvorum_planner::observed::MemberState {
+/// Adds a member's state. That also completes the member's status, and what is known about its peers.
+fn with_state(mut observed: Observed, name: &MemberName, state: &MemberState, at: Timestamp) -> Observed {
     let converted = state::member_state(state);
     let measured_by = |id| state.links.iter().filter_map(move |link| state::measured(id, link));
     let response = observed.members.get_mut(name).and_then(|member| member.status.value_mut());
@@ -103,7 +111,8 @@ fn absorb_state(
         {
             observed.measured.extend(measured_by(id));
         }
-        return converted;
+        observed.member_mut(name).state = Probe::Ok { value: converted, at };
+        return observed;
     };
     let id = status.member;
     let is_leader = status.leader == Some(id);
@@ -126,13 +135,15 @@ fn absorb_state(
     }
     observed.measured.extend(measured_by(id));
     let quota_alarms = state.quota_alarms.iter().filter_map(|id| id.parse().ok()).collect();
-    kvorum_planner::observed::MemberState {
+    let value = kvorum_planner::observed::MemberState {
         guard: Some(Guard { member: id, managed: state.managed_membership, synced: !state.unsafe_no_fsync }),
         space: Some(MemberSpace { limits: state.limits.clone(), quota_alarms }),
         accepts_operator: state.operator_authorized == Some(true),
         requires_auth: state.auth_required,
         ..converted
-    }
+    };
+    observed.member_mut(name).state = Probe::Ok { value, at };
+    observed
 }
 
 /// Queries a member over gRPC, and reads `/kvorum/state` over HTTP/1 if it is up but not running. Such a member

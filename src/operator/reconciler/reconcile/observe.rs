@@ -45,12 +45,12 @@ impl<P: Platform> Observer<'_, P> {
     ) -> Result<Box<Observation<P::Found>>, PlatformError> {
         let (platform, members) = (self.auth.platform, self.auth.members);
         let (observed, found) = Box::pin(platform.observe()).await?;
-        let mut observed = with_https(protection::view(kvorum_planner::import::view(retired::view(
+        let observed = with_https(protection::view(kvorum_planner::import::view(retired::view(
             in_place::view(observed),
         ))));
         members.set_tls(self.certificates.connector(platform, &observed).await);
         self.auth.load_credential(&observed).await;
-        self.notify_if_slow(members.probe(&mut observed)).await;
+        let mut observed = self.notify_if_slow(Box::pin(members.probe(observed))).await;
         for (name, error) in start_failures {
             observed.member_mut(&name).start_failure = Some(error);
         }

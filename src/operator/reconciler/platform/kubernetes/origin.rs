@@ -11,7 +11,7 @@ use crate::platform::PlatformError;
 impl Kubernetes {
     /// Adds the origin to the volumes whose owner is in another namespace. It makes a request only until
     /// the PVCs are adopted.
-    pub(super) async fn add_origins(&self, observed: &mut Observed) -> Result<(), PlatformError> {
+    pub(super) async fn with_origins(&self, mut observed: Observed) -> Result<Observed, PlatformError> {
         let uid = observed.cluster.uid.as_str();
         let volumes = observed.members.values_mut().filter_map(|member| member.volume.as_mut());
         let without_origin: Vec<_> = volumes
@@ -20,13 +20,13 @@ impl Kubernetes {
             .filter(|annotations| !annotations.retired && annotations.owner != uid)
             .collect();
         if without_origin.is_empty() {
-            return Ok(());
+            return Ok(observed);
         }
         let namesakes = ListParams::default().fields(&format!("metadata.name={}", self.name));
         let clusters = match self.server.api::<KvorumCluster>(None).list_metadata(&namesakes).await {
             Ok(clusters) => clusters.items,
             // An operator for one namespace must rely on the members, which refuse a peer at another address.
-            Err(kube::Error::Api(status)) if status.code == 403 => return Ok(()),
+            Err(kube::Error::Api(status)) if status.code == 403 => return Ok(observed),
             Err(error) => return Err(failed("list KvorumClusters", error)),
         };
         for annotations in without_origin {
@@ -34,6 +34,6 @@ impl Kubernetes {
             annotations.origin =
                 owner.and_then(|owner| Some(format!("{}/{}", owner.namespace()?, self.name)));
         }
-        Ok(())
+        Ok(observed)
     }
 }
