@@ -140,7 +140,7 @@ fn wait_for_members(
     observed: &Observed,
     members: &[(&MemberName, &Volume, &VolumeAnnotations)],
 ) -> WaitingOn {
-    let failing = members.iter().find_map(|(name, _, _)| Some((name, observed.pod(*name)?.down()?)));
+    let failing = members.iter().find_map(|(name, _, _)| Some((name, observed.pod(name)?.down()?)));
     if let Some((name, detail)) = failing {
         return WaitingOn::Pod { member: (*name).clone(), detail: detail.to_owned() };
     }

@@ -77,7 +77,7 @@ fn member_causes<'a>(
     });
     let rejected = observed
         .select(|member| member.start_failure.as_ref())
-        .filter(|(name, _)| observed.pod(*name).is_none() && is_member(*name));
+        .filter(|(name, _)| observed.pod(name).is_none() && is_member(*name));
     let mut causes = BTreeMap::<_, Vec<_>>::new();
     for (name, cause) in stuck.chain(rejected.map(|(name, error)| (name, error.as_str()))) {
         causes.entry(cause).or_default().push(name.to_string());

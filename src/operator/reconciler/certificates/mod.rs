@@ -187,7 +187,6 @@ impl<P: Platform> Context<'_, P> {
             fault: faults.all.into_iter().min_by_key(rank),
             outdated: outdated.map(|(member, _)| member.clone()).collect(),
             rotation: deployment.is_rotating().then(|| self.describe_rotation(deployment, delivery)),
-            ..TlsView::default()
         }
     }
 

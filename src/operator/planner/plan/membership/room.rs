@@ -218,6 +218,7 @@ fn delete_failed_pod(membership: &Membership<'_>, successor: &MemberName, new: &
 }
 
 /// Which Pod is created next while a failed voter has none.
+#[expect(clippy::large_enum_variant, reason = "each reconcile creates only one")]
 pub(crate) enum Turn {
     FailedVoter,
     /// The successor's Pod is being recreated. Contains the step that deletes the old one, if that is still due.

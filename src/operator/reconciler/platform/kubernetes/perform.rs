@@ -360,7 +360,7 @@ impl Kubernetes {
             return Ok(());
         }
         let owned = found.claims.iter().filter(|(member, _)| {
-            let annotations = observed.member(*member).annotations();
+            let annotations = observed.member(member).annotations();
             annotations.is_some_and(|annotations| annotations.owner == observed.cluster.uid)
         });
         let deletions = owned.map(|(member, claim)| self.delete(claim, format!("delete PVC {member}")));

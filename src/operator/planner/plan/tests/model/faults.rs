@@ -82,7 +82,7 @@ impl World {
     pub(in crate::plan::tests) fn evict(&mut self, voter: &MemberName) -> bool {
         let observed = self.observe();
         let budget = owned_resources(&EffectiveSpec::of(&observed), &observed);
-        let is_ready = |name: &&MemberName| observed.pod(*name).is_some_and(|pod| pod.ready);
+        let is_ready = |name: &&MemberName| observed.pod(name).is_some_and(|pod| pod.ready);
         let ready: Vec<_> = budget.voters.iter().filter(is_ready).collect();
         if !ready.contains(&voter) || ready.len() <= budget.min_available as usize {
             return false;
