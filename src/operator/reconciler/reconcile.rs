@@ -358,7 +358,7 @@ impl<P: Platform> Reconciler<P> {
         observed: &Observed,
         found: &P::Found,
     ) -> Result<(), PlatformError> {
-        let current = Box::pin(self.members.probe(observed.clone())).await;
+        let current = Box::pin(self.members.probe(Box::new(observed.clone()))).await;
         self.leader_lease.require(step.to_string())?;
         if self.choose_step(effective, &current, found).step != *step {
             return Err(PlatformError::new(step.to_string(), PlanChanged));

@@ -23,7 +23,7 @@ const TIMED_OUT: &str = "request timed out";
 
 impl Members {
     /// Queries every member that has an address. Returns `observed` with these results in place of any earlier ones.
-    pub(crate) async fn probe(&self, mut observed: Observed) -> Observed {
+    pub(crate) async fn probe(&self, mut observed: Box<Observed>) -> Box<Observed> {
         self.retain(&observed.members.values().filter_map(Member::client_url).collect::<Vec<_>>());
         (observed.links, observed.compared) = (None, None);
         observed.measured.clear();
@@ -51,10 +51,10 @@ impl Members {
     /// Reads `/kvorum/state` from the selected members.
     async fn read_states(
         &self,
-        mut observed: Observed,
+        mut observed: Box<Observed>,
         is_selected: fn(&Member) -> bool,
         limit: Duration,
-    ) -> Observed {
+    ) -> Box<Observed> {
         let mut requests = Vec::new();
         for (name, member) in &observed.members {
             if is_selected(member)
@@ -100,7 +100,12 @@ impl Members {
 }
 
 /// Adds a member's state. That also completes the member's status, and what is known about its peers.
-fn with_state(mut observed: Observed, name: &MemberName, state: &MemberState, at: Timestamp) -> Observed {
+fn with_state(
+    mut observed: Box<Observed>,
+    name: &MemberName,
+    state: &MemberState,
+    at: Timestamp,
+) -> Box<Observed> {
     let converted = state::member_state(state);
     let measured_by = |id| state.links.iter().filter_map(move |link| state::measured(id, link));
     let response = observed.members.get_mut(name).and_then(|member| member.status.value_mut());

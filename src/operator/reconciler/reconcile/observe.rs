@@ -45,9 +45,7 @@ impl<P: Platform> Observer<'_, P> {
     ) -> Result<Box<Observation<P::Found>>, PlatformError> {
         let (platform, members) = (self.auth.platform, self.auth.members);
         let (observed, found) = Box::pin(platform.observe()).await?;
-        let observed = with_https(protection::view(kvorum_planner::import::view(retired::view(
-            in_place::view(observed),
-        ))));
+        let observed = prepare(observed);
         members.set_tls(self.certificates.connector(platform, &observed).await);
         self.auth.load_credential(&observed).await;
         let mut observed = self.notify_if_slow(Box::pin(members.probe(observed))).await;
@@ -59,8 +57,8 @@ impl<P: Platform> Observer<'_, P> {
         let token = members.token(&observed).await;
         let auth_status = self.auth.read_status(&observed).await;
         let tenants = Box::pin(self.tenants.observe(members, &observed, auth_status.as_ref())).await;
-        let registry = Registry { token, ..observed.registry };
-        let observed = Observed { import, registry, largest_prefixes, tenants, ..observed };
+        let registry = Registry { token, ..observed.registry.clone() };
+        let observed = Observed { import, registry, largest_prefixes, tenants, ..*observed };
         Ok(Box::new(Observation { observed, found, auth_status }))
     }
 
@@ -74,6 +72,13 @@ impl<P: Platform> Observer<'_, P> {
             }
         }
     }
+}
+
+/// Applies the planner's views. The result is boxed, because each copy would enlarge the stack frame of a future.
+fn prepare(observed: Observed) -> Box<Observed> {
+    Box::new(with_https(protection::view(kvorum_planner::import::view(retired::view(in_place::view(
+        observed,
+    ))))))
 }
 
 /// Switches the addresses of members with TLS to `https`.

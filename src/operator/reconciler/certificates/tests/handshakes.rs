@@ -89,7 +89,7 @@ async fn handshake_error(members: &Members, url: &str) -> Option<String> {
         file_restore: None,
     };
     cluster.observed.member_mut(&member).pod = Some(pod);
-    cluster.observed = members.probe(cluster.observed.clone()).await;
+    cluster.observed = *members.probe(Box::new(cluster.observed.clone())).await;
     let status = &cluster.observed.member(&member).status;
     assert!(status.error().is_some(), "the member responded");
     status.failure(ProbeErrorKind::HandshakeFailed).map(str::to_owned)

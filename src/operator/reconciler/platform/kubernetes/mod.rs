@@ -210,7 +210,7 @@ impl Platform for Kubernetes {
         observed.client_endpoint_ready = Some(endpoints::is_client_service_ready(&found).await);
         observed.topology = self.server.nodes.topology(self.server.client(), &observed);
         (observed.backups, observed.schedules) = self.read_backups(&found.cluster, &observed).await;
-        let mut observed = Box::pin(self.with_origins(observed)).await?;
+        observed.members = Box::pin(self.with_origins(observed.members, &observed.cluster.uid)).await?;
         if observed.awaits_grants() {
             observed.predecessor_claim = Box::pin(self.predecessor_claim(&found.cluster)).await?;
         }
