@@ -192,7 +192,7 @@ fn the_operator_keeps_a_drained_member_if_another_fails_during_the_drain() {
         drop(slow_client);
 
         wait_for_log(SERVING, log).await;
-        wait_for_log("changed while", || local.log_text()).await;
+        wait_for_log("has changed since", || local.log_text()).await;
         signal(other, Signal::CONT);
         local.wait_for_voters(&["db-0", "db-1", "db-2"]).await;
         local.stop().await;
