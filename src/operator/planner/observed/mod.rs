@@ -222,6 +222,7 @@ impl Observed {
             sections: self.protections.clone(),
             default_tls: self.default_tls.filter(|default| *default != DefaultTls::Plaintext),
             is_omitted: !self.omitted_protections.is_empty(),
+            was_reverted: crate::protection::awaits_tls_section(self),
         }
     }
 

@@ -177,6 +177,10 @@ pub struct Protections {
     /// The spec omits one of the sections.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_omitted: bool,
+    /// The data has shown that it requires TLS, although the PVC recorded none. The spec may be just as outdated, so
+    /// only `spec.tls` ends this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub was_reverted: bool,
 }
 
 impl Protections {
@@ -186,7 +190,7 @@ impl Protections {
 
     /// Returns whether the data has a protection that the spec does not show.
     pub fn is_beyond_spec(&self) -> bool {
-        self.default_tls.is_some() || self.is_omitted
+        self.default_tls.is_some() || self.is_omitted || self.was_reverted
     }
 }
 

@@ -31,7 +31,11 @@ use crate::settings::Settings;
 pub fn view(mut observed: Observed) -> Observed {
     let unfinished = unfinished_requests(&observed);
     observed.spec.disable.extend(unfinished);
-    let recorded = Recorded::of(&observed);
+    let mut recorded = Recorded::of(&observed);
+    if awaits_tls_section(&observed) {
+        observed.spec.disable.retain(|section| *section != Protection::Tls);
+        recorded.sections.insert(Protection::Tls);
+    }
     let spec = &observed.spec;
     let is_omitted = |section: &Protection| !is_set(spec, *section) && !spec.disable.contains(section);
     let omitted: BTreeSet<_> = recorded.sections.iter().copied().filter(is_omitted).collect();
@@ -59,6 +63,14 @@ fn unfinished_requests(observed: &Observed) -> Vec<Protection> {
         memory.disabled_protections.iter().filter(|disabled| memory.protections.contains(&disabled.name));
     let sections = requested.filter_map(|disabled| Protection::named(&disabled.name));
     sections.filter(|section| !is_set(spec, *section) && !spec.disable.contains(section)).collect()
+}
+
+/// Returns whether the data has overruled an export from before TLS, and the spec has not followed yet.
+pub(crate) fn awaits_tls_section(observed: &Observed) -> bool {
+    observed.spec.tls.is_none()
+        && observed
+            .annotations()
+            .any(|(_, annotations)| annotations.protections.was_reverted && observed.is_in_use(annotations))
 }
 
 fn is_set(spec: &KvorumClusterSpec, section: Protection) -> bool {
@@ -125,12 +137,7 @@ pub(crate) fn sections_to_publish(observed: &Observed) -> Vec<String> {
         Protection::Auth => observed.spec.auth.is_some() || observed.auth.enabled != Some(false),
         Protection::Tls | Protection::NetworkPolicy => true,
     };
-    let mut sections: BTreeSet<_> = observed.protections.iter().filter(is_published).copied().collect();
-    // The data overrules an outdated record.
-    if crate::tls::is_record_outdated(observed) {
-        sections.insert(Protection::Tls);
-    }
-    sections.into_iter().map(|section| section.name().to_owned()).collect()
+    observed.protections.iter().filter(is_published).map(|section| section.name().to_owned()).collect()
 }
 
 /// Returns the errors of a spec that sets a section and also disables it.
@@ -177,9 +184,15 @@ pub(crate) fn describe_omission(observed: &Observed) -> Option<String> {
     ))
 }
 
-/// Returns the two ways to end an omission.
+/// Returns the ways to end an omission.
 pub(crate) fn advise(observed: &Observed) -> String {
     let fields = omitted_fields(observed);
+    if awaits_tls_section(observed) {
+        return format!(
+            "the data is newer than this spec, and requires TLS: add {fields} to the spec again, and remove tls from \
+             spec.disable if it is listed; once the cluster is Ready, you can turn TLS off"
+        );
+    }
     let disabled: BTreeSet<_> = observed.spec.disable.iter().chain(&observed.omitted_protections).collect();
     let list = serde_json::to_string(&disabled).expect("a set of names is valid JSON");
     let way = match observed.addressing {

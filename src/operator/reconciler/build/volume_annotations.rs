@@ -127,6 +127,7 @@ fn format_tls(annotations: &VolumeAnnotations) -> Option<String> {
     let mut words = vec![format!("{:?}", annotations.tls)];
     words.extend(annotations.protections.default_tls.map(|default| format!("{default:?}")));
     words.extend(annotations.protections.is_omitted.then(|| "Omitted".to_owned()));
+    words.extend(annotations.protections.was_reverted.then(|| "Reverted".to_owned()));
     (!annotations.tls.is_off() || words.len() > 1).then(|| words.join(","))
 }
 
@@ -139,6 +140,7 @@ fn parse_tls(text: &str) -> Option<(TlsMode, Protections)> {
             "Mutual" => protections.default_tls = Some(DefaultTls::Mutual),
             "Peers" => protections.default_tls = Some(DefaultTls::Peers),
             "Omitted" => protections.is_omitted = true,
+            "Reverted" => protections.was_reverted = true,
             _ => return None,
         }
     }

@@ -13,6 +13,7 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{KvorumClusterSpec, MembershipMode, RecordedMember, RecordedMembership, RecoveryStatus};
+use kvorum_core::recovery::Config;
 
 use crate::arguments::names;
 use crate::effective::EffectiveSpec;
@@ -79,7 +80,21 @@ pub(crate) fn record_change(observed: &Observed, status: &mut RecoveryStatus) {
     let positions = observed.members.values().filter_map(Member::position);
     let configs = positions.filter(|position| position.epoch == epoch).map(|position| &position.config);
     let newest = configs.max_by_key(|config| (config.term, config.index));
-    let Some((newest, recorded)) = newest.zip(status.membership.as_mut()) else { return };
+    let Some(newest) = newest else { return };
+    if status.membership.is_none() && has_outgrown_annotations(observed, newest) {
+        let next_ordinal = i32::try_from(observed.first_unused_ordinal()).unwrap_or(i32::MAX);
+        status.membership = Some(RecordedMembership {
+            // Any log is newer than this.
+            index: -1,
+            voters: Vec::new(),
+            learners: Vec::new(),
+            changing: true,
+            managed: false,
+            next_ordinal,
+            unsynced: false,
+        });
+    }
+    let Some(recorded) = &mut status.membership else { return };
     let index = i64::try_from(newest.index).unwrap_or(i64::MAX);
     if index <= recorded.index && !is_later {
         return;
@@ -103,6 +118,14 @@ pub(crate) fn record_change(observed: &Observed, status: &mut RecoveryStatus) {
     recorded.learners = sorted_members(&newest.learners);
     recorded.index = index;
     recorded.changing = true;
+}
+
+/// Returns whether the log has more voters than any PVC knows of, as it does if the PVCs come from an older export.
+fn has_outgrown_annotations(observed: &Observed, config: &Config) -> bool {
+    let in_use = observed.annotations().filter(|(_, annotations)| observed.is_in_use(annotations));
+    let known = in_use.map(|(_, annotations)| annotations.voters.len()).max();
+    // Fenced volumes are planned from their logs alone.
+    known.is_some_and(|known| config.voters.len() > known) && !observed.is_fenced()
 }
 
 /// Returns whether the epoch has changed since the last status.

@@ -15,11 +15,12 @@ mod swaps;
 use std::io::Write;
 use std::time::Instant;
 
-use kvorum_api::{OnDrain, RecoveryPolicy};
+use kvorum_api::{OnDrain, RecoveryPolicy, RetentionPolicy};
 
 use self::moves::Span;
 use self::search::{Exploration, Paths};
-use super::model::World;
+use super::exports::{Since, restored};
+use super::model::{Target, World};
 use crate::reason::WaitingOn;
 use crate::step::Plan;
 
@@ -249,6 +250,20 @@ fn quorum_loss() {
     for policy in [RecoveryPolicy::Automatic, RecoveryPolicy::Confirm, RecoveryPolicy::Manual] {
         explore_quorum_loss(1, policy, TWO_FAULTS_RACE);
         explore_quorum_loss(2, policy, FAULT_RACE);
+    }
+}
+
+#[test]
+fn an_older_export_is_restored() {
+    let cases = [
+        (1, Since::ScaleTo(3), Target::Retained),
+        (1, Since::Writes, Target::Empty),
+        (1, Since::Writes, Target::Elsewhere),
+        (3, Since::Replacement, Target::LiveWithUpdates),
+    ];
+    for (replicas, since, target) in cases {
+        let world = restored(replicas, since, RetentionPolicy::Retain, target);
+        explore_from(world, Scope::QuorumLoss, Budget { faults: 0, edits: 0, races: 1 });
     }
 }
 

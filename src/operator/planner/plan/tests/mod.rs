@@ -9,6 +9,7 @@ mod damaged;
 mod edits;
 mod evictions;
 mod explore;
+mod exports;
 mod failed_probes;
 mod failures;
 mod feature_level;

@@ -1,6 +1,7 @@
 //! A model of the planner's environment: the platform, the volumes and the servers. The servers enforce strict
 //! reconfiguration checks, and the model asserts its invariants at every step.
 
+mod export;
 mod key;
 mod logs;
 mod look;
@@ -20,6 +21,7 @@ use std::time::Duration;
 
 use jiff::SignedDuration;
 
+pub(super) use self::export::Target;
 use self::logs::Log;
 pub(super) use self::look::Look;
 pub(super) use self::reconcile::Decision;

@@ -99,7 +99,7 @@ fn retained_volumes_are_adopted_with_or_without_tls() {
 
 #[test]
 fn the_data_overrules_an_export_from_before_tls() {
-    for (replicas, is_in_spec) in [(1, false), (3, false), (3, true)] {
+    for (replicas, spec) in [(1, "omitted"), (3, "omitted"), (1, "disabled"), (3, "disabled"), (3, "set")] {
         let mut world = cluster(replicas, true);
         world.pods.clear();
         (*world.status, world.uid) = (Default::default(), "second".to_owned());
@@ -107,8 +107,9 @@ fn the_data_overrules_an_export_from_before_tls() {
             volume.annotations.tls = TlsMode::Off;
             volume.annotations.protections = Default::default();
         }
-        if !is_in_spec {
+        if spec != "set" {
             world.spec.tls = None;
+            world.spec.disable.extend((spec == "disabled").then_some(Protection::Tls));
             world.settle();
             assert!(world.pods.is_empty() && world.list.iter().all(is_https), "{:?}", world.status.operation);
             assert!(
@@ -118,6 +119,8 @@ fn the_data_overrules_an_export_from_before_tls() {
         }
         world.settle();
         assert_converges(&mut world, true);
+        set_tls(&mut world, false);
+        assert_converges(&mut world, false);
     }
 }
 

@@ -284,6 +284,7 @@ impl World {
             recovery,
             operation,
             open_operation,
+            has_history,
             // `next_ordinal` and `put_recovery` compare this with the other ordinals.
             next_ordinal: _,
             // The models in `stores` and `job::tests` have their own keys for these.
@@ -294,7 +295,6 @@ impl World {
             revision_floor: _,
             // These are not in the key. An exploration whose safety checks depend on one of them must add it.
             phase: _,
-            has_history: _,
             leader: _,
             conditions: _,
             leader_move: _,
@@ -315,6 +315,10 @@ impl World {
         let counts = |kind| matches!(kind, OperationKind::Form | OperationKind::Replace);
         let kind = operation.map(|operation| operation.kind).filter(|kind| counts(*kind));
         key.put((cluster_id.is_some(), kind.map(|kind| discriminant(&kind))));
+        // After an adoption, the members have some time to wake before the quorum counts as lost.
+        let waking = operation.filter(|operation| operation.kind == OperationKind::Wake);
+        key.put(waking.map(|waking| waking.started_at.as_ref().map(|start| self.has_elapsed(start.0, LONG))));
+        key.put(!has_history && self.memory().was_doing(OperationKind::Maintain));
         // A member that does not return halts an update even if no other member is outdated.
         key.put(open_operation == Some(OperationKind::Roll));
         let last_epoch = epoch.and_then(|text| text.parse::<Epoch>().ok());

@@ -49,7 +49,10 @@ impl World {
         match step.action {
             NextAction::RestoreOrDiscard => self.confirmed.empty = self.status.cluster_id.clone(),
             NextAction::ConfirmRecovery => self.confirmed.plan = plan.map(|plan| plan.id),
-            NextAction::ReturnMembers => self.return_or_declare_lost(&named),
+            NextAction::ReturnMembers => {
+                self.return_or_declare_lost(&named);
+                self.declare_ids_lost(&step.message);
+            }
             NextAction::FenceMembers => {
                 let unreachable = self.cut_off.clone();
                 self.pods.retain(|name, _| !(named.contains(name) && unreachable.contains(name)));
@@ -100,6 +103,18 @@ impl World {
                 self.come_back(member);
             } else if !self.spec.recovery.treat_as_lost.contains(&member.to_string()) {
                 self.spec.recovery.treat_as_lost.push(member.to_string());
+            }
+        }
+    }
+
+    /// The status knows only the ID of a member whose PVC was never restored.
+    fn declare_ids_lost(&mut self, message: &str) {
+        let ids = Vec::from_iter(self.list.iter().map(|listed| listed.id.to_string()));
+        for id in ids {
+            if message.split([' ', ',']).any(|word| word == id)
+                && !self.spec.recovery.treat_as_lost.contains(&id)
+            {
+                self.spec.recovery.treat_as_lost.push(id);
             }
         }
     }
