@@ -34,6 +34,8 @@ one line per problem. The context comes from kvorum-etcd.load.
 {{- $claims := $v.persistentVolumeClaimRetentionPolicy | default dict -}}
 {{- $scrape := dict "prometheus.io/scrape" "true" "prometheus.io/port" "2381" -}}
 {{- $common := $v.commonLabels | default dict -}}
+{{- /* By this label, the operator finds the PVCs of a cluster that other values have renamed. */ -}}
+{{- $release := dict "kvorum.dev/release" (print $root.Release.Name "/" $root.Path | sha256sum | trunc 32) -}}
 {{- range $path, $value := dict
   "replicas" (int $v.replicaCount | default 1)
   "image" (include "kvorum-etcd.serverImage" $root)
@@ -41,7 +43,7 @@ one line per problem. The context comes from kvorum-etcd.load.
   "autoCompaction.retention" (kindIs "string" $retention | ternary $retention (int64 $retention | toString))
   "storage.size" $v.persistence.size
   "storage.className" (coalesce ($v.global).storageClass $v.persistence.storageClass ($v.global).defaultStorageClass)
-  "storage.labels" (merge dict ($v.persistence.labels | default dict) $common)
+  "storage.labels" (merge $release ($v.persistence.labels | default dict) $common)
   "storage.annotations" $v.persistence.annotations
   "storage.retention.onDelete" (and $claims.enabled $claims.whenDeleted)
   "storage.retention.onScaleIn" (and $claims.enabled $claims.whenScaled)

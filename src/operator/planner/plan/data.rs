@@ -67,8 +67,9 @@ fn refuse_beside(claim: &str) -> Plan {
         "PVC {claim} holds the data of the etcd that this cluster replaces, so it does not start empty"
     );
     let message = format!(
-        "to copy the data, bring that etcd back, delete this KvorumCluster and set the chart's migration.enabled; to \
-         start empty, set migration.ignoreSource, which removes the annotation {PREDECESSOR_CLAIM}"
+        "if you have changed the chart's nameOverride or fullnameOverride, revert that; to copy the data, bring that \
+         etcd back, delete this KvorumCluster and set the chart's migration.enabled; to start empty, set \
+         migration.ignoreSource, which removes the annotation {PREDECESSOR_CLAIM}"
     );
     let advice = Advice::Reported { action: NextAction::RestoreOrStartEmpty, message };
     let reason = Reason::EmptyStartRefused { reason: ConditionReason::PredecessorHasData, detail };

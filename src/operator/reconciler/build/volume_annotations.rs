@@ -74,8 +74,7 @@ pub fn parse_annotations(
     annotations: &BTreeMap<String, String>,
 ) -> Result<Option<VolumeAnnotations>, AnnotationError> {
     let Some(owner) = annotations.get(OWNER) else { return Ok(None) };
-    let expected =
-        "Strict or Permissive, optionally followed by a comma and Mutual, Peers or Omitted; or absent";
+    let expected = "Strict or Permissive, optionally followed by a comma and Mutual, Peers, Omitted or Reverted; or absent";
     let (tls, protections) = read(annotations, TLS, expected, parse_tls)?.unwrap_or_default();
     let sections =
         read(annotations, PROTECTIONS, "a comma-separated list of auth, tls and networkPolicy", |text| {

@@ -117,19 +117,17 @@ impl Kubernetes {
         Ok(self.by_member(claims.into_iter().filter(volumes::may_hold_member).collect()))
     }
 
-    /// Returns the name of the PVC that [`PREDECESSOR_CLAIM`] names, unless it is missing or terminating.
+    /// Returns the name of a PVC with data that this cluster would hide if it started empty.
     pub(super) async fn predecessor_claim(
         &self,
         cluster: &KvorumCluster,
     ) -> Result<Option<String>, PlatformError> {
-        let Some(name) = cluster.annotations().get(PREDECESSOR_CLAIM) else { return Ok(None) };
-        let unlabeled = ListParams::default().labels(&format!("!{CLUSTER_LABEL}"));
-        let claims = self.api::<PersistentVolumeClaim>().list_metadata(&unlabeled).await;
+        if !cluster.annotations().contains_key(PREDECESSOR_CLAIM) {
+            return Ok(None);
+        }
+        let claims = self.api::<PersistentVolumeClaim>().list_metadata(&ListParams::default()).await;
         let claims = claims.map_err(|error| failed("list PVCs", error))?;
-        let exists = claims
-            .iter()
-            .any(|claim| claim.name_any() == *name && claim.metadata.deletion_timestamp.is_none());
-        Ok(exists.then(|| name.clone()))
+        Ok(claims.iter().find(|claim| volumes::is_predecessor(*claim, cluster)).map(ResourceExt::name_any))
     }
 
     async fn dependents(&self, freshness: Freshness) -> Result<Dependents, PlatformError> {

@@ -6,8 +6,8 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::ResourceExt;
-use kvorum_api::KvorumClusterSpec;
-use kvorum_planner::names::MemberName;
+use kvorum_api::{KvorumCluster, KvorumClusterSpec};
+use kvorum_planner::names::{CLUSTER_LABEL, MemberName, PREDECESSOR_CLAIM, RELEASE_LABEL};
 use kvorum_planner::observed::Growth;
 use kvorum_planner::validate::bytes;
 
@@ -153,6 +153,24 @@ pub(super) fn may_hold_member(claim: &PersistentVolumeClaim) -> bool {
     let has_contents = was_bound(claim) || claim.spec.as_ref().is_some_and(|spec| spec.data_source.is_some());
     let has_app = ["app", "app.kubernetes.io/name"].iter().any(|label| claim.labels().contains_key(*label));
     has_contents && !has_app && claim.owner_references().is_empty()
+}
+
+/// Returns whether the PVC is the one that [`PREDECESSOR_CLAIM`] names, or has the data of the same release under another name.
+pub(super) fn is_predecessor(claim: &impl ResourceExt, cluster: &KvorumCluster) -> bool {
+    if claim.meta().deletion_timestamp.is_some() {
+        return false;
+    }
+    let Some(owner) = claim.labels().get(CLUSTER_LABEL) else {
+        return cluster.annotations().get(PREDECESSOR_CLAIM) == Some(&claim.name_any());
+    };
+    let release = cluster.spec.storage.labels.get(RELEASE_LABEL);
+    let annotations = parse_annotations(claim.annotations()).ok().flatten();
+    let has_data =
+        annotations.is_some_and(|annotations| annotations.cluster_id.is_some() && !annotations.retired);
+    has_data
+        && *owner != cluster.name_any()
+        && release.is_some()
+        && claim.labels().get(RELEASE_LABEL) == release
 }
 
 /// The state of an expansion whose file system the kubelet has not resized under a running Pod.
