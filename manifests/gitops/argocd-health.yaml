@@ -20,14 +20,20 @@ data:
       conditions[condition.type] = condition
     end
     local ready = conditions.Ready
-    if ready == nil and is_overdue(obj.metadata.creationTimestamp) then
-      return {status = "Degraded", message = "No operator has reconciled this resource; check that one watches it"}
-    end
     -- An operator that cannot observe the cluster does not advance observedGeneration.
     if ready ~= nil and ready.reason == "StaleView" and is_overdue(ready.lastTransitionTime) then
       return {status = "Degraded", message = ready.message}
     end
     if ready == nil or status.observedGeneration ~= obj.metadata.generation then
+      local edited = obj.metadata.creationTimestamp or deadline
+      for _, entry in ipairs(obj.metadata.managedFields or {}) do
+        if entry.subresource == nil and (entry.time or "") > edited then
+          edited = entry.time
+        end
+      end
+      if edited < deadline then
+        return {status = "Degraded", message = "No operator has reconciled this spec; check its events, and that one watches it"}
+      end
       return {status = "Progressing", message = "Waiting for the operator"}
     end
 
@@ -84,10 +90,16 @@ data:
         ready = condition
       end
     end
-    if ready == nil and (obj.metadata.creationTimestamp or deadline) < deadline then
-      return {status = "Degraded", message = "No operator has reconciled this resource; check that one watches it"}
-    end
     if ready == nil or status.observedGeneration ~= obj.metadata.generation then
+      local edited = obj.metadata.creationTimestamp or deadline
+      for _, entry in ipairs(obj.metadata.managedFields or {}) do
+        if entry.subresource == nil and (entry.time or "") > edited then
+          edited = entry.time
+        end
+      end
+      if edited < deadline then
+        return {status = "Degraded", message = "No operator has reconciled this spec; check its events, and that one watches it"}
+      end
       return {status = "Progressing", message = "Waiting for the operator"}
     end
 

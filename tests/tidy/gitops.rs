@@ -115,6 +115,9 @@ fn resource(kind: &str, words: &str) -> Value {
         let (word, time) = word.strip_suffix("@old").map_or((word, now.as_str()), |word| (word, LONG_AGO));
         match word.split(['=', '/']).collect::<Vec<_>>()[..] {
             ["created"] => metadata["creationTimestamp"] = json!(time),
+            ["edited"] => {
+                metadata["managedFields"] = json!([{ "time": time }, { "time": now, "subresource": "status" }]);
+            }
             ["unobserved"] => status["observedGeneration"] = json!(-1),
             [path, value] => *path.split('.').fold(&mut status, |parent, name| &mut parent[name]) = json!(value),
             [name, value, reason] => conditions.push(json!({

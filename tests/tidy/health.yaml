@@ -1,7 +1,7 @@
 # How Argo CD and Flux see each state. gitops.rs fails if a phase or a reason occurs in no row.
 #
 #   status   TYPE=STATUS/REASON is a condition whose message is its reason, and PATH=VALUE is another field. The suffix @old
-#            moves a condition's last transition, or the creation, far into the past. `unobserved` is before the first reconcile.
+#            moves a condition's last transition, the creation or an edit far into the past. `unobserved` is before the first reconcile.
 #   each     the words that take the place of *
 #   ends     `itself`; after a `repair` outside the resource, which may need a commit too; or only after an `edit`
 #   health   Argo CD's and then Flux's
@@ -10,6 +10,8 @@ KvorumCluster:
   # No operator reports.
   - {status: unobserved, ends: itself, health: Progressing InProgress}
   - {status: unobserved created@old, ends: repair, health: Degraded InProgress}
+  - {status: unobserved created@old edited Ready=True/AsSpecified, ends: itself, health: Progressing InProgress}
+  - {status: unobserved created@old edited@old Ready=True/AsSpecified, ends: repair, health: Degraded InProgress}
   - {status: phase=Pending Ready=Unknown/StaleView, ends: itself, health: Progressing InProgress}
   - {status: phase=Running Ready=Unknown/StaleView@old, ends: repair, health: Degraded InProgress}
   - {status: unobserved Ready=Unknown/StaleView@old, ends: repair, health: Degraded InProgress}
@@ -139,6 +141,8 @@ KvorumCluster:
 KvorumBackupSchedule:
   - {status: unobserved, ends: itself, health: Progressing InProgress}
   - {status: unobserved created@old, ends: repair, health: Degraded InProgress}
+  - {status: unobserved created@old edited Ready=True/Suspended, ends: itself, health: Progressing InProgress}
+  - {status: unobserved created@old edited@old Ready=True/Suspended, ends: repair, health: Degraded InProgress}
   - {status: Ready=Unknown/FirstBackup HistoriesKnown=Unknown/NotChecked, ends: itself, health: Progressing InProgress}
   - {status: Ready=True/* created@old, each: Scheduled Suspended, ends: edit, health: Healthy Current}
   - status: Ready=True/Scheduled Other=True/*
