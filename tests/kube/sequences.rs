@@ -16,6 +16,7 @@ mod action;
 mod application;
 mod checker;
 mod commands;
+mod export;
 mod invariant;
 mod known_faults;
 mod model;

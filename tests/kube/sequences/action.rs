@@ -113,8 +113,24 @@ pub(super) enum Action {
     },
     DeleteNamespace,
     RestoreInPlace(Write),
+    /// Saves the namespace's objects, including its Pods and the annotations of its PVCs.
+    Export,
+    RestoreExport(Target),
     /// All sequences take this action together.
     ChangeOperator(Operator),
+}
+
+/// Where an export is restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Target {
+    /// Over the running namespace.
+    Live,
+    /// The namespace is deleted first, and its volumes are retained.
+    Retained,
+    /// The namespace is deleted first, with its volumes.
+    Empty,
+    /// A rehearsal in another namespace, which restores the backups and is written to. The original stays as it is.
+    Elsewhere,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -133,6 +149,8 @@ pub(super) enum Refusal {
     PointEdited,
     /// The operator does not start retained volumes that were restored from another point.
     OtherPoint,
+    /// The PVCs have returned without their data.
+    DataLost,
 }
 
 /// A way to end a refusal. All but `Revert` run a command that the refusal prints.

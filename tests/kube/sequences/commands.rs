@@ -37,6 +37,11 @@ impl Repository {
         format!("kubectl create -f - <<<{}", list(&[namespace, self.store_secret.clone()]))
     }
 
+    /// Pods are rejected until then.
+    pub(super) fn await_service_account(&self) -> String {
+        format!("kubectl wait serviceaccount/default -n {} --for=create --timeout=5m", self.namespace)
+    }
+
     pub(super) fn delete_namespace(&self) -> String {
         format!("kubectl delete namespace {} --timeout=5m", self.namespace)
     }
@@ -141,6 +146,6 @@ fn resource(kind: &str, spec: Value) -> Value {
     json!({ "apiVersion": "kvorum.dev/v1alpha1", "kind": kind, "metadata": { "name": NAME }, "spec": spec })
 }
 
-fn list(items: &[Value]) -> String {
+pub(super) fn list(items: &[Value]) -> String {
     quote(&json!({ "apiVersion": "v1", "kind": "List", "items": items }).to_string())
 }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::action::{
-    Action, Answer, Intent, Manifest, Operator, Refusal, Section, Setup, Source, Tool, Write,
+    Action, Answer, Intent, Manifest, Operator, Refusal, Section, Setup, Source, Target, Tool, Write,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,6 +94,13 @@ struct Store {
     has_auth: bool,
 }
 
+/// What has happened since the last export.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct SinceExport {
+    has_applied: bool,
+    pub(super) has_restored_in_place: bool,
+}
+
 /// A refusal that an action may meet, and the user's answer to it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ExpectedRefusal {
@@ -157,6 +164,8 @@ pub(super) struct Model {
     pub(super) revisions: Vec<Manifest>,
     volumes: Option<Volumes>,
     store: Store,
+    /// `None` if the live resource has not been exported under the current operator.
+    pub(super) since_export: Option<SinceExport>,
     writes: usize,
 }
 
@@ -170,6 +179,7 @@ impl Model {
             revisions: Vec::new(),
             volumes: None,
             store: Store::default(),
+            since_export: None,
             writes: 0,
         }
     }
@@ -219,7 +229,15 @@ impl Model {
             Action::RestoreInPlace(point) => {
                 only_if(self.is_running() && self.operator != Operator::RolledBack)?;
                 next.volumes.as_mut()?.data = self.restore(point, &self.manifest)?;
+                next.since_export.iter_mut().for_each(|since| since.has_restored_in_place = true);
             }
+            Action::Export => {
+                only_if(
+                    self.is_running() && self.operator == Operator::Current && self.since_export.is_none(),
+                )?;
+                next.since_export = Some(SinceExport::default());
+            }
+            Action::RestoreExport(target) => next.restore_export(target, &mut expected)?,
             Action::ChangeOperator(operator) => {
                 next.change_operator(operator);
                 expected.keeps_pods = self.operator == Operator::Old;
@@ -266,10 +284,33 @@ impl Model {
     fn delete_resource(&mut self) {
         self.created_with = None;
         self.revisions.clear();
+        self.since_export = None;
+    }
+
+    /// An export of another manifest is an edit too, so it is restored only where the live resource prevails.
+    fn restore_export(&mut self, target: Target, expected: &mut Expectation) -> Option<()> {
+        let since = self.since_export.filter(|_| self.is_running())?;
+        only_if(target == Target::Live || !since.has_applied)?;
+        match target {
+            Target::Live => {}
+            Target::Retained => only_if(!since.has_restored_in_place)?,
+            Target::Empty | Target::Elsewhere => {
+                only_if(!matches!(self.manifest.source, Source::Point(_)))?;
+                let latest = *self.store.points.keys().next_back()?;
+                self.restore(latest, &self.manifest)?;
+                if target == Target::Elsewhere || self.manifest.source == Source::Omitted {
+                    expected.require(Refusal::DataLost, Answer::RestoreInPlace);
+                }
+            }
+        }
+        if matches!(target, Target::Retained | Target::Empty) {
+            self.since_export = None;
+        }
+        Some(())
     }
 
     fn change_operator(&mut self, operator: Operator) {
-        self.operator = operator;
+        (self.operator, self.since_export) = (operator, None);
         if let Some(volumes) = &mut self.volumes {
             volumes.records_origin = false;
             volumes.records_protections = operator == Operator::Current && self.created_with.is_some();
@@ -298,6 +339,7 @@ impl Model {
         expected.corrected = Some(corrected).filter(|corrected| *corrected != manifest);
         self.manifest = corrected;
         self.created_with.get_or_insert(corrected.source);
+        self.since_export.iter_mut().for_each(|since| since.has_applied = true);
         if self.setup.tool != Tool::Kubectl {
             self.revisions.push(corrected);
         }

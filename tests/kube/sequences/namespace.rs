@@ -5,6 +5,7 @@ use kube::Client;
 use serde_json::Value;
 
 use crate::restores::block_on;
+use crate::scenes::text;
 
 /// The name of the cluster, of its schedule and of their Helm release.
 pub(super) const NAME: &str = "db";
@@ -23,7 +24,13 @@ impl Namespace {
 
     pub(super) fn list(&self, kind: &str, labels: &str) -> Result<Vec<Value>> {
         let mut list = self.read(kind, &format!("?labelSelector={labels}"))?;
-        Ok(serde_json::from_value(list["items"].take())?)
+        let mut items: Vec<Value> = serde_json::from_value(list["items"].take())?;
+        // The items of a built-in kind do not name it.
+        for item in &mut items {
+            item["apiVersion"] = list["apiVersion"].clone();
+            item["kind"] = text(&list["kind"]).trim_end_matches("List").into();
+        }
+        Ok(items)
     }
 
     pub(super) fn cluster(&self) -> Result<Value> {
@@ -39,6 +46,7 @@ impl Namespace {
         let group = match kind {
             "kvorumclusters" | "kvorumbackupschedules" => "apis/kvorum.dev/v1alpha1",
             "networkpolicies" => "apis/networking.k8s.io/v1",
+            "poddisruptionbudgets" => "apis/policy/v1",
             _ => "api/v1",
         };
         let request = http::Request::get(format!("/{group}/namespaces/{}/{kind}{suffix}", self.name));

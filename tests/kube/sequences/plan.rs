@@ -6,7 +6,9 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-use super::action::{Action, Answer, Intent, Manifest, Operator, Refusal, Section, Setup, Source, Tool};
+use super::action::{
+    Action, Answer, Intent, Manifest, Operator, Refusal, Section, Setup, Source, Target, Tool,
+};
 use super::model::{Expectation, Goal, Model, Tls};
 
 /// One sequence runs for each of these.
@@ -40,6 +42,9 @@ pub(super) enum Case {
     RecreateNamespace,
     RestoreIfAvailable,
     RestoreInPlace,
+    RestoreExport(Target),
+    /// The export has the Pods of members that a restore in place has retired.
+    RestoreRetiredMembers,
     UpgradeOperator,
     /// The operator is rolled back under a serving cluster with this TLS.
     RollBackOperator(Tls),
@@ -57,6 +62,11 @@ const CASES: &[Case] = &[
     Case::RecreateNamespace,
     Case::RestoreIfAvailable,
     Case::RestoreInPlace,
+    Case::RestoreExport(Target::Live),
+    Case::RestoreExport(Target::Retained),
+    Case::RestoreExport(Target::Empty),
+    Case::RestoreExport(Target::Elsewhere),
+    Case::RestoreRetiredMembers,
     Case::UpgradeOperator,
     Case::RollBackOperator(Tls::Off),
     Case::RollBackOperator(Tls::Peers),
@@ -95,7 +105,7 @@ pub(super) struct Sequence {
 pub(super) const PHASES: [Operator; 4] =
     [Operator::Old, Operator::Current, Operator::RolledBack, Operator::Current];
 
-/// Returns sequences that each take `length` actions under the current operator, besides most deletions.
+/// Returns sequences that each take `length` actions under the current operator, besides exports and most deletions.
 ///
 /// Some cases need several rare actions in a row. While a case is missing, one sequence after another is drawn again,
 /// and the new one stays unless it loses more cases than it adds.
@@ -155,7 +165,7 @@ impl Planner {
                 let Some((next, step)) = change.take().or_else(|| self.draw_step(&model)) else { break };
                 // Otherwise a third of the operator's changes would meet no cluster.
                 let is_free = match step.action {
-                    Action::ChangeOperator(_) => true,
+                    Action::ChangeOperator(_) | Action::Export => true,
                     _ => {
                         operator == Operator::Current && !next.has_resource() && self.random.random_bool(0.9)
                     }
@@ -187,7 +197,7 @@ fn step(model: &Model, action: Action) -> Option<(Model, Step)> {
 /// The model rejects the actions that are not possible in its state.
 fn draw_action(random: &mut StdRng, model: &Model) -> Option<Action> {
     let intent = if random.random() { Intent::Keep } else { Intent::GiveUp };
-    Some(match random.random_range(0..100) {
+    Some(match random.random_range(0..120) {
         0..38 => {
             let force = model.setup.tool == Tool::Kubectl && random.random();
             Action::Apply { manifest: draw_manifest(random, model)?, force, intent }
@@ -196,7 +206,11 @@ fn draw_action(random: &mut StdRng, model: &Model) -> Option<Action> {
         62..68 => Action::Hibernate,
         68..84 => Action::DeleteResource { foreground: model.setup.tool == Tool::Kubectl && random.random() },
         84..94 => Action::DeleteNamespace,
-        _ => Action::RestoreInPlace(*model.points().choose(random)?),
+        94..100 => Action::RestoreInPlace(*model.points().choose(random)?),
+        100..108 => Action::Export,
+        _ => Action::RestoreExport(
+            *[Target::Live, Target::Retained, Target::Empty, Target::Elsewhere].choose(random)?,
+        ),
     })
 }
 
@@ -248,11 +262,18 @@ fn cases(before: &Model, action: &Action, expected: &Expectation) -> Vec<Case> {
         Action::Rollback { .. } if is_rejected => Some(Case::RejectedHelmRollback),
         Action::Rollback { .. } => Some(Case::HelmRollback),
         Action::RestoreInPlace(_) => Some(Case::RestoreInPlace),
+        Action::RestoreExport(target) => Some(Case::RestoreExport(target)),
         Action::Hibernate
+        | Action::Export
         | Action::DeleteResource { .. }
         | Action::DeleteNamespace
         | Action::ChangeOperator(_) => None,
     });
+    if *action == Action::RestoreExport(Target::Live)
+        && before.since_export.is_some_and(|since| since.has_restored_in_place)
+    {
+        cases.push(Case::RestoreRetiredMembers);
+    }
     if before.has_resource() && before.manifest.hibernate && expected.goal == Goal::Ready {
         cases.push(Case::Wake);
     }

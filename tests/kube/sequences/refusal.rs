@@ -25,6 +25,7 @@ pub(super) fn of_operator(cluster: &Value) -> Option<(Refusal, String)> {
         "BackupsExist" => Refusal::HistoryFound,
         "NewerBackupExists" => Refusal::NewerBackup,
         "RestorePointDiffers" => Refusal::OtherPoint,
+        "DataLost" => Refusal::DataLost,
         _ => return None,
     };
     Some((refusal, message))
@@ -57,7 +58,8 @@ fn commands(message: &str) -> Vec<&str> {
         let mut is_quoted = false;
         let end = command.char_indices().find(|(index, character)| {
             is_quoted ^= *character == '\'';
-            !is_quoted && ["`", "\n", ", ", "; ", ". "].iter().any(|end| command[*index..].starts_with(end))
+            !is_quoted
+                && ["`", "\n", ", ", "; ", ". ", " ("].iter().any(|end| command[*index..].starts_with(end))
         });
         let (command, after) = command.split_at(end.map_or(command.len(), |(index, _)| index));
         commands.push(command);

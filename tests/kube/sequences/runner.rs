@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::action::{Action, Answer, Manifest, Operator, Refusal, Setup, Tool};
+use super::action::{Action, Answer, Manifest, Operator, Refusal, Setup, Target, Tool};
 use super::checker::Checker;
 use super::commands::Repository;
+use super::export::Export;
 use super::invariant::Invariant;
 use super::model::{Expectation, Goal};
 use super::namespace::{NAME, Namespace};
@@ -25,12 +26,14 @@ const WATCH_TIME: Duration = Duration::from_secs(15);
 pub(super) struct Runner<'a> {
     pub(super) namespace: Namespace,
     pub(super) shell: Shell<'a>,
+    store: &'a ObjectStore,
     repository: Repository,
     checker: Checker<'a>,
     /// The manifest that the user has applied last.
     manifest: Manifest,
     /// The number of each revision of the Helm release, with its manifest.
     revisions: Vec<(Manifest, String)>,
+    export: Export,
     /// The refusals of the current step.
     met: BTreeSet<Refusal>,
     /// The printed commands that the current step has run.
@@ -60,9 +63,11 @@ impl<'a> Runner<'a> {
             checker: Checker::new(namespace.clone(), setup.has_backups.then_some(store)),
             namespace,
             shell: Shell::new(environment),
+            store,
             repository,
             manifest: Manifest::MINIMAL,
             revisions: Vec::new(),
+            export: Export::default(),
             met: BTreeSet::new(),
             answers: BTreeSet::new(),
         }
@@ -127,6 +132,13 @@ impl<'a> Runner<'a> {
                 self.shell.run(&self.repository.delete_namespace())
             }
             Action::RestoreInPlace(point) => self.shell.run(&self.repository.restore_in_place(point)),
+            Action::Export => {
+                self.shell.comment("Export the namespace");
+                self.export = Export::of(&self.namespace)?;
+                Ok(())
+            }
+            Action::RestoreExport(Target::Elsewhere) => self.rehearse(expected),
+            Action::RestoreExport(target) => self.restore_export(target),
             Action::ChangeOperator(operator) => {
                 self.shell.record(&change_operator(self.shell.environment, operator));
                 if operator == Operator::Current {
@@ -136,6 +148,47 @@ impl<'a> Runner<'a> {
                 Ok(())
             }
         }
+    }
+
+    fn restore_export(&mut self, target: Target) -> Result<()> {
+        let Self { shell, export, repository, .. } = self;
+        let reclaim =
+            |policy: &str| export.patch_volumes(&json!({ "persistentVolumeReclaimPolicy": policy }));
+        if target == Target::Retained {
+            shell.run(&reclaim("Retain"))?;
+        }
+        if target != Target::Live {
+            shell.run(&format!("{} --ignore-not-found", repository.delete_namespace()))?;
+            shell.run(&repository.create_namespace())?;
+            shell.run(&repository.await_service_account())?;
+        }
+        if target != Target::Retained {
+            return export.restore(shell, &repository.namespace, false);
+        }
+        shell.run(&export.patch_volumes(&json!({ "claimRef": { "uid": null, "resourceVersion": null } })))?;
+        export.restore(shell, &repository.namespace, true)?;
+        shell.run(&format!(
+            "kubectl wait pvc --all -n {} --for=jsonpath={{.status.phase}}=Bound --timeout=5m",
+            repository.namespace
+        ))?;
+        shell.run(&reclaim("Delete"))
+    }
+
+    /// The copy's write has the number 0, which no later check of the original accepts.
+    fn rehearse(&mut self, expected: &Expectation) -> Result<()> {
+        let setup = Setup { has_backups: false, ..self.repository.setup };
+        let name = format!("{}-copy", self.namespace.name);
+        let mut copy = Runner::new(self.shell.environment, self.store, name, setup, false);
+        copy.export = self.export.clone();
+        let expected = Expectation { write: Some(0), ..expected.clone() };
+        let result =
+            copy.take(&Step { action: Action::RestoreExport(Target::Empty), expected, cases: Vec::new() });
+        self.shell.record(&copy.shell.transcript());
+        result?;
+        self.met = std::mem::take(&mut copy.met);
+        // The copy's archiver gets the time to upload.
+        std::thread::sleep(WATCH_TIME);
+        copy.clean_up()
     }
 
     /// Runs a command that applies `manifest`, and answers the API server's rejections.
