@@ -14,7 +14,7 @@ use crate::step::Step;
 /// Older responses do not show that the cluster can spare a voter. No server checks the deletion of a Pod.
 const RESPONSE_AGE_MAX: SignedDuration = SignedDuration::from_secs(10);
 
-/// A step that takes a healthy voter away.
+/// A step that takes away a voter that may be serving.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Disruption {
     pub member: MemberName,
@@ -25,14 +25,15 @@ pub struct Disruption {
 }
 
 impl Disruption {
-    /// Returns `None` for a learner, for a member that does not serve, and for a cluster without a quorum. Hibernation and
+    /// Returns `None` for a learner, for a member that is neither healthy nor ready, and for a cluster without a quorum. Hibernation and
     /// deletion stop all members on purpose.
     pub fn of(step: &Step, observed: &Observed) -> Option<Self> {
         let (Step::Stop { member } | Step::Remove { member, .. }) = step else { return None };
         let membership = Membership::of(observed)?;
-        let is_healthy_voter =
-            membership.managed_voters().any(|voter| voter.name == *member && voter.healthy());
-        if !is_healthy_voter || membership.voters() == 1 {
+        let voter = membership.managed_voters().find(|voter| voter.name == *member)?;
+        // The budget counts a ready Pod, even if the operator cannot reach it.
+        let is_counted = voter.pod.is_some_and(|pod| pod.ready && !pod.state.is_stopping());
+        if !(voter.healthy() || is_counted) || membership.voters() == 1 {
             return None;
         }
         let voters = membership.managed_voters().map(|voter| voter.name.clone()).collect();

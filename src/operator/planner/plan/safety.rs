@@ -157,7 +157,9 @@ fn require_known_states(membership: &Membership<'_>, member: &ListedMember<'_>) 
     if !member.healthy() || membership.observed.member_to_replace().as_ref() == Some(&member.name) {
         return None;
     }
-    let mut others = membership.managed_voters().filter(|other| other.name != member.name && other.healthy());
+    let may_serve = |other: &ListedMember<'_>| other.healthy() || membership.has_link(other.listed.id);
+    let mut others =
+        membership.managed_voters().filter(|other| other.name != member.name && may_serve(other));
     others.find_map(|other| {
         Some(WaitingOn::State {
             member: other.name.clone(),

@@ -58,3 +58,16 @@ fn two_members_are_updated_although_the_budget_grants_no_eviction() {
     world.spec.snapshot_count = 500;
     assert_eq!(evict_before_each_step(world), 0);
 }
+
+#[test]
+fn stopping_a_voter_that_only_the_operator_cannot_reach_excludes_an_eviction() {
+    let mut world = World::settled(3);
+    let hidden = world.name(2);
+    world.hidden_from_operator.insert(hidden.clone());
+    world.spec.snapshot_count = 500;
+    let decision = world.decide();
+    assert_eq!(decision.plan.step, Step::Stop { member: hidden });
+    assert!(world.evict(&world.name(1)));
+    world.act_late(&decision);
+    assert_eq!(world.voters_down(), 1);
+}
