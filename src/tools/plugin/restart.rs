@@ -27,17 +27,17 @@ pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
     let patch = json!({ "metadata": { "annotations": { RESTART: value } } });
     args.conflicts.check(&cluster, &patch)?;
     let cluster = session.patch(&cluster, patch).await?;
-    session.wait(cluster, &args.wait, |cluster| progress(cluster, &value)).await
+    session.wait(cluster, &args.wait, progress).await
 }
 
-fn progress(cluster: &KvorumCluster, value: &str) -> Result<Progress> {
+/// Follows the annotation's current value, because a later request also restarts every member.
+fn progress(cluster: &KvorumCluster) -> Result<Progress> {
     let name = cluster.name_any();
-    anyhow::ensure!(
-        cluster.annotations().get(RESTART).is_some_and(|current| current == value),
-        "the annotation {RESTART} of {name} was changed or removed before all members had restarted"
-    );
+    let Some(value) = cluster.annotations().get(RESTART) else {
+        anyhow::bail!("the annotation {RESTART} of {name} was removed before all members had restarted");
+    };
     let is_done =
-        status_of(cluster).restarted_for.as_deref() == Some(value) && is_true(cluster, ConditionType::Ready);
+        status_of(cluster).restarted_for.as_ref() == Some(value) && is_true(cluster, ConditionType::Ready);
     Ok(match is_done {
         true => Progress::Done(format!("Restarted the members of {name}.")),
         false => Progress::Running(activity(cluster).unwrap_or_default()),
@@ -54,8 +54,9 @@ mod tests {
         cluster.annotations_mut().insert(RESTART.to_owned(), "b".to_owned());
         for (restarted_for, is_done) in [("a", false), ("b", true)] {
             cluster.status.as_mut().unwrap().restarted_for = Some(restarted_for.to_owned());
-            assert_eq!(matches!(progress(&cluster, "b"), Ok(Progress::Done(_))), is_done);
+            assert_eq!(matches!(progress(&cluster), Ok(Progress::Done(_))), is_done);
         }
-        assert!(progress(&cluster, "a").is_err());
+        cluster.annotations_mut().remove(RESTART);
+        assert!(progress(&cluster).is_err());
     }
 }
