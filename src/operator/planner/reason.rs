@@ -135,6 +135,8 @@ pub enum Reason {
     TlsChanged { enable: bool },
     /// A certificate problem makes other steps unsafe.
     Certificates { detail: String },
+    /// A rolling update waits for its last member.
+    Restarting { members: Vec<MemberName> },
     /// A rolling update is restarting a member of a cluster that has no voter to spare.
     RestartingForUpdate,
     /// A restore in place stops the old members.
@@ -315,6 +317,9 @@ impl fmt::Display for Reason {
             Self::TlsChanged { enable: true } => f.write_str("enabling TLS"),
             Self::TlsChanged { enable: false } => f.write_str("disabling TLS"),
             Self::Certificates { detail } => f.write_str(detail),
+            Self::Restarting { members } => {
+                write!(f, "rolling update: {} is restarting", join_names(members))
+            }
             Self::RestartingForUpdate => f.write_str(
                 "rolling update: a cluster of one or two members is unavailable while one restarts",
             ),

@@ -2,7 +2,7 @@
 //!
 //! Its PVC names the cluster, but no member ID. The ID is written after the member is added and before it is promoted.
 
-use super::{MemberPod, Observed, Volume};
+use super::{MemberPod, Observed, Volume, VolumeAnnotations};
 use crate::names::MemberName;
 
 impl Observed {
@@ -31,6 +31,22 @@ impl Observed {
             !recorded.changing
                 && self.member(name).running().is_none()
                 && members.all(|member| member.name != name.to_string())
+        })
+    }
+
+    /// Returns whether the status shows that the member was removed, although its volume is not retired yet.
+    pub(crate) fn has_left(&self, name: &MemberName) -> bool {
+        let recorded = self.memory().recovery.and_then(|recovery| recovery.membership.as_ref());
+        let was_voter = |annotations: &VolumeAnnotations| annotations.voters.contains(&name.ordinal());
+        recorded.is_some_and(|recorded| {
+            !recorded.changing
+                && i64::from(name.ordinal()) < i64::from(recorded.next_ordinal)
+                && self.member(name).annotations().is_some_and(was_voter)
+                && recorded
+                    .voters
+                    .iter()
+                    .chain(&recorded.learners)
+                    .all(|member| member.name != name.to_string())
         })
     }
 

@@ -64,6 +64,7 @@ pub(super) fn without_list(effective: &EffectiveSpec, observed: &Observed) -> Pl
             is_available(observed, volume)
                 && observed.is_in_use(annotations)
                 && !observed.is_reservation(name)
+                && !observed.has_left(name)
         })
         .collect();
     let lacks_node = |name| !observed.pod(name).is_some_and(MemberPod::is_scheduled);

@@ -7,7 +7,7 @@ use kvorum_api::{
 };
 
 use super::outcome::{Outcome, Transfers};
-use super::{data, diagnosis, feature_level, network, placement, volume_health};
+use super::{data, diagnosis, feature_level, network, placement, rollout, volume_health};
 use crate::condition::{Verdict, transition_time};
 use crate::names::REPLACE;
 use crate::names::SERVICE_ALIAS;
@@ -322,7 +322,7 @@ fn degraded(
             _ => no_problems(),
         };
     };
-    of_members(membership, plan, is_restarting)
+    of_members(membership, plan, is_restarting || rollout::is_finishing_restart(membership, outcome))
 }
 
 fn of_members(membership: &Membership<'_>, plan: &Plan, is_restarting: bool) -> Verdict {

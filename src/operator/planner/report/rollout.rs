@@ -31,9 +31,9 @@ pub(super) fn is_restarting(
     if let Some(membership) = membership {
         return matches!(&membership.unhealthy_voters()[..], [member] if is_updating(member));
     }
-    let members = observed
-        .annotations()
-        .filter(|(name, annotations)| !observed.is_reservation(name) && observed.is_in_use(annotations));
+    let members = observed.annotations().filter(|(name, annotations)| {
+        !observed.is_reservation(name) && !observed.has_left(name) && observed.is_in_use(annotations)
+    });
     let silent = members.clone().filter(|(name, _)| observed.member(name).running().is_none());
     // A larger cluster keeps its quorum during a restart.
     members.clone().all(|(_, annotations)| annotations.voters.len() <= 2)
@@ -45,10 +45,32 @@ pub(super) fn is_restarting(
         }
 }
 
+/// Returns whether another operation has interrupted an update, and the only unhealthy voter is the one that it restarts.
+pub(super) fn is_finishing_restart(membership: &Membership<'_>, outcome: Outcome<'_>) -> bool {
+    let observed = membership.observed;
+    let Outcome::Planned { effective, plan, .. } = outcome else { return false };
+    let was_interrupted = match &observed.last_status.history[..] {
+        [open, ..] if observed.memory().is_rolling() => {
+            plan.operation.is_some_and(|kind| kind != open.kind && kind != OperationKind::Restore)
+        }
+        [open, before, ..] => {
+            open.ended.is_none()
+                && before.kind == OperationKind::Roll
+                && before.ended.as_ref() == Some(&open.began)
+                && observed.now.duration_since(open.began.0) < RESTART_GRACE
+        }
+        _ => false,
+    };
+    was_interrupted
+        && !has_failure(observed)
+        && matches!(&membership.unhealthy_voters()[..], [member] if is_updating(effective, observed, member))
+}
+
 /// Returns `plan` as the status shows it while [`is_restarting`] holds.
 pub(super) fn as_part_of_update(plan: &Plan) -> Plan {
     let reason = match &plan.reason {
         Reason::QuorumLost { .. } => Reason::RestartingForUpdate,
+        Reason::MemberUnhealthy { members } => Reason::Restarting { members: members.clone() },
         reason => reason.clone(),
     };
     Plan { reason, operation: Some(OperationKind::Roll), ..plan.clone() }
@@ -81,6 +103,7 @@ fn is_routine(plan: &Plan) -> bool {
                 | Reason::MemberUnhealthy { .. }
                 | Reason::MemberWithoutPod { .. }
                 | Reason::QuorumLost { .. }
+                | Reason::Restarting { .. }
                 | Reason::RestartingForUpdate
                 | Reason::SettingsDiffer { .. }
         )

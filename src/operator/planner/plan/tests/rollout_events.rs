@@ -188,3 +188,39 @@ fn a_new_restart_annotation_restarts_each_member_once_and_its_removal_none() {
         world.assert_at_rest();
     }
 }
+
+#[test]
+fn an_edit_at_any_moment_of_an_update_raises_no_warning() {
+    let edits: [fn(&mut World); 3] = [
+        |world| world.spec.replicas = 5,
+        |world| world.spec.replicas = 2,
+        |world| world.member_to_replace = Some(2),
+    ];
+    let mut world = edited(3, |world| world.restart = Some("now".to_owned()));
+    while condition(&world, ConditionType::Ready).0 != ConditionStatus::True {
+        for edit in edits {
+            let mut world = world.clone();
+            edit(&mut world);
+            world.settle_until(|plan| !plan.is_sync());
+            reasons_until_ready(&mut world);
+        }
+        if world.reconcile(1.0, true).step == Step::Nothing {
+            world.advance_all();
+        }
+    }
+}
+
+#[test]
+fn a_removed_member_does_not_return_while_the_others_have_no_quorum() {
+    let mut world = edited(3, |world| (world.spec.replicas, world.spec.snapshot_count) = (2, 500));
+    let removed = world.name(2);
+    world.stuck.insert(removed.clone());
+    world.settle_until(|plan| matches!(&plan.step, Step::Stop { member } if *member != removed));
+    world.lose_pod(&removed);
+    let mut hibernating = world.clone();
+    assert_eq!(reasons_until_ready(&mut world)[0], ConditionReason::Rolling);
+
+    hibernating.pods.clear();
+    let story = hibernating.settle();
+    assert!(!story.iter().any(|line| line.starts_with("start db-2")), "{story:#?}");
+}
