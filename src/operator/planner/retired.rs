@@ -12,7 +12,9 @@ pub(crate) fn has_stray_pod(observed: &Observed, name: &MemberName) -> bool {
     // A replaced volume lacks the annotation if a backup has reverted it.
     let is_retired = member.annotations().is_some_and(|annotations| annotations.retired)
         || (observed.replaced_volumes.contains_key(name) && observed.current_restore().is_none());
-    is_retired && member.pod.as_ref().is_some_and(|pod| !pod.is_inspect_only) && !observed.is_discarding()
+    // Both ways to discard the data stop the Pods themselves. Until then, a quorum that returns cancels a confirmed loss.
+    let is_discarding = observed.is_discarding() || observed.is_data_loss_confirmed();
+    is_retired && member.pod.as_ref().is_some_and(|pod| !pod.is_inspect_only) && !is_discarding
 }
 
 /// Hides the addresses and the responses of stray Pods, so that their cluster is never taken for this one.

@@ -136,3 +136,19 @@ fn a_sync_of_owned_resources_keeps_the_started_recovery_plan_in_the_status() {
     let status = report(&observed, outcome).status;
     assert_eq!(status.recovery.and_then(|recovery| recovery.plan), Some(plan_of(&world)));
 }
+
+#[test]
+fn a_quorum_that_returns_while_its_volumes_are_being_retired_keeps_the_data() {
+    let mut world = World::settled(3);
+    let (cluster, away) = (world.cluster, [world.name(1), world.name(2)]);
+    away.iter().for_each(|name| world.cut_off(name));
+    world.lose_node(&world.name(0));
+    world.spec.recovery.treat_as_lost = away.iter().map(ToString::to_string).collect();
+    settle(&mut world);
+    world.confirmed.empty = Some(cluster.to_string());
+    world.settle_until(|plan| plan.member.as_ref() == Some(&away[0]));
+    assert!(world.volumes[&away[0]].annotations.retired);
+    away.iter().for_each(|name| _ = world.come_back(name));
+    world.settle();
+    assert!(world.quorate() && world.cluster == cluster);
+}
