@@ -88,7 +88,7 @@ pub const RESTART: &str = "kvorum.dev/restart";
 pub const PREDECESSOR_CLAIM: &str = "kvorum.dev/predecessor-claim";
 
 /// The label that the subchart puts into `spec.storage.labels`. It stays the same if the chart renames its cluster.
-pub const RELEASE_LABEL: &str = "kvorum.dev/release";
+pub const RELEASE_LABEL: &str = "charts.kvorum.dev/release";
 
 /// The annotation with which a chart says that it has pointed the clients of a migration at the cluster.
 pub const CUT_OVER: &str = "kvorum.dev/cut-over";

@@ -145,7 +145,7 @@ fn a_recently_scheduled_pod_is_starting() {
 fn only_a_pvc_with_the_data_of_the_same_release_is_a_predecessor() {
     let cluster = json!({
         "metadata": { "name": "new", "annotations": { "kvorum.dev/predecessor-claim": "data-etcd-0" } },
-        "spec": { "storage": { "labels": { "kvorum.dev/release": "ours" } } },
+        "spec": { "storage": { "labels": { "charts.kvorum.dev/release": "ours" } } },
     });
     let cluster = serde_json::from_value(cluster).unwrap();
     let check = |metadata: Value| {
@@ -155,7 +155,7 @@ fn only_a_pvc_with_the_data_of_the_same_release_is_a_predecessor() {
     let member = |owner: &str, release: &str, cluster_id: Option<&str>| {
         let mut annotations = json!({ "kvorum.dev/owner-uid": "1", "kvorum.dev/voters": "0" });
         cluster_id.into_iter().for_each(|id| annotations["kvorum.dev/cluster-id"] = json!(id));
-        json!({ "labels": { "kvorum.dev/cluster": owner, "kvorum.dev/release": release }, "annotations": annotations })
+        json!({ "labels": { "kvorum.dev/cluster": owner, "charts.kvorum.dev/release": release }, "annotations": annotations })
     };
     assert!(check(json!({ "name": "data-etcd-0" })) && !check(json!({ "name": "other" })));
     assert!(check(member("old", "ours", Some("c1"))));
