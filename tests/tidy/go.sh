@@ -14,8 +14,8 @@ fi
 
 (cd ../.. && tests/tidy/files.sh go) | xargs -d '\n' dirname | sort -u | while read -r package; do
   case ${package#tests/tools/} in
-    # Vetting these wrappers would compile Kubernetes and cert-manager.
-    kube | cert-manager) ;;
+    # Vetting these wrappers would compile the programs that they wrap.
+    kube | cert-manager | argocd | velero) ;;
     # This would compile Kubernetes' clients, so its build.sh vets it.
     envtest) ;;
     # See below.

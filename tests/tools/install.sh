@@ -40,6 +40,7 @@
 #   install.sh counts       valgrind, gdb and Debian's grpcio (needs root if they are missing)
 #   install.sh cert-manager cert-manager's controllers and CRDs
 #   install.sh flux         Flux's source and kustomize controllers
+#   install.sh gitops       Argo CD, Velero, Flux's Helm and source controllers, and Redis (needs root if Redis, git or jq is missing)
 #   install.sh policies     kube-router (needs root if ipset is missing)
 #   install.sh go           Go, if this machine's is missing or too old
 #   install.sh kvorum-0.6   the programs of Kvorum 0.6, for the upgrade tests
@@ -62,7 +63,7 @@ main() {
   case $wanted in
     etcd | kube | all | stores | helm | lint | faults | conformance | examples | clients | patroni) ;;
     benchmark | perf | cert-manager | prometheus | go | kvorum-0.6 | kvorum-0.6-optimized | publish) ;;
-    test | test-slow | nextest | mdbook | browser | age | flux | policies | deny | old-helms | power-cuts | counts) ;;
+    test | test-slow | nextest | mdbook | browser | age | flux | gitops | policies | deny | old-helms | power-cuts | counts) ;;
     availability | kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm | dockerfile | envtest) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
   esac
@@ -124,6 +125,7 @@ main() {
       ;;
     kubeadm) install_parts kubeadm ;;
     flux) install_parts flux ;;
+    gitops) need_programs git jq redis-server; install_parts argocd velero flux flux-helm ;;
     policies) need_programs ipset; install_parts kube-router ;;
     mdbook) install_parts mdbook ;;
     browser) need_programs chromium chromedriver:chromium-driver curl jq ;;
