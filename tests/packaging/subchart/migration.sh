@@ -36,7 +36,7 @@ test_migration() {
   await "the writer has stopped" has_no pods --selector client=app
   before=$(as_root app get "" --prefix --write-out fields | grep -vE 'ClusterID|MemberID|RaftTerm')
   revision=$(grep -m 1 '"Revision"' <<<"$before")
-  KUBECONFIG=$state/kubeconfig "$programs/kubectl-kvorum" promote app-etcd-kv --namespace "$namespace" --accept=WritableSource --yes
+  plugin promote app-etcd-kv --accept=WritableSource --yes
   await_ready app-etcd-kv
   k scale statefulset/app-etcd --replicas 0
   await "etcd has stopped" has_no pods --selector $old
