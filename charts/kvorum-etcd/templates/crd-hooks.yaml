@@ -5,7 +5,7 @@
 {{- range .Files.Get "files/crd-downgrade-policy.yaml" | splitList "\n---\n" }}
 {{- $object := fromYaml . }}
 {{- if not (lookup $object.apiVersion $object.kind "" $object.metadata.name) }}
-{{- $_ := set $object.metadata "annotations" (dict "helm.sh/hook" "pre-install,pre-upgrade") }}
+{{- $_ := set $object.metadata.annotations "helm.sh/hook" "pre-install,pre-upgrade" }}
 {{ toYaml $object }}
 ---
 {{- end }}
