@@ -15,6 +15,7 @@ kube-down: ## stop the test Kubernetes and delete its state
 # CI needs neither an object store nor Prometheus.
 kube-tools = $(if $(filter-out ci,$(or $(SCENARIOS),all)),all,kube)
 test-install: kube-tools = kube
+long-gitops: kube-tools = all
 
 build-test-images = KVORUM_BINARIES=$(BIN) manifests/images/build.sh $(TEST_IMAGES)
 

@@ -11,7 +11,7 @@
 # Set a part's variables in its recipe. The check does not see a variable that is only exported.
 
 # In running order. The model checks take hours, so they are last.
-PARTS = docs dist install subchart kubeadm oldest arm64 dockerfile \
+PARTS = docs dist install subchart gitops kubeadm oldest arm64 dockerfile \
         upgrade guarantees $(if $(SLOWEST),slowest) differential conformance examples clients patroni \
         availability faults memory power-cuts soak crash fault-table simulation \
         migration switch convert tenants backups stores timings counts fleet \
@@ -79,10 +79,16 @@ inputs-install := $(INSTALLS)
 long-install:
 	@$(MAKE) test-install CASES="manifest chart local-volumes client-side helm-rollback"
 
-inputs-subchart := @files $(ON_KUBERNETES) tests/packaging/subchart tests/packaging/charts
+inputs-subchart := @files $(ON_KUBERNETES) tests/packaging/lib.sh tests/packaging/subchart tests/packaging/charts
 long-subchart:
 	$(prepare-kube)
 	tests/packaging/subchart/run.sh $(BIN) $(TEST_IMAGES) $(SCENARIOS)
+
+inputs-gitops := @files $(ON_KUBERNETES) tests/packaging/lib.sh tests/packaging/gitops tests/packaging/charts
+long-gitops:
+	tests/tools/install.sh gitops
+	$(prepare-kube)
+	tests/packaging/gitops/run.sh $(BIN) $(TEST_IMAGES) $(SCENARIOS)
 
 inputs-kubeadm := @files $(ON_KUBERNETES) tests/packaging/dist
 long-kubeadm:
@@ -91,7 +97,7 @@ long-kubeadm:
 	KVORUM_KUBE_SERVER=$(BIN)/kvorum tests/packaging/dist/kubeadm.sh $(TEST_IMAGES)/etcd.tar
 
 # The oldest Kubernetes and Helm that docs/start/install.md supports.
-inputs-oldest := $(INSTALLS) tests/packaging/subchart tests/packaging/charts tests/tidy/charts.sh
+inputs-oldest := $(INSTALLS) tests/packaging/lib.sh tests/packaging/subchart tests/packaging/charts tests/tidy/charts.sh
 on-oldest = KVORUM_KUBE_VERSION=1.31 KVORUM_HELM=$(TOOLS)/helm-3.14
 long-oldest:
 	tests/tools/install.sh old-helms

@@ -78,7 +78,7 @@ wait_for() {
   shift 2
   until "$@" >/dev/null 2>&1; do
     ((SECONDS < deadline)) || fail "$what: still not so after $seconds s; logs are in $state/log"
-    sleep 0.2
+    sleep "${poll_seconds:-0.2}"
   done
 }
 

@@ -9,7 +9,8 @@
 apiVersion: v1
 kind: Secret
 metadata: {name: {{ $name }}, labels: {{ $labels }}}
-data: {etcd-root-password: {{ lookup "v1" "Secret" .Release.Namespace $name | dig "data" "etcd-root-password" (randAlphaNum 10 | b64enc) | quote }}}
+{{- $password := .Values.auth.rbac.rootPassword | default (randAlphaNum 10) | b64enc }}
+data: {etcd-root-password: {{ lookup "v1" "Secret" .Release.Namespace $name | dig "data" "etcd-root-password" $password | quote }}}
 ---
 apiVersion: v1
 kind: Service
