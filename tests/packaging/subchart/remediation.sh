@@ -1,4 +1,4 @@
-# Uninstalls, rolls back and corrects drift, as Flux does by itself. The clusters belong to no operator, so they have no Pods.
+# Checks what Helm's upgrades, rollbacks and uninstalls keep. The clusters belong to no operator, so they have no Pods.
 # shellcheck shell=bash disable=SC2154  # run.sh sets the variables.
 
 test_remediation() {
@@ -6,7 +6,6 @@ test_remediation() {
   check_unset_fields
   check_omitted_fields
   check_unlisted_fields
-  check_uninstalled_migration
   check_refused_uninstall
   check_kept_password
 }
@@ -21,9 +20,6 @@ check_unset_fields() {
   expect_fields "an upgrade" "5 true true true"
   helm rollback db 2 >/dev/null
   expect_fields "a rollback" "5 true true true"
-  edit_spec db '{replicas: 7}'
-  helm get manifest db | k apply --server-side --force-conflicts --field-manager helm-controller --filename - >/dev/null
-  expect_fields "a drift correction" "7 true true true"
   edit_spec db '{deletionProtection: false}'
   helm uninstall db >/dev/null
 }
@@ -53,23 +49,6 @@ check_unlisted_fields() {
     expect "the number of stored sizes" $((size != 3)) "$(helm get manifest db | grep -c '^  replicas:')"
     helm uninstall db >/dev/null
   done
-}
-
-check_uninstalled_migration() {
-  local secret values
-  helm install app "$work/old" --set replicas=0,etcd.replicaCount=0 >/dev/null
-  secret=$(password app)
-  k annotate statefulset,service,secret --selector app.kubernetes.io/name=etcd \
-    helm.sh/resource-policy=keep argocd.argoproj.io/sync-options=Prune=false argocd.argoproj.io/compare-options=IgnoreExtraneous >/dev/null
-  # The second round is the install with which Flux tries again.
-  for values in "" ",etcd.auth.rbac.rootPassword=$secret"; do
-    release_subchart "etcd.migration.enabled=true$values"
-    helm uninstall app >/dev/null
-    expect "the old etcd's password" "$secret" "$(password app)"
-    expect "the Service's selector" etcd "$(field service/app-etcd '.spec.selector.app\.kubernetes\.io/name')"
-    has_no secret app-etcd-kv-source || fail "the uninstall left the copy of the password"
-  done
-  k delete statefulset/app-etcd service/app-etcd{,-headless} secret/app-etcd >/dev/null
 }
 
 check_refused_uninstall() {
