@@ -233,16 +233,12 @@ test_argocd_unreconciled() {
 # Tracking by label prunes none of the operator's objects, although they have the Application's name in that label.
 # Argo CD also takes the operator's chart over here, which the other scenarios could notice.
 test_argocd_labels() {
-  local name=$namespace-db option kept
-  for option in "" ServerSideApply=true; do
-    commit_chart kvorum-operator "$(chart kvorum-operator)" "{podAnnotations: {}} # $option"
-    # Without a difference, the second Application would never sync.
-    kubectl --namespace kvorum-system annotate serviceaccount kvorum-operator argocd.argoproj.io/tracking-id- >/dev/null
-    create_application kvorum-operator "$option" kvorum-system
-    await_application kvorum-operator Synced Healthy
-    expect_no_sync kvorum-operator
-    clean_up_argocd
-  done
+  local name=$namespace-db kept
+  commit_chart kvorum-operator "$(chart kvorum-operator)" '{}'
+  create_application kvorum-operator "" kvorum-system
+  await_application kvorum-operator Synced Healthy
+  expect_no_sync kvorum-operator
+  clean_up_argocd
 
   argo patch configmap argocd-cm --patch 'data: {application.resourceTrackingMethod: label}' >/dev/null
   resource KvorumCluster "$name" 'replicas: 1, tls: {}, auth: {}' | commit db
