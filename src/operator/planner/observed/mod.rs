@@ -216,13 +216,20 @@ impl Observed {
         }
     }
 
+    /// Returns whether the data has overruled an export from before TLS, and the spec has not followed yet.
+    pub(crate) fn awaits_tls_section(&self) -> bool {
+        let mut volumes = self.annotations().map(|(_, annotations)| annotations);
+        self.spec.tls.is_none()
+            && volumes.any(|volume| volume.protections.was_reverted && self.is_in_use(volume))
+    }
+
     /// Returns what the volumes must record about the cluster's protections.
     pub fn protections_to_record(&self) -> Protections {
         Protections {
             sections: self.protections.clone(),
             default_tls: self.default_tls.filter(|default| *default != DefaultTls::Plaintext),
             is_omitted: !self.omitted_protections.is_empty(),
-            was_reverted: crate::protection::awaits_tls_section(self),
+            was_reverted: self.awaits_tls_section(),
         }
     }
 

@@ -32,7 +32,7 @@ pub fn view(mut observed: Observed) -> Observed {
     let unfinished = unfinished_requests(&observed);
     observed.spec.disable.extend(unfinished);
     let mut recorded = Recorded::of(&observed);
-    if awaits_tls_section(&observed) {
+    if observed.awaits_tls_section() {
         observed.spec.disable.retain(|section| *section != Protection::Tls);
         recorded.sections.insert(Protection::Tls);
     }
@@ -63,14 +63,6 @@ fn unfinished_requests(observed: &Observed) -> Vec<Protection> {
         memory.disabled_protections.iter().filter(|disabled| memory.protections.contains(&disabled.name));
     let sections = requested.filter_map(|disabled| Protection::named(&disabled.name));
     sections.filter(|section| !is_set(spec, *section) && !spec.disable.contains(section)).collect()
-}
-
-/// Returns whether the data has overruled an export from before TLS, and the spec has not followed yet.
-pub(crate) fn awaits_tls_section(observed: &Observed) -> bool {
-    observed.spec.tls.is_none()
-        && observed
-            .annotations()
-            .any(|(_, annotations)| annotations.protections.was_reverted && observed.is_in_use(annotations))
 }
 
 fn is_set(spec: &KvorumClusterSpec, section: Protection) -> bool {
@@ -187,7 +179,7 @@ pub(crate) fn describe_omission(observed: &Observed) -> Option<String> {
 /// Returns the ways to end an omission.
 pub(crate) fn advise(observed: &Observed) -> String {
     let fields = omitted_fields(observed);
-    if awaits_tls_section(observed) {
+    if observed.awaits_tls_section() {
         return format!(
             "the data is newer than this spec, and requires TLS: add {fields} to the spec again, and remove tls from \
              spec.disable if it is listed; once the cluster is Ready, you can turn TLS off"
