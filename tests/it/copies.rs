@@ -117,7 +117,7 @@ fn after_a_member_update_the_process_at_the_old_address_is_the_copy() {
     kvorum_test(LIMIT, async |ctx| {
         let (mut cluster, mut moved) = cluster_and_copy(ctx, &[]).await;
         cluster.start().await;
-        // A process that opens a link before it has seen the update looks like a restarted one, and is admitted anew.
+        // A process that opens a link before it has seen the update looks restarted, and a quorum admits it again.
         put(cluster.members[0].client(), "key", "opens the link to the leader").await;
         let (id, client) = (cluster.members[0].id().await, cluster.members[1].client());
         retry(async || client.update_member(id, std::slice::from_ref(&moved.peer_url), None).await)
