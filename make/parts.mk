@@ -55,7 +55,7 @@ DRIVERS       := tests/kit tests/tools .config
 ON_HOSTS      := @programs src $(RUST) $(DRIVERS)
 ON_KUBERNETES := $(ON_HOSTS) charts crds manifests tests/kube
 SUITE_IT      := tests/it manifests/samples
-INSTALLS      := @files $(ON_KUBERNETES) tests/packaging/dist README.md docs/start/install.md docs/upgrade.md
+INSTALLS      := @files $(ON_KUBERNETES) tests/packaging/dist README.md docs/start/install.md docs/operate/upgrade.md
 
 # --- Packaging ---
 
@@ -65,7 +65,7 @@ long-docs: docs
 	tests/tools/install.sh browser
 	tests/packaging/docs/browser.sh $(CARGO_TARGET_DIR)/docs $(CARGO_TARGET_DIR)/docs-screenshots
 
-inputs-dist := @files $(ON_HOSTS) charts crds manifests tests/packaging/dist tests/long/check.sh docs/diagnose
+inputs-dist := @files $(ON_HOSTS) charts crds manifests tests/packaging/dist tests/long/check.sh docs/diagnose docs/operate
 long-dist: tools
 	tests/tools/install.sh dist
 	$(PROGRAMS)
@@ -166,7 +166,7 @@ long-slowest: tools
 
 # --- Faults ---
 
-inputs-availability := $(ON_HOSTS) tests/faults tests/long/availability docs/compatibility.md
+inputs-availability := $(ON_HOSTS) tests/faults tests/long/availability docs/start/compatibility.md
 long-availability:
 	tests/tools/install.sh availability
 	$(LONG_TESTS) --test faults -- availability::
@@ -227,7 +227,7 @@ long-convert:
 	tests/tools/install.sh convert
 	$(LONG_TESTS) --test it -- --ignored snapshot::convert::
 
-inputs-tenants := $(ON_HOSTS) $(SUITE_IT) docs/plan/tenants.md
+inputs-tenants := $(ON_HOSTS) $(SUITE_IT) docs/operate/tenants.md
 long-tenants: tools
 	tests/tools/install.sh kube
 	$(LONG_TESTS) --test it -- --ignored connection_secrets:: tenants::
@@ -266,7 +266,7 @@ long-fleet:
 
 # check.sh names a file PROGRESS for each set of inputs, so that a repeated run skips the scenarios that have passed.
 inputs-kube := $(ON_KUBERNETES) tests/golden tests/packaging/docs/walk-through.md tests/packaging/monitoring \
-               README.md docs/start/install.md docs/operations/majority-lost.md docs/monitoring.md
+               README.md docs/start/install.md docs/fix/quorum-on-kubernetes.md docs/operate/monitoring.md
 PROGRESS :=
 long-kube:
 	@$(if $(PROGRESS),KVORUM_KUBE_PASSED=$(PROGRESS) )$(MAKE) test-kube SCENARIOS=

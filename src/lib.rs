@@ -8,7 +8,7 @@
 //! | [`types`], [`reason`] | The IDs, revisions and error codes in the client's signatures | |
 //!
 //! This crate only re-exports. The `kvorum-*` crates in the directories beside this file are internal, and
-//! docs/reference/rust-api.md has examples.
+//! docs/clients/rust.md has examples.
 //!
 //! The features `server`, `operator`, `ctl` and `plugin` select the programs to build. All are on by default.
 

@@ -1,5 +1,5 @@
 # Builds the release files once, and checks each part on its own machine. Only the push of a tag vVERSION publishes
-# the files, so any other run is a rehearsal. See docs/releasing.md.
+# the files, so any other run is a rehearsal. See docs/develop/releasing.md.
 name: Release
 
 on:

@@ -1,5 +1,5 @@
 # TLS, authentication, a NetworkPolicy and backups. Set your bucket and create the Secret s3-credentials first.
-# See docs/operator/production.md.
+# See docs/kubernetes/production.md.
 deletionProtection: true
 # The operator runs the CAs and renews the certificates.
 tls: {}

@@ -150,7 +150,7 @@ crds:
   # Needs permission to read and change both kinds.
   upgrade: true
 
-# Moves the data of a release that used Bitnami's chart. See docs/move/move-from-bitnami.md.
+# Moves the data of a release that used Bitnami's chart. See docs/move/bitnami.md.
 migration:
   # Copy and follow the old etcd. Leave it on afterwards. An uninstall then keeps the Service and the password.
   enabled: false

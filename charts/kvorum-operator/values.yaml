@@ -69,7 +69,7 @@ metrics:
     enabled: true
     annotations: {}
 
-# Covers the operator and every cluster that it watches. See docs/monitoring.md.
+# Covers the operator and every cluster that it watches. See docs/operate/monitoring.md.
 monitoring:
   # PodMonitors for the members and the operator. Needs Prometheus Operator.
   podMonitor:

@@ -1,4 +1,4 @@
-# Health checks for Argo CD, as a merge patch for its ConfigMap argocd-cm. See docs/operator/gitops.md.
+# Health checks for Argo CD, as a merge patch for its ConfigMap argocd-cm. See docs/kubernetes/gitops.md.
 #
 # A sync wave waits without a limit for Healthy or Degraded, and no later commit is applied meanwhile. So each check lists
 # the states that end by themselves, and returns Progressing only for those. It never returns Suspended.

@@ -1,4 +1,4 @@
-# Health checks for Flux, to add to the Kustomization that applies Kvorum's resources. See docs/operator/gitops.md.
+# Health checks for Flux, to add to the Kustomization that applies Kvorum's resources. See docs/kubernetes/gitops.md.
 # Flux first waits for status.observedGeneration, and then tries `failed` before `current`. A state that only an edit can end
 # is one of the two, so that the next commit does not wait for the timeout. helmrelease.yaml has the same checks.
 spec:

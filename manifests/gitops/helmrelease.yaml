@@ -1,4 +1,4 @@
-# A cluster as a Flux HelmRelease. Set the repository's URL and your values. See docs/operator/gitops.md.
+# A cluster as a Flux HelmRelease. Set the repository's URL and your values. See docs/kubernetes/gitops.md.
 apiVersion: source.toolkit.fluxcd.io/v1
 kind: HelmRepository
 metadata:

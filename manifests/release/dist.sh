@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Writes the release files, which docs/releasing.md lists. The same programs always give the same files.
+# Writes the release files, which docs/develop/releasing.md lists. The same programs always give the same files.
 #   dist.sh PROGRAMS[:PROGRAMS...] OUTPUT    one directory of programs for each architecture
 #
 # KVORUM_GZIP_LEVEL    1 (fastest) to 9 (default: 6)
@@ -76,11 +76,11 @@ write_etcd_archive() {
   cp "$programs/kvorumctl" "$directory/etcdctl"
   cp "$programs/kvorumctl" "$directory/etcdutl"
   install -m 644 "$root/LICENSE" "$directory"
-  print_page docs/hosts/install-on-hosts.md >"$directory/README.md"
+  print_page docs/hosts/install.md >"$directory/README.md"
   print_page docs/reference/kvorumctl.md >"$directory/README-etcdctl.md"
   print_page docs/hosts/snapshots.md >"$directory/README-etcdutl.md"
   mkdir "$directory/Documentation"
-  print_page docs/reference/configuration.md >"$directory/Documentation/configuration.md"
+  print_page docs/reference/server.md >"$directory/Documentation/configuration.md"
   pack "$work/output/$name.tar.gz" --directory "$work" "$name"
 }
 
@@ -90,7 +90,7 @@ write_packages() (
   mkdir -p "$work/package-$machine/debian"
   cd "$work/package-$machine" || exit
   cp "$programs"/{kvorum,kvorumctl} "$root"/manifests/release/packages/* "$root"/{LICENSE,rust-toolchain.toml} .
-  print_page docs/hosts/install-on-hosts.md >install-on-hosts.md
+  print_page docs/hosts/install.md >install-on-hosts.md
   cp after-install.sh debian/postinst
   cp before-remove.sh debian/prerm
   touch lib.rs

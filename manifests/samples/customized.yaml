@@ -1,4 +1,4 @@
-# Labels, a node port, another user ID, an init container and a sidecar. See docs/operator/customize.md.
+# Labels, a node port, another user ID, an init container and a sidecar. See docs/kubernetes/settings.md.
 apiVersion: kvorum.dev/v1alpha1
 kind: KvorumCluster
 metadata:

@@ -1,4 +1,4 @@
-# Follows a running etcd read-only until you promote it. See docs/move/migrate-from-etcd.md.
+# Follows a running etcd read-only until you promote it. See docs/move/migrate.md.
 apiVersion: kvorum.dev/v1alpha1
 kind: KvorumCluster
 metadata:

@@ -1,5 +1,5 @@
 # TLS, authentication, a NetworkPolicy and backups. Set your bucket and create the Secret s3-credentials first.
-# See docs/operator/production.md.
+# See docs/kubernetes/production.md.
 apiVersion: kvorum.dev/v1alpha1
 kind: KvorumCluster
 metadata:

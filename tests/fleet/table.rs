@@ -1,4 +1,4 @@
-//! The results, and their table in docs/benchmarks.md.
+//! The results, and their table in docs/reference/benchmarks.md.
 
 use std::fmt::Write as _;
 

@@ -384,7 +384,7 @@ fn an_open_membership_is_changed_by_hand_and_proves_nothing() {
     });
 }
 
-/// Then the people do it, as docs/operations/majority-lost.md says.
+/// Then the people do it, as docs/fix/quorum-on-kubernetes.md says.
 #[test]
 fn left_to_people_a_plan_is_told_and_nobody_is_stopped() {
     kvorum_test(STORY, async |ctx| {

@@ -50,7 +50,7 @@ fn every_command_of_the_walk_through_does_what_the_page_says() {
     });
 }
 
-const MEMBERS: &str = "docs/hosts/add-member.md";
+const MEMBERS: &str = "docs/hosts/members.md";
 
 /// The chapter of that page that starts with a failed member.
 const REPLACEMENT: &str = "Replace a failed member";

@@ -1,4 +1,4 @@
-//! Helpers for the benchmarks that write a section of docs/benchmarks.md.
+//! Helpers for the benchmarks that write a section of docs/reference/benchmarks.md.
 
 // A dependency on kvorum-bench would make every test compile that crate.
 #[path = "../../src/tools/bench/markers.rs"]

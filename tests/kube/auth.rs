@@ -223,7 +223,7 @@ pub(crate) fn lifecycle(bench: &'static Bench) -> Result<()> {
     cluster.delete()
 }
 
-/// Follows docs/diagnose/audit-log.md. The first write after `Ready` must be recorded.
+/// Follows docs/operate/audit-log.md. The first write after `Ready` must be recorded.
 pub(crate) fn audit_log(bench: &'static Bench) -> Result<()> {
     let cluster = Cluster::create(bench, "audited", "{replicas: 1, auditLog: true}")?;
     cluster.wait_ready(1)?;

@@ -16,7 +16,7 @@ use crate::scenes::{STEP, text};
 use crate::tls::service_ip;
 use crate::walk_through::typed_in;
 
-const QUICK_START: &str = "docs/start/quick-start.md";
+const QUICK_START: &str = "docs/start/on-kubernetes.md";
 
 const AUTH: &str = "auth: {roles: [{name: app, permissions: [{access: ReadWrite, prefix: /app/}]}], \
     users: [{name: app, roles: [app]}]}";

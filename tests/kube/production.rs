@@ -1,4 +1,4 @@
-//! Follows docs/operator/production.md with the production sample.
+//! Follows docs/kubernetes/production.md with the production sample.
 
 use std::fs;
 

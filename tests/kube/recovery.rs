@@ -39,7 +39,7 @@ pub(crate) fn manual(stage: &Stage) -> Result<()> {
     let left = lost.pods()?;
     std::thread::sleep(std::time::Duration::from_secs(5));
     ensure!(lost.pods()? == left, "a member was touched: {left:?}, {:?}", lost.pods()?);
-    typed(lost.bench, "docs/operations/majority-lost.md", "By hand, under the operator")?;
+    typed(lost.bench, "docs/fix/quorum-on-kubernetes.md", "By hand, under the operator")?;
     lost.serves(&[1, 3, 4])?;
     lost.has_kept(writers)?;
     lost.end()

@@ -97,7 +97,7 @@ impl Damage {
     }
 }
 
-/// The parts of a block in a segment (docs/reference/storage.md).
+/// The parts of a block in a segment (docs/develop/formats.md).
 struct Block {
     head: Range<usize>,
     values: Range<usize>,

@@ -131,7 +131,7 @@ fn count_failed_sync(error: &io::Error) {
     }
 }
 
-/// Recognizes the zstd frames in a write by the bytes before their magic number (`docs/reference/storage.md`).
+/// Recognizes the zstd frames in a write by the bytes before their magic number (`docs/develop/formats.md`).
 fn count_compressed(data: &[u8]) {
     // Preallocation writes only zeros.
     if data.starts_with(&[0; 16]) {

@@ -136,8 +136,8 @@ fn compare_fields(path: &str, crd: &Value, chart: &Value, missing: &mut Vec<Stri
 
 #[test]
 fn the_table_of_flags_in_the_documents_is_the_codes() {
-    let path = root().join("docs/reference/configuration.md");
-    let text = fs::read_to_string(&path).expect("docs/reference/configuration.md is there");
+    let path = root().join("docs/reference/server.md");
+    let text = fs::read_to_string(&path).expect("docs/reference/server.md is there");
     let (before, rest) = text.split_once(BEGIN).expect("the table's first mark is there");
     let (_, after) = rest.split_once(END).expect("the table's last mark is there");
     compare(&path, &format!("{before}{BEGIN}{}{END}{after}", kvorum_core::flags::markdown()));
@@ -183,7 +183,7 @@ fn the_backup_api_references_match_the_crds() {
         let page = format!(
             "# {kind} API reference\n\n<!-- Generated from the CRD by `make generate`. Do not edit. -->\n\n\
              `{kind}` (short name `{short_name}`) is a namespaced resource in `{}/{}`.\n\
-             See [Back up a cluster](../operator/backup.md) for examples, and the [runbook](../operations/backup-fails.md) for condition reasons.\n{}",
+             See [Back up a cluster](../backups/back-up.md) for examples, and the [runbook](../fix/backups.md) for condition reasons.\n{}",
             kvorum::api::GROUP,
             kvorum::api::VERSION,
             spec_and_status(&serde_json::to_value(crd).expect("the CRD serializes")),

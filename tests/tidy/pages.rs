@@ -54,9 +54,9 @@ fn resolves(page: &Path, link: &str) -> bool {
 
 #[test]
 fn each_runbook_starts_with_its_symptom_and_is_indexed() {
-    let index = root().join("docs/operations/README.md");
+    let index = root().join("docs/fix/README.md");
     let links = relative_links(&read(&index));
-    for page in pages_in("docs/operations").into_iter().filter(|page| *page != index) {
+    for page in pages_in("docs/fix").into_iter().filter(|page| *page != index) {
         let text = read(&page);
         let first = text.split("\n\n").nth(1).unwrap_or_default();
         let sources = ["`kubectl get kvc`", "`kubectl get kvbs`", "`/kvorum/state`"];
@@ -73,9 +73,9 @@ fn the_runbook_index_covers_each_phase() {
     let phases = status["properties"]["phase"]["enum"].as_array().expect("the phase is an enum");
     let phases: Vec<_> = phases.iter().filter_map(|phase| phase.as_str()).collect();
     assert!(phases.contains(&"Paused"), "{phases:?}");
-    let index = read(&root().join("docs/operations/README.md"));
+    let index = read(&root().join("docs/fix/README.md"));
     let missing: Vec<_> = phases.iter().filter(|phase| !index.contains(&format!("`{phase}`"))).collect();
-    assert!(missing.is_empty(), "docs/operations/README.md does not mention {missing:?}");
+    assert!(missing.is_empty(), "docs/fix/README.md does not mention {missing:?}");
 }
 
 #[test]
@@ -98,21 +98,21 @@ fn assert_mentioned(names: &[String], pages: &[&str]) {
 #[test]
 fn each_condition_and_server_reason_code_is_explained() {
     let conditions = variants("src/operator/api/condition.rs", "ConditionType");
-    assert_mentioned(&conditions, &["docs/start/concepts.md"]);
+    assert_mentioned(&conditions, &["docs/kubernetes/operator.md"]);
     let codes = variants("src/shared/core/reason.rs", "ReasonCode");
-    assert_mentioned(&codes, &["docs/operations/member-fails.md", "docs/reference/reasons.md"]);
+    assert_mentioned(&codes, &["docs/fix/member.md", "docs/reference/reasons.md"]);
 }
 
 #[test]
 fn each_spec_field_says_how_a_change_is_applied() {
     let crd = serde_json::to_value(kvorum::api::crds().remove(0)).expect("the CRD serializes");
     let spec = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
-    let page = read(&root().join("docs/operator/customize.md"));
+    let page = read(&root().join("docs/kubernetes/settings.md"));
     let (_, table) = page.split_once("## How each field is applied").expect("the page has the section");
     let table = table.split("\n## ").next().unwrap_or_default();
     for field in spec["properties"].as_object().expect("the spec has fields").keys() {
         let is_listed = ['`', '.'].iter().any(|end| table.contains(&format!("`{field}{end}")));
-        assert!(is_listed, "docs/operator/customize.md does not list spec.{field}");
+        assert!(is_listed, "docs/kubernetes/settings.md does not list spec.{field}");
     }
 }
 
@@ -198,7 +198,7 @@ fn each_alert_has_a_runbook_and_a_promtool_test() {
     let rules = read(&root().join("charts/kvorum-operator/files/alerts.yaml"));
     let rules: serde_yaml::Value = serde_yaml::from_str(&rules).expect("the rules are YAML");
     let tests = read(&root().join("tests/packaging/monitoring/alerts.test.yaml"));
-    let page = root().join("docs/monitoring.md");
+    let page = root().join("docs/operate/monitoring.md");
     let groups = rules["groups"].as_sequence().expect("the file has groups");
     let mut names = Vec::new();
     for rule in groups.iter().flat_map(|group| group["rules"].as_sequence().expect("a group has rules")) {
@@ -219,7 +219,7 @@ fn table_rows(section: &str) -> impl Iterator<Item = &str> {
 /// `make test` and the release check run a process test for each of these sections.
 #[test]
 fn the_guarantees_have_one_table_for_each_area() {
-    let page = read(&root().join("docs/guarantees.md"));
+    let page = read(&root().join("docs/start/guarantees.md"));
     let sections = page.split("\n## ").filter(|section| table_rows(section).next().is_some());
     let areas: Vec<_> = sections.filter_map(|section| section.lines().next()).collect();
     assert_eq!(areas, ["Data", "Backups", "Availability", "Access", "Tenants", "Moving", "Operators"]);
@@ -230,7 +230,7 @@ fn each_guarantee_names_tests_that_exist() {
     let mut paths = Vec::new();
     ["src", "tests"].iter().for_each(|directory| collect(&root().join(directory), &mut paths));
     let sources: String = paths.iter().map(|path| read(path)).collect();
-    let pages = ["docs/guarantees.md", "docs/develop/promises.md"].map(|page| read(&root().join(page)));
+    let pages = ["docs/start/guarantees.md", "docs/develop/promises.md"].map(|page| read(&root().join(page)));
     for row in pages.iter().flat_map(|page| page.split("\n## ")).flat_map(table_rows) {
         let (_, comment) = row.split_once("<!-- Tests: ").unwrap_or_default();
         let names: Vec<_> = comment.split('`').skip(1).step_by(2).collect();

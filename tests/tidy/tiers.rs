@@ -40,7 +40,7 @@ fn assert_covers_the_guarantees(profile: &str, suites: &[&str]) {
     let is_run = |name: &str| {
         selected.iter().any(|test| test == name) && code.contains(&format!("#[test]\nfn {name}()"))
     };
-    let page = fs::read_to_string(root().join("docs/guarantees.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/start/guarantees.md")).unwrap();
     for area in page.split("\n## ").skip(1).filter(|section| section.contains("\n|---")) {
         let heading = area.lines().next().unwrap();
         assert!(area.split('`').skip(1).step_by(2).any(is_run), "profile {profile} has no test of {heading}");

@@ -8,7 +8,7 @@
 {{- $source = replace `kvorum_cluster!=""` (printf `kvorum_cluster!="", namespace=~"%s"` (join "|" .)) $source }}
 {{- end }}
 
-{{- $page := printf "%s/monitoring.md" ($alerts.runbookBaseUrl | default "docs" | trimSuffix "/") }}
+{{- $page := printf "%s/operate/monitoring.md" ($alerts.runbookBaseUrl | default "docs" | trimSuffix "/") }}
 {{- $threshold := `([<>]) [0-9.]+$` }}
 {{- $unused := $alerts.overrides | default dict }}
 {{- $groups := list }}
@@ -37,7 +37,7 @@
   {{- end }}
 {{- end }}
 {{- range $name, $_ := $unused }}
-  {{- fail (printf "monitoring.alerts.overrides.%s is not an alert: use a name from docs/monitoring.md" $name) }}
+  {{- fail (printf "monitoring.alerts.overrides.%s is not an alert: use a name from docs/operate/monitoring.md" $name) }}
 {{- end }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule

@@ -100,41 +100,37 @@ impl NextAction {
     /// Returns the page of the manual that describes the step.
     pub fn runbook(self) -> &'static str {
         match self {
-            Self::Resume => "docs/operator/delete-cluster.md#pause-reconciliation",
+            Self::Resume => "docs/kubernetes/pause-and-delete.md#pause-reconciliation",
             Self::FixSpec => "docs/reference/api-reference.md",
-            Self::StateProtection => "docs/operator/tls-operator.md#turn-a-protection-off",
-            Self::FixUpdate => "docs/operations/rolling-update-halted.md",
-            Self::FixPod => "docs/operations/member-fails.md#a-member-cannot-start",
-            Self::FixCertificate => "docs/operations/certificates.md",
-            Self::FixCredentials => "docs/operator/users-and-roles.md",
-            Self::FixBootstrap | Self::RecreateCluster => {
-                "docs/operations/rolling-update-halted.md#bootstrap-fails"
-            }
-            Self::FixSource => "docs/operator/restore.md",
-            Self::RestoreOrStartEmpty => "docs/operator/restore.md#a-new-cluster-finds-backups",
-            Self::KeepOrDiscardVolumes | Self::RestoreInPlace => "docs/operator/restore.md#correct-a-restore",
-            Self::FixVolumes => "docs/operator/limits.md#expand-volumes",
-            Self::FixLimit => "docs/operator/limits.md#lower-a-limit",
-            Self::FixLeaderZone => "docs/operations/node-drained.md#keep-the-leader-near-its-clients",
-            Self::ChooseCluster | Self::RemoveMembers => {
-                "docs/operations/rolling-update-halted.md#unmanaged-members"
-            }
-            Self::RemoveVolume => "docs/operator/delete-cluster.md#use-retained-volumes-again",
-            Self::ReplaceMember => "docs/operator/scale.md#replace-a-member",
-            Self::UncordonNode => "docs/operations/node-drained.md",
-            Self::ChooseData | Self::DisarmAlarm => "docs/operations/data-differ.md",
-            Self::FreeSpace => "docs/operations/disk-full.md",
-            Self::EnableCompaction => "docs/operator/limits.md",
-            Self::RestoreElection => "docs/operations/clocks-and-timing.md",
-            Self::ReturnMembers => "docs/operations/majority-lost.md#declare-a-member-lost",
-            Self::FenceMembers => "docs/operations/majority-lost.md#find-the-stage",
-            Self::ConfirmRecovery | Self::ChooseSource => "docs/operations/majority-lost.md#confirm-the-plan",
-            Self::RecoverManually => "docs/operations/majority-lost.md#by-hand-under-the-operator",
+            Self::StateProtection => "docs/kubernetes/tls.md#turn-a-protection-off",
+            Self::FixUpdate => "docs/fix/operator-stuck.md",
+            Self::FixPod => "docs/fix/member.md#a-member-cannot-start",
+            Self::FixCertificate => "docs/fix/certificates.md",
+            Self::FixCredentials => "docs/kubernetes/users.md",
+            Self::FixBootstrap | Self::RecreateCluster => "docs/fix/operator-stuck.md#bootstrap-fails",
+            Self::FixSource => "docs/backups/restore.md",
+            Self::RestoreOrStartEmpty => "docs/backups/restore.md#a-new-cluster-finds-backups",
+            Self::KeepOrDiscardVolumes | Self::RestoreInPlace => "docs/backups/restore.md#correct-a-restore",
+            Self::FixVolumes => "docs/kubernetes/volumes.md#expand-volumes",
+            Self::FixLimit => "docs/kubernetes/volumes.md#lower-a-limit",
+            Self::FixLeaderZone => "docs/fix/nodes.md#keep-the-leader-near-its-clients",
+            Self::ChooseCluster | Self::RemoveMembers => "docs/fix/operator-stuck.md#unmanaged-members",
+            Self::RemoveVolume => "docs/kubernetes/pause-and-delete.md#use-retained-volumes-again",
+            Self::ReplaceMember => "docs/kubernetes/members.md#replace-a-member",
+            Self::UncordonNode => "docs/fix/nodes.md",
+            Self::ChooseData | Self::DisarmAlarm => "docs/fix/damaged-data.md",
+            Self::FreeSpace => "docs/fix/full.md",
+            Self::EnableCompaction => "docs/operate/sizing.md",
+            Self::RestoreElection => "docs/fix/slow.md",
+            Self::ReturnMembers => "docs/fix/quorum-on-kubernetes.md#declare-a-member-lost",
+            Self::FenceMembers => "docs/fix/quorum-on-kubernetes.md#find-the-stage",
+            Self::ConfirmRecovery | Self::ChooseSource => "docs/fix/quorum-on-kubernetes.md#confirm-the-plan",
+            Self::RecoverManually => "docs/fix/quorum-on-kubernetes.md#by-hand-under-the-operator",
             Self::ReturnSource | Self::RemovePlan => {
-                "docs/operations/majority-lost.md#if-the-source-does-not-start"
+                "docs/fix/quorum-on-kubernetes.md#if-the-source-does-not-start"
             }
-            Self::RestoreOrDiscard => "docs/operations/majority-lost.md#if-all-volumes-are-lost",
-            Self::Confirm => "docs/operator/kubectl-plugin.md#confirm-a-decision",
+            Self::RestoreOrDiscard => "docs/fix/quorum-on-kubernetes.md#if-all-volumes-are-lost",
+            Self::Confirm => "docs/kubernetes/plugin.md#confirm-a-decision",
         }
     }
 }

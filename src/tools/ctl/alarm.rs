@@ -45,7 +45,7 @@ async fn refuse_fences(
     }
     Err(Failure::failed(format!(
         "no alarm was disarmed: the CORRUPT alarm is the fence of a switch to another cluster, and without it both \
-         clusters could accept writes; see docs/operations/switch-stuck.md; if the other cluster is gone, or this \
+         clusters could accept writes; see docs/fix/switch.md; if the other cluster is gone, or this \
          one was restored from a snapshot, add --force-fence={}",
         fences.join(",")
     )).answered_by(format!("--force-fence={}", fences.join(","))))

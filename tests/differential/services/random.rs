@@ -170,7 +170,7 @@ impl Requests {
             Request::RequestRange(range) => self.encode("kv/range", &range),
             Request::RequestDeleteRange(delete) => self.encode("kv/deleterange", &delete),
             Request::RequestTxn(txn) if deletes_openly(&txn) => self.kv(),
-            // Only etcd serves an empty transaction without credentials (docs/reference/access.md).
+            // Only etcd serves an empty transaction without credentials (docs/reference/permissions.md).
             Request::RequestTxn(txn) if names_no_key(&txn) => self.kv(),
             Request::RequestTxn(txn) => self.encode("kv/txn", &txn),
         }

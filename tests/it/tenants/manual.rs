@@ -1,4 +1,4 @@
-//! Runs the commands of docs/plan/tenants.md on one kube-apiserver's keys, while another keeps writing.
+//! Runs the commands of docs/operate/tenants.md on one kube-apiserver's keys, while another keeps writing.
 
 use std::fs;
 
@@ -8,7 +8,7 @@ use kvorum_testkit::local::{LocalCluster, STEADY};
 use super::*;
 use crate::connection_secrets::{ADMIN, DATASTORE, Tenant, add_tenant, admin, secret, while_writing};
 
-const PAGE: &str = include_str!("../../../docs/plan/tenants.md");
+const PAGE: &str = include_str!("../../../docs/operate/tenants.md");
 
 struct Shell<'a> {
     ctx: &'a TestContext,

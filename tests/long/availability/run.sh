@@ -48,7 +48,7 @@ run_case() {
   if ! wait_until 45 serves; then
     result="does not serve"
     if [[ $2 == kvorum ]]; then
-      grep -qF "\`$name\`" "$here/../../../docs/compatibility.md" || fail "Kvorum does not serve"
+      grep -qF "\`$name\`" "$here/../../../docs/start/compatibility.md" || fail "Kvorum does not serve"
       "way_out_$name"
       wait_until 45 serves || fail "Kvorum does not serve after its way out"
       result="serves after its way out"

@@ -19,7 +19,7 @@ diff "$files/SHA256SUMS" again/SHA256SUMS || fail "the release files are not rep
 for file in "$files"/*; do
   [[ $file == */SHA256SUMS ]] || prints "  ${file##*/}" cat "$files/SHA256SUMS"
 done
-prints "runbook_url: $KVORUM_SOURCE_URL/docs/monitoring.md#" \
+prints "runbook_url: $KVORUM_SOURCE_URL/docs/operate/monitoring.md#" \
   helm template "$files/kvorum-operator-$version.tgz" --set monitoring.alerts.enabled=true
 
 "$root/tests/packaging/dist/publish.sh" "$files"

@@ -1,4 +1,4 @@
-# Upgrades and rolls back the operator with the commands of docs/upgrade.md. Sourced by kubernetes.sh.
+# Upgrades and rolls back the operator with the commands of docs/operate/upgrade.md. Sourced by kubernetes.sh.
 # shellcheck shell=bash disable=SC2154  # kubernetes.sh sets the variables.
 
 # Unpacks the last release into OLD, as the page calls it, and loads its images.
@@ -50,7 +50,7 @@ runs_operator() {
 roll_back() {
   local before
   before=$(crd_generations)
-  follow docs/upgrade.md "$1"
+  follow docs/operate/upgrade.md "$1"
   check_versions "$old_version" "$version"
   [[ $(crd_generations) == "$before" ]] || fail "the rollback changed the CRDs"
 }
@@ -59,11 +59,11 @@ test_client_side() {
   prepare_old_release
   as_user 'kubectl apply -f OLD/manifests/install.yaml'
   create_old_cluster
-  follow docs/upgrade.md "If you installed with a client-side apply"
+  follow docs/operate/upgrade.md "If you installed with a client-side apply"
   check_versions "$version" "$version"
   roll_back "Roll back with kubectl"
   # Only the first server-side apply needs force.
-  follow docs/upgrade.md "Upgrade the operator"
+  follow docs/operate/upgrade.md "Upgrade the operator"
   check_versions "$version" "$version"
 }
 
@@ -73,13 +73,13 @@ test_helm_rollback() {
   as_user 'helm install kvorum-operator OLD/charts/kvorum-operator -n kvorum-system --create-namespace --wait \
     --set crds.keep=false,commonLabels.team=a'
   create_old_cluster
-  follow docs/upgrade.md "Upgrade the operator" 2
+  follow docs/operate/upgrade.md "Upgrade the operator" 2
   check_versions "$version" "$version"
 
   roll_back "Roll back with Helm"
   [[ -n $(kubectl -n kvorum-system get deployments --selector team=a --output name) ]] ||
     fail "the rollback lost the release's values"
-  follow docs/upgrade.md "Roll back with Helm" 2
+  follow docs/operate/upgrade.md "Roll back with Helm" 2
   check_versions "$version" "$version"
   [[ $(as_user 'helm get manifest kvorum-operator -n kvorum-system') == *"kind: CustomResourceDefinition"* ]] ||
     fail "the release does not manage the CRDs again"

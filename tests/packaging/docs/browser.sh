@@ -36,8 +36,8 @@ check_sidebar() {
   open index.html
   expect "the sidebar groups the pages by reader" \
     "[...document.querySelectorAll('.sidebar .part-title')].some(title => title.textContent == 'Fix')"
-  click '.sidebar a[href$="operations/README.html"]'
-  click '.sidebar a[href$="slow-cluster.html"]'
+  click '.sidebar a[href$="fix/README.html"]'
+  click '.sidebar a[href$="slow.html"]'
   expect "the sidebar opens a runbook" "document.querySelector('main h1').textContent == 'The cluster is slow'"
   screenshot sidebar
 }
@@ -46,19 +46,19 @@ check_search() {
   open docs/README.html
   click '#mdbook-search-toggle'
   call "element/$(element '#mdbook-searchbar')/value" '{"text": "DiscoveryDenied"}' >/dev/null
-  expect "the search finds a reason code" "document.querySelector('#mdbook-searchresults a[href*=\"member-fails\"]')"
+  expect "the search finds a reason code" "document.querySelector('#mdbook-searchresults a[href*=\"fix/member\"]')"
   screenshot search
-  click '#mdbook-searchresults a[href*="member-fails"]'
-  expect "a result opens its page" "location.pathname.endsWith('/member-fails.html') && document.querySelector('mark')"
+  click '#mdbook-searchresults a[href*="fix/member"]'
+  expect "a result opens its page" "location.pathname.endsWith('/fix/member.html') && document.querySelector('mark')"
 }
 
 check_runbook_link() {
-  open docs/monitoring.html#kvorumquorumlost
+  open docs/operate/monitoring.html#kvorumquorumlost
   expect "an alert's heading exists" "document.querySelector('h3:target')"
 }
 
 check_repository_files() {
-  open docs/operator/production.html
+  open docs/kubernetes/production.html
   click 'main a[href*="production.yaml"]'
   expect "a manifest is shown as text" "document.body.textContent.includes('kind: KvorumCluster') && !document.querySelector('main')"
 }
@@ -67,7 +67,7 @@ check_wide_tables() {
   local width page
   for width in 500 1400; do
     call window/rect "{\"width\": $width, \"height\": 1000}" >/dev/null
-    for page in guarantees reference/configuration benchmarks move/README; do
+    for page in start/guarantees reference/server reference/benchmarks move/README; do
       open "docs/$page.html"
       expect "the tables of $page fit or scroll at $width pixels" "
         [...document.querySelectorAll('main table')].every(table =>

@@ -3,7 +3,7 @@
 
 health_checks=$root/manifests/gitops/argocd-health.yaml
 
-# Follows docs/move/move-from-bitnami.md, with the chart's own operator.
+# Follows docs/move/bitnami.md, with the chart's own operator.
 test_argocd_migration() {
   local values='replicaCount: 1, auth: {rbac: {rootPassword: chosen}}' kept
   commit_chart app "$work/old" "{replicas: 0, etcd: {$values}}"

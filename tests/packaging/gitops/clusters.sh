@@ -111,7 +111,7 @@ fill_old_etcd() {
   quietly ctl app-etcd auth enable
 }
 
-# Step 3 of docs/move/move-from-bitnami.md.
+# Step 3 of docs/move/bitnami.md.
 keep_old_etcd() {
   k annotate statefulset,service,secret,configmap,serviceaccount --selector $old_etcd --overwrite helm.sh/resource-policy=keep \
     argocd.argoproj.io/sync-options=Prune=false argocd.argoproj.io/compare-options=IgnoreExtraneous >/dev/null

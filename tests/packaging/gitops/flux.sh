@@ -6,7 +6,7 @@ uninstall_on_failure='install: {strategy: null, timeout: 15s, remediation: {reme
 roll_back_on_failure='upgrade: {strategy: null, timeout: 15s, remediation: {remediateLastFailure: true}}, healthCheckExprs: null'
 correct_drift='driftDetection: {mode: enabled}'
 
-# Follows docs/move/move-from-bitnami.md, with the chart's own operator, a change of the chart's name, and drift correction.
+# Follows docs/move/bitnami.md, with the chart's own operator, a change of the chart's name, and drift correction.
 test_flux_migration() {
   local values='replicaCount: 1, migration: {enabled: true}' secret kept
   helm_release app old '{replicas: 0, etcd: {replicaCount: 1}}' "$correct_drift"

@@ -28,8 +28,8 @@ rejects() {
 }
 
 test_rules alerts.test.yaml
-diff <(sed -n 's|.*runbook_url: https://example.com/docs/monitoring.md#||p' "$work/rules.yaml") \
-  <(sed -n 's/^### \(.*\)/\L\1/p' ../../../docs/monitoring.md) >&2 || fail "the runbook links and headings differ"
+diff <(sed -n 's|.*runbook_url: https://example.com/docs/operate/monitoring.md#||p' "$work/rules.yaml") \
+  <(sed -n 's/^### \(.*\)/\L\1/p' ../../../docs/operate/monitoring.md) >&2 || fail "the runbook links and headings differ"
 test_rules overrides.test.yaml --values overrides.yaml
 
 rejects alerts.overrides.KvorumTypo.enabled=false 'KvorumTypo is not an alert'

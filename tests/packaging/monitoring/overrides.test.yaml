@@ -17,4 +17,4 @@ tests:
             exp_annotations:
               summary: The data is approaching the space quota.
               description: Cluster prod/db uses 60% of its space quota.
-              runbook_url: https://example.com/docs/monitoring.md#kvorumquotanearlyfull
+              runbook_url: https://example.com/docs/operate/monitoring.md#kvorumquotanearlyfull

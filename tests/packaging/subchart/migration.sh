@@ -1,4 +1,4 @@
-# Follows docs/move/move-from-bitnami.md with etcd 3.5 in a StatefulSet, while the parent chart's client writes.
+# Follows docs/move/bitnami.md with etcd 3.5 in a StatefulSet, while the parent chart's client writes.
 # shellcheck shell=bash disable=SC2154  # run.sh sets the variables.
 
 test_migration() {

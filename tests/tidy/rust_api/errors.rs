@@ -1,4 +1,4 @@
-//! An example of docs/reference/rust-api.md.
+//! An example of docs/clients/rust.md.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The example of docs/reference/rust-api.md.
+//! The example of docs/clients/rust.md.
 
 use kvorum::client::{Client, Error, Timeouts};
 use kvorum::proto::etcdserverpb::{PutRequest, RangeRequest};

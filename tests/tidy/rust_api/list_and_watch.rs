@@ -1,4 +1,4 @@
-//! An example of docs/reference/rust-api.md.
+//! An example of docs/clients/rust.md.
 
 use kvorum::client::{Client, WatchError, WatchOptions, WatchUpdate};
 use kvorum::proto::etcdserverpb::{RangeRequest, WatchCreateRequest};

@@ -5,7 +5,7 @@
 //! A watcher that is behind (it starts in the past, or its stream did not keep up) is not known to the hub:
 //! its stream reads the history until it has caught up, then joins. So no queue grows without bound.
 //!
-//! Rules and texts as etcd's (docs/compatibility.md). No async and no clock here: the caller polls, and says
+//! Rules and texts as etcd's (docs/start/compatibility.md). No async and no clock here: the caller polls, and says
 //! when a progress tick is due.
 
 mod batch;

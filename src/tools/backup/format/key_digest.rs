@@ -29,7 +29,7 @@ pub(crate) fn recorded(manifest: &Manifest, identities: &Identities) -> Result<O
     })
 }
 
-/// Manifests store the result, so this encoding must not change. docs/reference/backup-format.md describes it.
+/// Manifests store the result, so this encoding must not change. docs/develop/formats.md describes it.
 pub(crate) struct Hasher {
     context: Context,
     keys: u64,

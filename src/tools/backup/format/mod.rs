@@ -1,4 +1,4 @@
-//! The formats of everything that a backup or an archive stores. docs/reference/backup-format.md describes them.
+//! The formats of everything that a backup or an archive stores. docs/develop/formats.md describes them.
 //!
 //! These modules only encode, decode and compare. They reach neither a store nor a cluster, and import no command.
 //!

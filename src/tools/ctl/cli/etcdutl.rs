@@ -57,6 +57,6 @@ fn defragment(session: Session) -> Result<(), Failure> {
 fn migrate(_: Session) -> Result<(), Failure> {
     Err(Failure::failed(
         "this is Kvorum's etcdutl, which cannot migrate a data directory to an etcd version. Save a snapshot, and \
-         restore and migrate it with etcd's own etcdutl (docs/hosts/snapshots.md)",
+         restore and migrate it with etcd's own etcdutl (docs/move/README.md)",
     ))
 }

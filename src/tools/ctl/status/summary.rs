@@ -305,7 +305,7 @@ impl Summary {
         if let Some(usage) = tightest.filter(|usage| usage.percent().cast_signed() >= QUOTA_WARNING_PERCENT) {
             let (limit, percent, history) = (usage.limit, usage.percent(), usage.history_percent());
             let advice = match limit {
-                Limit::Disk => "Check what fills its volume (docs/operations/disk-full.md).",
+                Limit::Disk => "Check what fills its volume (docs/fix/full.md).",
                 Limit::Quota | Limit::Memory => "Compact, delete keys or raise that limit.",
             };
             warnings.push(format!(
@@ -367,7 +367,7 @@ impl Summary {
     }
 
     fn action_for_two_voters(&self) -> Option<String> {
-        let advice = "Two voters survive no failure. Add a third (docs/hosts/add-member.md).";
+        let advice = "Two voters survive no failure. Add a third (docs/hosts/members.md).";
         let are_voters = self.members.iter().all(|member| member.role != Role::Learner);
         (self.members.len() == 2 && are_voters).then(|| advice.to_owned())
     }
@@ -381,7 +381,7 @@ impl Summary {
         let missing = (voters().count() / 2 + 1).checked_sub(up).filter(|missing| *missing > 0 && up > 0)?;
         Some(format!(
             "{pending} has no vote yet, and cannot help to elect a leader. Start {missing} of: {}. If they are lost \
-             for good, stop the others and run `kvorumctl recover plan` (docs/recovery.md).",
+             for good, stop the others and run `kvorumctl recover plan` (docs/fix/quorum-on-hosts.md).",
             self.names(|member| has_vote(member) && member.state.is_down())
         ))
     }
@@ -421,15 +421,15 @@ impl Summary {
             }
             _ if !unfenced.is_empty() => format!(
                 "Stop {unfenced} for good. A recovery has excluded those members, and they may accept writes of their \
-                 own (docs/recovery.md#epochs-and-fencing)."
+                 own (docs/fix/quorum-on-hosts.md#epochs-and-fencing)."
             ),
             _ if !diverged.is_empty() => format!(
                 "Keep the data directory of {diverged}, and choose which writes to keep \
-                 (docs/recovery.md#ways-to-lose-a-disk)."
+                 (docs/fix/quorum-on-hosts.md#ways-to-lose-a-disk)."
             ),
             _ if corrupt().any(|raised| raised.fence) => {
                 "A switch to another cluster has locked this one. Do not disarm the fence, or both clusters accept \
-                 writes. Point clients and backup jobs at the new cluster, or see docs/operations/switch-stuck.md."
+                 writes. Point clients and backup jobs at the new cluster, or see docs/fix/switch.md."
                     .to_owned()
             }
             _ if corrupt().any(|raised| raised.member == UNKNOWN_MEMBER) => {
@@ -438,11 +438,11 @@ impl Summary {
                     .to_owned()
             }
             _ if self.has_alarm("CORRUPT") => {
-                "Replace the member that the CORRUPT alarm names (docs/operations/data-differ.md).".to_owned()
+                "Replace the member that the CORRUPT alarm names (docs/fix/damaged-data.md).".to_owned()
             }
             _ if !full.is_empty() => {
                 format!(
-                    "Free space on the volume of {full}, which then returns (docs/operations/disk-full.md)."
+                    "Free space on the volume of {full}, which then returns (docs/fix/full.md)."
                 )
             }
             _ if !blocked.is_empty() => format!("Follow the warning above for {blocked}."),
@@ -453,7 +453,7 @@ impl Summary {
             }
             _ if self.leader.is_none() && up < quorum && up > 0 => format!(
                 "A leader needs {quorum} voters. Start {} of: {down}. If they are lost for good, stop the others and \
-                 run `kvorumctl recover plan` (docs/recovery.md).",
+                 run `kvorumctl recover plan` (docs/fix/quorum-on-hosts.md).",
                 quorum - up
             ),
             _ if self.leader.is_none() && up > 0 => {
@@ -465,7 +465,7 @@ impl Summary {
                 "Raise the lower limit that the warning names, then run `kvorumctl alarm disarm`.".to_owned()
             }
             _ if self.has_alarm("NOSPACE") => {
-                "Free space, then run `kvorumctl alarm disarm` (docs/operations/disk-full.md).".to_owned()
+                "Free space, then run `kvorumctl alarm disarm` (docs/fix/full.md).".to_owned()
             }
             Phase::Unavailable if migration.is_some() => return migration,
             Phase::Unavailable if self.operation.is_some() => {
@@ -477,7 +477,7 @@ impl Summary {
                 format!("The leader does not reach {cut_off}. Check the network and TLS to the peer URLs.")
             }
             _ if down.is_empty() && !damaged.is_empty() => {
-                format!("Wait for the repair of {damaged}. If it stalls, see docs/operations/data-differ.md.")
+                format!("Wait for the repair of {damaged}. If it stalls, see docs/fix/damaged-data.md.")
             }
             _ if down.is_empty() => return migration.or_else(|| self.action_for_learners()).or_else(|| self.action_for_two_voters()),
             _ => format!(

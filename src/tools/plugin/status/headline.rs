@@ -16,7 +16,7 @@ impl Summary {
             self.warnings.insert(0, warning);
             self.action = Some(format!("Start the operator; see `kubectl get pods -n {namespace}`."));
             (self.operation, self.runbook) =
-                (None, Some("docs/operations/rolling-update-halted.md#the-operator-is-down".to_owned()));
+                (None, Some("docs/fix/operator-stuck.md#the-operator-is-down".to_owned()));
         }
         self.operator = operator;
         let voters: Vec<_> =

@@ -147,7 +147,7 @@ fn mode_auto_reports_the_values_that_it_will_set() {
 #[test]
 fn the_docs_show_the_actual_messages() {
     let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
-    let page = words(include_str!("../../../../../docs/operations/clocks-and-timing.md"));
+    let page = words(include_str!("../../../../../docs/fix/slow.md"));
     let mut observed = look(&[]);
     measured(&mut observed, Duration::from_millis(155), [0, 0, 4_200]);
     for condition in report_of(&observed).status.conditions {

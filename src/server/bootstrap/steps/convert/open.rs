@@ -21,7 +21,7 @@ use crate::host::Host;
 use crate::steps::restore::{RestoredMember, write_member};
 
 const HOW_TO_MIGRATE: &str = "No file was changed. Start etcd on this directory and stop it with SIGTERM. Or run \
-     etcdctl snapshot save, and restore that file with kvorumctl snapshot restore (docs/move/convert-from-etcd.md)";
+     etcdctl snapshot save, and restore that file with kvorumctl snapshot restore (docs/move/convert.md)";
 
 /// The term of the entries that `etcdutl snapshot restore` writes. etcd's first election raises it.
 pub(super) const TERM_OF_RESTORE: u64 = 1;

@@ -64,7 +64,7 @@ impl World {
         self.lead(token.member);
     }
 
-    /// Follows docs/operations/majority-lost.md: pauses the operator, stops all Pods, plans a recovery from the
+    /// Follows docs/fix/quorum-on-kubernetes.md: pauses the operator, stops all Pods, plans a recovery from the
     /// available data directories, deletes the other volumes, and resumes. Returns false if no volume can be the
     /// source.
     pub(in crate::plan::tests) fn recover_by_hand(&mut self) -> bool {

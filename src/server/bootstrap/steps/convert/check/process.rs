@@ -94,7 +94,7 @@ impl Process {
                 protocols: protocols.clone(),
             };
             Acceptor::new(options, Workers::new("tls-check", 1)).map_err(|error| {
-                failed(format!("Kvorum would not start: {error} (docs/reference/tls.md)"))
+                failed(format!("Kvorum would not start: {error} (docs/reference/certificates.md)"))
             })?;
             loaded.push(format!("--{pair}cert-file"));
         }
