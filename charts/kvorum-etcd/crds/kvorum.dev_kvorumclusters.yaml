@@ -6381,6 +6381,11 @@ spec:
                         format: int64
                         nullable: true
                         type: integer
+                      verifiedHistory:
+                        description: History of the verified data. The new members load it even if another history has reached the store since.
+                        maxLength: 64
+                        nullable: true
+                        type: string
                       verifiedRevision:
                         description: Last revision of the verified data.
                         format: int64

@@ -97,6 +97,21 @@ pub struct InPlaceRestore {
     pub confirm: Option<String>,
 }
 
+impl InPlaceRestore {
+    /// Returns whether both requests name the same source and the same point in it.
+    pub fn selects_same_data(&self, other: &Self) -> bool {
+        let selection = |request: &Self| Self {
+            identity_secret: None,
+            role: None,
+            accept: Vec::new(),
+            lower_revisions: false,
+            confirm: None,
+            ..request.clone()
+        };
+        selection(self) == selection(other)
+    }
+}
+
 /// The state of `spec.recovery.restore`.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
@@ -137,6 +152,11 @@ pub struct CurrentRestore {
     /// Last revision of the verified data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verified_revision: Option<i64>,
+
+    /// History of the verified data. The new members load it even if another history has reached the store since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub verified_history: Option<String>,
 
     /// Size of the verified data, as it counts against the space quota.
     #[serde(default, skip_serializing_if = "Option::is_none")]

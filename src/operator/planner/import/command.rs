@@ -130,7 +130,10 @@ fn restore_args(observed: &Observed, restore: &RestoreBootstrap) -> Vec<String> 
     // With --lower-revisions, kvorumctl ignores a floor of more than 14 digits.
     let floor =
         observed.memory().revision_floor.filter(|_| observed.current_restore().is_some() && is_default);
+    // The old members have stopped, so the load must not choose again among the histories.
+    let verified = observed.verified_history().filter(|_| !names_data(restore) && restore.backup.is_none());
     let flags = [
+        verified.map(|id| format!("--history={id}")),
         restore.backup_id.as_ref().map(|id| format!("--backup={id}")),
         restore.snapshot.as_ref().map(|path| format!("--snapshot={path}")),
         restore.role.map(|role| if role == RestoreRole::Copy { "--copy" } else { "--replace" }.to_owned()),
@@ -146,10 +149,13 @@ fn restore_args(observed: &Observed, restore: &RestoreBootstrap) -> Vec<String> 
     command.into_iter().chain(selection).chain(flags.into_iter().flatten()).collect()
 }
 
+fn names_data(restore: &RestoreBootstrap) -> bool {
+    restore.history.is_some() || restore.backup_id.is_some() || restore.snapshot.is_some()
+}
+
 fn selection_args(restore: &RestoreBootstrap) -> impl Iterator<Item = String> + use<> {
     // An ID or a path may name data that the schedule did not write, such as a manual backup.
-    let is_named = restore.history.is_some() || restore.backup_id.is_some() || restore.snapshot.is_some();
-    let schedule = restore.schedule.as_ref().filter(|_| !is_named);
+    let schedule = restore.schedule.as_ref().filter(|_| !names_data(restore));
     let flags = [
         schedule.map(|schedule| format!("--schedule={}", schedule.name)),
         restore.history.as_ref().map(|id| format!("--history={id}")),

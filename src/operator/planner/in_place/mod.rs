@@ -113,6 +113,7 @@ fn handle_request(observed: &Observed, status: &mut InPlaceRestoreStatus) {
         phase: InPlacePhase::Verifying,
         start_time: Time(observed.now),
         verified_revision: None,
+        verified_history: None,
         verified_bytes: None,
         request: Some(request.clone()),
         revert_time: None,
@@ -137,8 +138,11 @@ enum Next {
 fn advance(observed: &Observed, current: &CurrentRestore, actions: &mut Vec<Action>) -> Next {
     let request = observed.restore_request();
     // The user may correct the source once the old members have stopped.
-    let current =
-        CurrentRestore { request: request.or(current.request.as_ref()).cloned(), ..current.clone() };
+    let current = CurrentRestore {
+        request: request.or(current.request.as_ref()).cloned(),
+        verified_history: observed.verified_history().map(str::to_owned),
+        ..current.clone()
+    };
     let is_confirmed = request.is_some_and(|request| is_for(&current.confirmation, request));
     let canceled = || Next::End(InPlaceResult::Canceled, "the cluster keeps its old data".to_owned());
     let is_late = current.revert_time.as_ref().is_some_and(|time| observed.now >= time.0);
@@ -228,6 +232,7 @@ fn verify(observed: &Observed, current: CurrentRestore, actions: &mut Vec<Action
             return Ok(Next::Continue(CurrentRestore {
                 phase: InPlacePhase::Stopping,
                 verified_revision: Some(verified.revision),
+                verified_history: verified.backup.history.filter(|id| !id.is_empty()),
                 verified_bytes: verified.store_bytes,
                 revert_time: observed.list().map(|_| Time(observed.now + BOOTSTRAP_TIMEOUT)),
                 ..current

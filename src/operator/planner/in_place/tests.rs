@@ -41,12 +41,8 @@ impl Cluster {
 
     fn stopping() -> Self {
         let mut cluster = Self::verifying();
-        cluster.finish(
-            JobKind::Verify,
-            JobState::Succeeded(
-                json!(Outcome::Succeeded(json!({ "revision": 40, "storeBytes": 1 }))).to_string(),
-            ),
-        );
+        let verified = json!({ "revision": 40, "storeBytes": 1, "backup": { "history": "a1" } });
+        cluster.finish(JobKind::Verify, JobState::Succeeded(json!(Outcome::Succeeded(verified)).to_string()));
         assert_eq!(cluster.reconcile(), Step::Nothing, "the phase is published first");
         assert!(matches!(cluster.reconcile(), Step::Hibernate { members } if members.len() == 3));
         cluster.0.clear_responses();
@@ -405,6 +401,29 @@ fn an_older_request_in_the_spec_neither_cancels_nor_redirects_the_restore() {
         (cluster.jobs().clone(), cluster.status().current.unwrap().phase),
         (job, InPlacePhase::Restoring)
     );
+}
+
+#[test]
+fn the_load_keeps_the_verified_history_until_other_data_is_selected() {
+    let selection = |cluster: &mut Cluster| {
+        cluster.jobs().clear();
+        let observed = view(cluster.0.clone());
+        let mut actions = Transfers::decide(&observed).actions(&observed).into_iter();
+        let started = actions.find_map(|action| match action {
+            Action::Start(request) => Some(request.args),
+            Action::Remove(_) => None,
+        });
+        cluster.reconcile();
+        let is_selection = |arg: &String| arg.starts_with("--schedule=") || arg.starts_with("--history=");
+        Vec::from_iter(started.unwrap().into_iter().filter(is_selection))
+    };
+    let mut cluster = Cluster::restoring();
+    assert_eq!(selection(&mut cluster), ["--schedule=daily", "--history=a1"]);
+    cluster.request().accept = vec!["OpenAccess".into()];
+    assert_eq!(selection(&mut cluster), ["--schedule=daily", "--history=a1"]);
+    cluster.request().to_revision = Some(7);
+    assert_eq!(selection(&mut cluster), ["--schedule=daily"]);
+    assert_eq!(selection(&mut cluster), ["--schedule=daily"]);
 }
 
 #[test]

@@ -307,6 +307,16 @@ impl Observed {
         }
     }
 
+    /// Returns the history that the restore in progress has verified, unless the user has selected other data since.
+    pub(crate) fn verified_history(&self) -> Option<&str> {
+        let current = self.current_restore()?;
+        let requests = self.restore_request().zip(current.request.as_ref());
+        if requests.is_some_and(|(request, recorded)| !request.selects_same_data(recorded)) {
+            return None;
+        }
+        current.verified_history.as_deref()
+    }
+
     /// The prefix of a confirmation that also allows lower revisions.
     pub(crate) const LOWERING_WORD: &'static str = "lower-revisions";
 

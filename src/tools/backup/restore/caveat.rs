@@ -106,17 +106,17 @@ pub(crate) fn find(catalog: &Catalog, selection: &Selection, plan: &Plan) -> Vec
     let rules =
         (is_unrecorded || select::may_have_unreadable_end(catalog, history)).then_some(Caveat::UnknownRules);
     let newer = skips_newer(&histories, selection, plan).then_some(Caveat::Newer);
-    let is_latest =
-        matches!(selection, Selection { backup: None, history: None, target: Target::Latest, .. });
+    // A history beside a schedule only pins what the schedule selects, as the operator does after a verification.
+    let is_latest = matches!(selection, Selection { backup: None, target: Target::Latest, .. })
+        && (selection.history.is_none() || selection.schedule.is_some());
     let is_unproven = is_latest && history.backups.iter().any(|backup| backup.manifest.digest_key_changed);
     [rules, newer, is_unproven.then_some(Caveat::Unproven)].into_iter().flatten().collect()
 }
 
 /// A schedule selects no manual backup, because one is often taken between a mistake and its restore.
 fn skips_newer(histories: &Histories<'_>, selection: &Selection, plan: &Plan) -> bool {
-    let Selection { backup: None, schedule: Some(_), target: Target::Latest, history } = selection else {
+    let Selection { backup: None, schedule: Some(_), target: Target::Latest, .. } = selection else {
         return false;
     };
-    plan.seen_revision > plan.revision
-        || history.is_none() && !histories.successors_of(&plan.base.info.history).is_empty()
+    plan.seen_revision > plan.revision || !histories.successors_of(&plan.base.info.history).is_empty()
 }
