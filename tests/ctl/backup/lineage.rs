@@ -272,6 +272,29 @@ fn the_archiver_and_a_backup_agree_on_the_history_of_a_moved_member() {
 }
 
 #[test]
+fn backups_without_an_owner_belong_to_the_owner_that_replaced_them() {
+    for (role, is_replacement) in [("--replace", true), ("--copy", false)] {
+        kvorum_test(LIMIT, async |ctx| {
+            let old = source(ctx).await;
+            let store = Store::directory(ctx).at(&old);
+            let first = store.ok(SAVE).await;
+            let store =
+                store.with_variable("KVORUM_OWNER", "prod/db").with_variable("KVORUM_SUCCEEDS", "prod/db");
+            let (second, _) = store.restore(&format!("restore {role}")).await;
+            save(&store.at(&second), "second").await;
+            let history = first["backup"]["history"].as_str().unwrap();
+            let (third, _) = store.restore(&format!("restore --history={history}")).await;
+            save(&store.at(&third), "third").await;
+            if is_replacement {
+                assert_eq!(latest(&store).await.0, "third");
+            } else {
+                store.fails("verify", Reason::AmbiguousHistory).await;
+            }
+        });
+    }
+}
+
+#[test]
 fn a_restore_replaces_only_the_backups_of_its_own_owner_or_cluster_id() {
     for (owner, target, is_replacement) in [
         (Some("prod/db"), "prod/db", true),

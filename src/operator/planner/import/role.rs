@@ -3,7 +3,8 @@
 //! Neither a schedule nor a store shows that: a rehearsal in another namespace has the same manifests, and a staging
 //! cluster is refreshed in place from production's backups. So each backup records the namespace and name that wrote
 //! it, and `kvorumctl` compares those of the history that it chooses. Older backups record none. They are the cluster's
-//! own only in a restore in place, and if they have the ID of the cluster that it replaces, unless that is a copy.
+//! own if one of its own histories has replaced theirs. In a restore in place, they also are if they have the ID of the
+//! cluster that it replaces, unless that is a copy.
 
 use kvorum_api::{KvorumClusterSpec, RestoreRole};
 

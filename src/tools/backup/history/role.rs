@@ -50,7 +50,7 @@ impl<'a> History<'a> {
 
     /// Returns whether one of `identities` wrote its newest backup. That is the backup's owner, or its cluster ID if it
     /// records none.
-    pub(crate) fn is_written_by(&self, identities: &[String]) -> bool {
+    fn is_written_by(&self, identities: &[String]) -> bool {
         self.backups.last().is_some_and(|last| {
             identities.contains(last.manifest.owner.as_ref().unwrap_or(&last.info().cluster_id))
         })
@@ -73,6 +73,21 @@ impl<'a> Histories<'a> {
         // Only the times show what it inherited from a history that has been deleted.
         let fork = own.iter().filter_map(|ancestor| ancestor.seen_time).max();
         own.into_iter().filter(|ancestor| ancestor.seen_time == fork).collect()
+    }
+
+    /// Returns whether one of `identities` wrote a history. If its backups record no owner, it is enough that they wrote
+    /// a history that has replaced it, directly or not.
+    pub(crate) fn is_own(&self, id: &str, identities: &[String]) -> bool {
+        let mut seen = BTreeSet::new();
+        let mut own = Vec::from_iter(self.iter().filter(|history| history.is_written_by(identities)));
+        while let Some(history) = own.pop() {
+            if seen.insert(history.id) {
+                let mut replaced = self.replaced_by(history);
+                replaced.retain(|old| old.backups.last().is_some_and(|last| last.manifest.owner.is_none()));
+                own.extend(replaced);
+            }
+        }
+        seen.contains(id)
     }
 
     /// A cluster keeps the role of its restore through recoveries and rollbacks.

@@ -275,8 +275,7 @@ impl Restore<'_> {
 
     fn infer_role(&self, Planned { catalog, plan, .. }: Planned<'_>) -> Option<Role> {
         let histories = Histories::of(catalog);
-        let is_own = histories.get(&plan.base.info.history)?.is_written_by(&self.options.own_identities);
-        is_own.then_some(Role::Replacement)
+        histories.is_own(&plan.base.info.history, &self.options.own_identities).then_some(Role::Replacement)
     }
 
     async fn read_settings(&self, planned: Planned<'_>) -> Result<Settings> {
