@@ -99,6 +99,19 @@ metadata:
 {{- include "kvorum.admissionHeader" (list (first .) "ValidatingAdmissionPolicy" (last .)) -}}
 {{- end -}}
 
+{{/*
+The variables release and rollbackAdvice of a policy. Helm 3 computes its next patch from a rollback that was rejected, and so
+never sends that rollback's changes.
+*/}}
+{{- define "kvorum.rollbackAdvice" -}}
+- name: release
+  expression: "string(object.metadata.?annotations[?'meta.helm.sh/release-name'].orValue(''))"
+- name: rollbackAdvice
+  expression: >-
+    variables.release == '' ? '' : '. If this was a rollback with Helm 3, first run `helm rollback ' + variables.release + ' -n ' +
+      request.namespace + '`, or Helm skips its changes from now on'
+{{- end -}}
+
 {{/* A binding that enforces a policy. Called with (list root suffix). */}}
 {{- define "kvorum.binding" -}}
 {{ include "kvorum.admissionHeader" (list (first .) "ValidatingAdmissionPolicyBinding" (last .)) }}

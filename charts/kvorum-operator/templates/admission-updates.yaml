@@ -5,7 +5,7 @@ apply stores. Flux also recreates a resource if a message contains "immutable".
 */ -}}
 {{- if dig "updateProtection" "enabled" true .Values.AsMap }}
 {{- $oldCrds := ". Only if you have rolled the CRDs back to Kvorum 0.6, which lacks spec.disable, delete this binding" }}
-# Only spec.disable turns a cluster's tls, auth or networkPolicy off.
+# Only spec.disable turns a cluster's tls, auth or networkPolicy off. An omitted chart value does not scale it in.
 {{ include "kvorum.policy" (list . "section-protection") }}
 spec:
   failurePolicy: Fail
@@ -52,19 +52,33 @@ spec:
         ('auth' in variables.turnedOff && has(oldObject.spec.tenants) ? '"tenants":null,' : '') + '"disable":[' +
         variables.sections.filter(name, name in variables.wasListed || name in variables.turnedOff).map(name, '"' + name + '"').join(',') +
         ']}}\'`'
+    {{- include "kvorum.rollbackAdvice" . | nindent 4 }}
+    # Helm keeps the live size through lookup. Argo CD renders the chart without it.
+    - name: omitsSize
+      expression: >-
+        oldObject != null && variables.release == '' &&
+          string(oldObject.metadata.?annotations[?'kvorum.dev/chart-fields'].orValue('')).contains('replicas') &&
+          !string(object.metadata.?annotations[?'kvorum.dev/chart-fields'].orValue('replicas')).contains('replicas')
   validations:
+    - expression: "!variables.omitsSize || object.spec.replicas >= oldObject.spec.replicas"
+      messageExpression: >-
+        'the chart values no longer set replicas, which would scale the cluster in from ' + string(oldObject.spec.replicas) + ' to ' +
+        string(object.spec.replicas) + ' members: set replicas to the size that you want'
+      message: "the chart values no longer set replicas, which would scale the cluster in: set replicas to the size that you want"
+      reason: Forbidden
     - expression: "variables.dropped.size() == 0"
       messageExpression: >-
         'this update omits ' + variables.dropped.map(name, 'spec.' + name).join(' and ') +
         ', and an omission turns no protection off: keep the section as it is, for example by passing Helm the same values. To turn it off' +
-        variables.effect + ', list it in spec.disable' + variables.turnOff + '{{ $oldCrds }}'
+        variables.effect + ', list it in spec.disable' + variables.turnOff + variables.rollbackAdvice + '{{ $oldCrds }}'
       message: "this update omits spec.tls, spec.auth or spec.networkPolicy: keep the section as it is, or list it in spec.disable"
       reason: Forbidden
     - expression: "variables.turnedOn.size() == 0"
       messageExpression: >-
         'spec.' + variables.turnedOn[0] + ' is set, but spec.disable still lists it: to turn it on, remove it from that list in your manifest, or run ' +
         variables.patch + '\'{"spec":{"disable":[' +
-        variables.wasListed.filter(name, !(name in variables.turnedOn)).map(name, '"' + name + '"').join(',') + ']}}\'`'
+        variables.wasListed.filter(name, !(name in variables.turnedOn)).map(name, '"' + name + '"').join(',') + ']}}\'`' +
+        variables.rollbackAdvice
       message: "a section is set, but spec.disable still lists it: remove it from that list"
       reason: Forbidden
     - expression: "variables.conflicts.size() == 0"
@@ -215,13 +229,14 @@ spec:
         !variables.restore.?schedule.?name.hasValue() || variables.field != 'toRevision' && variables.times[0] == '' ? '' :
         '--schedule=' + variables.restore.schedule.name + (variables.field == 'toTime' ? ' --to-time=' : ' --to-revision=') +
         variables.points[0].split(' ')[1] + (variables.restore.?history.orValue(null) != null ? ' --history=' + variables.restore.history : '')
+    {{- include "kvorum.rollbackAdvice" . | nindent 4 }}
   validations:
     - expression: >-
         variables.points[0] == '' || variables.isSamePoint || variables.hasNoEffect || variables.points[1] == '' && variables.mayBeRestored
       messageExpression: >-
         'spec.bootstrap.restore.' + variables.field + ' selects another point, but the restore has finished and is not repeated: revert or remove that field. ' +
         'To replace the data, restore in place with spec.recovery.restore' + (variables.flags == '' ? '' :
-          ', or run `kubectl kvorum restore ' + object.metadata.name + ' -n ' + request.namespace + ' --in-place ' + variables.flags + '`')
+          ', or run `kubectl kvorum restore ' + object.metadata.name + ' -n ' + request.namespace + ' --in-place ' + variables.flags + '`') + variables.rollbackAdvice
       message: "spec.bootstrap.restore selects another point, but the restore has finished: revert that, and restore in place with spec.recovery.restore"
       reason: Forbidden
 ---

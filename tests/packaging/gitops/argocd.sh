@@ -63,6 +63,20 @@ test_argocd_lifecycle() {
   expect_no_sync db
 }
 
+# The cluster is hibernated, so that it needs no Pods.
+test_argocd_size() {
+  commit_chart db "$(chart kvorum-cluster)" '{replicas: 5, hibernate: true}'
+  create_application db
+  await_application db Synced Healthy
+  commit_chart db "$(chart kvorum-cluster)" '{hibernate: true}'
+  await_application db OutOfSync Healthy Failed
+  application_has db .status.operationState.message '*no longer set replicas*from 5 to 3*' || fail "the sync does not name the cause"
+  expect "the size" 5 "$(field kvc/db .spec.replicas)"
+  commit_chart db "$(chart kvorum-cluster)" '{replicas: 3, hibernate: true}'
+  await_application db Synced Healthy
+  expect "the size" 3 "$(field kvc/db .spec.replicas)"
+}
+
 test_argocd_client_side() { check_synced ""; }
 
 test_argocd_server_side() { check_synced ServerSideApply=true; }

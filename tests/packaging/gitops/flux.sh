@@ -6,16 +6,20 @@ uninstall_on_failure='install: {strategy: null, timeout: 15s, remediation: {reme
 roll_back_on_failure='upgrade: {strategy: null, timeout: 15s, remediation: {remediateLastFailure: true}}, healthCheckExprs: null'
 correct_drift='driftDetection: {mode: enabled}'
 
-# Follows docs/move/bitnami.md, with the chart's own operator, a change of the chart's name, and drift correction.
-test_flux_migration() {
-  local values='replicaCount: 1, migration: {enabled: true}' secret kept
-  helm_release app old '{replicas: 0, etcd: {replicaCount: 1}}' "$correct_drift"
+# prepare_migration [SPEC]: installs and fills the old etcd. Sets secret to its password, and kept to the UIDs of its objects.
+prepare_migration() {
+  helm_release app old '{replicas: 0, etcd: {replicaCount: 1}}' "$@"
   await_release app True
   fill_old_etcd
   secret=$(password app)
   kept=$(uids service/app-etcd secret/app-etcd statefulset/app-etcd)
-
   keep_old_etcd
+}
+
+# Follows docs/move/bitnami.md, with the chart's own operator, a change of the chart's name, and drift correction.
+test_flux_migration() {
+  local values='replicaCount: 1, migration: {enabled: true}' secret kept
+  prepare_migration "$correct_drift"
   helm_release app parent "{etcd: {$values}}" "$correct_drift"
   await_following
   await_release app False
@@ -159,12 +163,7 @@ test_flux_abandoned_restore() {
 test_flux_abandoned_migration() {
   local secret kept
   local uninstall='upgrade: {strategy: null, remediation: {strategy: uninstall, remediateLastFailure: true}}'
-  helm_release app old '{replicas: 0, etcd: {replicaCount: 1}}'
-  await_release app True
-  fill_old_etcd
-  secret=$(password app)
-  kept=$(uids service/app-etcd secret/app-etcd statefulset/app-etcd)
-  keep_old_etcd
+  prepare_migration
   helm_release app parent "{replicas: 0, etcd: {$installed_operator, migration: {enabled: true}}}" "$uninstall"
   await_reason helmrelease/app Remediated UninstallSucceeded
   await "the uninstall removes the cluster" has_no kvc/app-etcd-kv pod/app-etcd-kv-0

@@ -17,7 +17,7 @@ source "$root/tests/packaging/gitops/velero.sh"
 source "$root/tests/packaging/gitops/flux.sh"
 
 known=(
-  argocd-{migration,lifecycle,client-side,server-side,swap,rename,waves,failed-restore,deletion,password,unreconciled,labels}
+  argocd-{migration,lifecycle,size,client-side,server-side,swap,rename,waves,failed-restore,deletion,password,unreconciled,labels}
   velero-{rehearsal,old-export,old-export-of-one,retained,empty,adoption,retired}
   flux-{migration,drift,sample,stalled-restore,abandoned-restore,abandoned-migration,takeover,rollback,uninstall}
 )
