@@ -25,7 +25,7 @@ pub(super) fn of_operator(cluster: &Value) -> Option<(Refusal, String)> {
         "BackupsExist" => Refusal::HistoryFound,
         "NewerBackupExists" => Refusal::NewerBackup,
         "RestorePointDiffers" => Refusal::OtherPoint,
-        "DataLost" => Refusal::DataLost,
+        "DataLost" | "CopiedVolumes" => Refusal::DataLost,
         _ => return None,
     };
     Some((refusal, message))
@@ -47,6 +47,11 @@ pub(super) fn command_for(answer: Answer, message: &str) -> Option<String> {
     // The flag stands for typing the cluster's name at the plugin's prompt.
     let has_prompt = command.starts_with("kubectl kvorum ") && !command.contains("--yes");
     Some(if has_prompt { format!("{command} --yes") } else { command.to_owned() })
+}
+
+/// Returns the command that `message` prints for a rollback that Helm 3 takes for applied.
+pub(super) fn helm_command(message: &str) -> Option<&str> {
+    message.split('`').find(|part| part.starts_with("helm rollback "))
 }
 
 /// Returns the kubectl commands in a message. Each ends where a reader would stop copying.

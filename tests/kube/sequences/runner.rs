@@ -200,6 +200,10 @@ impl<'a> Runner<'a> {
                 return Err(Invariant::Refusals.violated(format!("an ordinary edit failed: {error}")));
             };
             let answer = self.meet(refusal, message, expected)?;
+            if command.starts_with("helm3 rollback ") {
+                let advice = refusal::helm_command(message).context("there is no advice for Helm 3")?;
+                self.shell.run(&format!("{} --history-max=0", advice.replacen("helm", "helm3", 1)))?;
+            }
             if answer == Answer::Revert {
                 break false;
             }
