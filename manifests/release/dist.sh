@@ -80,7 +80,7 @@ write_etcd_archive() {
   print_page docs/reference/kvorumctl.md >"$directory/README-etcdctl.md"
   print_page docs/hosts/snapshots.md >"$directory/README-etcdutl.md"
   mkdir "$directory/Documentation"
-  print_page docs/reference/server.md >"$directory/Documentation/configuration.md"
+  { print_page docs/reference/server.md && echo && print_page docs/reference/flags.md; } >"$directory/Documentation/configuration.md"
   pack "$work/output/$name.tar.gz" --directory "$work" "$name"
 }
 

@@ -10,9 +10,6 @@ use serde_json::Value;
 
 use crate::source::root;
 
-const BEGIN: &str = "<!-- generated: flags -->\n";
-const END: &str = "<!-- end of generated: flags -->\n";
-
 #[test]
 fn the_crd_files_match_the_types() {
     for crd in kvorum::api::crds() {
@@ -135,22 +132,13 @@ fn compare_fields(path: &str, crd: &Value, chart: &Value, missing: &mut Vec<Stri
 }
 
 #[test]
-fn the_table_of_flags_in_the_documents_is_the_codes() {
-    let path = root().join("docs/reference/server.md");
-    let text = fs::read_to_string(&path).expect("docs/reference/server.md is there");
-    let (before, rest) = text.split_once(BEGIN).expect("the table's first mark is there");
-    let (_, after) = rest.split_once(END).expect("the table's last mark is there");
-    compare(&path, &format!("{before}{BEGIN}{}{END}{after}", kvorum_core::flags::markdown()));
+fn the_flags_match_the_parser() {
+    compare_tables("docs/reference/flags.md", &[("flags", kvorum_core::flags::markdown())]);
 }
 
 #[test]
-fn the_memory_budgets_match_the_plan() {
-    let path = root().join("docs/reference/memory-budgets.md");
-    let text = fs::read_to_string(&path).unwrap();
-    let [begin, end] = [BEGIN, END].map(|mark| mark.replace("flags", "budgets"));
-    let (before, rest) = text.split_once(&begin).unwrap();
-    let (_, after) = rest.split_once(&end).unwrap();
-    compare(&path, &format!("{before}{begin}{}{end}{after}", kvorum_core::space::memory::markdown()));
+fn the_limits_match_the_code() {
+    compare_tables("docs/reference/limits.md", &[("budgets", kvorum_core::space::memory::markdown())]);
 }
 
 #[test]
@@ -271,6 +259,21 @@ fn leaf_type(schema: &Value) -> String {
 
 fn description(schema: &Value) -> String {
     schema["description"].as_str().unwrap_or_default().replace('\n', " ").replace('|', "\\|")
+}
+
+/// Compares the generated parts of a hand-written page, which are between `<!-- generated: NAME -->` and
+/// `<!-- end of generated: NAME -->`. Pass all parts of a page in one call, because an update rewrites the file.
+fn compare_tables(page: &str, tables: &[(&str, String)]) {
+    let path = root().join(page);
+    let mut text = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{page}: {error}"));
+    for (name, table) in tables {
+        let begin = format!("<!-- generated: {name} -->\n");
+        let end = format!("<!-- end of generated: {name} -->\n");
+        let find = |mark: &str| text.find(mark).unwrap_or_else(|| panic!("{page} lacks {mark}"));
+        let range = find(&begin) + begin.len()..find(&end);
+        text.replace_range(range, table);
+    }
+    compare(&path, &text);
 }
 
 fn compare(path: &Path, expected: &str) {
