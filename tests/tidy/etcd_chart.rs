@@ -115,7 +115,7 @@ fn argo_cd_keeps_the_password_and_prunes_its_copy_last() {
 
 #[test]
 fn the_documented_overrides_fit_the_known_parents() {
-    let page = fs::read_to_string(root().join("docs/move/subchart.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/move/bitnami.md")).unwrap();
     let section = page.split_once("## Overrides for known charts\n").expect("the page has this heading").1;
     let mayastor = section.split("```").nth(1).unwrap().trim_start_matches("yaml");
     let names = json!([{ "name": "app-etcd-headless", "memberPrefix": "app-etcd" }]);
