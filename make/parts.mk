@@ -65,7 +65,7 @@ long-docs: docs
 	tests/tools/install.sh browser
 	tests/packaging/docs/browser.sh $(CARGO_TARGET_DIR)/docs $(CARGO_TARGET_DIR)/docs-screenshots
 
-inputs-dist := @files $(ON_HOSTS) charts crds manifests tests/packaging/dist tests/long/check.sh docs/diagnose docs/operate
+inputs-dist := @files $(ON_HOSTS) charts crds manifests tests/packaging/dist tests/long/check.sh docs/operate
 long-dist: tools
 	tests/tools/install.sh dist
 	$(PROGRAMS)

@@ -12,7 +12,8 @@ wait_for member.log kvorumctl put key value
 while [[ ! -e stacks.txt ]]; do kvorumctl put key value; done >/dev/null &
 
 # shellcheck disable=SC2016  # The backticks are Markdown's.
-sed -n '/```sh/,/```$/{/```/!p}' "$root/docs/diagnose/stacks-and-profiles.md" >commands.sh
+sed -n '/^## Take stacks and a profile/,$p' "$root/docs/operate/find-the-load.md" |
+  sed -n '/```sh/,/```$/{/```/!p}' >commands.sh
 bash -e commands.sh
 for file in profile.txt stacks.txt; do
   grep -qE 'kvorum_[a-z]+::' "$file" || fail "$file names no function: $(head -n 30 "$file")"
