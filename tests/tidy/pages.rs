@@ -89,6 +89,22 @@ fn the_summary_lists_every_page() {
     assert!(missing.is_empty(), "docs/SUMMARY.md does not list {missing:#?}");
 }
 
+/// Pages outside `docs/`, such as the changelog, may stand in any section.
+#[test]
+fn each_page_is_in_the_folder_of_its_section() {
+    let summary = read(&root().join("docs/SUMMARY.md"));
+    let sections: Vec<_> = summary.split("\n# ").skip(1).collect();
+    assert!(!sections.is_empty(), "docs/SUMMARY.md has no sections");
+    for section in sections {
+        let title = section.lines().next().unwrap_or_default();
+        let folder = format!("{}/", title.to_lowercase());
+        for link in relative_links(section) {
+            let is_placed = link.starts_with(&folder) || link.starts_with("../");
+            assert!(is_placed, "docs/SUMMARY.md lists {link} under {title}, but it is not in docs/{folder}");
+        }
+    }
+}
+
 fn assert_mentioned(names: &[String], pages: &[&str]) {
     let text: String = pages.iter().map(|page| read(&root().join(page))).collect();
     let missing: Vec<_> = names.iter().filter(|name| !text.contains(&format!("`{name}`"))).collect();
