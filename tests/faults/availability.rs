@@ -10,6 +10,7 @@ use futures::future::join_all;
 use kvorum::client::Client;
 use kvorum::proto::etcdserverpb::LeaseGrantRequest;
 use kvorum::types::LeaseId;
+use kvorum_proto::kvorumpb::DrainClientsRequest;
 use kvorum_testkit::address::Address;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test, server_test};
@@ -23,6 +24,7 @@ use kvorum_testkit::tools::{etcd, server, tool};
 use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use rustix::process::Signal;
 use serde::Deserialize;
+use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::time::sleep;
 
 use crate::disk::{HUNG, SlowDisk};
@@ -258,6 +260,39 @@ fn a_stalled_member_confirms_no_renewal_without_a_leader() {
         leader.pause();
         other.pause();
         assert!(renew().await.is_err());
+    });
+}
+
+#[test]
+fn a_member_that_stalls_during_a_drain_accepts_its_cancellation_and_renews_leases() {
+    kvorum_test(3 * LIMIT, async |ctx| {
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
+        cluster.move_leader_to(0).await;
+        let [leader, stalled, _] = &cluster.members[..] else { panic!("three members") };
+        let lease = leader.client().call(&LeaseGrantRequest { id: 0, ttl: 600 }).await.unwrap().id;
+        let id = stalled.id().await;
+        let connect = || stalled.client().clone().reconnect();
+        let drain = DrainClientsRequest { member_id: id.0, duration_ms: 60_000 };
+        until("the drain", WAIT_TIMEOUT, async || {
+            connect().call(&drain).await.map_err(|error| error.to_string())
+        })
+        .await;
+        let _disk = SlowDisk::attach(ctx, stalled, HUNG).await;
+        until("the stall", WAIT_TIMEOUT, async || {
+            put(leader.client(), "key", "value").await;
+            stalled.state().await?.blocked.ok_or_else(String::new)
+        })
+        .await;
+        connect().cancel_drain(id).await.unwrap();
+
+        // Unlike Kvorum's client, etcd's gets through only if the member offers the connection.
+        let mut etcdctl = tokio::process::Command::new(tool("etcdctl"));
+        etcdctl.args(["--endpoints", &stalled.client_url, "--dial-timeout=30s", "lease", "keep-alive"]);
+        etcdctl.arg(format!("{lease:x}")).stdout(std::process::Stdio::piped()).kill_on_drop(true);
+        let mut holder = etcdctl.spawn().unwrap();
+        let mut lines = BufReader::new(holder.stdout.take().unwrap()).lines();
+        let line = lines.next_line().await.unwrap().unwrap_or_default();
+        assert!(line.contains("keepalived"), "{line}");
     });
 }
 

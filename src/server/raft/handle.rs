@@ -189,6 +189,15 @@ impl Handle {
         self.parts.changes.change(&change, condition).await
     }
 
+    /// Predicts whether the strict reconfiguration check would allow this member's removal now. It asks no other
+    /// member, so the leader, which has its own connections, may decide otherwise.
+    ///
+    /// # Errors
+    /// [`Error::Refused`].
+    pub fn check_own_removal(&self) -> Result<(), Error> {
+        self.parts.changes.check_own_removal()
+    }
+
     /// Checks that the data fits a learner's quota and memory limit.
     ///
     /// # Errors

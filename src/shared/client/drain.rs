@@ -18,6 +18,7 @@ impl Client {
     /// The member closes this client's connection too, so [reconnect](Client::reconnect) before the next call.
     ///
     /// # Errors
+    /// The member closes nothing if it expects its removal to be refused, and returns that refusal.
     /// etcd, and Kvorum before 0.6, return [`ErrorKind::Unimplemented`](crate::ErrorKind::Unimplemented).
     pub async fn drain_member(&self, id: MemberId) -> Result<(), Error> {
         let request = DrainClientsRequest { member_id: id.0, duration_ms: DRAIN_DURATION_MS };

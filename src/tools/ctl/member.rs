@@ -44,7 +44,7 @@ pub(super) async fn remove(mut session: Session) -> Result<(), Failure> {
 /// Removes a member. If it is one of the endpoints, drains its clients first.
 async fn drain_and_remove(client: Client, id: MemberId) -> Result<pb::MemberRemoveResponse, Error> {
     let Some(member) = find_endpoint(&client, id).await else { return client.remove_member(id, None).await };
-    // A failed drain does not block the removal, which reports a missing permission itself.
+    // A failed or refused drain does not block the removal. The leader decides, and the removal reports its own error.
     if member.drain_member(id).await.is_err_and(|error| error.kind() == ErrorKind::Unimplemented) {
         return client.remove_member(id, None).await;
     }

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use kvorum::client::{Client, Error, Timeouts};
+use kvorum_core::reason::ReasonCode;
+use kvorum_proto::etcdserverpb::LeaseGrantRequest;
 use kvorum_proto::kvorumpb::DrainClientsRequest;
+use kvorum_proto::v3lockpb::{LockRequest, UnlockRequest};
 use kvorum_testkit::balancer::Balancer;
 use kvorum_testkit::call::members;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
@@ -29,11 +32,26 @@ fn new_client(member: &Member) -> Client {
     member.client().clone().reconnect()
 }
 
-/// Returns the number of connections that stayed open.
+/// Returns the number of connections that stayed open. Retries until the connections between the members are stable.
 async fn drain(member: &Member, duration_ms: u32) -> Result<u64, Error> {
     let client = new_client(member).as_manager();
     let member_id = client.status().await?.header.unwrap().member_id;
-    Ok(client.call(&DrainClientsRequest { member_id, duration_ms }).await?.open_connections)
+    until("stable connections", WAIT_TIMEOUT, async || {
+        match client.call(&DrainClientsRequest { member_id, duration_ms }).await {
+            Err(error) if error.reason() == Some(ReasonCode::UnhealthyCluster) => Err(error.to_string()),
+            result => Ok(result.map(|response| response.open_connections)),
+        }
+    })
+    .await
+}
+
+/// Runs `kvorumctl member remove` with the endpoints of all members.
+async fn remove(cluster: &Cluster, member: usize) -> std::process::Output {
+    let endpoints = cluster.client().endpoints().collect::<Vec<_>>().join(",");
+    let name = &cluster.members[member].name;
+    let mut ctl = tokio::process::Command::new(program("kvorumctl"));
+    ctl.args(["--endpoints", &endpoints, "--command-timeout=20s", "member", "remove", name]);
+    ctl.output().await.unwrap()
 }
 
 /// Opens an HTTP/2 connection that sends no request and ignores a GOAWAY.
@@ -148,19 +166,47 @@ fn a_drain_is_refused_if_the_removal_would_be() {
 }
 
 #[test]
-fn kvorumctl_cancels_the_drain_after_a_refusal_and_removes_a_stopped_member() {
+fn a_removal_that_would_cost_the_quorum_leaves_the_waiters_for_a_lock_in_place() {
     kvorum_test(LIMIT, async |ctx| {
         let mut cluster = Cluster::start_new(ctx, ClusterConfig::steady()).await;
-        let leader = cluster.leadership().await.leader;
-        cluster.members.rotate_left(leader);
+        cluster.move_leader_to(0).await;
+        // The drain is accepted while all members are up.
+        drain(&cluster.members[1], 60_000).await.unwrap();
+        drain(&cluster.members[1], 0).await.unwrap();
         cluster.members[2].stop().await;
-        let endpoints = cluster.client().endpoints().collect::<Vec<_>>().join(",");
-        let remove = async |member: &Member| {
-            let mut ctl = tokio::process::Command::new(program("kvorumctl"));
-            ctl.args(["--endpoints", &endpoints, "--command-timeout=20s", "member", "remove", &member.name]);
-            ctl.output().await.unwrap()
+
+        let member = &cluster.members[1];
+        let client = new_client(member).patient(false).with_call_timeout(LIMIT);
+        for id in [1, 2] {
+            client.call(&LeaseGrantRequest { id, ttl: 600 }).await.unwrap();
+        }
+        let lock = async |lease| client.call(&LockRequest { name: "job".into(), lease }).await;
+        let held = lock(1).await.unwrap();
+        let refuse_and_unlock = async {
+            let is_queued = async || holds(client.value("job/2".into()).await.unwrap().is_some(), "no key");
+            until("the waiter", WAIT_TIMEOUT, is_queued).await;
+            let refused = remove(&cluster, 1).await;
+            assert!(String::from_utf8_lossy(&refused.stderr).contains("unhealthy cluster"), "{refused:?}");
+            let error = new_client(member).drain_member(member.id().await).await.unwrap_err();
+            assert_eq!(error.reason(), Some(ReasonCode::UnhealthyCluster), "{error}");
+            client.call(&UnlockRequest { key: held.key }).await.unwrap();
         };
-        let refused = remove(&cluster.members[1]).await;
+        let (waiter, ()) = tokio::join!(lock(2), refuse_and_unlock);
+        assert_eq!(waiter.unwrap().key, "job/2");
+        assert_eq!(member.log_text().matches(DRAINING).count(), 1);
+    });
+}
+
+#[test]
+fn kvorumctl_cancels_the_drain_after_a_refusal_and_removes_a_stopped_member() {
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::prepare(ctx, ClusterConfig::steady());
+        // This member accepts the drain, and then the leader refuses the removal.
+        cluster.members[1].flags.push("--strict-reconfig-check=false".to_owned());
+        cluster.start().await;
+        cluster.move_leader_to(0).await;
+        cluster.members[2].stop().await;
+        let refused = remove(&cluster, 1).await;
         assert!(String::from_utf8_lossy(&refused.stderr).contains("unhealthy cluster"), "{refused:?}");
         // A member that is still drained would end this watch.
         let client = new_client(&cluster.members[1]);
@@ -170,7 +216,7 @@ fn kvorumctl_cancels_the_drain_after_a_refusal_and_removes_a_stopped_member() {
         assert_eq!(watch.next().await.unwrap().unwrap().events.len(), 1);
         wait_for_log(SERVING, || cluster.members[1].log_text()).await;
 
-        let removed = remove(&cluster.members[2]).await;
+        let removed = remove(&cluster, 2).await;
         assert!(removed.status.success(), "{removed:?}");
     });
 }

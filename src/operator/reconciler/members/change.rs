@@ -4,16 +4,19 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use kvorum_client::{Error, Role};
+use kvorum_core::membership::rules::HEALTH_INTERVAL;
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::types::MemberId;
 use kvorum_planner::observed::Observed;
 use kvorum_planner::step::{Grant, Step};
+use tokio::time::{Instant, sleep};
 
 use super::clients::Members;
 use crate::platform::PlatformError;
 
 /// A membership change waits for a quorum.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+const DRAIN_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A member was not stopped or removed, because the planner no longer chose that after a second probe.
 #[derive(Debug, thiserror::Error)]
@@ -30,6 +33,27 @@ fn url_to_drain(id: MemberId, observed: &Observed) -> Option<&str> {
         None => is_connected,
     };
     if may_serve { observed.member(&name).client_url() } else { None }
+}
+
+/// Repeats a drain that is refused with `unhealthy cluster`, until a new connection would have become stable.
+///
+/// The planner has checked the leader's connections, but the member checks its own, which can be younger. If the member
+/// still refuses, it cannot reach another voter, and that must not block its removal.
+async fn retry_refused_drain<F>(drain: impl Fn() -> F) -> Result<(), Error>
+where
+    F: Future<Output = Result<(), Error>>,
+{
+    let deadline = Instant::now() + HEALTH_INTERVAL + DRAIN_RETRY_INTERVAL;
+    loop {
+        match drain().await {
+            Err(error)
+                if error.reason() == Some(ReasonCode::UnhealthyCluster) && Instant::now() < deadline =>
+            {
+                sleep(DRAIN_RETRY_INTERVAL).await;
+            }
+            result => return result,
+        }
+    }
 }
 
 /// Returns whether the membership change failed because it had already been made.
@@ -99,7 +123,8 @@ impl Members {
     /// Returns the member's URL if a drain may have begun.
     async fn drain<'a>(&self, id: MemberId, observed: &'a Observed) -> Option<&'a str> {
         let url = url_to_drain(id, observed)?;
-        if let Err(error) = self.client(url).ok()?.as_manager().drain_member(id).await {
+        let client = self.client(url).ok()?.as_manager();
+        if let Err(error) = retry_refused_drain(|| client.drain_member(id)).await {
             tracing::warn!(url, %error, "failed to drain a member's clients before its removal");
         }
         // The member closes this connection too. A probe that met the close would report the member as unhealthy.
@@ -177,6 +202,28 @@ mod tests {
         assert_eq!(url_to_drain(id, &observed), None);
         observed.links = Some(Links { up: [id].into(), settled: [id].into() });
         assert_eq!(url_to_drain(id, &observed), Some("http://db-0"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refused_drain_is_repeated_only_while_a_connection_can_become_stable() {
+        for (reason, refused_for, is_drained, seconds) in [
+            (ReasonCode::UnhealthyCluster, Duration::ZERO, true, 0),
+            (ReasonCode::UnhealthyCluster, HEALTH_INTERVAL, true, 5),
+            (ReasonCode::UnhealthyCluster, Duration::MAX, false, 5),
+            (ReasonCode::NotEnoughStarted, Duration::MAX, false, 0),
+        ] {
+            let started = Instant::now();
+            let refusal = Error::Answered {
+                endpoint: "db-0".into(),
+                code: kvorum_client::Code::Unavailable,
+                text: String::new(),
+                reason: Some(reason),
+            };
+            let drain =
+                || async { if started.elapsed() < refused_for { Err(refusal.clone()) } else { Ok(()) } };
+            assert_eq!(retry_refused_drain(drain).await.is_ok(), is_drained, "{reason:?} {refused_for:?}");
+            assert_eq!(started.elapsed().as_secs(), seconds, "{reason:?} {refused_for:?}");
+        }
     }
 
     #[test]

@@ -2,6 +2,9 @@
 //!
 //! A removed member gets no more entries, so it cannot report the outcome of the writes that it has forwarded. A drain
 //! lets those writes finish first. This module checks the request, and `server::steering` closes the connections.
+//!
+//! A drain also ends the calls that wait for a lock or an election, and they lose their place. The member therefore
+//! refuses a drain, before it closes anything, if its removal would be refused.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,12 +73,22 @@ impl Drain {
             millis if millis > DURATION_MS_MAX => {
                 Err(Status::invalid_argument(format!("duration_ms is {millis}; use 0 to {DURATION_MS_MAX}")))
             }
-            // The last voter cannot be removed, and its clients have nowhere to go.
-            _ if headers.state.members().voters().count() == 1 => {
-                Err(status::of_refusal(Refusal::NotEnoughStarted))
+            millis => {
+                self.require_removable()?;
+                Ok(Some(Instant::now() + Duration::from_millis(millis.into())))
             }
-            millis => Ok(Some(Instant::now() + Duration::from_millis(millis.into()))),
         }
+    }
+
+    fn require_removable(&self) -> Result<(), Status> {
+        // The last voter cannot be removed even without the strict check.
+        if self.cluster.headers.state.members().voters().count() == 1 {
+            return Err(status::of_refusal(Refusal::NotEnoughStarted));
+        }
+        if self.cluster.strict {
+            self.cluster.handle.check_own_removal().map_err(status::of_raft)?;
+        }
+        Ok(())
     }
 }
 

@@ -75,6 +75,8 @@ use self::concurrency::{Backend, Election, Lock};
 use self::consensus::Consensus;
 use self::dispatch::Dispatcher;
 use self::drain::Drain;
+#[cfg(test)]
+pub(crate) use self::drain::DrainCommand;
 pub(crate) use self::drain::DrainControl;
 use self::forward::Routed;
 pub(crate) use self::forward::{Forwarder, SourceConnector};

@@ -165,6 +165,11 @@ impl MembershipChanges {
         Ok(())
     }
 
+    /// Applies the strict rule for removals to this member, with its own view of the connections.
+    pub(crate) fn check_own_removal(&self) -> Result<(), Error> {
+        Ok(rules::may_remove(&self.state.members(), self.me, &self.connections())?)
+    }
+
     fn connections(&self) -> Connections {
         let peers = self.peers.states();
         let ids = |matches: fn(&PeerState) -> bool| -> BTreeSet<MemberId> {

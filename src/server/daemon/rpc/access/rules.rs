@@ -130,10 +130,16 @@ rule!([
 rule!([
     pb::CompactionRequest,
     pb::MemberAddRequest, pb::MemberRemoveRequest, pb::MemberUpdateRequest, pb::MemberPromoteRequest,
-    kvorumpb::DrainClientsRequest,
 ] {
     fn freshness(&self) -> Freshness {
         Freshness::Current
+    }
+});
+
+rule!([kvorumpb::DrainClientsRequest] {
+    // A member that has stalled during its drain gets no read index, and must still accept the cancellation.
+    fn freshness(&self) -> Freshness {
+        if self.duration_ms == 0 { Freshness::CurrentIfPossible } else { Freshness::Current }
     }
 });
 
