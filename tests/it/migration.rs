@@ -8,6 +8,7 @@ mod emergency;
 pub(crate) mod fixture;
 mod follow;
 mod forwarding;
+mod large_reads;
 mod left_behind;
 mod promote;
 mod source_load;

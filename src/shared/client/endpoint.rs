@@ -193,6 +193,8 @@ impl Endpoint {
 
 fn lazy_channel(uri: &Uri, connector: Connector) -> Channel {
     let mut builder = tonic::transport::Endpoint::from(uri.clone())
+        // h2 counts the late frames of cancelled calls over the connection's lifetime, and would close it at this limit.
+        .http2_max_local_error_reset_streams(None)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
     if let Some((interval, timeout)) = connector.dialer.pings {

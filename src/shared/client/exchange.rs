@@ -247,7 +247,16 @@ impl Client {
         }
         self.add_token(request.metadata_mut());
         let path = PathAndQuery::from_static(call.path);
-        match grpc.unary(request, path, call.codec).await {
+        let response = match &self.response_check {
+            None => grpc.unary(request, path, call.codec).await,
+            Some(check) => {
+                // A ready channel holds a place in the connection's queue.
+                drop(grpc);
+                let channel = endpoint.channel();
+                Box::pin(check.unary(channel, self.answer_bytes_max, request, path, call.codec)).await
+            }
+        };
+        match response {
             Ok(answer) => {
                 endpoint.note_answered();
                 let (metadata, message, _) = answer.into_parts();

@@ -20,6 +20,7 @@ mod kind;
 mod last_words;
 mod names;
 mod pages;
+mod response_check;
 mod resume;
 mod server_kind;
 mod state;
@@ -67,6 +68,7 @@ pub use user::User;
 pub use watch::WatchStream;
 
 use dial::{Dialer, PING_INTERVAL_MIN, Transport};
+use response_check::ResponseCheck;
 use tls::TlsSource;
 use user::SignIn;
 
@@ -104,6 +106,7 @@ pub struct Client {
     manages: bool,
     request_bytes_max: usize,
     answer_bytes_max: usize,
+    response_check: Option<ResponseCheck>,
 }
 
 impl Client {
@@ -171,6 +174,7 @@ impl Client {
             manages: false,
             request_bytes_max: REQUEST_BYTES_MAX,
             answer_bytes_max: usize::MAX,
+            response_check: None,
         })
     }
 

@@ -15,12 +15,14 @@ const PAGE_KEYS_FIRST: usize = 16;
 const PAGE_KEYS_MAX: usize = 2000;
 
 /// The pages of a key range, from [`Client::pages`].
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Pages {
     client: Client,
     /// The request for the next page.
     request: RangeRequest,
     page_keys: usize,
+    /// Only a page of one key may be larger.
+    page_bytes_max: usize,
     /// How many more keys the caller wants.
     remaining: usize,
     is_pinned: bool,
@@ -31,7 +33,14 @@ impl Client {
     /// together. If its `revision` is 0, all pages have the revision of the first.
     pub fn pages(&self, request: RangeRequest) -> Pages {
         let remaining = usize::try_from(request.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
-        Pages { client: self.clone(), request, page_keys: PAGE_KEYS_FIRST, remaining, is_pinned: true }
+        Pages {
+            client: self.clone(),
+            request,
+            page_keys: PAGE_KEYS_FIRST,
+            page_bytes_max: PAGE_BYTES_MAX.min(self.answer_bytes_max),
+            remaining,
+            is_pinned: true,
+        }
     }
 }
 
@@ -42,6 +51,18 @@ impl Pages {
         Pages { is_pinned: false, ..self }
     }
 
+    /// Lowers the size limit for a page of several keys. Pages then have about half that size.
+    #[doc(hidden)]
+    pub fn with_page_bytes_max(self, bytes: usize) -> Pages {
+        Pages { page_bytes_max: self.page_bytes_max.min(bytes), ..self }
+    }
+
+    /// Returns whether the last page has been read.
+    #[doc(hidden)]
+    pub fn is_done(&self) -> bool {
+        self.remaining == 0
+    }
+
     /// Returns the revision of the pages, or 0 if none is fixed.
     pub fn revision(&self) -> i64 {
         self.request.revision
@@ -50,7 +71,7 @@ impl Pages {
     /// Returns the next page, or `None` after the last. An empty range has one empty page. It is cancel-safe, and
     /// after an error the next call requests the same page.
     pub async fn next(&mut self) -> Result<Option<RangeResponse>, Error> {
-        if self.remaining == 0 {
+        if self.is_done() {
             return Ok(None);
         }
         self.check_order()?;
@@ -76,7 +97,7 @@ impl Pages {
             loop {
                 let (keys, mut client) = (self.page_keys.min(self.remaining), self.client.clone());
                 if keys > 1 {
-                    client.answer_bytes_max = client.answer_bytes_max.min(PAGE_BYTES_MAX);
+                    client.answer_bytes_max = self.page_bytes_max;
                 }
                 self.request.limit = keys as i64;
                 match client.range(&self.request).await {
@@ -103,7 +124,7 @@ impl Pages {
         self.remaining = self.remaining.saturating_sub(page.kvs.len());
         self.request.key = [&last.key[..], &[0]].concat().into();
         let bytes: usize = page.kvs.iter().map(|pair| pair.key.len() + pair.value.len()).sum();
-        let fitting = PAGE_BYTES.min(self.client.answer_bytes_max / 2) / (bytes / page.kvs.len()).max(1);
+        let fitting = PAGE_BYTES.min(self.page_bytes_max / 2) / (bytes / page.kvs.len()).max(1);
         self.page_keys = fitting.clamp(1, PAGE_KEYS_MAX.min(4 * self.page_keys));
     }
 }

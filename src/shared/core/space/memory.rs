@@ -61,7 +61,7 @@ parts! {
     LargeFrames = (limit / 64).min(16 * MIB), "Large pieces of responses that are being sent", "Responses are sent in pieces of 32 KiB";
     Pieces = limit / 16, "Other values over 64 KiB that are being sent", "Streams take turns";
     Gateway = limit / 16, "JSON responses", "Requests wait for up to 30 s, and then fail with `Unavailable`";
-    SourceResponse = limit / 4, "One response of etcd during a switch", "The request fails";
+    SourceResponse = limit / 4, "Responses of etcd to reads during a switch, twice until they are encoded", "Reads wait. A larger response fails";
 }
 
 fn buffer_bytes(limit: u64) -> u64 {

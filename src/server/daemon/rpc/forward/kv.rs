@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-use futures::{Stream, StreamExt, stream};
+use futures::StreamExt;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_state::auth::Mode;
 use kvorum_state::standby::Effect;
-use prost::Message;
 use tonic::{Response, Status};
 
 use super::lease::check_attached_keys;
-use super::{Routed, to_status};
-use crate::rpc::dispatch::Call;
+use super::{Routed, pages, to_status};
+use crate::rpc::dispatch::{Call, ResponseStream};
 use crate::rpc::encoding::Outgoing;
 use crate::rpc::kv::Kv;
 use crate::rpc::{parse, status};
@@ -34,28 +33,26 @@ impl Routed<Kv> {
         .await
     }
 
-    /// Older releases of etcd have no RangeStream, so a forwarded one is a Range that is sent in chunks.
     pub(in crate::rpc) async fn range_stream(
         self: Arc<Self>,
         call: Call<pb::RangeRequest>,
-    ) -> Result<impl Stream<Item = Result<Outgoing<pb::RangeStreamResponse>, Status>>, Status> {
-        let is_forwarding = || self.forwarder.state().route().is_some_and(|route| route.mode.is_forwarding());
+    ) -> Result<ResponseStream<Outgoing<pb::RangeStreamResponse>>, Status> {
         if !self.forwarder.is_active() {
-            return Ok(self.local.clone().range_stream(call).await?.left_stream());
-        }
-        if !is_forwarding() {
-            let chunks = Box::pin(self.local.clone().range_stream(call.clone())).await;
-            if !is_forwarding() {
-                return Ok(chunks?.left_stream());
-            }
+            return Ok(self.local.clone().range_stream(call).await?.boxed());
         }
         let op = parse::range(call.message.clone()).map_err(status::of_invalid)?;
         parse::range_is_streamable(&op).map_err(Status::unimplemented)?;
-        let response = Box::pin(self.clone().range(call)).await?;
-        let chunks = split(Outgoing::of_unary(response).into_message().await?, self.forwarder.chunk_bytes);
-        let chunks = chunks.into_iter().map(|chunk| pb::RangeStreamResponse { range_response: Some(chunk) });
-        let chunks: Vec<_> = chunks.map(|chunk| Ok(Outgoing::Message(chunk))).collect();
-        Ok(stream::iter(chunks).right_stream())
+        let forwarder = &self.forwarder;
+        Box::pin(forwarder.route_with(
+            Effect::Read,
+            &call.caller,
+            || async { Ok(self.local.clone().range_stream(call.clone()).await?.boxed()) },
+            |route, client| {
+                let request = pb::RangeRequest { serializable: false, ..call.message.clone() };
+                forwarder.read(route, pages::open(forwarder.clone(), client, call.caller.line(), request))
+            },
+        ))
+        .await
     }
 
     pub(in crate::rpc) async fn put(
@@ -147,19 +144,4 @@ fn prepare_txn(txn: &mut pb::TxnRequest, leases: &mut Vec<i64>) {
             _ => {}
         }
     }
-}
-
-/// Only the last chunk has the header and the totals.
-fn split(mut whole: pb::RangeResponse, chunk_bytes: usize) -> Vec<pb::RangeResponse> {
-    let (mut chunks, mut bytes) = (Vec::new(), 0);
-    for kv in std::mem::take(&mut whole.kvs) {
-        if bytes >= chunk_bytes {
-            chunks.push(pb::RangeResponse { kvs: std::mem::take(&mut whole.kvs), ..Default::default() });
-            bytes = 0;
-        }
-        bytes += kv.encoded_len();
-        whole.kvs.push(kv);
-    }
-    chunks.push(whole);
-    chunks
 }

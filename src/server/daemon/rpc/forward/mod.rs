@@ -8,6 +8,8 @@ mod backlog;
 mod kv;
 mod lease;
 mod ledger;
+mod memory;
+mod pages;
 mod rules;
 mod source;
 mod supervisor;
@@ -20,6 +22,7 @@ use std::time::Duration;
 
 use kvorum_client::Client;
 use kvorum_core::reason::{REASON_HEADER, ReasonCode};
+use kvorum_core::space::memory::Part;
 use kvorum_proto::{etcdserverpb as pb, kvorumpb};
 use kvorum_state::apply::State;
 use kvorum_state::standby::{ClientAccess, Destination, Effect, Mode, Refusal, Route};
@@ -30,6 +33,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Response, Status};
 
 use self::ledger::{LeaseLedger, Ledger};
+use self::memory::ReadMemory;
 use self::source::Source;
 pub(crate) use self::source::SourceConnector;
 use self::throttle::Throttle;
@@ -37,6 +41,7 @@ use super::access::Caller;
 use super::consensus::Consensus;
 use super::encoding::offload_if_large;
 use super::header::Headers;
+use super::reads::{Budget, RESPONSE_STALL_TIMEOUT};
 use super::{Limits, status};
 
 /// A held request is tried again after this time, unless the mode changes earlier.
@@ -63,7 +68,8 @@ pub(crate) struct Forwarder {
     watch_streams: Arc<()>,
     /// The sum of the relays' backlogs.
     backlog_bytes: Arc<AtomicUsize>,
-    chunk_bytes: usize,
+    /// The memory for the responses to reads.
+    read_budget: Budget,
     quota_bytes: Option<u64>,
 }
 
@@ -101,7 +107,7 @@ impl Forwarder {
             leases: LeaseLedger::default(),
             watch_streams: Arc::default(),
             backlog_bytes: Arc::default(),
-            chunk_bytes: limits.request_bytes_max,
+            read_budget: Budget::new(limits.memory().budget(Part::SourceResponse), RESPONSE_STALL_TIMEOUT),
             quota_bytes: limits.quota_bytes.try_into().ok(),
         });
         tokio::spawn(supervisor::run(Arc::downgrade(&forwarder), draining));
@@ -171,7 +177,7 @@ impl Forwarder {
         &self.headers.state
     }
 
-    /// Runs a request at the cluster that is the primary. It runs again only after an attempt without effect.
+    /// Runs a unary request at the cluster that is the primary.
     async fn route<A, L, S>(
         &self,
         effect: Effect,
@@ -183,6 +189,39 @@ impl Forwarder {
         A: SourceResponse,
         L: Future<Output = Result<Response<A>, Status>>,
         S: Future<Output = Result<A, Status>>,
+    {
+        let forward = &forward;
+        let at_source = |route, client: Arc<Client>| async move {
+            if effect == Effect::Write {
+                return match self.write(route, forward(client)).await {
+                    Attempt::Done(result) => {
+                        Attempt::Done(result.and_then(|done| offload_if_large(done, None)))
+                    }
+                    Attempt::Retry(cause) => Attempt::Retry(cause),
+                };
+            }
+            let memory = ReadMemory::new(self.read_budget.clone(), caller.line());
+            let client = Arc::new(memory.meter(&client));
+            let read = async {
+                let (response, reservation) = memory.read(0, || forward(client.clone())).await?;
+                offload_if_large(self.adopt(response)?, Some(reservation))
+            };
+            self.read(route, read).await
+        };
+        self.route_with(effect, caller, local, at_source).await
+    }
+
+    /// Runs a request at the cluster that is the primary. It runs again only after an attempt without effect.
+    async fn route_with<T, L, S>(
+        &self,
+        effect: Effect,
+        caller: &Caller,
+        local: impl Fn() -> L,
+        at_source: impl Fn(Route, Arc<Client>) -> S,
+    ) -> Result<T, Status>
+    where
+        L: Future<Output = Result<T, Status>>,
+        S: Future<Output = Attempt<T>>,
     {
         if effect == Effect::Write
             && let Some(route) = self.state().route()
@@ -198,8 +237,8 @@ impl Forwarder {
             };
             let cause = match route.destination(effect) {
                 Destination::Held => held(),
-                Destination::Source => match self.run_at_source(route, effect, caller, &forward).await {
-                    Attempt::Done(result) => return offload_if_large(result?, None),
+                Destination::Source => match self.run_at_source(route, effect, caller, &at_source).await {
+                    Attempt::Done(result) => return result,
                     Attempt::Retry(cause) => cause,
                 },
                 Destination::Local if self.source.may_have_taken_over() => {
@@ -239,13 +278,13 @@ impl Forwarder {
         }
     }
 
-    async fn run_at_source<A: SourceResponse, S: Future<Output = Result<A, Status>>>(
+    async fn run_at_source<T, S: Future<Output = Attempt<T>>>(
         &self,
         route: Route,
         effect: Effect,
         caller: &Caller,
-        forward: impl Fn(Arc<Client>) -> S,
-    ) -> Attempt<A> {
+        at_source: impl Fn(Route, Arc<Client>) -> S,
+    ) -> Attempt<T> {
         // A member that is cut off may have missed the promotion, and must not write to an unlocked source.
         if self.consensus.handle.status().leader.is_none() {
             return Attempt::Retry(status::no_leader());
@@ -256,8 +295,7 @@ impl Forwarder {
             () = self.until_mode_changes(route) => Err(held()),
         };
         match client {
-            Ok(client) if effect == Effect::Write => self.write(route, forward(client)).await,
-            Ok(client) => self.read(route, forward(client)).await,
+            Ok(client) => at_source(route, client).await,
             Err(cause) if cause.code() == Code::Unauthenticated || self.source.is_unusable() => {
                 Attempt::Done(Err(cause))
             }
@@ -265,11 +303,7 @@ impl Forwarder {
         }
     }
 
-    async fn read<A: SourceResponse>(
-        &self,
-        route: Route,
-        read: impl Future<Output = Result<A, Status>>,
-    ) -> Attempt<A> {
+    async fn read<T>(&self, route: Route, read: impl Future<Output = Result<T, Status>>) -> Attempt<T> {
         let both = futures::future::join(self.consensus.read_index(), read);
         let (confirmed, result) = tokio::select! {
             biased;
@@ -282,7 +316,7 @@ impl Forwarder {
         }
         match confirmed.and(result) {
             Err(error) if has_reason(&error, ReasonCode::ForwardingUnavailable) => Attempt::Retry(error),
-            result => Attempt::Done(result.and_then(|response| self.adopt(response))),
+            result => Attempt::Done(result),
         }
     }
 

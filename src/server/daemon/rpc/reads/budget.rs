@@ -96,7 +96,7 @@ impl Budget {
     }
 
     /// Like [`Self::reserve`], but takes turns with the other lines.
-    pub(super) async fn reserve_for(&self, line: Line, bytes: usize) -> Reservation {
+    pub(in crate::rpc) async fn reserve_for(&self, line: Line, bytes: usize) -> Reservation {
         match (self.try_reserve(bytes), &self.0) {
             (None, Some(pool)) => {
                 in_task(Arc::clone(pool).wait(line, bytes).map(Ok).boxed()).await.unwrap_or_default()
