@@ -1,11 +1,16 @@
 //! Queries name servers one at a time, in the order of resolv.conf.
 //!
 //! The first server that knows decides, also if it says that a name does not exist. The next is asked only after a
-//! failure. A faster public server therefore never overrules a company's own. A server that is down is asked last.
+//! failure. A faster public server therefore never overrules a company's own.
+//!
+//! A server that seems to be down keeps its place, but is skipped unless it responds quickly. It may be a forwarder that
+//! has lost its upstream, and still knows the site's own names. A later server can then supply records, but cannot rule a
+//! name out: a search that skipped a server and found nothing is repeated, and waits for every server.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::{Either, select};
@@ -24,6 +29,9 @@ const AAAA_WAIT: Duration = Duration::from_millis(200);
 /// A lost datagram costs this much, instead of the whole timeout.
 const RESEND_INTERVAL: Duration = Duration::from_millis(500);
 
+/// A server that is down gets the timeout divided by this, which is 100 ms by default.
+const QUICK_RESPONSE_DIVISOR: u32 = 50;
+
 /// A datagram of this size is not fragmented on an IPv6 path.
 const UDP_BYTES_MAX: u16 = 1232;
 
@@ -39,60 +47,96 @@ type Lookup = io::Result<Option<Vec<RData>>>;
 /// Returns the records of the first name in the search order that has any. If none has, the result for `host` itself
 /// decides between an empty list and an error.
 pub(super) async fn search(config: &DnsConfig, host: &str, wanted: Wanted) -> io::Result<Vec<RData>> {
-    let mut outcome = Ok(Vec::new());
-    for candidate in config.candidates(host) {
-        let Ok(name) = Name::from_labels(candidate.split('.').map(str::as_bytes)) else { continue };
-        let lookup = match wanted {
-            Wanted::Addresses => ask_both_families(config, &name).await,
-            Wanted::Records(kind) => ask_in_order(config, &name, kind).await,
+    let quick = Search { config, may_skip: true, has_skipped: AtomicBool::new(false) };
+    let outcome = quick.run(host, wanted).await;
+    let has_records = outcome.as_ref().is_ok_and(|records| !records.is_empty());
+    if has_records || !quick.has_skipped.load(Ordering::Relaxed) {
+        return outcome;
+    }
+    Search { may_skip: false, ..quick }.run(host, wanted).await
+}
+
+/// One pass through the search domains.
+struct Search<'a> {
+    config: &'a DnsConfig,
+    /// Whether a server that is down is skipped unless it responds quickly.
+    may_skip: bool,
+    has_skipped: AtomicBool,
+}
+
+impl Search<'_> {
+    async fn run(&self, host: &str, wanted: Wanted) -> io::Result<Vec<RData>> {
+        let mut outcome = Ok(Vec::new());
+        for candidate in self.config.candidates(host) {
+            let Ok(name) = Name::from_labels(candidate.split('.').map(str::as_bytes)) else { continue };
+            let lookup = match wanted {
+                Wanted::Addresses => self.ask_both_families(&name).await,
+                Wanted::Records(kind) => self.ask_in_order(&name, kind).await,
+            };
+            match lookup {
+                Ok(Some(records)) if !records.is_empty() => return Ok(records),
+                Err(error) if candidate == host.trim_end_matches('.') => outcome = Err(error),
+                _ => {}
+            }
+        }
+        outcome
+    }
+
+    async fn ask_both_families(&self, name: &Name) -> Lookup {
+        let v4 = pin!(self.ask_in_order(name, RecordType::A));
+        let v6 = pin!(self.ask_in_order(name, RecordType::AAAA));
+        let has_records = |lookup: &Lookup| matches!(lookup, Ok(Some(records)) if !records.is_empty());
+        // Some servers wrongly return NXDOMAIN for AAAA (RFC 4074), so only the A query can rule out a name.
+        let (first, second) = match select(v4, v6).await {
+            Either::Left((v4, v6)) if matches!(v4, Ok(None)) || has_records(&v4) => {
+                (v4, timeout(AAAA_WAIT, v6).await.unwrap_or(Ok(None)))
+            }
+            Either::Left((first, other)) | Either::Right((first, other)) => (first, other.await),
         };
-        match lookup {
-            Ok(Some(records)) if !records.is_empty() => return Ok(records),
-            Err(error) if candidate == host.trim_end_matches('.') => outcome = Err(error),
-            _ => {}
+        if !has_records(&first) && !has_records(&second) {
+            return first.and(second);
         }
+        Ok(Some(first.into_iter().chain(second).flatten().flatten().collect()))
     }
-    outcome
-}
 
-async fn ask_both_families(config: &DnsConfig, name: &Name) -> Lookup {
-    let v4 = pin!(ask_in_order(config, name, RecordType::A));
-    let v6 = pin!(ask_in_order(config, name, RecordType::AAAA));
-    let has_records = |lookup: &Lookup| matches!(lookup, Ok(Some(records)) if !records.is_empty());
-    // Some servers wrongly return NXDOMAIN for AAAA (RFC 4074), so only the A query can rule out a name.
-    let (first, second) = match select(v4, v6).await {
-        Either::Left((v4, v6)) if matches!(v4, Ok(None)) || has_records(&v4) => {
-            (v4, timeout(AAAA_WAIT, v6).await.unwrap_or(Ok(None)))
+    async fn ask_in_order(&self, name: &Name, kind: RecordType) -> Lookup {
+        let (mut request, mut edns) = (Message::query(), Edns::new());
+        request.metadata.recursion_desired = true;
+        edns.set_max_payload(UDP_BYTES_MAX);
+        request.add_query(Query::query(name.clone(), kind)).set_edns(edns);
+        let mut servers = self.config.servers.clone();
+        if self.config.rotates {
+            // The ID is random.
+            servers.rotate_left(usize::from(request.metadata.id) % self.config.servers.len());
         }
-        Either::Left((first, other)) | Either::Right((first, other)) => (first, other.await),
-    };
-    if !has_records(&first) && !has_records(&second) {
-        return first.and(second);
+        let mut lookup = Ok(None);
+        for server in servers.repeat(self.config.attempts as usize) {
+            match self.ask(server, &request).await.and_then(|response| records(response, kind)) {
+                Ok(records) => return Ok(records),
+                Err(error) => lookup = Err(io::Error::other(format!("name server {server}: {error}"))),
+            }
+        }
+        lookup
     }
-    Ok(Some(first.into_iter().chain(second).flatten().flatten().collect()))
-}
 
-async fn ask_in_order(config: &DnsConfig, name: &Name, kind: RecordType) -> Lookup {
-    let (mut request, mut edns) = (Message::query(), Edns::new());
-    request.metadata.recursion_desired = true;
-    edns.set_max_payload(UDP_BYTES_MAX);
-    request.add_query(Query::query(name.clone(), kind)).set_edns(edns);
-    let mut servers = config.servers.clone();
-    if config.rotates {
-        // The ID is random.
-        servers.rotate_left(usize::from(request.metadata.id) % config.servers.len());
-    }
-    let (down, up): (Vec<_>, Vec<_>) = servers.into_iter().partition(|server| outages::is_down(*server));
-    down.iter().for_each(|server| probe(config, *server));
-    let mut lookup = Ok(None);
-    for server in [up, down].concat().repeat(config.attempts as usize) {
-        match exchange_and_probe(config, server, &request).await.and_then(|response| records(response, kind))
-        {
-            Ok(records) => return Ok(records),
-            Err(error) => lookup = Err(io::Error::other(format!("name server {server}: {error}"))),
+    /// Probes a server that is slow to respond. The probe ends before the query times out, so the next query has its result.
+    async fn ask(&self, server: SocketAddr, request: &Message) -> io::Result<Message> {
+        let config = self.config;
+        let slow_after = match outages::is_down(server) {
+            true => config.timeout / QUICK_RESPONSE_DIVISOR,
+            false => RESEND_INTERVAL.min(config.timeout / 10),
+        };
+        let mut response = pin!(exchange(config, server, request));
+        if let Ok(response) = timeout(slow_after, &mut response).await {
+            return response;
         }
+        probe(config, server, request.clone());
+        if self.may_skip && outages::is_down(server) {
+            self.has_skipped.store(true, Ordering::Relaxed);
+            return Err(ErrorKind::TimedOut.into());
+        }
+        response.await
     }
-    lookup
 }
 
 fn records(response: Message, kind: RecordType) -> Lookup {
@@ -111,39 +155,32 @@ fn records(response: Message, kind: RecordType) -> Lookup {
     }
 }
 
-/// Probes a server that is slow to respond. The probe ends before the query times out, so the next query has its result.
-async fn exchange_and_probe(
-    config: &DnsConfig,
-    server: SocketAddr,
-    request: &Message,
-) -> io::Result<Message> {
-    let mut response = pin!(exchange(config, server, request));
-    if let Ok(response) = timeout(RESEND_INTERVAL.min(config.timeout / 10), &mut response).await {
-        return response;
-    }
-    probe(config, server);
-    response.await
-}
-
-/// Asks for the root's name servers without recursion. Any response will do, even a refusal.
-fn probe(config: &DnsConfig, server: SocketAddr) {
+/// Asks for the root's name servers without recursion, and repeats the slow query because some servers ignore that
+/// question. Any response will do, even a refusal.
+fn probe(config: &DnsConfig, server: SocketAddr, slow_query: Message) {
     if config.servers.len() < 2 {
         return;
     }
-    let mut request = Message::query();
-    request.add_query(Query::query(Name::root(), RecordType::NS));
+    let mut root_query = Message::query();
+    root_query.add_query(Query::query(Name::root(), RecordType::NS));
     let config = config.clone();
-    outages::probe(server, config.timeout * 8 / 10, async move { exchange(&config, server, &request).await });
+    outages::probe(server, config.timeout * 8 / 10, async move {
+        select(pin!(exchange(&config, server, &root_query)), pin!(exchange(&config, server, &slow_query)))
+            .await;
+    });
 }
 
 async fn exchange(config: &DnsConfig, server: SocketAddr, request: &Message) -> io::Result<Message> {
     if !config.uses_tcp {
         let response = timeout(config.timeout, exchange_udp(server, request)).await??;
+        outages::record_response(server);
         if !response.metadata.truncation {
             return Ok(response);
         }
     }
-    timeout(config.timeout, exchange_tcp(server, request)).await?
+    timeout(config.timeout, exchange_tcp(server, request))
+        .await?
+        .inspect(|_| outages::record_response(server))
 }
 
 /// Each query has its own random port. The socket is connected, so a server that is not running fails at once.
