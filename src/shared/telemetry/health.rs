@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{RawQuery, State};
-use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use kvorum_core::flags::GoDuration;
@@ -27,6 +27,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::http_guard::{plain, redirect_to_clean_path};
 use super::metrics::Metrics;
+use super::scrape;
 
 /// What the server says about itself when it is asked. Errors are the texts that clients would see.
 pub trait Facts: Send + Sync + 'static {
@@ -88,7 +89,7 @@ pub fn metrics_routes(facts: Latest, metrics: Metrics) -> Router {
 }
 
 fn probe_routes(facts: Latest, metrics: Metrics, render: fn(&Metrics) -> String) -> Router {
-    let show = move |State(served): State<Served>| show_metrics(served, render);
+    let show = move |State(served): State<Served>, request: HeaderMap| show_metrics(served, request, render);
     let mut router = Router::new().route("/health", any(health)).route("/metrics", any(show));
     // Clients produce `//version` by appending a path to an endpoint with a trailing slash.
     router = router.route("//{*path}", any(async |uri: Uri| redirect_to_clean_path(&uri)));
@@ -113,22 +114,17 @@ pub fn version_route(facts: Latest, metrics: Metrics) -> Router {
 
 /// Renders on the blocking pool, because counting file descriptors takes time for every connection. Scrapes take
 /// turns, so a flood of them occupies one thread.
-async fn show_metrics(served: Served, render: fn(&Metrics) -> String) -> Response {
+async fn show_metrics(served: Served, request: HeaderMap, render: fn(&Metrics) -> String) -> Response {
     static RENDERING: Mutex<()> = Mutex::const_new(());
     let turn = RENDERING.lock().await;
     let rendered = tokio::task::spawn_blocking(move || {
         let _turn = turn;
         served.facts.get().refresh(&served.metrics);
-        render(&served.metrics)
+        scrape::respond(&request, render(&served.metrics).into_bytes())
     });
-    match rendered.await {
-        Ok(text) => {
-            ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
-        }
-        Err(error) => {
-            plain(StatusCode::INTERNAL_SERVER_ERROR, format!("cannot render the metrics: {error}\n"))
-        }
-    }
+    rendered.await.unwrap_or_else(|error| {
+        plain(StatusCode::INTERNAL_SERVER_ERROR, format!("cannot render the metrics: {error}\n"))
+    })
 }
 
 /// Serves `/debug/vars`. Unlike etcd's, it omits the command line, which can contain a password.

@@ -6,3 +6,5 @@ pub mod http_guard;
 pub mod logs;
 pub mod metrics;
 pub mod panics;
+pub mod process;
+pub mod scrape;

@@ -6,10 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use kvorum_core::types::to_listen_on;
+use kvorum_telemetry::scrape;
 use tokio::net::TcpListener;
 
 use super::metrics::Metrics;
@@ -51,9 +52,9 @@ async fn readyz(State(readiness): State<Readiness>) -> impl IntoResponse {
     }
 }
 
-async fn numbers(State(metrics): State<Metrics>) -> impl IntoResponse {
+async fn numbers(State(metrics): State<Metrics>, request: HeaderMap) -> impl IntoResponse {
     match metrics.text() {
-        Ok(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response(),
+        Ok(text) => scrape::respond(&request, text),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
     }
 }

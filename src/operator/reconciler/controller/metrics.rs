@@ -124,8 +124,7 @@ impl Metrics {
         self.registry.register(Box::new(self.active.clone()))?;
         self.registry.register(Box::new(self.leader.clone()))?;
         self.registry.register(Box::new(self.lease_age.clone()))?;
-        let process = prometheus::process_collector::ProcessCollector::for_self();
-        self.registry.register(Box::new(process))
+        kvorum_telemetry::process::register(&self.registry)
     }
 
     /// Records an API server request. `code` is the HTTP status, or `<error>` if there was no response.

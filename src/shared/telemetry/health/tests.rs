@@ -195,3 +195,17 @@ async fn metrics_show_what_the_facts_say_now() {
     assert_eq!(status, 200);
     assert!(text.lines().any(|line| line == "etcd_server_has_leader 1"), "{text}");
 }
+
+#[tokio::test]
+async fn metrics_are_compressed_on_request() {
+    for routes in [routes, metrics_routes] {
+        let router = routes(Latest::new(Arc::new(Member::default())), Metrics::new(false));
+        let request = Request::get("/metrics").header(header::ACCEPT_ENCODING, "gzip");
+        let response = router.oneshot(request.body(Body::empty()).unwrap()).await.unwrap();
+        assert_eq!(response.headers()[header::CONTENT_ENCODING], "gzip");
+        assert_eq!(response.headers()[header::CONTENT_TYPE], "text/plain; version=0.0.4; charset=utf-8");
+        let body = response.into_body().collect().await.unwrap().to_bytes();
+        let text = std::io::read_to_string(flate2::read::GzDecoder::new(&body[..])).unwrap();
+        assert!(text.lines().any(|line| line == "etcd_server_has_leader 1"), "{text}");
+    }
+}

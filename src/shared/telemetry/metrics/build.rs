@@ -74,13 +74,8 @@ impl<'a> Build<'a> {
         self.add(HistogramVec::new(HistogramOpts::new(name, help).buckets(buckets), labels))
     }
 
-    /// CPU, memory, files and start of the process, under the names that every exporter uses. The collector reads
-    /// `/proc`, so it exists only on Linux.
     pub(super) fn process(&self) {
-        #[cfg(target_os = "linux")]
-        self.registry
-            .register(Box::new(prometheus::process_collector::ProcessCollector::for_self()))
-            .expect("no two metrics share a name");
+        crate::process::register(self.registry).expect("no two metrics share a name");
     }
 
     pub(super) fn logs(&self) {
