@@ -147,6 +147,7 @@ impl Bootstrapper {
                 if let Some(reason) = self.local.directory.missing_wal() {
                     return Err(Refusal::Corrupt(reason).into());
                 }
+                convert::vote_in_etcd_term(&self.local)?;
                 self.remove_expired_backup().await?;
             }
             StartAction::Quarantine(reason) => return Err(Refusal::Corrupt(reason).into()),
@@ -212,7 +213,9 @@ impl Bootstrapper {
         if self.flags.recover != Recover::Forced {
             quorum::wait_for_majority(&self.local, document, members).await;
         }
+        convert::remember_etcd_term(&self.local)?;
         self.local.directory.enter_cluster(false)?;
+        convert::vote_in_etcd_term(&self.local)?;
         self.recover().await
     }
 

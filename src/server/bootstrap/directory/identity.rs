@@ -87,6 +87,9 @@ pub(crate) struct IdentityFile {
     /// A recovery that has begun and is not finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<PendingRecovery>,
+    /// The highest term of the etcd cluster that this member was converted from, until the WAL has a vote in it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub etcd_term: Option<u64>,
     /// `--force-new-cluster` has taken effect, and every start since has had the flag.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_forced: bool,
@@ -305,6 +308,7 @@ impl IdentityFile {
             stage,
             seen,
             recovery: None,
+            etcd_term: None,
             is_forced: false,
             is_standby: false,
             withdrawn: None,

@@ -2,6 +2,9 @@
 //!
 //! The imported data is in no log entry. It becomes a checkpoint, and the log starts out purged up to that
 //! checkpoint, so the leader sends a snapshot to every member that joins later.
+//!
+//! The checkpoint's position is the same in every release, because members compare it. A converted cluster continues
+//! etcd's terms through the stored vote instead.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kvorum_core::membership::Member;
-use kvorum_core::types::{LogIndex, Term};
+use kvorum_core::types::{LogIndex, MemberId, Term};
 use kvorum_state::apply::{Command, Image};
 use kvorum_state::auth::AuthCommand;
 use kvorum_state::engine::write_checkpoint;
@@ -19,10 +22,10 @@ use kvorum_storage::fs::{Disk, Fs};
 use kvorum_storage::segments::Segments;
 use kvorum_storage::wal::{Look, Record, Recovered};
 
-use super::files::append;
+use super::files::{RaftFiles, append};
 use crate::codec;
 use crate::log::checkpoint;
-use crate::types::{LogId, Membership, Payload, RaftTerm, StoredMembership, client_index};
+use crate::types::{LogId, Membership, Payload, RaftTerm, StoredMembership, Vote, client_index};
 
 /// The position of the checkpoint on every restored member. Index 0 is reserved for a bootstrap entry.
 fn imported_position() -> LogId {
@@ -88,6 +91,19 @@ fn first_records(recovered: Recovered) -> io::Result<Vec<Record>> {
     Ok(vec![Record::Purged { through: last.index, position: position.clone() }, Record::Committed(position)])
 }
 
+impl RaftFiles {
+    /// Durably stores a vote of `me` for itself in `term`, so that the first election is for a later term. Does nothing
+    /// if the WAL has a vote, or is damaged. [`create_imported_log`] refuses the WAL afterwards.
+    pub fn store_first_vote(&self, me: MemberId, term: Term) -> io::Result<()> {
+        let log = Look::on(&*self.fs, &self.wal)?;
+        if log.recovered.vote.is_some() || log.damage.is_some() {
+            return Ok(());
+        }
+        let vote = Record::Vote(codec::vote_bytes(&Vote::new(RaftTerm(term.0), me)));
+        append(Arc::clone(&self.fs), &self.wal, |_| Ok(vec![vote]))
+    }
+}
+
 /// Returns whether the log of an imported member may hold a change to the imported data or members, committed or
 /// not. Entries that were purged count as changes.
 pub fn has_changed_since_import(directory: &Path) -> io::Result<bool> {
@@ -130,4 +146,38 @@ fn is_change(command: &Command) -> bool {
             | Command::Incarnate(_)
             | Command::Lease(LeaseCommand::Renew { .. } | LeaseCommand::Tick { .. })
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_storage::fs_forgetful::Forgetful;
+    use rand::SeedableRng;
+    use rand::rngs::StdRng;
+
+    use super::*;
+
+    const ME: MemberId = MemberId(2);
+
+    fn files(fs: &Forgetful) -> RaftFiles {
+        RaftFiles { fs: Arc::new(fs.clone()), wal: "/wal".into(), snap: "/snap".into() }
+    }
+
+    #[test]
+    fn the_first_vote_is_stored_once_and_leaves_the_imported_position() {
+        for operations in 0.. {
+            let fs = Forgetful::default();
+            create_imported_log_on(Arc::new(fs.clone()), &files(&fs).wal).unwrap();
+            fs.lose_power_after(operations);
+            let is_stored = files(&fs).store_first_vote(ME, Term(8)).is_ok();
+            let restarted = files(&fs.crash(&mut StdRng::seed_from_u64(0)));
+            restarted.store_first_vote(ME, Term(if is_stored { 5 } else { 8 })).unwrap();
+
+            let log = Look::on(&*restarted.fs, &restarted.wal).unwrap().recovered;
+            assert_eq!(codec::get_vote(&mut log.vote.unwrap()).unwrap(), Vote::new(RaftTerm(8), ME));
+            assert_eq!(log.purged, Some((1, codec::position_bytes(&codec::position(1, 1)))));
+            if !fs.has_lost_power() {
+                break;
+            }
+        }
+    }
 }

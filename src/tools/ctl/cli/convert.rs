@@ -86,6 +86,9 @@ fn undo(session: Session) -> Result<(), Failure> {
     kvorum_bootstrap::undo_conversion(Path::new(directory), wal_dir, dry_run).map_err(Failure::failed)?;
     print(match dry_run {
         true => format!("{directory} has no writes since the conversion and can return to etcd\n"),
-        false => format!("{directory} holds etcd's original files again\n"),
+        false => format!(
+            "{directory} holds etcd's original files again\n\
+             etcd resumes at its old Raft term. Once it runs, restart clients that reject a lower term, such as Patroni\n"
+        ),
     })
 }

@@ -17,6 +17,7 @@ use kvorum_client::Waiting;
 use kvorum_core::membership::Member;
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::types::MemberId;
+use kvorum_snapshot::etcd_wal::WalSummary;
 use serde::{Deserialize, Serialize};
 
 use super::safety::{self, Content, Report};
@@ -32,6 +33,9 @@ const WAITING_FOR_IMPORT: &str = "converting from etcd; waiting for all members 
 pub(super) struct Record {
     /// The index and term of the last entry in this member's etcd WAL.
     pub log_end: (u64, u64),
+    /// The highest term in this member's etcd WAL, and from the commit on in all members' WALs. Kvorum 0.6 stores none.
+    #[serde(default)]
+    pub term: u64,
     pub content: Content,
     /// The ID of this member's converted data directory.
     pub nonce: DirectoryId,
@@ -40,8 +44,13 @@ pub(super) struct Record {
 }
 
 impl Record {
-    pub(super) fn new(log_end: (u64, u64), content: Content, nonce: DirectoryId) -> Self {
-        Self { log_end, content, nonce, disks: Vec::new() }
+    pub(super) fn new(wal: &WalSummary, content: Content, nonce: DirectoryId) -> Self {
+        Self { log_end: wal.entries.end(), term: wal.last_term, content, nonce, disks: Vec::new() }
+    }
+
+    /// Returns the highest term that etcd is known to have reached.
+    pub(super) fn highest_term(&self) -> u64 {
+        self.term.max(self.log_end.1)
     }
 
     /// Returns the hash that names the converted cluster's epoch. Its definition must not change.
@@ -112,7 +121,7 @@ fn source<'a>(own: &'a Report, statuses: &'a PeerStatuses) -> &'a Report {
 /// `heard` has no entry for this member.
 pub(super) fn decide(own: &Report, staged: Option<&Record>, statuses: &PeerStatuses) -> Step {
     if let Some((peer, record)) = converted(statuses).next() {
-        return follow(own.member, staged, peer, record, statuses);
+        return follow(own, staged, peer, record, statuses);
     }
     let source = source(own, statuses);
     let content = &source.database;
@@ -154,8 +163,9 @@ pub(super) fn decide(own: &Report, staged: Option<&Record>, statuses: &PeerStatu
     let disk = |member: &Member| {
         Some(PeerRecord::first(member.id, status(member)?.1.filter(is_current)?.nonce, &member.name))
     };
+    let term = reports.iter().map(|(_, report)| report.term).fold(own.term, u64::max);
     match content.members.iter().map(disk).collect() {
-        Some(disks) => Step::Commit(Record { disks, ..staged.clone() }),
+        Some(disks) => Step::Commit(Record { disks, term, ..staged.clone() }),
         None => Step::Wait {
             reason: WAITING_FOR_IMPORT,
             peers: waiting_for(&content.members, statuses, |member| disk(member).is_none()),
@@ -165,12 +175,13 @@ pub(super) fn decide(own: &Report, staged: Option<&Record>, statuses: &PeerStatu
 
 /// Decides once `peer` has committed `record`.
 fn follow(
-    me: MemberId,
+    own: &Report,
     staged: Option<&Record>,
     peer: MemberId,
     record: &Record,
     statuses: &PeerStatuses,
 ) -> Step {
+    let me = own.member;
     let members = &record.content.members;
     let Some(staged) = staged.filter(|staged| record.names(me, staged)) else {
         let peer = members.iter().find(|member| member.id == peer).map_or(peer.to_string(), safety::describe);
@@ -192,7 +203,9 @@ fn follow(
     let has_majority = 2 * voters().filter(|voter| is_converted(voter)).count() > voters().count();
     let peers = waiting_for(members, statuses, |member| !is_converted(member) && !is_staged(member));
     if has_majority || peers.is_empty() {
-        Step::Commit(Record { disks: record.disks.clone(), ..staged.clone() })
+        // A lone etcd may have campaigned on this directory since the peer read its report.
+        let term = record.term.max(own.term);
+        Step::Commit(Record { disks: record.disks.clone(), term, ..staged.clone() })
     } else {
         Step::Wait { reason: "resuming the conversion from etcd; waiting for the other members", peers }
     }
@@ -223,7 +236,12 @@ mod tests {
     use crate::steps::convert::safety::tests::report;
 
     fn staged(nonce: u64) -> Record {
-        Record::new((10, 2), report(3, 10, 10).database, DirectoryId(nonce))
+        let Report { entries, term, database, .. } = report(3, 10, 10);
+        Record::new(
+            &WalSummary { entries, last_term: term, ..WalSummary::default() },
+            database,
+            DirectoryId(nonce),
+        )
     }
 
     fn peer(id: u64, staged: Option<Record>) -> (MemberId, Result<Status, String>) {
@@ -290,6 +308,29 @@ mod tests {
             let step = decide(&own, returned.as_ref(), &[done(2), done(3)].into());
             assert!(matches!(step, Step::Refuse { code: ReasonCode::DataLost, .. }), "{step:?}");
         }
+    }
+
+    #[test]
+    fn the_commit_records_the_highest_term_of_any_member() {
+        let own = |term| Report { term, ..report(1, 5, 5) };
+        let commit = |own: Report, statuses: [_; 2]| match decide(&own, Some(&staged(1)), &statuses.into()) {
+            Step::Commit(record) => record,
+            step => panic!("{step:?}"),
+        };
+        // Member 3 has campaigned in vain, so its log and its database are behind.
+        let candidate =
+            Status::Pending { report: Report { term: 9, ..report(3, 5, 5) }, staged: Some(staged(3)) };
+        let record = commit(own(2), [peer(2, Some(staged(2))), (MemberId(3), Ok(candidate))]);
+        assert_eq!(record.term, 9);
+        let done = |id| (MemberId(id), Ok(Status::Converted(record.clone())));
+        assert_eq!([2, 12].map(|term| commit(own(term), [done(2), done(3)]).term), [9, 12]);
+    }
+
+    #[test]
+    fn a_record_without_a_term_continues_from_its_last_entry() {
+        let mut json = serde_json::to_value(Record { log_end: (10, 7), ..staged(1) }).unwrap();
+        json.as_object_mut().unwrap().remove("term").unwrap();
+        assert_eq!(serde_json::from_value::<Record>(json).unwrap().highest_term(), 7);
     }
 
     #[test]

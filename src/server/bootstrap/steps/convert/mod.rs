@@ -10,8 +10,8 @@
 //! | Commit | Records all members' IDs, archives etcd's files and starts as a restored member | |
 //!
 //! `safety` explains why no acknowledged write is lost, and `agreement` why at most one cluster results. `peers`
-//! carries the reports and the database, and `ticket` restricts the database to members. `undo` returns a member
-//! to etcd, and `check` looks for refusals while etcd still runs.
+//! carries the reports and the database, and `ticket` restricts the database to members. `term` keeps the Raft term
+//! from falling. `undo` returns a member to etcd, and `check` looks for refusals while etcd still runs.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "etcd's files are not simulated")]
 
 mod agreement;
@@ -19,6 +19,7 @@ mod check;
 mod open;
 mod peers;
 mod safety;
+mod term;
 mod ticket;
 mod undo;
 mod version;
@@ -40,6 +41,7 @@ use open::{EtcdMember, Failure};
 pub use open::{Opened, open_data_dir};
 pub(crate) use peers::routes;
 use safety::{Content, Report};
+pub(crate) use term::{remember_etcd_term, vote_in_etcd_term};
 use ticket::Tickets;
 pub use undo::{UndoError, undo_conversion};
 
@@ -177,7 +179,7 @@ async fn stage(
         if is_remote {
             Disk::default().remove(&database)?;
         }
-        let record = Record::new(etcd.wal.entries.end(), content, DirectoryId(rand::random()));
+        let record = Record::new(&etcd.wal, content, DirectoryId(rand::random()));
         write_json_durably(&staging.conversion(), &record)?;
         staging.keep();
         Ok(Ok(record))

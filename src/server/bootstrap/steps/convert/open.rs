@@ -67,6 +67,7 @@ impl EtcdMember {
             member: self.me,
             database: Content { index, revision, fingerprint, members },
             commit: self.wal.commit,
+            term: self.wal.last_term,
             entries: self.wal.entries.clone(),
             votes: self.wal.votes.clone(),
             is_closed: self.files.is_closed
@@ -165,7 +166,7 @@ fn convert_alone(etcd: &EtcdMember) -> Result<(), Failure> {
         RestoredMember { member: etcd.me, cluster: etcd.cluster, revision, peers: members.clone() };
     let nonce = DirectoryId(rand::random());
     write_member(&Host::default(), &staging, segments, snapshot, &restored, nonce)?;
-    write_json_durably(&staging.conversion(), &Record::new(etcd.wal.entries.end(), content, nonce))?;
+    write_json_durably(&staging.conversion(), &Record::new(&etcd.wal, content, nonce))?;
     let archive = staging.replace_etcd(etcd.layout.wal_dir.as_deref())?;
     tracing::info!(revision = revision.0, original_files = %archive.display(), "imported etcd data directory");
     Ok(())

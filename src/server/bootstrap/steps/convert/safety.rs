@@ -84,6 +84,9 @@ pub(super) struct Report {
     pub member: MemberId,
     pub database: Content,
     pub commit: u64,
+    /// The highest term in the WAL, or 0 from Kvorum 0.6.
+    #[serde(default)]
+    pub term: u64,
     pub entries: Runs,
     pub votes: Runs,
     pub is_closed: bool,
@@ -215,7 +218,7 @@ pub(super) mod tests {
         let (mut entries, mut votes) = (Runs::default(), Runs::default());
         (1..=last).for_each(|index| entries.set(index, 2));
         votes.set(2, 3);
-        Report { member: MemberId(id), database, commit: applied, entries, votes, is_closed: true }
+        Report { member: MemberId(id), database, commit: applied, term: 2, entries, votes, is_closed: true }
     }
 
     fn killed(report: Report) -> Report {
