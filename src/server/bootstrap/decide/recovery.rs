@@ -7,6 +7,12 @@ use kvorum_core::recovery::{PlanId, Position, Token};
 use crate::directory::identity::{IdentityFile, PendingRecovery};
 use crate::flags::Recover;
 
+/// The terms that each epoch skips. It exceeds the elections that the lost members can have held without the source.
+const TERM_BUMP: u64 = 1_000_000;
+
+/// Keeps a token with an absurd epoch from exhausting the terms.
+const EPOCHS_MAX: u64 = 1_000;
+
 /// What a start does before Raft runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum RecoveryAction {
@@ -90,7 +96,18 @@ pub(crate) fn prepare(
     if !position.config.lists(&me.to_string()) {
         return refuse("this member was removed from the cluster; recover from another member".to_owned());
     }
-    Ok(PendingRecovery { token: token.clone(), term: position.term.max(position.last_term) + 1 })
+    Ok(PendingRecovery { token: token.clone(), term: first_term(document, position, token) })
+}
+
+/// Returns the term of the new cluster's first entries.
+///
+/// The cluster ID stays, and clients such as Patroni ignore a member whose term is below one that they have seen from
+/// that cluster. Other members may have reached later terms than the source, even if no write is lost, so every recovery
+/// skips terms. Each lost epoch between the directory's and the token's has skipped as many.
+fn first_term(document: &IdentityFile, position: &Position, token: &Token) -> u64 {
+    let seen = position.term.max(position.last_term).max(document.etcd_term.unwrap_or(0));
+    let epochs = token.epoch.counter() - document.epoch.counter();
+    seen + epochs.min(EPOCHS_MAX) * TERM_BUMP
 }
 
 /// Returns the token for `--force-new-cluster`, which fits whatever the directory holds.
@@ -150,7 +167,16 @@ mod tests {
     #[test]
     fn a_token_is_taken_by_the_disk_that_it_was_made_for_in_a_term_above_every_one_seen() {
         let pending = prepare(&document(), &position(), &token(TOKEN)).unwrap();
-        assert_eq!(pending, PendingRecovery { token: token(TOKEN), term: 8 });
+        assert_eq!(pending, PendingRecovery { token: token(TOKEN), term: 1_000_007 });
+    }
+
+    #[test]
+    fn each_epoch_skips_terms_even_if_it_was_lost() {
+        let term = |epoch: u64| {
+            let token = token(&format!("{epoch}-7f3c/a/b/3.9/1000"));
+            prepare(&document(), &position(), &token).unwrap().term
+        };
+        assert_eq!([1, 2, 3, u64::MAX].map(term), [1_000_007, 2_000_007, 3_000_007, 1_000_000_007]);
     }
 
     #[test]
