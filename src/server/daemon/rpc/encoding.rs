@@ -32,10 +32,6 @@ const BATCH_BYTES: usize = 16 * 1024;
 #[derive(Clone)]
 struct OwnBody(Arc<Mutex<Frames>>);
 
-/// A response extension with the number of key-values, from which the gateway estimates its memory.
-#[derive(Clone, Copy)]
-pub(super) struct KeyCount(pub(super) usize);
-
 /// An item of a response stream.
 pub(super) enum Outgoing<A> {
     Message(A),

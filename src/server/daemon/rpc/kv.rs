@@ -11,7 +11,7 @@ use kvorum_core::types::Revision;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_state::apply::{Command, Outcome};
 use kvorum_state::mvcc::{
-    self, Entry, KeyRange, Op, OpResult, PlannedRange, RangeOp, SortTarget, Store, TxnOp, TxnResult,
+    self, Entry, KeyRange, Op, PlannedRange, RangeOp, SortTarget, Store, TxnOp, TxnResult,
 };
 use kvorum_telemetry::metrics::Metrics;
 use prost::Message;
@@ -19,7 +19,7 @@ use tonic::{Response, Status};
 
 use super::consensus::{Consensus, wrong_outcome};
 use super::dispatch::Call;
-use super::encoding::{KeyCount, Outgoing, offload_if_large, unary_from_frames};
+use super::encoding::{Outgoing, offload_if_large, unary_from_frames};
 use super::header::Headers;
 use super::memory::pressure;
 use super::quota::{self, Quota};
@@ -73,11 +73,10 @@ impl Kv {
             return Ok(answer::range(self.headers.at(result.revision), result).into());
         }
         let sending = self.send_range(call.caller.line(), op, true, planned, started, |kv, planned| {
-            let keys = planned.entries.len();
-            Ok((vec![LazyMessage::range(kv.headers.at(planned.revision), planned, false)?], keys))
+            Ok((vec![LazyMessage::range(kv.headers.at(planned.revision), planned, false)?], ()))
         });
-        let (frames, keys) = Box::pin(sending).await?;
-        Ok(with_key_count(unary_from_frames(frames), keys))
+        let (frames, ()) = Box::pin(sending).await?;
+        Ok(unary_from_frames(frames))
     }
 
     pub(super) async fn range_stream(
@@ -135,9 +134,7 @@ impl Kv {
         };
         match self.consensus.propose(&call.caller, Command::DeleteRange(op)).await? {
             Outcome::DeleteRange(result) => {
-                let keys = result.prev_kvs.len();
-                let message = answer::delete_range(self.headers.at(result.revision), result);
-                Ok(with_key_count(offload_if_large(message, reservation)?, keys))
+                offload_if_large(answer::delete_range(self.headers.at(result.revision), result), reservation)
             }
             Outcome::ResponseUnreadable { revision } => Err(status::applied_with_damaged_response(revision)),
             Outcome::ResponseTooLarge { revision } => Err(status::applied_without_response(revision)),
@@ -174,9 +171,7 @@ impl Kv {
                 _ => return Err(wrong_outcome("txn")),
             }
         };
-        let keys = result.results.iter().map(count_keys).sum();
-        let message = answer::txn(self.headers.at(result.revision), result);
-        Ok(with_key_count(offload_if_large(message, Some(reservation))?, keys))
+        offload_if_large(answer::txn(self.headers.at(result.revision), result), Some(reservation))
     }
 
     async fn read_txn(&self, line: Line, op: TxnOp) -> Result<(TxnResult, Reservation), Status> {
@@ -308,20 +303,4 @@ fn returns_unlimited_range(txn: &TxnOp) -> bool {
         Op::Txn(op) => returns_unlimited_range(op),
         Op::Put(_) => false,
     })
-}
-
-fn count_keys(result: &OpResult) -> usize {
-    match result {
-        OpResult::Range(result) => result.kvs.len(),
-        OpResult::Put(result) => usize::from(result.prev_kv.is_some()),
-        OpResult::Delete(result) => result.prev_kvs.len(),
-        OpResult::Txn(result) => result.results.iter().map(count_keys).sum(),
-    }
-}
-
-fn with_key_count<A>(mut response: Response<A>, keys: usize) -> Response<A> {
-    if keys > 1 {
-        response.extensions_mut().insert(KeyCount(keys));
-    }
-    response
 }

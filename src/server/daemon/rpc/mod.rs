@@ -385,6 +385,7 @@ impl Services {
             uploads: self.limits.json_uploads(),
             websocket_bytes_max: unmetered_bytes_max(self.limits.memory_bytes) as usize,
             draining: self.draining,
+            verdict: self.handle.verdict().clone(),
             methods: routes.methods.clone(),
             access: routes.access.clone(),
             rejects_common_name: Arc::new(move || client_cert_auth && state.auth().is_enabled()),

@@ -1,13 +1,14 @@
 //! The client, peer and metrics listeners, and the routes that they serve in each phase of a member's life.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use axum::Router;
 use kvorum_bootstrap::{Bootstrapper, Identity};
 use kvorum_client::Names;
+use kvorum_core::verdict::Cause;
 use kvorum_raft::Handle;
 use kvorum_telemetry::health::{self, Facts, Latest};
 use kvorum_telemetry::http_guard::{Guard, guarded};
@@ -45,6 +46,8 @@ pub(super) struct Ports {
     facts: Latest,
     raft: Arc<ArcSwapOption<Handle>>,
     before: Before,
+    /// The stage of the gateway, and its routes for the time after the member has stopped serving.
+    after: OnceLock<(Stage, Router)>,
     /// Bootstrap's own routes, served from the first moment to the last.
     state_routes: Router,
     founding_routes: Router,
@@ -61,9 +64,17 @@ struct Before {
 }
 
 impl Before {
-    fn of(founding: &Bootstrapper, state_routes: Router, latest: &Latest, metrics: &Metrics) -> Self {
+    fn of(
+        config: &Config,
+        founding: &Bootstrapper,
+        state_routes: Router,
+        latest: &Latest,
+        metrics: &Metrics,
+    ) -> Self {
+        let facts = founding.facts();
+        let gateway = guarded(refusing_gateway(config, move || facts.leaderless()), guard(config));
         Self {
-            client: state_routes.merge(health::routes(latest.clone(), metrics.clone())),
+            client: state_routes.merge(health::routes(latest.clone(), metrics.clone())).merge(gateway),
             peer: founding.peer_routes().merge(health::version_route(latest.clone(), metrics.clone())),
             facts: founding.facts(),
         }
@@ -83,7 +94,7 @@ impl Ports {
         let state_routes =
             config.auth.attach_credential_check(founding.client_routes()).merge(tls.digest_route());
         let audit = open_audit_log(config)?;
-        let mut before = Before::of(founding, state_routes.clone(), &facts, metrics);
+        let mut before = Before::of(config, founding, state_routes.clone(), &facts, metrics);
         before.client = audited(before.client, audit.as_ref(), config);
         before.peer = audited(before.peer, audit.as_ref(), config);
         let mut ports = Self {
@@ -96,6 +107,7 @@ impl Ports {
             facts,
             raft: Arc::default(),
             before,
+            after: OnceLock::new(),
             state_routes,
             founding_routes: founding.peer_routes(),
             client_addresses: Vec::new(),
@@ -202,19 +214,25 @@ impl Ports {
             detects_memory: config.detects_memory,
             forwarder,
         }));
-        let guard = Guard { origins: config.cors.clone(), hosts: config.host_whitelist.clone() };
         let http = health::routes(self.facts.clone(), metrics.clone()).merge(self.state_routes.clone());
         let clock = Arc::clone(&member.clock);
         let access = rpc::Access::new(config.auth.clone(), member.raft.clone(), member.state.clone(), clock);
         // The gateway's calls are authorized by the gRPC handlers.
-        let http = guarded(access.guard_http(http).merge(gateway), guard);
-        let http = audited(http, self.audit.as_ref(), config);
-        if config.listen.client_http.is_empty() {
-            self.client.serve_grpc(grpc.merge(http), methods, member.ready.clone());
+        let http = access.guard_http(http);
+        let with_gateway = |gateway: Router| {
+            audited(guarded(http.clone().merge(gateway), guard(config)), self.audit.as_ref(), config)
+        };
+        let http_stage = if config.listen.client_http.is_empty() {
+            self.client.serve_grpc(grpc.merge(with_gateway(gateway)), methods, member.ready.clone());
+            &self.client
         } else {
             self.client.serve_grpc(grpc, methods, member.ready.clone());
-            self.client_http.replace(http, Versions::Any);
-        }
+            self.client_http.replace(with_gateway(gateway), Versions::Any);
+            &self.client_http
+        };
+        let verdict = member.raft.verdict().clone();
+        let why = move || verdict.get().failure().unwrap_or(Cause::Stopping).to_string();
+        self.after.get_or_init(|| (http_stage.clone(), with_gateway(refusing_gateway(config, why))));
         let peer = self.founding_routes.clone().merge(corruption::peer_routes(member.checker.clone()));
         let peer = peer.merge(health::version_route(self.facts.clone(), metrics.clone()));
         self.peer.replace(audited(peer, self.audit.as_ref(), config), Versions::Any);
@@ -248,9 +266,12 @@ impl Ports {
         self.peer.replace(self.before.peer.clone(), Versions::Any);
     }
 
-    /// Sends gRPC clients to other members. State and health remain readable over HTTP/1.
-    pub(super) fn refuse_grpc(&self) {
+    /// Sends gRPC and JSON clients to other members. State and health remain readable over HTTP/1.
+    pub(super) fn refuse_clients(&self) {
         self.client.refuse_http2();
+        if let Some((stage, routes)) = self.after.get() {
+            stage.replace(routes.clone(), Versions::Http1Only);
+        }
     }
 
     /// Closes the client ports and waits up to `timeout` for the requests in flight.
@@ -267,6 +288,15 @@ impl Ports {
         let peers = tokio::time::timeout(FLUSH_TIMEOUT, self.peers.drain());
         let _ = tokio::join!(self.drain_clients(FLUSH_TIMEOUT), peers);
     }
+}
+
+fn guard(config: &Config) -> Guard {
+    Guard { origins: config.cors.clone(), hosts: config.host_whitelist.clone() }
+}
+
+/// Returns the gateway of a member that is not running. A disabled gateway has no routes in any state.
+fn refusing_gateway(config: &Config, why: impl Fn() -> String + Clone + Send + Sync + 'static) -> Router {
+    if config.gateway { rpc::gateway::not_running(why) } else { Router::new() }
 }
 
 fn open_audit_log(config: &Config) -> io::Result<Option<rpc::AuditLog>> {

@@ -126,7 +126,7 @@ impl Process for Daemon {
 
     fn refuse_clients(&self, server: &Server) {
         server.member.close_streams();
-        self.ports.refuse_grpc();
+        self.ports.refuse_clients();
     }
 
     async fn mark(&self, refusal: &Refusal) -> Result<(), Error> {

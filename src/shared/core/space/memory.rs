@@ -60,7 +60,7 @@ parts! {
     SmallResponses = limit / 32, "Responses of 4 to 64 KiB that cannot stream, until they are built", "Requests wait";
     LargeFrames = (limit / 64).min(16 * MIB), "Large pieces of responses that are being sent", "Responses are sent in pieces of 32 KiB";
     Pieces = limit / 16, "Other values over 64 KiB that are being sent", "Streams take turns";
-    Gateway = limit / 16, "JSON responses", "Requests wait for up to 30 s, and then fail with `Unavailable`";
+    Gateway = limit / 16, "Messages over 64 KiB of JSON streams over HTTP, counted three times", "Streams wait for up to 30 s, and then fail with `Unavailable`. A larger message is sent in several chunks";
     SourceResponse = limit / 4, "Responses of etcd to reads during a switch, twice until they are encoded", "Reads wait. A larger response fails";
 }
 

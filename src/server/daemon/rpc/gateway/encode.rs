@@ -1,8 +1,7 @@
-//! Converts responses and errors to the JSON that etcd's gateway prints.
+//! Converts errors to the JSON and the HTTP status that etcd's gateway gives them.
 
-use bytes::Bytes;
 use http::StatusCode;
-use prost_reflect::{DynamicMessage, MethodDescriptor, SerializeOptions};
+use prost_reflect::MethodDescriptor;
 use serde_json::json;
 use tonic::{Code, Status};
 
@@ -18,27 +17,6 @@ impl Envelope {
     pub(super) fn of(method: &MethodDescriptor) -> Envelope {
         if method.is_server_streaming() { Envelope::Stream } else { Envelope::Unary }
     }
-}
-
-/// Prints proto field names, 64-bit integers as strings, and no default values.
-pub(super) fn message(method: &MethodDescriptor, protobuf: Bytes) -> Result<String, Status> {
-    let (prefix, suffix) = match Envelope::of(method) {
-        Envelope::Unary => ("", ""),
-        Envelope::Stream => ("{\"result\":", "}\n"),
-    };
-    let mut json = Vec::with_capacity(protobuf.len() * 3 / 2 + 128);
-    json.extend(prefix.as_bytes());
-    let options = SerializeOptions::new().use_proto_field_name(true);
-    let message = DynamicMessage::decode(method.output(), protobuf).map_err(internal)?;
-    message
-        .serialize_with_options(&mut serde_json::Serializer::new(&mut json), &options)
-        .map_err(internal)?;
-    json.extend(suffix.as_bytes());
-    String::from_utf8(json).map_err(internal)
-}
-
-fn internal(error: impl std::error::Error) -> Status {
-    Status::internal(format!("cannot convert the response to JSON: {error}"))
 }
 
 pub(super) fn error(status: &Status, envelope: Envelope) -> String {

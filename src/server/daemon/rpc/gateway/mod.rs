@@ -5,32 +5,38 @@
 //! `/etcdserverpb.KV/Range`. A stream is a sequence of JSON objects in each direction.
 
 mod call;
+mod convert;
 mod decode;
 mod encode;
 mod metadata;
+mod outage;
 mod receive;
+mod reply;
 mod split;
 mod table;
+mod transcode;
 mod websocket;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Redirect, Response};
-use axum::routing::any;
-use futures::{StreamExt, stream};
+use axum::routing::{MethodRouter, any};
+use futures::{StreamExt, TryStreamExt, stream};
 use http::{HeaderValue, Method, StatusCode, header};
+use kvorum_raft::VerdictCell;
 use kvorum_telemetry::http_guard::{plain, redirect_to_clean_path};
 use kvorum_tls::PeerIdentity;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
-use self::call::{Gateway, Reply};
+use self::call::Gateway;
 use self::encode::Envelope;
 use self::metadata::Metadata;
+pub(crate) use self::outage::not_running;
+use self::reply::{Reply, Split, with_error_message};
 pub use self::table::ROUTES;
 use self::table::Route;
 use super::memory::Uploads;
@@ -45,7 +51,7 @@ pub(super) struct Options {
     pub(super) message_bytes_max: usize,
     /// The limit on concurrent calls by all gateway clients together, as in etcd. Zero means no limit.
     pub(super) calls_max: u32,
-    /// The memory that large JSON responses share.
+    /// The memory that the large messages of HTTP streams share.
     pub(super) memory_bytes: Option<usize>,
     /// The budget for large JSON requests.
     pub(super) uploads: Option<Arc<Uploads>>,
@@ -53,6 +59,8 @@ pub(super) struct Options {
     pub(super) websocket_bytes_max: usize,
     /// Ends all streams when cancelled.
     pub(super) draining: CancellationToken,
+    /// For refusing requests while the member has stalled.
+    pub(super) verdict: VerdictCell,
     /// For auditing the requests that the gateway refuses itself.
     pub(super) methods: MethodTable,
     /// For finding the account that a large request counts against.
@@ -64,12 +72,15 @@ pub(super) struct Options {
 
 /// Returns the routes under `/v3` and `/v3beta`, which call the services of `grpc`.
 pub(super) fn routes(grpc: Router, options: Options) -> Router {
+    at_all_paths(any(serve).with_state(Arc::new(Gateway::new(grpc, options))))
+}
+
+fn at_all_paths(handler: MethodRouter) -> Router {
     // Clients produce `//v3` by appending a path to an endpoint with a trailing slash.
     ["/v3/", "/v3/{*path}", "//v3/{*path}", "/v3beta/", "/v3beta/{*path}"]
         .into_iter()
-        .fold(Router::new(), |router, path| router.route(path, any(serve)))
+        .fold(Router::new(), |router, path| router.route(path, handler.clone()))
         .route("/v3", any(Redirect::temporary("/v3/")))
-        .with_state(Arc::new(Gateway::new(grpc, options)))
 }
 
 async fn serve(State(gateway): State<Arc<Gateway>>, request: Request) -> Response {
@@ -84,6 +95,12 @@ async fn serve(State(gateway): State<Arc<Gateway>>, request: Request) -> Respons
     }
     if request.uri().path().contains("//") {
         return redirect_to_clean_path(request.uri());
+    }
+    if let Some(route) = route
+        && let Err(status) = outage::check_progress(gateway.options.verdict.get(), route)
+    {
+        audit_refusal(status.code());
+        return outage::refuse(request, &status).await;
     }
     let result = match route {
         None => Err(Status::not_found("Not Found")),
@@ -123,19 +140,25 @@ async fn post(
     Ok(result.unwrap_or_else(|status| error_response(&status, envelope)))
 }
 
-/// Waits for the first message, because an error before it determines the HTTP status.
+/// Waits for the first piece, because an error before it determines the HTTP status. An error in the body aborts the
+/// response: HTTP/1 closes the connection without the last chunk, and HTTP/2 resets the stream.
 async fn respond(mut reply: Reply, envelope: Envelope) -> Result<Response, Status> {
     let headers = std::mem::take(&mut reply.headers);
-    let first = reply.next_json().await?;
-    let body = match envelope {
-        Envelope::Unary => {
+    // Each piece becomes one HTTP chunk. Clients such as etcd3gw parse each chunk of a stream as one message.
+    let mut rest =
+        reply.into_pieces(if envelope == Envelope::Stream { Split::Oversized } else { Split::Large });
+    let body = match (envelope, rest.try_next().await?) {
+        (Envelope::Unary, Some(whole)) if whole.ends_message => {
             // The call's status follows its message.
-            reply.next_json().await?;
-            Body::from(first.unwrap_or_default())
+            rest.try_next().await?;
+            Body::from(whole.json)
         }
-        // Each item becomes one HTTP chunk. Clients such as etcd3gw parse a chunk at a time.
-        Envelope::Stream => {
-            Body::from_stream(stream::iter(first).chain(reply.into_stream()).map(Ok::<_, Infallible>))
+        (_, first) => {
+            let mut pieces = stream::iter(first.map(Ok)).chain(rest).boxed();
+            if envelope == Envelope::Stream {
+                pieces = with_error_message(pieces, envelope);
+            }
+            Body::from_stream(pieces.map_ok(|piece| piece.json))
         }
     };
     Ok((headers, JSON, body).into_response())

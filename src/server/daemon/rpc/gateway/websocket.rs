@@ -1,22 +1,33 @@
-//! One gateway call over a WebSocket. Each response is one text message.
+//! One gateway call over a WebSocket. Each response is one text message, which is fragmented if it is large.
+//!
+//! axum validates the handshake, but its socket cannot send fragments, so this module uses tungstenite's.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::ws::{CloseFrame, Message, Utf8Bytes, WebSocket, WebSocketUpgrade, close_code};
+use axum::extract::ws::WebSocketUpgrade;
 use axum::extract::{FromRequestParts, Request};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use futures::stream::{self, BoxStream, SplitStream};
+use futures::stream::{self, SplitSink, SplitStream};
 use futures::{SinkExt, StreamExt};
-use http::{HeaderMap, HeaderName, HeaderValue, header};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use hyper::upgrade::{OnUpgrade, Upgraded};
+use hyper_util::rt::TokioIo;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+use tokio_tungstenite::tungstenite::protocol::frame::Frame;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Data, OpCode};
+use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
+use tokio_tungstenite::tungstenite::{self, Message};
 use tonic::Status;
 
 use super::call::{Gateway, Input};
-use super::encode::{self, Envelope};
+use super::encode::Envelope;
 use super::metadata::Metadata;
+use super::reply::{Piece, Pieces, Split, with_error_message};
 use super::table::Route;
 use crate::rpc::Origin;
 
@@ -25,6 +36,8 @@ const BEARER: &str = "Bearer";
 /// Requests are small, and the default would cost each idle watch 128 KiB.
 const READ_BUFFER_BYTES: usize = 4096;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+type WebSocket = WebSocketStream<TokioIo<Upgraded>>;
 
 pub(super) fn is_upgrade(headers: &HeaderMap) -> bool {
     headers.get(header::UPGRADE).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"websocket"))
@@ -41,15 +54,31 @@ pub(super) async fn upgrade(
     if let Some(token) = browser_token(&head.headers) {
         metadata.headers.insert(header::AUTHORIZATION, token);
     }
-    Ok(match WebSocketUpgrade::from_request_parts(&mut head, &()).await {
-        Ok(upgrade) => upgrade
-            .protocols([BEARER])
-            .read_buffer_size(READ_BUFFER_BYTES)
-            .max_frame_size(bytes_max(&gateway))
-            .max_message_size(bytes_max(&gateway))
-            .on_upgrade(move |socket| serve(gateway, route, metadata, socket)),
-        Err(rejection) => rejection.into_response(),
-    })
+    let connection = head.extensions.get::<OnUpgrade>().cloned();
+    let handshake = match WebSocketUpgrade::from_request_parts(&mut head, &()).await {
+        Ok(handshake) => handshake.protocols([BEARER]),
+        Err(rejection) => return Ok(rejection.into_response()),
+    };
+    let Some((connection, key)) = connection.zip(head.headers.get(header::SEC_WEBSOCKET_KEY)) else {
+        return Err(Status::invalid_argument("a WebSocket needs HTTP/1.1"));
+    };
+    let config = WebSocketConfig::default()
+        .read_buffer_size(READ_BUFFER_BYTES)
+        .max_frame_size(Some(bytes_max(&gateway)))
+        .max_message_size(Some(bytes_max(&gateway)));
+    tokio::spawn(async move {
+        let Ok(connection) = connection.await else { return };
+        let socket = WebSocket::from_raw_socket(TokioIo::new(connection), Role::Server, Some(config)).await;
+        serve(gateway, route, metadata, socket).await;
+    });
+    Ok((
+        StatusCode::SWITCHING_PROTOCOLS,
+        [(header::CONNECTION, "upgrade"), (header::UPGRADE, "websocket")],
+        [(header::SEC_WEBSOCKET_ACCEPT, derive_accept_key(key.as_bytes()))],
+        handshake.selected_protocol().map(|protocol| [(header::SEC_WEBSOCKET_PROTOCOL, protocol.clone())]),
+        (),
+    )
+        .into_response())
 }
 
 fn bytes_max(gateway: &Gateway) -> usize {
@@ -79,23 +108,17 @@ async fn serve(gateway: Arc<Gateway>, route: &'static Route, metadata: Metadata,
     let (mut sink, mut source) = socket.split();
     let (requests, chunks) = mpsc::channel(1);
     let input = gateway.input(route, &metadata, ReceiverStream::new(chunks).map(Ok).boxed(), None);
-    let send = async {
-        let mut responses = call(&gateway, route, metadata, input).await;
-        while let Some(json) = responses.next().await {
-            let json =
-                Utf8Bytes::try_from(json.slice(..json.trim_ascii_end().len())).map_err(axum::Error::new)?;
-            // The clone keeps the memory reserved until the message is flushed.
-            sink.send(Message::Text(json.clone())).await?;
-        }
-        Ok::<_, axum::Error>(())
-    };
+    let respond = async { send(&mut sink, call(&gateway, route, metadata, input).await).await };
     let (code, reason) = tokio::select! {
-        _ = send => (close_code::NORMAL, String::new()),
-        result = receive(&mut source, requests) => match result {
-            Ok(()) => (close_code::NORMAL, String::new()),
-            Err(_) => (close_code::POLICY, format!("send valid messages of at most {} bytes", bytes_max(&gateway))),
+        result = respond => match result {
+            Ok(()) => (CloseCode::Normal, String::new()),
+            Err(status) => (CloseCode::Error, format!("the response broke off with code {}", i32::from(status.code()))),
         },
-        () = gateway.options.draining.cancelled() => (close_code::AWAY, "etcdserver: server stopped".to_owned()),
+        result = receive(&mut source, requests) => match result {
+            Ok(()) => (CloseCode::Normal, String::new()),
+            Err(_) => (CloseCode::Policy, format!("send valid messages of at most {} bytes", bytes_max(&gateway))),
+        },
+        () = gateway.options.draining.cancelled() => (CloseCode::Away, "etcdserver: server stopped".to_owned()),
     };
     // The client may be gone already. Otherwise, closing with unread input could discard the last response.
     let close = async {
@@ -106,12 +129,7 @@ async fn serve(gateway: Arc<Gateway>, route: &'static Route, metadata: Metadata,
 }
 
 /// Returns the responses of a call, followed by its error if it fails.
-async fn call(
-    gateway: &Gateway,
-    route: &'static Route,
-    metadata: Metadata,
-    mut input: Input,
-) -> BoxStream<'static, Bytes> {
+async fn call(gateway: &Gateway, route: &'static Route, metadata: Metadata, mut input: Input) -> Pieces {
     let result = match input.next_frame().await {
         Ok(first) => gateway.call(route, metadata, input, first).await,
         Err(status) => {
@@ -119,17 +137,33 @@ async fn call(
             Err(status)
         }
     };
-    match result {
-        Ok(reply) => reply.into_stream(),
-        Err(status) => stream::iter([encode::error(&status, Envelope::of(&route.method)).into()]).boxed(),
+    let pieces = match result {
+        Ok(reply) => reply.into_pieces(Split::Large),
+        Err(status) => stream::iter([Err(status)]).boxed(),
+    };
+    with_error_message(pieces, Envelope::of(&route.method))
+}
+
+/// Sends each piece as a frame until the client has gone. Fails if a message breaks off.
+async fn send(sink: &mut SplitSink<WebSocket, Message>, mut pieces: Pieces) -> Result<(), Status> {
+    let mut kind = Data::Text;
+    while let Some(Piece { mut json, ends_message }) = pieces.next().await.transpose()? {
+        if ends_message {
+            json.truncate(json.trim_ascii_end().len());
+        }
+        if sink.send(Message::Frame(Frame::message(json, OpCode::Data(kind), ends_message))).await.is_err() {
+            break;
+        }
+        kind = if ends_message { Data::Text } else { Data::Continue };
     }
+    Ok(())
 }
 
 /// Forwards messages until the client closes the socket.
 async fn receive(
     source: &mut SplitStream<WebSocket>,
     requests: mpsc::Sender<Bytes>,
-) -> Result<(), axum::Error> {
+) -> Result<(), tungstenite::Error> {
     while let Some(message) = source.next().await.transpose()? {
         if matches!(message, Message::Text(_) | Message::Binary(_)) {
             // If the call takes no more input, reading continues for pings and the close frame.

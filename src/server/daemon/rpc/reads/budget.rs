@@ -67,6 +67,11 @@ impl Budget {
         self.0.is_some()
     }
 
+    /// Returns whether `bytes` can ever be reserved.
+    pub(in crate::rpc) fn can_hold(&self, bytes: usize) -> bool {
+        self.0.as_ref().is_none_or(|pool| bytes <= pool.reservation_max)
+    }
+
     /// Fails if `bytes` can never be reserved. `advice` says what the client can do instead.
     pub(in crate::rpc) fn check(&self, bytes: usize, advice: &str) -> Result<(), Status> {
         match &self.0 {
