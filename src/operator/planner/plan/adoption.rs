@@ -5,6 +5,9 @@
 //!
 //! A resource that is deleted while it waits for its backup stores leaves volumes without a bootstrap grant. Their
 //! annotations may be older than their data, so they are read too before they are deleted.
+//!
+//! A resource that is deleted just after its grants leaves volumes without a cluster ID. If such a volume still has the
+//! data directory that got the grant, its annotations are completed, or it is deleted if its member never bootstrapped.
 
 use std::collections::BTreeMap;
 
@@ -78,9 +81,19 @@ fn seems_unused(observed: &Observed, volume: &Volume) -> bool {
         && observed.cluster_id().is_none()
 }
 
+/// Returns the annotations of a volume whose member reports the data directory that got the bootstrap grant.
+fn granted<'a>(observed: &'a Observed, name: &MemberName) -> Option<&'a VolumeAnnotations> {
+    let directory_id = match observed.response(name)? {
+        Response::Held { position, .. } if position.epoch.is_first() => &position.disk,
+        Response::Uninitialized(uninitialized) => uninitialized.directory_id.as_ref()?,
+        _ => return None,
+    };
+    observed.member(name).annotations().filter(|annotations| annotations.grant.as_ref() == Some(directory_id))
+}
+
 /// Takes over a volume that was found empty, so that `claims` deletes it. One that cannot be read keeps its owner.
 fn retire_unused(observed: &Observed, name: &MemberName, volume: &Volume) -> Option<VolumeAnnotations> {
-    if !seems_unused(observed, volume) {
+    if !seems_unused(observed, volume) && granted(observed, name).is_none() {
         return None;
     }
     let annotations = volume.annotations.clone()?;
@@ -90,7 +103,11 @@ fn retire_unused(observed: &Observed, name: &MemberName, volume: &Volume) -> Opt
         response => matches!(response, Some(Response::Uninitialized(_))),
     };
     if is_empty && pod.is_some() {
-        return Some(VolumeAnnotations { owner: observed.cluster.uid.clone(), retired: true, ..annotations });
+        let owner = observed.cluster.uid.clone();
+        return Some(VolumeAnnotations { owner, retired: true, grant: None, ..annotations });
+    }
+    if annotations.grant.is_some() {
+        return None;
     }
     let is_late = pod.is_some_and(|pod| pod.is_older(observed.now, UNUSED_TIMEOUT));
     (is_late || observed.member(name).start_failure.is_some())
@@ -156,13 +173,18 @@ fn position<'a>(observed: &'a Observed, name: &MemberName) -> Option<&'a Positio
     }
 }
 
-/// Each volume names only itself as a voter, because the names of the other voters are not known.
+/// Unless its grant vouches for its annotations, a volume names only itself as a voter.
 fn identify(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> Option<VolumeAnnotations> {
     let position = position(observed, name)?;
+    let cluster_id = Some(position.cluster_id.parse().ok()?);
+    let member_id = Some(position.member_id.parse().ok()?);
+    if let Some(annotations) = granted(observed, name) {
+        return Some(VolumeAnnotations { cluster_id, member_id, ..annotations.clone() });
+    }
     Some(VolumeAnnotations {
         owner: UNKNOWN_OWNER.to_owned(),
-        cluster_id: Some(position.cluster_id.parse().ok()?),
-        member_id: Some(position.member_id.parse().ok()?),
+        cluster_id,
+        member_id,
         voters: [name.ordinal()].into(),
         epoch: position.epoch.clone(),
         tls: effective.settings.tls().mode,

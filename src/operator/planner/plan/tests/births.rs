@@ -89,6 +89,26 @@ fn an_initial_member_that_is_slow_to_bootstrap_is_not_replaced() {
     world.assert_at_rest();
 }
 
+/// Flux uninstalls a release whose install times out, at whatever point the bootstrap has reached.
+#[test]
+fn a_resource_that_is_deleted_just_after_its_grants_returns_by_itself() {
+    for (size, has_bootstrapped) in [(1, true), (3, true), (1, false), (3, false)] {
+        let mut world = World::new(size);
+        start_initial_members(&mut world);
+        let _granted = world.reconcile(1.0, true);
+        if has_bootstrapped {
+            while world.advance_all() > 0 {}
+        }
+        let ids = |world: &World| Vec::from_iter(world.list.iter().map(|listed| listed.id));
+        let before = ids(&world);
+        assert_eq!(!before.is_empty(), has_bootstrapped);
+        world.recreate("kkk");
+        world.settle();
+        world.assert_at_rest();
+        assert!(world.epoch.is_first() && (!has_bootstrapped || ids(&world) == before));
+    }
+}
+
 #[test]
 fn a_single_member_that_is_wiped_after_its_grant_does_not_bootstrap_again() {
     let mut world = World::new(1);

@@ -368,7 +368,8 @@ impl World {
     pub(super) fn position(&self, name: &MemberName) -> Position {
         let Some((volume, id)) = self.volumes.get(name).and_then(|volume| Some((volume, volume.data?)))
         else {
-            return Position { checksum: CHECKSUM_OK.to_owned(), ..Position::default() };
+            let disk = self.volumes.get(name).map(|volume| volume.directory_id.clone()).unwrap_or_default();
+            return Position { disk, checksum: CHECKSUM_OK.to_owned(), ..Position::default() };
         };
         let readable = self.readable.get(name).copied();
         let log = volume.log.up_to(readable.unwrap_or(volume.log.last));
@@ -379,7 +380,8 @@ impl World {
             cluster_id: self.cluster.to_string(),
             epoch: volume.epoch.clone(),
             member_id: id.to_string(),
-            disk: format!("d{id}"),
+            // A grant names the directory until the cluster ID is recorded. A recovery token needs a hexadecimal ID.
+            disk: volume.annotations.cluster_id.map_or(volume.directory_id.clone(), |_| format!("d{id}")),
             last_term: last.term.0,
             last_index: last.index.0,
             committed_term: committed.term.0,
