@@ -9,13 +9,14 @@ annotations: {}
 # null creates 3 members, and upgrades keep the current size, so you can use `kubectl scale`.
 replicas: null
 
-# {} enables each with its defaults; on the command line, use --set-json 'auth={}'. Without tls, a new cluster uses mutual TLS, or
-# only between its members if it has auth. An upgrade that omits a section that the cluster has is rejected.
+# {} enables tls, auth or networkPolicy with its defaults; on the command line, use --set-json 'auth={}'. Without tls, a new cluster
+# uses mutual TLS, or only between its members if it has auth.
+# An upgrade that omits a section that the cluster has is rejected.
 tls: null
 auth: null
 networkPolicy: null
 
-# Which of those three to turn off, such as [tls]. On the command line, use --set 'disable={tls}'.
+# Which of tls, auth and networkPolicy to turn off, such as [tls]. On the command line, use --set 'disable={tls}'.
 disable: []
 
 # Space quotas by role. Needs auth and autoCompaction.
@@ -74,7 +75,7 @@ storage:
   autoGrow: null
   # Allows a smaller size, which replaces the members one at a time.
   allowShrink: false
-  # For the PVCs.
+  # This and annotations apply to the PVCs.
   labels: {}
   annotations: {}
   retention:
@@ -82,13 +83,13 @@ storage:
     onDelete: Retain
     onScaleIn: Retain
 
+# Also set rebalance: true to move a member if the loss of one node or zone would cost the quorum.
 replacement:
   enabled: true
   unhealthyAfterSeconds: 300
   maxPerHour: 3
   # When a member's node is drained: Wait for the node, or Migrate to a new member on another node.
   onDrain: Wait
-  # Set rebalance: true to move a member if the loss of one node or zone would cost the quorum.
 
 # Disaster recovery after quorum loss, and restores in place. See spec.recovery.
 recovery: {}

@@ -1,6 +1,7 @@
 # The names and defaults follow Bitnami's etcd chart. A value that this chart cannot honor fails with its name, unless it is
 # inactive or harmless. The release notes list those. files/ has the rules for each value. No value is rendered as a template.
 
+# A new name, here or in fullnameOverride, is a new and empty cluster, so helm upgrade refuses it. Argo CD does not.
 nameOverride: ""
 # Name of the client Service and of the password Secret. Defaults to RELEASE-etcd under the alias etcd.
 fullnameOverride: ""
@@ -17,7 +18,7 @@ image:
   digest: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
-  # Confirms that a repository without "kvorum" in its last part holds Kvorum, not etcd.
+  # Confirms that a repository without "kvorum" in its last part holds Kvorum, not etcd. Otherwise it is refused.
   isKvorum: false
 
 # Voting members, from 1 to 9.
@@ -27,13 +28,13 @@ auth:
   rbac:
     # Enable authentication. To turn it off in an existing cluster, also list auth in kvorum.disable.
     create: true
-    # If both are empty, the operator generates a password, and upgrades keep it.
+    # If this and existingSecret are empty, the operator generates a password, and upgrades keep it.
     rootPassword: ""
     existingSecret: ""
     # Defaults to etcd-root-password.
     existingSecretPasswordKey: ""
   client:
-    # Enable TLS for clients and peers. Needs useAutoTLS, or a source of certificates under kvorum.tls. Without it,
+    # Enable TLS for clients, and mutual TLS for peers. Needs useAutoTLS, or a source of certificates under kvorum.tls. Without it,
     # clients use http. The peers of a new cluster with authentication still use mutual TLS.
     secureTransport: false
     # Use the operator's own CAs.
@@ -41,17 +42,19 @@ auth:
     # Require client certificates.
     enableAuthentication: false
 
-# periodic or revision. Without a retention, history is not compacted.
+# periodic or revision.
 autoCompactionMode: ""
+# Without a retention, history is not compacted.
 autoCompactionRetention: ""
 # debug, info, warn or error. Defaults to info.
 logLevel: ""
-# etcd's variables, such as ETCD_QUOTA_BACKEND_BYTES.
+# etcd's variables, such as ETCD_QUOTA_BACKEND_BYTES. The quota may be at most half of persistence.size.
 extraEnvVars: []
 
+# The client Service. The peer port is not exposed.
 service:
   type: ClusterIP
-  # Two names for the client port. Set the one that your parent chart reads.
+  # The client port, which ports.client also names. Set the one that your parent chart reads.
   port: 2379
   ports:
     client: 2379
@@ -73,7 +76,7 @@ containerPorts:
   peer: 2380
 
 persistence:
-  # Members always use PVCs.
+  # Must be true, because members always use PVCs.
   enabled: true
   size: 8Gi
   storageClass: ""
@@ -81,7 +84,7 @@ persistence:
   annotations: {}
 
 # Changes the owner of each volume before its member starts, for storage that ignores fsGroup, such as hostPath.
-# The init container runs as root, which the restricted Pod Security Standard forbids.
+# The init container runs as root, so the namespace must allow the baseline Pod Security Standard.
 volumePermissions:
   enabled: false
   # Any image with chown. Defaults to docker.io/library/busybox:1.37.
@@ -92,13 +95,15 @@ volumePermissions:
   # Default to those of the members, so that a ResourceQuota admits the Pod.
   resources: {}
 
-# soft prefers different nodes, and hard requires them.
+# soft prefers different nodes, and hard requires them. It adds to affinity.
 podAntiAffinityPreset: soft
+# This and the following values, down to extraVolumeMounts, apply to the members.
 affinity: {}
 nodeSelector: {}
 tolerations: []
 topologySpreadConstraints: []
 priorityClassName: ""
+# There is no default memory limit.
 resources: {}
 podLabels: {}
 podAnnotations: {}
@@ -141,7 +146,7 @@ operator:
       memory: 48Mi
     limits:
       memory: 256Mi
-  # Default to those of the members.
+  # This and tolerations default to those of the members.
   nodeSelector: {}
   tolerations: []
 

@@ -76,12 +76,12 @@ monitoring:
     enabled: false
     # Labels that your Prometheus selects PodMonitors by.
     labels: {}
-    # Both default to the settings of Prometheus.
+    # This and scrapeTimeout default to the settings of Prometheus.
     interval: ""
     scrapeTimeout: ""
     # A cluster's job is NAMESPACE/PREFIX-NAME. etcd's dashboard and alerts select jobs that contain "etcd".
     jobPrefix: etcd
-    # Appended to the built-in rules of both PodMonitors.
+    # This and metricRelabelings are appended to the built-in rules of both PodMonitors.
     relabelings: []
     metricRelabelings: []
   # A PrometheusRule. Its rules need the labels that the PodMonitors add.
@@ -110,7 +110,7 @@ resources:
   limits:
     memory: 512Mi
 
-# Both are merged into defaults that meet the restricted Pod Security Standard.
+# This and securityContext are merged into defaults that meet the restricted Pod Security Standard.
 # null runs the operator as user and group 65532. On OpenShift, set {} to let it assign the IDs.
 podSecurityContext: null
 securityContext: {}

@@ -71,10 +71,6 @@ fn every_reader_knows_every_cause() {
             Vec::from_iter(expected(*cause).split_whitespace()).join(" "),
             "{cause:?}"
         );
-        assert!(
-            include_str!("../../docs/reference/metrics.md").contains(&format!("`{}`", cause.name())),
-            "{cause:?}"
-        );
     }
 }
 

@@ -1,5 +1,11 @@
 //! Checks that generated files are up to date. `make generate` (KVORUM_UPDATE=1) rewrites them.
 
+mod chart_values;
+mod commands;
+mod metrics;
+pub(crate) mod reasons;
+
+use std::fmt::Display;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -148,18 +154,13 @@ fn the_api_reference_matches_the_crd() {
         "# API reference\n\n<!-- Generated from the CRD by `make generate`. Do not edit. -->\n\n\
          `KvorumCluster` (short name `kvc`) is a namespaced resource in `{}/{}`.\n\
          Its name must be a DNS label of at most {} characters that starts with a letter.\n\
-         This page covers the [spec](#spec), the [status](#status) and the [condition reasons](#condition-reasons).\n\
+         This page covers the [spec](#spec) and the [status](#status). [Reasons](reasons.md) explains the conditions.\n\
          See also [KvorumBackup](api-reference-backup.md) and [KvorumBackupSchedule](api-reference-schedule.md).\n",
         kvorum::api::GROUP,
         kvorum::api::VERSION,
         kvorum::api::NAME_CHARACTERS_MAX,
     );
     page += &spec_and_status(&crd);
-    page += "\n## Condition reasons\n\n| Reason | Meaning |\n|---|---|\n";
-    for reason in kvorum::api::condition_reason_schema()["oneOf"].as_array().expect("a list of reasons") {
-        let name = reason["const"].as_str().expect("every reason has a doc comment");
-        page += &format!("| `{name}` | {} |\n", description(reason));
-    }
     compare(&root().join("docs/reference/api-reference.md"), &page);
 }
 
@@ -259,6 +260,32 @@ fn leaf_type(schema: &Value) -> String {
 
 fn description(schema: &Value) -> String {
     schema["description"].as_str().unwrap_or_default().replace('\n', " ").replace('|', "\\|")
+}
+
+fn table<const N: usize>(headings: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
+    let mut table = format!("| {} |\n|{}\n", headings.join(" | "), "---|".repeat(N));
+    for row in rows {
+        table +=
+            &format!("| {} |\n", row.map(|cell| cell.replace('\n', " ").replace('|', "\\|")).join(" | "));
+    }
+    table
+}
+
+fn code_list(items: impl IntoIterator<Item = impl Display>) -> String {
+    Vec::from_iter(items.into_iter().map(|item| format!("`{item}`"))).join(", ")
+}
+
+/// Keeps Markdown from reading plain text as HTML, emphasis or a formula. Code spans stay as they are.
+fn escape(text: &str) -> String {
+    let plain = |part: &str| part.replace('<', "\\<").replace('*', "\\*").replace('$', "\\$");
+    let parts = text.split('`').enumerate();
+    Vec::from_iter(parts.map(|(index, part)| if index % 2 == 0 { plain(part) } else { part.to_owned() }))
+        .join("`")
+}
+
+/// Adds the period that help texts leave out.
+fn sentence(text: &str) -> String {
+    if text.is_empty() || text.ends_with(['.', ':']) { text.to_owned() } else { format!("{text}.") }
 }
 
 /// Compares the generated parts of a hand-written page, which are between `<!-- generated: NAME -->` and

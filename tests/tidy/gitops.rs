@@ -9,7 +9,8 @@ use std::fs;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::source::{self, root, variants};
+use crate::generated::reasons::helper_reasons;
+use crate::source::{root, variants};
 
 const CLUSTER: &str = "KvorumCluster";
 const SCHEDULE: &str = "KvorumBackupSchedule";
@@ -172,26 +173,11 @@ fn cluster_reasons() -> Vec<String> {
     variants("src/operator/api/condition.rs", "ConditionReason")
 }
 
-/// The reasons of schedules and backups have no enum. They are those of a helper Pod, and the CamelCase string literals of
-/// the code that reports them.
+/// Returns the reasons that the conditions of schedules and backups can have.
 fn backup_reasons() -> Vec<String> {
-    // Condition types and statuses, the reasons of events, and values that are no condition's reason.
-    let other_words = "True False Unknown Ready Succeeded Pruned HistoriesKnown RestoreVerified DecryptionVerified \
-        BackupCreated MissedSchedule ArchiverLost DigestKeyChanged Unreadable \
-        TooManyReaders DeletionByTaintManager Cluster Recorded";
-    let directories = ["operator/planner/backup/", "operator/reconciler/controller/backups/"];
-    let mut reasons = BTreeSet::from_iter(variants("src/shared/core/transfer/mod.rs", "FailureReason"));
-    let helper_reasons = variants("src/operator/planner/helper.rs", "HelperReason");
-    reasons.extend(helper_reasons.iter().map(|name| name.replace("Oom", "OOM")));
-    let mut files = source::all();
-    files.retain(|file| directories.iter().any(|directory| file.path.starts_with(directory)));
-    assert!(!files.is_empty());
-    for file in &files {
-        let literals = file
-            .text
-            .split('"')
-            .filter(|text| text.starts_with(char::is_uppercase) && text.chars().all(char::is_alphabetic));
-        reasons.extend(literals.map(str::to_owned));
-    }
-    reasons.into_iter().filter(|word| other_words.split_whitespace().all(|other| other != word)).collect()
+    let mut reasons = BTreeSet::from_iter(variants("src/operator/planner/reported.rs", "BackupReason"));
+    reasons.extend(variants("src/shared/core/transfer/mod.rs", "FailureReason"));
+    reasons.extend(helper_reasons().into_iter().map(|reason| reason.name));
+    // The first is only in `status.readers`, and the second stands for the reasons of later releases.
+    reasons.into_iter().filter(|name| name != "TooManyReaders" && name != "Unknown").collect()
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::source::{collect, root, variants};
+use crate::source::{collect, root};
 
 fn read(page: &Path) -> String {
     fs::read_to_string(page).unwrap_or_else(|error| panic!("{}: {error}", page.display()))
@@ -105,18 +105,12 @@ fn each_page_is_in_the_folder_of_its_section() {
     }
 }
 
-fn assert_mentioned(names: &[String], pages: &[&str]) {
-    let text: String = pages.iter().map(|page| read(&root().join(page))).collect();
-    let missing: Vec<_> = names.iter().filter(|name| !text.contains(&format!("`{name}`"))).collect();
-    assert!(missing.is_empty(), "{missing:?} are missing from {pages:?}");
-}
-
 #[test]
-fn each_condition_and_server_reason_code_is_explained() {
-    let conditions = variants("src/operator/api/condition.rs", "ConditionType");
-    assert_mentioned(&conditions, &["docs/kubernetes/operator.md"]);
-    let codes = variants("src/shared/core/reason.rs", "ReasonCode");
-    assert_mentioned(&codes, &["docs/fix/member.md", "docs/reference/reasons.md"]);
+fn each_cause_of_a_verdict_has_an_action() {
+    let page = read(&root().join("docs/reference/server.md"));
+    for cause in kvorum_core::verdict::Cause::ALL {
+        assert!(page.contains(&format!("`{}`", cause.name())), "docs/reference/server.md lacks {cause:?}");
+    }
 }
 
 #[test]

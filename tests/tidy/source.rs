@@ -22,16 +22,35 @@ pub(crate) fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Returns the names of an enum's variants, from a source file that rustfmt has formatted.
-pub(crate) fn variants(file: &str, name: &str) -> Vec<String> {
+/// A variant of an enum, and its doc comment on one line.
+pub(crate) struct Variant {
+    pub(crate) name: String,
+    pub(crate) doc: String,
+}
+
+/// Returns the variants of an enum that have no fields, from a source file that rustfmt has formatted.
+pub(crate) fn documented_variants(file: &str, name: &str) -> Vec<Variant> {
     let source = fs::read_to_string(root().join(file)).expect("the file exists");
     let (_, rest) = source.split_once(&format!("pub enum {name} {{")).expect("the file has the enum");
-    let lines = rest.lines().take_while(|line| *line != "}");
-    let names = lines.filter_map(|line| line.trim().strip_suffix(','));
-    let names: Vec<_> =
-        names.filter(|name| name.chars().all(char::is_alphanumeric)).map(str::to_owned).collect();
-    assert!(!names.is_empty(), "{name} has no variants");
-    names
+    let mut variants = Vec::new();
+    let mut doc = Vec::new();
+    for line in rest.lines().map(str::trim).take_while(|line| *line != "}") {
+        if let Some(text) = line.strip_prefix("///") {
+            doc.push(text.trim());
+        } else if let Some(name) = line.strip_suffix(',') {
+            if name.chars().all(char::is_alphanumeric) {
+                variants.push(Variant { name: name.to_owned(), doc: doc.join(" ") });
+            }
+            doc.clear();
+        }
+    }
+    assert!(!variants.is_empty(), "{name} has no variants");
+    variants
+}
+
+/// Returns the names of the [`documented_variants`].
+pub(crate) fn variants(file: &str, name: &str) -> Vec<String> {
+    documented_variants(file, name).into_iter().map(|variant| variant.name).collect()
 }
 
 /// Every Rust file under src that is not test code.

@@ -45,22 +45,30 @@ pub struct Condition {
     pub observed_generation: i64,
 }
 
-/// The conditions.
+/// The conditions. Each comment says when the condition is true, and `make generate` copies it to the manual.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConditionType {
+    /// The cluster is healthy and matches its spec, and the client Service has a ready endpoint.
     Ready,
+    /// A quorum is serving.
     Available,
+    /// An operation is in progress.
     Progressing,
+    /// The cluster needs attention, for example with reason `MemberCannotStart`, `VoterMissing`, `CorruptAlarm`, `NoEndpoints` or `ProtectionOmitted`.
     Degraded,
+    /// The cluster has members that the operator did not create.
     MembershipDrift,
+    /// Fewer than a majority of the voters serve.
     QuorumLost,
+    /// A recovery from quorum loss is in progress.
     Recovery,
+    /// No usable volume is left.
     DataLost,
     /// Members hold different data at one revision.
     DataDiffers,
     /// Clocks of members differ by more than a second.
     ClockSkew,
-    /// Heartbeat or election are too short for the round trips between the members.
+    /// The Raft timeouts are too short for the round trips between the members.
     TimingMismatch,
     /// `spec.replicas` is an even number.
     EvenSize,
@@ -70,7 +78,7 @@ pub enum ConditionType {
     TLSReady,
     /// Authentication is enforced as `spec.auth` declares.
     AuthReady,
-    /// The data is close to the space quota.
+    /// The data is close to the space quota, or to the limit of the disk or the memory.
     QuotaPressure,
     /// The restore or migration has completed.
     DataImported,
@@ -82,7 +90,7 @@ pub enum ConditionType {
     ConnectionSecretsReady,
     /// The limits in `spec.tenants` apply.
     TenantsReady,
-    /// A tenant is close to one of its limits.
+    /// A tenant uses over 80% of one of its limits.
     TenantPressure,
 }
 
@@ -374,10 +382,4 @@ pub enum ConditionReason {
     TenantsWithinLimits,
     /// A tenant was set with `kvorumctl`. Only Kvorum 0.5 reports this, because its backups hold no limits.
     TenantsUndeclared,
-}
-
-/// Returns the JSON schema of the reasons that this release writes, for the API reference.
-#[doc(hidden)]
-pub fn condition_reason_schema() -> serde_json::Value {
-    schemars::schema_for!(ConditionReason).to_value()
 }

@@ -17,7 +17,7 @@ pub(crate) fn bounded(text: impl AsRef<str>) -> String {
 pub struct Event {
     /// Whether the event's type is Warning.
     pub warning: bool,
-    /// The kind of step, or the reason of a condition.
+    /// An [`EventReason`](crate::reported::EventReason), or the reason of a condition.
     pub reason: String,
     pub note: String,
 }

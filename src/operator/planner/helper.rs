@@ -72,14 +72,21 @@ pub enum HelperReason {
     Transfer(FailureReason),
     /// The data does not fit a space quota of this many bytes.
     QuotaTooSmall(u64),
+    /// The Pod ended without a result.
     PodFailed,
+    /// The Pod's container cannot be created or started.
     PodCannotStart,
+    /// No node can run the Pod.
     Unschedulable,
+    /// The Pod's image cannot be pulled.
     ImageUnavailable,
+    /// The Pod ran out of memory.
     OomKilled,
+    /// A Secret that the Pod needs, or a key in it, does not exist.
     SecretNotFound,
+    /// The PVC of the store does not exist.
     VolumeNotFound,
-    /// It did not start or finish in time.
+    /// The Pod did not start or finish in time.
     TimedOut,
 }
 

@@ -5,6 +5,7 @@
 
 pub mod names;
 mod condition;
+pub mod reported;
 pub mod pod_status;
 pub mod helper;
 mod job;

@@ -14,6 +14,7 @@ use super::names::MemberName;
 use super::observed::{Avoid, VolumeAnnotations};
 use super::reason::{Reason, WaitingOn};
 use super::settings::Settings;
+use crate::reported::EventReason;
 
 /// The next step, its reason, and what the operation waits for.
 #[must_use = "a plan has no effect until it is performed and reported"]
@@ -292,24 +293,25 @@ impl Step {
 
     /// Returns the step's kind, for events and metrics.
     pub fn kind(&self) -> &'static str {
-        match self {
-            Self::Nothing => "Nothing",
-            Self::Apply { .. } => "Apply",
-            Self::Annotate { .. } => "Annotate",
-            Self::Form { .. } => "Form",
-            Self::ServeDiscovery { .. } => "ServeDiscovery",
-            Self::EndDiscovery => "EndDiscovery",
-            Self::Grant { .. } => "Grant",
-            Self::Start(_) => "Start",
-            Self::Stop { .. } => "Stop",
-            Self::AddLearner { .. } => "AddLearner",
-            Self::Promote { .. } => "Promote",
-            Self::MoveLeader { .. } => "MoveLeader",
-            Self::UpdatePeerUrl { .. } => "UpdatePeerUrl",
-            Self::Remove { .. } => "Remove",
-            Self::ReleaseVolume { .. } => "ReleaseDisk",
-            Self::Hibernate { .. } => "Hibernate",
-            Self::Dismantle { .. } => "Dismantle",
-        }
+        let reason = match self {
+            Self::Nothing => return "Nothing",
+            Self::Apply { .. } => EventReason::Apply,
+            Self::Annotate { .. } => EventReason::Annotate,
+            Self::Form { .. } => EventReason::Form,
+            Self::ServeDiscovery { .. } => EventReason::ServeDiscovery,
+            Self::EndDiscovery => EventReason::EndDiscovery,
+            Self::Grant { .. } => EventReason::Grant,
+            Self::Start(_) => EventReason::Start,
+            Self::Stop { .. } => EventReason::Stop,
+            Self::AddLearner { .. } => EventReason::AddLearner,
+            Self::Promote { .. } => EventReason::Promote,
+            Self::MoveLeader { .. } => EventReason::MoveLeader,
+            Self::UpdatePeerUrl { .. } => EventReason::UpdatePeerUrl,
+            Self::Remove { .. } => EventReason::Remove,
+            Self::ReleaseVolume { .. } => EventReason::ReleaseDisk,
+            Self::Hibernate { .. } => EventReason::Hibernate,
+            Self::Dismantle { .. } => EventReason::Dismantle,
+        };
+        reason.name()
     }
 }

@@ -41,6 +41,7 @@ use self::election::Election;
 use self::health::Readiness;
 pub use self::install::apply_crds;
 use self::metrics::Metrics;
+pub use self::metrics::describe_metrics;
 pub use self::options::Options;
 use self::ownership::{Decision, Identity, Ownership};
 use self::requeue::{MIN_INTERVAL, backoff, backoff_after_refusal, next_reconcile};

@@ -20,5 +20,5 @@ pub mod controller;
 mod program;
 
 pub use platform::{Platform, PlatformError};
-pub use program::main;
+pub use program::{command_tree, main};
 pub use reconcile::{Reconciler, Reconciliation};

@@ -56,6 +56,11 @@ enum Command {
     },
 }
 
+/// Returns all commands with their help and flags, for the manual.
+pub fn command_tree() -> clap::Command {
+    Arguments::command()
+}
+
 /// Runs the operator with the arguments and the environment of this process.
 pub fn main() -> ExitCode {
     // Huge pages would keep freed memory resident.

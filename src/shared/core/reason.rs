@@ -11,7 +11,7 @@ pub const REASON_HEADER: &str = "kvorum-reason";
 pub const WILL_RETRY_HEADER: &str = "kvorum-will-retry";
 
 /// Why a member does not serve (`reasonCode` in `/kvorum/state`), or why it refused a request
-/// ([`REASON_HEADER`]). The names are stable. Kvorum 0.1 sends no codes.
+/// ([`REASON_HEADER`]). The names are stable. Kvorum 0.1 sends no codes. `make generate` copies the comments to the manual.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ReasonCode {
@@ -21,6 +21,7 @@ pub enum ReasonCode {
     DiscoveryTokenUsed,
     /// The discovery token's size is invalid or is not the expected one.
     DiscoverySizeWrong,
+    /// The discovery service cannot be reached.
     DiscoveryUnreachable,
     /// The discovery service rejected the credentials.
     DiscoveryDenied,
@@ -28,6 +29,7 @@ pub enum ReasonCode {
     DiscoveryDuplicateId,
     /// The SRV records are missing or do not list every member.
     RecordsIncomplete,
+    /// Two members have the same name.
     DuplicateName,
     /// The flags contradict each other or the cluster.
     InvalidConfiguration,
@@ -45,14 +47,21 @@ pub enum ReasonCode {
     /// The data directory holds committed writes that its cluster has lost.
     DataDiverged,
 
-    /// The member to remove or promote does not exist.
+    /// The member that the request names does not exist.
     MemberNotFound,
+    /// Another member has that ID.
     MemberIdExists,
+    /// Another member has that peer URL.
     PeerUrlsExist,
+    /// Too few voters have started for a quorum after the change.
     NotEnoughStarted,
+    /// Too few voters are connected for a quorum after the change.
     UnhealthyCluster,
+    /// The member to promote is a voter.
     NotLearner,
+    /// The member to promote is not in sync, or is too small for the data.
     LearnerNotReady,
+    /// The cluster has `--max-learners` learners.
     TooManyLearners,
     /// The membership changed after the caller read it.
     MembershipChanged,
@@ -64,13 +73,13 @@ pub enum ReasonCode {
     CatchingUp,
     /// The member's volume is full, so it has stepped aside. The request had no effect.
     SteppedAside,
-    /// The member stands still while a quorum continues. The request had no effect.
+    /// The member has stalled while a quorum continues. The request had no effect.
     Stalled,
-    /// The member is about to be removed. The request had no effect.
+    /// The member is about to be removed, and the request has the metadata `kvorum-will-retry`. The request had no effect.
     Drained,
-    /// The member is repairing the data that the request needs. The request had no effect.
+    /// The request needs a damaged value that the member is repairing, and had no effect. Retry, or use another member.
     Repairing,
-    /// The member requires authentication, which is not enabled yet. The request had no effect.
+    /// The member requires authentication, which is not enabled yet. The request had no effect, so retry it.
     AuthPending,
     /// Authentication cannot be disabled, because the member requires it.
     AuthRequired,
@@ -91,15 +100,16 @@ pub enum ReasonCode {
     StandbyInvalid,
     /// The imported data exceeds the quota, a disk or a memory limit.
     StandbyNoSpace,
-    /// The member cannot pass the request to the source of the migration.
+    /// The member cannot pass the request to the source of the migration. The request had no effect.
     ForwardingUnavailable,
     /// The cluster holds a copy of a protected source, and the caller has not shown that it may use it.
     StandbySealed,
 
     /// The write does not fit a limit of its tenant. It had no effect, and raised no alarm.
     TenantQuotaExceeded,
-    /// The tenant's settings are invalid, or conflict with the other tenants.
+    /// A tenant's name, prefix or quota is invalid, its prefix overlaps another, or the cluster already has 1,000 tenants.
     TenantInvalid,
+    /// The tenant does not exist.
     TenantNotFound,
 
     /// A code from a later release.

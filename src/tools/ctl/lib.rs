@@ -57,7 +57,7 @@ use std::io::Write;
 use std::os::unix::ffi::OsStringExt;
 
 use cli::Invocation;
-pub use cli::past_flags;
+pub use cli::{command_tree, past_flags};
 pub use command_line::CommandLine;
 use fail::{Exit, Failure};
 use globals::Environment;

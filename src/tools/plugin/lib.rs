@@ -42,7 +42,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::Result;
-use clap::FromArgMatches;
+use clap::{CommandFactory, FromArgMatches};
 use kvorum_ctl::CommandLine;
 use kvorum_ctl::waiting::{self, Notice};
 
@@ -60,6 +60,11 @@ pub fn run(argv: Vec<OsString>) -> u8 {
         output::note(format!("error: {}", session::describe(&error)));
     }
     1
+}
+
+/// Returns all commands with their help and flags, for the manual.
+pub fn command_tree() -> clap::Command {
+    Cli::command()
 }
 
 fn run_to_completion(argv: Vec<OsString>) -> Result<u8> {

@@ -31,6 +31,7 @@ use crate::helper::{Job, JobState};
 use crate::job::policy::ARCHIVER;
 use crate::job::{Request, Run};
 use crate::pod_status;
+use crate::reported::{BackupReason, EventReason};
 
 pub const ARCHIVING: &str = "Archiving";
 
@@ -46,7 +47,7 @@ const SILENCE_MAX: SignedDuration = SignedDuration::from_secs(15);
 /// How often a silent archiver, or one that is being replaced, is checked.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(2);
 
-const UNREACHABLE: &str = "ArchiverUnreachable";
+const UNREACHABLE: &str = BackupReason::ArchiverUnreachable.name();
 
 /// How far the archive may lag beyond the flush interval before it counts as failing.
 const LAG_SECONDS_MAX: i64 = 120;
@@ -107,7 +108,8 @@ pub(super) fn plan(
     let lost = archiver.pods.iter().filter(|pod| is_lost(pod, plan.status.archiver.as_ref(), now));
     plan.lost_archivers = lost.map(ResourceExt::name_any).collect();
 
-    let invalid = check_store("spec.store", &spec.store).err().map(|text| Cause::new("InvalidSpec", text));
+    let invalid =
+        check_store("spec.store", &spec.store).err().map(|text| Cause::new(BackupReason::InvalidSpec, text));
     let blocker =
         invalid.as_ref().or(omission).or(observed.cluster.blocker()).or(archiver.rejection.as_ref());
     let mut kept =
@@ -226,7 +228,7 @@ fn start_replacement(
     }
     if let Some(name) = old.map(ResourceExt::name_any).filter(|name| plan.lost_archivers.contains(name)) {
         let message = format!("Pod {name} has stopped responding; starting an archiver on another node");
-        plan.events.push(Cause::new("ArchiverLost", message).event(true));
+        plan.events.push(Cause::new(EventReason::ArchiverLost, message).event(true));
     }
 }
 
@@ -242,7 +244,7 @@ fn unneeded_pods(pods: &[Pod], kept: Option<&Pod>, needs_predecessor: bool, lost
 }
 
 fn starting() -> (ConditionStatus, Cause) {
-    (Unknown, Cause::new("Starting", "The archiver is starting or taking its base backup"))
+    (Unknown, Cause::new(BackupReason::Starting, "The archiver is starting or taking its base backup"))
 }
 
 fn diagnose(
@@ -259,11 +261,14 @@ fn diagnose(
         (_, Some(ArchiveStatus { window: Some(window), .. })) => {
             let limit = lag_seconds_max(flush_seconds);
             if now.duration_since(window.end_time).as_secs() <= limit {
-                return (True, Cause::new("Archiving", format!("Pod {name} is archiving changes")));
+                return (
+                    True,
+                    Cause::new(BackupReason::Archiving, format!("Pod {name} is archiving changes")),
+                );
             }
             let message =
                 format!("The archive is more than {limit} seconds behind; see the log of Pod {name}");
-            (False, Cause::new("ArchiveLagging", message))
+            (False, Cause::new(BackupReason::ArchiveLagging, message))
         }
         (JobState::Running, None) if !is_new => {
             let message = format!(

@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use kvorum_api::{BackupFailure, BackupPhase, ConditionStatus, KvorumBackup, KvorumBackupStatus};
-use kvorum_core::transfer::SaveResult;
+use kvorum_core::transfer::{FailureReason, SaveResult};
 use serde::Deserialize;
 
 use super::{
@@ -21,13 +21,14 @@ use crate::condition::Event;
 use crate::helper::JobState;
 use crate::job::policy::BACKUP;
 use crate::job::{self, Request, Run};
+use crate::reported::{BackupReason, EventReason};
 
 pub(super) const SUCCEEDED: &str = "Succeeded";
 pub(super) const PRUNED: &str = "Pruned";
-pub(super) const SUSPECT: &str = "BackupSuspect";
-const NOT_ENCRYPTED: &str = "NotEncrypted";
-const STARTING: &str = "Starting";
-const RUNNING: &str = "Running";
+pub(super) const SUSPECT: &str = BackupReason::BackupSuspect.name();
+const NOT_ENCRYPTED: &str = BackupReason::NotEncrypted.name();
+const STARTING: &str = BackupReason::Starting.name();
+const RUNNING: &str = BackupReason::Running.name();
 
 /// How long the Pod of a failed backup is kept for its log.
 const FAILED_POD_TTL: SignedDuration = SignedDuration::from_hours(1);
@@ -147,7 +148,7 @@ impl BackupPlan {
         let spec = &observed.backup.spec;
         let start = self.status.start_time.get_or_insert(Time(now)).0;
         if let Err(message) = check_store("spec.store", &spec.store) {
-            return self.fail(BackupPhase::Failed, &Cause::new("InvalidSpec", message), now);
+            return self.fail(BackupPhase::Failed, &Cause::new(BackupReason::InvalidSpec, message), now);
         }
         if let Err(cause) = self.follow_attempt(observed, now) {
             self.record_failure(observed.backup, cause, now);
@@ -160,7 +161,7 @@ impl BackupPlan {
             let message =
                 format!("The backup exceeded spec.timeoutSeconds ({}): {last}", spec.timeout_seconds);
             self.create_pod = false;
-            self.fail(BackupPhase::Failed, &Cause::new("TimedOut", message), now);
+            self.fail(BackupPhase::Failed, &Cause::new(BackupReason::TimedOut, message), now);
         }
     }
 
@@ -183,7 +184,12 @@ impl BackupPlan {
             }
             Run::Stopping if self.status.phase != Some(BackupPhase::Running) => {}
             // On a lost node, the Pod would stay Running forever.
-            Run::Stopping => return Err(Cause::new("Interrupted", format!("{pod} was deleted or evicted"))),
+            Run::Stopping => {
+                return Err(Cause::new(
+                    FailureReason::Interrupted.to_string(),
+                    format!("{pod} was deleted or evicted"),
+                ));
+            }
             Run::Starting(None) => self.report_starting(&name, now),
             Run::Starting(Some(cause)) => self.report(BackupPhase::Pending, &cause.clone().into(), now),
             Run::Running => {
@@ -242,7 +248,7 @@ impl BackupPlan {
                 "Secret {} is not the one that earlier backups used, so this backup starts a new history",
                 encryption::digest_secret_name(&resource.spec.cluster_name)
             );
-            self.events.push(Cause::new("DigestKeyChanged", message).event(true));
+            self.events.push(Cause::new(EventReason::DigestKeyChanged, message).event(true));
         }
         self.status.encrypted = saved.encrypted;
         self.status.suspect = backup.suspect.or(self.status.suspect.take());
@@ -255,8 +261,8 @@ impl BackupPlan {
         };
         let cause = match &self.status.suspect {
             Some(why) => suspect_cause(&backup.name, why),
-            None if adopted => Cause::new("Adopted", format!("Adopted {verified}")),
-            None => Cause::new("Verified", format!("Stored {verified}")),
+            None if adopted => Cause::new(BackupReason::Adopted, format!("Adopted {verified}")),
+            None => Cause::new(BackupReason::Verified, format!("Stored {verified}")),
         };
         self.report(BackupPhase::Succeeded, &cause, now);
         let status = &mut self.status;
@@ -270,7 +276,8 @@ impl BackupPlan {
         status.snapshot_time = Some(Time(whole_seconds(backup.time)));
         let (result, cause) = match (prune_error, pruned) {
             (Some(error), _) => {
-                let cause = Cause::new("RetentionFailed", format!("Cannot delete old backups: {error}"));
+                let cause =
+                    Cause::new(BackupReason::RetentionFailed, format!("Cannot delete old backups: {error}"));
                 self.events.push(cause.event(true));
                 (ConditionStatus::False, cause)
             }
@@ -278,7 +285,7 @@ impl BackupPlan {
                 status.oldest_retained_time = pruned.oldest_kept.map(whole_seconds).map(Time);
                 let message =
                     format!("Backups kept: {}, deleted: {}", pruned.kept_backups, pruned.deleted_backups);
-                (ConditionStatus::True, Cause::new("RetentionApplied", message))
+                (ConditionStatus::True, Cause::new(BackupReason::RetentionApplied, message))
             }
             (None, None) => match resource.spec.retention.as_ref().and_then(retention::refusal) {
                 Some(cause) if !adopted => (ConditionStatus::False, cause),

@@ -19,7 +19,7 @@ use kvorum_api::{
     BackupFailure, DrillAttempt, DrillSettings, DrillStatus, DrillSuccess, KvorumBackupSchedule,
     KvorumBackupScheduleSpec, KvorumBackupStatus, KvorumCluster,
 };
-use kvorum_core::transfer::DrillResult;
+use kvorum_core::transfer::{DrillResult, FailureReason};
 use serde::Deserialize;
 
 use super::cron::ZonedCron;
@@ -32,6 +32,7 @@ use crate::helper::{HelperReason, short_hash};
 use crate::job::policy::DRILL;
 use crate::job::{self, Request, Run};
 use crate::pod_status;
+use crate::reported::BackupReason;
 
 pub const RESTORE_VERIFIED: &str = "RestoreVerified";
 
@@ -160,7 +161,7 @@ impl Drill<'_> {
             ZonedCron::parse_field("spec.drill.schedule", &self.settings.schedule, &spec.time_zone)
         });
         let obstacle = match (&cron, self.pause(plan)) {
-            (Err(message), _) => Some(Obstacle::Problem(Cause::new("InvalidSpec", message))),
+            (Err(message), _) => Some(Obstacle::Problem(Cause::new(BackupReason::InvalidSpec, message))),
             (_, Some(cause)) => Some(Obstacle::Pause(cause)),
             (Ok(cron), None) => running.map(Obstacle::Wait).or_else(|| self.start_if_due(cron, plan)),
         };
@@ -206,7 +207,10 @@ impl Drill<'_> {
             }
             Run::Starting(Some(cause)) => return Some(cause.message.clone()),
             Run::Starting(None) | Run::Running => return Some(format!("{name} has not finished")),
-            _ => Err(Cause::new("Interrupted", format!("{name} was deleted before it had a result"))),
+            _ => Err(Cause::new(
+                FailureReason::Interrupted.to_string(),
+                format!("{name} was deleted before it had a result"),
+            )),
         };
         self.record(result, start_time, plan);
         None
@@ -244,8 +248,9 @@ impl Drill<'_> {
         } else if let Some(cause) = self.observed.cluster.blocker().filter(is_resting) {
             Some(cause.clone())
         } else {
-            awaits_cron
-                .then(|| Cause::new("FirstDrill", "The first drill follows the first scheduled backup"))
+            awaits_cron.then(|| {
+                Cause::new(BackupReason::FirstDrill, "The first drill follows the first scheduled backup")
+            })
         }
     }
 
@@ -330,13 +335,18 @@ impl Drill<'_> {
             (None, None) => String::new(),
         };
         match (&self.status.deadline, &self.status.last_success) {
-            (Some(Time(deadline)), _) if self.now > *deadline => {
-                (False, Cause::new("DrillOverdue", format!("No restore drill passed by {deadline}{waiting}")))
-            }
+            (Some(Time(deadline)), _) if self.now > *deadline => (
+                False,
+                Cause::new(
+                    BackupReason::DrillOverdue,
+                    format!("No restore drill passed by {deadline}{waiting}"),
+                ),
+            ),
             (_, Some(success)) => (True, passed(success)),
-            (_, None) => {
-                (Unknown, Cause::new("FirstDrill", format!("No restore drill has passed yet{waiting}")))
-            }
+            (_, None) => (
+                Unknown,
+                Cause::new(BackupReason::FirstDrill, format!("No restore drill has passed yet{waiting}")),
+            ),
         }
     }
 }
@@ -366,5 +376,5 @@ fn passed(success: &DrillSuccess) -> Cause {
     );
     message
         .extend(success.question.as_ref().map(|question| format!(". A real restore would ask: {question}")));
-    Cause::new("DrillPassed", message)
+    Cause::new(BackupReason::DrillPassed, message)
 }

@@ -23,11 +23,12 @@ use kvorum_core::transfer::FailureReason;
 use kvorum_core::types::Release;
 
 use super::{Cause, release};
+use crate::reported::BackupReason;
 
 pub const DECRYPTION_VERIFIED: &str = "DecryptionVerified";
 
 /// The reason of a backup or a schedule that would follow an encrypted backup with plaintext.
-pub const ENCRYPTION_OMITTED: &str = "EncryptionOmitted";
+pub const ENCRYPTION_OMITTED: &str = BackupReason::EncryptionOmitted.name();
 
 /// The flag of `kvorumctl` that names one recipient. Older releases exit on it.
 pub const ENCRYPT_FLAG: &str = "--encrypt-to=";
@@ -161,16 +162,19 @@ pub(super) fn review(
             "No drill has decrypted a backup with the current recipients, so only hashes of the ciphertext are \
              verified; {advice}"
         );
-        (False, Cause::new("NeverDecrypted", message))
+        (False, Cause::new(BackupReason::NeverDecrypted, message))
     };
     Some(match (&status.last_decryption, drill.map(|drill| (&*drill.status, &*drill.reason))) {
         (Some(Decryption { time: Time(time), backup_id, .. }), _) => (
             True,
-            Cause::new("Decrypted", format!("A drill decrypted and restored backup {backup_id} at {time}")),
+            Cause::new(
+                BackupReason::Decrypted,
+                format!("A drill decrypted and restored backup {backup_id} at {time}"),
+            ),
         ),
         (None, None) => never("set spec.drill and spec.store.encryption.identitySecret"),
-        (None, Some(("Unknown", "FirstDrill"))) => {
-            (Unknown, Cause::new("FirstDrill", "The first drill will decrypt a backup"))
+        (None, Some(("Unknown", reason))) if reason == BackupReason::FirstDrill.name() => {
+            (Unknown, Cause::new(BackupReason::FirstDrill, "The first drill will decrypt a backup"))
         }
         (None, Some(("True", _))) => never("a drill runs after the schedule's next backup"),
         (None, Some(_)) => never("see the condition RestoreVerified"),

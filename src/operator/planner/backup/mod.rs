@@ -21,6 +21,7 @@ pub mod schedule;
 mod tests;
 pub mod unrelated;
 
+use crate::reported::BackupReason;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::Resource;
@@ -40,11 +41,11 @@ pub const STORE_MOUNT: &str = "/var/lib/kvorum-backups";
 const FIRST_RELEASE: Release = Release { major: 0, minor: 2 };
 
 /// The cluster is bootstrapping, or restarting for a rolling update.
-const CLUSTER_STARTING: &str = "ClusterStarting";
-const CLUSTER_IMPORTING: &str = "ClusterImporting";
+const CLUSTER_STARTING: &str = BackupReason::ClusterStarting.name();
+const CLUSTER_IMPORTING: &str = BackupReason::ClusterImporting.name();
 /// The cluster waits for the user to say which data it starts with.
-const CLUSTER_WAITING: &str = "ClusterWaiting";
-pub const CLUSTER_HIBERNATED: &str = "ClusterHibernated";
+const CLUSTER_WAITING: &str = BackupReason::ClusterWaiting.name();
+pub const CLUSTER_HIBERNATED: &str = BackupReason::ClusterHibernated.name();
 
 /// The reasons of a cluster that make its schedule report [`CLUSTER_WAITING`].
 const WAITING_REASONS: [ConditionReason; 4] = [
@@ -95,7 +96,7 @@ impl ClusterState {
         let cause = |reason: &str, text: &str| Cause::new(reason, format!("KvorumCluster {name} {text}"));
         let Some(cluster) = cluster.filter(|cluster| cluster.metadata.deletion_timestamp.is_none()) else {
             return Self::Stopped(cause(
-                "ClusterNotFound",
+                BackupReason::ClusterNotFound.name(),
                 "does not exist in this namespace; check spec.clusterName",
             ));
         };
@@ -110,7 +111,7 @@ impl ClusterState {
             let text = format!(
                 "runs Kvorum {release}, which has no snapshots; upgrade it as its condition FeatureLevelReady says"
             );
-            return Self::Stopped(cause("ClusterTooOld", &text));
+            return Self::Stopped(cause(BackupReason::ClusterTooOld.name(), &text));
         }
         let find = |kind| status?.conditions.iter().find(|condition| condition.kind == kind);
         let is_true = |kind| find(kind).is_some_and(|condition| condition.status == ConditionStatus::True);
@@ -143,7 +144,10 @@ impl ClusterState {
         } else if is_starting && !is_true(ConditionType::Degraded) {
             Self::Unavailable(cause(CLUSTER_STARTING, "is starting; backups begin when it is available"))
         } else {
-            Self::Unavailable(cause("ClusterUnavailable", "is not available; see its conditions"))
+            Self::Unavailable(cause(
+                BackupReason::ClusterUnavailable.name(),
+                "is not available; see its conditions",
+            ))
         }
     }
 

@@ -19,6 +19,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use kvorum_api::{BackupFailure, KvorumBackupSchedule, ReaderStatus};
+use kvorum_core::transfer::FailureReason;
 
 use super::schedule::{ObservedSchedule, SchedulePlan};
 use super::{Cause, pod};
@@ -26,6 +27,7 @@ use crate::helper::JobState;
 use crate::job::policy::READER;
 use crate::job::{Request, Run};
 use crate::pod_status;
+use crate::reported::BackupReason;
 
 /// The value of the label `app.kubernetes.io/component` on a reader's Pod.
 pub const COMPONENT: &str = "reader";
@@ -132,14 +134,14 @@ fn start(
     };
     if observed.readers.pods.iter().filter(is_active).count() + plan.start_readers.len() >= RUNNING_MAX {
         let message = format!("{RUNNING_MAX} Pods already read the store of this schedule; try again later");
-        return Err(Cause::new("TooManyReaders", message));
+        return Err(Cause::new(BackupReason::TooManyReaders, message));
     }
     let named = Some(secret).filter(|name| !name.is_empty());
     // The name becomes part of a request to the API server.
     let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-.".contains(&byte);
     if named.is_some_and(|name| name.len() > 253 || name.starts_with('.') || !name.bytes().all(is_plain)) {
         let message = format!("{} must be empty or the name of a Secret", annotation(&reader.id));
-        return Err(Cause::new("InvalidArgument", message));
+        return Err(Cause::new(FailureReason::InvalidArgument.to_string(), message));
     }
     plan.start_readers.push(ReaderStart {
         id: reader.id.clone(),
@@ -161,7 +163,10 @@ fn follow(reader: &mut ReaderStatus, pod: Option<&Pod>, now: Timestamp) -> Resul
         Run::Succeeded(_) => return Ok(true),
         Run::Failed(failure) => return Err(failure.into()),
         Run::Absent | Run::Stopping | Run::Outdated => {
-            return Err(Cause::new("Interrupted", format!("{name} was deleted or evicted")));
+            return Err(Cause::new(
+                FailureReason::Interrupted.to_string(),
+                format!("{name} was deleted or evicted"),
+            ));
         }
     }
     Ok(false)

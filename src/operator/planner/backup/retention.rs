@@ -6,8 +6,9 @@ use kvorum_api::BackupRetention;
 use kvorum_core::units::describe_ambiguous_minutes;
 
 use super::Cause;
+use crate::reported::BackupReason;
 
-pub(super) const SHORT_RETENTION: &str = "ShortRetention";
+pub(super) const SHORT_RETENTION: &str = BackupReason::ShortRetention.name();
 
 /// Returns why the retention must delete nothing.
 pub fn refusal(retention: &BackupRetention) -> Option<Cause> {

@@ -25,6 +25,7 @@ use super::{
     encryption, is_expected_wait, is_same_location, retention, timestamped, unrelated, whole_seconds,
 };
 use crate::condition::Event;
+use crate::reported::{BackupReason, EventReason};
 
 /// The label with the name of the schedule that created a backup.
 pub const SCHEDULE_LABEL: &str = "kvorum.dev/schedule";
@@ -32,7 +33,7 @@ pub const SCHEDULE_LABEL: &str = "kvorum.dev/schedule";
 /// The annotation with the generation of the schedule that created a backup.
 const SCHEDULE_GENERATION: &str = "kvorum.dev/schedule-generation";
 
-pub const SUSPENDED: &str = "Suspended";
+pub const SUSPENDED: &str = BackupReason::Suspended.name();
 
 /// How often the cached cluster and the archiver are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -92,7 +93,7 @@ pub fn plan(observed: &ObservedSchedule) -> SchedulePlan {
     let omission = encryption::find_omission(schedule, newest.map(|(_, status)| status));
     let blocker = omission.as_ref().or(observed.cluster.blocker()).or(observed.rejection.as_ref());
     let problem = match (cron, blocker) {
-        (Err(message), _) => Some(Cause::new("InvalidSpec", message)),
+        (Err(message), _) => Some(Cause::new(BackupReason::InvalidSpec, message)),
         _ if spec.suspend => Some(Cause::new(SUSPENDED, "spec.suspend is true, so no backup starts")),
         (_, Some(blocker)) => Some(blocker.clone()),
         (Ok(cron), None) => {
@@ -104,10 +105,11 @@ pub fn plan(observed: &ObservedSchedule) -> SchedulePlan {
         // The schedule does what its spec says. Helm and Flux would wait forever for one that is not Ready.
         (Some(cause), _) if cause.reason == SUSPENDED => (ConditionStatus::True, cause),
         (Some(problem), _) => (blocked_status(&problem), problem),
-        (None, Some(name)) if plan.status.last_successful_time.is_none() => {
-            (ConditionStatus::Unknown, Cause::new("FirstBackup", format!("Waiting for KvorumBackup {name}")))
-        }
-        (None, _) => (ConditionStatus::True, Cause::new("Scheduled", "Backups are scheduled")),
+        (None, Some(name)) if plan.status.last_successful_time.is_none() => (
+            ConditionStatus::Unknown,
+            Cause::new(BackupReason::FirstBackup, format!("Waiting for KvorumBackup {name}")),
+        ),
+        (None, _) => (ConditionStatus::True, Cause::new(BackupReason::Scheduled, "Backups are scheduled")),
     };
     plan.report("Ready", ready, &cause, now);
     archive::plan(observed, omission.as_ref(), &mut plan, now);
@@ -159,7 +161,7 @@ impl SchedulePlan {
                 let message = format!(
                     "Skipped the backup due at {due}: spec.startingDeadlineSeconds ({deadline}) has passed"
                 );
-                self.events.push(Cause::new("MissedSchedule", message).event(true));
+                self.events.push(Cause::new(EventReason::MissedSchedule, message).event(true));
             }
             _ => self.start(schedule, due, now),
         }
@@ -196,7 +198,9 @@ impl SchedulePlan {
             .insert(SCHEDULE_GENERATION.to_owned(), self.status.observed_generation.to_string());
         self.create_backup = Some(backup);
         self.status.retries = None;
-        self.events.push(Cause::new("BackupCreated", format!("Created KvorumBackup {name}")).event(false));
+        self.events.push(
+            Cause::new(EventReason::BackupCreated, format!("Created KvorumBackup {name}")).event(false),
+        );
         self.status.active_backup = Some(name);
         self.status.last_schedule_time = Some(Time(now));
     }

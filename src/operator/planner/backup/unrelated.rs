@@ -15,11 +15,12 @@ use kvorum_core::transfer;
 
 use super::schedule::SchedulePlan;
 use super::{Cause, condition, to_i64, unrelated_status};
+use crate::reported::BackupReason;
 
 pub const HISTORIES_KNOWN: &str = "HistoriesKnown";
 
 /// The reason of an unknown condition before the first backup.
-pub const NOT_CHECKED: &str = "NotChecked";
+pub const NOT_CHECKED: &str = BackupReason::NotChecked.name();
 
 /// The archiver lists the store only now and then. For this long, a backup may know more than it does.
 const ARCHIVER_REPORT_AGE_MAX: SignedDuration = SignedDuration::from_mins(10);
@@ -74,15 +75,21 @@ pub(super) fn plan(
         _ if is_unreported => {
             let message = "The last backup did not check the store for unrelated histories; it needs Kvorum 0.3 and \
                  permission to list the store";
-            (Unknown, Cause::new("NotReported", message))
+            (Unknown, Cause::new(BackupReason::NotReported, message))
         }
         None => {
             (Unknown, Cause::new(NOT_CHECKED, "The first backup checks the store for unrelated histories"))
         }
-        Some((0, _)) => (True, Cause::new("NoUnrelatedHistory", "The store has no unrelated history")),
-        Some(_) => {
-            (True, Cause::new("Acknowledged", "Every unrelated history is in spec.acknowledgedHistories"))
+        Some((0, _)) => {
+            (True, Cause::new(BackupReason::NoUnrelatedHistory, "The store has no unrelated history"))
         }
+        Some(_) => (
+            True,
+            Cause::new(
+                BackupReason::Acknowledged,
+                "Every unrelated history is in spec.acknowledgedHistories",
+            ),
+        ),
     };
     // Another history changes only the message, and needs its own Warning.
     let previous = condition::find(&plan.status.conditions, HISTORIES_KNOWN);
@@ -125,7 +132,10 @@ fn open_role_warning(schedule: &KvorumBackupSchedule, role: &OpenRole) -> Cause 
         flags = " --store=DIRECTORY".to_owned();
         place = "in a Pod that mounts the store's PVC";
     }
-    Cause::new("RoleUndeclared", format!("In the store, {}. Run it {place}", role.describe(&flags)))
+    Cause::new(
+        BackupReason::RoleUndeclared,
+        format!("In the store, {}. Run it {place}", role.describe(&flags)),
+    )
 }
 
 fn warning(schedule: &KvorumBackupSchedule, open: &Unacknowledged) -> Cause {
@@ -143,5 +153,5 @@ fn warning(schedule: &KvorumBackupSchedule, open: &Unacknowledged) -> Cause {
         names.join(", "),
         command.unwrap_or_default()
     );
-    Cause::new("UnrelatedHistory", message)
+    Cause::new(BackupReason::UnrelatedHistory, message)
 }

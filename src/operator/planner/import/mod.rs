@@ -40,7 +40,7 @@ pub(crate) use self::command::{Verification, verify};
 pub use self::decision::{Action, Decision};
 use self::decision::{blocker, is_stopped};
 use self::stores::Clearance;
-pub use self::supervise::{failure, job_failure};
+pub use self::supervise::{failure, job_failure, transfer_reason};
 pub use self::view::view;
 use crate::backup::whole_seconds;
 use crate::condition::bounded;

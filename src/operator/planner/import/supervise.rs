@@ -165,7 +165,8 @@ pub fn job_failure(cause: &Failure) -> ImportFailure {
     failure(reason, cause.message.replace("--quota-backend-bytes", "spec.storage.quota"))
 }
 
-fn transfer_reason(reason: FailureReason) -> ConditionReason {
+/// Returns the reason that the DataImported condition has for a failure of `kvorumctl`.
+pub fn transfer_reason(reason: FailureReason) -> ConditionReason {
     use FailureReason as Transfer;
     match reason {
         Transfer::StoreNotFound | Transfer::BackupNotFound => ConditionReason::SourceNotFound,

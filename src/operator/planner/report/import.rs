@@ -13,6 +13,7 @@ use crate::import::stores::{self, Clearance};
 use crate::import::{Decision, record};
 use crate::names::CLUSTER_LABEL;
 use crate::observed::{Identity, Observed};
+use crate::reported::EventReason;
 
 /// Returns `status.restore` and `status.migration`.
 pub(super) fn status(
@@ -139,7 +140,7 @@ pub(super) fn warning(previous: &KvorumClusterStatus, status: &KvorumClusterStat
     if warning(previous).is_none()
         && let Some(note) = warning(status)
     {
-        return Some(Event { warning: true, reason: "RestoreWarning".to_owned(), note });
+        return Some(Event { warning: true, reason: EventReason::RestoreWarning.into(), note });
     }
     let Condition { reason, message, .. } =
         status.conditions.iter().find(|condition| condition.kind == ConditionType::DataImported)?;

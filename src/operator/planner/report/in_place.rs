@@ -11,6 +11,7 @@ use crate::condition::{Event, Verdict};
 use crate::in_place::LOWERING_WARNING;
 use crate::observed::Observed;
 use crate::reason::Reason;
+use crate::reported::EventReason;
 use crate::step::Plan;
 
 pub(super) const FIELD: &str = "spec.recovery.restore";
@@ -160,9 +161,10 @@ pub(super) fn result_event(previous: &KvorumClusterStatus, status: &KvorumCluste
     let last = |status: &KvorumClusterStatus| status.in_place_restore.as_ref()?.last.clone();
     let ended = last(status)?;
     let is_new = last(previous).is_none_or(|old| old.confirmation != ended.confirmation);
-    is_new.then(|| Event {
-        warning: ended.result == InPlaceResult::Refused,
-        reason: format!("Restore{:?}", ended.result),
-        note: ended.message,
-    })
+    let reason = match ended.result {
+        InPlaceResult::Succeeded => EventReason::RestoreSucceeded.into(),
+        InPlaceResult::Canceled => EventReason::RestoreCanceled.into(),
+        InPlaceResult::Refused => format!("{RestoreRefused:?}"),
+    };
+    is_new.then(|| Event { warning: ended.result == InPlaceResult::Refused, reason, note: ended.message })
 }

@@ -45,6 +45,7 @@ use super::reason::{Reason, TO_THE_SECOND, WaitingOn};
 use super::step::{Plan, Step};
 use super::timing;
 use crate::reason::RecoveryStage;
+use crate::reported::EventReason;
 
 /// The status and the event that a reconcile publishes.
 #[derive(Clone, Debug, PartialEq)]
@@ -110,7 +111,11 @@ impl Report {
         warnings.extend(changes.filter_map(|change| {
             let note = change.describe_blocked()?;
             // Asking for a confirmation is the first step of every restore in place. A refusal has its own event.
-            Some(Event { warning: change.field != in_place::FIELD, reason: "ChangeBlocked".to_owned(), note })
+            Some(Event {
+                warning: change.field != in_place::FIELD,
+                reason: EventReason::ChangeBlocked.into(),
+                note,
+            })
         }));
         warnings
     }
@@ -392,10 +397,12 @@ fn event(observed: &Observed, status: &KvorumClusterStatus, outcome: Outcome<'_>
         let waits = waits.map(|waits| format!("; waiting for {waits}")).unwrap_or_default();
         let halted = matches!(plan.reason, Reason::Halted { .. });
         let (reason, note) = match &plan.step {
-            Step::Nothing if halted => ("Halted".to_owned(), format!("{}{waits}", plan.reason)),
-            Step::Nothing => ("Waiting".to_owned(), format!("{}{waits}", plan.reason)),
+            Step::Nothing if halted => {
+                (format!("{:?}", ConditionReason::Halted), format!("{}{waits}", plan.reason))
+            }
+            Step::Nothing => (EventReason::Waiting.into(), format!("{}{waits}", plan.reason)),
             step @ Step::Hibernate { .. } if plan.reason != Reason::Hibernated => {
-                ("Stop".to_owned(), format!("{step}: {}{waits}", plan.reason))
+                (EventReason::Stop.into(), format!("{step}: {}{waits}", plan.reason))
             }
             step => (step.kind().to_owned(), format!("{step}: {}{waits}", plan.reason)),
         };

@@ -11,6 +11,7 @@ use crate::condition::{Event, Verdict};
 use crate::observed::Observed;
 use crate::protection::sections_to_publish;
 use crate::reason::Reason;
+use crate::reported::EventReason;
 use crate::step::Plan;
 
 const SHOWN_FOR: SignedDuration = SignedDuration::from_hours(7 * 24);
@@ -89,7 +90,7 @@ pub(super) fn events(previous: &KvorumClusterStatus, status: &KvorumClusterStatu
         [previous, status].map(|status| status.disabled_protections.iter().any(|disabled| disabled.restored));
     (is_restored && !was_restored).then(|| Event {
         warning: true,
-        reason: "AuthRestored".to_owned(),
+        reason: EventReason::AuthRestored.into(),
         note: "the restored data has authentication enabled, with all users of the backup, although it was turned \
                off; set spec.auth to delete the removed users, and disable it again to turn authentication off"
             .to_owned(),

@@ -9,6 +9,7 @@ use super::capacity;
 use crate::condition::{Event, Verdict};
 use crate::limits::{Kind, decides_alike};
 use crate::observed::Observed;
+use crate::reported::EventReason;
 use crate::space;
 
 const WARN_AT_PERCENT: i32 = threshold::WARN as i32;
@@ -92,14 +93,18 @@ pub(super) fn quota_pressure(observed: &Observed) -> Verdict {
 /// Returns an event for each new action of `spec.storage.autoGrow`, and for its first list of prefixes.
 pub(super) fn events(previous: &KvorumClusterStatus, status: &KvorumClusterStatus) -> Vec<Event> {
     let [old, new] = [previous, status].map(|status| status.auto_grow.clone().unwrap_or_default());
-    let event = |warning, reason: &str, note| Event { warning, reason: reason.to_owned(), note };
+    let event = |warning, reason: EventReason, note| Event { warning, reason: reason.into(), note };
     let has_grown = new.size != old.size && new.next_quota.is_some();
     let grown = if has_grown { new.size.as_ref() } else { None };
     let grown = grown.map(|size| {
-        event(false, "StorageGrown", format!("growing the volumes to {size}, and then the quota"))
+        event(false, EventReason::StorageGrown, format!("growing the volumes to {size}, and then the quota"))
     });
     let disarmed = (new.disarm_time > old.disarm_time).then(|| {
-        event(false, "AlarmDisarmed", "disarming the NOSPACE alarm, because there is space".to_owned())
+        event(
+            false,
+            EventReason::AlarmDisarmed,
+            "disarming the NOSPACE alarm, because there is space".to_owned(),
+        )
     });
     let sizes = new.largest_prefixes.iter().map(|usage| {
         format!(
@@ -111,7 +116,11 @@ pub(super) fn events(previous: &KvorumClusterStatus, status: &KvorumClusterStatu
     });
     let largest = (old.largest_prefixes.is_empty() && !new.largest_prefixes.is_empty()).then(|| {
         let sizes = sizes.collect::<Vec<_>>().join(", ");
-        event(true, "LargestPrefixes", format!("the cluster cannot grow; the largest prefixes are {sizes}"))
+        event(
+            true,
+            EventReason::LargestPrefixes,
+            format!("the cluster cannot grow; the largest prefixes are {sizes}"),
+        )
     });
     [grown, disarmed, largest].into_iter().flatten().collect()
 }

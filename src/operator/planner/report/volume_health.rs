@@ -6,6 +6,7 @@ use crate::condition::bounded;
 use crate::condition::{Event, Verdict};
 use crate::names::MemberName;
 use crate::observed::{DataFault, Member, Observed, Response};
+use crate::reported::EventReason;
 
 /// What the status shows of a member's volume.
 #[derive(Default)]
@@ -77,7 +78,7 @@ pub(super) fn explain(observed: &Observed, degraded: Verdict) -> Verdict {
 pub(super) fn events(previous: &KvorumClusterStatus, status: &KvorumClusterStatus) -> Vec<Event> {
     let mut events = Vec::new();
     let mut add =
-        |warning, reason: &str, note| events.push(Event { warning, reason: reason.to_owned(), note });
+        |warning, reason: EventReason, note| events.push(Event { warning, reason: reason.into(), note });
     for member in &status.members {
         let name = &member.name;
         let before = previous.members.iter().find(|before| before.name == member.name);
@@ -89,12 +90,16 @@ pub(super) fn events(previous: &KvorumClusterStatus, status: &KvorumClusterStatu
             let note = format!(
                 "{name} repaired its files (repair {count} since its start); check its disk: {damage}"
             );
-            add(true, "MemberRepaired", note);
+            add(true, EventReason::MemberRepaired, note);
         }
         match (before.is_some_and(|before| before.stepped_aside), member.stepped_aside) {
-            (false, true) => add(true, "MemberSteppedAside", describe_full_volume(name)),
+            (false, true) => add(true, EventReason::MemberSteppedAside, describe_full_volume(name)),
             (true, false) if matches!(member.state, MemberState::InStep | MemberState::CatchingUp) => {
-                add(false, "MemberReturned", format!("{name} has free space again and has returned"));
+                add(
+                    false,
+                    EventReason::MemberReturned,
+                    format!("{name} has free space again and has returned"),
+                );
             }
             _ => {}
         }

@@ -7,6 +7,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use kvorum_api::{CertificateStatus, ConditionStatus, ConditionType, MemberHealth, MemberRole};
+use kvorum_telemetry::metrics::Description;
 use parking_lot::Mutex;
 
 use crate::reconcile::Reconciliation;
@@ -27,46 +28,67 @@ struct Sample {
     validity_days: Option<i32>,
 }
 
-/// The labels besides `namespace` and `name`, and the value.
-type Series = (Vec<(&'static str, String)>, i128);
+/// The values of a gauge's own labels, and the value of the series.
+type Series = (Vec<String>, i128);
 
 struct Gauge {
     name: &'static str,
     help: &'static str,
+    /// The labels besides `namespace` and `name`.
+    labels: &'static [&'static str],
     series: fn(&Sample) -> Vec<Series>,
 }
 
 const GAUGES: &[Gauge] = &[
-    Gauge { name: "kvorum_cluster_ready", help: "Whether the cluster is Ready", series: ready },
+    Gauge { name: "kvorum_cluster_ready", help: "Whether the cluster is Ready", labels: &[], series: ready },
     Gauge {
         name: "kvorum_cluster_condition",
         help: "Cluster conditions; 1 for the current status of each",
+        labels: &["condition", "status"],
         series: conditions,
     },
-    Gauge { name: "kvorum_cluster_members", help: "Number of cluster members", series: members },
+    Gauge {
+        name: "kvorum_cluster_members",
+        help: "Number of cluster members",
+        labels: &["role", "health"],
+        series: members,
+    },
     Gauge {
         name: "kvorum_member_applied_index",
         help: "Last Raft log index that the member has applied",
+        labels: &["member"],
         series: applied,
     },
     Gauge {
         name: "kvorum_member_lag_entries",
         help: "Log entries by which the member lags behind the most advanced member",
+        labels: &["member"],
         series: lag,
     },
     Gauge {
         name: "kvorum_cluster_certificate_expiration_timestamp_seconds",
-        help: "When a certificate or its CA expires",
+        help: "When a certificate (type leaf) or its CA (type ca) expires",
+        labels: &["certificate", "type"],
         series: expiries,
     },
     Gauge {
         name: "kvorum_cluster_certificate_validity_seconds",
-        help: "Lifetime that the operator gives or requests for certificates",
+        help: "Lifetime of certificates, from spec.tls.certificateValidityDays or its default. Absent with your own Secrets",
+        labels: &[],
         series: validity,
     },
 ];
 
 impl ClusterMetrics {
+    pub(super) fn describe() -> impl Iterator<Item = Description> {
+        GAUGES.iter().map(|gauge| Description {
+            name: gauge.name.to_owned(),
+            kind: "gauge".to_owned(),
+            labels: ["namespace", "name"].iter().chain(gauge.labels).map(ToString::to_string).collect(),
+            help: gauge.help.to_owned(),
+        })
+    }
+
     pub(super) fn observe(&self, reconcile: &Reconciliation) {
         let cluster = &reconcile.observed.cluster;
         let status = &reconcile.report.status;
@@ -105,10 +127,11 @@ impl ClusterMetrics {
     /// Writes all series in Prometheus' text format.
     pub(super) fn encode(&self, out: &mut impl Write) -> io::Result<()> {
         let samples = self.0.lock();
-        for Gauge { name: metric, help, series } in GAUGES {
+        for Gauge { name: metric, help, labels, series } in GAUGES {
             let mut header = Some(format!("# HELP {metric} {help}\n# TYPE {metric} gauge\n"));
             for ((namespace, name), sample) in samples.iter() {
-                for (mut labels, value) in series(sample) {
+                for (values, value) in series(sample) {
+                    let mut labels = Vec::from_iter(labels.iter().copied().zip(values));
                     labels.extend([("name", name.clone()), ("namespace", namespace.clone())]);
                     let header = header.take().unwrap_or_default();
                     writeln!(out, "{header}{metric}{{{}}} {value}", encode_labels(labels))?;
@@ -131,18 +154,13 @@ fn ready(sample: &Sample) -> Vec<Series> {
 
 fn conditions(sample: &Sample) -> Vec<Series> {
     let conditions = sample.conditions.iter();
-    conditions
-        .map(|(kind, status)| {
-            (vec![("condition", format!("{kind:?}")), ("status", format!("{status:?}"))], 1)
-        })
-        .collect()
+    conditions.map(|(kind, status)| (vec![format!("{kind:?}"), format!("{status:?}")], 1)).collect()
 }
 
 fn members(sample: &Sample) -> Vec<Series> {
     let mut counts = BTreeMap::new();
     for (role, health) in &sample.members {
-        *counts.entry(vec![("role", format!("{role:?}")), ("health", format!("{health:?}"))]).or_default() +=
-            1;
+        *counts.entry(vec![format!("{role:?}"), format!("{health:?}")]).or_default() += 1;
     }
     counts.into_iter().collect()
 }
@@ -158,17 +176,13 @@ fn lag(sample: &Sample) -> Vec<Series> {
 
 fn per_member(sample: &Sample, value: impl Fn(u64) -> u64) -> Vec<Series> {
     let logs = sample.logs.iter();
-    logs.map(|(member, applied, _)| (vec![("member", member.clone())], value(*applied).into())).collect()
+    logs.map(|(member, applied, _)| (vec![member.clone()], value(*applied).into())).collect()
 }
 
 fn expiries(sample: &Sample) -> Vec<Series> {
     let both = |certificate: &CertificateStatus| {
-        [("leaf", &certificate.not_after), ("ca", &certificate.ca_not_after)].map(|(kind, time)| {
-            (
-                vec![("certificate", certificate.name.clone()), ("type", kind.to_owned())],
-                time.0.as_second().into(),
-            )
-        })
+        [("leaf", &certificate.not_after), ("ca", &certificate.ca_not_after)]
+            .map(|(kind, time)| (vec![certificate.name.clone(), kind.to_owned()], time.0.as_second().into()))
     };
     sample.certificates.iter().flat_map(both).collect()
 }

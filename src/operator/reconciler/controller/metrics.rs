@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_planner::step::Step;
+use kvorum_telemetry::metrics::Description;
 use parking_lot::Mutex;
+use prometheus::core::Collector;
 use prometheus::{
     Encoder, HistogramOpts, HistogramVec, IntCounterVec, IntGaugeVec, Opts, Registry, TextEncoder,
 };
@@ -103,27 +105,38 @@ impl Metrics {
             )?,
             leases: Arc::default(),
             clusters: ClusterMetrics::default(),
-            backups: BackupMetrics::new(&registry)?,
+            backups: BackupMetrics::new()?,
             registry,
         };
         metrics.register()?;
         Ok(metrics)
     }
 
-    fn register(&self) -> Result<(), prometheus::Error> {
+    /// Returns the metrics that the registry holds.
+    fn collectors(&self) -> Result<Vec<Box<dyn Collector>>, prometheus::Error> {
         let build = gauges("kvorum_operator_build_info", "Operator version", &["version"])?;
         build.with_label_values(&[kvorum_core::types::KVORUM_VERSION]).set(1);
-        self.registry.register(Box::new(build))?;
-        self.registry.register(Box::new(self.requests.clone()))?;
-        self.registry.register(Box::new(self.request_seconds.clone()))?;
-        self.registry.register(Box::new(self.steps.clone()))?;
-        self.registry.register(Box::new(self.concurrency.clone()))?;
-        self.registry.register(Box::new(self.reconciles.clone()))?;
-        self.registry.register(Box::new(self.errors.clone()))?;
-        self.registry.register(Box::new(self.seconds.clone()))?;
-        self.registry.register(Box::new(self.active.clone()))?;
-        self.registry.register(Box::new(self.leader.clone()))?;
-        self.registry.register(Box::new(self.lease_age.clone()))?;
+        let mut collectors: Vec<Box<dyn Collector>> = vec![
+            Box::new(build),
+            Box::new(self.requests.clone()),
+            Box::new(self.request_seconds.clone()),
+            Box::new(self.steps.clone()),
+            Box::new(self.concurrency.clone()),
+            Box::new(self.reconciles.clone()),
+            Box::new(self.errors.clone()),
+            Box::new(self.seconds.clone()),
+            Box::new(self.active.clone()),
+            Box::new(self.leader.clone()),
+            Box::new(self.lease_age.clone()),
+        ];
+        collectors.extend(self.backups.collectors());
+        Ok(collectors)
+    }
+
+    fn register(&self) -> Result<(), prometheus::Error> {
+        for collector in self.collectors()? {
+            self.registry.register(collector)?;
+        }
         kvorum_telemetry::process::register(&self.registry)
     }
 
@@ -206,6 +219,16 @@ impl Metrics {
         self.clusters.encode(&mut text)?;
         Ok(text)
     }
+}
+
+/// Describes every metric that the operator can export, except those of its process.
+///
+/// # Errors
+/// Fails if a name or a label is invalid.
+pub fn describe_metrics() -> Result<Vec<Description>, prometheus::Error> {
+    let mut descriptions = Description::of(&Metrics::new()?.collectors()?);
+    descriptions.extend(ClusterMetrics::describe());
+    Ok(descriptions)
 }
 
 fn histograms(

@@ -16,6 +16,7 @@ use kube::api::{Patch, PatchParams};
 use kube::runtime::events::Recorder;
 use kube::{Resource, ResourceExt};
 use kvorum_core::clock::Clock;
+use kvorum_planner::reported::EventReason;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -167,7 +168,7 @@ impl Ownership {
     async fn take_over(&self, object: &impl Claimable, holder: &str) -> Result<(), Event> {
         let waiting = |advice: String| Event {
             warning: true,
-            reason: "ManagedByAnotherOperator".to_owned(),
+            reason: EventReason::ManagedByAnotherOperator.into(),
             note: format!(
                 "Operator {} waits because {holder} manages this resource. {advice}",
                 self.identity.lease
@@ -223,7 +224,7 @@ impl Ownership {
         let (namespace, name) = (object.namespace(), object.name_any());
         let failed = |error: &dyn std::error::Error| Event {
             warning: true,
-            reason: "ClaimFailed".to_owned(),
+            reason: EventReason::ClaimFailed.into(),
             note: format!("Not reconciled until the operator can update {MANAGED_BY}: {}", chain(error)),
         };
         self.leader_lease.require(format!("annotate {name}")).map_err(|error| failed(&error))?;

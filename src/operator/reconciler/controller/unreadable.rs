@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kube::runtime::controller::Action;
 use kube::{Resource, ResourceExt};
+use kvorum_planner::reported::EventReason;
 
 use super::{Context, GuardedCluster};
 use crate::platform::Event;
@@ -21,7 +22,7 @@ pub(super) async fn report(context: &Context, cluster: &GuardedCluster, error: &
     let note = format!(
         "Cannot parse this KvorumCluster: {error}. Fix the value or upgrade the operator to resume reconciling."
     );
-    let event = kube_event(&Event { warning: true, reason: "Unreadable".to_owned(), note });
+    let event = kube_event(&Event { warning: true, reason: EventReason::Unreadable.into(), note });
     if let Err(error) = context.recorder.publish(&event, &cluster.object_ref(&())).await {
         tracing::warn!(namespace, name, %error, "failed to record event");
     }

@@ -1,10 +1,10 @@
-//! The table of flags as docs/reference/server.md shows it.
+//! The table of flags as docs/reference/flags.md shows it.
 
 use std::fmt::Write;
 
 use super::{Effect, Flag, GATES, Kind, Releases, SECTIONS};
 
-/// The generated part of docs/reference/server.md, ending in a newline.
+/// The generated part of docs/reference/flags.md, ending in a newline.
 pub fn markdown() -> String {
     let mut text = String::new();
     for (group, flags) in SECTIONS {

@@ -1,4 +1,4 @@
-//! Divides a member's memory limit. docs/reference/memory-budgets.md has its table from here.
+//! Divides a member's memory limit. docs/reference/limits.md has its table from here.
 //!
 //! The data gets at least half of the limit, and the rest is for buffers. The budgets add up to more than that, because
 //! they are not all full at once. The overload protection measures the memory in case they are.

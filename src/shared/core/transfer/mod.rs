@@ -81,38 +81,50 @@ fn bounded_line(text: &str, bytes_max: usize) -> String {
     line
 }
 
-/// Why a transfer failed. `Display` gives a valid condition reason.
+/// Why a transfer failed. `Display` gives a valid condition reason. `make generate` copies the comments to the manual.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FailureReason {
+    /// A setting is invalid.
     InvalidArgument,
+    /// The retries ran out, or the store's certificate is not trusted.
     StoreUnavailable,
+    /// The store's credentials are missing, wrong or expired, or lack a permission.
     StoreAccessDenied,
     /// The bucket, container or directory does not exist.
     StoreNotFound,
     /// The volume or the bucket's quota is full.
     StoreFull,
-    /// The store rejected a request as invalid, so repeating it cannot help.
+    /// The store considers the request invalid or does not implement it, so repeating it cannot help. The message has its error code.
     StoreRejected,
+    /// The store has no such backup.
     BackupNotFound,
+    /// The backup's name is taken.
     BackupExists,
+    /// The stored data is damaged or incomplete.
     BackupCorrupt,
     /// A newer release wrote the data.
     UnsupportedVersion,
+    /// The store does not cover the revision or time.
     TargetOutsideWindow,
-    /// The archive cannot map the target time to a revision.
+    /// The time is in a gap of the archive, which therefore cannot map it to a revision.
     TargetInGap,
     /// Unrelated histories qualify, or an original and its possible copy, and none was selected.
     AmbiguousHistory,
     /// The data was read under the CORRUPT alarm.
     BackupSuspect,
+    /// The cluster is unavailable.
     ClusterUnavailable,
+    /// The cluster rejects the credentials.
     ClusterAccessDenied,
     /// The cluster holds other data or has no space, or another import took over.
     ImportRefused,
     /// The source of a migration cannot be read.
     SourceUnavailable,
+    /// The source of a migration rejects the credentials.
     SourceDenied,
+    /// The source is no longer the cluster that was copied.
     SourceChanged,
+    /// The copy was not promoted, and stays read-only.
     PromotionRefused,
     /// The state of the clusters does not allow this step of a switch. Nothing was changed.
     SwitchRefused,
@@ -124,6 +136,7 @@ pub enum FailureReason {
     ConfirmationRequired,
     /// A local file cannot be read or written.
     LocalIoError,
+    /// The command was stopped, or its Pod was deleted or evicted.
     Interrupted,
     /// The latest point in the store is older than a drill expects.
     BackupStale,
@@ -133,6 +146,7 @@ pub enum FailureReason {
     ReferenceUnavailable,
     /// The member into which a drill restores did not start, or ran out of memory or disk.
     DrillMemberFailed,
+    /// A reason from a later release.
     #[serde(other)]
     Unknown,
 }

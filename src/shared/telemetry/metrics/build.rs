@@ -1,5 +1,6 @@
 //! Registration: the one place that spells names, help lines and buckets.
 
+use std::cell::RefCell;
 use std::sync::atomic::AtomicU64;
 
 use prometheus::core::Collector;
@@ -25,17 +26,20 @@ const LEASE_TTL: Buckets = (1.0, 2.0, 24);
 const APPLY: Buckets = (0.0001, 2.0, 20);
 
 pub(super) struct Build<'a> {
-    registry: &'a Registry,
+    pub(super) registry: &'a Registry,
+    /// What has been registered so far.
+    pub(super) collectors: RefCell<Vec<Box<dyn Collector>>>,
 }
 
 impl<'a> Build<'a> {
     pub(super) fn new(registry: &'a Registry) -> Self {
-        Build { registry }
+        Build { registry, collectors: RefCell::default() }
     }
 
     fn add<C: Collector + Clone + 'static>(&self, made: prometheus::Result<C>) -> C {
         let family = made.expect("names and buckets of metrics are constants that fit");
         self.registry.register(Box::new(family.clone())).expect("no two metrics share a name");
+        self.collectors.borrow_mut().push(Box::new(family.clone()));
         family
     }
 
@@ -96,11 +100,17 @@ impl<'a> Build<'a> {
                 "kvorum_tenant_history_bytes",
                 "Size of the tenant's earlier values and tombstones.",
             ),
-            quota_bytes: gauges("kvorum_tenant_quota_bytes", "The tenant's quota."),
-            history_quota_bytes: gauges("kvorum_tenant_history_quota_bytes", "The tenant's history quota."),
+            quota_bytes: gauges("kvorum_tenant_quota_bytes", "The tenant's quota. Absent without one."),
+            history_quota_bytes: gauges(
+                "kvorum_tenant_history_quota_bytes",
+                "The tenant's history quota. Absent without one.",
+            ),
             keys: gauges("kvorum_tenant_keys", "Keys under the tenant's prefix."),
             leases: gauges("kvorum_tenant_leases", "Leases that the tenant's users hold."),
-            used_ratio: gauges("kvorum_tenant_used_ratio", "Use of the tenant's tightest limit; 1 is full."),
+            used_ratio: gauges(
+                "kvorum_tenant_used_ratio",
+                "Use of the tenant's tightest limit; 1 is full. Absent without a quota.",
+            ),
             refused: counters("kvorum_tenant_refused_total", "Writes refused at a limit of the tenant."),
             requests: counters("kvorum_tenant_requests_total", "Calls by the tenant's users."),
             wait_seconds: self.add(prometheus::CounterVec::new(wait, &["tenant"])),
@@ -211,8 +221,10 @@ impl<'a> Build<'a> {
         let name = "etcd_server_range_duration_seconds";
         let ranges = self.histograms(name, "Time to read a range.", &["success"], bounds(APPLY));
         Mvcc {
-            db_total_size_bytes: self
-                .gauge("etcd_mvcc_db_total_size_in_bytes", "Database size, including unreclaimed space."),
+            db_total_size_bytes: self.gauge(
+                "etcd_mvcc_db_total_size_in_bytes",
+                "Database size before compression, including unreclaimed space.",
+            ),
             db_total_size_in_use_bytes: self
                 .gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Size of the key space in use, in bytes."),
             put: self.counter("etcd_mvcc_put_total", "Puts applied."),
@@ -246,7 +258,9 @@ impl<'a> Build<'a> {
             revoked: self.counter("etcd_debugging_lease_revoked_total", "Leases revoked or expired."),
             renewed: self.counter("etcd_debugging_lease_renewed_total", "Lease renewals seen as leader."),
             expired: self.counter("etcd_debugging_server_lease_expired_total", "Leases expired as leader."),
-            ttl: self.seconds("etcd_debugging_lease_ttl_total", "TTLs of granted leases.", LEASE_TTL).0,
+            ttl: self
+                .seconds("etcd_debugging_lease_ttl_total", "TTLs of granted leases, in seconds.", LEASE_TTL)
+                .0,
         }
     }
 
@@ -258,17 +272,17 @@ impl<'a> Build<'a> {
         Tls {
             handshake_failures: self.counters(
                 "kvorum_tls_handshake_failures_total",
-                "Failed TLS handshakes.",
+                "Failed TLS handshakes. The log has a line 'rejected connection' with the cause.",
                 &["listener"],
             ),
             reload_failed: self.gauges(
                 "kvorum_tls_reload_failed",
-                "1 if the file is unusable and its previous contents are still in use.",
+                "1 if the file is unusable and its previous contents are still in use. Checked every 5 seconds.",
                 &["file"],
             ),
             certificate_expiry: self.gauges(
                 "kvorum_tls_certificate_expiry_timestamp_seconds",
-                "Unix time at which the certificate in use expires.",
+                "Unix time at which the certificate in use expires, or the first CA in the file.",
                 &["file"],
             ),
         }
@@ -341,7 +355,11 @@ impl<'a> Build<'a> {
     }
 
     pub(super) fn repair(&self) -> super::Repair {
-        let repairs = self.counters("kvorum_storage_repairs_total", "Repairs of damaged data.", &["kind"]);
+        let repairs = self.counters(
+            "kvorum_storage_repairs_total",
+            "Repairs of a damaged segment, checkpoint or wal file.",
+            &["kind"],
+        );
         // An alert on the increase needs a series that starts at zero.
         for kind in ["segment", "checkpoint", "wal"] {
             repairs.with_label_values(&[kind]);

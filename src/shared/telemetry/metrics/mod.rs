@@ -6,6 +6,7 @@
 //! reading of state (revision, sizes, roles) is set just before it is shown, see `health::Facts::refresh`.
 
 mod build;
+mod description;
 mod peer;
 mod rpc;
 mod tenants;
@@ -20,6 +21,7 @@ use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION, MemberId};
 use kvorum_core::verdict::{Cause, Verdict};
 use prometheus::{GaugeVec, Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
 
+pub use description::Description;
 pub use peer::{PeerMetrics, SnapshotMetrics};
 pub use rpc::{CallContext, code_name};
 pub use rpc::{RpcKind, RpcMetrics};
@@ -255,8 +257,18 @@ pub struct Own {
 impl Metrics {
     /// Registers everything. `extensive` adds the histogram of gRPC handling times.
     pub fn new(extensive: bool) -> Metrics {
+        Self::register(&Build::new(&Registry::new()), extensive)
+    }
+
+    /// Describes every metric that a member can export, except those of its process.
+    pub fn describe() -> Vec<Description> {
         let registry = Registry::new();
         let build = Build::new(&registry);
+        Self::register(&build, true);
+        Description::of(&build.collectors.borrow())
+    }
+
+    fn register(build: &Build<'_>, extensive: bool) -> Metrics {
         let families = Families {
             server: build.server(),
             network: build.network(),
@@ -270,8 +282,8 @@ impl Metrics {
             tenants: build.tenants(),
             health: build.health(),
             own: build.own(),
-            grpc: rpc::Families::new(&build, extensive),
-            registry: registry.clone(),
+            grpc: rpc::Families::new(build, extensive),
+            registry: build.registry.clone(),
         };
         build.process();
         build.logs();

@@ -110,6 +110,10 @@ impl Command {
         Command { details, ..self }
     }
 
+    fn help_text(&self) -> String {
+        format!("{}\n\n{}", self.about, self.details).trim_end().to_owned()
+    }
+
     fn own(self) -> Command {
         Command { is_own: true, ..self }
     }
@@ -201,12 +205,12 @@ impl Resolved {
     }
 
     fn parser(&self) -> clap::Command {
-        let Command { name, synopsis, about, details, subcommands, .. } = &self.command;
+        let Command { name, synopsis, subcommands, .. } = &self.command;
         let options = format!("Run \"{} options\" to list the options of all commands.", self.path[0]);
         let options = Some(options.into()).filter(|_| self.path[0] != etcdutl::PROGRAM);
         let parser = clap::Command::new(*name)
             .bin_name(self.path.join(" "))
-            .about(format!("{about}\n\n{details}").trim_end().to_owned())
+            .about(self.command.help_text())
             .override_usage(format!("{} [OPTIONS] {synopsis}", self.path.join(" ")))
             .after_help(clap::builder::Resettable::from(options))
             .args(self.flags())
@@ -280,6 +284,18 @@ fn help(session: Session) -> Result<(), Failure> {
         None => print(topic.help())?,
     }
     Ok(())
+}
+
+/// Returns all commands with their help and their own flags, for the manual. It cannot parse a command line.
+pub fn command_tree() -> clap::Command {
+    fn describe(command: &Command) -> clap::Command {
+        clap::Command::new(command.name)
+            .about(command.help_text())
+            .override_usage(command.synopsis)
+            .args(&command.flags)
+            .subcommands(command.subcommands.iter().map(describe))
+    }
+    describe(&commands::root("kvorumctl").flags(commands::global_flags()))
 }
 
 fn options(_: Session) -> Result<(), Failure> {

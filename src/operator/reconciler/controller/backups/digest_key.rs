@@ -5,6 +5,7 @@ use kube::ResourceExt;
 use kvorum_api::{BackupStore, HelperPodSettings, KvorumCluster};
 use kvorum_planner::backup::Cause;
 use kvorum_planner::backup::encryption::{accepts_digest_key, digest_secret_name};
+use kvorum_planner::reported::BackupReason;
 
 use super::BackupContext;
 use crate::auth_sync::generate;
@@ -40,7 +41,7 @@ impl BackupContext {
         }
         let secret =
             digest_secret(&cluster.name_any(), &cluster.namespace().unwrap_or_default(), &generate());
-        self.create(&secret, "SecretRejected").await
+        self.create(&secret, BackupReason::SecretRejected).await
     }
 
     async fn has_digest_key(&self, cluster: &KvorumCluster) -> Result<bool, PlatformError> {

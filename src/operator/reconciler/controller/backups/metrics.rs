@@ -11,7 +11,8 @@ use kvorum_core::transfer::ArchiveStatus;
 use kvorum_planner::backup::archive::ARCHIVING;
 use kvorum_planner::backup::unrelated::unacknowledged;
 use parking_lot::Mutex;
-use prometheus::{GaugeVec, IntCounterVec, IntGaugeVec, Opts, Registry};
+use prometheus::core::Collector;
+use prometheus::{GaugeVec, IntCounterVec, IntGaugeVec, Opts};
 
 use crate::controller::metrics::{counters, gauges};
 
@@ -49,9 +50,9 @@ struct Sample {
 }
 
 impl BackupMetrics {
-    pub(in crate::controller) fn new(registry: &Registry) -> prometheus::Result<Self> {
+    pub(in crate::controller) fn new() -> prometheus::Result<Self> {
         let labels = &["namespace", "name", "schedule"];
-        let metrics = Self {
+        Ok(Self {
             samples: Arc::default(),
             failures: counters(
                 "kvorum_backup_failures_total",
@@ -60,7 +61,7 @@ impl BackupMetrics {
             )?,
             last_success: gauges(
                 "kvorum_backup_last_success_timestamp_seconds",
-                "When a backup last succeeded; 0 if none has",
+                "When a backup last succeeded without being suspect; 0 if none has",
                 labels,
             )?,
             conditions: gauges(
@@ -68,7 +69,11 @@ impl BackupMetrics {
                 "Schedule conditions; 1 for the current status of each",
                 &["namespace", "name", "schedule", "condition", "status", "reason"],
             )?,
-            archive_lag: gauges("kvorum_archive_lag_seconds", "Age of the newest recoverable point", labels)?,
+            archive_lag: gauges(
+                "kvorum_archive_lag_seconds",
+                "Age of the newest recoverable point. If the archiver reports none, the time since archiving stopped",
+                labels,
+            )?,
             window_start: gauges(
                 "kvorum_archive_window_start_timestamp_seconds",
                 "Start of the recoverable window",
@@ -76,12 +81,12 @@ impl BackupMetrics {
             )?,
             unacknowledged_histories: gauges(
                 "kvorum_backup_unacknowledged_histories",
-                "Unrelated histories in the store that spec.acknowledgedHistories lacks",
+                "Unrelated histories in the store that spec.acknowledgedHistories lacks. Absent until the store is checked",
                 labels,
             )?,
             flush_interval: gauges(
                 "kvorum_archive_flush_interval_seconds",
-                "Configured time between the archiver's uploads",
+                "Configured time between the archiver's uploads, by which a healthy archive may lag",
                 labels,
             )?,
             drill_success: gauges(
@@ -91,7 +96,7 @@ impl BackupMetrics {
             )?,
             drill_deadline: gauges(
                 "kvorum_backup_drill_deadline_timestamp_seconds",
-                "When the next restore drill is overdue",
+                "When the next restore drill is overdue. Absent while drills are suspended",
                 labels,
             )?,
             drill_duration: GaugeVec::new(
@@ -101,13 +106,16 @@ impl BackupMetrics {
                 ),
                 labels,
             )?,
-        };
-        registry.register(Box::new(metrics.failures.clone()))?;
-        registry.register(Box::new(metrics.drill_duration.clone()))?;
-        for gauge in metrics.gauges() {
-            registry.register(Box::new(gauge.clone()))?;
+        })
+    }
+
+    pub(in crate::controller) fn collectors(&self) -> Vec<Box<dyn Collector>> {
+        let mut collectors: Vec<Box<dyn Collector>> =
+            vec![Box::new(self.failures.clone()), Box::new(self.drill_duration.clone())];
+        for gauge in self.gauges() {
+            collectors.push(Box::new(gauge.clone()));
         }
-        Ok(metrics)
+        collectors
     }
 
     fn gauges(&self) -> [&IntGaugeVec; 8] {

@@ -24,6 +24,7 @@ use kube::runtime::reflector::{self, ObjectRef, Store};
 use kube::runtime::{Controller, WatchStreamExt, watcher};
 use kube::{Resource, ResourceExt};
 use kvorum_api::{KvorumBackup, KvorumBackupSchedule};
+use kvorum_planner::reported::EventReason;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -191,7 +192,7 @@ async fn reconcile<K: Reconcile>(
             context
                 .record(
                     object.object_ref(&()),
-                    &[Event { warning: true, reason: "Unreadable".to_owned(), note }],
+                    &[Event { warning: true, reason: EventReason::Unreadable.into(), note }],
                 )
                 .await;
             Ok(UNREADABLE_INTERVAL)

@@ -9,6 +9,7 @@ use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Resource, ResourceExt};
 use kvorum_api::KvorumCluster;
 use kvorum_planner::backup::Cause;
+use kvorum_planner::reported::BackupReason;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -105,12 +106,16 @@ impl BackupContext {
     pub(super) async fn create_pod(&self, pod: &Pod) -> Result<Option<Cause>> {
         match missing_dependency(&self.operator.server, pod, "spec.store").await? {
             Some(missing) => Ok(Some(missing.into())),
-            None => self.create(pod, "PodRejected").await,
+            None => self.create(pod, BackupReason::PodRejected).await,
         }
     }
 
     /// Creates the object. If validation, admission or a quota rejects it, returns a cause with `reason`.
-    pub(super) async fn create<K: Namespaced>(&self, object: &K, reason: &str) -> Result<Option<Cause>> {
+    pub(super) async fn create<K: Namespaced>(
+        &self,
+        object: &K,
+        reason: BackupReason,
+    ) -> Result<Option<Cause>> {
         let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
         self.operator.leader_lease.require(format!("create {name}"))?;
         match self.api::<K>(&namespace).create(&post_params(), object).await {

@@ -14,6 +14,7 @@ use kvorum_planner::backup::pod::{SECRETS_HASH, pod_state};
 use kvorum_planner::backup::reader::{ObservedReaders, is_reader_pod};
 use kvorum_planner::backup::schedule::{self, ObservedSchedule, SCHEDULE_LABEL};
 use kvorum_planner::helper::JobState;
+use kvorum_planner::reported::BackupReason;
 
 use super::objects::{cached_children, spec_hash};
 use super::{BackupContext, RETRY_INTERVAL, Reconcile};
@@ -76,7 +77,7 @@ async fn apply(
     let mut observed = inputs.observed(&schedule);
     let plan = schedule::plan(&observed);
     if let Some(backup) = &plan.create_backup {
-        observed.rejection = context.create(backup, "BackupRejected").await?;
+        observed.rejection = context.create(backup, BackupReason::BackupRejected).await?;
     }
     if plan.create_archiver
         && let Some(mut pod) = inputs.desired_pod.clone()
