@@ -144,7 +144,9 @@ fn the_flags_match_the_parser() {
 
 #[test]
 fn the_limits_match_the_code() {
-    compare_tables("docs/reference/limits.md", &[("budgets", kvorum_core::space::memory::markdown())]);
+    let budgets = ("budgets", kvorum_core::space::memory::markdown());
+    let refusals = ("refusals", kvorum_daemon::rpc::refusals::markdown());
+    compare_tables("docs/reference/limits.md", &[budgets, refusals]);
 }
 
 #[test]

@@ -155,6 +155,7 @@ impl Error {
     /// read, or a write whose conditions prevent a second effect.
     pub fn may_retry_read(&self) -> bool {
         self.may_retry_write()
+            || self.code() == Some(Code::Unavailable)
             || matches!(self.kind(), ErrorKind::Timeout | ErrorKind::Unavailable | ErrorKind::NoLeader)
     }
 
@@ -166,7 +167,10 @@ impl Error {
             | ErrorKind::TooManyRequests
             | ErrorKind::FeatureLevelTooLow => true,
             ErrorKind::Timeout => self.is_unsent(),
-            _ => matches!(self.reason(), Some(ReasonCode::Repairing | ReasonCode::AuthPending)),
+            _ => matches!(
+                self.reason(),
+                Some(ReasonCode::Repairing | ReasonCode::AuthPending | ReasonCode::Overloaded)
+            ),
         }
     }
 
@@ -220,6 +224,8 @@ mod tests {
             (late(true), true, false),
             (status(Code::Unknown, "etcdserver: too many requests"), true, true),
             (status(Code::Unavailable, "etcdserver: request timed out"), true, false),
+            (status(Code::Unavailable, "kvorum: this member's memory limit allows no"), true, false),
+            (status(Code::ResourceExhausted, "kvorum: this member's memory limit allows no"), false, false),
             (status(Code::Unknown, "mvcc: required revision has been compacted"), false, false),
             (Error::TooLarge { size: 2, limit: 1 }, false, false),
         ] {

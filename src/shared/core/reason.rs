@@ -77,6 +77,8 @@ pub enum ReasonCode {
     Stalled,
     /// The member is about to be removed, and the request has the metadata `kvorum-will-retry`. The request had no effect.
     Drained,
+    /// The member has no room for the request now, but another member may have. The request had no effect.
+    Overloaded,
     /// The request needs a damaged value that the member is repairing, and had no effect. Retry, or use another member.
     Repairing,
     /// The member requires authentication, which is not enabled yet. The request had no effect, so retry it.

@@ -53,5 +53,6 @@ fn filter(input: &[u8], read_bytes: usize) -> Option<Vec<u8>> {
             output.extend_from_slice(&bytes);
         }
     }
+    assert!(filter.take_small_frames() <= input.len() / 9, "more frames were counted than sent");
     Some(output)
 }

@@ -71,11 +71,14 @@ fn slow_saves_are_limited_and_isolated_from_writes() {
             streams.push(open().await.unwrap());
         }
         let file = ctx.dir().join("slow.db").display().to_string();
-        assert_fails(
-            try_etcdctl(&member, &format!("snapshot save {file}")).await,
-            "already sending 4 snapshots",
+        let Err(error) = open().await else { panic!("a fifth snapshot was admitted") };
+        assert!(
+            error.may_retry_read() && error.to_string().contains("already sending 4 snapshots"),
+            "{error}"
         );
         streams.pop();
+        // etcdctl retries until the slot is free.
+        etcdctl(&member, &format!("snapshot save {file}")).await;
         let slot =
             until("a free slot", WAIT_TIMEOUT, async || open().await.map_err(|error| error.to_string()));
         streams.push(slot.await);

@@ -9,11 +9,12 @@ use std::task::Poll;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, Stream, StreamExt};
 use http::HeaderMap;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming};
 
 use super::access::{Access, Caller, Guarded, Subscription};
 use super::admission::{Admission, Admitted, Incoming, OnStandby};
 use super::observe::{Describe, Trace};
+use super::refusals::RefusalCause;
 use super::scheduler::poll_slice;
 
 /// An authorized request.
@@ -104,7 +105,7 @@ impl Dispatcher {
         let response: Result<Response<A>, Status> = self.run(kind, call, handler).await.map(Into::into);
         trace.conclude(&response);
         if kind != Kind::Action {
-            self.admission.standby.confirm(session, Code::Unavailable)?;
+            self.admission.standby.confirm(session, RefusalCause::ImportRestarted)?;
         }
         response
     }
@@ -171,7 +172,10 @@ impl Dispatcher {
     ) -> ResponseStream<A> {
         let (standby, ended) = (self.admission.standby.clone(), subscription.clone().ended());
         let confirmed = responses.map(move |response| {
-            standby.confirm(session, Code::Aborted).and_then(|()| subscription.confirm()).and(response)
+            standby
+                .confirm(session, RefusalCause::ImportRestartedInStream)
+                .and_then(|()| subscription.confirm())
+                .and(response)
         });
         interruptible(confirmed, async move {
             tokio::select! {

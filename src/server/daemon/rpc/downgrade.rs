@@ -3,24 +3,24 @@
 use kvorum_core::types::CLUSTER_VERSION;
 use kvorum_proto::etcdserverpb::DowngradeRequest;
 use kvorum_proto::etcdserverpb::downgrade_request::DowngradeAction;
-use tonic::{Code, Status};
+use tonic::Status;
 
-use super::status::etcdserver;
+use super::refusals::RefusalCause;
 
 /// Returns the cluster version for a cancellation. Every other action fails, with etcd's error if etcd has one.
 pub(super) fn evaluate(request: &DowngradeRequest) -> Result<String, Status> {
     let (major, minor) = parse_version(CLUSTER_VERSION).expect("the cluster version is valid");
-    let action =
-        DowngradeAction::try_from(request.action).map_err(|_| etcdserver(Code::Unknown, "unknown method"))?;
+    let action = DowngradeAction::try_from(request.action)
+        .map_err(|_| Status::unknown("etcdserver: unknown method"))?;
     if action == DowngradeAction::Cancel {
         return Ok(format!("{major}.{minor}"));
     }
     Err(match parse_version(&request.version) {
-        None => etcdserver(Code::InvalidArgument, "wrong downgrade target version format"),
+        None => Status::invalid_argument("etcdserver: wrong downgrade target version format"),
         Some(target) if target != (major, minor - 1) => {
-            etcdserver(Code::InvalidArgument, "invalid downgrade target version")
+            Status::invalid_argument("etcdserver: invalid downgrade target version")
         }
-        Some(_) => Status::failed_precondition(format!(
+        Some(_) => RefusalCause::NoDowngrade.status(format!(
             "cannot downgrade to {}: Kvorum implements only etcd {major}.{minor}; restore a snapshot into etcd \
              {major}.{minor} and downgrade that cluster",
             request.version

@@ -19,6 +19,7 @@ use tonic::Status;
 
 use super::cluster::Cluster;
 use super::dispatch::Call;
+use super::refusals::RefusalCause;
 use super::status;
 
 const DURATION_MS_MAX: u32 = 60_000;
@@ -63,7 +64,7 @@ impl Drain {
         let headers = &self.cluster.headers;
         let requested = MemberId(request.member_id);
         if requested != headers.me {
-            return Err(Status::failed_precondition(format!(
+            return Err(RefusalCause::DrainOfAnotherMember.status(format!(
                 "member_id is {requested}, but this is member {}; send the request to the member's own client URL",
                 headers.me
             )));

@@ -26,7 +26,7 @@ use super::meter::{Meter, MeteredBody, MeteredCall};
 use super::observe::{Observers, Origin};
 use super::scheduler::{Lane, Lanes, Turns};
 use super::shares::{Owner, Share};
-use super::{encoding, protocol, status};
+use super::{encoding, protocol, refusals, status};
 
 type ServerFuture = BoxFuture<Response<tonic::body::Body>, Infallible>;
 
@@ -68,6 +68,7 @@ impl Routes {
             format!("/{service}/{method}"),
             Arc::new(Method {
                 kind,
+                may_write: kind == RpcKind::Unary && method != "Range",
                 meter,
                 admission,
                 lane,
@@ -88,6 +89,8 @@ impl Routes {
 
 pub(crate) struct Method {
     kind: RpcKind,
+    /// etcd's Go client repeats a range or a stream after any `Unavailable`, but not a write.
+    may_write: bool,
     meter: Arc<Meter>,
     admission: Option<Admission>,
     lane: Arc<Lane>,
@@ -124,7 +127,8 @@ impl Method {
             Ok(timeout) => timeout.and_then(|timeout| call.started.checked_add(timeout)).map(Instant::from),
             Err(status) => return Ok(self.respond(call, charge, None, None, status.into_http())),
         };
-        let Ok(response) = {
+        let is_go_write = self.may_write && refusals::is_go_client(request.headers());
+        let Ok(mut response) = {
             let mut response = pin!(async {
                 let admitted = match &self.admission {
                     Some(admission) => {
@@ -151,6 +155,9 @@ impl Method {
         {
             self.metrics.tenants.count_wait(tenant, waited);
         }
+        if is_go_write {
+            refusals::invite_go_retry(&mut response, call.started.into(), deadline);
+        }
         // Any other response is small, and needs no further turn.
         let turns = (self.kind != RpcKind::Unary || encoding::has_own_body(&response)).then_some(turns);
         Ok(self.respond(call, charge, turns, deadline, encoding::prepare_body(response)))
@@ -164,8 +171,7 @@ impl Method {
         deadline: Option<Instant>,
         mut response: Response<tonic::body::Body>,
     ) -> Response<Body> {
-        if let Some(code) = translate_status(response.headers_mut()) {
-            call.finish(code);
+        if finish_with_status(&mut call, response.headers_mut()) {
             return response.map(|_| Body::empty());
         }
         let expiry = if self.kind == RpcKind::Unary {
@@ -178,6 +184,18 @@ impl Method {
             Body::new(ResponseBody { body, call, expiry, pacer: Pacer::default(), turns, _charge: charge })
         })
     }
+}
+
+/// Finishes the call and returns true, if the headers or trailers contain a status.
+fn finish_with_status(call: &mut MeteredCall, headers: &mut HeaderMap) -> bool {
+    let Some(code) = translate_status(headers) else { return false };
+    if code == Code::Unavailable
+        && let Some(reconnect) = call.trace.origin().reconnect()
+    {
+        reconnect.ask_if_overloaded(headers);
+    }
+    call.finish(code);
+    true
 }
 
 /// Rewrites an error of tonic's to grpc-go's. Returns the code, if the headers or trailers contain a status.
@@ -230,8 +248,7 @@ impl http_body::Body for ResponseBody {
         if let Some(data) = frame.data_ref() {
             self.call.count_sent(data);
             pressure::count(data.len());
-        } else if let Some(code) = frame.trailers_mut().and_then(translate_status) {
-            self.call.finish(code);
+        } else if frame.trailers_mut().is_some_and(|trailers| finish_with_status(&mut self.call, trailers)) {
             (self.body, self.expiry) = (tonic::body::Body::empty(), None);
         }
         Poll::Ready(Some(Ok(frame)))

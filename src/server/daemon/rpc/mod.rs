@@ -2,7 +2,7 @@
 //!
 //! A call passes through `middleware` (deadline, metrics, `scheduler`), tonic's generated server (`methods`) and `dispatch`
 //! (`admission`, access check) to its handler. Handlers validate with `parse`, build responses with `answer`, and map
-//! errors to etcd's with `status`. `observe` follows the call for the logs and `top`.
+//! errors to etcd's with `status`. `refusals` has the errors that etcd lacks. `observe` follows the call for the logs and `top`.
 
 mod access;
 mod admission;
@@ -33,6 +33,7 @@ mod protocol;
 mod quota;
 mod range_stream;
 mod reads;
+pub mod refusals;
 mod scheduler;
 mod shares;
 mod snapshot;
@@ -87,7 +88,8 @@ use self::lease::Lease;
 use self::maintenance::Maintenance;
 use self::memory::RequestMemory;
 pub(crate) use self::memory::{
-    CALL_BYTES, connections_max, footprint, pressure, stream_window_bytes, unmetered_bytes_max,
+    CALL_BYTES, connections_max, footprint, pressure, socket_buffer_bytes, stream_window_bytes,
+    unmetered_bytes_max,
 };
 pub(crate) use self::middleware::MethodTable;
 use self::middleware::Routes;
@@ -100,7 +102,6 @@ use self::scheduler::Lanes;
 pub(crate) use self::shares::{Line, Turns};
 use self::snapshot::Snapshots;
 use self::standby::Standby;
-pub(crate) use self::status::retry_elsewhere;
 pub(crate) use self::tenant_quota::Compaction;
 use self::tenant_quota::TenantQuotas;
 use self::tenants::Tenants;

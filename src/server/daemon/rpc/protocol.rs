@@ -85,15 +85,15 @@ pub(super) fn translate_error(error: &Status) -> Option<Status> {
     Some(match (error.code(), text.split([':', '`']).next()?) {
         (Code::OutOfRange, "Error, decoded message length too large") => {
             let (size, max) = (sizes.next()?, sizes.next()?);
-            Status::resource_exhausted(format!("grpc: received message larger than max ({size} vs. {max})"))
+            status::exceeds_message_limit(&format!("received message larger than max ({size} vs. {max})"))
         }
         (Code::OutOfRange, "Error, encoded message length too large") => {
             status::too_large(sizes.next()?, sizes.next()?)
         }
         (Code::ResourceExhausted, "Error decompressing") => {
             let max = sizes.next()?;
-            Status::resource_exhausted(format!(
-                "grpc: received message after decompression larger than max {max}"
+            status::exceeds_message_limit(&format!(
+                "received message after decompression larger than max {max}"
             ))
         }
         (Code::Internal, "Error decompressing") => {

@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::header::Headers;
+use super::refusals::RefusalCause;
 use super::status;
 
 /// Each save occupies a thread and keeps compacted history in memory.
@@ -47,7 +48,7 @@ impl Snapshots {
     /// Starts a save. Needs no leader, so it also works after quorum loss.
     pub(super) async fn save(&self) -> Result<BoxStream<'static, Result<SnapshotResponse, Status>>, Status> {
         let slot = Arc::clone(&self.slots).try_acquire_owned().map_err(|_| {
-            Status::resource_exhausted(format!(
+            RefusalCause::TooManySnapshots.status(format!(
                 "this member is already sending {CONCURRENT_SAVES_MAX} snapshots; retry later or use another member"
             ))
         })?;
@@ -87,7 +88,7 @@ fn send(state: &Checkpoint, mut writer: ChunkWriter) -> io::Result<()> {
 fn to_status(error: &io::Error) -> Status {
     match error.kind() {
         ErrorKind::ConnectionAborted => status::stopped(),
-        ErrorKind::TimedOut => Status::deadline_exceeded(error.to_string()),
+        ErrorKind::TimedOut => RefusalCause::SnapshotNotRead.status(error.to_string()),
         _ => Status::internal(format!("cannot create the snapshot: {error}")),
     }
 }

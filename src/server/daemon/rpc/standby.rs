@@ -10,7 +10,7 @@ use kvorum_state::apply::{Command, Outcome, Rejection};
 use kvorum_state::auth::AuthImage;
 use kvorum_state::lease::Lease;
 use kvorum_state::standby::{ClientAccess, Import, Phase, Refusal, Request, Seal, Step};
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::access::{Caller, Guarded};
 use super::consensus::{Consensus, wrong_outcome};
@@ -18,6 +18,7 @@ use super::dispatch::Call;
 use super::forward::Forwarder;
 use super::header::Headers;
 use super::reads::Reads;
+use super::refusals::RefusalCause;
 use super::{answer, parse, status};
 
 const SCAN_KEYS: i64 = 10_000;
@@ -296,9 +297,9 @@ fn to_status(error: Error, is_load: bool) -> Status {
         Error::Rejected(Rejection::Standby(refusal))
             if is_load && refusal.reason == ReasonCode::StandbyOutOfOrder =>
         {
-            status::with_reason(Code::Unavailable, refusal.reason, &refusal.to_string())
+            RefusalCause::LoadOutOfOrder.etcdserver(refusal)
         }
-        Error::TooManyRequests => status::etcdserver(Code::Unavailable, &error.to_string()),
+        Error::TooManyRequests => RefusalCause::ImportBacklog.etcdserver(error),
         Error::Rejected(Rejection::NoSpace) => no_space(
             "a member has raised the NOSPACE alarm; expand its volume or memory limit, then disarm the alarm or \
              restart the import",

@@ -1,18 +1,27 @@
-//! Every error that a client can meet, with the code and the very text that etcd gives it: clients tell
-//! errors apart by the text.
+//! The errors that clients get.
+//!
+//! etcd's own errors have exactly its code and text, because clients distinguish them by the text. Every other error has
+//! a cause in `refusals`, which decides its code.
 
 use kvorum_core::membership::Refusal;
-use kvorum_core::reason::{REASON_HEADER, ReasonCode};
+use kvorum_core::reason::ReasonCode;
 use kvorum_raft as raft;
 use kvorum_state::apply::Rejection;
 use kvorum_state::{mvcc, standby, tenant};
 use tonic::{Code, Status};
 
 use super::parse::Invalid;
+use super::refusals::{RefusalCause, after_effect, with_reason};
 
-/// All texts of the server carry this in front.
-pub(super) fn etcdserver(code: Code, text: &str) -> Status {
-    Status::new(code, format!("etcdserver: {text}"))
+/// Returns an error that etcd also returns, for the same cause.
+#[expect(clippy::disallowed_methods, reason = "etcd decides the code")]
+fn as_in_etcd(code: Code, text: impl Into<String>) -> Status {
+    Status::new(code, text)
+}
+
+/// Like [`as_in_etcd`], with the prefix of the server's texts.
+fn etcdserver(code: Code, text: &str) -> Status {
+    as_in_etcd(code, format!("etcdserver: {text}"))
 }
 
 pub(super) fn no_leader() -> Status {
@@ -24,11 +33,11 @@ pub(super) fn stopped() -> Status {
 }
 
 pub(super) fn drained() -> Status {
-    with_reason(Code::Unavailable, ReasonCode::Drained, "member is about to be removed; use another member")
+    RefusalCause::Drained.etcdserver("member is about to be removed; use another member")
 }
 
 pub(super) fn deadline_exceeded() -> Status {
-    Status::deadline_exceeded("context deadline exceeded")
+    as_in_etcd(Code::DeadlineExceeded, "context deadline exceeded")
 }
 
 pub(super) fn not_for_learners() -> Status {
@@ -39,117 +48,122 @@ pub(super) fn invalid_client_api_version() -> Status {
     etcdserver(Code::InvalidArgument, "invalid client api version")
 }
 
-/// Ours: etcd reads a hundred times as many messages in one another.
+/// etcd decodes a hundred times as many levels.
 pub(super) fn nested_too_deeply() -> Status {
-    etcdserver(
-        Code::InvalidArgument,
-        "transactions are nested too deeply: the limit is 49 levels below the first",
-    )
+    RefusalCause::NestedTooDeeply
+        .etcdserver("transactions are nested too deeply: the limit is 49 levels below the first")
 }
 
-/// An answer of so many bytes; in the words of grpc-go, which no text of the server stands in front of.
+/// Returns grpc-go's error for a response that exceeds the size limit.
 pub(super) fn too_large(bytes: usize, max: usize) -> Status {
-    Status::resource_exhausted(format!("grpc: trying to send message larger than max ({bytes} vs. {max})"))
+    exceeds_message_limit(&format!("trying to send message larger than max ({bytes} vs. {max})"))
 }
 
-/// A budget is full. etcd's clients know this text with this code.
+pub(super) fn exceeds_message_limit(text: &str) -> Status {
+    as_in_etcd(Code::ResourceExhausted, format!("grpc: {text}"))
+}
+
 pub(super) fn too_many_requests() -> Status {
-    etcdserver(Code::ResourceExhausted, "too many requests")
+    RefusalCause::TooManyCalls.etcdserver("too many requests")
 }
 
-/// etcd's Go client retries a write only for this text, which says that the call had no effect.
-pub(crate) fn retry_elsewhere() -> Status {
-    Status::unavailable("there is no connection available")
+pub(super) fn slow_upload() -> Status {
+    RefusalCause::SlowUpload.etcdserver("request timed out")
 }
 
 /// A request that this member's memory limit does not allow.
-fn memory_limit(what: &str, advice: &str) -> Status {
-    Status::resource_exhausted(format!("{MEMORY_LIMIT} {what}; {advice}, or raise the limit"))
-}
-
-const MEMORY_LIMIT: &str = "kvorum: this member's memory limit allows";
-
-pub(super) fn is_memory_limit(status: &Status) -> bool {
-    status.message().starts_with(MEMORY_LIMIT)
+fn memory_limit(cause: RefusalCause, what: &str, advice: &str) -> Status {
+    cause.status(format!("kvorum: this member's memory limit allows {what}; {advice}, or raise the limit"))
 }
 
 pub(super) fn too_many_streams() -> Status {
-    memory_limit("no more streams, locks or elections", "close some, use another member")
+    memory_limit(
+        RefusalCause::TooManyStreams,
+        "no more streams, locks or elections",
+        "close some, use another member",
+    )
+}
+
+pub(super) fn too_many_watchers() -> Status {
+    memory_limit(RefusalCause::TooManyWatchers, "no more watchers", "cancel some, use another member")
+}
+
+pub(super) fn no_room_for_stream_message() -> Status {
+    memory_limit(
+        RefusalCause::NoRoomForStreamMessage,
+        "no message of this size on a stream now",
+        "use another member",
+    )
 }
 
 pub(super) fn stream_message_too_large() -> Status {
-    memory_limit("no message of this size on a stream now", "use shorter keys")
+    memory_limit(
+        RefusalCause::StreamMessageTooLarge,
+        "no message of this size on a stream",
+        "use shorter keys",
+    )
 }
 
 pub(super) fn too_many_elements(count: usize, allowed: usize) -> Status {
     memory_limit(
+        RefusalCause::TooManyElements,
         &format!("{allowed} operations or list items in a request, but this one has {count}"),
         "split it",
     )
 }
 
-/// The code is neither one of a refusal nor one that clients retry.
 pub(super) fn applied_without_response(revision: kvorum_core::types::Revision) -> Status {
-    Status::internal(format!(
+    RefusalCause::AppliedWithoutResponse.status(format!(
         "kvorum: the write was applied at revision {revision}, but concurrent writes made its response too large for \
          this member's memory limit; read the keys with a Range request"
     ))
 }
 
 pub(super) fn applied_with_damaged_response(revision: kvorum_core::types::Revision) -> Status {
-    Status::data_loss(format!(
+    RefusalCause::AppliedButDamaged.status(format!(
         "kvorum: the write was applied at revision {revision}, but a value for its response is damaged on this \
          member; do not repeat the write"
     ))
 }
 
 pub(super) fn memory_pressure() -> Status {
-    memory_limit("no response of this size now", "retry later")
+    memory_limit(RefusalCause::NoRoomForResponse, "no response of this size now", "retry later")
 }
 
 pub(super) fn not_yet_listed() -> Status {
-    Status::unavailable("etcdserver: member has joined but has not applied its membership entry yet")
+    RefusalCause::NotYetListed.etcdserver("member has joined but has not applied its membership entry yet")
 }
 
 pub(super) fn catching_up() -> Status {
-    with_reason(
-        Code::Unavailable,
-        ReasonCode::CatchingUp,
+    RefusalCause::CatchingUp.etcdserver(
         "member has not caught up with the cluster since it started; retry, or use another member",
     )
 }
 
-/// Clients retry after `Unavailable`, so they get through once auth is enabled.
 pub(super) fn auth_pending() -> Status {
-    with_reason(
-        Code::Unavailable,
-        ReasonCode::AuthPending,
-        "cluster requires authentication and serves no clients until it is enabled; retry",
-    )
+    RefusalCause::AuthPending
+        .etcdserver("cluster requires authentication and serves no clients until it is enabled; retry")
 }
 
 pub(super) fn auth_required() -> Status {
-    with_reason(
-        Code::FailedPrecondition,
-        ReasonCode::AuthRequired,
+    RefusalCause::AuthRequired.etcdserver(
         "cluster requires authentication, so it cannot be disabled; remove spec.auth or, without the \
          operator, the line #kvorum:require-auth from --kvorum-service-credentials-file",
     )
 }
 
-/// etcd's client reopens the stream after `Unavailable`, and resumes its watches with its credentials.
+/// etcd's client reopens the stream, and resumes its watches with its credentials.
 pub(super) fn stream_predates_auth() -> Status {
-    etcdserver(Code::Unavailable, "stream was opened before authentication was enforced; open a new one")
+    RefusalCause::StreamPredatesAuth
+        .etcdserver("stream was opened before authentication was enforced; open a new one")
 }
 
 pub(super) fn abandoned() -> Status {
-    with_reason(Code::Unavailable, ReasonCode::Standby, &standby::Refusal::abandoned().to_string())
+    RefusalCause::Abandoned.etcdserver(standby::Refusal::abandoned())
 }
 
 pub(super) fn sealed() -> Status {
-    with_reason(
-        Code::PermissionDenied,
-        ReasonCode::StandbySealed,
+    RefusalCause::StandbySealed.etcdserver(
         "permission denied: this cluster holds a copy of a protected source, and admits only the credentials of \
          its migration",
     )
@@ -157,7 +171,7 @@ pub(super) fn sealed() -> Status {
 
 /// The member is on its way into a cluster, or holds; `why` is one line.
 pub(super) fn not_running(why: &str) -> Status {
-    Status::unavailable(format!("etcdserver: member is not running: {why}"))
+    RefusalCause::NotRunning.etcdserver(format!("member is not running: {why}"))
 }
 
 /// Returns the error for an unknown method.
@@ -178,7 +192,7 @@ pub(super) fn of_store(error: mvcc::Error) -> Status {
     match error {
         mvcc::Error::Compacted => compacted(),
         mvcc::Error::FutureRevision => future_revision(),
-        mvcc::Error::Storage => with_reason(Code::Unavailable, ReasonCode::Repairing, &error.to_string()),
+        mvcc::Error::Storage => RefusalCause::Repairing.etcdserver(error),
     }
 }
 
@@ -192,7 +206,8 @@ fn future_revision() -> Status {
 
 pub(super) fn of_rejection(rejection: Rejection) -> Status {
     match rejection {
-        Rejection::Storage => of_store(mvcc::Error::Storage),
+        // The entry is committed, so the other members apply it.
+        Rejection::Storage => after_effect(of_store(mvcc::Error::Storage)),
         Rejection::Compacted => compacted(),
         Rejection::FutureRevision => future_revision(),
         Rejection::KeyNotFound => etcdserver(Code::InvalidArgument, "key not found"),
@@ -219,43 +234,36 @@ pub(super) fn of_refusal(refusal: Refusal) -> Status {
         Refusal::NotLearner => (Code::FailedPrecondition, ReasonCode::NotLearner),
         Refusal::LearnerNotReady => (Code::FailedPrecondition, ReasonCode::LearnerNotReady),
         Refusal::TooManyLearners => (Code::FailedPrecondition, ReasonCode::TooManyLearners),
-        Refusal::Moved { .. } => (Code::FailedPrecondition, ReasonCode::MembershipChanged),
-        Refusal::Managed => (Code::FailedPrecondition, ReasonCode::MembershipManaged),
+        Refusal::Moved { .. } => return RefusalCause::MembershipChanged.etcdserver(&refusal),
+        Refusal::Managed => return RefusalCause::MembershipManaged.etcdserver(&refusal),
         // etcd's own slip: its table names the client's error value here, which has no code.
         Refusal::NotEnoughStarted => (Code::Unknown, ReasonCode::NotEnoughStarted),
         Refusal::Unhealthy => (Code::Unavailable, ReasonCode::UnhealthyCluster),
     };
-    with_reason(code, reason, &refusal.to_string())
+    with_reason(etcdserver(code, &refusal.to_string()), reason)
 }
 
 pub(super) fn of_tenant(refusal: tenant::Refusal) -> Status {
-    let (code, reason) = match refusal {
-        tenant::Refusal::Invalid(_) => (Code::InvalidArgument, ReasonCode::TenantInvalid),
-        tenant::Refusal::NotFound(_) => (Code::NotFound, ReasonCode::TenantNotFound),
+    let cause = match refusal {
+        tenant::Refusal::Invalid(_) => RefusalCause::TenantInvalid,
+        tenant::Refusal::NotFound(_) => RefusalCause::TenantNotFound,
     };
-    with_reason(code, reason, &refusal.to_string())
+    cause.etcdserver(refusal)
 }
 
 pub(super) fn of_standby(refusal: &standby::Refusal) -> Status {
-    let code = match refusal.reason {
-        ReasonCode::StandbyInvalid => Code::InvalidArgument,
-        ReasonCode::StandbyNoSpace => Code::ResourceExhausted,
-        _ => Code::FailedPrecondition,
+    let cause = match refusal.reason {
+        ReasonCode::Standby => RefusalCause::StandbyRefusesWrite,
+        ReasonCode::StandbyInvalid => RefusalCause::ImportInvalid,
+        ReasonCode::StandbyNoSpace => RefusalCause::ImportNoSpace,
+        _ => RefusalCause::ImportRefused,
     };
-    with_reason(code, refusal.reason, &refusal.to_string())
+    with_reason(cause.etcdserver(refusal), refusal.reason)
 }
 
-/// Streams use Aborted, because etcd's client would resume a watch in the new history after Unavailable.
-pub(super) fn import_restarted(code: Code) -> Status {
-    with_reason(code, ReasonCode::Standby, "a new import has replaced the standby's data; read it again")
-}
-
-pub(super) fn with_reason(code: Code, reason: ReasonCode, text: &str) -> Status {
-    let mut status = etcdserver(code, text);
-    if let Ok(name) = reason.to_string().parse() {
-        status.metadata_mut().insert(REASON_HEADER, name);
-    }
-    status
+/// `cause` says whether the call is a stream.
+pub(super) fn import_restarted(cause: RefusalCause) -> Status {
+    cause.etcdserver("a new import has replaced the standby's data; read it again")
 }
 
 pub(super) fn of_raft(error: raft::Error) -> Status {
@@ -267,8 +275,7 @@ pub(super) fn of_raft(error: raft::Error) -> Status {
         raft::Error::NotLeader => etcdserver(Code::FailedPrecondition, "not leader"),
         raft::Error::BadTransferee => etcdserver(Code::FailedPrecondition, "bad leader transferee"),
         raft::Error::TooLarge => etcdserver(Code::InvalidArgument, "request is too large"),
-        // The same slip as with NotEnoughStarted.
-        raft::Error::TooManyRequests => etcdserver(Code::Unknown, "too many requests"),
+        raft::Error::TooManyRequests => RefusalCause::Backlog.etcdserver(error),
         raft::Error::Timeout => etcdserver(Code::Unavailable, "request timed out"),
         raft::Error::TimeoutLeaderFailure => {
             etcdserver(Code::Unavailable, "request timed out, possibly due to previous leader failure")
@@ -284,21 +291,17 @@ pub(super) fn of_raft(error: raft::Error) -> Status {
             etcdserver(Code::Unknown, "request timed out, leader transfer took too long")
         }
         raft::Error::Stopped => stopped(),
-        raft::Error::Stalled => with_reason(Code::Unavailable, ReasonCode::Stalled, &error.to_string()),
-        raft::Error::DamagedValue { .. } => {
-            with_reason(Code::Unavailable, ReasonCode::Repairing, &error.to_string())
+        raft::Error::Stalled => RefusalCause::Stalled.etcdserver(error),
+        raft::Error::DamagedValue { .. } => RefusalCause::Repairing.etcdserver(error),
+        raft::Error::LearnerTooSmall { .. } => RefusalCause::LearnerTooSmall.etcdserver(error),
+        raft::Error::SteppedAside => RefusalCause::SteppedAside.etcdserver(error),
+        raft::Error::MemoryExceeded { .. } | raft::Error::TooManyTombstones => {
+            RefusalCause::IndexFull.status(error.to_string())
         }
-        raft::Error::LearnerTooSmall { .. } => {
-            with_reason(Code::FailedPrecondition, ReasonCode::LearnerNotReady, &error.to_string())
+        raft::Error::DeleteTooLarge { .. } | raft::Error::CopyTooLarge { .. } => {
+            RefusalCause::WriteTooLarge.status(error.to_string())
         }
-        raft::Error::SteppedAside => {
-            with_reason(Code::Unavailable, ReasonCode::SteppedAside, &error.to_string())
-        }
-        raft::Error::MemoryExceeded { .. }
-        | raft::Error::DeleteTooLarge { .. }
-        | raft::Error::TooManyTombstones
-        | raft::Error::CopyTooLarge { .. } => Status::resource_exhausted(error.to_string()),
-        raft::Error::FeatureLevelTooLow { .. } => Status::failed_precondition(error.to_string()),
+        raft::Error::FeatureLevelTooLow { .. } => RefusalCause::FeatureLevelTooLow.status(error.to_string()),
     }
 }
 
@@ -307,6 +310,7 @@ mod tests {
     use super::*;
     use Code::*;
     use kvorum_core::feature::FeatureLevel;
+    use kvorum_core::reason::REASON_HEADER;
 
     #[test]
     fn a_call_above_the_feature_level_is_a_failed_precondition() {

@@ -7,16 +7,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kvorum_core::reason::ReasonCode;
 use kvorum_state::apply::State;
 use kvorum_state::mvcc::{PutOp, TxnOp};
 use kvorum_state::tenant::{Charge, Charges, Exceeded, Free, Limit, Precision, Usage};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::access::Caller;
 use super::consensus::Consensus;
+use super::refusals::RefusalCause;
 use super::status;
 
 #[derive(Clone, Copy)]
@@ -137,11 +137,7 @@ impl TenantQuotas {
                     } else if counts_history && !self.compaction.is_automatic {
                         text += "; automatic compaction is off, so compact as root or set --auto-compaction-retention";
                     }
-                    return Err(status::with_reason(
-                        Code::ResourceExhausted,
-                        ReasonCode::TenantQuotaExceeded,
-                        &text,
-                    ));
+                    return Err(RefusalCause::TenantQuotaExceeded.etcdserver(text));
                 }
             }
         }

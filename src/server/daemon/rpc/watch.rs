@@ -8,7 +8,7 @@
 //! If an event's value is damaged on this member, the stream pauses before it until the value is repaired.
 
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -26,17 +26,19 @@ use kvorum_state::watch::{
 use prometheus::IntCounter;
 use rand::Rng;
 use tokio::task::AbortHandle;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::access::Caller;
 use super::admission::gate::{self, Gate};
 use super::dispatch::{Call, Kind, MessageError, RequestStream};
 use super::encoding::Outgoing;
 use super::header::Headers;
+use super::memory::StreamWatchers;
 use super::reads::{
     FRAME_BYTES, Frames, LazyMessage, Pause, Plan, REREAD_INTERVAL, Reads, Reservation, SMALL_BYTES,
     event_len, in_task,
 };
+use super::refusals::RefusalCause;
 use super::scheduler::{Lane, poll_slice};
 use super::shares::{Budget, Line};
 use super::{answer, parse, status};
@@ -67,7 +69,9 @@ impl Watch {
     pub(super) fn watch(self: Arc<Self>, call: Call<RequestStream<pb::WatchRequest>>) -> Responses {
         let mut responses = self.open(&call.caller, gate::requires_leader(&call.headers));
         let flow = call.caller.share.flow.clone();
-        let reader = read(call.message, responses.requests.clone(), self.watchers.clone(), call.caller);
+        let watchers = StreamWatchers::new(self.watchers.clone(), call.caller.share.account.clone());
+        let reader =
+            read(call.message, responses.requests.clone(), watchers, responses.refusal.clone(), call.caller);
         responses.reader = Some(tokio::spawn(self.lane.join(flow).run(reader)).abort_handle());
         responses
     }
@@ -89,6 +93,7 @@ impl Watch {
             watch: self.clone(),
             line: caller.line(),
             reader: None,
+            refusal: Arc::default(),
             _registration: registration,
             requests: stream.requests(),
             stream,
@@ -153,7 +158,9 @@ impl Watch {
                     CloseReason::Unreadable => Status::internal("grpc: error unmarshalling request"),
                     CloseReason::Storage => status::of_store(mvcc::Error::Storage),
                     CloseReason::MemoryLimit => status::stream_message_too_large(),
-                    CloseReason::ImportRestarted => status::import_restarted(Code::Aborted),
+                    CloseReason::ImportRestarted => {
+                        status::import_restarted(RefusalCause::ImportRestartedInStream)
+                    }
                 });
             }
         }))
@@ -233,7 +240,8 @@ fn create_watcher<R: Send + 'static>(
 async fn read(
     mut messages: RequestStream<pb::WatchRequest>,
     requests: Requests,
-    budget: Arc<Budget>,
+    watchers: StreamWatchers,
+    refusal: Arc<OnceLock<Status>>,
     caller: Caller,
 ) {
     use pb::watch_request::RequestUnion;
@@ -246,7 +254,8 @@ async fn read(
                 requests.refuse(denial_reason(&status));
                 continue;
             }
-            Some(Err(MessageError::Unreadable(error))) if status::is_memory_limit(&error) => {
+            Some(Err(MessageError::Unreadable(error))) if RefusalCause::of(&error).is_some() => {
+                refusal.get_or_init(|| error);
                 return requests.close(CloseReason::MemoryLimit);
             }
             Some(Err(MessageError::Unreadable(error))) => {
@@ -256,7 +265,15 @@ async fn read(
         };
         match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
-                create_watcher(&requests, &caller, create, |bytes| budget.take(&caller.share.account, bytes))
+                create_watcher(&requests, &caller, create, |bytes| {
+                    watchers.reserve(bytes).unwrap_or_else(|status| {
+                        refusal.get_or_init(|| status);
+                        None
+                    })
+                });
+                if refusal.get().is_some() {
+                    return;
+                }
             }
             Some(RequestUnion::CancelRequest(cancel)) => requests.cancel(WatchId(cancel.watch_id)),
             Some(RequestUnion::ProgressRequest(_)) => requests.progress(),
@@ -295,6 +312,8 @@ pub(super) struct Responses {
     watch: Arc<Watch>,
     line: Line,
     reader: Option<AbortHandle>,
+    /// Set by the reader if the memory limit ends the stream.
+    refusal: Arc<OnceLock<Status>>,
     _registration: Option<Registration>,
     requests: Requests,
     stream: watch::Stream,
@@ -349,9 +368,20 @@ impl Responses {
         }
         Poll::Ready(match ready!(self.stream.poll_unloaded(context)) {
             Next::Nothing => None,
-            Next::Message(message) => Some(self.watch.respond(message)),
+            Next::Message(message) => Some(self.respond(message)),
             Next::CatchUp(catch_up) => self.catch_up(catch_up),
         })
+    }
+
+    fn respond(&self, message: Message) -> Item {
+        match (&message, self.refusal.get()) {
+            (
+                Message::Refused { reason: Refused::MemoryLimit, .. }
+                | Message::Closed(CloseReason::MemoryLimit),
+                Some(refusal),
+            ) => Err(refusal.clone()),
+            _ => self.watch.respond(message),
+        }
     }
 
     fn catch_up(&mut self, catch_up: CatchUp) -> Option<Item> {

@@ -15,8 +15,10 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Sleep, sleep};
 
 use super::authority::{AuthorityFilter, PREFACE};
+use super::header_timer::HeaderTimer;
 use super::overload::Client;
 use crate::rpc::pressure::{self, Pacer};
+use crate::rpc::refusals::CloseCause;
 
 /// How long a GET request may still be answered after its client has closed the sending side, as `nc` does.
 ///
@@ -43,6 +45,7 @@ pub(super) struct Connection {
     preface_bytes_left: usize,
     is_protocol_known: bool,
     deadline: Option<Pin<Box<Sleep>>>,
+    header_timer: HeaderTimer,
     unanswered: Unanswered,
     grace: Option<Pin<Box<Sleep>>>,
     pacer: Pacer,
@@ -88,6 +91,7 @@ impl Connection {
             preface_bytes_left: PREFACE.len(),
             is_protocol_known: false,
             deadline,
+            header_timer: HeaderTimer::default(),
             unanswered: Unanswered::Nothing,
             grace: None,
             pacer: Pacer::default(),
@@ -96,6 +100,11 @@ impl Connection {
             paused_bytes: 0,
             slot,
         }
+    }
+
+    /// Returns the timer for hyper's timeout on HTTP/1 headers.
+    pub(super) fn header_timer(&self) -> HeaderTimer {
+        self.header_timer.clone()
     }
 
     fn report_socket_bytes(&self) {
@@ -133,7 +142,7 @@ impl Connection {
         let read = self.slot.client.check(cx, read);
         let Some(deadline) = &mut self.deadline else { return read };
         if read.is_pending() {
-            return deadline.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()));
+            return deadline.as_mut().poll(cx).map(|()| Err(CloseCause::HeaderTimeout.error()));
         }
         self.preface_bytes_left = self.preface_bytes_left.saturating_sub(buf.filled().len() - filled);
         if self.preface_bytes_left == 0 {
@@ -219,7 +228,9 @@ impl AsyncRead for Connection {
             if input.is_empty() {
                 return Poll::Ready(Ok(()));
             }
+            this.header_timer.note_input();
             let passed = this.filter.push(input)?;
+            this.slot.client.footprint.count_small_frames(this.filter.take_small_frames());
             buf.set_filled(filled + passed);
             // An empty read would mean the end of the stream.
             if passed > 0 {

@@ -18,6 +18,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio_util::sync::CancellationToken;
 
 use super::authority::{FrameHeader, HEADERS, PREFACE};
+use crate::rpc::refusals;
 
 /// A client that only waits sends far less.
 const HELD_BYTES_MAX: usize = 4096;
@@ -40,8 +41,8 @@ pub(super) async fn refuse(request: http::Request<Body>) -> Result<http::Respons
     // gRPC retries a refused stream once. etcd's Go client retries even a write until its deadline.
     let path = request.uri().path();
     let is_long_read = path.ends_with("/RangeStream") || path.ends_with("/Snapshot");
-    if request.headers().contains_key("client-api-version") && !is_long_read {
-        return Ok(crate::rpc::retry_elsewhere().into_http());
+    if refusals::is_go_client(request.headers()) && !is_long_read {
+        return Ok(refusals::retry_elsewhere());
     }
     Err(h2::Reason::REFUSED_STREAM.into())
 }

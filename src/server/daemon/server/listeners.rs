@@ -335,6 +335,7 @@ fn http_options(config: &Config) -> Http {
     Http {
         streams_max: config.max_concurrent_streams,
         memory_bytes: request_memory_bytes(config),
+        request_bytes_max: config.max_request_bytes,
         keepalive: config.keepalive,
         header_timeout: HEADER_TIMEOUT,
     }

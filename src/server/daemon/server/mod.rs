@@ -14,6 +14,7 @@ mod corruption;
 mod descriptors;
 mod facts;
 mod handshake;
+mod header_timer;
 mod header_trace;
 mod hold;
 mod listeners;

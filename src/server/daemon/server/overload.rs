@@ -7,14 +7,13 @@
 //! |---|---|
 //! | 3/8 of the limit | The allocator returns freed memory at once |
 //! | 3/4 of the limit | Client traffic is paced, and each budget admits one large request or response at a time |
-//! | 7/8 of the limit, and still growing | The connections that hold the most memory are closed |
+//! | 7/8 of the limit | New streams get a quarter of their budget. While the memory still grows, the connections that hold the most are closed |
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::io;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -27,6 +26,7 @@ use super::memory_limit::SocketMemory;
 use crate::rpc::CALL_BYTES;
 use crate::rpc::footprint::{Footprint, Load};
 use crate::rpc::pressure::{self, Reading};
+use crate::rpc::refusals::CloseCause;
 
 /// The interval is the time in which this rate, in bytes per millisecond, would use up the free memory.
 const GROWTH_RATE_MAX: u64 = 1 << 20;
@@ -45,7 +45,7 @@ pub(super) struct Client {
     pub(super) footprint: Arc<Footprint>,
     /// `None` on a Unix socket.
     host: Option<IpAddr>,
-    is_shed: AtomicBool,
+    shed_for: OnceLock<CloseCause>,
     waker: AtomicWaker,
 }
 
@@ -55,9 +55,9 @@ impl Client {
         if io.is_pending() {
             self.waker.register(cx.waker());
         }
-        match self.is_shed() {
-            true => Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into())),
-            false => io,
+        match self.shed_for.get() {
+            Some(cause) => Poll::Ready(Err(cause.error())),
+            None => io,
         }
     }
 
@@ -72,11 +72,11 @@ impl Client {
     }
 
     pub(super) fn is_shed(&self) -> bool {
-        self.is_shed.load(Ordering::Acquire)
+        self.shed_for.get().is_some()
     }
 
-    fn shed(&self) {
-        self.is_shed.store(true, Ordering::Release);
+    fn shed(&self, cause: CloseCause) {
+        self.shed_for.get_or_init(|| cause);
         self.waker.wake();
     }
 }
@@ -103,7 +103,7 @@ impl Clients {
     pub(super) fn evict_one(&self) {
         let open = self.open();
         let loads: Vec<_> = open.iter().map(|client| (client.host, client.footprint.load())).collect();
-        choose_evicted(&loads).inspect(|evicted| open[*evicted].shed());
+        choose_evicted(&loads).inspect(|evicted| open[*evicted].shed(CloseCause::Evicted));
     }
 }
 
@@ -139,7 +139,7 @@ pub(super) fn watch(limit_bytes: u64, pools: [&Arc<Clients>; 3]) -> io::Result<(
 fn shed(open: &[Arc<Client>], memory_bytes: u64, limit_bytes: u64) {
     let loads: Vec<_> = open.iter().map(|client| client.footprint.load()).collect();
     let victims = choose_victims(&loads);
-    victims.iter().for_each(|victim| open[*victim].shed());
+    victims.iter().for_each(|victim| open[*victim].shed(CloseCause::Shed));
     if let Some(first) = victims.first() {
         tracing::warn!(
             connections = victims.len(),

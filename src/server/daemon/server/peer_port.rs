@@ -13,6 +13,7 @@ use super::handshake::{Handshakes, Slot};
 use super::peer_san::SanVerifier;
 use super::port::{Http, Pool, Stage, serve_connection};
 use super::socket::Listener;
+use crate::rpc::refusals::CloseCause;
 
 /// What the peer port serves: HTTP from the first moment (founding needs it), peers once Raft runs.
 #[derive(Clone)]
@@ -59,7 +60,7 @@ impl PeerPort {
                     serve_connection(stream, slot, self.stage, self.http).await;
                 }
                 Err(_) => {
-                    tracing::debug!("too many HTTP connections on the peer port");
+                    tracing::debug!(error = %CloseCause::PeerPortFull, "connection ended");
                     // Otherwise idle connections would also refuse the retry.
                     self.pool.clients.evict_one();
                 }

@@ -26,16 +26,20 @@ use super::coalesce;
 use super::config::Keepalive;
 use super::connection::{Connection, ConnectionSlot};
 use super::handshake::Handshakes;
+use super::header_timer::HeaderTimer;
 use super::hold::Hold;
 use super::overload::Clients;
 use super::socket::Listener;
 use super::unread_body::drain_on_drop;
 use super::{authority, header_trace, hold};
+use crate::rpc::refusals::Reconnect;
 use crate::rpc::{self, MethodTable};
 
-/// Above h2's default: it charges unread small frames against half of this window, and a client that
-/// opens thousands of watches on one stream sends many (h2 0.4.16 and later).
-const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
+/// The protocol's maximum, so that only the stream windows slow a client.
+///
+/// h2 charges each unread DATA frame up to 256 bytes against half of this window, and closes the connection beyond that.
+/// One stream window of the smallest messages costs 50 MiB. `rpc::footprint` counts that memory instead.
+const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 /// The size limit for a call's metadata, as in grpc-go.
 const METADATA_BYTES_MAX: u32 = 16 << 20;
 /// hyper's default is 100, and etcd limits only their size.
@@ -54,8 +58,10 @@ pub(super) struct Http {
     pub(super) streams_max: u32,
     /// The memory limit, which sizes the buffers.
     pub(super) memory_bytes: Option<u64>,
+    /// `--max-request-bytes`, which sizes the stream window.
+    pub(super) request_bytes_max: usize,
     pub(super) keepalive: Keepalive,
-    /// The time for sending the HTTP/2 preface, or the headers of each HTTP/1 request.
+    /// The time for sending the HTTP/2 preface, or the headers of an HTTP/1 request from their first byte.
     pub(super) header_timeout: Duration,
 }
 
@@ -259,13 +265,14 @@ pub(super) async fn serve_connection(mut stream: Stream, slot: ConnectionSlot, s
             _ => return,
         }
     }
+    let close = current.over.child_token();
     let over = async {
-        if is_offered { tokio::time::sleep(hold::OFFER_TIME).await } else { current.over.cancelled().await }
+        if is_offered { tokio::time::sleep(hold::OFFER_TIME).await } else { close.cancelled().await }
     };
     let is_tls = stream.is_tls();
     let certificate = stream.peer_names();
     let remote = stream.socket().remote_address().ok().flatten();
-    let origin = rpc::Origin::new(remote, certificate.as_ref());
+    let origin = rpc::Origin::new(remote, certificate.as_ref(), Reconnect::new(close.clone()));
     let identity = certificate.map(|names| PeerIdentity { common_name: names.common_name.into() });
     let routes = TowerToHyperService::new(current.routes.clone());
     let (methods, footprint) = (current.methods.clone(), slot.client.footprint.clone());
@@ -290,7 +297,7 @@ pub(super) async fn serve_connection(mut stream: Stream, slot: ConnectionSlot, s
         };
         response.map_ok(respond).map_err(|never| match never {}).right_future()
     });
-    let unsent_bytes_max = rpc::stream_window_bytes(http.memory_bytes) / 2;
+    let unsent_bytes_max = rpc::socket_buffer_bytes(http.memory_bytes) / 2;
     let connection = Connection::new(
         stream,
         received.freeze(),
@@ -299,17 +306,17 @@ pub(super) async fn serve_connection(mut stream: Stream, slot: ConnectionSlot, s
         unsent_bytes_max,
         http.header_bytes_max(),
     );
+    let builder = builder(http, connection.header_timer());
     let (stream, output) = coalesce::wrap(connection);
     let io = TokioIo::new(stream);
     let ended = match current.versions {
         // `serve_connection_with_upgrades` would ignore `http1_only`.
         Versions::Http1Only => {
-            let builder = builder(http).http1_only();
+            let builder = builder.http1_only();
             let connection = pin!(builder.serve_connection(io, service));
             drive(connection, output, remote, over, |connection| connection.graceful_shutdown()).await
         }
         Versions::Any => {
-            let builder = builder(http);
             let connection = pin!(builder.serve_connection_with_upgrades(io, service));
             drive(connection, output, remote, over, |connection| connection.graceful_shutdown()).await
         }
@@ -334,14 +341,13 @@ async fn drive<C: Future>(
     logs::with_client(remote, output.drive(connection)).await
 }
 
-fn builder(http: Http) -> Builder<TokioExecutor> {
-    let (mut builder, window_bytes) =
-        (Builder::new(TokioExecutor::new()), rpc::stream_window_bytes(http.memory_bytes));
+fn builder(http: Http, header_timer: HeaderTimer) -> Builder<TokioExecutor> {
+    let mut builder = Builder::new(TokioExecutor::new());
     builder
         .http2()
         .timer(TokioTimer::new())
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .initial_stream_window_size(window_bytes)
+        .initial_stream_window_size(rpc::stream_window_bytes(http.memory_bytes, http.request_bytes_max))
         .max_send_buf_size(rpc::FRAME_BYTES)
         .max_concurrent_streams((http.streams_max > 0).then_some(http.streams_max))
         .max_header_list_size(http.header_bytes_max())
@@ -353,34 +359,12 @@ fn builder(http: Http) -> Builder<TokioExecutor> {
         .keep_alive_timeout(http.keepalive.timeout);
     builder
         .http1()
-        .timer(TokioTimer::new())
+        .timer(header_timer)
         .header_read_timeout(http.header_timeout)
-        .max_buf_size(HTTP1_BUFFER_BYTES_MAX.min(window_bytes as usize))
+        .max_buf_size(HTTP1_BUFFER_BYTES_MAX.min(rpc::socket_buffer_bytes(http.memory_bytes) as usize))
         .max_headers(HTTP1_HEADERS_MAX);
     builder
 }
 
 #[cfg(test)]
-mod tests {
-    use tokio::io::AsyncWriteExt;
-    use tokio::net::UnixStream;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_client_that_does_not_finish_its_headers_is_disconnected() {
-        let keepalive = Keepalive { interval: None, timeout: Duration::from_secs(20) };
-        let http =
-            Http { streams_max: 0, memory_bytes: None, keepalive, header_timeout: Duration::from_millis(20) };
-        let pool = Pool::new(1);
-        for sent in ["", "PRI * HTTP/2.0\r\n", "GET /health HTTP/1.1\r\nHost: localhost\r\nAccept:"] {
-            let (mut client, server) = UnixStream::pair().unwrap();
-            client.write_all(sent.as_bytes()).await.unwrap();
-            let server = Socket::from(server);
-            let slot = pool.slot(pool.permits.clone().try_acquire_owned().unwrap(), &server);
-            let served =
-                serve_connection(server.into(), slot, Stage::new(Router::new(), Versions::Any), http);
-            assert!(tokio::time::timeout(Duration::from_secs(20), served).await.is_ok(), "{sent:?}");
-        }
-    }
-}
+mod tests;

@@ -19,6 +19,12 @@ pub const ELEMENT_BYTES: usize = 512;
 /// Estimated memory of a lease renewal in flight.
 pub const RENEWAL_BYTES: usize = 512;
 
+/// The size limit for a gRPC message with the default `--max-request-bytes`.
+const DEFAULT_MESSAGE_BYTES_MAX: u64 = 2 * MIB;
+/// A stream moves one window in each round trip. With this many, and eight more to connect and for TCP's slow start, the
+/// largest message meets etcdctl's timeout of 5 s over a round trip of 250 ms.
+const UPLOAD_ROUND_TRIPS_MAX: u64 = 12;
+
 macro_rules! parts {
     ($limit:ident; $($name:ident = $bytes:expr, $holds:literal, $when_full:literal;)*) => {
         /// A budget.
@@ -42,13 +48,15 @@ parts! {
     limit;
     Data = limit - buffer_bytes(limit), "The key index and the leases, twice while a snapshot is installed", "The NOSPACE alarm is raised at half of it";
     Connections = 2 * client_bytes(limit), "Connections", "Each new one replaces another, at most 100 a second";
-    Calls = client_bytes(limit) / 4 * 3, "Open calls of each class", "A stream is refused. A short call gets `etcdserver: too many requests`";
-    Watchers = client_bytes(limit), "Watchers, or fewer if their keys are long", "The watcher is cancelled with a reason";
+    Calls = client_bytes(limit) / 4 * 3, "Open calls of each class", "A stream gets `Unavailable`, and its client retries. A short call gets `etcdserver: too many requests`";
+    Watchers = client_bytes(limit), "Watchers, or fewer if their keys are long", "The stream ends with `Unavailable`. One that needs over a quarter of the budget stays, and its new watcher is cancelled";
     Elements = limit / 16, "Operations and list items of all requests", "Requests wait. A larger request is refused";
     Renewals = limit / 32, "Lease renewals in flight, beyond 8 for each stream", "The stream waits for its earlier renewals";
     Uploads = limit / 24, "gRPC messages over 16 KiB. JSON has as much, but counts three times", "Requests wait for up to 30 s";
     Unmetered = (limit / 2048).clamp(64 * KIB, u32::MAX.into()), "gRPC metadata, or one WebSocket message", "The request is refused";
-    StreamWindow = (limit / 8192).clamp(64 * KIB, MIB), "The unread input of one stream", "The client waits";
+    StreamWindow = stream_window(limit, DEFAULT_MESSAGE_BYTES_MAX), "The unread input of one stream, with the default `--max-request-bytes`", "The client waits";
+    WaitingUploads = (limit / 8).max(12 * MIB), "The unread input of large gRPC requests that wait. JSON has as much", "`etcdserver: too many requests`";
+    SocketBuffer = (limit / 8192).clamp(64 * KIB, MIB), "The unread input of one HTTP/1 connection, up to 408 KiB", "The client waits. Larger headers are refused";
     Proposals = (limit / 48).min(8 * MIB), "Proposals over 1 KiB, with what they add to the index", "Requests wait";
     WalBacklog = limit / 4, "Entries that wait for a slow WAL", "Proposals over 1 KiB get `etcdserver: too many requests`";
     WalCache = (limit / 32).min(16 * MIB), "Cached WAL entries", "Entries are read from disk";
@@ -66,6 +74,12 @@ parts! {
 
 fn buffer_bytes(limit: u64) -> u64 {
     (limit / 2).min(limit / 4 + 256 * MIB)
+}
+
+/// HTTP/2's window is announced before any request, so it must suit the largest message.
+fn stream_window(limit: u64, message_bytes_max: u64) -> u64 {
+    let for_distance = message_bytes_max.div_ceil(UPLOAD_ROUND_TRIPS_MAX).min(limit / 256);
+    for_distance.max(Part::SocketBuffer.of(limit)).min(MIB)
 }
 
 fn client_bytes(limit: u64) -> u64 {
@@ -127,6 +141,11 @@ impl MemoryPlan {
         self.0.map(|_| self.bytes(part))
     }
 
+    /// Returns the HTTP/2 window of a stream whose messages have up to `message_bytes_max`.
+    pub fn stream_window_bytes(self, message_bytes_max: usize) -> u32 {
+        stream_window(self.0.unwrap_or(u64::MAX), message_bytes_max as u64) as u32
+    }
+
     /// Returns how many long scans may run at once. Their plans count only when they are complete.
     pub fn scans_max(self) -> usize {
         self.0.map_or(usize::MAX, |limit| (limit / (128 * MIB)).max(1) as usize)
@@ -166,6 +185,23 @@ fn describe(part: Part, bytes: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_stream_window_grows_with_the_largest_message_as_far_as_the_limit_allows() {
+        for (limit_mib, message_mib, window_kib) in [
+            (32, 2, 128),
+            (256, 2, 170),
+            (256, 0, 64),
+            (512, 6, 512),
+            (512, 100, 1024),
+            (128, 100, 512),
+            (4096, 2, 512),
+        ] {
+            let window = MemoryPlan::new(Some(limit_mib * MIB)).stream_window_bytes(message_mib << 20);
+            assert_eq!(window >> 10, window_kib, "{limit_mib} MiB, messages of {message_mib} MiB");
+        }
+        assert_eq!(MemoryPlan::new(None).stream_window_bytes(usize::MAX), 1 << 20);
+    }
 
     #[test]
     fn the_client_budget_follows_the_sizing_table() {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use kvorum_client::{CredentialHashes, KeyHash, ServiceRole};
-use kvorum_core::reason::{REASON_HEADER, ReasonCode};
 use kvorum_state::apply::{Command, State};
 use kvorum_state::auth::{
     AuthError, AuthStore, Identity, Mode, Policy, ROOT, Readable, Registration, Session,
@@ -15,6 +14,7 @@ use super::jwt::Claims;
 use super::removed_users::is_removed;
 use super::{Guarded, auth_status, unix_time};
 use crate::rpc::observe::Principal;
+use crate::rpc::refusals::RefusalCause;
 use crate::rpc::shares::{Line, Share};
 use crate::rpc::status;
 
@@ -148,9 +148,10 @@ impl Caller {
             Credentials::InvalidService if !is_open || request.needs_operator() => {
                 Err(invalid_service_credential())
             }
-            _ if self.verifies_operator && request.needs_operator() => Err(Status::permission_denied(
-                "etcdserver: permission denied: this request requires the operator's service credential",
-            )),
+            _ if self.verifies_operator && request.needs_operator() => Err(RefusalCause::OperatorOnly
+                .status(
+                    "etcdserver: permission denied: this request requires the operator's service credential",
+                )),
             _ if is_open => self.check_seal(request),
             _ if !store.is_enabled() => Err(status::auth_pending()),
             _ => self
@@ -226,11 +227,7 @@ impl Caller {
 }
 
 fn invalid_service_credential() -> Status {
-    let mut status = Status::unauthenticated(
-        "etcdserver: invalid service credential: its hash is not in the member's --kvorum-service-credentials-file",
-    );
-    if let Ok(reason) = ReasonCode::CredentialRejected.to_string().parse() {
-        status.metadata_mut().insert(REASON_HEADER, reason);
-    }
-    status
+    RefusalCause::CredentialRejected.etcdserver(
+        "invalid service credential: its hash is not in the member's --kvorum-service-credentials-file",
+    )
 }

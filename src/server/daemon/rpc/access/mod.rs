@@ -279,6 +279,7 @@ fn unix_time() -> Duration {
 }
 
 /// Returns etcd's code and text for the error.
+#[expect(clippy::disallowed_methods, reason = "etcd decides the code")]
 pub(super) fn auth_status(error: AuthError) -> Status {
     use AuthError::*;
     let code = match error {

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use crate::rpc::dispatch::Kind;
+use crate::rpc::refusals::RefusalCause;
 use crate::rpc::status;
 
 /// A client that sends `hasleader: true` would rather have an error than wait for a leader.
@@ -139,7 +140,7 @@ impl Gate {
                 () = verdict.wait_for(|verdict| verdict.has(Cause::Drained)), if is_endless => status::stopped(),
                 () = leader_lost.cancelled(), if requires_leader => status::no_leader(),
                 () = verdict.wait_for(|verdict| verdict.stall().is_some()), if needs_progress => {
-                    status::of_raft(kvorum_raft::Error::Stalled)
+                    RefusalCause::StalledMidway.etcdserver(kvorum_raft::Error::Stalled)
                 }
             }
         }

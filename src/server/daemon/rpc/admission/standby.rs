@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use kvorum_core::reason::ReasonCode;
 use kvorum_proto::{etcdserverpb as pb, health, kvorumpb, v3electionpb as election, v3lockpb as lock};
 use kvorum_raft::Handle;
 use kvorum_state::apply::State;
 use kvorum_state::standby::{ClientAccess, Refusal};
-use tonic::{Code, Status};
+use tonic::Status;
 
 use crate::rpc::access::Caller;
 use crate::rpc::dispatch::Kind;
+use crate::rpc::refusals::RefusalCause;
 use crate::rpc::status;
 
 /// How long a member tries to catch up with the leader before it refuses a request.
@@ -95,10 +95,10 @@ impl StandbyGate {
     }
 
     /// Fails if what was read since admission may come from another import.
-    pub(in crate::rpc) fn confirm(&self, session: Option<u64>, code: Code) -> Result<(), Status> {
+    pub(in crate::rpc) fn confirm(&self, session: Option<u64>, cause: RefusalCause) -> Result<(), Status> {
         match session {
             Some(session) if self.state.store().import_session() != session => {
-                Err(status::import_restarted(code))
+                Err(status::import_restarted(cause))
             }
             _ => Ok(()),
         }
@@ -127,6 +127,6 @@ impl StandbyGate {
                 &Refusal::not_promoted().to_string()
             }
         };
-        Err(status::with_reason(Code::Unavailable, ReasonCode::Standby, message))
+        Err(RefusalCause::StandbyNotServing.etcdserver(message))
     }
 }

@@ -16,6 +16,7 @@ use crate::rpc::forward::Routed;
 use crate::rpc::header::Headers;
 use crate::rpc::kv::Kv;
 use crate::rpc::lease::Lease;
+use crate::rpc::refusals::after_effect;
 use crate::rpc::watch::Watch;
 
 /// The services that locks and elections are built on.
@@ -98,6 +99,7 @@ async fn to_message<A: prost::Message + Default>(response: Result<Response<A>, S
 }
 
 /// etcd reports the error of an inner request as `Unknown`. `Unavailable` is kept, so that clients can retry.
+/// An earlier inner request may have granted a lease or written a key.
 pub(in crate::rpc) fn to_outer_error(status: Status) -> Status {
-    if status.code() == Code::Unavailable { status } else { Status::unknown(status.message()) }
+    if status.code() == Code::Unavailable { after_effect(status) } else { Status::unknown(status.message()) }
 }

@@ -104,7 +104,11 @@ mod tests {
         let attempts = Cell::new(0);
         let attempt = || async {
             attempts.set(attempts.get() + 1);
-            if memory.admit(bytes) { Ok(attempts.get()) } else { Err(Status::resource_exhausted("")) }
+            if memory.admit(bytes) {
+                Ok(attempts.get())
+            } else {
+                Err(crate::rpc::status::exceeds_message_limit(""))
+            }
         };
         memory.read(expected_bytes, attempt).await.unwrap()
     }

@@ -42,6 +42,7 @@ use super::consensus::Consensus;
 use super::encoding::offload_if_large;
 use super::header::Headers;
 use super::reads::{Budget, RESPONSE_STALL_TIMEOUT};
+use super::refusals::{RefusalCause, after_effect};
 use super::{Limits, status};
 
 /// A held request is tried again after this time, unless the mode changes earlier.
@@ -261,11 +262,7 @@ impl Forwarder {
         match self.state().client_access() {
             ClientAccess::Full => Ok(()),
             ClientAccess::Abandoned => Err(status::abandoned()),
-            _ => Err(status::with_reason(
-                Code::Unavailable,
-                ReasonCode::Standby,
-                &Refusal::not_promoted().to_string(),
-            )),
+            _ => Err(RefusalCause::StandbyNotServing.etcdserver(Refusal::not_promoted())),
         }
     }
 
@@ -340,7 +337,7 @@ impl Forwarder {
             return Attempt::Retry(error.clone());
         }
         if let Err(error) = self.consensus.read_index().await {
-            return Attempt::Done(Err(error));
+            return Attempt::Done(Err(after_effect(error)));
         }
         if result.as_ref().is_err_and(|error| error.code() == Code::DataLoss) {
             return match supervisor::is_source_corrupt(self, route).await {
@@ -351,7 +348,7 @@ impl Forwarder {
         if self.state().import().is_some_and(|import| import.includes_forwarded_write(route, revision)) {
             return Attempt::Done(result);
         }
-        Attempt::Done(Err(Status::unavailable(
+        Attempt::Done(Err(RefusalCause::ForwardingInterrupted.status(
             "kvorum: the source stopped being the primary during this write, which may or may not be applied",
         )))
     }
@@ -360,7 +357,9 @@ impl Forwarder {
     fn adopt<A: SourceResponse>(&self, mut response: A) -> Result<A, Status> {
         let header = response.header_mut();
         let pb::ResponseHeader { cluster_id, revision, .. } = header.unwrap_or_default();
-        self.source.check_cluster_id(cluster_id).map_err(Status::unavailable)?;
+        self.source
+            .check_cluster_id(cluster_id)
+            .map_err(|cause| RefusalCause::ForwardingInterrupted.status(cause))?;
         *header = self.headers.at(kvorum_core::types::Revision(revision));
         Ok(response)
     }
@@ -384,7 +383,7 @@ fn held() -> Status {
 
 /// The error of a request that had no effect.
 fn unavailable(text: &str) -> Status {
-    status::with_reason(Code::Unavailable, ReasonCode::ForwardingUnavailable, text)
+    RefusalCause::ForwardingUnavailable.etcdserver(text)
 }
 
 fn has_reason(status: &Status, reason: ReasonCode) -> bool {
@@ -399,11 +398,12 @@ fn is_outcome_unknown(error: &Status) -> bool {
 }
 
 /// Returns the source's own error, or the reason why it has not responded.
+#[expect(clippy::disallowed_methods, reason = "the source decides the code")]
 fn to_status(error: kvorum_client::Error) -> Status {
     match error {
         kvorum_client::Error::Answered { code, text, .. } => Status::new(code, text),
         error if error.is_unsent() => unavailable(&format!("cannot reach the source: {error}")),
-        _ => status::etcdserver(Code::Unavailable, "request timed out"),
+        _ => RefusalCause::ForwardingInterrupted.etcdserver("request timed out"),
     }
 }
 

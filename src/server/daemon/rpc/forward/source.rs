@@ -8,7 +8,6 @@ use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use kvorum_client::{Client, Code, Error};
-use kvorum_core::reason::ReasonCode;
 use kvorum_core::space::memory::{MemoryPlan, Part};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_state::apply::State;
@@ -21,7 +20,7 @@ use tonic::Status;
 use super::rules::{AuthVersion, Rules, version_of};
 use super::{RETRY_INTERVAL, to_status, unavailable};
 use crate::rpc::access::{Caller, auth_status};
-use crate::rpc::status;
+use crate::rpc::refusals::RefusalCause;
 
 /// After this time, requests wait for a new check, because the source's users and roles may have changed.
 const CHECK_AGE_MAX: Duration = Duration::from_secs(3);
@@ -232,7 +231,7 @@ impl Source {
     pub(super) async fn check_endpoints(&self) -> Result<(), Status> {
         let refuse = |cause: String| {
             let text = format!("member cannot forward to the source: {cause}");
-            status::with_reason(Code::FailedPrecondition, ReasonCode::ForwardingUnavailable, &text)
+            RefusalCause::SourceUnusable.etcdserver(text)
         };
         let client = self.connect().map_err(refuse)?;
         let members: Vec<_> = client.each().collect();

@@ -40,6 +40,7 @@ use super::{RETRY_INTERVAL, Routed, to_status};
 use crate::rpc::dispatch::{Call, MessageError, RequestStream, ResponseStream, interruptible};
 use crate::rpc::encoding::Outgoing;
 use crate::rpc::parse;
+use crate::rpc::refusals::RefusalCause;
 use crate::rpc::watch::{Watch, denial_reason};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
@@ -93,7 +94,8 @@ impl Routed<Watch> {
             let mut stalls = service.forwarder.stalls.subscribe();
             // It cannot fail, because `service` holds the sender.
             let _ = stalls.wait_for(|is_stalled| *is_stalled && service.forwarding_route().is_some()).await;
-            Status::unavailable("kvorum: this cluster's copy of the source has stopped; open a new watch")
+            RefusalCause::ForwardingInterrupted
+                .status("kvorum: this cluster's copy of the source has stopped; open a new watch")
         })
     }
 
@@ -141,9 +143,9 @@ impl Relay {
         let task = AbortOnDropHandle::new(tokio::spawn(relay.run(sender)));
         let queued = stream::poll_fn(move |context| queue.poll_recv(context));
         let rest = stream::once(task).flat_map(|ended| {
-            match ended
-                .unwrap_or_else(|_| Err(Status::unavailable("kvorum: the relay of this watch has stopped")))
-            {
+            match ended.unwrap_or_else(|_| {
+                Err(RefusalCause::ForwardingInterrupted.status("kvorum: the relay of this watch has stopped"))
+            }) {
                 Ok(relay) => relay.continue_locally(),
                 Err(status) => stream::iter([Err(status)]).boxed(),
             }
@@ -258,7 +260,7 @@ impl Relay {
                 if cause.code() == Code::Unauthenticated
                     || failing_since.elapsed() > forwarder.hold_limit() =>
             {
-                return Err(Status::unavailable(cause.message()));
+                return Err(RefusalCause::ForwardingInterrupted.status(cause.message()));
             }
             Err(_) => {}
         }

@@ -132,8 +132,8 @@ impl Gateway {
         };
         Box::pin(async move {
             tokio::select! {
-                () = deadline => Status::deadline_exceeded("context deadline exceeded"),
-                () = draining.cancelled(), if is_stream => Status::unavailable("etcdserver: server stopped"),
+                () = deadline => status::deadline_exceeded(),
+                () = draining.cancelled(), if is_stream => status::stopped(),
             }
         })
     }
@@ -191,7 +191,7 @@ impl Input {
                 Some(upload) => timeout_at(upload.deadline, self.chunks.next()).await,
                 None => Ok(self.chunks.next().await),
             };
-            match chunk.map_err(|_| status::of_raft(kvorum_raft::Error::Timeout))? {
+            match chunk.map_err(|_| status::slow_upload())? {
                 Some(Ok(chunk)) => self.splitter.push(&chunk),
                 Some(Err(error)) => {
                     return Err(Status::cancelled(format!("cannot read the request: {error}")));

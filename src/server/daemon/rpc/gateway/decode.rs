@@ -16,14 +16,17 @@ use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Seq
 use serde_json::value::RawValue;
 use tonic::Status;
 
+use crate::rpc::refusals::RefusalCause;
+
 use crate::rpc::protocol::PREFIX_BYTES;
 
 /// Returns the gRPC frame for one JSON object.
 pub(super) fn frame(descriptor: MessageDescriptor, json: &[u8]) -> Result<Vec<u8>, Status> {
     let mut frame =
         parse(descriptor, json).map_err(|error| Status::invalid_argument(format!("{error:.512}")))?;
-    let length = u32::try_from(frame.len() - PREFIX_BYTES)
-        .map_err(|_| Status::resource_exhausted("request is larger than 4 GiB; send less data"))?;
+    let length = u32::try_from(frame.len() - PREFIX_BYTES).map_err(|_| {
+        RefusalCause::JsonRequestTooLarge.status("request is larger than 4 GiB; send less data")
+    })?;
     frame[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
     Ok(frame)
 }

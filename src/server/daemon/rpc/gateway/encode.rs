@@ -27,7 +27,7 @@ pub(super) fn error(status: &Status, envelope: Envelope) -> String {
     }
 }
 
-pub(super) fn http_status(code: Code) -> StatusCode {
+pub(in crate::rpc) fn http_status(code: Code) -> StatusCode {
     match code {
         Code::Ok => StatusCode::OK,
         Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => StatusCode::BAD_REQUEST,

@@ -34,6 +34,7 @@ use tonic::{Code, Status};
 
 use self::call::Gateway;
 use self::encode::Envelope;
+pub(super) use self::encode::http_status;
 use self::metadata::Metadata;
 pub(crate) use self::outage::not_running;
 use self::reply::{Reply, Split, with_error_message};
@@ -114,7 +115,7 @@ async fn serve(State(gateway): State<Arc<Gateway>>, request: Request) -> Respons
     };
     result.unwrap_or_else(|status| {
         audit_refusal(status.code());
-        error_response(&status, Envelope::Unary)
+        unary_error(&status)
     })
 }
 
@@ -162,6 +163,11 @@ async fn respond(mut reply: Reply, envelope: Envelope) -> Result<Response, Statu
         }
     };
     Ok((headers, JSON, body).into_response())
+}
+
+/// Returns the response to a unary call that fails with `status`.
+pub fn unary_error(status: &Status) -> Response {
+    error_response(status, Envelope::Unary)
 }
 
 fn error_response(status: &Status, envelope: Envelope) -> Response {

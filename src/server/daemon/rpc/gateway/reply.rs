@@ -22,6 +22,7 @@ use super::receive::Receiver;
 use super::table::Route;
 use super::transcode::Transcoder;
 use crate::rpc::reads::{Budget, FRAME_BYTES, RESPONSE_STALL_TIMEOUT, Reservation, SMALL_BYTES};
+use crate::rpc::refusals::RefusalCause;
 use crate::rpc::shares::{Account, Pass, Pool, Pooled};
 
 /// A whole message is in memory as protobuf and as JSON, which is larger.
@@ -167,7 +168,8 @@ impl ResponseMemory {
             return Ok(None);
         }
         timeout(MEMORY_TIMEOUT, self.reserve(account, bytes)).await.map(Some).map_err(|_| {
-            Status::unavailable("kvorum: timed out waiting for memory that slow gateway clients hold")
+            RefusalCause::GatewayMemoryTimeout
+                .status("kvorum: timed out waiting for memory that slow gateway clients hold")
         })
     }
 

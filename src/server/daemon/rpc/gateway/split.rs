@@ -6,6 +6,8 @@
 use bytes::{Buf, Bytes, BytesMut};
 use tonic::Status;
 
+use crate::rpc::refusals::RefusalCause;
+
 /// The deepest nesting of objects and arrays that serde_json parses.
 const DEPTH_MAX: usize = 127;
 /// The buffer of a larger object is freed with it.
@@ -54,7 +56,7 @@ impl Splitter {
                 _ => {}
             }
             if self.scanned > self.bytes_max {
-                return Err(Status::resource_exhausted(format!(
+                return Err(RefusalCause::JsonRequestTooLarge.status(format!(
                     "JSON request is larger than {} bytes; send less data or raise --max-request-bytes",
                     self.bytes_max
                 )));

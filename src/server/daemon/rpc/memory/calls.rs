@@ -70,6 +70,7 @@ impl Calls {
         message_bytes_max: usize,
     ) -> Body {
         let mut charge = self.empty_charge(account, class);
+        let budget_bytes = self.budgets[class as usize].bytes();
         let mut messages = MessageCounter::default();
         Body::from_stream(body.into_data_stream().map(move |data| {
             let data = data.map_err(|error| Status::from_error(error.into_inner()))?;
@@ -84,9 +85,12 @@ impl Calls {
             });
             if largest > SMALL_BYTES {
                 let bytes = largest.min(message_bytes_max).saturating_mul(STREAM_MESSAGE_COPIES);
+                if bytes > budget_bytes {
+                    return Err(status::stream_message_too_large());
+                }
                 charge
                     .grow(bytes.saturating_sub(charge.holding.bytes()))
-                    .map_err(|_| status::stream_message_too_large())?;
+                    .map_err(|_| status::no_room_for_stream_message())?;
             }
             Ok::<_, Status>(data)
         }))
@@ -101,8 +105,8 @@ pub(in crate::rpc) struct Charge {
 
 impl Charge {
     pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Status> {
-        // A refusal tells the client more than a connection that is shed later.
-        let is_reduced = matches!(self.class, Class::Waiting) && pressure::is_high();
+        // The whole budget applies until connections must be shed, so a restarted member takes back its former load.
+        let is_reduced = matches!(self.class, Class::Waiting) && pressure::is_critical();
         match (self.holding.grow(bytes, if is_reduced { 4 } else { 1 }), self.class) {
             (true, _) => Ok(()),
             (false, Class::Short) => Err(status::too_many_requests()),
@@ -130,6 +134,20 @@ mod tests {
         assert_eq!(open.each_ref().map(Vec::len), [8, 8, 8, 0]);
         drop(open);
         assert_eq!(fill("Lock").len(), 8);
+    }
+
+    #[tokio::test]
+    async fn a_large_message_on_a_stream_is_refused_for_good_only_if_it_can_never_fit() {
+        let calls = Calls::new(1 << 20);
+        let account = Arc::default();
+        let _others = calls.budgets[Class::Waiting as usize].take(&account, 1 << 20).unwrap();
+        for (length, code) in
+            [(100_000_u32, tonic::Code::Unavailable), (200_000, tonic::Code::ResourceExhausted)]
+        {
+            let prefix = [&[0][..], &length.to_be_bytes()].concat();
+            let read = calls.meter_stream(&account, prefix.into(), Class::Waiting, 2 << 20).collect().await;
+            assert_eq!(Status::from_error(read.unwrap_err().into_inner()).code(), code);
+        }
     }
 
     #[tokio::test]

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | Large headers, and the largest message of a request | their arrival | the call ends |
 //! | Input that no call has read | the read from the socket | a call reads it, or none is open |
+//! | The most small frames that have waited for their calls | the read from the socket | the connection ends |
 //! | Response frames | their creation | they are written to the socket |
 //! | The kernel's buffers | a write blocks, or reading is paused | the socket moves again |
 
@@ -27,6 +28,9 @@ const NOTICED_BYTES: usize = 1 << 10;
 const FREE_REQUEST_BYTES: usize = 4 << 10;
 /// The header of an HTTP/2 frame.
 const FRAME_HEADER_BYTES: usize = 9;
+/// h2 keeps each unread DATA frame in a slot of about this size, and never frees a connection's slots. The slot of a
+/// shorter frame is most of its memory.
+const FRAME_SLOT_BYTES: usize = 256;
 /// The memory of an entry in a header map, beside its name and value.
 const HEADER_ENTRY_BYTES: usize = 64;
 
@@ -39,6 +43,10 @@ pub(crate) struct Footprint {
     held_bytes: AtomicUsize,
     unread_bytes: AtomicUsize,
     socket_bytes: AtomicUsize,
+    /// The unread DATA frames that are shorter than their slots.
+    small_frames: AtomicUsize,
+    /// The memory of the most such frames so far.
+    slot_bytes: AtomicUsize,
     /// Milliseconds since [`EPOCH`].
     moved_at: AtomicU64,
 }
@@ -55,7 +63,7 @@ pub(crate) struct Load {
 
 impl Footprint {
     pub(crate) fn load(&self) -> Load {
-        let buffers = [&self.held_bytes, &self.unread_bytes, &self.socket_bytes];
+        let buffers = [&self.held_bytes, &self.unread_bytes, &self.socket_bytes, &self.slot_bytes];
         Load {
             calls: self.calls.load(Relaxed),
             has_called: self.has_called.load(Relaxed),
@@ -69,6 +77,15 @@ impl Footprint {
             self.unread_bytes.fetch_add(bytes, Relaxed);
         }
         self.count_moved(bytes);
+    }
+
+    /// Counts DATA frames that have arrived, and are shorter than their slots.
+    pub(crate) fn count_small_frames(&self, frames: usize) {
+        if frames > 0 {
+            let bytes = (self.small_frames.fetch_add(frames, Relaxed) + frames) * FRAME_SLOT_BYTES;
+            // The vector of the slots doubles its capacity.
+            pressure::count(2 * bytes.saturating_sub(self.slot_bytes.fetch_max(bytes, Relaxed)));
+        }
     }
 
     pub(crate) fn count_moved(&self, bytes: usize) {
@@ -139,6 +156,7 @@ impl Drop for OpenCall {
         self.footprint.held_bytes.fetch_sub(*self.held_bytes.get_mut(), Relaxed);
         if self.footprint.calls.fetch_sub(1, Relaxed) == 1 {
             self.footprint.unread_bytes.store(0, Relaxed);
+            self.footprint.small_frames.store(0, Relaxed);
         }
     }
 }
@@ -155,6 +173,13 @@ pub(crate) struct RequestBody<B> {
 impl<B> RequestBody<B> {
     fn count(&mut self, data: &[u8]) {
         self.call.footprint.count_consumed(data.len());
+        if data.len() < FRAME_SLOT_BYTES {
+            let _ = self
+                .call
+                .footprint
+                .small_frames
+                .fetch_update(Relaxed, Relaxed, |frames| frames.checked_sub(1));
+        }
         self.received += data.len();
         match &mut self.messages {
             Some(messages) => _ = messages.visit(data, |length, _| self.largest = self.largest.max(length)),
@@ -266,6 +291,21 @@ mod tests {
             drop(call);
             assert_eq!((kib(), footprint.load().calls), (0, 0));
         }
+    }
+
+    #[tokio::test]
+    async fn small_frames_count_only_as_far_as_they_have_piled_up() {
+        let footprint = Arc::new(Footprint::default());
+        let slots = || footprint.load().buffered_bytes / FRAME_SLOT_BYTES;
+        let _stream = footprint.open(grpc_request(&[]));
+        for _ in 0..100 {
+            footprint.count_small_frames(1);
+            footprint.open(grpc_request(&[10])).0.into_body().collect().await.unwrap();
+        }
+        assert_eq!(slots(), 1);
+        footprint.count_small_frames(1000);
+        footprint.open(grpc_request(&[10])).0.into_body().collect().await.unwrap();
+        assert_eq!(slots(), 1000);
     }
 
     #[tokio::test]

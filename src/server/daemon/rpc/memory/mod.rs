@@ -5,6 +5,7 @@
 //! | `calls` | open calls and streams, with their small messages | the call is refused |
 //! | `uploads` | large messages, and what they become when they are decoded | the call waits |
 //! | `elements` | the repeated fields of one message | the call is refused |
+//! | `watchers` | the watchers of all streams | the stream ends, or the watcher is cancelled |
 //!
 //! Each account gets a share of each budget; see `shares`.
 //!
@@ -16,6 +17,7 @@ mod elements;
 pub(crate) mod footprint;
 pub(crate) mod pressure;
 mod uploads;
+mod watchers;
 
 use std::sync::Arc;
 
@@ -30,12 +32,19 @@ use self::calls::{Calls, Class};
 use self::elements::Elements;
 use self::uploads::UploadPermits;
 pub(super) use self::uploads::{SMALL_BYTES, TIMEOUT, Uploads};
-use super::Limits;
+pub(super) use self::watchers::StreamWatchers;
 use super::shares::{Account, Budget, Held};
+use super::{Limits, MESSAGE_OVERHEAD_BYTES};
 
-/// Returns the HTTP/2 stream window and the HTTP/1 read buffer for a memory limit.
-pub(crate) fn stream_window_bytes(memory_bytes: Option<u64>) -> u32 {
-    MemoryPlan::new(memory_bytes).bytes(Part::StreamWindow) as u32
+/// Returns the HTTP/2 stream window for a memory limit and `--max-request-bytes`.
+pub(crate) fn stream_window_bytes(memory_bytes: Option<u64>, request_bytes_max: usize) -> u32 {
+    MemoryPlan::new(memory_bytes)
+        .stream_window_bytes(request_bytes_max.saturating_add(MESSAGE_OVERHEAD_BYTES))
+}
+
+/// Returns the HTTP/1 read buffer for a memory limit.
+pub(crate) fn socket_buffer_bytes(memory_bytes: Option<u64>) -> u32 {
+    MemoryPlan::new(memory_bytes).bytes(Part::SocketBuffer) as u32
 }
 
 /// Returns the size limit for what is read whole before any budget applies: headers and WebSocket messages.
@@ -61,10 +70,11 @@ impl Limits {
     }
 
     /// A waiting JSON request has a chunk in the splitter and another in the HTTP/1 read buffer, and both may have
-    /// doubled their capacity.
+    /// doubled their capacity. Over HTTP/2, it has a stream window.
     pub(super) fn json_uploads(&self) -> Option<Arc<Uploads>> {
-        let uploads = |bytes| Uploads::for_json(bytes, 4 * stream_window_bytes(Some(bytes)) as usize);
-        self.memory_bytes.map(uploads).map(Arc::new)
+        let window_bytes = stream_window_bytes(self.memory_bytes, self.request_bytes_max);
+        let buffered_bytes = window_bytes.max(4 * socket_buffer_bytes(self.memory_bytes));
+        self.memory_bytes.map(|bytes| Arc::new(Uploads::for_json(bytes, buffered_bytes as usize)))
     }
 }
 
@@ -81,7 +91,7 @@ impl RequestMemory {
         let bytes = limits.memory_bytes?;
         Some(Arc::new(Self {
             calls: Calls::new(limits.memory().bytes(Part::Calls)),
-            uploads: Uploads::new(bytes, stream_window_bytes(Some(bytes)) as usize),
+            uploads: Uploads::new(bytes, stream_window_bytes(Some(bytes), limits.request_bytes_max) as usize),
             elements: Elements::new(bytes, limits.txn_ops_max),
             message_bytes_max: limits.message_bytes_max(),
         }))

@@ -24,6 +24,7 @@ pub(crate) const TICK: Duration = Duration::from_millis(5);
 
 static GAUGE: Mutex<Option<Gauge>> = Mutex::new(None);
 static IS_HIGH: AtomicBool = AtomicBool::new(false);
+static IS_CRITICAL: AtomicBool = AtomicBool::new(false);
 static ALLOWANCE: AtomicI64 = AtomicI64::new(i64::MAX);
 /// The socket buffers as the connections estimate them, and as the cgroup last reported them. The larger one counts.
 static ESTIMATED_SOCKET_BYTES: AtomicU64 = AtomicU64::new(0);
@@ -62,6 +63,7 @@ pub(crate) fn measure() -> Option<Reading> {
     let reading = GAUGE.lock().as_mut().and_then(Gauge::measure);
     if reading.is_none() {
         IS_HIGH.store(false, Ordering::Relaxed);
+        IS_CRITICAL.store(false, Ordering::Relaxed);
         ALLOWANCE.store(i64::MAX, Ordering::Relaxed);
     }
     reading
@@ -78,6 +80,7 @@ impl Gauge {
         let headroom_bytes = if is_eager { at.slow_down } else { at.slow_down_early }.saturating_sub(bytes);
         let allowance = (headroom_bytes / 4).max(at.step);
         ALLOWANCE.store(allowance.cast_signed(), Ordering::Relaxed);
+        IS_CRITICAL.store(bytes >= at.close_connections, Ordering::Relaxed);
         if !IS_HIGH.swap(headroom_bytes == 0, Ordering::Relaxed) && headroom_bytes == 0 {
             self.monitor.unpark();
         }
@@ -109,6 +112,11 @@ pub(crate) fn report_socket_bytes(bytes: u64) {
 /// While this holds, each budget admits one large request or response at a time.
 pub(in crate::rpc) fn is_high() -> bool {
     IS_HIGH.load(Ordering::Relaxed)
+}
+
+/// While this holds, any growth makes the member shed connections.
+pub(super) fn is_critical() -> bool {
+    IS_CRITICAL.load(Ordering::Relaxed)
 }
 
 /// Deducts bytes that may stay in a buffer from the allowance.

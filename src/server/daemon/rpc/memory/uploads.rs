@@ -26,9 +26,6 @@ use crate::rpc::status;
 
 /// Messages up to this size never wait.
 pub(in crate::rpc) const SMALL_BYTES: usize = 16 << 10;
-/// What waiting requests may have buffered. With its reserve, it must stay below the HTTP/2 connection window, or
-/// they would block the admitted requests of their connection.
-const WAITING_BYTES_MAX: usize = 12 << 20;
 /// The time for waiting, and again for sending the message. A stalled client must not keep its share.
 pub(in crate::rpc) const TIMEOUT: Duration = Duration::from_secs(30);
 /// The highest compression ratio of gzip.
@@ -60,7 +57,7 @@ impl Uploads {
     fn of_kind(admitted: Pooled, waiting: Held, memory_bytes: u64, window_bytes: usize) -> Self {
         Self {
             admitted: Pool::new(admitted, Part::Uploads.of(memory_bytes)),
-            waiting: Budget::new(waiting, WAITING_BYTES_MAX),
+            waiting: Budget::new(waiting, Part::WaitingUploads.of(memory_bytes) as usize),
             window_bytes,
         }
     }
@@ -137,7 +134,7 @@ async fn read_at_least(body: &mut Body, data: Bytes, length: usize) -> Result<By
         return Ok(data);
     }
     let read = timeout(TIMEOUT, extend(body, data, length)).await;
-    read.map_err(|_| status::of_raft(kvorum_raft::Error::Timeout))?
+    read.map_err(|_| status::slow_upload())?
 }
 
 async fn extend(body: &mut Body, mut data: Bytes, length: usize) -> Result<Bytes, Status> {

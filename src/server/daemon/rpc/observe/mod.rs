@@ -21,6 +21,7 @@ pub(super) use self::activity::Activity;
 pub(crate) use self::audit::AuditLog;
 pub(super) use self::describe::{Describe, Outcome};
 pub(super) use self::trace::Trace;
+use super::refusals::Reconnect;
 use super::shares::LastShare;
 
 /// Keys and names are cut at this length.
@@ -43,19 +44,36 @@ pub(crate) struct Origin {
     address: Option<SocketAddr>,
     /// The printable name of the verified client certificate, whether or not it decides the permissions.
     certificate: Option<Arc<str>>,
-    last_share: Arc<LastShare>,
+    connection: Arc<ConnectionState>,
     is_gateway: bool,
+}
+
+/// What the calls of one connection share.
+#[derive(Debug, Default)]
+struct ConnectionState {
+    last_share: LastShare,
+    reconnect: Option<Reconnect>,
 }
 
 impl Origin {
     /// Returns the origin of a new connection.
-    pub(crate) fn new(address: Option<SocketAddr>, certificate: Option<&CertificateNames>) -> Origin {
+    pub(crate) fn new(
+        address: Option<SocketAddr>,
+        certificate: Option<&CertificateNames>,
+        reconnect: Reconnect,
+    ) -> Origin {
         let certificate = certificate.map(|names| printable(certificate_name(names)).into());
-        Origin { address, certificate, last_share: Arc::default(), is_gateway: false }
+        let connection =
+            Arc::new(ConnectionState { last_share: LastShare::default(), reconnect: Some(reconnect) });
+        Origin { address, certificate, connection, is_gateway: false }
     }
 
     pub(super) fn last_share(&self) -> &LastShare {
-        &self.last_share
+        &self.connection.last_share
+    }
+
+    pub(super) fn reconnect(&self) -> Option<&Reconnect> {
+        self.connection.reconnect.as_ref()
     }
 
     pub(super) fn of(extensions: &http::Extensions) -> Origin {

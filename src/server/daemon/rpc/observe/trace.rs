@@ -51,6 +51,10 @@ impl Trace {
         Trace { origin, principal: principal.into(), ..Trace::default() }
     }
 
+    pub(in crate::rpc) fn origin(&self) -> &Origin {
+        &self.origin
+    }
+
     pub(in crate::rpc) fn of<Q>(request: &Request<Q>) -> Arc<Trace> {
         request.extensions().get().cloned().unwrap_or_default()
     }

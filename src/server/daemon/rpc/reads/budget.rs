@@ -15,6 +15,7 @@ use tonic::Status;
 
 use super::{SMALL_BYTES, in_task};
 use crate::rpc::memory::pressure;
+use crate::rpc::refusals::RefusalCause;
 use crate::rpc::shares::{Line, Turns};
 
 /// The default has no limit.
@@ -75,7 +76,7 @@ impl Budget {
     /// Fails if `bytes` can never be reserved. `advice` says what the client can do instead.
     pub(in crate::rpc) fn check(&self, bytes: usize, advice: &str) -> Result<(), Status> {
         match &self.0 {
-            Some(pool) if bytes > pool.reservation_max => Err(Status::resource_exhausted(format!(
+            Some(pool) if bytes > pool.reservation_max => Err(RefusalCause::ResponseTooLarge.status(format!(
                 "kvorum: the response needs about {} MiB of memory, but this member's memory limit allows {} MiB; \
                  {advice}, or raise the limit",
                 bytes.div_ceil(1 << 20),

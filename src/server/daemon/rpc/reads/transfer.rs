@@ -16,6 +16,7 @@ use tonic::Status;
 use super::budget::{Evictable, Reservation};
 use super::lazy::{LazyMessage, Pause, Piece, REREAD_INTERVAL};
 use super::{FRAME_BYTES, Reads, SMALL_BYTES, run_blocking};
+use crate::rpc::refusals::RefusalCause;
 use crate::rpc::status;
 
 /// Length-prefixed messages, split anywhere.
@@ -172,7 +173,7 @@ fn evicted() -> Status {
     let text =
         "kvorum: a large response was aborted because it stalled while other requests waited for memory";
     tracing::warn!("{text}");
-    Status::unavailable(text)
+    RefusalCause::ResponseEvicted.status(text)
 }
 
 #[cfg(test)]

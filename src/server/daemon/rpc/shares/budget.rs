@@ -56,6 +56,10 @@ impl Budget {
         Arc::new(Budget { kind, bytes, used: AtomicUsize::new(0) })
     }
 
+    pub(in crate::rpc) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub(in crate::rpc) fn open(self: &Arc<Self>, account: &Arc<Account>) -> Holding {
         Holding { budget: self.clone(), account: account.clone(), bytes: 0 }
     }

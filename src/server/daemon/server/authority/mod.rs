@@ -21,10 +21,14 @@ const FRAME_HEADER_BYTES: usize = 9;
 /// The protocol's default, which the server announces.
 pub(super) const PAYLOAD_BYTES_MAX: usize = 16 << 10;
 const PRIORITY_BYTES: usize = 5;
+/// h2 counts a shorter DATA frame against its limit on floods.
+const SMALL_FRAME_BYTES: usize = 256;
 
+const DATA: u8 = 0;
 pub(super) const HEADERS: u8 = 1;
 const CONTINUATION: u8 = 9;
 
+const END_STREAM: u8 = 0x01;
 const END_HEADERS: u8 = 0x04;
 const PADDED: u8 = 0x08;
 const PRIORITY: u8 = 0x20;
@@ -46,6 +50,7 @@ impl AuthorityFilter {
             state: State::Preface { matched: 0 },
             table: hpack::Table::default(),
             block_frames_max: continuations_max + 2,
+            small_frames: 0,
         };
         AuthorityFilter { scanner, held: BytesMut::new(), output: VecDeque::new() }
     }
@@ -82,6 +87,12 @@ impl AuthorityFilter {
         Ok(passed)
     }
 
+    /// Returns how many small DATA frames have passed since the last call. The last frame of a request does not count,
+    /// because the estimate for each call includes it.
+    pub(super) fn take_small_frames(&mut self) -> usize {
+        std::mem::take(&mut self.scanner.small_frames)
+    }
+
     /// Returns up to `bytes_max` of the bytes that are waiting for h2.
     pub(super) fn take_output(&mut self, bytes_max: usize) -> Option<Bytes> {
         let first = self.output.front_mut()?;
@@ -108,6 +119,7 @@ struct Scanner {
     state: State,
     table: hpack::Table,
     block_frames_max: usize,
+    small_frames: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -165,7 +177,10 @@ impl Scanner {
                     Some(header) if header.kind == HEADERS => {
                         self.state = State::Block { frames: 0, bytes: 0 }
                     }
-                    Some(header) => passed += self.skip(header.frame_bytes(), rest),
+                    Some(header) => {
+                        self.small_frames += usize::from(header.is_small_data());
+                        passed += self.skip(header.frame_bytes(), rest);
+                    }
                 },
                 State::Frames { skip } => passed += self.skip(skip, rest),
                 State::Block { frames, bytes } => {
@@ -292,6 +307,10 @@ impl FrameHeader {
 
     pub(super) fn frame_bytes(self) -> usize {
         FRAME_HEADER_BYTES + self.length
+    }
+
+    fn is_small_data(self) -> bool {
+        self.kind == DATA && self.flags & END_STREAM == 0 && (1..SMALL_FRAME_BYTES).contains(&self.length)
     }
 
     fn encode(self, output: &mut Vec<u8>) {
