@@ -340,6 +340,33 @@ fn revisions_are_left_out_and_watchers_told_where_something_may_be_lost_however_
 }
 
 #[test]
+fn a_recovery_continues_above_the_terms_that_its_source_has_missed() {
+    kvorum_test(STORY, async |ctx| {
+        let term = async |member: &Member| {
+            range(member.client(), &crate::prefix_request("key")).await.header.expect("a header").raft_term
+        };
+        let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;
+        cluster.move_leader_to(0).await;
+        all_on_disk(&mut cluster, 2).await;
+        for leader in [1, 0, 1, 0] {
+            cluster.move_leader_to(leader).await;
+        }
+        let seen = term(&cluster.members[0]).await;
+        cluster.members.iter_mut().for_each(Member::kill);
+        let member = &mut cluster.members[2];
+        let position = held(member).await;
+        assert!(position.term + 2 < seen, "{position:?}");
+
+        with_flag(member, &format!("--kvorum-recover={}", token(&position, "1-bb", 1000)));
+        member.ready().await;
+        let recovered = term(member).await;
+        assert!(recovered > seen, "term {recovered} after {seen}");
+        again_without_flag(member).await;
+        assert!(term(member).await > recovered);
+    });
+}
+
+#[test]
 fn force_new_cluster_keeps_every_acknowledged_write_and_counts_once() {
     kvorum_test(STORY, async |ctx| {
         let mut cluster = Cluster::start_new(ctx, ClusterConfig::default()).await;

@@ -3,6 +3,7 @@
 //! `tests/it/golden.rs` covers the data of all earlier releases.
 
 mod backup;
+mod convert;
 mod operator;
 mod server;
 mod tenants;

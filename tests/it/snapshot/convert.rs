@@ -7,7 +7,7 @@ use std::time::Duration;
 use kvorum::proto::etcdserverpb as pb;
 use kvorum_client::{HttpClient, Role};
 use kvorum_core::flags::HostUrl;
-use kvorum_testkit::call::{add_member, members, promote_member, remove_member};
+use kvorum_testkit::call::{add_member, members, promote_member, range, remove_member};
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::TestContext;
 use kvorum_testkit::load::{Load, put};
@@ -156,6 +156,80 @@ fn a_cluster_under_load_keeps_every_write_and_cannot_return_to_its_original_file
         }
         cluster.start().await;
         cluster.assert_equal_stores().await;
+    });
+}
+
+/// Returns the cluster ID and the term of a response, by which Patroni recognizes a stale member.
+async fn cluster_and_term(member: &Member) -> (u64, u64) {
+    let header = range(member.client(), &crate::prefix_request("k")).await.header.unwrap();
+    (header.cluster_id, header.raft_term)
+}
+
+#[test]
+fn the_term_rises_above_that_of_every_etcd_member() {
+    test(async |ctx| {
+        let mut cluster = prepare(ctx, "etcd", 3, &["--pre-vote=false"]);
+        cluster.start().await;
+        let (cluster_id, _) = cluster_and_term(&cluster.members[0]).await;
+        for member in &mut cluster.members[1..] {
+            stop_etcd(member).await;
+        }
+        // The last member campaigns alone, so its term is in no entry and in no other WAL.
+        let last_term = async || {
+            cluster.members[0]
+                .status()
+                .await
+                .map(|status| status.raft_term)
+                .map_err(|error| error.to_string())
+        };
+        let floor: u64 = until("etcd's term", WAIT_TIMEOUT, last_term).await + 4;
+        let highest = until("etcd to campaign", WAIT_TIMEOUT, async || {
+            let term = last_term().await?;
+            holds(term >= floor, term).map(|()| term)
+        })
+        .await;
+        stop_etcd(&mut cluster.members[0]).await;
+
+        convert(ctx, &mut cluster).await;
+        for member in &mut cluster.members {
+            let (id, term) = cluster_and_term(member).await;
+            assert!(id == cluster_id && term > highest, "term {term} after etcd's {highest}");
+            let record = fs::read(member.data_dir.join("member/conversion.json")).unwrap();
+            let record: serde_json::Value = serde_json::from_slice(&record).unwrap();
+            assert!(record["term"].as_u64() >= Some(highest), "{record}");
+        }
+        kill_all(&mut cluster);
+        undo(&cluster.members[0], "--dry-run").await.expect("a vote is no change");
+    });
+}
+
+#[test]
+fn a_single_member_continues_its_terms_even_after_a_crash_before_its_first_vote() {
+    test(async |ctx| {
+        let mut cluster = prepare(ctx, "etcd", 1, &[]);
+        let mut highest = 0;
+        for _ in 0..3 {
+            cluster.start().await;
+            (_, highest) = cluster_and_term(&cluster.members[0]).await;
+            stop_all_etcd(&mut cluster).await;
+        }
+        convert(ctx, &mut cluster).await;
+        assert!(cluster_and_term(&cluster.members[0]).await.1 > highest);
+        kill_all(&mut cluster);
+
+        // Puts back what a crash between the member's start and its first vote leaves.
+        let directory = cluster.members[0].data_dir.join("member");
+        let path = directory.join("identity.json");
+        let mut identity: serde_json::Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+        assert!(identity.get("etcdTerm").is_none(), "{identity}");
+        identity["etcdTerm"] = 40.into();
+        fs::write(&path, identity.to_string()).unwrap();
+        let owner = fs::read(directory.join("wal/owner.json")).unwrap();
+        fs::remove_dir_all(directory.join("wal")).unwrap();
+        kvorum_raft::create_imported_log(&directory.join("wal")).unwrap();
+        fs::write(directory.join("wal/owner.json"), owner).unwrap();
+        cluster.start().await;
+        assert!(cluster_and_term(&cluster.members[0]).await.1 > 40);
     });
 }
 
