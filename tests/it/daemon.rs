@@ -10,6 +10,7 @@ mod lifecycle;
 mod overload;
 mod permissions;
 mod redirects;
+mod refusals;
 mod system;
 
 use std::time::Duration;
