@@ -201,9 +201,13 @@ pub(crate) fn rejection_message(observed: &Observed) -> String {
              lasts more than two minutes, restart these members one at a time"
         );
     }
-    let first = if spec_needs_credentials(&observed.spec) { "" } else { "set spec.auth and " };
+    let first = if spec_needs_credentials(&observed.spec) {
+        ""
+    } else {
+        "set spec.auth, remove auth from spec.disable if it is listed, and "
+    };
     format!(
-        "authentication is enabled, but the operator has no credential for {members}; run `etcdctl auth \
-         disable`, or {first}restart these members one at a time"
+        "authentication is enabled, but the operator has no credential for {members}; {first}restart these \
+         members one at a time; to open the data to any client instead, run `etcdctl auth disable` as root"
     )
 }

@@ -101,6 +101,8 @@ pub struct Observed {
     pub predecessor_claim: Option<String>,
     /// Whether the annotation [`crate::names::CUT_OVER`] is `true`.
     pub is_cut_over: bool,
+    /// Whether Velero created the resource from an export, whose spec can be older than the volumes.
+    pub is_from_export: bool,
     /// The state of discovery during bootstrap.
     pub registry: Registry,
     /// The user's confirmations.
@@ -208,6 +210,7 @@ impl Observed {
             restart: None,
             predecessor_claim: None,
             is_cut_over: false,
+            is_from_export: false,
             import: Default::default(),
             compared: Default::default(),
             tls: Default::default(),

@@ -11,7 +11,8 @@
 //! | omitted | no | The cluster does not have it. For `tls`, the default of the cluster's creation applies |
 //!
 //! A new cluster gets mutual TLS, or only between its members if it has `auth`. A record can be outdated or erased, so
-//! it never weakens what the running members show.
+//! it never weakens what the running members show. A spec can be outdated too: `spec.disable` of a restored export counts
+//! only once the resource has adopted its volumes.
 
 mod recorded;
 #[cfg(test)]
@@ -36,6 +37,9 @@ pub fn view(mut observed: Observed) -> Observed {
         observed.spec.disable.retain(|section| *section != Protection::Tls);
         recorded.sections.insert(Protection::Tls);
     }
+    if may_be_outdated(&observed) {
+        observed.spec.disable.retain(|section| !recorded.sections.contains(section));
+    }
     let spec = &observed.spec;
     let is_omitted = |section: &Protection| !is_set(spec, *section) && !spec.disable.contains(section);
     let omitted: BTreeSet<_> = recorded.sections.iter().copied().filter(is_omitted).collect();
@@ -52,6 +56,11 @@ pub fn view(mut observed: Observed) -> Observed {
     }
     observed.spec.paused |= !omitted.is_empty();
     Observed { protections: sections, omitted_protections: omitted, default_tls, ..observed }
+}
+
+/// Returns whether the spec can be older than the protections that its volumes record.
+fn may_be_outdated(observed: &Observed) -> bool {
+    observed.is_from_export && !recorded::is_established(observed)
 }
 
 /// Returns the sections that an earlier spec has disabled, and that are not off yet. A manifest that is applied after
@@ -183,6 +192,12 @@ pub(crate) fn advise(observed: &Observed) -> String {
         return format!(
             "the data is newer than this spec, and requires TLS: add {fields} to the spec again, and remove tls from \
              spec.disable if it is listed; once the cluster is Ready, you can turn TLS off"
+        );
+    }
+    if may_be_outdated(observed) {
+        return format!(
+            "the volumes are newer than this restored spec: add {fields} to the spec again, as it was, and remove it \
+             from spec.disable if it is listed; once the cluster is Ready, you can turn it off"
         );
     }
     let disabled: BTreeSet<_> = observed.spec.disable.iter().chain(&observed.omitted_protections).collect();

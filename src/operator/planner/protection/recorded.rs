@@ -22,7 +22,7 @@ impl Recorded {
     pub(super) fn of(observed: &Observed) -> Self {
         let memory = observed.memory();
         let volumes = current_volumes(observed);
-        let is_established = memory.cluster_id.is_some() || memory.in_place_restore.is_some();
+        let is_established = is_established(observed);
         let default_tls = default_tls(observed, &volumes, is_established);
 
         let mut sections: BTreeSet<_> =
@@ -42,6 +42,12 @@ impl Recorded {
         }
         Self { sections, default_tls }
     }
+}
+
+/// Returns whether the status names the cluster, and so overrules the volumes.
+pub(super) fn is_established(observed: &Observed) -> bool {
+    let memory = observed.memory();
+    memory.cluster_id.is_some() || memory.in_place_restore.is_some()
 }
 
 fn default_tls(

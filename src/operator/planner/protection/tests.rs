@@ -54,6 +54,24 @@ fn a_new_cluster_is_closed_unless_it_asks() {
 }
 
 #[test]
+fn a_restored_export_disables_nothing_that_its_volumes_record() {
+    let restored = |spec, protections| {
+        with_volume(Observed { is_from_export: true, ..resource(spec) }, TlsMode::Off, protections)
+    };
+    for name in ["auth", "networkPolicy", "tls"] {
+        let (spec, record) = (format!("{{disable: [{name}]}}"), format!("sections: [{name}]"));
+        let outdated =
+            with_volume(Observed { is_from_export: true, ..resource(&spec) }, TlsMode::Off, &record);
+        assert_eq!(omitted(outdated.clone()), [name]);
+        assert!(advise(&view(outdated.clone())).contains("remove it from spec.disable"));
+        assert!(omitted(Observed { is_from_export: false, ..outdated.clone() }).is_empty());
+        assert!(omitted(with_status(outdated, &format!("protections: [{name}]"))).is_empty());
+    }
+    assert!(omitted(restored("{disable: [auth]}", "{}")).is_empty());
+    assert!(omitted(restored("{auth: {}}", "sections: [auth]")).is_empty());
+}
+
+#[test]
 fn the_default_has_the_settings_of_an_empty_section() {
     let settings = |spec| EffectiveSpec::of(&view(resource(spec))).settings;
     assert_eq!(settings("{}"), settings("{tls: {}}"));

@@ -54,6 +54,7 @@ pub(super) fn observed(found: &Found) -> Result<Observed, PlatformError> {
         replace_annotation: cluster.annotations().get(REPLACE).map(|member| member.trim().to_owned()),
         restart: restart_value(&cluster.metadata).cloned(),
         is_cut_over: cluster.annotations().get(CUT_OVER).is_some_and(|value| value == "true"),
+        is_from_export: cluster.labels().contains_key("velero.io/restore-name"),
         registry: registry(found),
         confirmed: Confirmed {
             plan: cluster.annotations().get(CONFIRM_RECOVERY).map(|plan| plan.trim().to_owned()),

@@ -151,6 +151,7 @@ impl World {
             restart: self.restart.clone(),
             predecessor_claim: self.predecessor_claim.clone(),
             is_cut_over: false,
+            is_from_export: false,
             import: Default::default(),
             compared: self.compared.clone(),
             tls: Default::default(),
