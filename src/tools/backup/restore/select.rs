@@ -51,7 +51,10 @@ pub(crate) fn history<'a>(catalog: &'a Catalog, selection: &Selection) -> Result
             let schedule = selection.schedule.as_deref();
             let open =
                 candidates.iter().flat_map(|history| histories.open_roles(history.id, schedule)).next();
-            let cause = format!("the store has data of {} unrelated clusters", candidates.len());
+            let cause = format!(
+                "the store has data of {} clusters, and none is known to replace the others",
+                candidates.len()
+            );
             Err(ambiguous(
                 selection.target,
                 &cause,
@@ -169,7 +172,11 @@ fn listed(histories: &[History<'_>]) -> Vec<HistorySummary> {
 
 fn describe(histories: &[History<'_>]) -> String {
     let describe = |HistorySummary { id, revision, time, snapshot_bytes }: &HistorySummary| {
-        format!("{id} (revision {revision} at {time:.0}, {snapshot_bytes} bytes)")
+        let newest =
+            histories.iter().find(|history| history.id == id).and_then(|history| history.backups.last());
+        let owner = newest.and_then(|backup| backup.manifest.owner.as_ref());
+        let writer = owner.map(|owner| format!(", written by {owner}")).unwrap_or_default();
+        format!("{id} (revision {revision} at {time:.0}, {snapshot_bytes} bytes{writer})")
     };
     let listed: Vec<_> = listed(histories).iter().map(describe).collect();
     if listed.is_empty() { "none".to_owned() } else { listed.join(", ") }
