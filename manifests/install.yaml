@@ -12410,7 +12410,7 @@ spec:
         'spec.' + variables.turnedOn[0] + ' is set, but spec.disable still lists it: to turn it on, remove it from that list in your manifest, or run ' +
         variables.patch + '\'{"spec":{"disable":[' +
         variables.wasListed.filter(name, !(name in variables.turnedOn)).map(name, '"' + name + '"').join(',') + ']}}\'`' +
-        variables.rollbackAdvice
+        ', and then apply or sync again' + variables.rollbackAdvice
       message: "a section is set, but spec.disable still lists it: remove it from that list"
       reason: Forbidden
     - expression: "variables.conflicts.size() == 0"
@@ -12709,6 +12709,48 @@ spec:
       message: "this Pod is not a member of its KvorumCluster: to inspect the volume, use a Pod without labels that start with kvorum.dev/"
       reason: Forbidden
 ---
+# Source: kvorum-operator/templates/admission-updates.yaml
+# The same for a retired PVC whose KvorumCluster is absent or has no status yet, as during the restore of an export.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: kvorum-operator-retired-member-protection
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
+    app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.7.0
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+spec:
+  failurePolicy: Ignore
+  paramKind:
+    apiVersion: v1
+    kind: PersistentVolumeClaim
+  matchConstraints:
+    objectSelector:
+      matchExpressions:
+        - {key: kvorum.dev/cluster, operator: Exists}
+        - {key: kvorum.dev/member, operator: Exists}
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [CREATE]
+        resources: [pods]
+  matchConditions:
+    - name: has-no-owner
+      expression: "object.metadata.?ownerReferences.orValue([]).size() == 0"
+    - name: is-its-volume
+      expression: "params.metadata.name == object.metadata.labels['kvorum.dev/member']"
+  validations:
+    - expression: "params.metadata.?annotations[?'kvorum.dev/retired'].orValue('') != 'true'"
+      messageExpression: >-
+        'PVC ' + params.metadata.name + ' is retired, so this Pod could serve outdated data. ' +
+        'The operator creates the Pods that the cluster needs. To inspect the volume, use a Pod without labels that start with kvorum.dev/'
+      message: "this Pod's PVC is retired: to inspect the volume, use a Pod without labels that start with kvorum.dev/"
+      reason: Forbidden
+---
 # Source: kvorum-operator/templates/admission.yaml
 # Rejects deletion of a cluster or a schedule with spec.deletionProtection, including through namespace deletion.
 # Only an explicit false lifts it. Deleting the CRD bypasses this policy.
@@ -12751,6 +12793,53 @@ spec:
         'this update omits spec.deletionProtection, which is true: keep it in the manifest. To lift the protection, set it to false, or run ' +
         variables.command
       message: "this update omits spec.deletionProtection, which is true: keep it, or set it to false"
+      reason: Forbidden
+---
+# Source: kvorum-operator/templates/admission.yaml
+# The chart kvorum-etcd owns the Service and the password of its cluster. It cannot know of a protection that was set with
+# kubectl, so an uninstall would delete them before it is refused.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: kvorum-operator-subchart-protection
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
+    app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.7.0
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+spec:
+  # This policy also sees the objects of unprotected clusters.
+  failurePolicy: Ignore
+  paramKind:
+    apiVersion: kvorum.dev/v1alpha1
+    kind: KvorumCluster
+  matchConstraints:
+    objectSelector:
+      matchLabels: {app.kubernetes.io/name: kvorum-etcd}
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [DELETE]
+        resources: [services, secrets]
+  matchConditions:
+    - name: is-protected
+      expression: "params.?spec.?deletionProtection.orValue(false) == true"
+    - name: has-no-owner
+      expression: "oldObject.metadata.?ownerReferences.orValue([]).size() == 0"
+  validations:
+    - expression: >-
+        request.resource.resource == 'services' ?
+          oldObject.?spec.?selector[?'kvorum.dev/cluster'].orValue('') != params.metadata.name :
+          !(oldObject.metadata.name in [params.spec.?auth.?rootPasswordSecretRef.?name.orValue(''),
+            params.spec.?bootstrap.?migrate.?credentialsSecret.orValue('')])
+      messageExpression: >-
+        'KvorumCluster ' + params.metadata.name + ' has spec.deletionProtection: true, and needs ' + oldObject.metadata.name +
+        ': to delete it, first run `kubectl patch kvorumclusters ' + params.metadata.name + ' -n ' + request.namespace +
+        ' --type=merge -p \'{"spec":{"deletionProtection":false}}\'`'
+      message: "its KvorumCluster has spec.deletionProtection: true: set that field to false first"
       reason: Forbidden
 ---
 # Source: kvorum-operator/templates/admission.yaml
@@ -13082,6 +13171,26 @@ spec:
   paramRef:
     selector: {}
     parameterNotFoundAction: Allow
+---
+# Source: kvorum-operator/templates/admission-updates.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: kvorum-operator-retired-member-protection
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
+    app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.7.0
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+spec:
+  policyName: kvorum-operator-retired-member-protection
+  validationActions: [Deny]
+  paramRef:
+    selector: {}
+    parameterNotFoundAction: Allow
 
 ---
 # Source: kvorum-operator/templates/admission.yaml
@@ -13100,6 +13209,26 @@ metadata:
 spec:
   policyName: kvorum-operator-deletion-protection
   validationActions: [Deny]
+---
+# Source: kvorum-operator/templates/admission.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: kvorum-operator-subchart-protection
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
+    app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.7.0
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+spec:
+  policyName: kvorum-operator-subchart-protection
+  validationActions: [Deny]
+  paramRef:
+    selector: {}
+    parameterNotFoundAction: Allow
 ---
 # Source: kvorum-operator/templates/admission.yaml
 apiVersion: admissionregistration.k8s.io/v1

@@ -1,7 +1,7 @@
 # Default values. Empty values are omitted from the KvorumCluster, so its own defaults apply.
 # See `kubectl explain kvorumcluster.spec` for each field, and values-production.yaml for an example.
 
-# Cluster name. Defaults to the release name.
+# Cluster name. Defaults to the release name. A change replaces the cluster, and the new one does not start empty beside the old PVCs.
 nameOverride: ""
 labels: {}
 annotations: {}

@@ -60,9 +60,11 @@ fn install_yaml_has_no_policy_that_lapses_without_its_parameters() {
     policies.retain(|policy| policy["spec"]["paramKind"].is_object());
     assert!(!policies.is_empty());
     for policy in policies {
-        // These two must lapse, because they also see the PVCs of unprotected clusters and the operator's own Pods.
+        // These must lapse, because they also see the objects of unprotected clusters and the operator's own Pods.
         let name = policy["metadata"]["name"].as_str().expect("a policy has a name");
-        let lapses = name.ends_with("-unlabeled-volume-protection") || name.ends_with("-member-protection");
+        let lapses = ["-unlabeled-volume-protection", "-member-protection", "-subchart-protection"]
+            .iter()
+            .any(|suffix| name.ends_with(suffix));
         assert_eq!(policy["spec"]["failurePolicy"], if lapses { "Ignore" } else { "Fail" }, "{name}");
     }
 }

@@ -1,8 +1,11 @@
 {{- $shared := dict }}
 {{- include "kvorum-cluster.sharedFields" (list . $shared) -}}
+{{- /* With this annotation and label, the operator does not start a renamed cluster empty beside the old PVCs. */ -}}
+{{- $annotations := dict "kvorum.dev/chart-fields" (keys $shared | sortAlpha | join ",") "kvorum.dev/predecessor-claim" "" -}}
+{{- $release := dict "charts.kvorum.dev/release" (print .Release.Name "/" .Template.BasePath | sha256sum | trunc 32) -}}
 apiVersion: kvorum.dev/v1alpha1
 kind: KvorumCluster
-{{ include "kvorum-cluster.metadata" (list . $shared (dict "kvorum.dev/chart-fields" (keys $shared | sortAlpha | join ","))) }}
+{{ include "kvorum-cluster.metadata" (list . $shared $annotations) }}
 spec:
   {{- with $shared }}
   {{- toYaml . | nindent 2 }}
@@ -37,7 +40,8 @@ spec:
     {{- toYaml .Values.corruptionCheck | nindent 4 }}
   storage:
     size: {{ .Values.storage.size | quote }}
-    {{- range $field, $value := pick .Values.storage "className" "quota" "allowShrink" "labels" "annotations" }}
+    labels: {{ merge $release (.Values.storage.labels | default dict) | toJson }}
+    {{- range $field, $value := pick .Values.storage "className" "quota" "allowShrink" "annotations" }}
     {{- if $value }}
     {{- dict $field $value | toYaml | nindent 4 }}
     {{- end }}

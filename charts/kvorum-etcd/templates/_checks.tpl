@@ -158,7 +158,10 @@ this upgrade would delete the old etcd's {{ $old.kind }} {{ $old.metadata.name }
     {{- $annotations := .metadata.annotations | default dict -}}
     {{- /* The chart of 0.3 did not record its path, so any of its clusters may be this one. */ -}}
     {{- $isUnmarked := and (not (hasKey $annotations "kvorum.dev/chart")) (eq (get (.metadata.labels | default dict) "app.kubernetes.io/name") "kvorum-etcd") -}}
-    {{- if and (eq (get $annotations "meta.helm.sh/release-name") $root.Release.Name) (or $isUnmarked (eq (get $annotations "kvorum.dev/chart") $root.Path)) }}
+    {{- /* The operator holds a renamed cluster, and its advice is to revert the name. */ -}}
+    {{- $isHeld := false -}}
+    {{- range (.status).conditions }}{{ $isHeld = or $isHeld (eq .reason "PredecessorHasData") }}{{ end -}}
+    {{- if and (not $isHeld) (eq (get $annotations "meta.helm.sh/release-name") $root.Release.Name) (or $isUnmarked (eq (get $annotations "kvorum.dev/chart") $root.Path)) }}
 this upgrade would replace the cluster {{ .metadata.name }} with the empty cluster {{ $cluster }}: restore nameOverride and fullnameOverride, or set migration.ignoreSource
     {{- end -}}
   {{- end -}}

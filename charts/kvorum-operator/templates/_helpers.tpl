@@ -120,7 +120,7 @@ spec:
   validationActions: [Deny]
 {{- end -}}
 
-{{/* The same for a policy whose parameters are the clusters in the request's namespace. */}}
+{{/* The same for a policy whose parameters are the clusters or the PVCs in the request's namespace. */}}
 {{- define "kvorum.clusterBinding" -}}
 {{ include "kvorum.binding" . }}
   paramRef:

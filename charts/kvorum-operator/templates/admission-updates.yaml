@@ -78,7 +78,7 @@ spec:
         'spec.' + variables.turnedOn[0] + ' is set, but spec.disable still lists it: to turn it on, remove it from that list in your manifest, or run ' +
         variables.patch + '\'{"spec":{"disable":[' +
         variables.wasListed.filter(name, !(name in variables.turnedOn)).map(name, '"' + name + '"').join(',') + ']}}\'`' +
-        variables.rollbackAdvice
+        ', and then apply or sync again' + variables.rollbackAdvice
       message: "a section is set, but spec.disable still lists it: remove it from that list"
       reason: Forbidden
     - expression: "variables.conflicts.size() == 0"
@@ -323,4 +323,36 @@ spec:
       reason: Forbidden
 ---
 {{ include "kvorum.clusterBinding" (list . "member-protection") }}
+---
+# The same for a retired PVC whose KvorumCluster is absent or has no status yet, as during the restore of an export.
+{{ include "kvorum.policy" (list . "retired-member-protection") }}
+spec:
+  failurePolicy: Ignore
+  paramKind:
+    apiVersion: v1
+    kind: PersistentVolumeClaim
+  matchConstraints:
+    objectSelector:
+      matchExpressions:
+        - {key: kvorum.dev/cluster, operator: Exists}
+        - {key: kvorum.dev/member, operator: Exists}
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [CREATE]
+        resources: [pods]
+  matchConditions:
+    - name: has-no-owner
+      expression: "object.metadata.?ownerReferences.orValue([]).size() == 0"
+    - name: is-its-volume
+      expression: "params.metadata.name == object.metadata.labels['kvorum.dev/member']"
+  validations:
+    - expression: "params.metadata.?annotations[?'kvorum.dev/retired'].orValue('') != 'true'"
+      messageExpression: >-
+        'PVC ' + params.metadata.name + ' is retired, so this Pod could serve outdated data. ' +
+        'The operator creates the Pods that the cluster needs. To inspect the volume, use a Pod without labels that start with kvorum.dev/'
+      message: "this Pod's PVC is retired: to inspect the volume, use a Pod without labels that start with kvorum.dev/"
+      reason: Forbidden
+---
+{{ include "kvorum.clusterBinding" (list . "retired-member-protection") }}
 {{- end }}

@@ -33,6 +33,43 @@ spec:
 ---
 {{ include "kvorum.binding" (list . "deletion-protection") }}
 ---
+# The chart kvorum-etcd owns the Service and the password of its cluster. It cannot know of a protection that was set with
+# kubectl, so an uninstall would delete them before it is refused.
+{{ include "kvorum.policy" (list . "subchart-protection") }}
+spec:
+  # This policy also sees the objects of unprotected clusters.
+  failurePolicy: Ignore
+  paramKind:
+    apiVersion: kvorum.dev/v1alpha1
+    kind: KvorumCluster
+  matchConstraints:
+    objectSelector:
+      matchLabels: {app.kubernetes.io/name: kvorum-etcd}
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [DELETE]
+        resources: [services, secrets]
+  matchConditions:
+    - name: is-protected
+      expression: "params.?spec.?deletionProtection.orValue(false) == true"
+    - name: has-no-owner
+      expression: "oldObject.metadata.?ownerReferences.orValue([]).size() == 0"
+  validations:
+    - expression: >-
+        request.resource.resource == 'services' ?
+          oldObject.?spec.?selector[?'kvorum.dev/cluster'].orValue('') != params.metadata.name :
+          !(oldObject.metadata.name in [params.spec.?auth.?rootPasswordSecretRef.?name.orValue(''),
+            params.spec.?bootstrap.?migrate.?credentialsSecret.orValue('')])
+      messageExpression: >-
+        'KvorumCluster ' + params.metadata.name + ' has spec.deletionProtection: true, and needs ' + oldObject.metadata.name +
+        ': to delete it, first run `kubectl patch kvorumclusters ' + params.metadata.name + ' -n ' + request.namespace +
+        ' --type=merge -p \'{"spec":{"deletionProtection":false}}\'`'
+      message: "its KvorumCluster has spec.deletionProtection: true: set that field to false first"
+      reason: Forbidden
+---
+{{ include "kvorum.clusterBinding" (list . "subchart-protection") }}
+---
 # A schedule without spec.deletionProtection inherits it from its cluster. Otherwise a refused `helm uninstall` would
 # leave the cluster running without backups. A schedule that has stored nothing inherits nothing, so Helm can roll back the
 # upgrade that added it.

@@ -23,7 +23,7 @@ const KINDS: [&str; 9] = [
 const CLAIMS: &str = "persistentvolumeclaims";
 
 /// Velero skips an object that exists. The other message is the admission policy's for the Pod of a retired member.
-const EXPECTED_ERRORS: [&str; 2] = ["already exists", "kvorum-operator-member-protection"];
+const EXPECTED_ERRORS: [&str; 2] = ["already exists", "-member-protection"];
 
 #[derive(Clone, Default)]
 pub(super) struct Export(Vec<Value>);

@@ -216,10 +216,16 @@ test_flux_rollback() {
 }
 
 # The uninstall of a protected subchart fails, and its clients keep their Service and password.
-test_flux_uninstall() {
+test_flux_uninstall() { check_protected_uninstall 'kvorum: {deletionProtection: true}'; }
+
+test_flux_patched_uninstall() { check_protected_uninstall ''; }
+
+# check_protected_uninstall VALUES: kubectl sets the protection if the values do not.
+check_protected_uninstall() {
   local kept
-  helm_release app parent "{replicas: 0, etcd: {$installed_operator, auth: {rbac: {rootPassword: chosen}}, kvorum: {deletionProtection: true}}}"
+  helm_release app parent "{replicas: 0, etcd: {$installed_operator, auth: {rbac: {rootPassword: chosen}}, $1}}"
   await_release app True
+  edit_spec app-etcd-kv 'deletionProtection: true'
   await "the Service accepts a write" as_root app put key first
   kept=$(uids kvc/app-etcd-kv service/app-etcd secret/app-etcd)
   k delete helmrelease/app --wait=false >/dev/null
@@ -228,6 +234,19 @@ test_flux_uninstall() {
   expect_served chosen first
   edit_spec app-etcd-kv 'deletionProtection: false'
   await "the uninstall finishes" has_no helmrelease/app kvc/app-etcd-kv
+}
+
+# A new name is a new cluster, which must not serve empty beside the old PVC.
+test_flux_rename() {
+  helm_release db kvorum-cluster '{replicas: 1}'
+  await_release db True
+  put db key first
+  helm_release db kvorum-cluster '{replicas: 1, nameOverride: other}'
+  await_reason kvc/other Ready PredecessorHasData
+  helm_release db kvorum-cluster '{replicas: 1}'
+  await_release db True
+  await_ready db
+  expect_key db key first
 }
 
 # --- Flux ---

@@ -18,8 +18,8 @@ source "$root/tests/packaging/gitops/flux.sh"
 
 known=(
   argocd-{migration,lifecycle,size,client-side,server-side,swap,rename,waves,failed-restore,deletion,password,unreconciled,labels}
-  velero-{rehearsal,old-export,old-export-of-one,retained,empty,adoption,retired}
-  flux-{migration,drift,sample,stalled-restore,abandoned-restore,abandoned-migration,takeover,rollback,uninstall}
+  velero-{rehearsal,old-export,old-export-of-one,disabled,retained,empty,adoption,retired}
+  flux-{migration,drift,sample,stalled-restore,abandoned-restore,abandoned-migration,takeover,rollback,uninstall,patched-uninstall,rename}
 )
 # These change the operator or a tool's settings, so no other scenario runs beside them.
 exclusive=(argocd-{unreconciled,labels} velero-retired)

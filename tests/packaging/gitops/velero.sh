@@ -34,6 +34,24 @@ test_velero_old_export() { check_old_export 3; }
 # A single member needs no peer, so it could serve without TLS.
 test_velero_old_export_of_one() { check_old_export 1; }
 
+# An export that disables auth meets a retained PVC that has had auth turned on since.
+test_velero_disabled() {
+  create_cluster db 'replicas: 1, bootstrap: {plaintext: true}, disable: [auth]'
+  export_namespace
+  edit_spec db 'disable: null, auth: {}'
+  await "the PVC records auth" has_field pvc/db-0 '.metadata.annotations.kvorum\.dev/protections' auth
+  await "auth is enabled" has_field kvc/db .status.auth.enabled true
+  await_ready db
+  k delete kvc/db --cascade foreground >/dev/null
+
+  restore_export Completed
+  await_reason kvc/db Ready ProtectionOmitted
+  edit_spec db 'disable: null, auth: {}'
+  await_ready db
+  expect_key db key first
+  refuses "user name is empty" ctl db-client get key
+}
+
 # check_old_export REPLICAS: an export from before TLS meets volumes that require it.
 check_old_export() {
   local record='.metadata.annotations.kvorum\.dev/tls'
@@ -154,7 +172,14 @@ test_velero_retired() {
   done
   scale_operator 1
 
-  kubectl delete validatingadmissionpolicybinding kvorum-operator-member-protection >/dev/null
+  k delete kvc/db --cascade foreground >/dev/null
+  scale_operator 0
+  restore_export PartiallyFailed
+  has_no pod/db-0 || fail "the retired member's Pod was admitted while its cluster had no status"
+  scale_operator 1
+  await_ready db
+
+  kubectl delete validatingadmissionpolicybinding kvorum-operator-{,retired-}member-protection >/dev/null
   # The API server needs a moment to forget the policy.
   sleep 5
   restore_export Completed

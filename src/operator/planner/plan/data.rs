@@ -13,7 +13,7 @@ use crate::advice::Advice;
 use crate::backup::whole_seconds;
 use crate::import::point;
 use crate::import::stores::{Clearance, Purpose, clearance, purpose};
-use crate::names::PREDECESSOR_CLAIM;
+use crate::names::{PREDECESSOR_CLAIM, RELEASE_LABEL};
 use crate::observed::{Member, Observed, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
@@ -69,7 +69,8 @@ fn refuse_beside(claim: &str) -> Plan {
     let message = format!(
         "if you have changed the chart's nameOverride or fullnameOverride, revert that; to copy the data, bring that \
          etcd back, delete this KvorumCluster and set the chart's migration.enabled; to start empty, set \
-         migration.ignoreSource, which removes the annotation {PREDECESSOR_CLAIM}"
+         migration.ignoreSource, which removes the annotation {PREDECESSOR_CLAIM}; with the chart kvorum-cluster, \
+         remove the label {RELEASE_LABEL} from the old PVCs instead"
     );
     let advice = Advice::Reported { action: NextAction::RestoreOrStartEmpty, message };
     let reason = Reason::EmptyStartRefused { reason: ConditionReason::PredecessorHasData, detail };
