@@ -14,6 +14,7 @@ use kvorum_proto::kvorumpb::DrainClientsRequest;
 use kvorum_testkit::address::Address;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test, server_test};
+use kvorum_testkit::gateway::Gateway;
 use kvorum_testkit::load::put;
 use kvorum_testkit::local::{LocalCluster, spec};
 use kvorum_testkit::member::Member;
@@ -257,6 +258,14 @@ fn a_stalled_member_confirms_no_renewal_without_a_leader() {
         .await;
         let renew = async || stalled.client().keep_alive_once(LeaseId(lease)).await;
         until("a renewal", WAIT_TIMEOUT, async || renew().await.map_err(|error| error.to_string())).await;
+        let gateway = Gateway::new(&stalled.client_url);
+        let status = async |path, body: &str| gateway.send(http::Method::POST, path, body).await.status();
+        assert_eq!(status("/v3/kv/range", r#"{"key":"a2V5","serializable":true}"#).await, 503);
+        until("a renewal in JSON", WAIT_TIMEOUT, async || {
+            let status = status("/v3/lease/keepalive", &format!(r#"{{"ID":"{lease}"}}"#)).await;
+            holds(status == 200, status)
+        })
+        .await;
         leader.pause();
         other.pause();
         assert!(renew().await.is_err());

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use futures::{SinkExt, StreamExt};
 use http::Method;
+use kvorum_daemon::rpc::gateway::ROUTES;
 use kvorum_testkit::address::Address;
+use kvorum_testkit::call::remove_member;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test};
 use kvorum_testkit::gateway::{Gateway, WebSocket, base64, lines};
@@ -12,9 +14,10 @@ use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
-use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::{self, Message};
 
 use crate::certificates::Authority;
+use crate::discovery::says;
 
 const LIMIT: Duration = Duration::from_secs(20);
 const KEY: &str = r#"{"key":"YQ=="}"#;
@@ -122,6 +125,76 @@ fn streams_run_in_both_directions_until_shutdown() {
         assert_eq!(watch.receive().await["error"]["code"], 14);
         while !receive(&mut socket).await.is_close() {}
         member.wait_for_exit().await;
+    });
+}
+
+/// Asserts that every route returns the error on which clients change the member, and that it has the reason.
+async fn assert_not_running(url: &str, reason: &str) {
+    let gateway = Gateway::new(url);
+    for (path, _) in ROUTES {
+        for path in [path.to_string(), path.replacen("/v3", "/v3beta", 1)] {
+            let body = parse(&post(&gateway, &path, r#"{"key":"YQ==","serializable":true}"#, 503).await);
+            let is_stream =
+                ["watch", "keepalive", "observe", "snapshot"].iter().any(|name| path.ends_with(name));
+            let error = if is_stream { &body["error"] } else { &body };
+            assert_eq!(error["code"], 14, "{path}: {body}");
+            assert!(error["message"].as_str().unwrap().contains(reason), "{path}: {body}");
+        }
+    }
+    post(&gateway, "/v3/kv/put", json!({"key": "YQ==", "value": "A".repeat(1 << 20)}), 503).await;
+    let refusal = gateway.try_websocket("/v3/watch").await.unwrap_err();
+    assert!(matches!(&refusal, tungstenite::Error::Http(response) if response.status() == 503), "{refusal}");
+    post(&gateway.with_header("origin", "https://other.example"), "/v3/kv/range", KEY, 403).await;
+}
+
+#[test]
+fn a_member_that_waits_for_its_peers_or_has_lost_its_data_responds_with_503() {
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::prepare(ctx, ClusterConfig::steady());
+        cluster.members[1].flags.push("--enable-grpc-gateway=false".into());
+        for member in &mut cluster.members[..2] {
+            member.start();
+            says(member, "starting", "").await;
+        }
+        let url = cluster.members[0].client_url.clone();
+        assert_not_running(&url, "member is not running: ").await;
+        post(&Gateway::new(&cluster.members[1].client_url), "/v3/kv/range", KEY, 404).await;
+
+        cluster.start().await;
+        post(&Gateway::new(&url), "/v3/kv/put", KEY, 200).await;
+        let member = &mut cluster.members[0];
+        member.stop().await;
+        member.wipe();
+        member.start();
+        assert_not_running(&url, &says(member, "safe", "").await).await;
+    });
+}
+
+#[test]
+fn a_removed_member_that_stays_up_responds_with_503_on_either_port() {
+    kvorum_test(LIMIT, async |ctx| {
+        let flags = vec!["--kvorum-hold-when-removed".into(), "--strict-reconfig-check=false".into()];
+        let mut cluster = Cluster::prepare(ctx, ClusterConfig { flags, ..ClusterConfig::steady() });
+        let http_port = Address::claim();
+        cluster.members[2].flags.push(format!("--listen-client-http-urls={}", http_port.client_url()));
+        cluster.members.iter_mut().for_each(|member| member.start());
+        cluster.members[0].ready().await;
+        let urls = [cluster.members[1].client_url.clone(), http_port.client_url()];
+        for (member, url) in cluster.members[1..].iter().zip(urls) {
+            let gateway = Gateway::new(&url);
+            let wait_for = async |status: u16| {
+                until("the gateway's status", WAIT_TIMEOUT, async || {
+                    let read = r#"{"key":"YQ==","serializable":true}"#;
+                    let response = gateway.try_send(Method::POST, "/v3/kv/range", read).await;
+                    holds(response.as_ref().is_ok_and(|response| response.status() == status), &response)
+                })
+                .await;
+            };
+            wait_for(200).await;
+            remove_member(cluster.members[0].client(), member.id().await).await;
+            wait_for(503).await;
+            assert_not_running(&url, "it has been removed from the cluster").await;
+        }
     });
 }
 

@@ -4,20 +4,24 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use futures::{StreamExt, stream};
+use futures::{SinkExt, StreamExt, stream};
+use http::Method;
+use http_body_util::BodyExt;
 use kvorum::proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use kvorum::proto::etcdserverpb::{
     self as pb, kv_client::KvClient, request_op::Request, watch_client::WatchClient,
 };
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test};
-use kvorum_testkit::gateway::{Gateway, base64, lines};
+use kvorum_testkit::gateway::{Gateway, WebSocket, base64, lines};
 use kvorum_testkit::history;
 use kvorum_testkit::load::{Load, PREFIX, events};
 use kvorum_testkit::member::Member;
 use kvorum_testkit::wait::WAIT_TIMEOUT;
 use prost::Message;
+use prost_reflect::{DescriptorPool, DynamicMessage, SerializeOptions};
 use serde_json::json;
+use tokio_tungstenite::{MaybeTlsStream, tungstenite};
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
@@ -143,7 +147,7 @@ fn stalled_readers_take_little_memory_block_nobody_and_lose_nothing() {
 #[test]
 fn a_response_that_cannot_stream_is_refused_only_if_it_cannot_fit() {
     kvorum_test(LIMIT, async |ctx| {
-        let (member, mut kv) = start_filled(ctx, 128 << 20).await;
+        let (_member, mut kv) = start_filled(ctx, 128 << 20).await;
         let read = |prefix| Request::RequestRange(prefix_request(prefix));
         for error in [
             kv.range(sorted("k", SortTarget::Value, SortOrder::Ascend)).await.err(),
@@ -160,14 +164,6 @@ fn a_response_that_cannot_stream_is_refused_only_if_it_cannot_fit() {
         assert_eq!((page.kvs.len(), page.count, page.more), (2, KEYS as i64, true));
 
         // Each of these fits, but not all at once.
-        let gateway = Gateway::new(&member.client_url);
-        let post = |end| {
-            gateway.send(
-                http::Method::POST,
-                "/v3/kv/range",
-                json!({"key": base64("k"), "range_end": base64(end)}),
-            )
-        };
         join_all((0..4).map(async |_| {
             assert!(kv.clone().txn(txn([read("k0")])).await.unwrap().get_ref().encoded_len() > 3_000_000);
             let kvs = kv
@@ -178,11 +174,124 @@ fn a_response_that_cannot_stream_is_refused_only_if_it_cannot_fit() {
                 .into_inner()
                 .kvs;
             assert!(kvs.len() == 10 && kvs.is_sorted_by_key(|kv| kv.value.clone()));
-            let text: String = lines(post("k05").await.into_body()).collect().await;
-            assert!(text.ends_with(r#""count":"5"}"#), "{text:.300}");
         }))
         .await;
-        assert_eq!(post("l").await.status(), 429);
+    });
+}
+
+/// Returns the JSON of a response, as a converter of whole messages prints it.
+fn to_json(name: &str, response: &impl Message) -> String {
+    let pool = DescriptorPool::decode(kvorum_proto::DESCRIPTORS).unwrap();
+    let mut message = DynamicMessage::new(pool.get_message_by_name(&format!("etcdserverpb.{name}")).unwrap());
+    message.transcode_from(response).unwrap();
+    let mut printer = serde_json::Serializer::new(Vec::new());
+    message
+        .serialize_with_options(&mut printer, &SerializeOptions::new().use_proto_field_name(true))
+        .unwrap();
+    String::from_utf8(printer.into_inner()).unwrap()
+}
+
+fn json_prefix(prefix: &str) -> serde_json::Value {
+    let request = prefix_request(prefix);
+    json!({"key": base64(request.key), "range_end": base64(request.range_end), "prev_kv": true})
+}
+
+async fn open_websocket(gateway: &Gateway, path: &str, request: impl ToString) -> WebSocket {
+    let mut socket = gateway.websocket(path).await;
+    socket.send(tungstenite::Message::text(request.to_string())).await.unwrap();
+    socket
+}
+
+async fn next_text(socket: &mut WebSocket) -> String {
+    socket.next().await.unwrap().unwrap().to_string()
+}
+
+#[test]
+fn the_gateway_streams_every_response_that_grpc_serves_under_a_memory_limit() {
+    kvorum_test(LIMIT, async |ctx| {
+        let (member, mut kv) = start_filled(ctx, 128 << 20).await;
+        let gateway = Gateway::new(&member.client_url);
+        let post = async |path, request| lines(gateway.send(Method::POST, path, request).await.into_body());
+        let before = peak_memory_mib(&member);
+        let mut stalled = Vec::new();
+        for _ in 0..30 {
+            stalled.push(gateway.send(Method::POST, "/v3/kv/range", json_prefix("k")).await.into_body());
+        }
+        let range = kv.range(prefix_request("k")).await.unwrap().into_inner();
+        let expected = to_json("RangeResponse", &range);
+        let mut socket = open_websocket(&gateway, "/v3/kv/range", json_prefix("k")).await;
+        assert!(next_text(&mut socket).await == expected);
+        assert!(stalled.remove(0).collect().await.unwrap().to_bytes() == expected);
+        let growth = peak_memory_mib(&member).saturating_sub(before);
+        assert!(growth < 100, "420 MB of responses took {growth} MiB");
+        drop(stalled);
+
+        let nested = txn([Request::RequestTxn(txn([Request::RequestRange(prefix_request("k0"))]))]);
+        let expected = to_json("TxnResponse", kv.txn(nested).await.unwrap().get_ref());
+        let request =
+            json!({"success": [{"request_txn": {"success": [{"request_range": json_prefix("k0")}]}}]});
+        assert!(post("/v3/kv/txn", request).await.collect::<String>().await == expected);
+
+        let create = json!({"create_request": json_prefix("k")});
+        let mut grpc_watch = watch_with_prev_kv(&member, 0, false).await;
+        let mut http_watch = post("/v3/watch", create.clone()).await;
+        let mut socket = open_websocket(&gateway, "/v3/watch", create).await;
+        assert_eq!(http_watch.next().await.unwrap(), next_text(&mut socket).await + "\n");
+        let deleted: String = post("/v3/kv/deleterange", json_prefix("k0")).await.collect().await;
+        let header = kv.range(prefix_request("k0")).await.unwrap().into_inner().header;
+        let expected = pb::DeleteRangeResponse { header, deleted: 10, prev_kvs: range.kvs[..10].to_vec() };
+        assert!(deleted == to_json("DeleteRangeResponse", &expected));
+        // The events of the first delete fit the gateway's budget, and those of the second do not.
+        kv.delete_range(delete_all(false)).await.unwrap();
+        let mut events = Vec::new();
+        while events.len() < KEYS {
+            let response = grpc_watch.message().await.unwrap().unwrap();
+            let message: serde_json::Value =
+                serde_json::from_str(&to_json("WatchResponse", &response)).unwrap();
+            events.extend(message["events"].as_array().unwrap().clone());
+        }
+        let socket_watch =
+            stream::unfold(socket, async |mut socket| Some((next_text(&mut socket).await, socket)));
+        for mut watch in [http_watch, socket_watch.boxed()] {
+            let mut received = Vec::new();
+            while received.len() < KEYS {
+                let message: serde_json::Value = serde_json::from_str(&watch.next().await.unwrap()).unwrap();
+                received.extend(message["result"]["events"].as_array().unwrap().clone());
+            }
+            assert!(received == events);
+        }
+    });
+}
+
+#[test]
+fn a_json_response_that_fails_midway_is_aborted() {
+    kvorum_test(LIMIT, async |ctx| {
+        let (member, _kv) = start_filled(ctx, 128 << 20).await;
+        let history =
+            json!({"create_request": {"key": base64("k"), "range_end": base64("l"), "start_revision": 1}});
+        // The deadline passes while the client does not read. If it passes before the first byte, try a later one.
+        for seconds in [1, 4, 16] {
+            let gateway =
+                Gateway::new(&member.client_url).with_header("grpc-timeout", &format!("{seconds}S"));
+            let range = gateway.send(Method::POST, "/v3/kv/range", json_prefix("k")).await;
+            let watch = gateway.send(Method::POST, "/v3/watch", &history).await;
+            let mut socket = open_websocket(&gateway, "/v3/kv/range", json_prefix("k")).await;
+            let MaybeTlsStream::Plain(connection) = socket.get_ref() else { panic!("the member has no TLS") };
+            connection.peek(&mut [0]).await.unwrap();
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            let message = socket.next().await.unwrap().unwrap();
+            if range.status() == 504 || message.to_string().starts_with(r#"{"code":4,"#) {
+                continue;
+            }
+            assert!(range.into_body().collect().await.is_err(), "a part looks like the whole response");
+            let tungstenite::Message::Close(Some(close)) = message else { panic!("{} bytes", message.len()) };
+            assert_eq!((u16::from(close.code), &*close.reason), (1011, "the response broke off with code 4"));
+            // These messages are whole, so the stream can still report its error.
+            let last = lines(watch.into_body()).collect::<Vec<_>>().await.pop().unwrap();
+            assert!(last.starts_with(r#"{"error":{"code":4,"#), "{last:.300}");
+            return;
+        }
+        panic!("no response began before its deadline");
     });
 }
 

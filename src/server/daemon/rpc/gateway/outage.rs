@@ -44,3 +44,25 @@ pub(super) async fn refuse(request: Request, status: &Status) -> Response {
     let _ = tokio::time::timeout(DISCARD_TIMEOUT, discard(request.into_body().into_data_stream())).await;
     error_response(status, route.map_or(Envelope::Unary, |route| Envelope::of(&route.method)))
 }
+
+#[cfg(test)]
+mod tests {
+    use kvorum_core::verdict::Cause;
+
+    use super::*;
+
+    #[test]
+    fn only_a_stall_refuses_a_read_and_no_cause_refuses_a_renewal_or_a_diagnosis() {
+        let refusing = |path| {
+            let route = table::find(path).unwrap();
+            Vec::from_iter(Cause::ALL.iter().filter(|cause| check_progress((**cause).into(), route).is_err()))
+        };
+        assert_eq!(
+            refusing("/v3/kv/range"),
+            [&Cause::WalStalled, &Cause::ApplyStalled, &Cause::ReplicationStalled]
+        );
+        for path in ["/v3/lease/keepalive", "/v3/maintenance/status", "/v3/maintenance/snapshot"] {
+            assert!(refusing(path).is_empty(), "{path}");
+        }
+    }
+}

@@ -219,3 +219,103 @@ fn print_varint(kind: &Kind, value: u64, json: &mut String) -> Result<(), Status
 fn internal(cause: impl Display) -> Status {
     Status::internal(format!("cannot convert the response to JSON: {cause}"))
 }
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+    use prost_reflect::{DynamicMessage, SerializeOptions, Value};
+    use rand::rngs::StdRng;
+    use rand::seq::IndexedRandom;
+    use rand::{Rng, SeedableRng};
+
+    use super::super::table::{self, ROUTES};
+    use super::*;
+
+    fn transcode(path: &str, message: &[u8], piece_bytes: usize) -> Result<Vec<String>, Status> {
+        let mut transcoder = Transcoder::new(&table::find(path).unwrap().method, message.len());
+        if message.is_empty() {
+            return Ok(vec![transcoder.push(&[])?]);
+        }
+        message.chunks(piece_bytes).map(|piece| transcoder.push(piece)).collect()
+    }
+
+    fn draw_message(descriptor: MessageDescriptor, depth: u32, random: &mut StdRng) -> DynamicMessage {
+        let mut message = DynamicMessage::new(descriptor.clone());
+        for field in descriptor.fields() {
+            let count = if depth < 7 { random.random_range(0..4) } else { 0 };
+            let mut values = (0..count).map(|_| draw_value(field.kind(), depth, random));
+            let value = if field.is_list() { Some(Value::List(values.collect())) } else { values.next() };
+            if let Some(value) = value {
+                message.set_field(&field, value);
+            }
+        }
+        message
+    }
+
+    fn draw_value(kind: Kind, depth: u32, random: &mut StdRng) -> Value {
+        let number = *[0, 1, 2, 300, -1, i64::MAX, i64::MIN].choose(random).unwrap();
+        let length = *[0, 1, 2, 3, 4, 200].choose(random).unwrap();
+        match kind {
+            Kind::Message(descriptor) => Value::Message(draw_message(descriptor, depth + 1, random)),
+            Kind::Bytes => Value::Bytes((0..length).map(|_| random.random::<u8>()).collect()),
+            Kind::String => {
+                let letters = ['a', '"', '\\', '\n', '\0', '<', 'é', '🦀'];
+                Value::String((0..length).map(|_| letters.choose(random).unwrap()).collect())
+            }
+            Kind::Bool => Value::Bool(random.random()),
+            Kind::Int32 => Value::I32(number as i32),
+            Kind::Uint32 => Value::U32(number as u32),
+            Kind::Int64 => Value::I64(number),
+            Kind::Uint64 => Value::U64(number as u64),
+            Kind::Enum(_) => Value::EnumNumber(number as i32),
+            kind => panic!("a response has a field of type {kind:?}: add it to print_varint"),
+        }
+    }
+
+    #[test]
+    fn every_response_is_printed_as_prost_reflect_prints_it_wherever_it_is_split() {
+        let mut random = StdRng::seed_from_u64(1);
+        for (path, _) in ROUTES.iter().cycle().take(40 * ROUTES.len()) {
+            let method = &table::find(path).unwrap().method;
+            let message = draw_message(method.output(), 0, &mut random);
+            let mut printer = serde_json::Serializer::new(Vec::new());
+            let options = SerializeOptions::new().use_proto_field_name(true);
+            message.serialize_with_options(&mut printer, &options).unwrap();
+            let mut expected = String::from_utf8(printer.into_inner()).unwrap();
+            if method.is_server_streaming() {
+                expected = format!("{{\"result\":{expected}}}\n");
+            }
+            for piece_bytes in [1, random.random_range(2..40), usize::MAX] {
+                let pieces = transcode(path, &message.encode_to_vec(), piece_bytes).unwrap();
+                assert_eq!(pieces.concat(), expected, "{path} in pieces of {piece_bytes}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_value_is_printed_before_it_is_complete() {
+        let pieces = transcode("/v3/kv/range", b"\x12\x08\x0a\x06abcdef\x20\x01", 8).unwrap();
+        assert_eq!(pieces, [r#"{"kvs":[{"key":"YWJj"#, r#"ZGVm"}],"count":"1"}"#]);
+    }
+
+    #[test]
+    fn an_encoded_default_is_omitted() {
+        assert_eq!(transcode("/v3/kv/range", b"\x12\x02\x0a\x00\x20\x00", 9).unwrap(), [r#"{"kvs":[{}]}"#]);
+    }
+
+    #[test]
+    fn a_message_that_would_give_wrong_json_is_an_error() {
+        for (message, problem) in [
+            (&b"\x20\x01\x12\x00"[..], "field 2 of RangeResponse is out of order"),
+            (b"\x20\x01\x20\x02", "field 4 of RangeResponse is out of order"),
+            (b"\x78\x01", "field 15 of RangeResponse is unknown"),
+            (b"\x12\x02\x0a\x02\x20\x01", "field 1 of KeyValue is longer than its message"),
+            (b"\x20\x80", "invalid varint"),
+        ] {
+            for piece_bytes in [1, usize::MAX] {
+                let error = transcode("/v3/kv/range", message, piece_bytes).unwrap_err();
+                assert!(error.message().ends_with(problem), "{error}");
+            }
+        }
+    }
+}
