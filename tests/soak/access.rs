@@ -70,6 +70,18 @@ impl Access {
         self.connect(login, &[self.balancer_url()])
     }
 
+    pub(crate) fn endpoints(&self) -> Vec<String> {
+        self.endpoints.borrow().clone()
+    }
+
+    pub(crate) fn gateway_tls(&self) -> Tls {
+        self.tls("db-gateway-tls")
+    }
+
+    pub(crate) fn gateway_user(&self) -> User {
+        self.user("json", "db-user-json")
+    }
+
     pub(crate) fn noisy(&self) -> User {
         self.user("noisy", "db-user-noisy")
     }
@@ -103,12 +115,15 @@ impl Access {
         }
     }
 
+    fn tls(&self, secret: &str) -> Tls {
+        let secret = self.secrets.join(secret);
+        let identity = Identity { certificate: secret.join("tls.crt"), key: secret.join("tls.key") };
+        Tls { ca: Some(secret.join("ca.crt")), identity: Some(identity), ..Tls::default() }
+    }
+
     /// Like etcd's client, this one waits for a connection until the deadline of a call.
     fn connect(&self, login: Login, endpoints: &[String]) -> Client {
-        let secret =
-            self.secrets.join(if matches!(login, Login::App) { "db-user-app-tls" } else { "db-client-tls" });
-        let identity = Identity { certificate: secret.join("tls.crt"), key: secret.join("tls.key") };
-        let tls = Tls { ca: Some(secret.join("ca.crt")), identity: Some(identity), ..Tls::default() };
+        let tls = self.tls(if matches!(login, Login::App) { "db-user-app-tls" } else { "db-client-tls" });
         let client = Client::connect_with(tls, Names::default(), endpoints, TIMEOUTS).unwrap().patient(true);
         match login {
             Login::Root => client.as_user(self.root()),

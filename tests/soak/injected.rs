@@ -27,12 +27,14 @@ fn each_check_finds_its_error() {
         let other = Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).await;
         soak.check_hashes(vec![root.clone(), other.client()], other.put("other", "data").await).await;
 
-        // A write appears that no client of the load has made, an event is lost, and a lease ends early.
+        // A write appears that no client of the load has made, an event is lost, and two leases end early.
         put(&root, "load/0", "phantom").await;
         let lost = put(&root, "app/lost", "event").await;
         soak.mark().await;
         soak.watchers[0].events().retain(|event| event.kv.as_ref().unwrap().mod_revision != lost);
-        root.call(&pb::LeaseRevokeRequest { id: soak.lease.0.0 }).await.unwrap();
+        for id in [soak.lease.0.0, crate::gateway::LEASE_ID] {
+            root.call(&pb::LeaseRevokeRequest { id }).await.unwrap();
+        }
 
         // Watchers with long keys, their connections, and files pile up.
         let mut watches = Vec::new();
@@ -70,6 +72,7 @@ fn each_check_finds_its_error() {
             Check::Hashes,
             Check::Ready,
             Check::Requests,
+            Check::Gateway,
             Check::Commands,
             Check::Window,
             Check::Restores,

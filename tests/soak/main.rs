@@ -4,6 +4,7 @@
 mod access;
 mod backups;
 mod faults;
+mod gateway;
 mod injected;
 mod operations;
 mod resources;

@@ -50,10 +50,11 @@ impl Manifest {
             "replacement": {"maxPerHour": 16},
             "tls": {"caGeneration": self.ca_generation, "rotationGraceSeconds": 2},
             "auth": {
-                "roles": [role("load"), role("app"), role("noisy")],
+                "roles": [role("load"), role("app"), role("noisy"), role("json")],
                 "users": [
                     {"name": "load", "roles": ["load"]},
                     {"name": "noisy", "roles": ["noisy"]},
+                    {"name": "json", "roles": ["json"]},
                     {"name": "app", "roles": ["app"], "authentication": "Certificate"},
                     {"name": format!("guest{}", self.guest), "roles": ["app"]},
                 ],

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum::api::{ConditionReason, ConditionType};
@@ -23,6 +24,7 @@ use tokio::time::{Instant, sleep};
 use crate::access::{Access, Login};
 use crate::backups::Backups;
 use crate::faults::{Fault, Programs};
+use crate::gateway::GatewayClient;
 use crate::operations::{Manifest, Operation};
 use crate::resources::{Resource, Samples};
 use crate::warnings::{Disturbance, Logs};
@@ -44,6 +46,7 @@ pub(crate) enum Check {
     Hashes,
     Ready,
     Requests,
+    Gateway,
     Commands,
     Window,
     Restores,
@@ -64,6 +67,7 @@ pub(crate) struct Soak<'a> {
     faults: usize,
     steps: usize,
     load: Option<Load>,
+    gateway: Arc<GatewayClient>,
     logs: Logs,
     failures: Vec<(Check, String)>,
     root: watch::Receiver<Client>,
@@ -109,6 +113,7 @@ impl<'a> Soak<'a> {
             faults: 0,
             steps: 0,
             load: Some(workload::start_load(&access)),
+            gateway: GatewayClient::start(&access),
             logs: Logs::default(),
             failures: Vec::new(),
             watchers: [root.clone(), watch::channel(access.balanced(Login::Root)).1].map(Watcher::start),
@@ -120,6 +125,7 @@ impl<'a> Soak<'a> {
             samples: Samples::default(),
         };
         soak.begin_window().await;
+        soak.check_gateway().await;
         soak.check_quiet(Disturbance::PlannedRestart);
         soak
     }
@@ -198,6 +204,7 @@ impl<'a> Soak<'a> {
             result = run_command(&self.backups, operation, revision, &self.watchers[0]).await;
         }
         self.record(Check::Commands, result);
+        self.check_gateway().await;
         self.check_quiet(match fault {
             Some(_) => Disturbance::Fault,
             None if Operation::WITHOUT_RESTARTS.contains(&operation) => Disturbance::None,
@@ -287,6 +294,11 @@ impl<'a> Soak<'a> {
             .for_each(|path| self.logs.follow(&path));
     }
 
+    async fn check_gateway(&mut self) {
+        let served = self.gateway.check().await;
+        self.record(Check::Gateway, served);
+    }
+
     /// Checks the failed requests and the warnings since the last call.
     fn check_quiet(&mut self, disturbance: Disturbance) {
         let errors = self.load.as_ref().unwrap().take_errors();
@@ -303,7 +315,7 @@ impl<'a> Soak<'a> {
 
     fn record(&mut self, check: Check, result: Result<(), String>) {
         let is_excused = self.old_release.is_some()
-            && matches!(check, Check::Requests | Check::Commands | Check::Warnings);
+            && matches!(check, Check::Requests | Check::Gateway | Check::Commands | Check::Warnings);
         if let Some(error) = result.err().filter(|_| !is_excused) {
             self.ctx.note(&format!("FAILED {check:?}: {error}"));
             self.failures.push((check, format!("step {}: {error}", self.steps)));
