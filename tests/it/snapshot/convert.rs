@@ -170,22 +170,15 @@ fn the_term_rises_above_that_of_every_etcd_member() {
     test(async |ctx| {
         let mut cluster = prepare(ctx, "etcd", 3, &["--pre-vote=false"]);
         cluster.start().await;
-        let (cluster_id, _) = cluster_and_term(&cluster.members[0]).await;
+        let (cluster_id, term) = cluster_and_term(&cluster.members[0]).await;
         for member in &mut cluster.members[1..] {
             stop_etcd(member).await;
         }
-        // The last member campaigns alone, so its term is in no entry and in no other WAL.
-        let last_term = async || {
-            cluster.members[0]
-                .status()
-                .await
-                .map(|status| status.raft_term)
-                .map_err(|error| error.to_string())
-        };
-        let floor: u64 = until("etcd's term", WAIT_TIMEOUT, last_term).await + 4;
-        let highest = until("etcd to campaign", WAIT_TIMEOUT, async || {
-            let term = last_term().await?;
-            holds(term >= floor, term).map(|()| term)
+        // The last member campaigns alone, so its term is in no entry and in no other WAL. Only its log shows it.
+        let highest = term + 4;
+        until("etcd to campaign", WAIT_TIMEOUT, async || {
+            let line = format!("became candidate at term {}", highest + 1);
+            holds(cluster.members[0].log_text().contains(&line), line)
         })
         .await;
         stop_etcd(&mut cluster.members[0]).await;

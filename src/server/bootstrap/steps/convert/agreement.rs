@@ -317,9 +317,9 @@ mod tests {
             Step::Commit(record) => record,
             step => panic!("{step:?}"),
         };
-        // Member 3 has campaigned in vain, so its log and its database are behind.
+        // Member 3 has campaigned in vain, and its database is behind.
         let candidate =
-            Status::Pending { report: Report { term: 9, ..report(3, 5, 5) }, staged: Some(staged(3)) };
+            Status::Pending { report: Report { term: 9, ..report(3, 9, 10) }, staged: Some(staged(3)) };
         let record = commit(own(2), [peer(2, Some(staged(2))), (MemberId(3), Ok(candidate))]);
         assert_eq!(record.term, 9);
         let done = |id| (MemberId(id), Ok(Status::Converted(record.clone())));
