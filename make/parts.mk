@@ -148,7 +148,7 @@ long-clients:
 	$(if $(SERVER),,$(PROGRAMS))
 	tests/interop/clients/run.sh $(or $(SERVER),$(BIN)/kvorum)
 
-inputs-patroni := $(API) tests/interop/patroni
+inputs-patroni := $(API) src/server/bootstrap tests/interop/patroni
 long-patroni:
 	tests/tools/install.sh patroni
 	$(if $(SERVER),,$(PROGRAMS))
