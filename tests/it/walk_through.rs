@@ -1,4 +1,4 @@
-//! Runs the commands of the walk-through, the backup tutorial and the runbooks for members on hosts.
+//! Runs the commands of the walk-through, the backup tutorial and the pages for members on hosts.
 
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
@@ -58,19 +58,34 @@ const REPLACEMENT: &str = "Replace a failed member";
 /// The prefix of the hosts' addresses in the runbooks.
 const HOSTS: &str = "10.0.0.";
 
-/// Starts the cluster that the runbooks assume. Servers run in the background, because all hosts share one shell.
-/// A refused command is repeated, as the runbooks advise.
-const THREE_HOSTS: &str = r#"
+/// Lets all hosts share one shell: servers run in the background, and `ssh` runs its command locally. A refused command
+/// is repeated, as the runbooks advise. `start_cluster N...` starts the members that a page assumes, and fills `pid`.
+const ONE_SHELL: &str = r#"
 kvorum() { env kvorum "$@" & }
 kvorumctl() { for _ in {1..120}; do env kvorumctl "$@" && return; sleep 0.5; done; return 1; }
-for n in 1 2 3; do
-  kvorum --name=m$n --listen-peer-urls=http://10.0.0.$n:2380 --initial-advertise-peer-urls=http://10.0.0.$n:2380 \
-    --listen-client-urls=http://10.0.0.$n:2379 --advertise-client-urls=http://10.0.0.$n:2379 \
-    --initial-cluster=m1=http://10.0.0.1:2380,m2=http://10.0.0.2:2380,m3=http://10.0.0.3:2380
-done
-m3=$!
-kvorumctl --endpoints=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 endpoint health
+ssh() { "${@:2}"; }
+start_cluster() {
+  local n peers endpoints
+  for n; do peers+=,m$n=http://10.0.0.$n:2380 endpoints+=,10.0.0.$n:2379; done
+  for n; do
+    kvorum --name=m$n --listen-peer-urls=http://10.0.0.$n:2380 --initial-advertise-peer-urls=http://10.0.0.$n:2380 \
+      --listen-client-urls=http://10.0.0.$n:2379 --advertise-client-urls=http://10.0.0.$n:2379 \
+      --initial-cluster=${peers#,}
+    pid[n]=$!
+  done
+  kvorumctl --endpoints=${endpoints#,} endpoint health
+}
 "#;
+
+/// Leaves `m1` and `m2` as the stopped survivors of five members. Only `m1` has the last write.
+const LOSE_THREE_OF_FIVE: &str = r"
+start_cluster 1 2 3 4 5
+lost=$(kvorumctl --endpoints=10.0.0.1:2379 member list | grep '//10.0.0.[345]:2380' | cut -d, -f1 | paste -sd,)
+kill ${pid[2]}; wait ${pid[2]}
+kvorumctl --endpoints=10.0.0.1:2379 put /app/color blue
+kill -9 ${pid[3]} ${pid[4]} ${pid[5]}; kill ${pid[1]}; wait
+rm -r m[345].etcd
+";
 
 #[test]
 fn the_backup_tutorial_restores_the_last_write() {
@@ -82,16 +97,35 @@ fn the_backup_tutorial_restores_the_last_write() {
 #[test]
 fn the_runbook_for_hosts_adds_and_removes_a_member() {
     kvorum_test(LIMIT, async |ctx| {
-        follow(ctx, MEMBERS, |chapter| chapter != REPLACEMENT, HOSTS, THREE_HOSTS).await;
+        follow_on_hosts(ctx, MEMBERS, |chapter| chapter != REPLACEMENT, "start_cluster 1 2 3").await;
     });
 }
 
 #[test]
 fn the_runbook_for_hosts_replaces_a_failed_member() {
     kvorum_test(LIMIT, async |ctx| {
-        let setup = format!("{THREE_HOSTS}kill -9 $m3; wait $m3");
-        follow(ctx, MEMBERS, |chapter| chapter == REPLACEMENT, HOSTS, &setup).await;
+        let setup = "start_cluster 1 2 3; kill -9 ${pid[3]}; wait ${pid[3]}";
+        follow_on_hosts(ctx, MEMBERS, |chapter| chapter == REPLACEMENT, setup).await;
     });
+}
+
+#[test]
+fn the_guide_for_hosts_sets_up_tls_and_users() {
+    kvorum_test(LIMIT, async |ctx| {
+        follow_on_hosts(ctx, "docs/hosts/tls-and-users.md", |_| true, "").await;
+    });
+}
+
+#[test]
+fn the_runbook_for_hosts_recovers_from_two_survivors() {
+    kvorum_test(LIMIT, async |ctx| {
+        let is_procedure = |chapter: &str| chapter == "Recover without the operator";
+        follow_on_hosts(ctx, "docs/fix/quorum-on-hosts.md", is_procedure, LOSE_THREE_OF_FIVE).await;
+    });
+}
+
+async fn follow_on_hosts(ctx: &TestContext, path: &str, is_selected: fn(&str) -> bool, setup: &str) {
+    follow(ctx, path, is_selected, HOSTS, &format!("{ONE_SHELL}{setup}")).await;
 }
 
 /// Runs `setup` and then the page's selected chapters, with a loopback network in place of the prefix `addresses`.

@@ -59,7 +59,7 @@ fn each_runbook_starts_with_its_symptom_and_is_indexed() {
     for page in pages_in("docs/fix").into_iter().filter(|page| *page != index) {
         let text = read(&page);
         let first = text.split("\n\n").nth(1).unwrap_or_default();
-        let sources = ["`kubectl get kvc`", "`kubectl get kvbs`", "`/kvorum/state`"];
+        let sources = ["`kubectl get kvc`", "`kubectl get kvbs`", "`kvorumctl status`"];
         let has_symptom = sources.iter().any(|source| first.contains(source));
         assert!(has_symptom, "{} starts with: {first}", page.display());
         assert!(links.iter().any(|link| page.ends_with(link)), "{} is not in the index", page.display());
