@@ -78,7 +78,7 @@ fn argument(arg: &Arg) -> [String; 2] {
         sentences.push(format!("One of {}.", code_list(values.iter().map(|value| value.get_name()))));
     }
     let defaults = arg.get_default_values();
-    if !defaults.is_empty() && !arg.is_hide_default_value_set() {
+    if defaults.iter().any(|value| !value.is_empty()) && !arg.is_hide_default_value_set() {
         sentences.push(format!("Default: {}.", code_list(defaults.iter().map(|value| value.display()))));
     }
     sentences.extend(arg.get_env().map(|variable| format!("Variable: `{}`.", variable.display())));

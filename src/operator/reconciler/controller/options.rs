@@ -42,8 +42,9 @@ pub struct Options {
     #[arg(long, env = "POD_NAMESPACE", default_value = "default")]
     pub lease_namespace: String,
 
-    /// Leader election identity, normally the Pod name
+    /// Leader election identity, normally the Pod name; kvorum-operator-PID if unset
     #[arg(long, env = "POD_NAME", default_value_t = format!("kvorum-operator-{}", std::process::id()))]
+    #[arg(hide_default_value = true)]
     pub identity: String,
 
     /// Maximum number of concurrent reconciles, not counting those that wait for an unresponsive member
