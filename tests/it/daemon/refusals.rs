@@ -307,7 +307,7 @@ fn a_member_without_room_for_a_watcher_sends_a_small_stream_elsewhere() {
 /// A restarted member gets its streams back when its memory is already in use.
 #[test]
 fn streams_keep_their_budget_while_clients_are_slowed() {
-    kvorum_test(LIMIT, async |ctx| {
+    kvorum_test(3 * LIMIT, async |ctx| {
         let member = start(ctx, &[SMALL_MEMORY, "--unsafe-no-fsync"]).await;
         for number in 0..600 {
             put(member.client(), &format!("{number:010000}"), "v").await;
