@@ -144,6 +144,8 @@ fn is_change(command: &Command) -> bool {
             | Command::AssignHistory(_)
             | Command::Stamp(_)
             | Command::Incarnate(_)
+            // A health check logs this to see whether writes complete. No member has that ID.
+            | Command::ClearAlarm { member: MemberId(u64::MAX), .. }
             | Command::Lease(LeaseCommand::Renew { .. } | LeaseCommand::Tick { .. })
     )
 }
@@ -160,6 +162,13 @@ mod tests {
 
     fn files(fs: &Forgetful) -> RaftFiles {
         RaftFiles { fs: Arc::new(fs.clone()), wal: "/wal".into(), snap: "/snap".into() }
+    }
+
+    #[test]
+    fn the_entry_of_a_health_check_is_no_change() {
+        let clear = |member| Command::ClearAlarm { member, kind: None };
+        assert!(!is_change(&clear(MemberId(u64::MAX))));
+        assert!(is_change(&clear(ME)));
     }
 
     #[test]
