@@ -42,7 +42,7 @@ test_velero_disabled() {
   await "the PVC records auth" has_field pvc/db-0 '.metadata.annotations.kvorum\.dev/protections' auth
   await "auth is enabled" has_field kvc/db .status.auth.enabled true
   await_ready db
-  k delete kvc/db --cascade foreground >/dev/null
+  k delete kvc/db --cascade=foreground >/dev/null
 
   restore_export Completed
   await_reason kvc/db Ready ProtectionOmitted
@@ -172,7 +172,7 @@ test_velero_retired() {
   done
   scale_operator 1
 
-  k delete kvc/db --cascade foreground >/dev/null
+  k delete kvc/db --cascade=foreground >/dev/null
   scale_operator 0
   restore_export PartiallyFailed
   has_no pod/db-0 || fail "the retired member's Pod was admitted while its cluster had no status"
