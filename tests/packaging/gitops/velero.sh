@@ -47,6 +47,9 @@ test_velero_disabled() {
   restore_export Completed
   await_reason kvc/db Ready ProtectionOmitted
   edit_spec db 'disable: null, auth: {}'
+  # The restored Pod has no credential for the operator, so the status asks for its restart.
+  await_reason kvc/db Ready CredentialRejected
+  k delete pod/db-0 >/dev/null
   await_ready db
   expect_key db key first
   refuses "user name is empty" ctl db-client get key
