@@ -64,6 +64,12 @@ pub(crate) fn live(db: &Cluster, edit: impl FnOnce() -> Result<()>) -> Result<()
         Ok(db.uids("pods")?.iter().all(|(name, uid)| before.get(name) != Some(uid)))
     })?;
     db.wait_ready(3)?;
+    db.bench.kubectl(&[
+        "label",
+        "--overwrite",
+        "pvc/production-1",
+        "kvorum.dev/deletion-protection=false",
+    ])?;
     db.bench.kubectl(&["delete", "pvc/production-1", "pod/production-1"])?;
     db.bench
         .wait("the member is replaced", STEP * 3, || Ok(db.uids("pods")?.contains_key("production-3")))?;
