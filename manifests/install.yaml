@@ -12391,7 +12391,20 @@ spec:
         oldObject != null && variables.release == '' &&
           string(oldObject.metadata.?annotations[?'kvorum.dev/chart-fields'].orValue('')).contains('replicas') &&
           !string(object.metadata.?annotations[?'kvorum.dev/chart-fields'].orValue('replicas')).contains('replicas')
+    # The annotation ends with the revision of the release, so Helm 3 sends it even if it skips the sections.
+    - name: enabled
+      expression: "string(object.metadata.?annotations[?'kvorum.dev/chart-enables'].orValue(''))"
+    - name: skipped
+      expression: >-
+        variables.sections.filter(name, variables.enabled.contains(name) && !(name in variables.isSet) && oldObject != null &&
+          variables.enabled != string(oldObject.metadata.?annotations[?'kvorum.dev/chart-enables'].orValue('')))
   validations:
+    - expression: "variables.skipped.size() == 0"
+      messageExpression: >-
+        'the chart values set ' + variables.skipped.join(' and ') + ', but Helm 3 has not sent that, because its record of the release already has it. ' +
+        'This follows a failed rollback, or an edit with kubectl: upgrade once with values that omit it and match the cluster, and then set it again'
+      message: "Helm 3 has not sent a protection that the chart values set: upgrade once with values that omit it, and then set it again"
+      reason: Forbidden
     - expression: "!variables.omitsSize || object.spec.replicas >= oldObject.spec.replicas"
       messageExpression: >-
         'the chart values no longer set replicas, which would scale the cluster in from ' + string(oldObject.spec.replicas) + ' to ' +

@@ -8,6 +8,7 @@ test_remediation() {
   check_unlisted_fields
   check_refused_uninstall
   check_kept_password
+  KVORUM_HELM=$tools/helm3 check_skipped_protection
 }
 
 # Fields that the values never set belong to kubectl.
@@ -100,6 +101,19 @@ END
   release_subchart ""
   expect "the Secret after a rollback and an upgrade" "" "$(field kvc/app-etcd-kv $reference)"
   helm uninstall app >/dev/null
+}
+
+# Helm 3 takes a rejected rollback for applied, so its next patch lacks that rollback's changes.
+check_skipped_protection() {
+  local plaintext=(--set-json 'auth={}' --set 'disable={tls}')
+  release_cluster --set-json 'tls={}'
+  release_cluster "${plaintext[@]}"
+  refuses "omits spec.auth" helm rollback db 1
+  refuses "the chart values set tls, but Helm 3 has not sent that" release_cluster --set-json 'auth={}' --set-json 'tls={}'
+  release_cluster "${plaintext[@]}"
+  release_cluster --set-json 'auth={}' --set-json 'tls={}'
+  [[ -n $(field kvc/db .spec.tls) && -z $(field kvc/db .spec.disable) ]] || fail "the advice has not turned TLS on"
+  helm uninstall db >/dev/null
 }
 
 release_cluster() {
