@@ -2,7 +2,15 @@
 {{- include "kvorum-cluster.sharedFields" (list . $shared) -}}
 {{- /* With this annotation and label, the operator does not start a renamed cluster empty beside the old PVCs. */ -}}
 {{- $annotations := dict "kvorum.dev/chart-fields" (keys $shared | sortAlpha | join ",") "kvorum.dev/predecessor-claim" "" -}}
-{{- $release := dict "charts.kvorum.dev/release" (print .Release.Name "/" .Template.BasePath | sha256sum | trunc 32) -}}
+{{- $release := dict "charts.kvorum.dev/release" (print (sha256sum .Release.Name | trunc 16) "." (sha256sum .Template.BasePath | trunc 16)) -}}
+{{- /* With this annotation, an admission policy notices if Helm 3 skips a protection that the values turn on. */ -}}
+{{- $live := dict -}}
+{{- if .Release.IsUpgrade }}{{ $live = (lookup "kvorum.dev/v1alpha1" "KvorumCluster" .Release.Namespace (include "kvorum-cluster.name" .)).spec }}{{ end -}}
+{{- $enabled := list -}}
+{{- range $name := list "tls" "auth" "networkPolicy" -}}
+  {{- if and $live (kindIs "map" (index $.Values $name)) (not (kindIs "map" (get $live $name))) }}{{ $enabled = append $enabled $name }}{{ end -}}
+{{- end -}}
+{{- with $enabled }}{{ $_ := set $annotations "kvorum.dev/chart-enables" (append . $.Release.Revision | join ",") }}{{ end -}}
 apiVersion: kvorum.dev/v1alpha1
 kind: KvorumCluster
 {{ include "kvorum-cluster.metadata" (list . $shared $annotations) }}

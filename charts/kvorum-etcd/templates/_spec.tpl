@@ -35,7 +35,7 @@ one line per problem. The context comes from kvorum-etcd.load.
 {{- $scrape := dict "prometheus.io/scrape" "true" "prometheus.io/port" "2381" -}}
 {{- $common := $v.commonLabels | default dict -}}
 {{- /* By this label, the operator finds the PVCs of a cluster that other values have renamed. */ -}}
-{{- $release := dict "charts.kvorum.dev/release" (print $root.Release.Name "/" $root.Path | sha256sum | trunc 32) -}}
+{{- $release := dict "charts.kvorum.dev/release" (print (sha256sum $root.Release.Name | trunc 16) "." (sha256sum $root.Path | trunc 16)) -}}
 {{- range $path, $value := dict
   "replicas" (int $v.replicaCount | default 1)
   "image" (include "kvorum-etcd.serverImage" $root)

@@ -14,6 +14,13 @@
 {{- if .Values.migration.cutOver }}
 {{- $_ := set $annotations "kvorum.dev/cut-over" "true" }}
 {{- end }}
+{{- /* With this one, an admission policy notices if Helm 3 skips a protection that the values turn on. */}}
+{{- $live := (include "kvorum-etcd.liveCluster" $context | fromJson).spec }}
+{{- $enabled := list }}
+{{- range $name := list "tls" "auth" "networkPolicy" }}
+  {{- if and $live (hasKey $spec $name) (not (kindIs "map" (get $live $name))) }}{{ $enabled = append $enabled $name }}{{ end }}
+{{- end }}
+{{- with $enabled }}{{ $_ := set $annotations "kvorum.dev/chart-enables" (append . $.Release.Revision | join ",") }}{{ end }}
 {{- /* Argo CD would delete the rest of the Application, and then hang on the cluster. With this option, it deletes nothing. */}}
 {{- if $spec.deletionProtection }}
 {{- include "kvorum-etcd.addArgoOption" (list . $annotations "sync" "Delete=confirm") }}

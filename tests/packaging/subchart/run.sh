@@ -15,6 +15,7 @@ source "$root/tests/packaging/subchart/operators.sh"
 source "$root/tests/packaging/subchart/migration.sh"
 source "$root/tests/packaging/subchart/aliases.sh"
 source "$root/tests/packaging/subchart/names.sh"
+source "$root/tests/packaging/subchart/renames.sh"
 source "$root/tests/packaging/subchart/permissions.sh"
 source "$root/tests/packaging/subchart/template.sh"
 source "$root/tests/packaging/subchart/remediation.sh"
@@ -22,7 +23,7 @@ source "$root/tests/packaging/subchart/remediation.sh"
 main() {
   [[ $# -ge 2 ]] || fail "usage: run.sh PROGRAMS IMAGES [SCENARIO...]"
   local programs images=$2 scenario scenarios=("${@:3}")
-  local known=(releases operators migration aliases names permissions template remediation)
+  local known=(releases operators migration aliases names renames permissions template remediation)
   programs=$(realpath "$1")
   [[ ${#scenarios[@]} != 0 ]] || scenarios=("${known[@]}")
   for scenario in "${scenarios[@]}"; do
@@ -75,7 +76,7 @@ clean_up() {
 # release NAME FLAG...: installs or upgrades the parent chart. Some releases never become ready, so it cannot use
 # --wait. Helm 4 then does not wait for new CRDs either, and the manual says to repeat the command.
 release() {
-  local command=(helm upgrade --install "$1" "$work/parent" "${@:2}") error
+  local command=(helm upgrade --install "$1" "$work/${parent:-parent}" "${@:2}") error
   error=$("${command[@]}" 2>&1 >/dev/null) && return
   echo "$error" >&2
   [[ $error == *"ensure CRDs are installed first"* ]] && await_crd && "${command[@]}" >/dev/null

@@ -67,8 +67,8 @@ fn refuse_beside(claim: &str) -> Plan {
         "PVC {claim} holds the data of the etcd that this cluster replaces, so it does not start empty"
     );
     let message = format!(
-        "if you have changed the chart's nameOverride or fullnameOverride, revert that; to copy the data, bring that \
-         etcd back, delete this KvorumCluster and set the chart's migration.enabled; to start empty, set \
+        "if you have changed the chart's alias, nameOverride or fullnameOverride, revert that; to copy the data, bring \
+         that etcd back, delete this KvorumCluster and set the chart's migration.enabled; to start empty, set \
          migration.ignoreSource, which removes the annotation {PREDECESSOR_CLAIM}; with the chart kvorum-cluster, \
          remove the label {RELEASE_LABEL} from the old PVCs instead"
     );

@@ -127,7 +127,14 @@ impl Kubernetes {
         }
         let claims = self.api::<PersistentVolumeClaim>().list_metadata(&ListParams::default()).await;
         let claims = claims.map_err(|error| failed("list PVCs", error))?;
-        Ok(claims.iter().find(|claim| volumes::is_predecessor(*claim, cluster)).map(ResourceExt::name_any))
+        let clusters = self.api::<KvorumCluster>().list_metadata(&ListParams::default()).await;
+        let clusters = clusters.map_err(|error| failed("list KvorumClusters", error))?;
+        let live = clusters.iter().filter(|other| other.metadata.deletion_timestamp.is_none());
+        let live: Vec<_> = live.map(ResourceExt::name_any).collect();
+        Ok(claims
+            .iter()
+            .find(|claim| volumes::is_predecessor(*claim, cluster, &live))
+            .map(ResourceExt::name_any))
     }
 
     async fn dependents(&self, freshness: Freshness) -> Result<Dependents, PlatformError> {

@@ -145,12 +145,12 @@ fn a_recently_scheduled_pod_is_starting() {
 fn only_a_pvc_with_the_data_of_the_same_release_is_a_predecessor() {
     let cluster = json!({
         "metadata": { "name": "new", "annotations": { "kvorum.dev/predecessor-claim": "data-etcd-0" } },
-        "spec": { "storage": { "labels": { "charts.kvorum.dev/release": "ours" } } },
+        "spec": { "storage": { "labels": { "charts.kvorum.dev/release": "ours.etcd" } } },
     });
     let cluster = serde_json::from_value(cluster).unwrap();
     let check = |metadata: Value| {
         let claim: PersistentVolumeClaim = serde_json::from_value(json!({ "metadata": metadata })).unwrap();
-        super::volumes::is_predecessor(&claim, &cluster)
+        super::volumes::is_predecessor(&claim, &cluster, &["new".to_owned(), "live".to_owned()])
     };
     let member = |owner: &str, release: &str, cluster_id: Option<&str>| {
         let mut annotations = json!({ "kvorum.dev/owner-uid": "1", "kvorum.dev/voters": "0" });
@@ -158,10 +158,15 @@ fn only_a_pvc_with_the_data_of_the_same_release_is_a_predecessor() {
         json!({ "labels": { "kvorum.dev/cluster": owner, "charts.kvorum.dev/release": release }, "annotations": annotations })
     };
     assert!(check(json!({ "name": "data-etcd-0" })) && !check(json!({ "name": "other" })));
-    assert!(check(member("old", "ours", Some("c1"))));
-    for (owner, release, cluster_id) in
-        [("new", "ours", Some("c1")), ("old", "theirs", Some("c1")), ("old", "ours", None)]
-    {
+    for (owner, release) in [("gone", "ours.etcd"), ("live", "ours.etcd"), ("gone", "ours.alias")] {
+        assert!(check(member(owner, release, Some("c1"))), "{owner} {release}");
+    }
+    for (owner, release, cluster_id) in [
+        ("new", "ours.etcd", Some("c1")),
+        ("gone", "theirs.etcd", Some("c1")),
+        ("gone", "ours.etcd", None),
+        ("live", "ours.alias", Some("c1")),
+    ] {
         assert!(!check(member(owner, release, cluster_id)), "{owner} {release} {cluster_id:?}");
     }
 }

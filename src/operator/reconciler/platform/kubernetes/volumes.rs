@@ -156,21 +156,29 @@ pub(super) fn may_hold_member(claim: &PersistentVolumeClaim) -> bool {
 }
 
 /// Returns whether the PVC is the one that [`PREDECESSOR_CLAIM`] names, or has the data of the same release under another name.
-pub(super) fn is_predecessor(claim: &impl ResourceExt, cluster: &KvorumCluster) -> bool {
+///
+/// A release can use a chart twice, under different aliases. So a PVC of another alias counts only if its cluster is not
+/// among the `live` ones.
+pub(super) fn is_predecessor(claim: &impl ResourceExt, cluster: &KvorumCluster, live: &[String]) -> bool {
     if claim.meta().deletion_timestamp.is_some() {
         return false;
     }
     let Some(owner) = claim.labels().get(CLUSTER_LABEL) else {
         return cluster.annotations().get(PREDECESSOR_CLAIM) == Some(&claim.name_any());
     };
-    let release = cluster.spec.storage.labels.get(RELEASE_LABEL);
+    let labels = [&cluster.spec.storage.labels, claim.labels()];
+    let [Some((release, path)), Some((old_release, old_path))] =
+        labels.map(|labels| labels.get(RELEASE_LABEL)?.split_once('.'))
+    else {
+        return false;
+    };
     let annotations = parse_annotations(claim.annotations()).ok().flatten();
     let has_data =
         annotations.is_some_and(|annotations| annotations.cluster_id.is_some() && !annotations.retired);
     has_data
         && *owner != cluster.name_any()
-        && release.is_some()
-        && claim.labels().get(RELEASE_LABEL) == release
+        && release == old_release
+        && (path == old_path || !live.contains(owner))
 }
 
 /// The state of an expansion whose file system the kubelet has not resized under a running Pod.
