@@ -11,13 +11,13 @@ use kvorum_state::auth::{AuthCommand, AuthError, AuthStore, command_name};
 use prost::Message;
 use tonic::{Response, Status};
 
-use super::access::{Access, Caller, auth_status};
+use super::access::{Access, Caller};
 use super::consensus::Consensus;
 use super::dispatch::Call;
 use super::forward::Forwarder;
 use super::header::Headers;
 use super::reads::Reads;
-use super::status;
+use super::status::{self, auth_status};
 
 /// A shorter password is accepted, as in etcd, but causes a warning.
 const RECOMMENDED_PASSWORD_LENGTH: usize = 8;

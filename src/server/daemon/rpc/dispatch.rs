@@ -12,7 +12,7 @@ use http::HeaderMap;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::access::{Access, Caller, Guarded, Subscription};
-use super::admission::{Admission, Admitted, Incoming, OnStandby};
+use super::admission::{Admission, Admitted, Incoming, Kind, OnStandby};
 use super::observe::{Describe, Trace};
 use super::refusals::RefusalCause;
 use super::scheduler::poll_slice;
@@ -30,31 +30,6 @@ impl<Q> Call<Q> {
     /// Changes the form of the request. The result must ask for nothing more than the original.
     pub(super) fn map<T>(self, convert: impl FnOnce(Q) -> T) -> Call<T> {
         Call { caller: self.caller, headers: self.headers, message: convert(self.message), _authorized: () }
-    }
-}
-
-/// How the dispatcher treats a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
-    /// Has an effect, so its response stands even if the caller has lost its permissions since.
-    Action,
-    /// Is authorized again after the handler, against auth state at least as new as the data that it returns.
-    Read,
-    /// A read whose stream ends by itself, so a drain waits for it.
-    ChunkedRead,
-    /// A stream of lease renewals. It needs no local disk, so it outlasts a stall.
-    Renewal,
-    /// A read that a learner may serve.
-    LocalRead,
-    /// A local read that describes the member, which serves it even before it has caught up.
-    Diagnosis,
-    /// A local read of all data, which a member that has data but no leader serves even before it has caught up.
-    Snapshot,
-}
-
-impl Kind {
-    pub(super) fn allows_learner(self) -> bool {
-        matches!(self, Kind::LocalRead | Kind::Diagnosis | Kind::Snapshot)
     }
 }
 

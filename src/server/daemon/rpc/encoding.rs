@@ -17,14 +17,13 @@ use tonic::body::Body;
 use tonic::{Response, Status};
 
 use super::dispatch::ResponseStream;
+use super::framing::{PREFIX_BYTES, length_prefix};
 use super::memory::pressure;
 use super::observe::Outcome;
-use super::protocol::{self, PREFIX_BYTES};
-use super::reads::{Frames, Reservation, SMALL_BYTES, send_encoded};
+use super::protocol;
+use super::reads::{Frames, Reads, Reservation, SMALL_BYTES, send_encoded};
 use super::status;
 
-/// The size limit for a response, as in etcd.
-pub(super) const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
 /// Messages that are ready together are sent in batches of about this size.
 const BATCH_BYTES: usize = 16 * 1024;
 
@@ -92,6 +91,18 @@ pub(super) fn offload_if_large<A: Message + Default + 'static>(
     Ok(response)
 }
 
+impl Reads {
+    /// Responds with a list of the member's own state. `bytes` estimates its memory. Such a list is never refused,
+    /// because it cannot be paged and the index limit bounds it.
+    pub(super) async fn list<A: Message + Default + 'static>(
+        &self,
+        bytes: usize,
+        build: impl FnOnce() -> Result<A, Status> + Send + 'static,
+    ) -> Result<Response<A>, Status> {
+        self.build(bytes, move |reservation| offload_if_large(build()?, Some(reservation))).await
+    }
+}
+
 /// Returns a response that holds no buffer while its stream is idle.
 pub(super) fn without_idle_buffer<A: Message + 'static>(
     response: Response<ResponseStream<Outgoing<A>>>,
@@ -115,16 +126,6 @@ pub(super) fn prepare_body(mut response: http::Response<Body>) -> http::Response
 
 fn take_frames(extensions: &mut http::Extensions) -> Option<Frames> {
     extensions.remove().map(|OwnBody(frames)| std::mem::replace(&mut *frames.lock(), stream::empty().boxed()))
-}
-
-/// Returns the prefix of an uncompressed message, or an error if the message is too large.
-pub(super) fn length_prefix(length: usize) -> Result<[u8; PREFIX_BYTES], Status> {
-    if length > RESPONSE_BYTES_MAX {
-        return Err(status::too_large(length, RESPONSE_BYTES_MAX));
-    }
-    let mut prefix = [0; PREFIX_BYTES];
-    prefix[1..].copy_from_slice(&(length as u32).to_be_bytes());
-    Ok(prefix)
 }
 
 /// Ends the body with the first error, or with OK.
@@ -191,6 +192,7 @@ mod tests {
     use tonic_prost::ProstDecoder;
 
     use super::*;
+    use crate::rpc::framing::RESPONSE_BYTES_MAX;
 
     #[tokio::test]
     async fn large_responses_are_offloaded_up_to_the_limit() {

@@ -17,6 +17,7 @@ use kvorum_telemetry::metrics::Metrics;
 use prost::Message;
 use tonic::{Response, Status};
 
+use super::admission::Kind;
 use super::consensus::{Consensus, wrong_outcome};
 use super::dispatch::Call;
 use super::encoding::{Outgoing, offload_if_large, unary_from_frames};
@@ -303,4 +304,8 @@ fn returns_unlimited_range(txn: &TxnOp) -> bool {
         Op::Txn(op) => returns_unlimited_range(op),
         Op::Put(_) => false,
     })
+}
+
+pub(super) fn txn_kind(request: &pb::TxnRequest) -> Kind {
+    if parse::txn_is_read_only(request) { Kind::Read } else { Kind::Action }
 }

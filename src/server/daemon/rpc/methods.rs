@@ -23,15 +23,17 @@ use tonic::server::Grpc;
 use tonic::{Request, Response, Status, Streaming};
 use tonic_prost::ProstCodec;
 
+use super::admission::Kind;
 use super::auth::Auth;
 use super::cluster::Cluster;
 use super::concurrency::{Election, Lock};
-use super::dispatch::{Dispatcher, Kind, ResponseStream};
+use super::dispatch::{Dispatcher, ResponseStream};
 use super::drain::Drain;
-use super::encoding::{RESPONSE_BYTES_MAX, without_idle_buffer};
+use super::encoding::without_idle_buffer;
 use super::forward::Routed;
+use super::framing::RESPONSE_BYTES_MAX;
 use super::health::Health;
-use super::kv::Kv;
+use super::kv::{Kv, txn_kind};
 use super::lease::Lease;
 use super::maintenance::Maintenance;
 use super::middleware::Routes;
@@ -314,10 +316,6 @@ fn snapshot<Q>(_: &Q) -> Kind {
 
 fn range_kind(request: &pb::RangeRequest) -> Kind {
     if request.serializable { Kind::LocalRead } else { Kind::Read }
-}
-
-pub(super) fn txn_kind(request: &pb::TxnRequest) -> Kind {
-    if super::parse::txn_is_read_only(request) { Kind::Read } else { Kind::Action }
 }
 
 fn tenant_list_kind(request: &kvorumpb::TenantListRequest) -> Kind {

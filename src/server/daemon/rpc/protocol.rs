@@ -9,9 +9,6 @@ use tonic::{Code, Status};
 
 use super::status;
 
-/// The bytes before each message: a compression flag and a 32-bit length.
-pub(super) const PREFIX_BYTES: usize = 5;
-
 pub(super) fn is_grpc(request: &Request<Body>) -> bool {
     let content_type = request.headers().get(header::CONTENT_TYPE);
     let subtype = content_type.and_then(|value| value.as_bytes().strip_prefix(b"application/grpc"));

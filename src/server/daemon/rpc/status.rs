@@ -7,6 +7,7 @@ use kvorum_core::membership::Refusal;
 use kvorum_core::reason::ReasonCode;
 use kvorum_raft as raft;
 use kvorum_state::apply::Rejection;
+use kvorum_state::auth::AuthError;
 use kvorum_state::{mvcc, standby, tenant};
 use tonic::{Code, Status};
 
@@ -214,7 +215,7 @@ pub(super) fn of_rejection(rejection: Rejection) -> Status {
         Rejection::LeaseNotFound => etcdserver(Code::NotFound, "requested lease not found"),
         Rejection::LeaseExists => etcdserver(Code::FailedPrecondition, "lease already exists"),
         Rejection::LeaseTtlTooLarge => etcdserver(Code::OutOfRange, "too large lease TTL"),
-        Rejection::Auth(error) => super::access::auth_status(error),
+        Rejection::Auth(error) => auth_status(error),
         Rejection::NoSpace => etcdserver(Code::ResourceExhausted, "mvcc: database space exceeded"),
         Rejection::Corrupt => etcdserver(Code::DataLoss, "corrupt cluster"),
         Rejection::Membership(refusal) => of_refusal(refusal),
@@ -303,6 +304,22 @@ pub(super) fn of_raft(error: raft::Error) -> Status {
         }
         raft::Error::FeatureLevelTooLow { .. } => RefusalCause::FeatureLevelTooLow.status(error.to_string()),
     }
+}
+
+/// Returns etcd's code and text for the error.
+pub(super) fn auth_status(error: AuthError) -> Status {
+    use AuthError::*;
+    let code = match error {
+        RootUserNotFound | RootRoleNotGranted | UserExists | UserNotFound | RoleExists | RoleNotFound
+        | RoleNotGranted | PermissionNotGranted | NotEnabled => Code::FailedPrecondition,
+        UserEmpty | RoleEmpty | AuthFailed | PermissionNotGiven | InvalidManagement | OldRevision => {
+            Code::InvalidArgument
+        }
+        PermissionDenied => Code::PermissionDenied,
+        InvalidToken => Code::Unauthenticated,
+        NoPasswordUser => return Status::unknown(format!("auth: {error}")),
+    };
+    etcdserver(code, &error.to_string())
 }
 
 #[cfg(test)]

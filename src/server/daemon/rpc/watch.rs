@@ -29,8 +29,9 @@ use tokio::task::AbortHandle;
 use tonic::Status;
 
 use super::access::Caller;
+use super::admission::Kind;
 use super::admission::gate::{self, Gate};
-use super::dispatch::{Call, Kind, MessageError, RequestStream};
+use super::dispatch::{Call, MessageError, RequestStream};
 use super::encoding::Outgoing;
 use super::header::Headers;
 use super::memory::StreamWatchers;

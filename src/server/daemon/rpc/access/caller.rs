@@ -12,11 +12,11 @@ use tonic::Status;
 
 use super::jwt::Claims;
 use super::removed_users::is_removed;
-use super::{Guarded, auth_status, unix_time};
+use super::{Guarded, unix_time};
 use crate::rpc::observe::Principal;
 use crate::rpc::refusals::RefusalCause;
 use crate::rpc::shares::{Line, Share};
-use crate::rpc::status;
+use crate::rpc::status::{self, auth_status};
 
 #[derive(Clone)]
 pub(super) enum Credentials {

@@ -7,8 +7,8 @@ use tonic::Status;
 
 use super::options::TokenKind;
 use super::removed_users::is_removed;
-use super::{Access, auth_status, simple_token, unix_time};
-use crate::rpc::status;
+use super::{Access, simple_token, unix_time};
+use crate::rpc::status::{self, auth_status};
 
 /// bcrypt ignores the rest of a longer password.
 const MAX_PASSWORD_BYTES: usize = 72;

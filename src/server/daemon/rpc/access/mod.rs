@@ -31,11 +31,10 @@ use kvorum_client::{CredentialCheck, CredentialHashes, ImportKey};
 use kvorum_core::clock::Clock;
 use kvorum_raft::Handle;
 use kvorum_state::apply::State;
-use kvorum_state::auth::AuthError;
 use kvorum_tls::PeerIdentity;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tonic::{Code, Status};
+use tonic::Status;
 
 pub(super) use self::caller::Caller;
 use self::caller::{Credentials, Proof};
@@ -276,21 +275,4 @@ fn token_in(headers: &HeaderMap) -> Option<&str> {
 
 fn unix_time() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
-}
-
-/// Returns etcd's code and text for the error.
-#[expect(clippy::disallowed_methods, reason = "etcd decides the code")]
-pub(super) fn auth_status(error: AuthError) -> Status {
-    use AuthError::*;
-    let code = match error {
-        RootUserNotFound | RootRoleNotGranted | UserExists | UserNotFound | RoleExists | RoleNotFound
-        | RoleNotGranted | PermissionNotGranted | NotEnabled => Code::FailedPrecondition,
-        UserEmpty | RoleEmpty | AuthFailed | PermissionNotGiven | InvalidManagement | OldRevision => {
-            Code::InvalidArgument
-        }
-        PermissionDenied => Code::PermissionDenied,
-        InvalidToken => Code::Unauthenticated,
-        NoPasswordUser => return Status::unknown(format!("auth: {error}")),
-    };
-    Status::new(code, format!("etcdserver: {error}"))
 }

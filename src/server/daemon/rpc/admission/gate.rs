@@ -16,7 +16,7 @@ use prometheus::IntCounterVec;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use crate::rpc::dispatch::Kind;
+use super::kind::Kind;
 use crate::rpc::refusals::RefusalCause;
 use crate::rpc::status;
 

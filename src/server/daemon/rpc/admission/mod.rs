@@ -12,6 +12,7 @@
 
 pub(super) mod effects;
 pub(super) mod gate;
+mod kind;
 mod standby;
 
 use std::sync::Arc;
@@ -20,9 +21,9 @@ use http::{Extensions, HeaderMap};
 use tonic::Status;
 
 use self::gate::Gate;
+pub(super) use self::kind::Kind;
 pub(super) use self::standby::{Availability, OnStandby, StandbyGate};
 use super::access::{Access, Caller};
-use super::dispatch::Kind;
 
 #[derive(Clone)]
 pub(super) struct Admission {

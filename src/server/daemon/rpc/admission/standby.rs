@@ -8,8 +8,8 @@ use kvorum_state::apply::State;
 use kvorum_state::standby::{ClientAccess, Refusal};
 use tonic::Status;
 
+use super::kind::Kind;
 use crate::rpc::access::Caller;
-use crate::rpc::dispatch::Kind;
 use crate::rpc::refusals::RefusalCause;
 use crate::rpc::status;
 

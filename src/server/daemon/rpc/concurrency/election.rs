@@ -20,8 +20,8 @@ use tonic::Status;
 use super::queue::{Contender, Ownership, lease_or_default};
 use super::requests;
 use super::session::{Backend, Session, to_outer_error};
-use crate::rpc::access::auth_status;
 use crate::rpc::dispatch::{Call, ResponseStream};
+use crate::rpc::status::auth_status;
 
 const NOT_LEADER: &str = "election: not leader";
 

@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 
 use super::requests;
 use super::session::Session;
-use crate::rpc::dispatch::Kind;
+use crate::rpc::admission::Kind;
 use crate::rpc::{parse, status};
 
 /// The TTL of the lease that a contender gets if it names none, as in etcd.

@@ -10,11 +10,12 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Response, Status};
 
 use crate::rpc::access::Caller;
-use crate::rpc::dispatch::{Dispatcher, Kind, ResponseStream};
+use crate::rpc::admission::Kind;
+use crate::rpc::dispatch::{Dispatcher, ResponseStream};
 use crate::rpc::encoding::Outgoing;
 use crate::rpc::forward::Routed;
 use crate::rpc::header::Headers;
-use crate::rpc::kv::Kv;
+use crate::rpc::kv::{Kv, txn_kind};
 use crate::rpc::lease::Lease;
 use crate::rpc::refusals::after_effect;
 use crate::rpc::watch::Watch;
@@ -59,7 +60,7 @@ impl Session {
 
     pub(super) async fn txn(&self, request: pb::TxnRequest) -> Result<pb::TxnResponse, Status> {
         let Backend { dispatcher, kv, .. } = &*self.backend;
-        let kind = crate::rpc::methods::txn_kind(&request);
+        let kind = txn_kind(&request);
         let response = dispatcher.on_behalf_of(&self.caller, kind, request, |call| kv.clone().txn(call));
         to_message(response.await).await
     }

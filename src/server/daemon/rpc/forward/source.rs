@@ -19,8 +19,9 @@ use tonic::Status;
 
 use super::rules::{AuthVersion, Rules, version_of};
 use super::{RETRY_INTERVAL, to_status, unavailable};
-use crate::rpc::access::{Caller, auth_status};
+use crate::rpc::access::Caller;
 use crate::rpc::refusals::RefusalCause;
+use crate::rpc::status::auth_status;
 
 /// After this time, requests wait for a new check, because the source's users and roles may have changed.
 const CHECK_AGE_MAX: Duration = Duration::from_secs(3);

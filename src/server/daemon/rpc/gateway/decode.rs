@@ -18,7 +18,7 @@ use tonic::Status;
 
 use crate::rpc::refusals::RefusalCause;
 
-use crate::rpc::protocol::PREFIX_BYTES;
+use crate::rpc::framing::PREFIX_BYTES;
 
 /// Returns the gRPC frame for one JSON object.
 pub(super) fn frame(descriptor: MessageDescriptor, json: &[u8]) -> Result<Vec<u8>, Status> {

@@ -1,9 +1,8 @@
-//! Converts errors to the JSON and the HTTP status that etcd's gateway gives them.
+//! Converts errors to the JSON that etcd's gateway gives them.
 
-use http::StatusCode;
 use prost_reflect::MethodDescriptor;
 use serde_json::json;
-use tonic::{Code, Status};
+use tonic::Status;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Envelope {
@@ -24,22 +23,5 @@ pub(super) fn error(status: &Status, envelope: Envelope) -> String {
     match envelope {
         Envelope::Unary => error.to_string(),
         Envelope::Stream => format!("{}\n", json!({"error": error})),
-    }
-}
-
-pub(in crate::rpc) fn http_status(code: Code) -> StatusCode {
-    match code {
-        Code::Ok => StatusCode::OK,
-        Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => StatusCode::BAD_REQUEST,
-        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
-        Code::PermissionDenied => StatusCode::FORBIDDEN,
-        Code::NotFound => StatusCode::NOT_FOUND,
-        Code::AlreadyExists | Code::Aborted => StatusCode::CONFLICT,
-        Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
-        Code::Cancelled => StatusCode::from_u16(499).expect("499 is a valid status code"),
-        Code::Unknown | Code::Internal | Code::DataLoss => StatusCode::INTERNAL_SERVER_ERROR,
-        Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
-        Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
-        Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
     }
 }

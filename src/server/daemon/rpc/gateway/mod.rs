@@ -34,12 +34,12 @@ use tonic::{Code, Status};
 
 use self::call::Gateway;
 use self::encode::Envelope;
-pub(super) use self::encode::http_status;
 use self::metadata::Metadata;
 pub(crate) use self::outage::not_running;
 use self::reply::{Reply, Split, with_error_message};
 pub use self::table::ROUTES;
 use self::table::Route;
+use super::codes::http_status;
 use super::memory::Uploads;
 use super::{Access, MethodTable, Origin};
 
@@ -171,8 +171,7 @@ pub fn unary_error(status: &Status) -> Response {
 }
 
 fn error_response(status: &Status, envelope: Envelope) -> Response {
-    let mut response =
-        (encode::http_status(status.code()), JSON, encode::error(status, envelope)).into_response();
+    let mut response = (http_status(status.code()), JSON, encode::error(status, envelope)).into_response();
     if status.code() == Code::Unauthenticated
         && envelope == Envelope::Unary
         && let Ok(challenge) = HeaderValue::from_str(status.message())

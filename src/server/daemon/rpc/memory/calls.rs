@@ -9,7 +9,7 @@ use tonic::Status;
 
 use super::pressure;
 use super::uploads::{EXPANSION_MAX, SMALL_BYTES};
-use crate::rpc::meter::MessageCounter;
+use crate::rpc::framing::MessageCounter;
 use crate::rpc::shares::{Account, Budget, Held, Holding};
 use crate::rpc::status;
 

@@ -20,7 +20,7 @@ use http::Request;
 use http_body::{Body, Frame, SizeHint};
 
 use super::pressure;
-use crate::rpc::meter::MessageCounter;
+use crate::rpc::framing::MessageCounter;
 
 /// Less data counts as neither a buffer nor progress. It is mostly control frames, which nothing would subtract.
 const NOTICED_BYTES: usize = 1 << 10;

@@ -20,7 +20,7 @@ use tonic::Status;
 
 use super::calls::Charge;
 use super::pressure;
-use crate::rpc::protocol::PREFIX_BYTES;
+use crate::rpc::framing::PREFIX_BYTES;
 use crate::rpc::shares::{Account, Budget, Held, Pool, PoolPermit, Pooled};
 use crate::rpc::status;
 

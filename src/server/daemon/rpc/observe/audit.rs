@@ -7,10 +7,6 @@ use std::num::NonZero;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use axum::Router;
-use axum::extract::{Request, State};
-use axum::middleware::{self, Next};
-use axum::response::Response;
 use kvorum_telemetry::logs::{self, Queue, Throttle};
 use kvorum_telemetry::metrics::code_name;
 use parking_lot::Mutex;
@@ -19,8 +15,7 @@ use serde_json::Value;
 use tonic::Code;
 
 use super::describe::{KeyUse, Operation, Outcome};
-use super::{Origin, Principal, Trace, printable};
-use crate::rpc::AuthOptions;
+use super::{Principal, Trace, printable};
 
 const REFUSED_WRITES_MAX: usize = 4;
 
@@ -107,12 +102,7 @@ impl AuditLog {
         self.record(protocol, path, trace, code_name(code as i32), trace.may_have_effect(code), took);
     }
 
-    /// Records the requests to `/kvorum/` that may change something, whether or not `router` serves them.
-    pub(crate) fn wrap_routes(&self, router: Router, auth: &AuthOptions) -> Router {
-        router.layer(middleware::from_fn_with_state(Arc::new((self.clone(), auth.clone())), record_route))
-    }
-
-    fn record(
+    pub(in crate::rpc) fn record(
         &self,
         protocol: &'static str,
         method: &str,
@@ -159,50 +149,4 @@ impl AuditLog {
             throttle.charge(line.len(), Instant::now());
         }
     }
-}
-
-/// An HTTP request that is recorded when it is dropped, so also if its client disconnects.
-struct RouteCall<'a> {
-    log: &'a AuditLog,
-    method: String,
-    origin: Origin,
-    principal: Principal,
-    code: String,
-    is_success: bool,
-    started: Instant,
-}
-
-impl Drop for RouteCall<'_> {
-    fn drop(&mut self) {
-        let trace = Trace::identified(self.origin.clone(), self.principal.clone());
-        self.log.record("http", &self.method, &trace, &self.code, self.is_success, self.started.elapsed());
-    }
-}
-
-async fn record_route(
-    State(state): State<Arc<(AuditLog, AuthOptions)>>,
-    request: Request,
-    next: Next,
-) -> Response {
-    if request.method().is_safe() || !request.uri().path().starts_with("/kvorum/") {
-        return next.run(request).await;
-    }
-    let (log, auth) = &*state;
-    let mut call = RouteCall {
-        log,
-        method: printable(format!("{} {}", request.method(), request.uri().path())),
-        origin: Origin::of(request.extensions()),
-        principal: auth.principal_without_store(request.headers(), request.extensions()),
-        code: code_name(Code::Cancelled as i32).to_owned(),
-        is_success: false,
-        started: Instant::now(),
-    };
-    let response = next.run(request).await;
-    call.code = response.status().as_str().to_owned();
-    call.is_success = response.status().is_success();
-    if let Some(principal) = response.extensions().get::<Principal>() {
-        call.principal = principal.clone();
-    }
-    drop(call);
-    response
 }

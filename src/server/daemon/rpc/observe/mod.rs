@@ -131,6 +131,6 @@ fn cut(text: &[u8]) -> &[u8] {
 }
 
 /// Returns the start of a client's text in printable ASCII, with escapes such as `\n` and `\x1b`.
-fn printable(text: impl AsRef<[u8]>) -> String {
+pub(super) fn printable(text: impl AsRef<[u8]>) -> String {
     cut(text.as_ref()).escape_ascii().to_string()
 }

@@ -47,7 +47,7 @@ impl Trace {
         }
     }
 
-    pub(super) fn identified(origin: Origin, principal: Principal) -> Trace {
+    pub(in crate::rpc) fn identified(origin: Origin, principal: Principal) -> Trace {
         Trace { origin, principal: principal.into(), ..Trace::default() }
     }
 

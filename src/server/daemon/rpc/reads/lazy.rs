@@ -21,7 +21,7 @@ use prost::{Message, length_delimiter_len};
 use tonic::Status;
 
 use crate::rpc::answer;
-use crate::rpc::encoding::length_prefix;
+use crate::rpc::framing::length_prefix;
 
 /// `RangeResponse.kvs`
 const KVS_TAG: u32 = 2;

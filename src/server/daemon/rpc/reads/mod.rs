@@ -14,14 +14,12 @@ use std::time::Duration;
 
 use kvorum_core::space::memory::Part;
 use kvorum_state::mvcc::{Store, TxnOp};
-use prost::Message;
 use tokio_util::task::AbortOnDropHandle;
-use tonic::{Response, Status};
+use tonic::Status;
 
 pub(super) use self::budget::{Budget, Reservation};
 pub(super) use self::lazy::{LazyMessage, Pause, REREAD_INTERVAL, event_len, kvs_len};
 pub(super) use self::transfer::{Frames, send_encoded};
-use super::encoding::offload_if_large;
 use super::shares::{Line, Turns};
 use super::{Limits, status};
 
@@ -140,16 +138,14 @@ impl Reads {
             .await
     }
 
-    /// Builds a list of the member's own state within the response budget. `bytes` estimates its memory. Such a list
-    /// is never refused, because it cannot be paged and the index limit bounds it. A long one is built on the blocking
-    /// pool.
-    pub(super) async fn list<A: Message + Default + 'static>(
+    /// Builds a response within the response budget, on the blocking pool if it is long. `bytes` estimates its memory.
+    pub(super) async fn build<T: Send + 'static>(
         &self,
         bytes: usize,
-        build: impl FnOnce() -> Result<A, Status> + Send + 'static,
-    ) -> Result<Response<A>, Status> {
+        build: impl FnOnce(Reservation) -> Result<T, Status> + Send + 'static,
+    ) -> Result<T, Status> {
         let reservation = self.reserve(self.line, bytes).await;
-        let respond = move || offload_if_large(build()?, Some(reservation));
+        let respond = move || build(reservation);
         if bytes <= SMALL_BYTES { respond() } else { run_blocking(&self.scans, self.line, respond).await }
     }
 

@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
 pub use self::table::{CloseCause, RefusalCause};
-use super::gateway::http_status;
+use super::codes::http_status;
 
 /// etcd's Go client repeats a write only after this text, which says that the call had no effect.
 const GO_RETRY_TEXT: &str = "there is no connection available";
