@@ -60,8 +60,8 @@ const RULES: &[Rule] = &[
             "server/storage/",
             // These use other files, such as configuration, logs and manifests.
             "server/bootstrap/steps/convert/check/",
-            "server/daemon/rpc/access/options.rs",
-            "server/daemon/rpc/memory/pressure.rs",
+            "server/daemon/rpc/pipeline/access/options.rs",
+            "server/daemon/rpc/limits/memory/pressure.rs",
             "server/daemon/server/",
             "shared/client/names/",
             "shared/tls/",

@@ -3,7 +3,7 @@
 //! grpc-go and the other official gRPC clients use a connection only after the server's SETTINGS frame. Without
 //! it they send their calls to other endpoints, as they do while etcd starts. Kvorum's own client sends its first
 //! request at once. That ends the hold, so the operator and kvorumctl can still get the member's status or a
-//! snapshot. The hold only steers clients; `rpc::admission` decides what is served.
+//! snapshot. The hold only steers clients; `rpc::pipeline::admission` decides what is served.
 //!
 //! A client that knows no other member would lose its leases while it is held. A stalled member therefore makes an
 //! *offer* after a while: it completes the handshake, and sends a GOAWAY a moment later. A keep-alive stream that was

@@ -1,6 +1,6 @@
 //! Watches the memory of the process, and sheds client load before the kernel would kill the member.
 //!
-//! The budgets in `rpc::memory` and `rpc::reads` count estimates. They cannot count what stalled clients leave in
+//! The budgets in `rpc::limits` count estimates. They cannot count what stalled clients leave in
 //! HTTP and TLS buffers, so this is their backstop:
 //!
 //! | Anonymous memory and socket buffers | Action |

@@ -22,9 +22,10 @@ use super::reply::{Reply, ResponseMemory};
 use super::split::Splitter;
 use super::table::Route;
 use super::{Options, decode};
-use crate::rpc::memory::{self, Uploads};
-use crate::rpc::shares::{Account, PoolPermit};
-use crate::rpc::{Origin, status};
+use crate::rpc::limits::memory::{self, Uploads};
+use crate::rpc::limits::shares::{Account, PoolPermit};
+use crate::rpc::pipeline::observe::Origin;
+use crate::rpc::wire::status;
 
 /// If more input follows a unary request, the connection is closed instead of reused.
 const DISCARD_BYTES_MAX: usize = 16 << 20;

@@ -4,8 +4,8 @@ use std::sync::{Arc, LazyLock};
 
 use tonic::Status;
 
-use crate::rpc::reads::in_task;
-use crate::rpc::shares::{Line, Turns};
+use crate::rpc::limits::reads::in_task;
+use crate::rpc::limits::shares::{Line, Turns};
 
 /// More input is converted on the blocking pool.
 const INLINE_BYTES_MAX: usize = 16 << 10;

@@ -16,9 +16,9 @@ use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Seq
 use serde_json::value::RawValue;
 use tonic::Status;
 
-use crate::rpc::refusals::RefusalCause;
+use crate::rpc::wire::refusals::RefusalCause;
 
-use crate::rpc::framing::PREFIX_BYTES;
+use crate::rpc::wire::framing::PREFIX_BYTES;
 
 /// Returns the gRPC frame for one JSON object.
 pub(super) fn frame(descriptor: MessageDescriptor, json: &[u8]) -> Result<Vec<u8>, Status> {

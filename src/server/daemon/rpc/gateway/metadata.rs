@@ -5,7 +5,8 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use tonic::Status;
 
-use crate::rpc::{Origin, protocol};
+use crate::rpc::pipeline::observe::Origin;
+use crate::rpc::wire::protocol;
 
 const PREFIX: &str = "grpc-metadata-";
 

@@ -39,9 +39,11 @@ pub(crate) use self::outage::not_running;
 use self::reply::{Reply, Split, with_error_message};
 pub use self::table::ROUTES;
 use self::table::Route;
-use super::codes::http_status;
-use super::memory::Uploads;
-use super::{Access, MethodTable, Origin};
+use crate::rpc::limits::memory::Uploads;
+use crate::rpc::pipeline::access::Access;
+use crate::rpc::pipeline::middleware::MethodTable;
+use crate::rpc::pipeline::observe::Origin;
+use crate::rpc::wire::codes::http_status;
 
 const JSON: [(header::HeaderName, &str); 1] = [(header::CONTENT_TYPE, "application/json")];
 const COMMON_NAME_IGNORED: &str =

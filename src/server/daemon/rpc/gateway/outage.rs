@@ -17,7 +17,7 @@ use super::call::discard;
 use super::encode::Envelope;
 use super::table::{self, Route};
 use super::{at_all_paths, error_response};
-use crate::rpc::status;
+use crate::rpc::wire::status;
 
 /// The request body of a stream may stay open.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@ use bytes::{Buf, Bytes};
 use http_body_util::BodyExt;
 use tonic::{Code, Status};
 
-use crate::rpc::framing::PREFIX_BYTES;
+use crate::rpc::wire::framing::PREFIX_BYTES;
 
 pub(super) struct Receiver {
     body: Body,

@@ -21,9 +21,9 @@ use super::encode::{self, Envelope};
 use super::receive::Receiver;
 use super::table::Route;
 use super::transcode::Transcoder;
-use crate::rpc::reads::{Budget, FRAME_BYTES, RESPONSE_STALL_TIMEOUT, Reservation, SMALL_BYTES};
-use crate::rpc::refusals::RefusalCause;
-use crate::rpc::shares::{Account, Pass, Pool, Pooled};
+use crate::rpc::limits::reads::{Budget, FRAME_BYTES, RESPONSE_STALL_TIMEOUT, Reservation, SMALL_BYTES};
+use crate::rpc::limits::shares::{Account, Pass, Pool, Pooled};
+use crate::rpc::wire::refusals::RefusalCause;
 
 /// A whole message is in memory as protobuf and as JSON, which is larger.
 const WHOLE_MESSAGE_COPIES: usize = 3;

@@ -6,7 +6,7 @@
 use bytes::{Buf, Bytes, BytesMut};
 use tonic::Status;
 
-use crate::rpc::refusals::RefusalCause;
+use crate::rpc::wire::refusals::RefusalCause;
 
 /// The deepest nesting of objects and arrays that serde_json parses.
 const DEPTH_MAX: usize = 127;

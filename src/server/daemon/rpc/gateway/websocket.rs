@@ -29,7 +29,7 @@ use super::encode::Envelope;
 use super::metadata::Metadata;
 use super::reply::{Piece, Pieces, Split, with_error_message};
 use super::table::Route;
-use crate::rpc::Origin;
+use crate::rpc::pipeline::observe::Origin;
 
 /// Browsers cannot set headers on a WebSocket, so they send the subprotocols `Bearer` and the token.
 const BEARER: &str = "Bearer";
