@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status};
 use tower::ServiceExt;
 
-use super::convert::{Reserved, convert};
+use super::convert::{ReservedData, convert};
 use super::metadata::{self, Metadata};
 use super::receive::Receiver;
 use super::reply::{Reply, ResponseMemory};
@@ -168,7 +168,7 @@ impl Input {
         let descriptor = self.route.method.input();
         let convert = convert(self.account.line(), json.len(), move || {
             let data = decode::frame(descriptor, &json)?;
-            Ok(Bytes::from_owner(Reserved { data, _memory: upload.map(|upload| upload.permit) }))
+            Ok(Bytes::from_owner(ReservedData { data, _memory: upload.map(|upload| upload.permit) }))
         });
         convert.await.map(Some)
     }

@@ -34,12 +34,12 @@ pub(super) async fn convert<T: Send + 'static>(
 }
 
 /// Data that holds its share of a budget until it has been decoded or written to the socket.
-pub(super) struct Reserved<M> {
+pub(super) struct ReservedData<M> {
     pub(super) data: Vec<u8>,
     pub(super) _memory: M,
 }
 
-impl<M> AsRef<[u8]> for Reserved<M> {
+impl<M> AsRef<[u8]> for ReservedData<M> {
     fn as_ref(&self) -> &[u8] {
         &self.data
     }

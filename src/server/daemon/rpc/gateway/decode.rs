@@ -34,18 +34,18 @@ pub(super) fn frame(descriptor: MessageDescriptor, json: &[u8]) -> Result<Vec<u8
 /// Returns the encoded message after an empty prefix.
 fn parse(descriptor: MessageDescriptor, json: &[u8]) -> Result<Vec<u8>, String> {
     let json = str::from_utf8(json).map_err(|error| format!("{error}; encode binary data in base64"))?;
-    let visitor = Object { descriptor, name: "the request", out: vec![0; PREFIX_BYTES] };
+    let visitor = MessageVisitor { descriptor, name: "the request", out: vec![0; PREFIX_BYTES] };
     serde_json::Deserializer::from_str(json).deserialize_map(visitor).map_err(|error| error.to_string())
 }
 
 /// A message, which is appended to `out`. Fields have their proto or camelCase name, and unknown ones are ignored.
-struct Object<'a> {
+struct MessageVisitor<'a> {
     descriptor: MessageDescriptor,
     name: &'a str,
     out: Vec<u8>,
 }
 
-impl<'de> Visitor<'de> for Object<'_> {
+impl<'de> Visitor<'de> for MessageVisitor<'_> {
     type Value = Vec<u8>;
 
     fn expecting(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
@@ -132,11 +132,13 @@ impl<'de> DeserializeSeed<'de> for Element<'_> {
         let Element(field, out) = self;
         let name = field.name();
         let value = match field.kind() {
-            Kind::Message(descriptor) => Some(Value::Bytes(deserializer.deserialize_map(Object {
-                descriptor,
-                name,
-                out: Vec::new(),
-            })?)),
+            Kind::Message(descriptor) => {
+                Some(Value::Bytes(deserializer.deserialize_map(MessageVisitor {
+                    descriptor,
+                    name,
+                    out: Vec::new(),
+                })?))
+            }
             kind => {
                 let json = <&RawValue>::deserialize(deserializer)?.get();
                 scalar(&kind, json).map_err(|expected| {

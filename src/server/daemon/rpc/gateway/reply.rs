@@ -16,12 +16,14 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::convert::{Reserved, convert};
+use super::convert::{ReservedData, convert};
 use super::encode::{self, Envelope};
 use super::receive::Receiver;
 use super::table::Route;
 use super::transcode::Transcoder;
-use crate::rpc::limits::reads::{Budget, FRAME_BYTES, RESPONSE_STALL_TIMEOUT, Reservation, SMALL_BYTES};
+use crate::rpc::limits::reads::{
+    FRAME_BYTES, RESPONSE_STALL_TIMEOUT, Reservation, ResponseBudget, SMALL_BYTES,
+};
 use crate::rpc::limits::shares::{Account, Pass, Pool, Pooled};
 use crate::rpc::wire::refusals::RefusalCause;
 
@@ -31,13 +33,13 @@ const WHOLE_MESSAGE_COPIES: usize = 3;
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A message in JSON, or a part of one.
-pub(super) struct Piece {
+pub(super) struct JsonPiece {
     pub(super) json: Bytes,
     pub(super) ends_message: bool,
 }
 
 /// Ends after its first error.
-pub(super) type Pieces = BoxStream<'static, Result<Piece, Status>>;
+pub(super) type Pieces = BoxStream<'static, Result<JsonPiece, Status>>;
 
 /// Which messages are split into pieces.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -79,17 +81,17 @@ impl Reply {
 
 /// Turns a failure between two messages into a last message. A failure within a message stays an error.
 pub(super) fn with_error_message(
-    pieces: impl Stream<Item = Result<Piece, Status>> + Send + 'static,
+    pieces: impl Stream<Item = Result<JsonPiece, Status>> + Send + 'static,
     envelope: Envelope,
 ) -> Pieces {
     let mut is_between_messages = true;
-    let report = move |result: Result<Piece, Status>| match result {
+    let report = move |result: Result<JsonPiece, Status>| match result {
         Ok(piece) => {
             is_between_messages = piece.ends_message;
             Ok(piece)
         }
         Err(status) if is_between_messages => {
-            Ok(Piece { json: encode::error(&status, envelope).into(), ends_message: true })
+            Ok(JsonPiece { json: encode::error(&status, envelope).into(), ends_message: true })
         }
         Err(status) => Err(status),
     };
@@ -108,7 +110,7 @@ struct Messages {
 }
 
 impl Messages {
-    async fn next_piece(&mut self) -> Result<Option<Piece>, Status> {
+    async fn next_piece(&mut self) -> Result<Option<JsonPiece>, Status> {
         if let Some(transcoder) = self.unfinished.take() {
             return self.convert_next(transcoder, None).await.map(Some);
         }
@@ -126,7 +128,7 @@ impl Messages {
         &mut self,
         mut transcoder: Transcoder,
         whole: Option<ResponsePermit>,
-    ) -> Result<Piece, Status> {
+    ) -> Result<JsonPiece, Status> {
         let missing_bytes = transcoder.missing_bytes();
         let length = if whole.is_some() { missing_bytes } else { missing_bytes.min(FRAME_BYTES) };
         let protobuf = self.receiver.read(length).await?;
@@ -134,25 +136,25 @@ impl Messages {
             let data = transcoder.push(&protobuf)?.into_bytes();
             let mut permit = whole.unwrap_or_default();
             permit.shrink_to(data.len());
-            Ok((Bytes::from_owner(Reserved { data, _memory: permit }), transcoder))
+            Ok((Bytes::from_owner(ReservedData { data, _memory: permit }), transcoder))
         };
         let (json, transcoder) = convert(self.account.line(), length, conversion).await?;
         let ends_message = length == missing_bytes;
         self.unfinished = (!ends_message).then_some(transcoder);
-        Ok(Piece { json, ends_message })
+        Ok(JsonPiece { json, ends_message })
     }
 }
 
 /// The memory for whole messages. A stalled client keeps its part, so taking turns would not protect other accounts.
 pub(super) struct ResponseMemory {
-    total: Budget,
+    total: ResponseBudget,
     shares: Option<Arc<Pool>>,
 }
 
 impl ResponseMemory {
     pub(super) fn new(bytes: Option<usize>) -> Self {
         ResponseMemory {
-            total: Budget::new(bytes, RESPONSE_STALL_TIMEOUT),
+            total: ResponseBudget::new(bytes, RESPONSE_STALL_TIMEOUT),
             shares: bytes.map(|bytes| Pool::within(Pooled::JsonResponses, bytes)),
         }
     }

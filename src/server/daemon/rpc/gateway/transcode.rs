@@ -32,7 +32,7 @@ pub(super) struct Transcoder {
     /// The text after the outermost object.
     closing: &'static str,
     /// The open objects, the outermost first.
-    objects: Vec<Object>,
+    objects: Vec<OpenObject>,
     /// The end of the `bytes` field that is being printed.
     bytes_end: Option<usize>,
     /// The input that waits for more: part of a field's head, of a string, or of a base64 group.
@@ -40,7 +40,7 @@ pub(super) struct Transcoder {
     missing_bytes: usize,
 }
 
-struct Object {
+struct OpenObject {
     descriptor: MessageDescriptor,
     end: usize,
     last_field: Option<FieldDescriptor>,
@@ -62,7 +62,7 @@ impl Transcoder {
         Transcoder {
             opening,
             closing,
-            objects: vec![Object { descriptor: method.output(), end: 0, last_field: None }],
+            objects: vec![OpenObject { descriptor: method.output(), end: 0, last_field: None }],
             bytes_end: None,
             pending: Vec::new(),
             missing_bytes: length,
@@ -134,7 +134,7 @@ impl Transcoder {
         match kind {
             Kind::Message(descriptor) => {
                 json.push('{');
-                self.objects.push(Object { descriptor, end, last_field: None });
+                self.objects.push(OpenObject { descriptor, end, last_field: None });
             }
             Kind::Bytes => {
                 json.push('"');
@@ -165,7 +165,7 @@ impl Transcoder {
     }
 }
 
-impl Object {
+impl OpenObject {
     /// Prints what precedes a value of `field`.
     fn begin_field(&mut self, field: FieldDescriptor, json: &mut String) -> Result<(), Status> {
         if let Some(last) = &self.last_field {

@@ -27,7 +27,7 @@ use tonic::Status;
 use super::call::{Gateway, Input};
 use super::encode::Envelope;
 use super::metadata::Metadata;
-use super::reply::{Piece, Pieces, Split, with_error_message};
+use super::reply::{JsonPiece, Pieces, Split, with_error_message};
 use super::table::Route;
 use crate::rpc::pipeline::observe::Origin;
 
@@ -147,7 +147,7 @@ async fn call(gateway: &Gateway, route: &'static Route, metadata: Metadata, mut 
 /// Sends each piece as a frame until the client has gone. Fails if a message breaks off.
 async fn send(sink: &mut SplitSink<WebSocket, Message>, mut pieces: Pieces) -> Result<(), Status> {
     let mut kind = Data::Text;
-    while let Some(Piece { mut json, ends_message }) = pieces.next().await.transpose()? {
+    while let Some(JsonPiece { mut json, ends_message }) = pieces.next().await.transpose()? {
         if ends_message {
             json.truncate(json.trim_ascii_end().len());
         }

@@ -82,10 +82,10 @@ impl Lanes {
 
 /// The connections of one account, with what they have used of each lane.
 #[derive(Default)]
-pub(in crate::rpc) struct Group([Usage; LANES]);
+pub(in crate::rpc) struct Group([TimeUsed; LANES]);
 
 #[derive(Default)]
-struct Usage {
+struct TimeUsed {
     /// The virtual time, which advances by the duration of each poll that had to wait.
     nanos: AtomicU64,
     /// A moving average of those durations.
@@ -132,7 +132,7 @@ type Rank = (u64, u64, GroupId);
 
 #[derive(Default)]
 struct Queue {
-    backlogs: BTreeMap<GroupId, Backlog>,
+    backlogs: BTreeMap<GroupId, GroupBacklog>,
     /// Has one rank for each backlog.
     order: BTreeSet<Rank>,
     /// The groups whose ranks include an estimate for the calls of the current round.
@@ -143,7 +143,7 @@ struct Queue {
 }
 
 /// The waiting calls of a group. It is never empty.
-struct Backlog {
+struct GroupBacklog {
     group: Arc<Group>,
     rank: Rank,
     waiters: BTreeMap<Position, Waker>,
@@ -160,7 +160,7 @@ impl Queue {
             let time = flow.group.0[lane as usize].nanos.fetch_max(earliest, Ordering::Relaxed).max(earliest);
             let rank = (time, position.1, flow.group_id());
             self.order.insert(rank);
-            Backlog { group: flow.group.clone(), rank, waiters: BTreeMap::new() }
+            GroupBacklog { group: flow.group.clone(), rank, waiters: BTreeMap::new() }
         });
         backlog.waiters.insert(position, waker);
     }
@@ -202,7 +202,7 @@ impl Queue {
     }
 }
 
-impl Usage {
+impl TimeUsed {
     fn charge(&self, took: Duration) {
         let nanos = took.as_nanos() as u64;
         self.nanos.fetch_add(nanos, Ordering::Relaxed);
@@ -229,8 +229,8 @@ impl Lane {
         self.kind == LaneKind::Urgent
     }
 
-    pub(in crate::rpc) fn join(self: &Arc<Self>, flow: Arc<Flow>) -> Turns {
-        Turns { lane: self.clone(), flow, position: None, queued_at: None, waited: Duration::ZERO }
+    pub(in crate::rpc) fn join(self: &Arc<Self>, flow: Arc<Flow>) -> LaneTicket {
+        LaneTicket { lane: self.clone(), flow, position: None, queued_at: None, waited: Duration::ZERO }
     }
 
     /// Asks for the next round halfway through this one, so that nothing waits while the threads keep up.
@@ -275,7 +275,7 @@ async fn run_rounds(lane: Weak<Lane>, round_wanted: Arc<Notify>) {
 }
 
 /// One call's access to its lane. A released call holds nothing, so one that is not polled blocks no other.
-pub(in crate::rpc) struct Turns {
+pub(in crate::rpc) struct LaneTicket {
     lane: Arc<Lane>,
     flow: Arc<Flow>,
     /// Kept until the call runs, also if it is released into a round that has no time left.
@@ -285,7 +285,7 @@ pub(in crate::rpc) struct Turns {
     pub(in crate::rpc) waited: Duration,
 }
 
-impl Turns {
+impl LaneTicket {
     /// Waits for the call's turn, and then polls `work`.
     pub(in crate::rpc) fn poll<T>(
         &mut self,
@@ -345,7 +345,7 @@ impl Turns {
     }
 }
 
-impl Drop for Turns {
+impl Drop for LaneTicket {
     fn drop(&mut self) {
         if let Some(position) = self.position {
             self.lane.queue.lock().remove(&self.flow, position);

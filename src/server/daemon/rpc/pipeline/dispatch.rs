@@ -12,7 +12,7 @@ use http::HeaderMap;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::access::{Access, Caller, Guarded, Subscription};
-use super::admission::{Admission, Admitted, Incoming, Kind, OnStandby};
+use super::admission::{Admitted, CallAdmission, Incoming, Kind, OnStandby};
 use super::observe::{Describe, Trace};
 use crate::rpc::limits::scheduler::poll_slice;
 use crate::rpc::wire::refusals::RefusalCause;
@@ -47,7 +47,7 @@ pub(in crate::rpc) type ResponseStream<A> = BoxStream<'static, Result<A, Status>
 
 #[derive(Clone)]
 pub(in crate::rpc) struct Dispatcher {
-    pub(in crate::rpc) admission: Admission,
+    pub(in crate::rpc) admission: CallAdmission,
     /// Converts a denial to the error that the service reports.
     pub(in crate::rpc) map_denial: fn(Status) -> Status,
 }

@@ -24,8 +24,8 @@ use super::encoding;
 use super::meter::{Meter, MeteredBody, MeteredCall};
 use super::observe::{Observers, Origin};
 use crate::rpc::limits::memory::pressure::{self, Pacer};
-use crate::rpc::limits::memory::{Admission, Charge, RequestMemory};
-use crate::rpc::limits::scheduler::{Lane, Lanes, Turns};
+use crate::rpc::limits::memory::{Charge, MethodMemory, RequestMemory};
+use crate::rpc::limits::scheduler::{Lane, LaneTicket, Lanes};
 use crate::rpc::limits::shares::{Owner, Share};
 use crate::rpc::wire::{protocol, refusals, status};
 
@@ -62,7 +62,7 @@ impl Routes {
         let meter =
             Arc::new(Meter::new(&self.metrics, self.observers.clone(), kind, service, method, is_audited));
         let server = Box::new(move |request| server.clone().call(request));
-        let admission = self.memory.clone().map(|memory| Admission::new(memory, method, kind));
+        let memory = self.memory.clone().map(|memory| MethodMemory::new(memory, method, kind));
         let lane = self.lanes.of(service, method);
         let (service_lane, access) = (self.lanes.service.clone(), self.access.clone());
         self.methods.insert(
@@ -71,7 +71,7 @@ impl Routes {
                 kind,
                 may_write: kind == RpcKind::Unary && method != "Range",
                 meter,
-                admission,
+                memory,
                 lane,
                 service_lane,
                 access,
@@ -93,7 +93,7 @@ pub(crate) struct Method {
     /// etcd's Go client repeats a range or a stream after any `Unavailable`, but not a write.
     may_write: bool,
     meter: Arc<Meter>,
-    admission: Option<Admission>,
+    memory: Option<MethodMemory>,
     lane: Arc<Lane>,
     service_lane: Arc<Lane>,
     access: Access,
@@ -131,10 +131,8 @@ impl Method {
         let is_go_write = self.may_write && refusals::is_go_client(request.headers());
         let Ok(mut response) = {
             let mut response = pin!(async {
-                let admitted = match &self.admission {
-                    Some(admission) => {
-                        admission.admit(&account, request.body_mut(), &mut charge).await.map(Some)
-                    }
+                let admitted = match &self.memory {
+                    Some(memory) => memory.admit(&account, request.body_mut(), &mut charge).await.map(Some),
                     None => Ok(None),
                 };
                 match admitted {
@@ -168,7 +166,7 @@ impl Method {
         &self,
         mut call: MeteredCall,
         charge: Option<Charge>,
-        turns: Option<Turns>,
+        turns: Option<LaneTicket>,
         deadline: Option<Instant>,
         mut response: Response<tonic::body::Body>,
     ) -> Response<Body> {
@@ -182,7 +180,7 @@ impl Method {
             deadline.map(|deadline| Box::pin(sleep_until(deadline)))
         };
         response.map(|body| {
-            Body::new(ResponseBody { body, call, expiry, pacer: Pacer::default(), turns, _charge: charge })
+            Body::new(SupervisedBody { body, call, expiry, pacer: Pacer::default(), turns, _charge: charge })
         })
     }
 }
@@ -210,17 +208,17 @@ fn translate_status(headers: &mut HeaderMap) -> Option<Code> {
     Some(translated.code())
 }
 
-struct ResponseBody {
+struct SupervisedBody {
     body: tonic::body::Body,
     call: MeteredCall,
     expiry: Option<Pin<Box<Sleep>>>,
     pacer: Pacer,
-    turns: Option<Turns>,
+    turns: Option<LaneTicket>,
     /// Held until the response ends.
     _charge: Option<Charge>,
 }
 
-impl ResponseBody {
+impl SupervisedBody {
     fn poll_body(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let mut poll =
             |context: &mut Context<'_>| http_body::Body::poll_frame(Pin::new(&mut self.body), context);
@@ -231,7 +229,7 @@ impl ResponseBody {
     }
 }
 
-impl http_body::Body for ResponseBody {
+impl http_body::Body for SupervisedBody {
     type Data = Bytes;
     type Error = Status;
 

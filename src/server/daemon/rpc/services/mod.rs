@@ -67,8 +67,8 @@ use crate::rpc::limits::memory::{RequestMemory, unmetered_bytes_max};
 use crate::rpc::limits::reads::Reads;
 use crate::rpc::limits::scheduler::Lanes;
 use crate::rpc::pipeline::access::{Access, AuthOptions};
-use crate::rpc::pipeline::admission::gate::{self, Gate};
-use crate::rpc::pipeline::admission::{Admission, StandbyGate};
+use crate::rpc::pipeline::admission::gate::{self, MemberGate};
+use crate::rpc::pipeline::admission::{CallAdmission, StandbyGate};
 use crate::rpc::pipeline::dispatch::Dispatcher;
 use crate::rpc::pipeline::middleware::{MethodTable, Routes};
 use crate::rpc::pipeline::observe::{AuditLog, Observers};
@@ -164,7 +164,7 @@ impl Services {
     }
 
     fn start_dispatcher(&self) -> Dispatcher {
-        let gate = Arc::new(Gate::new(
+        let gate = Arc::new(MemberGate::new(
             self.me,
             self.is_founder,
             self.handle.clone(),
@@ -176,7 +176,7 @@ impl Services {
         let access =
             Access::new(self.auth.clone(), self.handle.clone(), self.state.clone(), self.clock.clone());
         let standby = StandbyGate { handle: self.handle.clone(), state: self.state.clone() };
-        Dispatcher { admission: Admission { gate, standby, access }, map_denial: std::convert::identity }
+        Dispatcher { admission: CallAdmission { gate, standby, access }, map_denial: std::convert::identity }
     }
 
     fn standby(&self, reads: Arc<Reads>, forwarder: Arc<Forwarder>, settings: MemberFacts) -> Arc<Standby> {

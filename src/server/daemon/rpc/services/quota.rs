@@ -9,7 +9,7 @@ use kvorum_raft::Handle;
 use kvorum_state::apply::{Rejection, State};
 use tonic::Status;
 
-use super::tenant_quota::{Reserved, TenantQuotas, Write};
+use super::tenant_quota::{TenantQuotas, TenantReservation, Write};
 use crate::rpc::wire::status;
 
 #[derive(Clone)]
@@ -28,7 +28,7 @@ impl Quota {
         &self,
         write: Option<Write<'_>>,
         cost: u64,
-    ) -> Result<Option<Reserved<'_>>, Status> {
+    ) -> Result<Option<TenantReservation<'_>>, Status> {
         let reserved = match write.filter(|_| cost > 0) {
             Some(write) => Some(self.tenants.admit(write).await?),
             None => None,

@@ -46,17 +46,17 @@ pub(super) struct TenantQuotas {
     state: State,
     consensus: Consensus,
     compaction: Compaction,
-    in_flight: Mutex<InFlight>,
+    in_flight: Mutex<ReservedCharges>,
     released: Notify,
 }
 
 #[derive(Default)]
-struct InFlight {
+struct ReservedCharges {
     by_tenant: BTreeMap<u64, Charge>,
     total: Charge,
 }
 
-impl InFlight {
+impl ReservedCharges {
     fn merge(&mut self, charges: &Charges, combine: fn(u64, u64) -> u64) {
         for (tenant, charge) in &charges.0 {
             self.total.merge(charge, combine);
@@ -71,12 +71,12 @@ impl InFlight {
 }
 
 /// Must be held until the write is applied.
-pub(super) struct Reserved<'a> {
+pub(super) struct TenantReservation<'a> {
     quotas: &'a TenantQuotas,
     charges: Charges,
 }
 
-impl Drop for Reserved<'_> {
+impl Drop for TenantReservation<'_> {
     fn drop(&mut self) {
         if !self.charges.0.is_empty() {
             self.quotas.in_flight.lock().merge(&self.charges, u64::saturating_sub);
@@ -103,7 +103,7 @@ impl TenantQuotas {
         })
     }
 
-    pub(super) async fn admit(&self, write: Write<'_>) -> Result<Reserved<'_>, Status> {
+    pub(super) async fn admit(&self, write: Write<'_>) -> Result<TenantReservation<'_>, Status> {
         if let Ok(reserved) = self.reserve(write, Precision::UpperBound) {
             return Ok(reserved);
         }
@@ -113,7 +113,7 @@ impl TenantQuotas {
             .map_err(|_| status::of_raft(kvorum_raft::Error::Timeout))?
     }
 
-    async fn admit_near_limit(&self, write: Write<'_>) -> Result<Reserved<'_>, Status> {
+    async fn admit_near_limit(&self, write: Write<'_>) -> Result<TenantReservation<'_>, Status> {
         let mut has_caught_up = false;
         loop {
             let released = self.released.notified();
@@ -143,7 +143,7 @@ impl TenantQuotas {
         }
     }
 
-    fn reserve(&self, write: Write<'_>, precision: Precision) -> Result<Reserved<'_>, Obstacle> {
+    fn reserve(&self, write: Write<'_>, precision: Precision) -> Result<TenantReservation<'_>, Obstacle> {
         let (tenants, store) = (self.state.tenants(), self.state.store());
         let charges = match write {
             _ if tenants.is_empty() => Charges::default(),
@@ -177,6 +177,6 @@ impl TenantQuotas {
             }
             in_flight.merge(&charges, u64::saturating_add);
         }
-        Ok(Reserved { quotas: self, charges })
+        Ok(TenantReservation { quotas: self, charges })
     }
 }

@@ -37,7 +37,7 @@ use crate::rpc::limits::scheduler::{Lane, poll_slice};
 use crate::rpc::limits::shares::{Budget, Line};
 use crate::rpc::pipeline::access::Caller;
 use crate::rpc::pipeline::admission::Kind;
-use crate::rpc::pipeline::admission::gate::{self, Gate};
+use crate::rpc::pipeline::admission::gate::{self, MemberGate};
 use crate::rpc::pipeline::dispatch::{Call, MessageError, RequestStream};
 use crate::rpc::pipeline::encoding::Outgoing;
 use crate::rpc::wire::header::Headers;
@@ -47,14 +47,14 @@ use crate::rpc::wire::{parse, responses, status};
 /// The shortest interval between two progress messages of a watcher.
 const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-type Item = Result<Outgoing<pb::WatchResponse>, Status>;
+pub(super) type WatchItem = Result<Outgoing<pb::WatchResponse>, Status>;
 /// Yields the frames to send, the number of events in them, and how the watcher continues.
 type LongSearch = BoxFuture<'static, Result<(Frames, (usize, Resume)), Status>>;
 
 pub(super) struct Watch {
     pub(super) headers: Headers,
     pub(super) hub: Hub,
-    pub(super) gate: Arc<Gate>,
+    pub(super) gate: Arc<MemberGate>,
     pub(super) lane: Arc<Lane>,
     pub(super) reads: Arc<Reads>,
     pub(super) clock: Arc<dyn Clock>,
@@ -121,7 +121,7 @@ impl Watch {
     }
 
     /// Returns the response to a message, or the status that ends the stream.
-    fn respond(&self, message: Message) -> Item {
+    fn respond(&self, message: Message) -> WatchItem {
         Ok(Outgoing::Message(match message {
             Message::Created { id, revision } => {
                 pb::WatchResponse { created: true, ..self.response(id, revision) }
@@ -169,7 +169,7 @@ impl Watch {
     }
 
     /// Returns the response to a short search, if it has events.
-    fn respond_planned(&self, line: Line, planned: PlannedEvents, pause: &Pause) -> Option<Item> {
+    fn respond_planned(&self, line: Line, planned: PlannedEvents, pause: &Pause) -> Option<WatchItem> {
         planned.events.first()?;
         if planned.events.iter().map(event_len).try_fold(FRAME_BYTES, usize::checked_sub).is_some()
             && let Ok(events) =
@@ -335,9 +335,9 @@ impl Drop for Responses {
 }
 
 impl Stream for Responses {
-    type Item = Item;
+    type Item = WatchItem;
 
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Item>> {
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<WatchItem>> {
         while !self.ended {
             if let Some(item) = ready!(self.poll_step(context)) {
                 self.ended = item.is_err();
@@ -352,7 +352,7 @@ impl Stream for Responses {
 
 impl Responses {
     /// Returns `None` after a step that has nothing to send.
-    fn poll_step(&mut self, context: &mut Context<'_>) -> Poll<Option<Item>> {
+    fn poll_step(&mut self, context: &mut Context<'_>) -> Poll<Option<WatchItem>> {
         if let Some(search) = &mut self.search {
             let result = ready!(search.poll_unpin(context));
             self.search = None;
@@ -375,7 +375,7 @@ impl Responses {
         })
     }
 
-    fn respond(&self, message: Message) -> Item {
+    fn respond(&self, message: Message) -> WatchItem {
         match (&message, self.refusal.get()) {
             (
                 Message::Refused { reason: Refused::MemoryLimit, .. }
@@ -386,7 +386,7 @@ impl Responses {
         }
     }
 
-    fn catch_up(&mut self, catch_up: CatchUp) -> Option<Item> {
+    fn catch_up(&mut self, catch_up: CatchUp) -> Option<WatchItem> {
         let store = self.watch.headers.state.store();
         let done = catch_up.is_short(store).then(|| catch_up.plan(store));
         let Some(done) = done.filter(|done| size_of_val(&done.planned.events[..]) <= SMALL_BYTES) else {

@@ -99,14 +99,14 @@ impl RequestMemory {
 }
 
 /// Admits the calls of one method.
-pub(in crate::rpc) struct Admission {
+pub(in crate::rpc) struct MethodMemory {
     memory: Arc<RequestMemory>,
     class: Class,
     shape: &'static elements::Shape,
     is_client_streaming: bool,
 }
 
-impl Admission {
+impl MethodMemory {
     pub(in crate::rpc) fn new(memory: Arc<RequestMemory>, method: &str, kind: RpcKind) -> Self {
         let (class, shape) = (Class::of(method), elements::Shape::of(method));
         Self { memory, class, shape, is_client_streaming: kind == RpcKind::BidiStream }

@@ -20,9 +20,9 @@ use crate::rpc::wire::refusals::RefusalCause;
 
 /// The default has no limit.
 #[derive(Clone, Default)]
-pub(in crate::rpc) struct Budget(Option<Arc<Pool>>);
+pub(in crate::rpc) struct ResponseBudget(Option<Arc<ResponsePermits>>);
 
-struct Pool {
+struct ResponsePermits {
     bytes: usize,
     /// Amounts up to this size are not counted.
     uncounted_bytes: usize,
@@ -38,7 +38,7 @@ struct Pool {
     evictable: Mutex<Vec<Weak<dyn Evict>>>,
 }
 
-impl Budget {
+impl ResponseBudget {
     /// While a reservation waits, values that have not been used for `stall_timeout` are evicted.
     pub(in crate::rpc) fn new(bytes: Option<usize>, stall_timeout: Duration) -> Self {
         Self::counting_from(SMALL_BYTES, bytes, stall_timeout)
@@ -49,8 +49,8 @@ impl Budget {
         bytes: Option<usize>,
         stall_timeout: Duration,
     ) -> Self {
-        Budget(bytes.map(|bytes| {
-            Arc::new(Pool {
+        ResponseBudget(bytes.map(|bytes| {
+            Arc::new(ResponsePermits {
                 bytes,
                 uncounted_bytes,
                 reservation_max: bytes / 4 * 3,
@@ -112,7 +112,7 @@ impl Budget {
     }
 }
 
-impl Pool {
+impl ResponsePermits {
     fn take(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
         let (mut free, bytes) = (self.free.lock(), bytes.min(self.reservation_max));
         let may_share = bytes <= SMALL_BYTES || !pressure::is_high();
@@ -146,7 +146,7 @@ impl Pool {
 /// Returns its bytes to the budget when it is dropped.
 #[derive(Default)]
 pub(in crate::rpc) struct Reservation {
-    pool: Option<Arc<Pool>>,
+    pool: Option<Arc<ResponsePermits>>,
     bytes: usize,
 }
 
@@ -162,16 +162,16 @@ impl Reservation {
 
     /// Returns the same data, and keeps the reservation until its last slice is dropped.
     pub(super) fn attach_to(self, data: Bytes) -> Bytes {
-        struct Reserved {
+        struct ReservedBytes {
             data: Bytes,
             _reservation: Reservation,
         }
-        impl AsRef<[u8]> for Reserved {
+        impl AsRef<[u8]> for ReservedBytes {
             fn as_ref(&self) -> &[u8] {
                 &self.data
             }
         }
-        Bytes::from_owner(Reserved { data, _reservation: self })
+        Bytes::from_owner(ReservedBytes { data, _reservation: self })
     }
 
     pub(in crate::rpc) fn shrink_to(&mut self, bytes: usize) {
@@ -185,7 +185,8 @@ impl Reservation {
     /// Ties the reservation to the value that occupies its memory.
     pub(super) fn hold<T: Send + 'static>(self, value: T) -> Evictable<T> {
         let pool = self.pool.clone();
-        let slot = Arc::new(Mutex::new(Some(Held { value, used: Instant::now(), _reservation: self })));
+        let slot =
+            Arc::new(Mutex::new(Some(EvictableValue { value, used: Instant::now(), _reservation: self })));
         if let Some(pool) = pool {
             let mut evictable = pool.evictable.lock();
             evictable.retain(|slot| slot.strong_count() > 0);
@@ -202,9 +203,9 @@ impl Drop for Reservation {
 }
 
 /// A value that its budget drops if it lies unused while another reservation waits.
-pub(super) struct Evictable<T>(Arc<Mutex<Option<Held<T>>>>);
+pub(super) struct Evictable<T>(Arc<Mutex<Option<EvictableValue<T>>>>);
 
-struct Held<T> {
+struct EvictableValue<T> {
     value: T,
     used: Instant,
     _reservation: Reservation,
@@ -224,7 +225,7 @@ trait Evict: Send + Sync {
     fn evict_if_unused(&self, duration: Duration) -> bool;
 }
 
-impl<T: Send> Evict for Mutex<Option<Held<T>>> {
+impl<T: Send> Evict for Mutex<Option<EvictableValue<T>>> {
     fn evict_if_unused(&self, duration: Duration) -> bool {
         self.lock().take_if(|held| held.used.elapsed() >= duration).is_some()
     }
@@ -238,7 +239,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_waiter_is_overtaken_only_by_much_smaller_reservations() {
-        let budget = Budget::new(Some(16 * MIB), Duration::from_secs(3600));
+        let budget = ResponseBudget::new(Some(16 * MIB), Duration::from_secs(3600));
         let held = budget.reserve(8 * MIB).await.hold(1);
         let mut waiter = budget.reserve(100 * MIB).boxed();
         assert!((&mut waiter).now_or_never().is_none());
@@ -253,7 +254,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_waiter_evicts_only_as_much_as_it_needs() {
-        let budget = Budget::new(Some(16 * MIB), Duration::from_millis(1));
+        let budget = ResponseBudget::new(Some(16 * MIB), Duration::from_millis(1));
         let held = [1, 2].map(|value| budget.try_reserve(8 * MIB).unwrap().hold(value));
         assert!(budget.try_reserve(SMALL_BYTES).is_some());
         budget.reserve(MIB).await;
@@ -262,7 +263,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_response_waits_for_one_of_a_runaway() {
-        let budget = Budget::new(Some(1 << 20), Duration::from_secs(60));
+        let budget = ResponseBudget::new(Some(1 << 20), Duration::from_secs(60));
         let held = budget.reserve(1 << 20).await;
         let order = Mutex::new(Vec::new());
         let read = async |line| {
@@ -276,7 +277,7 @@ mod tests {
 
     #[test]
     fn a_frame_holds_its_bytes_until_its_last_slice_is_dropped() {
-        let budget = Budget::counting_from(0, Some(1000), Duration::ZERO);
+        let budget = ResponseBudget::counting_from(0, Some(1000), Duration::ZERO);
         let slice = budget.try_reserve(600).unwrap().attach_to(vec![0; 600].into()).slice(..1);
         assert!(budget.try_reserve(600).is_none());
         drop(slice);

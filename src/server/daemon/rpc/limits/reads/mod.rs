@@ -17,7 +17,7 @@ use kvorum_state::mvcc::{Store, TxnOp};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
-pub(in crate::rpc) use self::budget::{Budget, Reservation};
+pub(in crate::rpc) use self::budget::{Reservation, ResponseBudget};
 pub(in crate::rpc) use self::lazy::{LazyMessage, Pause, REREAD_INTERVAL, event_len, kvs_len};
 pub(in crate::rpc) use self::transfer::{Frames, send_encoded};
 use super::Limits;
@@ -64,13 +64,13 @@ pub(in crate::rpc) struct Reads {
     line: Line,
     store: Store,
     /// For plans, and for responses that are built in memory.
-    responses: Budget,
+    responses: ResponseBudget,
     /// For small responses until they are built. One batch of applied entries builds many at once.
-    small_responses: Budget,
+    small_responses: ResponseBudget,
     /// For pieces that HTTP/2 holds. Nothing waits for this budget.
-    large_frames: Budget,
+    large_frames: ResponseBudget,
     /// For the other large values that transfers are sending.
-    pieces: Budget,
+    pieces: ResponseBudget,
     /// Limits long scans, because a plan is counted only when it is complete.
     scans: Arc<Turns>,
     disk_reads: Arc<Turns>,
@@ -88,18 +88,18 @@ impl Reads {
         Arc::new(Reads {
             line: Line::default(),
             store,
-            responses: Budget::new(limits.refusing_share(Part::Responses), RESPONSE_STALL_TIMEOUT),
-            small_responses: Budget::counting_from(
+            responses: ResponseBudget::new(limits.refusing_share(Part::Responses), RESPONSE_STALL_TIMEOUT),
+            small_responses: ResponseBudget::counting_from(
                 TINY_BYTES,
                 limits.memory().budget(Part::SmallResponses),
                 PIECE_STALL_TIMEOUT,
             ),
-            large_frames: Budget::counting_from(
+            large_frames: ResponseBudget::counting_from(
                 0,
                 Some(limits.memory().bytes(Part::LargeFrames)),
                 Duration::ZERO,
             ),
-            pieces: Budget::new(limits.memory().budget(Part::Pieces), PIECE_STALL_TIMEOUT),
+            pieces: ResponseBudget::new(limits.memory().budget(Part::Pieces), PIECE_STALL_TIMEOUT),
             scans: Turns::new(scans),
             disk_reads: Turns::new(DISK_READS_MAX),
             hashes: Turns::new(HASHES_MAX),

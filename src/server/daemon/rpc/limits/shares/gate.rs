@@ -26,27 +26,27 @@ pub(in crate::rpc) trait Limit {
     fn give_back(&self, cost: usize, ticket: Self::Ticket, has_waiters: bool);
 }
 
-pub(super) struct Gate<L: Limit>(Mutex<Line<L>>);
+pub(super) struct AccountGate<L: Limit>(Mutex<GateState<L>>);
 
-struct Line<L: Limit> {
+struct GateState<L: Limit> {
     held: InFlight,
     waiters: VecDeque<(usize, oneshot::Sender<Pass<L>>)>,
 }
 
-impl<L: Limit> Default for Gate<L> {
+impl<L: Limit> Default for AccountGate<L> {
     fn default() -> Self {
-        Gate(Mutex::new(Line { held: InFlight::default(), waiters: VecDeque::new() }))
+        AccountGate(Mutex::new(GateState { held: InFlight::default(), waiters: VecDeque::new() }))
     }
 }
 
-impl<L: Limit> Gate<L> {
+impl<L: Limit> AccountGate<L> {
     /// Returns a pass, or else a place in the queue. Dropping the receiver gives up the place.
     pub(super) fn enter(
         self: &Arc<Self>,
         limit: &Arc<L>,
         cost: usize,
     ) -> Result<Pass<L>, oneshot::Receiver<Pass<L>>> {
-        let Line { held, waiters } = &mut *self.0.lock();
+        let GateState { held, waiters } = &mut *self.0.lock();
         if waiters.is_empty()
             && let Some(pass) = self.try_pass(held, limit, cost)
         {
@@ -71,7 +71,7 @@ impl<L: Limit> Gate<L> {
 
 /// Admits the account's next waiters when it is dropped.
 pub(in crate::rpc) struct Pass<L: Limit> {
-    gate: Arc<Gate<L>>,
+    gate: Arc<AccountGate<L>>,
     limit: Arc<L>,
     cost: usize,
     ticket: L::Ticket,
@@ -90,7 +90,7 @@ impl<L: Limit<Ticket = ()>> Pass<L> {
 impl<L: Limit> Drop for Pass<L> {
     fn drop(&mut self) {
         let (mut line, mut admitted) = (self.gate.0.lock(), Vec::new());
-        let Line { held, waiters } = &mut *line;
+        let GateState { held, waiters } = &mut *line;
         *held = InFlight { calls: held.calls - 1, cost: held.cost - self.cost };
         self.limit.give_back(self.cost, self.ticket, !waiters.is_empty());
         while let Some((cost, waiter)) = waiters.pop_front() {

@@ -29,7 +29,7 @@ use kvorum_state::apply::State;
 use parking_lot::Mutex;
 
 pub(in crate::rpc) use self::budget::{Budget, Held, Holding, Pool, PoolPermit, Pooled};
-use self::gate::Gate;
+use self::gate::AccountGate;
 pub(in crate::rpc) use self::gate::Pass;
 pub(crate) use self::turns::{Line, Turns};
 use self::writes::WriteWindow;
@@ -59,8 +59,8 @@ pub(in crate::rpc) struct Account {
     pub(in crate::rpc) owner: Owner,
     group: Arc<Group>,
     held: [AtomicUsize; Held::COUNT],
-    pooled: [Arc<Gate<Pool>>; Pooled::COUNT],
-    writes: Arc<Gate<WriteWindow>>,
+    pooled: [Arc<AccountGate<Pool>>; Pooled::COUNT],
+    writes: Arc<AccountGate<WriteWindow>>,
     /// `None` if the account's writes never wait.
     write_window: Option<Arc<WriteWindow>>,
     /// The time in the gates that no metric has counted yet.

@@ -21,7 +21,7 @@ use super::jwt_keys::JwtKeys;
 const MAX_CACHED_TOKENS: usize = 16_384;
 
 #[derive(Deserialize)]
-struct Header {
+struct JwtHeader {
     alg: String,
 }
 
@@ -81,7 +81,7 @@ impl Jwt {
             return Err("invalid signature");
         }
         let (header, claims) = message.split_once('.').ok_or("malformed token")?;
-        decode(header).filter(|header: &Header| header.alg == self.method).ok_or("wrong sign method")?;
+        decode(header).filter(|header: &JwtHeader| header.alg == self.method).ok_or("wrong sign method")?;
         let claims: Arc<Claims> = Arc::new(decode(claims).ok_or("missing or malformed claims")?);
         let mut verified = self.verified.lock();
         if verified.len() >= MAX_CACHED_TOKENS {

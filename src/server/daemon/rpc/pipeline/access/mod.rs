@@ -64,10 +64,10 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// Access control for one member.
 #[derive(Clone)]
 pub struct Access {
-    inner: Arc<Inner>,
+    inner: Arc<AccessState>,
 }
 
-struct Inner {
+struct AccessState {
     options: AuthOptions,
     handle: Handle,
     state: State,
@@ -89,7 +89,7 @@ impl Access {
     pub fn new(options: AuthOptions, handle: Handle, state: State, clock: Arc<dyn Clock>) -> Access {
         let half_of_cpus =
             std::thread::available_parallelism().map_or(1, |cpus| (cpus.get() / 2).clamp(1, 8));
-        let inner = Arc::new(Inner {
+        let inner = Arc::new(AccessState {
             options,
             handle,
             accounts: Accounts::new(state.clone()),
@@ -209,7 +209,7 @@ impl Access {
     }
 
     async fn find_session(&self, token: &str) -> Option<Credentials> {
-        let Inner { state, clock, started, options, .. } = &*self.inner;
+        let AccessState { state, clock, started, options, .. } = &*self.inner;
         let (digest, index) = simple_token::parse(token)?;
         if index > state.applied().0 {
             Box::pin(self.catch_up()).await;
@@ -240,7 +240,7 @@ impl Access {
     }
 }
 
-impl Inner {
+impl AccessState {
     fn reload_requirement(&self) {
         let enforcement = self.state.auth_enforcement();
         let file = self.options.service_credentials.as_ref();
@@ -260,7 +260,7 @@ impl Inner {
     }
 }
 
-async fn maintain(access: Weak<Inner>, clock: Arc<dyn Clock>) {
+async fn maintain(access: Weak<AccessState>, clock: Arc<dyn Clock>) {
     loop {
         clock.sleep(MAINTENANCE_INTERVAL).await;
         let Some(access) = access.upgrade() else { return };

@@ -12,10 +12,10 @@ use crate::rpc::wire::status;
 
 /// A stream's permission to keep sending. The default never ends.
 #[derive(Clone, Default)]
-pub(in crate::rpc) struct Subscription(Option<Admitted>);
+pub(in crate::rpc) struct Subscription(Option<AuthGeneration>);
 
 #[derive(Clone)]
-struct Admitted {
+struct AuthGeneration {
     state: State,
     generation: u64,
     generations: watch::Receiver<u64>,
@@ -24,7 +24,7 @@ struct Admitted {
 impl Access {
     /// Must be called before the stream's first request is authorized.
     pub(in crate::rpc) fn subscribe<Q: Guarded>(&self, caller: &Caller) -> Subscription {
-        Subscription((Q::SUBSCRIBES && !caller.has_service_role()).then(|| Admitted {
+        Subscription((Q::SUBSCRIBES && !caller.has_service_role()).then(|| AuthGeneration {
             state: self.inner.state.clone(),
             generation: self.inner.state.auth_enforcement().generation(),
             generations: self.inner.generations.subscribe(),
@@ -45,7 +45,7 @@ impl Subscription {
 
     /// Resolves within a second of the first failure of [`Self::confirm`], so that an idle stream ends too.
     pub(in crate::rpc) async fn ended(self) -> Status {
-        if let Some(Admitted { state, generation, mut generations }) = self.0
+        if let Some(AuthGeneration { state, generation, mut generations }) = self.0
             && generations.wait_for(|current| *current > generation).await.is_ok()
         {
             return end_of_stream(&state);

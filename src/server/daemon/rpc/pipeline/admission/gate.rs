@@ -32,7 +32,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 const VERSIONS_MAX: usize = 32;
 const VERSION_BYTES_MAX: usize = 32;
 
-pub(in crate::rpc) struct Gate {
+pub(in crate::rpc) struct MemberGate {
     me: MemberId,
     /// It has begun the cluster with others; whoever joined learns what it is from the log.
     is_founder: bool,
@@ -70,7 +70,7 @@ pub(in crate::rpc) fn requires_leader(headers: &HeaderMap) -> bool {
     headers.get(REQUIRE_LEADER).is_some_and(|value| value == "true")
 }
 
-impl Gate {
+impl MemberGate {
     pub(in crate::rpc) fn new(
         me: MemberId,
         is_founder: bool,
@@ -79,7 +79,7 @@ impl Gate {
         draining: CancellationToken,
         requests: IntCounterVec,
     ) -> Self {
-        Gate {
+        MemberGate {
             me,
             is_founder,
             handle,
@@ -186,7 +186,7 @@ impl Gate {
 }
 
 /// Checks for a leader once per election timeout, until the gate is dropped.
-pub(in crate::rpc) async fn watch_leader(gate: Weak<Gate>, election: Duration, clock: Arc<dyn Clock>) {
+pub(in crate::rpc) async fn watch_leader(gate: Weak<MemberGate>, election: Duration, clock: Arc<dyn Clock>) {
     let mut without_leader = 0;
     loop {
         clock.sleep(election).await;

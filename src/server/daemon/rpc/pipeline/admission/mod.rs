@@ -20,14 +20,14 @@ use std::sync::Arc;
 use http::{Extensions, HeaderMap};
 use tonic::Status;
 
-use self::gate::Gate;
+use self::gate::MemberGate;
 pub(in crate::rpc) use self::kind::Kind;
 pub(in crate::rpc) use self::standby::{Availability, OnStandby, StandbyGate};
 use super::access::{Access, Caller};
 
 #[derive(Clone)]
-pub(in crate::rpc) struct Admission {
-    pub(in crate::rpc) gate: Arc<Gate>,
+pub(in crate::rpc) struct CallAdmission {
+    pub(in crate::rpc) gate: Arc<MemberGate>,
     pub(in crate::rpc) standby: StandbyGate,
     pub(in crate::rpc) access: Access,
 }
@@ -48,7 +48,7 @@ pub(in crate::rpc) struct Admitted {
     pub(in crate::rpc) requires_leader: bool,
 }
 
-impl Admission {
+impl CallAdmission {
     pub(in crate::rpc) async fn admit(&self, call: Incoming<'_>) -> Result<Admitted, Status> {
         let Incoming { kind, availability, is_stream, headers, extensions } = call;
         self.gate.require_caught_up(kind).await?;

@@ -20,9 +20,9 @@ use super::{Principal, Trace, printable};
 const REFUSED_WRITES_MAX: usize = 4;
 
 #[derive(Clone)]
-pub(crate) struct AuditLog(Arc<Inner>);
+pub(crate) struct AuditLog(Arc<AuditState>);
 
-struct Inner {
+struct AuditState {
     queue: Queue,
     member: String,
     /// Locked until a record is queued, so that the numbers are in order.
@@ -51,7 +51,7 @@ struct Record<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     credential: Option<&'static str>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    writes: Vec<Write>,
+    writes: Vec<WriteRecord>,
     #[serde(skip_serializing_if = "Option::is_none")]
     omitted_writes: Option<NonZero<usize>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -67,7 +67,7 @@ struct Record<'a> {
 
 #[derive(Serialize)]
 #[serde(rename_all = "kebab-case")]
-struct Write {
+struct WriteRecord {
     op: Operation,
     key: String,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -78,9 +78,9 @@ struct Write {
     branch: Option<&'static str>,
 }
 
-impl Write {
-    fn of(key: &KeyUse) -> Write {
-        Write {
+impl WriteRecord {
+    fn of(key: &KeyUse) -> WriteRecord {
+        WriteRecord {
             op: key.operation,
             key: printable(&key.span.key),
             range_end: printable(&key.span.range_end),
@@ -94,7 +94,12 @@ impl AuditLog {
     pub(crate) fn open(output: &logs::Output, member: &str) -> Result<AuditLog, logs::Error> {
         let queue = Queue::open_audit(output)?;
         let throttle = Mutex::new(Throttle::new("audit"));
-        Ok(AuditLog(Arc::new(Inner { queue, member: member.to_owned(), sequence: Mutex::new(0), throttle })))
+        Ok(AuditLog(Arc::new(AuditState {
+            queue,
+            member: member.to_owned(),
+            sequence: Mutex::new(0),
+            throttle,
+        })))
     }
 
     pub(in crate::rpc) fn record_call(&self, path: &str, trace: &Trace, code: Code, took: Duration) {
@@ -118,7 +123,7 @@ impl AuditLog {
         };
         let mut unlisted = trace.keys().iter().filter(|key| key.is_write());
         let writes_max = if may_have_effect { usize::MAX } else { REFUSED_WRITES_MAX };
-        let writes = unlisted.by_ref().take(writes_max).map(Write::of).collect();
+        let writes = unlisted.by_ref().take(writes_max).map(WriteRecord::of).collect();
         let (request, principal) = (trace.request.get(), trace.principal.get());
         let mut sequence = self.0.sequence.lock();
         *sequence += 1;

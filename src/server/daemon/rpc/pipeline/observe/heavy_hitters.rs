@@ -14,15 +14,15 @@ const ITEMS_MAX: usize = 1024;
 const SURVIVORS_PER_KIND: usize = ITEMS_MAX / 4;
 
 /// The default hasher is keyed, so clients cannot choose colliding items.
-pub(super) struct HeavyHitters<K>(HashMap<K, Item>);
+pub(super) struct HeavyHitters<K>(HashMap<K, Tally>);
 
 #[derive(Default)]
-struct Item {
+struct Tally {
     traffic: Traffic,
     credits: [u64; 2],
 }
 
-impl Item {
+impl Tally {
     fn add(&mut self, traffic: &Traffic) {
         self.traffic.add(traffic);
         self.credits = [self.credits[0] + traffic.requests, self.credits[1] + traffic.bytes()];

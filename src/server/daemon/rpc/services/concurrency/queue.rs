@@ -36,7 +36,7 @@ pub(super) struct Ownership {
 }
 
 /// A contender's key when it joined the queue.
-struct Entry {
+struct QueuedKey {
     header: Option<pb::ResponseHeader>,
     key: KeyValue,
     is_first: bool,
@@ -52,7 +52,7 @@ impl Contender {
     }
 
     async fn run(self, mut client: oneshot::Sender<Result<Ownership, Status>>) {
-        let Entry { header, key, is_first } = match self.enqueue().await {
+        let QueuedKey { header, key, is_first } = match self.enqueue().await {
             Ok(entry) => entry,
             Err(status) => return drop(client.send(Err(status))),
         };
@@ -76,13 +76,13 @@ impl Contender {
         }
     }
 
-    async fn enqueue(&self) -> Result<Entry, Status> {
+    async fn enqueue(&self) -> Result<QueuedKey, Status> {
         let lease = lease_or_default(&self.session, self.lease).await?;
         let response = self.session.txn(requests::enqueue(&self.name, lease, self.value.clone())).await?;
         let [Some(key), Some(owner)] = requests::first_keys(response.responses) else {
             return Err(Status::unknown(self.lost_key_error));
         };
-        Ok(Entry { header: response.header, is_first: owner.create_revision == key.create_revision, key })
+        Ok(QueuedKey { header: response.header, is_first: owner.create_revision == key.create_revision, key })
     }
 
     /// Returns the header of a read at which `key` is the owner.

@@ -23,7 +23,7 @@ struct Recent {
 }
 
 /// A write in flight. Dropping it means that its outcome is unknown.
-pub(super) struct Entry<'a> {
+pub(super) struct OpenWrite<'a> {
     ledger: &'a Ledger,
     is_closed: bool,
 }
@@ -38,8 +38,8 @@ impl Ledger {
         }))
     }
 
-    pub(super) fn open(&self) -> Entry<'_> {
-        Entry { ledger: self, is_closed: false }
+    pub(super) fn open(&self) -> OpenWrite<'_> {
+        OpenWrite { ledger: self, is_closed: false }
     }
 
     pub(super) fn record_compaction(&self) {
@@ -60,7 +60,7 @@ impl Ledger {
     }
 }
 
-impl Entry<'_> {
+impl OpenWrite<'_> {
     /// Records the revision that the write has created, if any.
     pub(super) fn close(mut self, revision: Option<i64>) {
         self.is_closed = true;
@@ -73,7 +73,7 @@ impl Entry<'_> {
     }
 }
 
-impl Drop for Entry<'_> {
+impl Drop for OpenWrite<'_> {
     fn drop(&mut self) {
         if !self.is_closed {
             let mut recent = self.ledger.0.lock();

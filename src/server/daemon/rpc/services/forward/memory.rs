@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tonic::Status;
 
 use crate::rpc::limits::memory::pressure;
-use crate::rpc::limits::reads::{Budget, Reservation, SMALL_BYTES};
+use crate::rpc::limits::reads::{Reservation, ResponseBudget, SMALL_BYTES};
 use crate::rpc::limits::shares::Line;
 
 /// A response is in memory twice while it is encoded for the client.
@@ -24,13 +24,13 @@ const COPIES: usize = 2;
 
 /// The memory of one read, or of the current page of a stream.
 pub(super) struct ReadMemory {
-    budget: Budget,
+    budget: ResponseBudget,
     line: Line,
-    claim: Mutex<Claim>,
+    claim: Mutex<ReadReservation>,
 }
 
 #[derive(Default)]
-struct Claim {
+struct ReadReservation {
     reservation: Reservation,
     /// The size of the response that the reservation is for.
     response_bytes: usize,
@@ -39,7 +39,7 @@ struct Claim {
 }
 
 impl ReadMemory {
-    pub(super) fn new(budget: Budget, line: Line) -> Arc<Self> {
+    pub(super) fn new(budget: ResponseBudget, line: Line) -> Arc<Self> {
         Arc::new(Self { budget, line, claim: Mutex::default() })
     }
 
@@ -58,7 +58,8 @@ impl ReadMemory {
     ) -> Result<(T, Reservation), Status> {
         loop {
             let reservation = self.budget.reserve_for(self.line, COPIES * expected_bytes).await;
-            *self.claim.lock() = Claim { reservation, response_bytes: expected_bytes, refused_bytes: None };
+            *self.claim.lock() =
+                ReadReservation { reservation, response_bytes: expected_bytes, refused_bytes: None };
             pressure::pace().await;
             let result = read().await;
             let claim = std::mem::take(&mut *self.claim.lock());
@@ -77,9 +78,11 @@ impl ReadMemory {
             return true;
         }
         // The smaller reservation must not stand in the way of the larger one.
-        *claim = Claim::default();
+        *claim = ReadReservation::default();
         match self.budget.try_reserve(COPIES * bytes) {
-            Some(reservation) => *claim = Claim { reservation, response_bytes: bytes, refused_bytes: None },
+            Some(reservation) => {
+                *claim = ReadReservation { reservation, response_bytes: bytes, refused_bytes: None }
+            }
             None => claim.refused_bytes = Some(bytes),
         }
         claim.refused_bytes.is_none()
@@ -99,7 +102,7 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     /// Reads a response of `bytes`, and returns the number of attempts.
-    async fn read(budget: &Budget, expected_bytes: usize, bytes: usize) -> (usize, Reservation) {
+    async fn read(budget: &ResponseBudget, expected_bytes: usize, bytes: usize) -> (usize, Reservation) {
         let memory = ReadMemory::new(budget.clone(), Line::default());
         let attempts = Cell::new(0);
         let attempt = || async {
@@ -115,7 +118,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_large_response_that_finds_no_room_is_read_again() {
-        let budget = Budget::new(Some(32 * MIB), Duration::from_secs(3600));
+        let budget = ResponseBudget::new(Some(32 * MIB), Duration::from_secs(3600));
         let held = [read(&budget, 0, 6 * MIB).await, read(&budget, MIB, 10 * MIB).await];
         assert_eq!(held.each_ref().map(|(attempts, _)| *attempts), [1, 1]);
 

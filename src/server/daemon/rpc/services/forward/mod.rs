@@ -39,7 +39,7 @@ pub(crate) use self::source::SourceConnector;
 use self::throttle::Throttle;
 use super::consensus::Consensus;
 use crate::rpc::limits::Limits;
-use crate::rpc::limits::reads::{Budget, RESPONSE_STALL_TIMEOUT};
+use crate::rpc::limits::reads::{RESPONSE_STALL_TIMEOUT, ResponseBudget};
 use crate::rpc::pipeline::access::Caller;
 use crate::rpc::pipeline::encoding::offload_if_large;
 use crate::rpc::wire::header::Headers;
@@ -71,7 +71,7 @@ pub(crate) struct Forwarder {
     /// The sum of the relays' backlogs.
     backlog_bytes: Arc<AtomicUsize>,
     /// The memory for the responses to reads.
-    read_budget: Budget,
+    read_budget: ResponseBudget,
     quota_bytes: Option<u64>,
 }
 
@@ -109,7 +109,10 @@ impl Forwarder {
             leases: LeaseLedger::default(),
             watch_streams: Arc::default(),
             backlog_bytes: Arc::default(),
-            read_budget: Budget::new(limits.memory().budget(Part::SourceResponse), RESPONSE_STALL_TIMEOUT),
+            read_budget: ResponseBudget::new(
+                limits.memory().budget(Part::SourceResponse),
+                RESPONSE_STALL_TIMEOUT,
+            ),
             quota_bytes: limits.quota_bytes.try_into().ok(),
         });
         tokio::spawn(supervisor::run(Arc::downgrade(&forwarder), draining));

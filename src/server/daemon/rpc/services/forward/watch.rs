@@ -39,7 +39,7 @@ use super::backlog::{Backlog, Queued};
 use super::{RETRY_INTERVAL, Routed, to_status};
 use crate::rpc::pipeline::dispatch::{Call, MessageError, RequestStream, ResponseStream, interruptible};
 use crate::rpc::pipeline::encoding::Outgoing;
-use crate::rpc::services::watch::{Watch, denial_reason};
+use crate::rpc::services::watch::{Watch, WatchItem, denial_reason};
 use crate::rpc::wire::parse;
 use crate::rpc::wire::refusals::RefusalCause;
 
@@ -51,13 +51,11 @@ const NO_WATCHER: i64 = -1;
 /// The refusals of a watcher that concern this member's token, not the client.
 const TOKEN_ERRORS: [&str; 3] = ["invalid auth token", "revision of auth store is old", "user name is empty"];
 
-type Item = Result<Outgoing<pb::WatchResponse>, Status>;
-
 impl Routed<Watch> {
     pub(in crate::rpc::services) fn watch(
         self: Arc<Self>,
         call: Call<RequestStream<pb::WatchRequest>>,
-    ) -> impl Stream<Item = Item> {
+    ) -> impl Stream<Item = WatchItem> {
         match self.forwarding_route() {
             None if self.is_final() => self.local.clone().watch(call).left_stream(),
             None => self.end_if_stalled(self.local.clone().watch(call)).right_stream(),
@@ -68,7 +66,7 @@ impl Routed<Watch> {
     pub(in crate::rpc::services) fn watch_one(
         self: Arc<Self>,
         call: Call<pb::WatchCreateRequest>,
-    ) -> impl Stream<Item = Item> {
+    ) -> impl Stream<Item = WatchItem> {
         match self.forwarding_route() {
             None if self.is_final() => self.local.watch_one(call).left_stream(),
             None => self.end_if_stalled(self.local.watch_one(call)).right_stream(),
@@ -87,7 +85,7 @@ impl Routed<Watch> {
 
     fn end_if_stalled(
         self: &Arc<Self>,
-        responses: impl Stream<Item = Item> + Send + 'static,
+        responses: impl Stream<Item = WatchItem> + Send + 'static,
     ) -> ResponseStream<Outgoing<pb::WatchResponse>> {
         let service = self.clone();
         interruptible(responses, async move {
@@ -344,7 +342,7 @@ impl Relay {
         let responses =
             service.local.clone().watch(call.map(|rest| stream::iter(requests).chain(rest).boxed()));
         let mut resuming = watchers.resuming;
-        let hide_creations = move |item: Item| match item {
+        let hide_creations = move |item: WatchItem| match item {
             Ok(Outgoing::Message(response)) if response.created => match resuming.pop_front() {
                 Some(id) => cancel_if_refused(id, response).map(|response| Ok(Outgoing::Message(response))),
                 None => Some(Ok(Outgoing::Message(response))),
