@@ -1,9 +1,10 @@
-//! The import graphs of Raft, bootstrap, the planner and backups: their parts form layers, and cycles stay small.
+//! The import graphs of the API, Raft, bootstrap, the planner and backups: their parts form layers, and cycles stay small.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::source::{self, Source};
 
+const DAEMON: &str = "server/daemon/";
 const RAFT: &str = "server/raft/";
 const BOOTSTRAP: &str = "server/bootstrap/";
 const PLANNER: &str = "operator/planner/";
@@ -89,6 +90,61 @@ const BACKUP_LAYERS: &[&str] = &[
     "past",
 ];
 
+/// The same for the daemon crate, with the modules of the API one by one. `mod` stands for a directory's own file.
+const DAEMON_LAYERS: &[&str] = &[
+    "permissions",
+    "rpc/wire/codes",
+    "rpc/wire/refusals",
+    "rpc/wire/overlaps",
+    "rpc/wire/parse",
+    "rpc/wire/status",
+    "rpc/wire/framing",
+    "rpc/wire/protocol",
+    "rpc/wire/header",
+    "rpc/wire/responses",
+    "rpc/wire/mod",
+    "rpc/limits/mod",
+    "rpc/limits/scheduler",
+    "rpc/limits/shares",
+    "rpc/limits/memory",
+    "rpc/limits/reads",
+    "rpc/pipeline/observe",
+    "rpc/pipeline/access",
+    "rpc/pipeline/route_audit",
+    "rpc/pipeline/admission",
+    "rpc/pipeline/meter",
+    "rpc/pipeline/dispatch",
+    "rpc/pipeline/encoding",
+    "rpc/pipeline/middleware",
+    "rpc/pipeline/mod",
+    "rpc/gateway",
+    "rpc/services/consensus",
+    "rpc/services/tenant_quota",
+    "rpc/services/quota",
+    "rpc/services/range_stream",
+    "rpc/services/kv",
+    "rpc/services/lease",
+    "rpc/services/watch",
+    "rpc/services/forward",
+    "rpc/services/concurrency",
+    "rpc/services/cluster",
+    "rpc/services/drain",
+    "rpc/services/downgrade",
+    "rpc/services/snapshot",
+    "rpc/services/maintenance",
+    "rpc/services/auth",
+    "rpc/services/standby",
+    "rpc/services/tenants",
+    "rpc/services/timeline",
+    "rpc/services/usage",
+    "rpc/services/health",
+    "rpc/services/methods",
+    "rpc/services/mod",
+    "rpc/mod",
+    "server",
+    "program",
+];
+
 #[test]
 fn decisions_read_the_last_status_only_through_the_memory() {
     let mut readers = Vec::new();
@@ -109,7 +165,7 @@ type Module = Vec<String>;
 type Graph = BTreeMap<Module, BTreeSet<Module>>;
 
 fn module_of(file: &Source) -> Module {
-    let path = [RAFT, BOOTSTRAP, PLANNER, BACKUP]
+    let path = [DAEMON, RAFT, BOOTSTRAP, PLANNER, BACKUP]
         .iter()
         .fold(file.path.trim_end_matches(".rs"), |path, root| path.trim_start_matches(root));
     path.split('/').filter(|part| !["lib", "mod"].contains(part)).map(str::to_owned).collect()
@@ -165,7 +221,9 @@ fn resolve(module: &Module, path: &[String], modules: &BTreeSet<Module>) -> Opti
 fn graph(files: &[Source]) -> Graph {
     let modules: BTreeSet<_> = files.iter().map(module_of).collect();
     let imports = |file: &Source| {
-        let (module, paths) = (module_of(file), paths(&file.code.join("\n")));
+        let module = module_of(file);
+        // The path in a visibility imports nothing.
+        let paths = paths(&file.code.join("\n").replace("pub(in crate::", "pub(in "));
         let targets = paths.iter().filter_map(|path| resolve(&module, path, &modules)).collect();
         (module, targets)
     };
@@ -244,13 +302,42 @@ fn the_parts_of_the_backup_crate_import_only_lower_layers() {
     assert_layered(BACKUP, BACKUP_LAYERS);
 }
 
+#[test]
+fn the_parts_of_the_api_import_only_lower_layers() {
+    assert_layered(DAEMON, DAEMON_LAYERS);
+}
+
+#[test]
+fn no_two_types_of_the_api_share_a_name() {
+    let mut files_by_name = BTreeMap::<String, Vec<String>>::new();
+    for file in source::all().iter().filter(|file| file.path.starts_with("server/daemon/rpc/")) {
+        for name in file.code.iter().filter_map(|line| defined_type(line)) {
+            files_by_name.entry(name.to_owned()).or_default().push(file.path.clone());
+        }
+    }
+    assert!(files_by_name.contains_key("Dispatcher"));
+    files_by_name.retain(|_, files| files.len() > 1);
+    assert!(files_by_name.is_empty(), "rename one of each: {files_by_name:#?}");
+}
+
+/// Returns the name of the type or trait that a line defines at the top level of its file.
+fn defined_type(line: &str) -> Option<&str> {
+    if line.starts_with(' ') {
+        return None;
+    }
+    let mut words = line.split(|letter: char| !letter.is_alphanumeric());
+    words.find(|word| ["struct", "enum", "trait", "type"].contains(word))?;
+    words.next()
+}
+
 fn assert_layered(directory: &str, layers: &[&str]) {
-    let layer = |module: &Module| match module.first() {
-        Some(top) => layers
-            .iter()
-            .position(|layer| layer == top)
-            .unwrap_or_else(|| panic!("add {top} to the layers of {directory}")),
-        None => layers.len(),
+    let layer = |module: &Module| {
+        if module.is_empty() {
+            return layers.len();
+        }
+        let path = format!("{}/mod/", module.join("/"));
+        let position = layers.iter().position(|layer| path.starts_with(&format!("{layer}/")));
+        position.unwrap_or_else(|| panic!("add {} to the layers of {directory}", module.join("/")))
     };
     let mut upward = Vec::new();
     for (module, imports) in &crate_graph(directory) {
