@@ -16,6 +16,7 @@ mod output;
 mod page;
 mod pods;
 mod program;
+mod tools;
 mod traffic;
 mod usage;
 mod versus;

@@ -84,9 +84,18 @@ pub(crate) fn small(key: usize, version: u64) -> Bytes {
 
 /// What an API server with encryption at rest stores.
 pub(crate) fn encrypted(pod: usize, version: u64) -> Bytes {
-    const LENGTH: usize = 15_000;
-    let start = SmallRng::seed_from_u64((pod as u64) << 20 | version).random_range(0..NOISE.len() - LENGTH);
-    Bytes::from_static(&NOISE[start..][..LENGTH])
+    noise(pod, version, 15_000)
+}
+
+/// A value of 256 B that does not compress.
+pub(crate) fn tiny(key: usize, version: u64) -> Bytes {
+    encrypted(key, version).slice(..256)
+}
+
+/// Returns `length` random bytes.
+pub(crate) fn noise(key: usize, version: u64, length: usize) -> Bytes {
+    let start = SmallRng::seed_from_u64((key as u64) << 20 | version).random_range(0..NOISE.len() - length);
+    Bytes::from_static(&NOISE[start..][..length])
 }
 
 /// Returns the mean size of a Pod, and zstd's ratios over eight versions: each alone, and each against the previous.

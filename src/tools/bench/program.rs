@@ -18,6 +18,11 @@ pub(crate) fn output(flag: &str, binary: &str, argument: &str) -> Result<String>
 
 /// Runs a tool such as kvorumctl until it ends, and fails if it does.
 pub(crate) async fn run(binary: &str, arguments: &[&str]) -> Result<()> {
+    capture(binary, arguments).await.map(drop)
+}
+
+/// Like [`run`], and returns the standard output.
+pub(crate) async fn capture(binary: &str, arguments: &[&str]) -> Result<Vec<u8>> {
     let mut process = tokio::process::Command::new(binary);
     // These variables are meant for the user's own cluster and backups.
     for (variable, _) in std::env::vars_os() {
@@ -28,7 +33,7 @@ pub(crate) async fn run(binary: &str, arguments: &[&str]) -> Result<()> {
     let output = process.args(arguments).kill_on_drop(true).output().await?;
     let log = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{binary} {} failed: {}", arguments.join(" "), log.trim_end());
-    Ok(())
+    Ok(output.stdout)
 }
 
 /// Prefers Kvorum's own version, because its first line reports the etcd version it is compatible with.

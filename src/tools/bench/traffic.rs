@@ -1,20 +1,26 @@
 //! Sends requests: at a fixed rate whatever the responses take, or as fast as the cluster stores them.
 
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt, stream};
-use kvorum_client::Client;
+use kvorum_client::{Client, WatchStream};
 use kvorum_proto::etcdserverpb as pb;
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::Member;
-use crate::pods::{self, Values};
+use crate::pods;
+use crate::wait::{OPERATION_TIMEOUT, RETRY_PAUSE, until, within};
 
 /// Puts per second.
 pub(crate) const LIGHT_RATE: f64 = 200.0;
+/// etcd can hold a read that came too early until its request timeout.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The latencies of requests that all succeeded, in ascending order.
 pub(crate) struct Latencies(Vec<Duration>);
@@ -68,11 +74,30 @@ where
     Ok(Latencies(latencies))
 }
 
+/// Keeps one request in flight on each client for `duration`, and sends at least one. Each request gets the next
+/// number. Returns how many were sent.
+pub(crate) async fn saturate<C: Clone>(
+    clients: &[C],
+    duration: Duration,
+    request: impl AsyncFn(C, usize) -> Result<()>,
+) -> Result<usize> {
+    let sent = Cell::new(0_usize);
+    let started = Instant::now();
+    let work = async |client: &C| {
+        while sent.get() == 0 || started.elapsed() < duration {
+            request(client.clone(), sent.replace(sent.get() + 1)).await?;
+        }
+        anyhow::Ok(())
+    };
+    try_join_all(clients.iter().map(work)).await?;
+    Ok(sent.get())
+}
+
 pub(crate) fn stop_after(duration: Duration) -> CancellationToken {
     let stop = CancellationToken::new();
     let timer = stop.clone();
     tokio::spawn(async move {
-        tokio::time::sleep(duration).await;
+        sleep(duration).await;
         timer.cancel();
     });
     stop
@@ -93,7 +118,7 @@ pub(crate) async fn fill(
     clients: &[Client],
     count: usize,
     batch: usize,
-    values: Values,
+    values: impl Fn(usize, u64) -> Bytes,
     version: u64,
 ) -> Result<Vec<i64>> {
     let write = async |(first, client): (usize, &Client)| {
@@ -128,4 +153,37 @@ pub(crate) fn revision(header: Option<pb::ResponseHeader>) -> Result<i64> {
 /// Returns the end of the range of keys under `prefix`, which ends in a slash.
 pub(crate) fn end_of(prefix: &str) -> Bytes {
     format!("{}0", prefix.trim_end_matches('/')).into()
+}
+
+pub(crate) fn watch_prefix(prefix: &str) -> pb::WatchCreateRequest {
+    pb::WatchCreateRequest { key: prefix.to_owned().into(), range_end: end_of(prefix), ..Default::default() }
+}
+
+pub(crate) async fn receive(stream: &mut WatchStream) -> Result<pb::WatchResponse> {
+    Ok(stream.next().await.context("the watch stream ended")??)
+}
+
+/// Returns the ID of the new watcher.
+pub(crate) async fn receive_created(stream: &mut WatchStream) -> Result<i64> {
+    let response = receive(stream).await?;
+    ensure!(response.created && !response.canceled, "the server refused a watch: {}", response.cancel_reason);
+    Ok(response.watch_id)
+}
+
+/// Waits for a linearizable read. Each attempt has a new connection, so that no client backoff is part of a result.
+pub(crate) async fn wait_until_serving(member: &mut Member) -> Result<()> {
+    let request = pb::RangeRequest { key: pods::key(0), ..Default::default() };
+    until("a linearizable read", OPERATION_TIMEOUT, async || {
+        // A member that has exited ends the wait, and the check below reports it.
+        if member.check_running().is_err() {
+            return Ok(());
+        }
+        let read = within(PROBE_TIMEOUT, async { Ok(member.connect().await?.range(&request).await?) }).await;
+        if read.is_err() {
+            sleep(RETRY_PAUSE).await;
+        }
+        read.map(drop)
+    })
+    .await?;
+    member.check_running()
 }

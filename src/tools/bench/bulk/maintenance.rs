@@ -6,17 +6,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use futures::future::try_join_all;
 use kvorum_proto::etcdserverpb as pb;
 use tokio::time::sleep;
 
-use super::{Contender, MEMBERS, Results, Server, cost};
+use super::{Contender, MEMBERS, Results, cost};
 use crate::cluster::{Cluster, Member, Spec, replace, temporary_directory};
 use crate::figures::Figures;
-use crate::traffic::{end_of, put};
+use crate::pods;
+use crate::traffic::{end_of, put, wait_until_serving};
 use crate::usage::disk_megabytes;
-use crate::wait::{OPERATION_TIMEOUT, RETRY_PAUSE, until, within};
-use crate::{pods, program};
 
 /// With a short log, a member that was down needs a snapshot, as it does in a busy cluster.
 const SHORT_LOG: [&str; 2] = ["--snapshot-count=200", "--snapshot-catchup-entries=50"];
@@ -24,8 +22,6 @@ const SHORT_LOG: [&str; 2] = ["--snapshot-count=200", "--snapshot-catchup-entrie
 const PURGING_PUTS: usize = 500;
 /// Lets earlier work end. etcd also refuses a new member until the others have been connected for five seconds.
 const QUIET_TIME: Duration = Duration::from_secs(6);
-/// etcd can hold a read that came too early until its request timeout.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 const BACKED_UP_VERSION: u64 = 1;
 /// One Pod in this many changes while the member is down.
 const CHANGE_STRIDE: usize = 50;
@@ -38,9 +34,8 @@ pub(super) async fn measure(contender: &Contender<'_>) -> Result<Results> {
     let outcome = maintain(contender, &mut cluster, &backup).await;
     let mut results = cluster.finish(outcome, contender.flags.keep)?;
 
-    let standby = (contender.server != Server::Etcd).then_some("--kvorum-standby");
     for (row, members) in [("restore to three members", MEMBERS), ("restore to one member", 1)] {
-        let spec = contender.spec(Duration::ZERO, standby.as_slice());
+        let spec = contender.spec(Duration::ZERO, contender.tools().restore_flags());
         let mut cluster = Cluster::prepare(Spec { members, ..spec })?;
         let outcome = restore(contender, &mut cluster, &backup).await;
         results.push(contender.report(row, cluster.finish(outcome, contender.flags.keep))?);
@@ -61,13 +56,10 @@ async fn maintain(contender: &Contender<'_>, cluster: &mut Cluster, backup: &str
 }
 
 async fn back_up(contender: &Contender<'_>, cluster: &mut Cluster, backup: &str) -> Result<Figures> {
-    let endpoints = format!("--endpoints={}", cluster.members[cluster.leadership().await?.leader].endpoint);
-    let store = format!("--store=file://{backup}");
-    let (tool, arguments) = match contender.server {
-        Server::Kvorum | Server::Earlier => (contender.kvorumctl(), ["backup", "save", &store, &endpoints]),
-        Server::Etcd => (contender.flags.etcdctl.as_str(), ["snapshot", "save", backup, &endpoints]),
-    };
-    let mut figures = cost::measure(cluster, async |_| program::run(tool, &arguments).await).await?.figures;
+    let leader = cluster.leadership().await?.leader;
+    let save =
+        async |cluster: &mut Cluster| contender.tools().back_up(&cluster.members[leader], backup).await;
+    let mut figures = cost::measure(cluster, save).await?.figures;
     figures.push(("MB of backup", disk_megabytes(Path::new(backup))));
     Ok(figures)
 }
@@ -112,66 +104,17 @@ async fn replace_follower(cluster: &mut Cluster, count: usize) -> Result<Figures
     Ok(cost.with_traffic())
 }
 
-/// Kvorum restores into running members and etcd into stopped ones, so both measurements include the start.
 async fn restore(contender: &Contender<'_>, cluster: &mut Cluster, backup: &str) -> Result<Figures> {
-    let cost = cost::measure(cluster, async |cluster| {
-        match contender.server {
-            Server::Kvorum | Server::Earlier => {
-                restore_kvorum(contender.kvorumctl(), cluster, backup).await?
-            }
-            Server::Etcd => restore_etcd(&contender.flags.etcdutl, cluster, backup).await?,
-        }
-        try_join_all(cluster.members.iter_mut().map(wait_until_serving)).await.map(drop)
-    })
-    .await?;
+    let cost =
+        cost::measure(cluster, async |cluster| contender.tools().restore(cluster, backup).await).await?;
     for member in &cluster.members {
         check_pods(member, contender.pods, |_| BACKED_UP_VERSION).await?;
     }
     Ok(cost.figures)
 }
 
-async fn restore_kvorum(kvorumctl: &str, cluster: &mut Cluster, backup: &str) -> Result<()> {
-    cluster.launch().await?;
-    let endpoints = cluster.client.endpoints().collect::<Vec<_>>().join(",");
-    let store = format!("--store=file://{backup}");
-    program::run(kvorumctl, &["backup", "restore", &store, "--endpoints", &endpoints]).await
-}
-
-async fn restore_etcd(etcdutl: &str, cluster: &mut Cluster, backup: &str) -> Result<()> {
-    let peers = format!("--initial-cluster={}", cluster.initial_cluster());
-    let restores = cluster.members.iter().map(async |member| {
-        let directory = format!("--data-dir={}", member.data_dir.display());
-        let url = format!("--initial-advertise-peer-urls={}", member.peer_url);
-        program::run(
-            etcdutl,
-            &["snapshot", "restore", backup, "--name", &member.name, &directory, &url, &peers],
-        )
-        .await
-    });
-    try_join_all(restores).await?;
-    cluster.members.iter_mut().try_for_each(Member::start)
-}
-
 fn changed_version(pod: usize) -> u64 {
     BACKED_UP_VERSION + u64::from(pod.is_multiple_of(CHANGE_STRIDE))
-}
-
-/// Waits for a linearizable read. Each attempt has a new connection, so that no client backoff is part of a result.
-async fn wait_until_serving(member: &mut Member) -> Result<()> {
-    let request = pb::RangeRequest { key: pods::key(0), ..Default::default() };
-    until("a linearizable read", OPERATION_TIMEOUT, async || {
-        // A member that has exited ends the wait, and the check below reports it.
-        if member.check_running().is_err() {
-            return Ok(());
-        }
-        let read = within(PROBE_TIMEOUT, async { Ok(member.connect().await?.range(&request).await?) }).await;
-        if read.is_err() {
-            sleep(RETRY_PAUSE).await;
-        }
-        read.map(drop)
-    })
-    .await?;
-    member.check_running()
 }
 
 async fn has_received_snapshot(member: &Member) -> Result<bool> {

@@ -17,8 +17,9 @@ use crate::figures::{Figures, compare};
 use crate::flags::parse_number;
 use crate::output::say;
 use crate::page::Section;
+use crate::tools::{ToolFlags, Tools};
 use crate::traffic::{connect, fill};
-use crate::{machine, pods, program};
+use crate::{machine, pods};
 
 const MEMBERS: usize = 3;
 const FILL_CLIENTS: usize = 6;
@@ -34,18 +35,8 @@ type Results = Vec<(String, Figures)>;
 pub(crate) struct Flags {
     #[command(flatten)]
     comparison: Comparison,
-    /// The etcdctl binary, which backs up etcd
-    #[arg(long, value_name = "PATH", default_value = "etcdctl")]
-    etcdctl: String,
-    /// The etcdutl binary, which restores etcd
-    #[arg(long, value_name = "PATH", default_value = "etcdutl")]
-    etcdutl: String,
-    /// The kvorumctl binary, which backs up and restores Kvorum
-    #[arg(long, value_name = "PATH", default_value = "kvorumctl")]
-    kvorumctl: String,
-    /// The kvorumctl binary of the earlier release (default: that of --kvorumctl)
-    #[arg(long, value_name = "PATH", requires = "earlier")]
-    earlier_kvorumctl: Option<String>,
+    #[command(flatten)]
+    tools: ToolFlags,
     /// Size of two versions of all Pods, in MB. Needs ten times as much free disk space
     #[arg(long, default_value = "500", allow_hyphen_values = true)]
     mb: String,
@@ -82,14 +73,7 @@ pub(crate) async fn run(flags: &Flags) -> Result<()> {
     let versions = flags.comparison.versions()?;
     let header = flags.comparison.header();
     if flags.rows.contains(&Workload::Maintenance) {
-        program::output("--kvorumctl", &flags.kvorumctl, "version")?;
-        if let Some(earlier) = &flags.earlier_kvorumctl {
-            program::output("--earlier-kvorumctl", earlier, "version")?;
-        }
-        if !flags.comparison.kvorum_only {
-            program::output("--etcdctl", &flags.etcdctl, "version")?;
-            program::output("--etcdutl", &flags.etcdutl, "version")?;
-        }
+        flags.tools.check(&flags.comparison)?;
     }
     let pods = (megabytes * 1e6 / 2.0 / pods::pod(0, 0).len() as f64) as usize;
     let (mut lines, mut errors) = (String::new(), Vec::new());
@@ -151,11 +135,8 @@ impl Contender<'_> {
         self.flags.comparison.binary(self.server)
     }
 
-    fn kvorumctl(&self) -> &str {
-        match &self.flags.earlier_kvorumctl {
-            Some(earlier) if self.server == Server::Earlier => earlier,
-            _ => &self.flags.kvorumctl,
-        }
+    fn tools(&self) -> Tools {
+        self.flags.tools.of(self.server)
     }
 
     fn spec(&self, round_trip: Duration, flags: &[&str]) -> Spec {

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use crate::cluster::{Cluster, Spec};
 use crate::comparison::{Comparison, Server};
 use crate::figures::Figures;
-use crate::flags::{BadFlag, parse_number};
+use crate::flags::{BadFlag, parse_number, select_rows};
 use crate::output::say;
 use crate::page::Section;
 use crate::pods::{self, Values};
@@ -120,15 +120,7 @@ pub(crate) async fn run(flags: &Flags) -> Result<()> {
 
 /// Parses `--rows`. An empty list selects all rows.
 fn select(list: &str) -> Result<Vec<Row>, BadFlag> {
-    let find = |name: &str| {
-        ROWS.into_iter().find(|row| row.0 == name).ok_or_else(|| {
-            let valid = ROWS.map(|row| row.0).join(", ");
-            BadFlag(format!("--rows (KVORUM_WORKLOAD_ROWS): unknown row {name:?}; valid rows are {valid}"))
-        })
-    };
-    let names = list.split(',').flat_map(str::split_whitespace);
-    let rows = names.map(find).collect::<Result<Vec<_>, _>>()?;
-    Ok(if rows.is_empty() { ROWS.to_vec() } else { rows })
+    select_rows("--rows (KVORUM_WORKLOAD_ROWS)", list, &ROWS, |row| row.0)
 }
 
 fn default_duration(name: &str, rounds: u32) -> Duration {

@@ -1,13 +1,11 @@
 //! Rows that repeat one kind of request as fast as the cluster serves it, and report the servers' CPU for each.
 
-use std::cell::Cell;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use futures::future::try_join_all;
-use kvorum_client::{Client, WatchStream};
+use kvorum_client::Client;
 use kvorum_core::types::Revision;
 use kvorum_proto::etcdserverpb::{self as pb, compare};
 use tokio::sync::Mutex;
@@ -18,7 +16,9 @@ use crate::cluster::Cluster;
 use crate::figures::Figures;
 use crate::output::say;
 use crate::pods;
-use crate::traffic::{connect, end_of, fill, operation, put, read_operation};
+use crate::traffic::{
+    connect, end_of, fill, operation, put, read_operation, receive, receive_created, saturate, watch_prefix,
+};
 use crate::usage::Meter;
 
 /// With frequent checkpoints, a restart replays no Pod into the server's caches.
@@ -93,10 +93,10 @@ pub(super) async fn conflict(cluster: &Cluster, duration: Duration) -> Result<Fi
 }
 
 pub(super) async fn compare_value(cluster: &Cluster, duration: Duration) -> Result<Figures> {
-    fill(&connect(&cluster.members, 6).await?, SMALL_KEYS, 10, small_value, 0).await?;
+    fill(&connect(&cluster.members, 6).await?, SMALL_KEYS, 10, pods::tiny, 0).await?;
     repeat(cluster, 100, duration, async |client: Client, number: usize| {
         let key = pods::key(number % SMALL_KEYS);
-        let value = small_value(number % SMALL_KEYS, 0);
+        let value = pods::tiny(number % SMALL_KEYS, 0);
         let unchanged = pb::Compare {
             key: key.clone(),
             target: compare::CompareTarget::Value.into(),
@@ -184,7 +184,7 @@ pub(super) async fn hash(cluster: &Cluster, duration: Duration) -> Result<Figure
     .await
 }
 
-/// Keeps one request in flight on each connection. Each request gets the next number.
+/// Measures [`saturate`] on new connections, once earlier work has settled.
 async fn repeat(
     cluster: &Cluster,
     connections: usize,
@@ -194,17 +194,9 @@ async fn repeat(
     let clients = connect(&cluster.members, connections).await?;
     sleep(SETTLE).await;
     say(&format!("  measuring for {duration:.0?}"));
-    let sent = Cell::new(0_usize);
     let used = Meter::start(cluster.pids());
     let started = Instant::now();
-    let work = async |client: &Client| {
-        while started.elapsed() < duration {
-            request(client.clone(), sent.replace(sent.get() + 1)).await?;
-        }
-        anyhow::Ok(())
-    };
-    try_join_all(clients.iter().map(work)).await?;
-    let count = sent.get() as f64;
+    let count = saturate(&clients, duration, request).await? as f64;
     Ok(vec![(CPU, used.cpu_seconds()? * 1e6 / count), (RATE, count / started.elapsed().as_secs_f64())])
 }
 
@@ -221,10 +213,6 @@ async fn write_large_values(cluster: &Cluster) -> Result<()> {
         fill(&clients, LARGE_KEYS, 1, large_value, version).await?;
     }
     Ok(())
-}
-
-fn small_value(key: usize, version: u64) -> Bytes {
-    pods::encrypted(key, version).slice(..256)
 }
 
 fn large_value(key: usize, version: u64) -> Bytes {
@@ -248,21 +236,6 @@ async fn read_page(client: &Client, request: &pb::RangeRequest) -> Result<()> {
     let count = client.range(request).await?.kvs.len();
     ensure!(count == PAGE_SIZE, "a page has {count} Pods instead of {PAGE_SIZE}");
     Ok(())
-}
-
-fn watch_prefix(prefix: &str) -> pb::WatchCreateRequest {
-    pb::WatchCreateRequest { key: prefix.to_owned().into(), range_end: end_of(prefix), ..Default::default() }
-}
-
-async fn receive(stream: &mut WatchStream) -> Result<pb::WatchResponse> {
-    Ok(stream.next().await.context("the watch stream ended")??)
-}
-
-/// Returns the ID of the new watcher.
-async fn receive_created(stream: &mut WatchStream) -> Result<i64> {
-    let response = receive(stream).await?;
-    ensure!(response.created && !response.canceled, "the server refused a watch: {}", response.cancel_reason);
-    Ok(response.watch_id)
 }
 
 /// Drops a file or a directory tree from the page cache.
