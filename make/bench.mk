@@ -2,6 +2,8 @@
 
 # EARLIER=0.6 adds that release to a comparison with etcd.
 COMPARED = --kvorum $(BIN)/kvorum --etcd $(TOOLS)/etcd$(if $(EARLIER), --earlier $(TOOLS)/kvorum-$(EARLIER)-optimized)
+COMPARED_TOOLS = --kvorumctl $(BIN)/kvorumctl --etcdctl $(TOOLS)/etcdctl --etcdutl $(TOOLS)/etcdutl \
+  $(if $(EARLIER),--earlier-kvorumctl $(TOOLS)/kvorumctl-$(EARLIER)-optimized)
 
 bench-programs: tools
 	$(PROGRAMS)
@@ -20,9 +22,11 @@ workloads: bench-programs ## benchmark idle, light and Kubernetes loads against 
 	  $(or $(BENCH_FLAGS),--out docs/reference/benchmarks.md)
 
 bulk: bench-programs ## benchmark moving data and distant members against etcd and update docs/reference/benchmarks.md; MB=n
-	$(BIN)/kvorum-bench bulk $(COMPARED) --rounds 3 --kvorumctl $(BIN)/kvorumctl \
-	  $(if $(EARLIER),--earlier-kvorumctl $(TOOLS)/kvorumctl-$(EARLIER)-optimized) \
-	  --etcdctl $(TOOLS)/etcdctl --etcdutl $(TOOLS)/etcdutl $(if $(MB),--mb $(MB) )$(or $(BENCH_FLAGS),--out docs/reference/benchmarks.md)
+	$(BIN)/kvorum-bench bulk $(COMPARED) $(COMPARED_TOOLS) --rounds 3 \
+	  $(if $(MB),--mb $(MB) )$(or $(BENCH_FLAGS),--out docs/reference/benchmarks.md)
+
+costs: bench-programs ## benchmark the CPU of each feature against etcd and update docs/reference/benchmarks.md
+	$(BIN)/kvorum-bench costs $(COMPARED) $(COMPARED_TOOLS) --rounds 3 $(or $(BENCH_FLAGS),--out docs/reference/benchmarks.md)
 
 noisy-neighbour: bench-programs ## benchmark what one user's load does to another, beside etcd, and update docs/reference/benchmarks.md
 	$(BIN)/kvorum-bench noisy-neighbour $(COMPARED) --rounds 3 $(or $(BENCH_FLAGS),--out docs/reference/benchmarks.md)
@@ -45,4 +49,4 @@ fleet: build ## benchmark one operator with up to 1,000 clusters and update docs
 	KVORUM_FLEET_SIZES="$(or $(SIZES),1 1000)" KVORUM_FIGURES=docs/reference/benchmarks.md \
 	  KVORUM_TEST_PROGRAMS=$(dir $(BIN))release cargo test $(BUILD) --test fleet
 
-.PHONY: bench-programs bench workloads bulk noisy-neighbour large-store figures fleet
+.PHONY: bench-programs bench workloads bulk costs noisy-neighbour large-store figures fleet

@@ -13,7 +13,7 @@ CARGO_TARGET_DIR ?= target
 profile  = $(or $(PROFILE),dev)
 build clients images push figures explore simulate: profile = $(or $(PROFILE),release)
 dist release-check release-build release-part release-status \
-  bench workloads bulk noisy-neighbour large-store: profile = $(or $(PROFILE),lto)
+  bench workloads bulk costs noisy-neighbour large-store: profile = $(or $(PROFILE),lto)
 # The profile lto is only for the server, and PROGRAMS then is several commands.
 base-profile = $(patsubst lto,release,$(profile))
 

@@ -58,7 +58,7 @@ pub(crate) fn format_range(values: &[f64], format: fn(f64) -> String) -> String 
     if least < most { format!(" ({} to {})", format(least), format(most)) } else { String::new() }
 }
 
-fn round(value: f64) -> String {
+pub(crate) fn round(value: f64) -> String {
     if value.is_nan() {
         return "-".to_owned();
     }
@@ -66,7 +66,7 @@ fn round(value: f64) -> String {
     format!("{value:.decimals$}")
 }
 
-fn format_ratio(ratio: f64) -> String {
+pub(crate) fn format_ratio(ratio: f64) -> String {
     match ratio {
         ratio if !ratio.is_finite() => "-".to_owned(),
         ratio if ratio < 0.01 => format!("**{ratio:.3}**"),

@@ -6,6 +6,7 @@
 mod bulk;
 mod cluster;
 mod comparison;
+mod costs;
 mod figures;
 mod flags;
 mod large_store;
@@ -46,6 +47,8 @@ enum Benchmark {
     VersusEtcd(versus::Flags),
     /// Compares Kvorum and etcd while idle, at a light load, under Kubernetes and in costly requests
     Workloads(workloads::Flags),
+    /// Compares the CPU time of single features, through gRPC, the JSON gateway and the command-line tools
+    Costs(costs::Flags),
     /// Compares Kvorum and etcd in moving data, and with a delay between the members
     Bulk(bulk::Flags),
     /// Compares what one user's flood does to another user on Kvorum and on etcd
@@ -77,6 +80,7 @@ impl Benchmark {
             match self {
                 Benchmark::VersusEtcd(flags) => versus::run(flags).await,
                 Benchmark::Workloads(flags) => wait::unless_interrupted(workloads::run(flags)).await?,
+                Benchmark::Costs(flags) => wait::unless_interrupted(costs::run(flags)).await?,
                 Benchmark::Bulk(flags) => wait::unless_interrupted(bulk::run(flags)).await?,
                 Benchmark::NoisyNeighbour(flags) => wait::unless_interrupted(neighbour::run(flags)).await?,
                 Benchmark::LargeStore(flags) => wait::unless_interrupted(large_store::run(flags)).await?,

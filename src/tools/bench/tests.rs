@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kvorum_testkit::context::server_test;
 use kvorum_testkit::programs::program;
-use kvorum_testkit::tools::etcd;
+use kvorum_testkit::tools::{etcd, tool};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
@@ -105,6 +105,9 @@ fn bad_input_is_named_before_a_cluster_starts() {
             ("workloads", 128, "--scale (KVORUM_WORKLOAD_SCALE) is \"half\"; use a number from"),
             ("noisy-neighbour --seconds 0", 128, "--seconds is \"0\"; use a number from"),
             ("workloads --scale 1 --seconds 0", 128, "--seconds is \"0\"; use a number from"),
+            ("costs --rows range,busy", 128, "--rows: unknown row \"busy\"; valid rows are range, "),
+            ("costs --scale 2", 128, "--scale is \"2\"; use a number from 0.001 to 1"),
+            ("costs --sizes huge", 1, "possible values: small, large"),
             ("bulk --rounds 0", 1, "invalid value '0' for '--rounds"),
             ("bulk --mb 0", 128, "--mb is \"0\"; use a number from"),
             ("bulk --rows create,busy", 1, "possible values: create, maintenance, delay"),
@@ -142,6 +145,29 @@ fn a_short_workload_prints_a_column_for_an_earlier_release() {
         assert_eq!(code, Some(0), "{log}");
         assert!(page.contains("| kvorum | earlier | ratio to earlier |"), "{page}");
         assert!(page.contains("| get of 200 kB | CPU us per request |"), "{page}");
+        assert_eq!(files_in(ctx.dir()), [""; 0]);
+    });
+}
+
+#[test]
+fn every_row_of_the_costs_runs_on_both_servers() {
+    server_test(5 * LIMIT, async |ctx| {
+        let (_, help, _) = outcome(&mut command(program("kvorum-bench"), "costs --help", ctx.dir())).await;
+        let (_, rows) = help.split_once("Rows:\n").expect(&help);
+        let rows: Vec<_> = rows.lines().filter_map(|line| line.split_whitespace().next()).collect();
+        assert!(rows.contains(&"gateway-watch"), "{help}");
+
+        let line = "costs --sizes large --scale 0.002 --seconds 0.02";
+        let mut command = command(program("kvorum-bench"), line, ctx.dir());
+        command.args(["--kvorum", program("kvorum"), "--kvorumctl", program("kvorumctl")]);
+        command.arg("--etcd").arg(etcd().path);
+        command.arg("--etcdctl").arg(tool("etcdctl")).arg("--etcdutl").arg(tool("etcdutl"));
+        let (code, page, log) = outcome(&mut command).await;
+        assert_eq!(code, Some(0), "{log}");
+        assert!(page.contains("| row | request | size | ratio |\n"), "{page}");
+        for row in rows {
+            assert!(page.contains(&format!("\n| `{row}` | ")), "{row} is missing from {page}");
+        }
         assert_eq!(files_in(ctx.dir()), [""; 0]);
     });
 }

@@ -19,7 +19,7 @@ pub(crate) use cgroup::MemoryLimit;
 pub(crate) use member::Member;
 pub(crate) use network::Network;
 use network::Proxy;
-pub(crate) use security::write_certificates;
+pub(crate) use security::{enable_auth, write_certificates};
 
 /// What all members of a cluster have in common.
 #[derive(Clone, Default)]
@@ -98,7 +98,7 @@ impl Cluster {
         self.members.iter_mut().try_for_each(Member::start)?;
         self.wait_until_healthy().await?;
         if self.spec.is_secure {
-            let user = security::enable_auth(&self.client).await?;
+            let user = enable_auth(&self.client).await?;
             self.client = self.client.clone().as_user(user);
         }
         Ok(())

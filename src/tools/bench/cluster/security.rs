@@ -43,7 +43,7 @@ pub(super) fn server_flags(directory: &Path) -> Vec<String> {
 }
 
 /// Enables authentication. Returns a user other than root, so that the servers check its key range.
-pub(super) async fn enable_auth(client: &Client) -> Result<User, Error> {
+pub(crate) async fn enable_auth(client: &Client) -> Result<User, Error> {
     let user = User { name: "bench".to_owned(), password: format!("{:x}", rand::random::<u128>()) };
     for name in ["root", &user.name] {
         let password = user.password.clone();

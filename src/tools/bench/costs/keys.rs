@@ -1,0 +1,85 @@
+//! Rows that read, compare, write or delete many keys in one request.
+
+use anyhow::{Result, ensure};
+use kvorum_client::Client;
+use kvorum_proto::etcdserverpb::{self as pb, compare};
+
+use super::turn::{Cost, Turn};
+use crate::pods;
+use crate::traffic::{end_of, operation, put};
+
+const TXN_CLIENTS: usize = 4;
+/// After this many transactions, the compared or the updated keys repeat.
+const COMPARE_CYCLE: usize = 100;
+const UPDATE_CYCLE: usize = 10;
+
+pub(super) fn all_keys() -> pb::RangeRequest {
+    pb::RangeRequest { key: pods::PREFIX.into(), range_end: end_of(pods::PREFIX), ..Default::default() }
+}
+
+pub(super) fn check_count(found: usize, expected: usize) -> Result<()> {
+    ensure!(found == expected, "the response has {found} keys instead of {expected}");
+    Ok(())
+}
+
+pub(super) async fn range(turn: &Turn) -> Result<Cost> {
+    turn.fill(turn.size, pods::tiny, 0).await?;
+    turn.repeat(&turn.connect(1).await?, async |client: Client, _: usize| {
+        check_count(client.range(&all_keys()).await?.kvs.len(), turn.size)
+    })
+    .await
+}
+
+pub(super) async fn range_stream(turn: &Turn) -> Result<Cost> {
+    turn.fill(turn.size, pods::tiny, 0).await?;
+    turn.repeat(&turn.connect(1).await?, async |client: Client, _: usize| {
+        check_count(client.range_stream(&all_keys()).await?.kvs.len(), turn.size)
+    })
+    .await
+}
+
+pub(super) async fn delete(turn: &mut Turn) -> Result<Cost> {
+    let client = turn.member().connect().await?;
+    let pb::RangeRequest { key, range_end, .. } = all_keys();
+    let request = pb::DeleteRangeRequest { key, range_end, prev_kv: true };
+    turn.repeat_prepared(
+        async |turn: &mut Turn| turn.write_pods().await.map(drop),
+        async |turn: &mut Turn| check_count(client.delete_range(&request).await?.prev_kvs.len(), turn.size),
+    )
+    .await
+}
+
+pub(super) async fn compare_values(turn: &Turn) -> Result<Cost> {
+    turn.fill(turn.size * COMPARE_CYCLE, pods::tiny, 0).await?;
+    let is_live = |key: usize| pb::Compare {
+        key: pods::key(key),
+        target: compare::CompareTarget::Value.into(),
+        result: compare::CompareResult::NotEqual.into(),
+        target_union: Some(compare::TargetUnion::Value("deleted".into())),
+        ..Default::default()
+    };
+    turn.repeat(&turn.connect(TXN_CLIENTS).await?, async |client: Client, number: usize| {
+        let first = number % COMPARE_CYCLE * turn.size;
+        let txn = pb::TxnRequest {
+            compare: (first..first + turn.size).map(is_live).collect(),
+            success: vec![operation(put("/filler".into(), "v".into()))],
+            failure: Vec::new(),
+        };
+        ensure!(client.txn(&txn).await?.succeeded, "a compare with the stored values failed");
+        Ok(())
+    })
+    .await
+}
+
+pub(super) async fn update_pods(turn: &Turn) -> Result<Cost> {
+    turn.fill(turn.size * UPDATE_CYCLE, pods::pod, 0).await?;
+    turn.repeat(&turn.connect(TXN_CLIENTS).await?, async |client: Client, number: usize| {
+        let first = number % UPDATE_CYCLE * turn.size;
+        let version = 1 + (number / UPDATE_CYCLE) as u64;
+        let puts =
+            (first..first + turn.size).map(|pod| operation(put(pods::key(pod), pods::pod(pod, version))));
+        let txn = pb::TxnRequest { success: puts.collect(), ..Default::default() };
+        check_count(client.txn(&txn).await?.responses.len(), turn.size)
+    })
+    .await
+}
