@@ -14,17 +14,33 @@ pub(super) fn lossy(bytes: &[u8]) -> String {
 /// A byte string in double quotes, as Go's `%q`: valid printable UTF-8 as it is, the rest escaped.
 pub(super) fn quote(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len() + 2);
+    push_quoted(&mut out, bytes);
+    out
+}
+
+/// Appends what [`quote`] returns.
+pub(super) fn push_quoted(out: &mut String, bytes: &[u8]) {
     out.push('"');
     for chunk in bytes.utf8_chunks() {
-        for char in chunk.valid().chars() {
-            quote_char(&mut out, char);
+        let mut rest = chunk.valid();
+        // Copies each run of plain ASCII at once.
+        while let Some(end) =
+            rest.bytes().position(|byte| !matches!(byte, b' '..=b'~') || matches!(byte, b'"' | b'\\'))
+        {
+            out.push_str(&rest[..end]);
+            let mut chars = rest[end..].chars();
+            quote_char(out, chars.next().expect("a character starts at that byte"));
+            rest = chars.as_str();
         }
-        for byte in chunk.invalid() {
-            let _ = write!(out, "\\x{byte:02x}");
-        }
+        out.push_str(rest);
+        chunk.invalid().iter().for_each(|byte| push_hex_escape(out, *byte));
     }
     out.push('"');
-    out
+}
+
+fn push_hex_escape(out: &mut String, byte: u8) {
+    let digit = |nibble: u8| char::from(b"0123456789abcdef"[usize::from(nibble)]);
+    out.extend(['\\', 'x', digit(byte >> 4), digit(byte & 15)]);
 }
 
 pub(super) fn quote_char(out: &mut String, char: char) {
@@ -38,11 +54,11 @@ pub(super) fn quote_char(out: &mut String, char: char) {
         '\t' => out.push_str("\\t"),
         '\x0b' => out.push_str("\\v"),
         char if is_printable(char) => out.push(char),
+        '\0'..='\x7f' => push_hex_escape(out, char as u8),
         char => {
             let code = u32::from(char);
             let _ = match code {
-                0..0x20 | 0x7f => write!(out, "\\x{code:02x}"),
-                0x80..0x10000 => write!(out, "\\u{code:04x}"),
+                ..0x10000 => write!(out, "\\u{code:04x}"),
                 _ => write!(out, "\\U{code:08x}"),
             };
         }
@@ -51,9 +67,13 @@ pub(super) fn quote_char(out: &mut String, char: char) {
 
 /// Letters, marks, numbers, punctuation, symbols and the ASCII space.
 pub(super) fn is_printable(char: char) -> bool {
+    if char.is_ascii() {
+        return matches!(char, ' '..='~');
+    }
     // The standard library escapes marks only at the start of a string, so one letter goes before.
-    let text: String = ['x', char].iter().collect();
-    char == '\'' || text.escape_debug().nth(1) == Some(char)
+    let mut buffer = [b'x'; 5];
+    let length = 1 + char.encode_utf8(&mut buffer[1..]).len();
+    str::from_utf8(&buffer[..length]).is_ok_and(|text| text.escape_debug().nth(1) == Some(char))
 }
 
 /// The bytes that a Go string literal (with its quotes) stands for.
@@ -161,7 +181,7 @@ pub(super) fn bytes(size: u64) -> String {
 /// Each byte as `\xNN`.
 pub(super) fn hex_escaped(bytes: &[u8]) -> String {
     bytes.iter().fold(String::with_capacity(bytes.len() * 4), |mut out, byte| {
-        let _ = write!(out, "\\x{byte:02x}");
+        push_hex_escape(&mut out, *byte);
         out
     })
 }
@@ -181,6 +201,20 @@ mod tests {
             ("\u{e000}\u{10ffff}".as_bytes(), r#""\ue000\U0010ffff""#),
         ] {
             assert_eq!(quote(bytes), want);
+        }
+    }
+
+    #[test]
+    fn every_byte_is_quoted_as_in_go_wherever_it_stands() {
+        for byte in 0..=u8::MAX {
+            let want = match byte {
+                b'"' | b'\\' => format!("\\{}", char::from(byte)),
+                7..=13 => format!("\\{}", char::from(b"abtnvfr"[usize::from(byte - 7)])),
+                b' '..=b'~' => char::from(byte).to_string(),
+                _ => format!("\\x{byte:02x}"),
+            };
+            let text = [&[byte, byte], &b"ab"[..], &[byte], "é".as_bytes(), b"c", &[byte]].concat();
+            assert_eq!(quote(&text), format!("\"{want}{want}ab{want}éc{want}\""));
         }
     }
 

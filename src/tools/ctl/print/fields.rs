@@ -8,7 +8,7 @@ use kvorum_proto::mvccpb::KeyValue;
 use pb::response_op::Response;
 
 use super::{EndpointHealth, event_name};
-use crate::text::{lease_id, quote};
+use crate::text::{lease_id, push_quoted, quote};
 
 /// Lines of fields.
 pub(super) struct Fields {
@@ -27,12 +27,18 @@ impl Fields {
         fields
     }
 
-    pub(super) fn field(&mut self, name: &str, value: impl Display) {
+    pub(super) fn field(&mut self, name: impl Display, value: impl Display) {
         let _ = writeln!(self.out, "\"{name}\" : {value}");
     }
 
     fn text(&mut self, name: &str, value: &str) {
-        self.field(name, quote(value.as_bytes()));
+        self.quoted(name, value.as_bytes());
+    }
+
+    fn quoted(&mut self, name: impl Display, value: &[u8]) {
+        let _ = write!(self.out, "\"{name}\" : ");
+        push_quoted(&mut self.out, value);
+        self.out.push('\n');
     }
 
     fn id(&mut self, name: &str, id: u64) {
@@ -51,15 +57,15 @@ impl Fields {
     }
 
     fn key_value(&mut self, prefix: &str, kv: &KeyValue) {
-        self.field(&format!("{prefix}Key"), quote(&kv.key));
-        self.field(&format!("{prefix}CreateRevision"), kv.create_revision);
-        self.field(&format!("{prefix}ModRevision"), kv.mod_revision);
-        self.field(&format!("{prefix}Version"), kv.version);
-        self.field(&format!("{prefix}Value"), quote(&kv.value));
-        self.lease_id(&format!("{prefix}Lease"), kv.lease);
+        self.quoted(format_args!("{prefix}Key"), &kv.key);
+        self.field(format_args!("{prefix}CreateRevision"), kv.create_revision);
+        self.field(format_args!("{prefix}ModRevision"), kv.mod_revision);
+        self.field(format_args!("{prefix}Version"), kv.version);
+        self.quoted(format_args!("{prefix}Value"), &kv.value);
+        self.lease_id(format_args!("{prefix}Lease"), kv.lease);
     }
 
-    pub(super) fn lease_id(&mut self, name: &str, id: i64) {
+    pub(super) fn lease_id(&mut self, name: impl Display, id: i64) {
         if self.hex { self.field(name, lease_id(id)) } else { self.field(name, id) }
     }
 

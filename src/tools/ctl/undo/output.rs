@@ -54,7 +54,7 @@ impl Output {
     /// JSON allows C1 controls and bidirectional overrides in strings, and terminals obey them.
     fn push_json(&mut self, value: &Value) {
         for char in value.to_string().chars() {
-            if is_inert(char) {
+            if is_printable(char) {
                 self.0.push(char);
                 continue;
             }
@@ -80,14 +80,10 @@ impl Output {
     }
 }
 
-fn is_inert(char: char) -> bool {
-    matches!(char, ' '..='~') || is_printable(char)
-}
-
 /// Returns a key as it is, or in Go's quotes if it is empty or has any special character.
 pub(super) fn key(bytes: &[u8]) -> String {
     let is_plain = |text: &&str| {
-        !text.is_empty() && text.chars().all(|char| is_inert(char) && !matches!(char, ' ' | '"' | '\\'))
+        !text.is_empty() && text.chars().all(|char| is_printable(char) && !matches!(char, ' ' | '"' | '\\'))
     };
     str::from_utf8(bytes).ok().filter(is_plain).map_or_else(|| quote(bytes), str::to_owned)
 }
@@ -98,7 +94,7 @@ pub(super) fn as_text(bytes: &[u8]) -> Option<&str> {
 }
 
 pub(super) fn needs_escapes(text: &str) -> bool {
-    !text.chars().all(|char| is_inert(char) || matches!(char, '\n' | '\t'))
+    !text.chars().all(|char| is_printable(char) || matches!(char, '\n' | '\t'))
 }
 
 /// Keeps the lines and tabs, and escapes backslashes and all other control characters.
