@@ -5,10 +5,13 @@
 
 use std::sync::LazyLock;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
 use kvorum_proto::{etcdserverpb, etcdserverpb as pb, mvccpb};
 use pb::response_op::Response;
 use prost_reflect::{DescriptorPool, DynamicMessage, SerializeOptions};
-use serde::ser::Error;
+use serde::ser::{Error, SerializeMap};
 use serde::{Serialize, Serializer};
 
 use super::MemberAnswer;
@@ -23,8 +26,22 @@ const OPTIONS: SerializeOptions = SerializeOptions::new()
     .stringify_64_bit_integers(false);
 
 /// A message that has a descriptor.
-pub(crate) trait Named: prost::Message {
+pub(crate) trait Named: prost::Message + Sized {
     const FULL_NAME: &'static str;
+
+    /// Reflection copies the message, so those that carry many keys override this.
+    fn serialize_json<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serialize_by_reflection(self, serializer)
+    }
+}
+
+fn serialize_by_reflection<M: Named, S: Serializer>(message: &M, serializer: S) -> Result<S::Ok, S::Error> {
+    let descriptor = DESCRIPTORS.get_message_by_name(M::FULL_NAME);
+    let descriptor =
+        descriptor.ok_or_else(|| S::Error::custom(format!("no descriptor for {}", M::FULL_NAME)))?;
+    let mut dynamic = DynamicMessage::new(descriptor);
+    dynamic.transcode_from(message).map_err(S::Error::custom)?;
+    dynamic.serialize_with_options(serializer, &OPTIONS)
 }
 
 macro_rules! named {
@@ -35,9 +52,8 @@ macro_rules! named {
     )*};
 }
 
-named!(mvccpb: Event);
 named!(etcdserverpb:
-    ResponseHeader, RangeResponse, PutResponse, DeleteRangeResponse, LeaseRevokeResponse, Member,
+    ResponseHeader, PutResponse, LeaseRevokeResponse, Member,
     StatusResponse, MoveLeaderResponse, AlarmResponse, DowngradeResponse, AuthStatusResponse,
     AuthUserGetResponse, AuthUserListResponse, AuthRoleGetResponse, AuthRoleListResponse, MemberAddResponse
 );
@@ -46,17 +62,79 @@ impl Named for pb::HashKvResponse {
     const FULL_NAME: &'static str = "etcdserverpb.HashKVResponse";
 }
 
+/// Like `named!`, for a message that is serialized without reflection. Lists all its fields in the order of their
+/// numbers, each with its name in the .proto file. A missing field does not compile.
+macro_rules! direct {
+    ($package:ident::$message:ident { $($field:ident: $name:literal),* }) => {
+        impl Named for $package::$message {
+            const FULL_NAME: &'static str = concat!(stringify!($package), ".", stringify!($message));
+
+            fn serialize_json<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                let Self { $($field),* } = self;
+                let mut map = serializer.serialize_map(None)?;
+                $(if let Some(value) = $field.unless_default() {
+                    map.serialize_entry($name, &value)?;
+                })*
+                map.end()
+            }
+        }
+    };
+}
+
+direct!(mvccpb::KeyValue {
+    key: "key",
+    create_revision: "create_revision",
+    mod_revision: "mod_revision",
+    version: "version",
+    value: "value",
+    lease: "lease"
+});
+direct!(mvccpb::Event { r#type: "type", kv: "kv", prev_kv: "prev_kv" });
+direct!(etcdserverpb::RangeResponse { header: "header", kvs: "kvs", more: "more", count: "count" });
+direct!(etcdserverpb::DeleteRangeResponse { header: "header", deleted: "deleted", prev_kvs: "prev_kvs" });
+
+/// A field of a `direct!` message.
+trait Field {
+    /// Returns `None` for the default value, which is omitted.
+    fn unless_default(&self) -> Option<impl Serialize>;
+}
+
+macro_rules! scalar_fields {
+    ($($scalar:ty),*) => {$(
+        impl Field for $scalar {
+            fn unless_default(&self) -> Option<impl Serialize> {
+                (*self != Self::default()).then_some(*self)
+            }
+        }
+    )*};
+}
+
+scalar_fields!(bool, i32, i64);
+
+impl Field for Bytes {
+    fn unless_default(&self) -> Option<impl Serialize> {
+        (!self.is_empty()).then(|| STANDARD.encode(self))
+    }
+}
+
+impl<M: Named> Field for Option<M> {
+    fn unless_default(&self) -> Option<impl Serialize> {
+        self.as_ref().map(Proto)
+    }
+}
+
+impl<M: Named> Field for Vec<M> {
+    fn unless_default(&self) -> Option<impl Serialize> {
+        null_if_empty(self.iter().map(Proto))
+    }
+}
+
 /// Makes a protobuf message serializable.
 pub(super) struct Proto<'a, M>(pub &'a M);
 
 impl<M: Named> Serialize for Proto<'_, M> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let descriptor = DESCRIPTORS.get_message_by_name(M::FULL_NAME);
-        let descriptor =
-            descriptor.ok_or_else(|| S::Error::custom(format!("no descriptor for {}", M::FULL_NAME)))?;
-        let mut message = DynamicMessage::new(descriptor);
-        message.transcode_from(self.0).map_err(S::Error::custom)?;
-        message.serialize_with_options(serializer, &OPTIONS)
+        self.0.serialize_json(serializer)
     }
 }
 
@@ -223,4 +301,43 @@ pub(super) fn endpoint_hash_kv(results: &[(String, pb::HashKvResponse)]) -> Vec<
     line(&null_if_empty(
         results.iter().map(|(endpoint, hash)| EndpointResult::Hash { endpoint, hash: Proto(hash) }),
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn assert_same_as_reflection(value: &impl Named) {
+        let mut expected = Vec::new();
+        serialize_by_reflection(value, &mut serde_json::Serializer::new(&mut expected)).unwrap();
+        assert_eq!(serde_json::to_string(&Proto(value)).unwrap(), String::from_utf8(expected).unwrap());
+    }
+
+    #[test]
+    fn direct_messages_equal_reflection_with_any_fields_set() {
+        for bits in 0..64 {
+            let has = |bit: u32| bits >> bit & 1 == 1;
+            let number = |bit, value: i64| if has(bit) { value } else { 0 };
+            let bytes = |bit, value: &'static [u8]| Bytes::from_static(if has(bit) { value } else { b"" });
+            let pair = mvccpb::KeyValue {
+                key: bytes(0, b"\xfb\xff<k"),
+                create_revision: number(1, 2),
+                mod_revision: number(2, i64::MAX),
+                version: number(3, 4),
+                value: bytes(4, b"\0\"value"),
+                lease: number(5, i64::MIN),
+            };
+            let header = has(0).then(|| pb::ResponseHeader { revision: number(1, 7), ..Default::default() });
+            let pairs = if has(2) { vec![pair.clone(), mvccpb::KeyValue::default()] } else { Vec::new() };
+            let count = number(4, 9);
+            assert_same_as_reflection(&pair);
+            assert_same_as_reflection(&pb::RangeResponse { header, kvs: pairs.clone(), more: has(3), count });
+            assert_same_as_reflection(&pb::DeleteRangeResponse { header, deleted: count, prev_kvs: pairs });
+            assert_same_as_reflection(&mvccpb::Event {
+                r#type: has(0).into(),
+                kv: has(1).then(|| pair.clone()),
+                prev_kv: has(2).then(mvccpb::KeyValue::default),
+            });
+        }
+    }
 }
