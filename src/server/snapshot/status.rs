@@ -3,10 +3,9 @@
 use std::collections::HashSet;
 
 use crc32c::crc32c_append;
-use kvorum_proto::mvccpb::KeyValue;
-use prost::Message;
 
 use crate::bbolt::Database;
+use crate::import::decode_without_value;
 use crate::schema::{self, bucket, invalid_row, setting};
 use crate::{Error, Progress, Source};
 
@@ -35,8 +34,9 @@ pub fn read(source: &dyn Source, progress: Progress<'_>) -> Result<Status, Error
             if name == bucket::META.as_bytes() && key == setting::STORAGE_VERSION {
                 status.version = String::from_utf8_lossy(value).into_owned();
             } else if name == bucket::KEY.as_bytes() {
-                let decoded = schema::decode_record(key, value).zip(KeyValue::decode(value).ok());
-                let (record, pair) = decoded.ok_or_else(|| invalid_row(bucket::KEY, key))?;
+                let invalid = || invalid_row(bucket::KEY, key);
+                let record = schema::decode_record(key, value).ok_or_else(invalid)?;
+                let pair = decode_without_value(record).map_err(|_| invalid())?;
                 status.revision = record.main.0;
                 if record.is_tombstone {
                     keys.remove(&pair.key);
