@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use kvorum_storage::segments::{Compressible, Extent, RecentBases, Segments, StoredValues};
+use kvorum_storage::segments::{Compressible, Extent, RecentBases, Segments, StoredValues, VerifiedBases};
 use parking_lot::{RwLock, RwLockUpgradableReadGuard};
 
 use super::log::{fields, records};
@@ -65,18 +65,8 @@ impl ValueRef {
     }
 
     /// Continues a CRC-32C over the value without reading it.
-    ///
-    /// A CRC is linear, so the result is the value's own checksum, XOR the earlier one shifted by as many zeros. With
-    /// the CPU's CRC instruction, that is faster than `crc32c_combine`.
     pub(super) fn append_to(self, crc: u32) -> u32 {
-        static ZEROS: [u8; 16 << 10] = [0; 16 << 10];
-        let (mut shifted, mut left) = (!crc, self.len as usize);
-        while left > 0 {
-            let zeros = &ZEROS[..left.min(ZEROS.len())];
-            shifted = crc32c::crc32c_append(shifted, zeros);
-            left -= zeros.len();
-        }
-        !shifted ^ self.checksum
+        super::crc::join(crc, self.checksum, self.len)
     }
 }
 
@@ -234,12 +224,12 @@ impl Block {
     }
 
     /// Reads the live values as they are stored, and fails if one does not match its checksum.
-    pub(super) fn verify(&self, dead: &[u32]) -> io::Result<()> {
+    pub(super) fn verify(&self, dead: &[u32], bases: &mut VerifiedBases) -> io::Result<()> {
         let Source::Disk(values) = self.read_all()?.0 else { return Ok(()) };
         self.live_heads(dead)
             .map(|(_, head)| ValueRef::of(&head))
             .filter(|value| value.len > 0)
-            .try_for_each(|value| values.verify_with_base(value.range(), value.checksum))
+            .try_for_each(|value| values.verify_with_base(value.range(), value.checksum, bases))
     }
 
     /// Returns the live records with their values.

@@ -13,6 +13,7 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 use kvorum_core::types::Revision;
+use kvorum_storage::segments::VerifiedBases;
 
 use super::block::ValueRef;
 use super::log::Part;
@@ -53,6 +54,7 @@ impl Hasher {
 
     /// Takes in a chunk; chunks come in order.
     pub(super) fn update(&mut self, part: &Part) {
+        let mut buffer = Vec::new();
         for (_, record, superseded) in part.records() {
             let main = record.stamp.main;
             if main > self.through {
@@ -67,15 +69,14 @@ impl Hasher {
             }
             let is_last = superseded.is_none_or(|by| by > self.through);
             let is_living = is_last && self.counts_as_living(&record);
-            let key = record.stamp.bucket_key(record.tombstone);
-            let add = |crc: u32| append_body(crc32c::crc32c_append(crc, key.as_bytes()), &record);
+            let mut add = |crc: u32| append_row(crc, &record, &mut buffer);
             if is_living {
                 self.crc_of_all = None;
             }
             if record.tombstone && main == self.through && !is_last {
                 self.reborn.extend(record.key().map(Bytes::copy_from_slice));
             }
-            self.crc_of_all = self.crc_of_all.map(add);
+            self.crc_of_all = self.crc_of_all.map(&mut add);
             if !is_compacted || is_last {
                 self.crc = add(self.crc);
             }
@@ -101,13 +102,14 @@ impl Hasher {
     }
 }
 
-/// Continues `crc` over the body that `head` has with its value.
-fn append_body(crc: u32, head: &Record<'_>) -> u32 {
+/// Continues `crc` over the row that `head` has in etcd's bucket: its revision, and its body with the value.
+fn append_row(crc: u32, head: &Record<'_>, buffer: &mut Vec<u8>) -> u32 {
     let value = ValueRef::of(head);
-    let mut before = Vec::new();
-    let after = head.encode_until_value(value.range().len(), &mut before);
-    let crc = value.append_to(crc32c::crc32c_append(crc, &before));
-    crc32c::crc32c_append(crc, after)
+    buffer.clear();
+    buffer.extend_from_slice(head.stamp.bucket_key(head.tombstone).as_bytes());
+    let after = head.encode_until_value(value.range().len(), buffer);
+    let crc = value.append_to(crc32c::crc32c_append(crc, buffer));
+    if after.is_empty() { crc } else { crc32c::crc32c_append(crc, after) }
 }
 
 /// Keeps a compaction's hash for [`Store::hash_kv`].
@@ -167,6 +169,7 @@ impl Store {
     /// False when a restored store took this one's place meanwhile.
     fn hash_chunks(&self, hasher: &mut Hasher, epoch: u64) -> Result<bool, Error> {
         let mut chunk = 0;
+        let mut bases = VerifiedBases::default();
         loop {
             let space = self.read();
             if space.epoch != epoch {
@@ -175,7 +178,7 @@ impl Store {
             let Some(part) = space.log.part(chunk, Revision(0), hasher.through) else { return Ok(true) };
             drop(space);
             chunk = part.chunk + 1;
-            part.block.verify(&part.dead)?;
+            part.block.verify(&part.dead, &mut bases)?;
             hasher.update(&part);
         }
     }

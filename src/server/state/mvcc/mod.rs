@@ -34,6 +34,7 @@ mod key_index;
 mod ordered;
 mod log;
 mod block;
+mod crc;
 mod entry;
 mod record;
 mod revision;

@@ -1,5 +1,6 @@
 //! Reads the values of a stored block. Offsets and lengths are those of the plain values, unless a name says otherwise.
 
+use std::collections::HashSet;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -141,6 +142,36 @@ impl Extent {
     }
 }
 
+/// The whole values that one pass over the store has verified, so that their deltas need not read them again.
+///
+/// A base lies in the segment of its deltas, and a pass goes through the segments mostly in order. So this remembers
+/// only the current segment.
+#[derive(Default)]
+pub struct VerifiedBases {
+    segment: u64,
+    /// The offset and the stored length of each.
+    values: HashSet<(u64, usize)>,
+}
+
+impl VerifiedBases {
+    /// Keeps the set at about 0.5 MiB.
+    const VALUES_MAX: usize = 28_000;
+
+    fn contains(&self, segment: u64, base: BaseRef) -> bool {
+        self.segment == segment && self.values.contains(&(base.offset, base.stored_len as usize))
+    }
+
+    fn add(&mut self, segment: u64, offset: u64, stored_len: usize) {
+        if self.segment != segment {
+            self.segment = segment;
+            self.values.clear();
+        }
+        if self.values.len() < Self::VALUES_MAX {
+            self.values.insert((offset, stored_len));
+        }
+    }
+}
+
 /// Values as they were read. Each is decompressed only if it is asked for.
 pub struct StoredValues {
     extent: Extent,
@@ -168,12 +199,27 @@ impl StoredValues {
     }
 
     /// Verifies the stored bytes of a value and of its base, without decompressing them. May wait for the disk.
-    pub fn verify_with_base(&self, range: Range<usize>, checksum: u32) -> io::Result<()> {
+    pub fn verify_with_base(
+        &self,
+        range: Range<usize>,
+        checksum: u32,
+        bases: &mut VerifiedBases,
+    ) -> io::Result<()> {
         let compressed = self.stored(range.clone()).filter(|data| data.len() != range.len());
-        match compressed.and_then(Frame::parse) {
-            Some(frame) => frame.base.map_or(Ok(()), |base| self.extent.segment.verify_base(base)),
-            None => self.verify(range, checksum),
+        let Some(frame) = compressed.and_then(Frame::parse) else { return self.verify(range, checksum) };
+        let segment = &self.extent.segment;
+        match frame.base {
+            None => {
+                let stored = self.extent.stored(range);
+                bases.add(segment.id, self.extent.values_offset() + stored.start as u64, stored.len());
+            }
+            Some(base) if bases.contains(segment.id, base) => {}
+            Some(base) => {
+                segment.verify_base(base)?;
+                bases.add(segment.id, base.offset, base.stored_len as usize);
+            }
         }
+        Ok(())
     }
 
     /// Returns the zstd frame of a value that is intact and compressed without a base.

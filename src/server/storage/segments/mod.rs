@@ -45,7 +45,7 @@ pub use self::copy::SegmentCopy;
 pub use self::encoder::Compressible;
 use self::encoder::{Encoded, Encoder};
 use self::extent::CountedOffsets;
-pub use self::extent::{Extent, StoredValues};
+pub use self::extent::{Extent, StoredValues, VerifiedBases};
 use self::frame::{BaseRef, Frame};
 use self::front::{COMPRESSED, Front, HEADER_BYTES, block_checksum};
 pub use self::heads::HeadReader;

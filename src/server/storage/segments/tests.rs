@@ -228,7 +228,30 @@ fn the_cache_holds_the_base_and_the_latest_delta_and_hides_no_damage_from_the_en
     assert_ne!(write(3).extent.segment_id(), base.segment_id());
     let (range, value) = &blocks[2].values[1];
     let delta = blocks[2].extent.clone().read_values(range.clone(), true).unwrap();
-    assert!(delta.verify_with_base(range.clone(), crc32c::crc32c(value)).is_err());
+    assert!(
+        delta.verify_with_base(range.clone(), crc32c::crc32c(value), &mut VerifiedBases::default()).is_err()
+    );
+}
+
+#[test]
+fn one_pass_verifies_a_base_once_and_the_next_pass_again() {
+    let fs = Forgetful::default();
+    let segments = open(&fs, 1 << 20);
+    segments.tolerate_damage();
+    let blocks = [0, 1, 2].map(|number| append(&segments, &[(1, version(1, number))]).unwrap());
+    let is_intact = |block: &Written, bases: &mut VerifiedBases| {
+        let (range, value) = &block.values[0];
+        let stored = block.extent.clone().read_values(range.clone(), true).unwrap();
+        stored.verify_with_base(range.clone(), crc32c::crc32c(value), bases).is_ok()
+    };
+    let [mut saw_base, mut saw_delta, mut next_pass] = std::array::from_fn(|_| VerifiedBases::default());
+    assert!(is_intact(&blocks[0], &mut saw_base) && is_intact(&blocks[1], &mut saw_delta));
+
+    // Only a read of the base can notice this damage.
+    let base = &blocks[0].extent;
+    fs.flip(&segments.directory.segment_path(base.segment_id()), base.end() as usize - 1);
+    assert!(is_intact(&blocks[2], &mut saw_base) && is_intact(&blocks[2], &mut saw_delta));
+    assert!(blocks.iter().all(|block| !is_intact(block, &mut next_pass)));
 }
 
 #[test]
