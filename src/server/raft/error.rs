@@ -6,7 +6,7 @@ use kvorum_core::space::Limit;
 use kvorum_core::verdict::{Cause, Verdict};
 use kvorum_state::apply::Rejection;
 
-/// The variants follow etcd's errors of the same names; `rpc::status` gives them their texts and codes.
+/// The variants follow etcd's errors of the same names; `rpc::wire::status` gives them their texts and codes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The command was committed, and the state machine rejected it. Every member reaches the same result.

@@ -50,7 +50,7 @@ pub enum Outcome {
 }
 
 /// Why a command changed nothing. Answered to the client; the same on every member.
-/// The texts and codes that clients see are `rpc::status`'s matter.
+/// The texts and codes that clients see are `rpc::wire::status`'s matter.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
     #[error("required revision has been compacted")]

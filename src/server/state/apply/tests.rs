@@ -411,7 +411,7 @@ fn every_transaction_that_can_come_from_a_client_can_be_read_back() {
             sent = around(Request::RequestTxn(sent));
             taken += 1;
         }
-        assert_eq!(taken - 1, deepest, "so say rpc::status and docs/start/compatibility.md");
+        assert_eq!(taken - 1, deepest, "so say rpc::wire::status and docs/start/compatibility.md");
     }
 }
 

@@ -1,6 +1,6 @@
 //! The operations a client can ask of the key space, checked, and what they answer.
 //!
-//! `rpc::parse` makes them from proto messages; after it every field can be trusted:
+//! `rpc::wire::parse` makes them from proto messages; after it every field can be trusted:
 //! keys are not empty, unions are set, a transaction obeys etcd's limits.
 
 use bytes::Bytes;
